@@ -187,6 +187,9 @@ fn what(record: &LogRecord) -> String {
     match &record.body {
         LogBody::Write { rows: written, refused, .. } => format!("write of {}, {} refused", rows(written.len()), refused.len()),
         LogBody::Stage { run, part, rows: staged, .. } => format!("stage {} of run {run}, part {part}", rows(staged.len())),
+        LogBody::StageSstables { run, part, sstables } => {
+            format!("stage {} of run {run}, part {part}", count(sstables.len() as u64, "SSTable"))
+        }
         LogBody::Apply { runs } => format!("publish {}", count(runs.len() as u64, "run")),
         LogBody::DropStaged { run } => format!("drop run {run}"),
         LogBody::ClosedTablet => "closed tablet".into(),

@@ -2,12 +2,13 @@
 //! object-store wrappers and the RPC contracts that the roles speak to each other.
 //!
 //! Modules import one way: `ids`, `time`, `error`, `limits`, `objects`, `changes` → `key`, `value` →
-//! `schema`, `row` → `conditional`, `predicate`, `catalog` → `rpc` → `surroundings` (with `store`, `threads`). `storage` and `derived` never import `rpc`.
+//! `schema`, `row` → `conditional`, `edit`, `predicate`, `catalog` → `rpc` → `surroundings` (with `store`, `threads`). `storage` and `derived` never import `rpc`.
 
 pub mod catalog;
 pub mod changes;
 pub mod conditional;
 pub mod config;
+pub mod edit;
 pub mod envelope;
 pub mod environment;
 pub mod error;

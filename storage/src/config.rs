@@ -30,6 +30,9 @@ pub struct EngineConfig {
     pub ingest_bytes: usize,
     /// Bytes that staged rows of unpublished runs may hold together.
     pub staged_bytes: usize,
+    /// Bytes of a run's edits for each slice that they lie in, from which on they are staged as SSTables, past log and memory. Less: more
+    /// and smaller objects.
+    pub staged_sstable_bytes: usize,
     /// Bytes of decoded blocks kept in memory.
     pub cache_bytes: u64,
     /// Where stored bytes are kept that memory has no room for. Default: nowhere.
@@ -188,6 +191,7 @@ impl EngineConfig {
             memtable_bytes: 256 << 20,
             ingest_bytes: 128 << 20,
             staged_bytes: 1 << 30,
+            staged_sstable_bytes: 256 << 10,
             cache_bytes: 256 << 20,
             disk_cache: None,
             log_segment_bytes: 64 << 20,

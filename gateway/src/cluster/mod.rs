@@ -64,7 +64,6 @@ pub struct Cluster {
     channels: Channels,
     hedge: Hedge,
     clock: SharedClock,
-    parts: stage::Parts,
     traffic: Traffic,
     _follower: Option<AbortOnDropHandle<()>>,
 }
@@ -122,7 +121,6 @@ impl Cluster {
             channels,
             hedge: Hedge::new(hedge_after),
             clock: around.clock.clone(),
-            parts: stage::Parts::default(),
             traffic: Traffic::default(),
             _follower: Some(follower),
         }))
@@ -139,7 +137,6 @@ impl Cluster {
             channels: Channels::new(around.net.clone()),
             hedge: Hedge::new(None),
             clock: around.clock.clone(),
-            parts: stage::Parts::default(),
             traffic: Traffic::default(),
             _follower: None,
         };
@@ -326,12 +323,12 @@ impl Cluster {
         scan::changes(self.clone(), table.clone(), columns, from, to)
     }
 
-    /// Stages rows of a run at their tablets: durable, invisible. May be called several times for one run.
+    /// Stages all edits of a run, [packed](common::edit::RowEdit::pack) in key order, at their tablets: durable, invisible.
     ///
     /// # Errors
     /// `Unavailable` if a tablet stays unreachable, and the tablets' own refusals.
-    pub async fn stage(&self, table: &Table, run: RunId, rows: Vec<RowMutation>) -> Result<()> {
-        stage::stage(self, table, run, rows).await
+    pub async fn stage(&self, table: &Table, run: RunId, edits: &[u8]) -> Result<()> {
+        stage::stage(self, table, run, edits).await
     }
 
     /// Tells all tablets of a derived table that these runs were published, oldest first. The master sees to it as

@@ -98,7 +98,7 @@ pub fn fit_one_request(rows: &[RowMutation]) -> bool {
 }
 
 /// Cuts `indices` so that no piece is much above its limits; a row is never cut.
-pub(super) fn pieces_of<'a>(rows: &[RowMutation], mut indices: &'a [usize]) -> Vec<&'a [usize]> {
+fn pieces_of<'a>(rows: &[RowMutation], mut indices: &'a [usize]) -> Vec<&'a [usize]> {
     let mut pieces = Vec::new();
     while !indices.is_empty() {
         let (mut bytes, mut mutations) = (0, 0);

@@ -2,59 +2,39 @@
 
 use super::Cluster;
 use super::call::Client;
-use super::router::pieces_of;
 use super::version::AT_ONCE;
 use common::Result;
 use common::catalog::Tablet;
+use common::edit::RowEdit;
 use common::ids::{RunId, Seq, TabletId};
-use common::row::RowMutation;
 use common::rpc::tablet::{ApplyRequest, DropStagedRequest, RunVersion, StageRequest};
 use common::schema::Table;
-use futures::stream::{self, StreamExt, TryStreamExt};
-use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use futures::stream::{self, FuturesUnordered, StreamExt, TryStreamExt};
 
-/// Counters above this number belong to runs long gone.
-const COUNTED: usize = 4096;
+/// Bytes of edits at which a part is closed. Each large one becomes SSTables of its own, within the time of one call.
+pub(super) const PART_BYTES: usize = 24 << 20;
+/// Parts of a run that are on their way at a time.
+const PARTS_AT_ONCE: usize = 4;
 
-/// Counts each run's stage calls, so that a call that is repeated is known by its number. A plain lock, held for a
-/// look-up only.
-#[derive(Debug, Default)]
-pub(super) struct Parts(Mutex<BTreeMap<(RunId, TabletId), u32>>);
-
-impl Parts {
-    fn next(&self, run: RunId, tablet: TabletId) -> u32 {
-        let mut parts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = parts.entry((run, tablet)).or_insert(0);
-        let part = *count;
-        *count += 1;
-        if parts.len() > COUNTED {
-            parts.pop_first();
-        }
-        part
-    }
-
-    fn forget(&self, run: RunId) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|(r, _), _| *r != run);
-    }
-}
-
-pub(super) async fn stage(cluster: &Cluster, table: &Table, run: RunId, rows: Vec<RowMutation>) -> Result<()> {
-    rows.iter().try_for_each(RowMutation::check)?;
+pub(super) async fn stage(cluster: &Cluster, table: &Table, run: RunId, edits: &[u8]) -> Result<()> {
     let view = cluster.view();
-    let mut by_tablet: BTreeMap<TabletId, Vec<usize>> = BTreeMap::new();
-    for (i, row) in rows.iter().enumerate() {
-        by_tablet.entry(view.tablet_at(table, &row.key)?.id).or_default().push(i);
-    }
-    let mut calls = Vec::new();
-    for (&tablet, all) in &by_tablet {
-        for piece in pieces_of(&rows, all) {
-            let rows = piece.iter().map(|&i| rows[i].clone().into()).collect();
-            let part = cluster.parts.next(run, tablet);
-            calls.push((tablet, StageRequest { target: None, run: run.0, part, rows }));
+    let mut rest = RowEdit::unpack(edits).peekable();
+    let mut calls = FuturesUnordered::new();
+    for part in 0.. {
+        let Some(first) = rest.next().transpose()? else { break };
+        let (tablet, mut edits) = (view.tablet_at(table, first.key)?, Vec::new());
+        first.pack(&mut edits);
+        while edits.len() < PART_BYTES
+            && let Some(edit) = rest.next_if(|edit| edit.as_ref().is_ok_and(|edit| tablet.range.contains(edit.key)))
+        {
+            edit?.pack(&mut edits);
+        }
+        calls.push(stage_at(cluster, table, tablet.id, StageRequest { target: None, run: run.0, part, edits: edits.into() }));
+        if calls.len() >= PARTS_AT_ONCE {
+            calls.try_next().await?;
         }
     }
-    stream::iter(calls).map(Ok).try_for_each_concurrent(AT_ONCE, |(tablet, request)| stage_at(cluster, table, tablet, request)).await
+    calls.try_collect().await
 }
 
 async fn stage_at(cluster: &Cluster, table: &Table, tablet: TabletId, request: StageRequest) -> Result<()> {
@@ -72,17 +52,13 @@ pub(super) async fn apply(cluster: &Cluster, table: &Table, runs: &[(RunId, Seq)
         async move { client.apply(request).await }
     };
     let tablets = tablets(cluster, table)?;
-    stream::iter(tablets).map(Ok).try_for_each_concurrent(AT_ONCE, async |t| cluster.call(t.table, t.id, &send).await.map(drop)).await?;
-    runs.iter().for_each(|(run, _)| cluster.parts.forget(*run));
-    Ok(())
+    stream::iter(tablets).map(Ok).try_for_each_concurrent(AT_ONCE, async |t| cluster.call(t.table, t.id, &send).await.map(drop)).await
 }
 
 pub(super) async fn drop_staged(cluster: &Cluster, table: &Table, run: RunId) -> Result<()> {
     let send = |mut client: Client, target| async move { client.drop_staged(DropStagedRequest { target: Some(target), run: run.0 }).await };
     let tablets = tablets(cluster, table)?;
-    stream::iter(tablets).map(Ok).try_for_each_concurrent(AT_ONCE, async |t| cluster.call(t.table, t.id, &send).await.map(drop)).await?;
-    cluster.parts.forget(run);
-    Ok(())
+    stream::iter(tablets).map(Ok).try_for_each_concurrent(AT_ONCE, async |t| cluster.call(t.table, t.id, &send).await.map(drop)).await
 }
 
 fn tablets(cluster: &Cluster, table: &Table) -> Result<Vec<Tablet>> {

@@ -4,6 +4,7 @@ use super::Cluster;
 use common::catalog::{Catalog, CatalogChanges, Server, Tablet};
 use common::changes::{Keyed, Part};
 use common::conditional::{CheckAndMutate, Predicate};
+use common::edit::RowEdit;
 use common::ids::{Epoch, ServerId, TableId, TabletId};
 use common::key::KeyRange;
 use common::row::{Cell, Mutation, ReadSpec, Row, RowMutation};
@@ -220,8 +221,8 @@ impl Tablets for Fake {
     async fn stage(&self, request: Request<StageRequest>) -> Answer<Done> {
         let request = request.into_inner();
         let mut state = self.state.lock().unwrap();
-        let call = format!("{} {} {}", request.target.unwrap().tablet, request.run, request.part);
-        assert!(state.seen.insert((0, call.into_bytes())), "a part number came twice");
+        let keys = RowEdit::unpack(&request.edits).flat_map(|edit| edit.unwrap().key.to_vec());
+        state.seen.insert((request.part.into(), keys.collect()));
         Ok(Response::new(Done {}))
     }
 
@@ -298,7 +299,7 @@ async fn setup_hedged(hedge_after: Option<Duration>) -> Setup {
     let shown = Catalog { version: 1, tables, tablets, servers, ..Catalog::default() };
     let (catalog, watched) = watch::channel(shown);
     let server = tonic::transport::Server::builder()
-        .add_service(TabletsServer::new(fake.clone()))
+        .add_service(TabletsServer::new(fake.clone()).max_decoding_message_size(usize::MAX))
         .add_service(MasterServer::new(Shower(watched)))
         .serve_with_incoming(TcpListenerStream::new(listener));
     tokio::spawn(server);
@@ -446,11 +447,16 @@ async fn a_snapshot_has_one_version_a_tablet() {
 }
 
 #[tokio::test]
-async fn stage_calls_are_numbered() {
-    let setup = setup().await;
-    for _ in 0..3 {
-        setup.cluster.stage(&setup.table, 4.into(), vec![set("a", "1"), set("z", "1")]).await.unwrap();
+async fn each_tablet_is_sent_its_edits_in_numbered_parts() {
+    let (setup, large, mut edits) = (setup().await, vec![0; super::stage::PART_BYTES], Vec::new());
+    for (key, sets) in [("a", &[][..]), ("b", &large), ("c", &[]), ("z", &[])] {
+        RowEdit { sets, ..RowEdit::delete(key.as_bytes()) }.pack(&mut edits);
     }
+    setup.cluster.stage(&setup.table, 4.into(), &edits).await.unwrap();
+    let mut calls: Vec<_> =
+        setup.fake.state.lock().unwrap().seen.iter().map(|(part, keys)| format!("{part} {}", keys.escape_ascii())).collect();
+    calls.sort();
+    assert_eq!(calls, ["0 ab", "1 c", "2 z"]);
 }
 
 #[tokio::test]

@@ -1,14 +1,16 @@
 //! A query's output → rows of a derived table, in the table's key order.
 
 mod column;
+mod output;
 
 pub use column::TypedColumn;
+pub use output::{Output, OutputCell, OutputRow, hash_of};
 
 use arrow::array::RecordBatch;
 use bytes::Bytes;
+use common::edit::EditCell;
 use common::ids::{FamilyId, RunId};
-use common::key::PartCodec;
-use common::row::{Mutation, RowMutation};
+use common::key::{PartCodec, check_key};
 use common::schema::{ROW_MARKER, Table};
 use common::time::{DAY_MICROS, Micros, TimeRange};
 use common::value::{Value, ValueType};
@@ -19,37 +21,6 @@ use std::collections::HashMap;
 
 /// Bytes of a row's hash in its tie-break part: among 2^32 rows of one key, two different ones meet with a chance of 2^-64.
 const TIE_HASH_BYTES: usize = 16;
-
-/// One cell of a row to write, at the timestamp that the run gives.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct OutputCell {
-    /// Its family.
-    pub family: FamilyId,
-    /// Its stored qualifier.
-    pub qualifier: Bytes,
-    /// Its value.
-    pub value: Bytes,
-}
-
-/// One row of a query's output as its table stores it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OutputRow {
-    /// The row key.
-    pub key: Bytes,
-    /// Sorted by family and qualifier; never empty.
-    pub cells: Vec<OutputCell>,
-    /// Of the time column, if the encoder was given one.
-    pub time: Option<Micros>,
-}
-
-impl OutputRow {
-    /// Puts this row in place of whatever its key holds.
-    #[must_use]
-    pub fn replace(self, timestamp: Micros) -> RowMutation {
-        let set = |c: OutputCell| Mutation::Set { family: c.family, qualifier: c.qualifier, timestamp: Some(timestamp), value: c.value };
-        RowMutation { key: self.key, mutations: std::iter::once(Mutation::DeleteRow).chain(self.cells.into_iter().map(set)).collect() }
-    }
-}
 
 /// The instant by which a row belongs to a window.
 #[must_use]
@@ -65,10 +36,15 @@ pub fn instant(window: &OutputWindow, value: &Value) -> Option<Micros> {
 pub struct Encoder<'a> {
     table: &'a Table,
     window: Option<&'a OutputWindow>,
+    /// The unique key, unless the row key sees to it.
     unique: Vec<&'a str>,
-    rows: Vec<OutputRow>,
+    output: Output,
+    /// Of the row at hand; all keys begin with the same `prefix` bytes.
+    key: Vec<u8>,
+    prefix: usize,
+    cells: Vec<u8>,
     /// How many rows had the same visible key and the same values: the next one's ordinal.
-    equals: HashMap<Vec<u8>, u32>,
+    equals: HashMap<[u8; TIE_HASH_BYTES], u32>,
     /// Encoded unique key → number of its row.
     seen: HashMap<Vec<u8>, usize>,
     /// Part of what tells equal rows apart, if others of the table may equal them.
@@ -79,8 +55,10 @@ impl<'a> Encoder<'a> {
     /// An encoder of rows of `table`, no two of which may agree in all of `unique` (nothing is checked if it is empty).
     #[must_use]
     pub fn new(table: &'a Table, window: Option<&'a OutputWindow>, unique: &'a [String]) -> Self {
-        let unique = unique.iter().map(String::as_str).collect();
-        Self { table, window, unique, rows: Vec::new(), equals: HashMap::new(), seen: HashMap::new(), run: None }
+        let is_row_key = table.key.iter().all(|part| unique.contains(&part.name));
+        let unique = if is_row_key { Vec::new() } else { unique.iter().map(String::as_str).collect() };
+        let (key, output, equals, seen) = (table.key_schema().prefix(), Output::default(), HashMap::new(), HashMap::new());
+        Self { table, window, unique, output, prefix: key.len(), key, cells: Vec::new(), equals, seen, run: None }
     }
 
     /// Tells its rows apart from equal ones of other runs.
@@ -98,17 +76,18 @@ impl<'a> Encoder<'a> {
     }
 
     /// All rows, sorted by key.
-    #[must_use]
-    pub fn finish(self) -> Vec<OutputRow> {
-        let mut rows = self.rows;
-        rows.sort_by(|a, b| a.key.cmp(&b.key));
-        rows
+    ///
+    /// # Errors
+    /// `InvalidArgument`, naming table, rows and key, if two rows have one key.
+    pub fn finish(mut self) -> Result<Output> {
+        self.output.sort();
+        let Some((key, [first, second])) = self.output.twice() else { return Ok(self.output) };
+        Err(same_unique_key(first, &key_text(self.table, key)).context(format!("table '{}': row {second}", self.table.name)))
     }
 
     fn push_batch(&mut self, batch: &RecordBatch, piece: TimeRange) -> Result<()> {
-        let first = self.rows.len() + 1;
+        let first = self.output.rows().len() + 1;
         let columns = Columns::of(self.table, self.window, &self.unique, batch, first)?;
-        self.rows.reserve(batch.num_rows());
         for row in 0..batch.num_rows() {
             self.push_row(&columns, row, piece).map_err(|e| e.context(format!("row {}", first + row)))?;
         }
@@ -117,31 +96,28 @@ impl<'a> Encoder<'a> {
 
     fn push_row(&mut self, columns: &Columns, row: usize, piece: TimeRange) -> Result<()> {
         self.check_unique(columns, row)?;
-        let time = self.window.map(|w| time_within(w, columns.time.as_ref(), row, piece)).transpose()?;
-        let cells = columns.cells(self.table, row);
-        let mut parts: Vec<_> = columns.key.iter().map(|c| c.as_ref().and_then(|c| c.value(row))).collect();
-        if let Some(hidden) = self.table.key.iter().position(|p| p.hidden) {
-            parts[hidden] = Some(self.tie_break(&parts, &cells, hidden)?);
+        let time = self.window.map(|w| time_within(w, columns.time.as_ref(), row, piece)).transpose()?.unwrap_or_default();
+        columns.pack_cells(self.table, row, &mut self.cells);
+        self.key.truncate(self.prefix);
+        for (part, column) in self.table.key.iter().zip(&columns.key) {
+            let value = column.as_ref().map_or_else(|| Some(self.tie_break()), |column| column.value(row));
+            part.codec.encode(value.as_ref(), &mut self.key).map_err(|e| e.context(format!("key part '{}'", part.name)))?;
         }
-        let key = self.table.key_schema().encode(&parts)?;
-        self.rows.push(OutputRow { key, cells, time });
+        check_key(&self.key)?;
+        self.output.push(OutputRow { key: &self.key, cells: &self.cells, time });
         Ok(())
     }
 
     /// The hidden part that tells equal keys apart: what the row holds, then its number among equal rows.
-    fn tie_break(&mut self, parts: &[Option<Value>], cells: &[OutputCell], hidden: usize) -> Result<Value> {
-        let mut identity = self.table.key_schema().encode_prefix(&parts[..hidden])?;
-        identity.extend(hash_of(cells));
-        identity.extend(self.run.iter().flat_map(|run| run.0.to_be_bytes()));
-        let hash = Sha256::digest(&identity);
-        let ordinal = self.equals.entry(identity).or_default();
-        let mut tie = hash[..TIE_HASH_BYTES].to_vec();
-        tie.extend(ordinal.to_be_bytes());
+    fn tie_break(&mut self) -> Value {
+        let mut identity = Sha256::new().chain_update(&self.key).chain_update(hash_of(EditCell::unpack(&self.cells).flatten()));
+        self.run.iter().for_each(|run| identity.update(run.0.to_be_bytes()));
+        let mut hash = [0; TIE_HASH_BYTES];
+        hash.copy_from_slice(&identity.finalize()[..TIE_HASH_BYTES]);
+        let ordinal = self.equals.entry(hash).or_default();
+        let tie = [&hash[..], &ordinal.to_be_bytes()].concat();
         *ordinal += 1;
-        match self.table.key[hidden].codec.ty {
-            ValueType::Bytes => Ok(Value::Bytes(tie.into())),
-            other => Err(Error::internal(format!("the hidden key part is of type {other}, not bytes"))),
-        }
+        Value::Bytes(tie.into())
     }
 
     fn check_unique(&mut self, columns: &Columns, row: usize) -> Result<()> {
@@ -153,13 +129,10 @@ impl<'a> Encoder<'a> {
         for (value, ty) in values.iter().zip(&columns.unique_types) {
             PartCodec { ty: *ty, descending: false, nullable: true }.encode(value.as_ref(), &mut key)?;
         }
-        let number = self.rows.len() + 1;
+        let number = self.output.rows().len() + 1;
         match self.seen.insert(key, number) {
             None => Ok(()),
-            Some(other) => Err(Error::invalid(format!(
-                "has the same unique key as row {other}: {}; make the query give one row for it, or declare another unique key",
-                describe(&self.unique, &values)
-            ))),
+            Some(other) => Err(same_unique_key(other, &describe(&self.unique, &values))),
         }
     }
 }
@@ -206,26 +179,28 @@ pub fn describe<S: AsRef<str>>(names: &[S], values: &[Option<Value>]) -> String 
     names.iter().zip(values).map(one).collect::<Vec<_>>().join(", ")
 }
 
-/// A digest of cells, the same in every process and release.
+/// A row key as people read it.
 #[must_use]
-pub fn hash_of(cells: &[OutputCell]) -> [u8; 32] {
-    let mut hash = Sha256::new();
-    for cell in cells {
-        hash.update(cell.family.0.to_be_bytes());
-        for bytes in [&cell.qualifier, &cell.value] {
-            hash.update((bytes.len() as u64).to_be_bytes());
-            hash.update(bytes);
-        }
+pub fn key_text(table: &Table, key: &[u8]) -> String {
+    let shown: Vec<_> = table.key.iter().filter(|p| !p.hidden).map(|p| p.name.as_str()).collect();
+    match table.key_schema().decode(key) {
+        Ok(values) => describe(&shown, &values),
+        Err(_) => format!("{key:02x?}"),
     }
-    hash.finalize().into()
+}
+
+fn same_unique_key(other: usize, key: &str) -> Error {
+    Error::invalid(format!(
+        "has the same unique key as row {other}: {key}; make the query give one row for it, or declare another unique key"
+    ))
 }
 
 /// The columns of one batch by their use.
 struct Columns {
     /// One a key part; `None` for the hidden one.
     key: Vec<Option<TypedColumn>>,
-    /// One a declared column.
-    declared: Vec<TypedColumn>,
+    /// The declared columns with family and stored qualifier, sorted by these.
+    declared: Vec<((FamilyId, Bytes), TypedColumn)>,
     unique: Vec<TypedColumn>,
     unique_types: Vec<ValueType>,
     time: Option<TypedColumn>,
@@ -236,26 +211,29 @@ impl Columns {
         let typed = |name: &str, ty| TypedColumn::of(batch, name, ty, first);
         let key = (table.key.iter()).map(|p| if p.hidden { Ok(None) } else { typed(&p.name, p.codec.ty).map(Some) });
         let unique_types = unique.iter().map(|name| type_of(table, name)).collect::<Result<Vec<_>>>()?;
+        let key = key.collect::<Result<_>>()?;
+        let mut declared = table.columns.iter().map(|c| Ok(((c.family, c.stored()), typed(&c.name, c.ty)?))).collect::<Result<Vec<_>>>()?;
+        declared.sort_by(|a, b| a.0.cmp(&b.0));
         Ok(Self {
-            key: key.collect::<Result<_>>()?,
-            declared: table.columns.iter().map(|c| typed(&c.name, c.ty)).collect::<Result<_>>()?,
+            key,
+            declared,
             unique: unique.iter().zip(&unique_types).map(|(name, ty)| typed(name, *ty)).collect::<Result<_>>()?,
             unique_types,
             time: window.map(|w| typed(&w.time_column, time_type(w))).transpose()?,
         })
     }
 
-    fn cells(&self, table: &Table, row: usize) -> Vec<OutputCell> {
-        let cell = |(column, typed): (&common::schema::Column, &TypedColumn)| {
-            let value = typed.value(row)?.to_cell();
-            Some(OutputCell { family: column.family, qualifier: column.stored(), value })
-        };
-        let mut cells: Vec<_> = table.columns.iter().zip(&self.declared).filter_map(cell).collect();
-        if cells.is_empty() {
-            cells.push(OutputCell { family: table.marker_family(), qualifier: Bytes::from_static(ROW_MARKER), value: Bytes::new() });
+    /// Puts the cells of a row in the place of what `out` holds.
+    fn pack_cells(&self, table: &Table, row: usize, out: &mut Vec<u8>) {
+        out.clear();
+        for ((family, qualifier), column) in &self.declared {
+            if let Some(value) = column.cell(row, &mut [0; 8]) {
+                EditCell { family: *family, qualifier, value }.pack(out);
+            }
         }
-        cells.sort();
-        cells
+        if out.is_empty() {
+            EditCell { family: table.marker_family(), qualifier: ROW_MARKER, value: &[] }.pack(out);
+        }
     }
 }
 

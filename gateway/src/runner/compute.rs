@@ -7,7 +7,7 @@ use super::parts::{Fold, PartsEncoder};
 use super::query::{self, Restriction};
 use super::records::holds;
 use super::work::{PinnedInput, Work};
-use crate::rows::arrow::{Encoder, OutputRow, TypedColumn, instant, time_type};
+use crate::rows::arrow::{Encoder, Output, OutputCell, OutputRow, TypedColumn, instant, time_type};
 use bytes::Bytes;
 use common::ids::RunId;
 use common::time::{Micros, TimeRange};
@@ -39,7 +39,7 @@ pub struct Computed {
 /// The output of a run.
 pub enum Rows {
     /// Rows, sorted by key.
-    Plain(Vec<OutputRow>),
+    Plain(Output),
     /// A merge's parts by row key.
     Parts(BTreeMap<Bytes, Parts>),
 }
@@ -71,11 +71,11 @@ pub async fn compute(session: &SessionState, work: &Work, run: RunId, path: Opti
             test(&work.artifact, &batches)?;
         }
         let piece = query.windows.map_or(TimeRange::ALL, |(start, end)| TimeRange { start, end });
-        batches.iter().try_for_each(|batch| sink.push(batch, piece))?;
+        batches.into_iter().try_for_each(|batch| sink.push(&batch, piece))?;
     }
     let mut rows = sink.finish(work)?;
     if let (Rows::Plain(rows), Some(Path::Keys(keys))) = (&mut rows, path) {
-        rows.retain(|row| keys.rows.contains(&row.key));
+        rows.retain(|key| keys.rows.contains(key));
     }
     Ok(Computed { rows, rows_read, rows_given })
 }
@@ -183,12 +183,15 @@ impl<'a> Sink<'a> {
 
     fn finish(self, work: &Work) -> Result<Rows> {
         Ok(match (self, &work.artifact.strategy) {
-            (Self::Plain(rows), _) => Rows::Plain(rows.finish()),
+            (Self::Plain(rows), _) => Rows::Plain(rows.finish()?),
             // Without windows a key has one part, which is its row.
             (Self::Parts(parts), Strategy::Merge(rules)) if work.artifact.window.is_none() => {
                 let fold = Fold { table: &work.table, rules };
-                let row = |(key, parts): (Bytes, Parts)| Ok(OutputRow { key, cells: fold.fold(&parts)?, time: None });
-                Rows::Plain(parts.finish()?.into_iter().map(row).collect::<Result<_>>()?)
+                let mut rows = Output::default();
+                for (key, parts) in &parts.finish()? {
+                    rows.push(OutputRow { key, cells: &OutputCell::pack(&fold.fold(parts)?), time: Micros::default() });
+                }
+                Rows::Plain(rows)
             }
             (Self::Parts(parts), _) => Rows::Parts(parts.finish()?),
         })

@@ -2,11 +2,11 @@
 
 use super::Runner;
 use super::alike::alike;
-use super::difference::key_text;
 use super::outbox::windows_json;
 use super::records::holds;
 use super::stored::StoredRow;
 use crate::cluster::Cluster;
+use crate::rows::arrow::key_text;
 use crate::rows::json::{JsonRows, Shape};
 use bytes::Bytes;
 use common::catalog::Catalog;

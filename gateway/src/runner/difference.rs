@@ -2,26 +2,34 @@
 
 use super::records::{Item, holds};
 use super::stored::{StoredRow, checksum};
-use crate::rows::arrow::OutputRow;
-use common::row::{Mutation, Row, RowMutation};
+use crate::rows::arrow::{Output, OutputCell, OutputRow, key_text};
+use common::edit::RowEdit;
+use common::row::Row;
 use common::schema::Table;
 use common::time::Micros;
 use common::version::RangeSet;
 use common::{Error, Result};
 use derived::document::OutputWindow;
-use std::cmp::Ordering;
-use std::iter::Peekable;
-use std::vec::IntoIter;
 
 /// What to stage, and what it replaces.
 #[derive(Debug, Default)]
 pub struct Difference {
-    /// In key order.
-    pub mutations: Vec<RowMutation>,
+    /// [Packed](RowEdit::pack), in key order.
+    pub edits: Vec<u8>,
+    /// How many these are.
+    pub changed: u64,
     /// Rows (merge: parts) that the windows held before.
     pub before: Vec<Item>,
     /// Those they hold afterwards.
     pub after: Vec<Item>,
+}
+
+impl Difference {
+    /// Adds the edit of a row behind all so far.
+    pub fn push(&mut self, edit: RowEdit<'_>) {
+        edit.pack(&mut self.edits);
+        self.changed += 1;
+    }
 }
 
 /// Which rows of its table a run computes anew.
@@ -38,22 +46,15 @@ pub struct Comparison<'a> {
     table: &'a Table,
     scope: Scope<'a>,
     timestamp: Micros,
-    output: Peekable<IntoIter<OutputRow>>,
+    output: &'a Output,
     found: Difference,
 }
 
 impl<'a> Comparison<'a> {
     /// `output` is sorted by key; changed cells get `timestamp`, or the time of their row where rows are dropped by their age.
-    ///
-    /// # Errors
-    /// `InvalidArgument` if two output rows have one key.
-    pub fn new(table: &'a Table, scope: Scope<'a>, output: Vec<OutputRow>, timestamp: Micros) -> Result<Self> {
-        if let Some(pair) = output.windows(2).find(|pair| pair[0].key == pair[1].key) {
-            return Err(Error::invalid(format!("table '{}': two rows have the key ({})", table.name, key_text(table, &pair[0].key))));
-        }
-        let item = |r: &OutputRow| Item { time: r.time.unwrap_or_default(), checksum: checksum(&r.key, &r.cells) };
-        let found = Difference { after: output.iter().map(item).collect(), ..Difference::default() };
-        Ok(Self { table, scope, timestamp, output: output.into_iter().peekable(), found })
+    #[must_use]
+    pub fn new(table: &'a Table, scope: Scope<'a>, output: &'a Output, timestamp: Micros) -> Self {
+        Self { table, scope, timestamp, output, found: Difference::default() }
     }
 
     /// Takes the table's next row.
@@ -62,21 +63,22 @@ impl<'a> Comparison<'a> {
     /// `InvalidArgument` if the output has a row of the same key, but this one lies in a window that is not computed.
     pub fn stored(&mut self, row: Row) -> Result<()> {
         let stored = StoredRow::of(self.table, row);
-        self.insert_below(&stored.key);
+        self.insert_while(|key| key < stored.key.as_ref());
         let time = match self.scope {
             Scope::Whole => Micros::default(),
             Scope::Windows(_, window) => stored.time(self.table, window)?,
         };
-        let computed = self.output.next_if(|next| next.key == stored.key);
+        let computed = self.next_if(|key| key == stored.key);
         if let Scope::Windows(windows, _) = self.scope
             && !holds(windows, time)
         {
             return if computed.is_some() { Err(self.elsewhere(&stored, time)) } else { Ok(()) };
         }
-        self.found.before.push(Item { time, checksum: checksum(&stored.key, &stored.shown) });
+        let shown = OutputCell::pack(&stored.shown);
+        self.found.before.push(Item { time, checksum: checksum(&stored.key, &shown) });
         match computed {
-            None => self.found.mutations.push(RowMutation { key: stored.key, mutations: vec![Mutation::DeleteRow] }),
-            Some(new) if new.cells != stored.shown => self.put(new),
+            None => self.found.push(RowEdit::delete(&stored.key)),
+            Some(new) if new.cells != shown => self.put(new, true),
             Some(_) => {}
         }
         Ok(())
@@ -85,23 +87,30 @@ impl<'a> Comparison<'a> {
     /// All that differs.
     #[must_use]
     pub fn finish(mut self) -> Difference {
-        while let Some(new) = self.output.next() {
-            self.put(new);
-        }
+        self.insert_while(|_| true);
         self.found
     }
 
-    fn insert_below(&mut self, key: &[u8]) {
-        while let Some(new) = self.output.next_if(|next| next.key.as_ref().cmp(key) == Ordering::Less) {
-            self.put(new);
+    fn insert_while(&mut self, is_new: impl Fn(&[u8]) -> bool) {
+        while let Some(new) = self.next_if(&is_new) {
+            self.put(new, false);
         }
     }
 
-    /// The cells of rows that are dropped by their age carry their time.
-    fn put(&mut self, row: OutputRow) {
+    /// Takes the output's next row, if its key is wanted.
+    fn next_if(&mut self, wanted: impl Fn(&[u8]) -> bool) -> Option<OutputRow<'a>> {
+        let row = self.output.get(self.found.after.len()).filter(|row| wanted(row.key))?;
+        self.found.after.push(Item { time: row.time, checksum: checksum(row.key, row.cells) });
+        Some(row)
+    }
+
+    /// A new row deletes nothing: scans have to judge each row with a delete by itself. The cells of rows that are dropped by their age
+    /// carry their time.
+    fn put(&mut self, row: OutputRow<'_>, replaces: bool) {
         let ages = matches!(self.scope, Scope::Windows(_, window) if window.keep.is_some());
-        let timestamp = row.time.filter(|_| ages).unwrap_or(self.timestamp);
-        self.found.mutations.push(row.replace(timestamp));
+        let timestamp = if ages { row.time } else { self.timestamp };
+        // What its age hides now would show again in a table that is then kept for longer.
+        self.found.push(RowEdit { key: row.key, clears: replaces || ages, deletes: &[], sets: row.cells, timestamp });
     }
 
     fn elsewhere(&self, stored: &StoredRow, time: Micros) -> Error {
@@ -110,15 +119,6 @@ impl<'a> Comparison<'a> {
             self.table.name,
             key_text(self.table, &stored.key)
         ))
-    }
-}
-
-/// A row key as people read it.
-pub(super) fn key_text(table: &Table, key: &[u8]) -> String {
-    let shown: Vec<_> = table.key.iter().filter(|p| !p.hidden).map(|p| p.name.as_str()).collect();
-    match table.key_schema().decode(key) {
-        Ok(values) => crate::rows::arrow::describe(&shown, &values),
-        Err(_) => format!("{key:02x?}"),
     }
 }
 

@@ -1,5 +1,6 @@
 use super::*;
-use common::ids::{FamilyId, TableId};
+use common::edit::EditCell;
+use common::ids::TableId;
 use common::row::Cell;
 use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, TableKind, TableSpec};
 use common::value::{Value, ValueType};
@@ -27,50 +28,44 @@ fn table() -> Table {
     Table::create(TableId(1), TableKind::Derived, spec).unwrap()
 }
 
-fn output(table: &Table, id: i64, (at, n): (i64, i64)) -> OutputRow {
+fn stored(table: &Table, id: i64, (at, n): (i64, i64)) -> Row {
     let cell = |name: &str, value: Value| {
         let column = table.column(name).unwrap();
-        crate::rows::arrow::OutputCell { family: column.family, qualifier: column.stored(), value: value.to_cell() }
+        Cell { family: column.family, qualifier: column.stored(), timestamp: Micros(5), value: value.to_cell() }
     };
-    OutputRow {
-        key: table.key_schema().encode(&[Some(Value::Int64(id))]).unwrap(),
-        cells: vec![cell("at", Value::Timestamp(Micros(at))), cell("n", Value::Int64(n))],
-        time: Some(Micros(at)),
-    }
-}
-
-fn stored(row: OutputRow) -> Row {
-    let cell = |c: crate::rows::arrow::OutputCell| Cell { family: c.family, qualifier: c.qualifier, timestamp: Micros(5), value: c.value };
-    Row { key: row.key, cells: row.cells.into_iter().map(cell).collect() }
+    let key = table.key_schema().encode(&[Some(Value::Int64(id))]).unwrap();
+    Row { key, cells: vec![cell("at", Value::Timestamp(Micros(at))), cell("n", Value::Int64(n))] }
 }
 
 fn compare(scope: Scope, base: &Model, new: &Model) -> Result<Difference> {
-    let table = table();
-    let rows = new.iter().map(|(id, v)| output(&table, *id, *v)).collect();
-    let mut comparison = Comparison::new(&table, scope, rows, Micros(9))?;
-    base.iter().try_for_each(|(id, v)| comparison.stored(stored(output(&table, *id, *v))))?;
+    let (table, mut output) = (table(), Output::default());
+    for (id, values) in new {
+        let row = StoredRow::of(&table, stored(&table, *id, *values));
+        output.push(OutputRow { key: &row.key, cells: &OutputCell::pack(&row.shown), time: Micros(values.0) });
+    }
+    let mut comparison = Comparison::new(&table, scope, &output, Micros(9));
+    base.iter().try_for_each(|(id, v)| comparison.stored(stored(&table, *id, *v)))?;
     Ok(comparison.finish())
 }
 
-/// What a table holds after mutations that each replace or delete a row.
-fn apply(base: &Model, mutations: &[RowMutation]) -> Model {
-    let table = table();
-    let mut rows: BTreeMap<_, _> = base.iter().map(|(id, v)| (output(&table, *id, *v).key, (*id, *v))).collect();
-    for m in mutations {
-        assert_eq!(m.mutations[0], Mutation::DeleteRow);
-        let value = |at: usize| match &m.mutations[at] {
-            Mutation::Set { value, family: FamilyId(1), .. } => i64::from_be_bytes(value.as_ref().try_into().unwrap()),
-            other => panic!("{other:?}"),
-        };
-        let Some(Value::Int64(id)) = table.key_schema().decode(&m.key).unwrap()[0] else { panic!("key") };
-        match m.mutations.len() {
-            1 => assert!(rows.remove(&m.key).is_some(), "deletes what is not there"),
-            _ => {
-                assert_ne!(rows.insert(m.key.clone(), (id, (value(1), value(2)))), Some((id, (value(1), value(2)))), "writes what is there")
-            }
+fn edits(found: &Difference) -> Vec<RowEdit<'_>> {
+    RowEdit::unpack(&found.edits).map(Result::unwrap).collect()
+}
+
+/// What a table holds after edits that each insert, replace or delete a row.
+fn apply(base: &Model, found: &Difference) -> Model {
+    let mut rows = base.clone();
+    for edit in edits(found) {
+        let Some(Value::Int64(id)) = table().key_schema().decode(edit.key).unwrap()[0] else { panic!("key") };
+        let old = rows.remove(&id);
+        assert_eq!(edit.clears, old.is_some(), "what is there is deleted, and nothing else");
+        let values: Vec<_> = EditCell::unpack(edit.sets).map(|cell| i64::from_be_bytes(cell.unwrap().value.try_into().unwrap())).collect();
+        if let [at, n] = values[..] {
+            rows.insert(id, (at, n));
         }
+        assert_ne!(old.as_ref(), rows.get(&id), "an edit changes something");
     }
-    rows.into_values().collect()
+    rows
 }
 
 fn models() -> impl Strategy<Value = Model> {
@@ -81,8 +76,8 @@ proptest! {
     #[test]
     fn applying_the_difference_gives_the_output(base in models(), new in models()) {
         let found = compare(Scope::Whole, &base, &new).unwrap();
-        prop_assert!(found.mutations.is_sorted_by(|a, b| a.key < b.key));
-        prop_assert_eq!(apply(&base, &found.mutations), new);
+        prop_assert!(edits(&found).is_sorted_by(|a, b| a.key < b.key));
+        prop_assert_eq!(apply(&base, &found), new);
     }
 
     #[test]
@@ -94,7 +89,7 @@ proptest! {
         let found = compare(Scope::Windows(&windows, &by_time()), &base, &new).unwrap();
         let mut want = outside;
         want.extend(new.clone());
-        prop_assert_eq!(apply(&base, &found.mutations), want);
+        prop_assert_eq!(apply(&base, &found), want);
         prop_assert_eq!(found.after.len(), new.len());
     }
 }
@@ -103,16 +98,8 @@ proptest! {
 fn an_equal_output_stages_nothing() {
     let rows: Model = [(1, (5, 2)), (2, (6, 0))].into();
     let found = compare(Scope::Whole, &rows, &rows).unwrap();
-    assert!(found.mutations.is_empty());
+    assert!(found.edits.is_empty());
     assert_eq!(found.before.iter().map(|i| i.checksum).collect::<Vec<_>>(), found.after.iter().map(|i| i.checksum).collect::<Vec<_>>());
-}
-
-#[test]
-fn two_rows_with_one_key_fail_and_are_named() {
-    let table = table();
-    let rows = vec![output(&table, 7, (1, 1)), output(&table, 7, (2, 2))];
-    let error = Comparison::new(&table, Scope::Whole, rows, Micros(0)).err().unwrap();
-    assert!(error.message.contains("(id = 7)"), "{error}");
 }
 
 #[test]
@@ -128,7 +115,6 @@ fn rows_that_go_by_their_age_are_as_old_as_their_time() {
     let aging = OutputWindow { keep: Some(std::time::Duration::from_secs(1)), ..by_time() };
     for (window, want) in [(by_time(), 9), (aging, 5)] {
         let found = compare(Scope::Windows(&windows, &window), &Model::new(), &[(1, (5, 0))].into()).unwrap();
-        let Mutation::Set { timestamp, .. } = found.mutations[0].mutations[1] else { panic!("{found:?}") };
-        assert_eq!(timestamp, Some(Micros(want)));
+        assert_eq!(edits(&found)[0].timestamp, Micros(want));
     }
 }

@@ -4,17 +4,17 @@
 
 use super::base::{Base, MAX_KEYS};
 use super::compute::{Computed, Rows, compute};
-use super::difference::{Comparison, Difference, Scope, key_text};
+use super::difference::{Comparison, Difference, Scope};
 use super::keys::{self, Path};
 use super::merge::PartsComparison;
 use super::parts::Fold;
 use super::records::{self, WindowRecord};
 use super::size::LARGE_AT_ONCE;
 use super::stages::Stages;
-use super::staging;
 use super::unique;
 use super::work::Work;
 use crate::cluster::Cluster;
+use crate::rows::arrow::key_text;
 use crate::sql::{Sql, plan_briefly, plan_for_run};
 use common::catalog::RunRecord;
 use common::ids::Seq;
@@ -24,7 +24,6 @@ use common::{Error, Result};
 use derived::document::Strategy;
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Does works in this process.
@@ -67,10 +66,10 @@ impl Maker {
         (record.rows_in, record.rows_out) = (computed.rows_read, computed.rows_given);
         stages.next(record.rows_out, "compare");
         let found = difference(&base, work, computed, path, record.started_at).await?;
-        record.rows_changed = found.mutations.len() as u64;
+        record.rows_changed = found.changed;
         unique::check(&base, &work.artifact.tests, &found).await?;
         // A first version is given even to an empty table: then it counts as computed.
-        let changed = !found.mutations.is_empty() || base.version == Seq::ZERO;
+        let changed = found.changed > 0 || base.version == Seq::ZERO;
         if changed {
             stages.next(record.rows_changed, "stage");
             stage(&base, work, found, path.is_some_and(Path::is_partial), record).await?;
@@ -84,12 +83,12 @@ async fn difference(base: &Base<'_>, work: &Work, computed: Computed, path: Opti
     let window = work.artifact.window.as_ref();
     match computed.rows {
         Rows::Plain(rows) => {
-            let given: BTreeSet<_> = rows.iter().map(|r| r.key.clone()).collect();
+            let given = || rows.rows().map(|row| row.key.to_vec().into()).collect();
             let scope = window.map_or(Scope::Whole, |w| Scope::Windows(&windows, w));
-            let mut comparison = Comparison::new(&work.table, scope, rows, at)?;
+            let mut comparison = Comparison::new(&work.table, scope, &rows, at);
             match path {
                 Some(Path::Keys(keys)) => each(base.rows_of(&keys.rows), |row| comparison.stored(row)).await?,
-                Some(Path::Appended(_)) => each(base.rows_of(&given), |row| Err(appended_before(work, &row.key))).await?,
+                Some(Path::Appended(_)) => each(base.rows_of(&given()), |row| Err(appended_before(work, &row.key))).await?,
                 // There is nothing to compare with.
                 _ if work.first && window.is_some_and(|w| base.has_time_in_key(w)) => {}
                 _ => each(base.rows(window.map(|w| (w, &windows))), |row| comparison.stored(row)).await?,
@@ -114,15 +113,12 @@ async fn difference(base: &Base<'_>, work: &Work, computed: Computed, path: Opti
 async fn stage(base: &Base<'_>, work: &Work, found: Difference, partial: bool, record: &RunRecord) -> Result<()> {
     let (run, at) = (record.run, record.started_at);
     let old = if work.first { Vec::new() } else { base.records(&work.windows()).await? };
-    let mut rows = match partial {
-        true => records::carry_on(&work.table, &old, (&found.before, &found.after), (run, &work.fingerprint), at)?,
-        false => {
-            let new = WindowRecord::of(run, work.windows(), &work.fingerprint, &found.after);
-            records::update(&work.table, old, &found.before, &new, at)?
-        }
-    };
-    rows.extend(found.mutations);
-    staging::stage(base.cluster, &work.table, run, rows).await
+    let new = WindowRecord::of(run, work.windows(), &work.fingerprint, &found.after);
+    let changed = if partial { records::carry_on(old, &found.before, new) } else { records::update(old, &found.before, new) };
+    let mut edits = found.edits;
+    // Hidden rows lie before all others.
+    edits.splice(..0, records::edits(&work.table, changed, at)?);
+    base.cluster.stage(&work.table, run, &edits).await
 }
 
 fn appended_before(work: &Work, key: &[u8]) -> Error {

@@ -8,10 +8,11 @@ use super::records::{Item, holds};
 use super::stored::{StoredRow, checksum};
 use crate::rows::arrow::OutputCell;
 use bytes::Bytes;
+use common::edit::RowEdit;
 use common::ids::FamilyId;
-use common::row::{Mutation, Row, RowMutation};
+use common::row::Row;
 use common::schema::{StoredQualifier, Table};
-use common::time::{Micros, TimeRange};
+use common::time::Micros;
 use common::version::RangeSet;
 use common::{Error, Result};
 use derived::fold::Part;
@@ -86,7 +87,10 @@ impl<'a> PartsComparison<'a> {
 
     fn compare(&mut self, key: Bytes, old: &Parts, computed: Parts, shown: &[OutputCell]) -> Result<()> {
         let (before, kept): (Parts, Parts) = old.iter().map(|(w, p)| (*w, p.clone())).partition(|(w, _)| holds(self.windows, *w));
-        let item = |(window, part): (&Micros, &Bytes)| Item { time: *window, checksum: checksum(&key, &[self.cell(*window, part)]) };
+        let item = |(window, part): (&Micros, &Bytes)| Item {
+            time: *window,
+            checksum: checksum(&key, &OutputCell::pack(&[self.cell(*window, part)])),
+        };
         let (items_before, items_after): (Vec<_>, Vec<_>) = (before.iter().map(item).collect(), computed.iter().map(item).collect());
         self.found.before.extend(items_before);
         self.found.after.extend(items_after);
@@ -95,31 +99,28 @@ impl<'a> PartsComparison<'a> {
         }
         let mut parts = kept;
         parts.extend(computed);
-        let mutations = match parts.is_empty() {
-            true => vec![Mutation::DeleteRow],
-            false => self.rewrite(old, &parts, shown)?,
-        };
-        self.found.mutations.push(RowMutation { key, mutations });
-        Ok(())
+        if parts.is_empty() {
+            self.found.push(RowEdit::delete(&key));
+            return Ok(());
+        }
+        self.rewrite(&key, old, &parts, shown)
     }
 
-    /// Changes only what differs. Each set cell is deleted first, as an older one may bear a later timestamp.
-    fn rewrite(&self, old: &Parts, new: &Parts, shown: &[OutputCell]) -> Result<Vec<Mutation>> {
+    /// Changes only what differs. Each set cell of a row that is there is deleted first, as an older one may bear a later timestamp.
+    fn rewrite(&mut self, key: &[u8], old: &Parts, new: &Parts, shown: &[OutputCell]) -> Result<()> {
         let changed = new.iter().filter(|(w, p)| old.get(w) != Some(p)).map(|(w, p)| self.cell(*w, p));
         let gone = old.keys().filter(|w| !new.contains_key(w)).map(|w| self.cell(*w, &Bytes::new()));
         let folded = self.fold.fold(new)?;
         let same = |list: &[OutputCell], c: &OutputCell| list.binary_search(c).is_ok();
         let sets: Vec<_> = folded.iter().filter(|c| !same(shown, c)).cloned().chain(changed).collect();
         let outdated = shown.iter().filter(|c| !same(&folded, c)).cloned().chain(gone);
-        let mut mutations: Vec<_> = sets.iter().cloned().chain(outdated).map(delete).collect();
-        mutations.sort_by(|a, b| column_of(a).cmp(&column_of(b)));
-        mutations.dedup();
-        mutations.extend(sets.into_iter().map(|c| self.set(c)));
-        Ok(mutations)
-    }
-
-    fn set(&self, cell: OutputCell) -> Mutation {
-        Mutation::Set { family: cell.family, qualifier: cell.qualifier, timestamp: Some(self.timestamp), value: cell.value }
+        let replaced = sets.iter().filter(|_| !old.is_empty()).cloned();
+        let mut deletes: Vec<_> = replaced.chain(outdated).map(|c| OutputCell { value: Bytes::new(), ..c }).collect();
+        deletes.sort();
+        deletes.dedup();
+        let (deletes, sets) = (&OutputCell::pack(&deletes), &OutputCell::pack(&sets));
+        self.found.push(RowEdit { key, clears: false, deletes, sets, timestamp: self.timestamp });
+        Ok(())
     }
 
     fn cell(&self, window: Micros, part: &Bytes) -> OutputCell {
@@ -129,19 +130,6 @@ impl<'a> PartsComparison<'a> {
     fn parts_of(&self, stored: &StoredRow) -> Result<Parts> {
         let parts = stored.hidden.iter().filter(|c| c.family == self.family);
         parts.map(|c| Ok((window_of(&c.qualifier)?, c.value.clone()))).collect()
-    }
-}
-
-fn delete(cell: OutputCell) -> Mutation {
-    Mutation::DeleteColumn { family: cell.family, qualifier: cell.qualifier, timestamps: TimeRange::ALL }
-}
-
-fn column_of(mutation: &Mutation) -> Option<(FamilyId, &Bytes)> {
-    match mutation {
-        Mutation::Set { family, qualifier, .. }
-        | Mutation::Combine { family, qualifier, .. }
-        | Mutation::DeleteColumn { family, qualifier, .. } => Some((*family, qualifier)),
-        Mutation::DeleteFamily { .. } | Mutation::DeleteRow => None,
     }
 }
 

@@ -1,6 +1,6 @@
 use super::*;
 use common::ids::TableId;
-use common::row::Cell;
+use common::row::{Cell, Mutation};
 use common::schema::{ColumnSpec, DATA_FAMILY, FamilySpec, KeyPartSpec, TableKind, TableSpec};
 use common::value::{Value, ValueType};
 use proptest::prelude::*;
@@ -57,8 +57,8 @@ fn key(table: &Table, id: u8) -> Bytes {
     table.key_schema().encode(&[Some(Value::Int64(id.into()))]).unwrap()
 }
 
-fn apply(rows: &mut Stored, changes: Vec<RowMutation>) {
-    for change in changes {
+fn apply(rows: &mut Stored, edits: Vec<u8>) {
+    for change in common::edit::mutations(&edits.into()).map(Result::unwrap) {
         let row = rows.entry(change.key.clone()).or_default();
         for mutation in change.mutations {
             match mutation {
@@ -108,8 +108,8 @@ proptest! {
         }
         let found = comparison.finish().unwrap();
         let unchanged = rows == stored(&table, &want);
-        prop_assert_eq!(found.mutations.is_empty(), unchanged);
-        apply(&mut rows, found.mutations);
+        prop_assert_eq!(found.changed == 0, unchanged);
+        apply(&mut rows, found.edits);
         prop_assert_eq!(rows, stored(&table, &want));
     }
 }

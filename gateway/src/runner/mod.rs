@@ -1,7 +1,7 @@
 //! The runner: keeps derived tables equal to their SQL over their inputs.
 //!
 //! Everything durable about a derived table is in the catalog and in the table itself; a runner can be stopped at any
-//! moment and another one, or several at once, go on. Parts, one way: `query`, `stored`, `records`, `staging`, `failures`, `failing`,
+//! moment and another one, or several at once, go on. Parts, one way: `query`, `stored`, `records`, `failures`, `failing`,
 //! `work` → `difference`, `merge`, `narrow` → `parts`, `base` → `unique`, `changes`, `claims`, `touched` → `appended` → `keys`, `leads` →
 //! `compute` (`rehearsal`: without a cluster), `stages` → `make` → `worker` → `place` → `execute`, `compiled`, `earliest` → `looks` → `facts`, `alerts`,
 //! `backfill` → `status`, `cursors`, `schedules`, `size`, `turn`, `waited` → `shared` → `pinning` → `scheduler`, `outbox` → `notify`,
@@ -52,7 +52,6 @@ mod seeds;
 mod shared;
 mod size;
 mod stages;
-mod staging;
 mod status;
 mod stored;
 #[cfg(test)]

@@ -10,9 +10,10 @@
 //! of a run without an end in time lies under `HIDDEN_PREFIX 'w' run`, where each run looks too.
 
 use bytes::Bytes;
+use common::edit::{EditCell, RowEdit};
 use common::ids::RunId;
 use common::key::{KeyRange, prefix_end};
-use common::row::{Mutation, Row, RowMutation};
+use common::row::Row;
 use common::schema::{HIDDEN_PREFIX, StoredQualifier, Table};
 use common::time::Micros;
 use common::version::RangeSet;
@@ -61,16 +62,28 @@ impl WindowRecord {
         Self { key: key(run, &windows), run, windows, fingerprint: fingerprint.into(), rows: items.len() as u64, checksum }
     }
 
-    fn put(&self, table: &Table, timestamp: Micros) -> Result<RowMutation> {
-        let value = serde_json::to_vec(self).map_err(|e| Error::internal(format!("a window record does not encode: {e}")))?;
-        let qualifier = StoredQualifier::Named(Bytes::from_static(QUALIFIER)).encode();
-        let set = Mutation::Set { family: table.marker_family(), qualifier, timestamp: Some(timestamp), value: value.into() };
-        Ok(RowMutation { key: self.key.clone(), mutations: vec![Mutation::DeleteRow, set] })
+    /// Appends the edit that puts it in the place of what its row holds; one without windows is deleted.
+    fn pack(&self, table: &Table, timestamp: Micros, out: &mut Vec<u8>) -> Result<()> {
+        let mut sets = Vec::new();
+        if !self.windows.is_empty() {
+            let value = &serde_json::to_vec(self).map_err(|e| Error::internal(format!("a window record does not encode: {e}")))?;
+            let qualifier = &StoredQualifier::Named(Bytes::from_static(QUALIFIER)).encode();
+            EditCell { family: table.marker_family(), qualifier, value }.pack(&mut sets);
+        }
+        RowEdit { sets: &sets, timestamp, ..RowEdit::delete(&self.key) }.pack(out);
+        Ok(())
     }
+}
 
-    fn delete(&self) -> RowMutation {
-        RowMutation { key: self.key.clone(), mutations: vec![Mutation::DeleteRow] }
-    }
+/// The edits that store these records, packed in key order.
+///
+/// # Errors
+/// `Internal` if a record does not encode.
+pub fn edits(table: &Table, mut records: Vec<WindowRecord>, timestamp: Micros) -> Result<Vec<u8>> {
+    records.sort_by(|a, b| a.key.cmp(&b.key));
+    let mut edits = Vec::new();
+    records.iter().try_for_each(|record| record.pack(table, timestamp, &mut edits))?;
+    Ok(edits)
 }
 
 /// Where a derived table keeps the records of all runs that made some of these windows, and few others.
@@ -118,12 +131,10 @@ pub fn decode(row: &Row) -> Result<WindowRecord> {
     Ok(WindowRecord { key: row.key.clone(), ..record })
 }
 
-/// The hidden rows to stage along with a run that made `new`, in place of `replaced` items of `old` records, which are at least
+/// The records to stage along with a run that made `new`, in place of `replaced` items of `old` records, which are at least
 /// those of its windows.
-///
-/// # Errors
-/// `Internal` if a record does not encode.
-pub fn update(table: &Table, old: Vec<WindowRecord>, replaced: &[Item], new: &WindowRecord, timestamp: Micros) -> Result<Vec<RowMutation>> {
+#[must_use]
+pub fn update(old: Vec<WindowRecord>, replaced: &[Item], new: WindowRecord) -> Vec<WindowRecord> {
     let mut changes = Vec::new();
     for mut record in old {
         let kept = record.windows.subtract(&new.windows);
@@ -135,38 +146,25 @@ pub fn update(table: &Table, old: Vec<WindowRecord>, replaced: &[Item], new: &Wi
             record.checksum = record.checksum.wrapping_sub(item.checksum);
         }
         record.windows = kept;
-        changes.push(match record.windows.is_empty() {
-            true => record.delete(),
-            false => record.put(table, timestamp)?,
-        });
+        changes.push(record);
     }
-    changes.push(new.put(table, timestamp)?);
-    changes.sort_by(|a, b| a.key.cmp(&b.key));
-    Ok(changes)
+    changes.push(new);
+    changes
 }
 
-/// The hidden rows to stage along with a run that made only some keys of a table without windows anew: its record takes
+/// The records to stage along with a run that made only some keys of a table without windows anew: its record takes
 /// the place of all `old` ones, which together describe what was there before.
-///
-/// # Errors
-/// `Internal` if a record does not encode.
-pub fn carry_on(
-    table: &Table,
-    old: &[WindowRecord],
-    (before, after): (&[Item], &[Item]),
-    (run, fingerprint): (RunId, &str),
-    timestamp: Micros,
-) -> Result<Vec<RowMutation>> {
-    let mut new = WindowRecord::of(run, RangeSet::all(), fingerprint, after);
-    for record in old {
+#[must_use]
+pub fn carry_on(mut old: Vec<WindowRecord>, before: &[Item], mut new: WindowRecord) -> Vec<WindowRecord> {
+    for record in &mut old {
+        record.windows = RangeSet::empty();
         new.rows += record.rows;
         new.checksum = new.checksum.wrapping_add(record.checksum);
     }
     new.rows = new.rows.saturating_sub(before.len() as u64);
     new.checksum = before.iter().fold(new.checksum, |sum, item| sum.wrapping_sub(item.checksum));
-    let mut changes: Vec<_> = old.iter().map(WindowRecord::delete).chain([new.put(table, timestamp)?]).collect();
-    changes.sort_by(|a, b| a.key.cmp(&b.key));
-    Ok(changes)
+    old.push(new);
+    old
 }
 
 /// Whether an instant lies in a set.

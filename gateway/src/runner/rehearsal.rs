@@ -131,7 +131,7 @@ impl<'a> Sink<'a> {
     /// Keys and cells as readers see them.
     fn finish(self, artifact: &Artifact, table: &Table) -> Result<Vec<(Bytes, Vec<OutputCell>)>> {
         match self {
-            Self::Plain(rows) => Ok(rows.finish().into_iter().map(|row| (row.key, row.cells)).collect()),
+            Self::Plain(rows) => rows.finish()?.rows().map(|row| Ok((row.key.to_vec().into(), OutputCell::unpack(row.cells)?))).collect(),
             Self::Parts(parts) => {
                 let Strategy::Merge(rules) = &artifact.strategy else { return Err(Error::internal("parts of no merge")) };
                 let fold = Fold { table, rules };

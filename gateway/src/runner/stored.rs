@@ -2,6 +2,7 @@
 
 use crate::rows::arrow::{OutputCell, hash_of, instant};
 use bytes::Bytes;
+use common::edit::EditCell;
 use common::ids::FamilyId;
 use common::row::{Cell, Row};
 use common::schema::Table;
@@ -51,10 +52,10 @@ impl StoredRow {
     }
 }
 
-/// What a window record's checksum adds up: a digest of a key with its cells.
+/// What a window record's checksum adds up: a digest of a key with its packed cells.
 #[must_use]
-pub fn checksum(key: &[u8], cells: &[OutputCell]) -> u64 {
-    let whole = OutputCell { family: FamilyId(0), qualifier: Bytes::copy_from_slice(key), value: Bytes::copy_from_slice(&hash_of(cells)) };
-    let [a, b, c, d, e, f, g, h, ..] = hash_of(std::slice::from_ref(&whole));
+pub fn checksum(key: &[u8], cells: &[u8]) -> u64 {
+    let whole = EditCell { family: FamilyId(0), qualifier: key, value: &hash_of(EditCell::unpack(cells).flatten()) };
+    let [a, b, c, d, e, f, g, h, ..] = hash_of([whole]);
     u64::from_be_bytes([a, b, c, d, e, f, g, h])
 }

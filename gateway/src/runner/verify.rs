@@ -9,6 +9,7 @@ use super::outbox::windows_json;
 use super::records::WindowRecord;
 use super::stored::{StoredRow, checksum};
 use crate::cluster::Cluster;
+use crate::rows::arrow::OutputCell;
 use common::catalog::Definition;
 use common::environment::NEXT;
 use common::ids::FamilyId;
@@ -146,11 +147,11 @@ impl Sums {
         let stored = StoredRow::of(table, row);
         let Some(family) = parts else {
             let time = window.map_or(Ok(Micros::default()), |w| stored.time(table, w))?;
-            self.take(time, checksum(&stored.key, &stored.shown));
+            self.take(time, checksum(&stored.key, &OutputCell::pack(&stored.shown)));
             return Ok(());
         };
         for part in stored.hidden.iter().filter(|c| c.family == family) {
-            self.take(super::merge::window_of(&part.qualifier)?, checksum(&stored.key, std::slice::from_ref(part)));
+            self.take(super::merge::window_of(&part.qualifier)?, checksum(&stored.key, &OutputCell::pack(std::slice::from_ref(part))));
         }
         Ok(())
     }

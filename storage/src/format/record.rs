@@ -103,6 +103,15 @@ pub enum LogBody {
         /// What the next manifest says of them.
         sstables: Vec<SstableRef>,
     },
+    /// SSTables that were written before hold rows of a run, not yet published.
+    StageSstables {
+        /// The run.
+        run: RunId,
+        /// Counts the run's parts at this tablet.
+        part: u32,
+        /// They get their seq when the run is applied.
+        sstables: Vec<SstableRef>,
+    },
 }
 
 /// A request whose repetition gets this result.

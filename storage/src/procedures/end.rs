@@ -52,7 +52,8 @@ impl Procedures {
         // The list first: what appears in a manifest later was not an orphan.
         let there = self.objects(tablet).await?;
         let manifest = self.manifest(tablet).await?;
-        let named: BTreeSet<_> = manifest.sstables.iter().map(|s| s.name).collect();
+        let staged = manifest.staged.iter().flat_map(|run| &run.sstables);
+        let named: BTreeSet<_> = manifest.sstables.iter().chain(staged).map(|s| s.name).collect();
         // Until recovery is done the log of an earlier epoch may name what it ingested.
         let recovered = if manifest.log_from == NO_SEGMENT { manifest.epoch } else { manifest.log_epoch.min(manifest.epoch) };
         let orphans: Vec<_> = there.into_iter().filter(|name| name.epoch < recovered && !named.contains(name)).collect();

@@ -104,7 +104,9 @@ impl Inner {
 
     fn is_needed(&self, record: &LogRecord, flushed: Seq) -> bool {
         match &record.body {
-            LogBody::Stage { run, .. } | LogBody::DropStaged { run } => lock(&self.queue).staged.has_run(*run),
+            LogBody::Stage { run, .. } | LogBody::StageSstables { run, .. } | LogBody::DropStaged { run } => {
+                lock(&self.queue).staged.has_run(*run)
+            }
             _ => record.last > flushed,
         }
     }

@@ -2,13 +2,14 @@
 
 use super::inner::Inner;
 use super::queue::{Effect, Queue};
-use super::staging;
+use super::staging::Part;
 use super::validate::check_row;
-use crate::format::{LogBody, Rows, StoredRow};
+use crate::format::{LogBody, StoredRow};
 use crate::log::{Durable, EncodedRecords};
 use crate::sync::lock;
 use common::ids::{RunId, Seq};
 use common::row::RowMutation;
+use common::time::Micros;
 use common::{Error, Result};
 use std::sync::Arc;
 
@@ -25,7 +26,8 @@ impl Inner {
         }
         let estimate = rows.iter().map(RowMutation::weight).sum();
         self.shared.staged.admit(estimate, self.shared.config.write_patience).await?;
-        let submitted = self.submit_stage(run, part, rows);
+        let reduced = |timestamp| Part::Rows(rows.into_iter().map(|r| StoredRow::reduce(r, timestamp)).collect());
+        let submitted = self.submit_stage(run, part, reduced);
         // The budget now counts what is really kept.
         self.shared.staged.release(estimate);
         match submitted? {
@@ -34,19 +36,18 @@ impl Inner {
         }
     }
 
-    fn submit_stage(&self, run: RunId, part: u32, rows: Vec<RowMutation>) -> Result<Option<(u64, Durable)>> {
+    /// Hands a part to the log, as it is with the server's timestamp; `None` if it was staged before.
+    pub(super) fn submit_stage(&self, run: RunId, part: u32, content: impl FnOnce(Micros) -> Part) -> Result<Option<(u64, Durable)>> {
         let mut numbering = self.begin_numbering()?;
-        let known = |queue: &Queue| queue.staged.is_applied(run) || queue.staged.has_part(run, part) || queue.is_applying(run);
-        if known(&lock(&self.queue)) {
+        if lock(&self.queue).knows(run, part) {
             return Ok(None);
         }
         let timestamp = self.timestamp(&mut numbering);
-        let rows: Vec<_> = rows.into_iter().map(|r| StoredRow::reduce(r, timestamp)).collect();
-        let weight = staging::weight(&rows);
-        let body = LogBody::Stage { run, part, timestamp, rows: Rows::of(&rows, timestamp) };
-        let encoded = EncodedRecords::one(&self.record(Seq::ZERO, Seq::ZERO, body))?;
+        let content = content(timestamp);
+        let encoded = EncodedRecords::one(&self.record(Seq::ZERO, Seq::ZERO, content.record(run, part, timestamp)))?;
+        let weight = content.weight();
         self.shared.staged.take(weight);
-        Ok(Some(self.submit(&mut numbering, encoded, Effect::Stage { run, part, rows }, weight)))
+        Ok(Some(self.submit(&mut numbering, encoded, Effect::Stage { run, part, content }, weight)))
     }
 
     pub(super) async fn apply(self: &Arc<Self>, runs: &[(RunId, Seq)]) -> Result<()> {
@@ -88,7 +89,7 @@ impl Inner {
     }
 
     /// [`Self::settle`] in a task of its own: the caller may go away.
-    async fn settled(self: &Arc<Self>, ticket: u64, durable: Durable) -> Result<()> {
+    pub(super) async fn settled(self: &Arc<Self>, ticket: u64, durable: Durable) -> Result<()> {
         let this = self.clone();
         let settled = tokio::spawn(async move { this.settle(ticket, durable).await });
         settled.await.map_err(|e| Error::internal(format!("a write ended early: {e}")))?

@@ -127,7 +127,10 @@ impl Inner {
         {
             let queue = lock(&self.queue);
             next.applied_runs = queue.staged.applied_up_to(next.flushed);
-            next.staged = queue.staged.references();
+            // Those of an applied run stay named until they are listed: of an earlier epoch, the scrub would take them for orphans.
+            let waiting: Vec<_> = self.state().unlisted().filter(|name| next.sstables.iter().all(|s| s.name != *name)).collect();
+            next.staged.retain(|run| run.sstables.iter().any(|s| waiting.contains(&s.name)));
+            next.staged.extend(queue.staged.references());
         }
         let (log_from, readable) = (next.log_from, Points::new(next.points.clone(), next.floor));
         if let Err(e) = store.put(next).await {

@@ -11,11 +11,11 @@ use super::requests::Answer;
 use super::snapshots::Snapshots;
 use super::state::State;
 use super::visible::Visible;
-use crate::format::{LogBody, LogRecord, Shapes, SliceKey};
+use crate::format::{LogBody, LogRecord, Shapes, SliceKey, SstableName};
 use crate::manifest::ManifestStore;
 use crate::memtable::Memtable;
 use crate::read::Rules;
-use crate::shared::Shared;
+use crate::shared::{Retired, Shared};
 use crate::sync::{lock, read, write};
 use arc_swap::ArcSwap;
 use common::ids::{Epoch, Seq, TabletId};
@@ -180,6 +180,14 @@ impl Inner {
         });
         self.shared.memory.release(freed);
         self.shared.staged.release(queue.staged_weight());
+    }
+
+    /// Has SSTables deleted that no reader has ever seen.
+    pub(super) fn bury(&self, names: impl Iterator<Item = SstableName>) {
+        for name in names {
+            // Without a receiver the engine is gone; the scrub finds them.
+            let _ = self.shared.graveyard.send(Retired { name, tablet: self.id, epoch: self.epoch });
+        }
     }
 
     pub(super) fn record(&self, first: Seq, last: Seq, body: LogBody) -> LogRecord {

@@ -9,6 +9,7 @@ mod conditional;
 mod copy;
 mod delete_range;
 mod derived;
+mod edits;
 mod flush;
 mod hot;
 mod ingest;
@@ -28,6 +29,7 @@ mod snapshots;
 mod sst;
 mod staging;
 mod state;
+mod unnumbered;
 mod validate;
 mod visible;
 
@@ -39,6 +41,7 @@ pub(crate) use open::{LogNeed, LogSource, open};
 
 use crate::arrow::ScanSpec;
 use arrow_array::RecordBatch;
+use bytes::Bytes;
 use common::Result;
 use common::conditional::{CheckAndMutate, Checked, Modified, ReadModifyWrite};
 use common::ids::{Epoch, RunId, Seq, TabletId};
@@ -253,6 +256,16 @@ impl Tablet {
     /// `ResourceExhausted`, and as for [`Self::write`].
     pub async fn stage(&self, run: RunId, part: u32, rows: Vec<RowMutation>) -> Result<()> {
         self.inner.stage(run, part, rows).await
+    }
+
+    /// As [`Self::stage`] for [packed](common::edit::RowEdit::pack) edits in key order; no other part of the same version may have one of
+    /// their keys. Many of them become SSTables at once, past log and memory
+    /// ([`staged_sstable_bytes`](crate::EngineConfig::staged_sstable_bytes)).
+    ///
+    /// # Errors
+    /// `Corrupt` if they do not decode, and as for [`Self::stage`].
+    pub async fn stage_edits(&self, run: RunId, part: u32, edits: Bytes) -> Result<()> {
+        self.inner.stage_edits(run, part, edits).await
     }
 
     /// Publishes staged runs at these versions, oldest first. What has been applied is skipped; a run with nothing

@@ -19,7 +19,7 @@ use super::sst::{Sst, reference};
 use super::state::{SstHandle, State};
 use super::visible::Visible;
 use crate::compaction::{self, Names, Points, Target};
-use crate::format::{LogBody, LogName, LogPart, LogRecord, Manifest, NO_SEGMENT, Rows, SstableName, SstableRef};
+use crate::format::{LogBody, LogName, LogPart, LogRecord, Manifest, NO_SEGMENT, SstableName, SstableRef};
 use crate::log::{EncodedRecords, Part, RecordStream};
 use crate::manifest::ManifestStore;
 use crate::memtable::Memtable;
@@ -189,8 +189,8 @@ fn settled(shared: &Shared, open: &TabletOpen, taken: &Manifest, replayed: &mut 
 fn carried_over(open: &TabletOpen, replayed: &mut Replayed) -> Result<EncodedRecords> {
     let record = |body| LogRecord { tablet: open.tablet, epoch: open.epoch, first: Seq::ZERO, last: Seq::ZERO, body };
     let (mut carried, timestamp) = (EncodedRecords::default(), replayed.highest);
-    for (run, part, rows) in replayed.staged.parts() {
-        carried.push(&record(LogBody::Stage { run, part, timestamp, rows: Rows::of(rows, timestamp) }))?;
+    for (run, part, content) in replayed.staged.parts() {
+        carried.push(&record(content.record(run, part, timestamp)))?;
     }
     let remembered = std::mem::take(&mut replayed.remembered);
     if !remembered.is_empty() {

@@ -1,7 +1,7 @@
 //! What was appended to the log and has not yet taken effect, in log order.
 
-use super::staging::Staged;
-use crate::format::{SstableRef, StoredRow};
+use super::staging::{Part, Staged};
+use crate::format::SstableRef;
 use crate::memtable::{Batch, Entry, Versions};
 use crate::range_delete::RangeDelete;
 use bytes::Bytes;
@@ -15,7 +15,7 @@ pub(super) enum Effect {
     Stage {
         run: RunId,
         part: u32,
-        rows: Vec<StoredRow>,
+        content: Part,
     },
     Apply {
         versions: Vec<(Vec<RunId>, Seq)>,
@@ -134,6 +134,11 @@ impl Queue {
 
     pub(super) fn is_empty(&self) -> bool {
         self.pending.is_empty()
+    }
+
+    /// Whether this part of a run was staged before.
+    pub(super) fn knows(&self, run: RunId, part: u32) -> bool {
+        self.staged.is_applied(run) || self.staged.has_part(run, part) || self.is_applying(run)
     }
 
     /// Whether an apply of this run is on its way.

@@ -1,13 +1,13 @@
 //! What a log's records make of a manifest: the same as if they had never been in a memtable that was lost.
 
 use super::requests::{Requests, is_recent, joined, of_record};
-use super::staging::{Staged, weight};
+use super::staging::{Part, Staged};
 use crate::format::{LogBody, LogRecord, Manifest, Remembered, Shapes, SstableRef};
 use crate::log::RecordStream;
 use crate::memtable::{Batch, Memtable};
 use crate::range_delete::RangeDelete;
 use common::Result;
-use common::ids::Seq;
+use common::ids::{RunId, Seq};
 use common::time::{Clock, Micros};
 use futures::TryStreamExt;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub(super) struct Replayed {
     /// Rows above the manifest's flushed seq.
     pub(super) memtable: Arc<Memtable>,
-    /// SSTables ingested above it.
+    /// SSTables ingested or published above it.
     pub(super) ingested: Vec<SstableRef>,
     pub(super) staged: Staged,
     pub(super) staged_bytes: usize,
@@ -76,6 +76,13 @@ impl Replayed {
         *self = Self { remembered, highest, ..Self::of(manifest) };
     }
 
+    fn stage(&mut self, run: RunId, part: u32, content: Part, segment: u64) {
+        if !self.staged.is_applied(run) {
+            self.staged_bytes += content.weight();
+            self.staged_bytes -= self.staged.add(run, part, content, segment).map_or(0, |replaced| replaced.weight());
+        }
+    }
+
     fn record(&mut self, manifest: &Manifest, segment: u64, record: LogRecord) {
         let above = record.last > manifest.flushed;
         self.remembered.extend(of_record(&record));
@@ -112,17 +119,15 @@ impl Replayed {
             }
             LogBody::Stage { run, part, timestamp, rows } => {
                 self.highest = self.highest.max(timestamp);
-                if !self.staged.is_applied(run) {
-                    let rows: Vec<_> = rows.iter(timestamp).map(|row| row.to_stored()).collect();
-                    self.staged_bytes += weight(&rows);
-                    self.staged_bytes -= self.staged.add(run, part, rows, segment);
-                }
+                self.stage(run, part, Part::Rows(rows.iter(timestamp).map(|row| row.to_stored()).collect()), segment);
             }
+            LogBody::StageSstables { run, part, sstables } => self.stage(run, part, Part::Sstables(sstables), segment),
             LogBody::Apply { runs } => {
                 let taken = self.staged.take(&runs);
                 self.staged_bytes -= taken.weight;
                 if above {
                     self.memtable.insert(Batch::at(record.last, &taken.rows), taken.log_from.min(segment));
+                    self.ingested.extend(taken.sstables.into_iter().map(|s| s.numbered(record.last)));
                     self.staged.remember(&runs, record.last);
                     self.visible = record.last;
                 }

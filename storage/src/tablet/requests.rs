@@ -110,6 +110,7 @@ pub(super) fn of_record(record: &LogRecord) -> Option<Remembered> {
         }
         LogBody::Stage { .. }
         | LogBody::Apply { .. }
+        | LogBody::StageSstables { .. }
         | LogBody::DropStaged { .. }
         | LogBody::ClosedTablet
         | LogBody::Requests(_)

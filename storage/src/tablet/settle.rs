@@ -4,12 +4,12 @@ use super::inner::{Inner, Status};
 use super::numbering::Numbering;
 use super::queue::{Effect, Pending, Queue};
 use super::requests::{Answer, Told};
-use super::staging::{self, Taken};
+use super::staging::Taken;
 use crate::format::Remembered;
 use crate::log::{Durable, EncodedRecords};
 use crate::memtable::Batch;
 use crate::sync::{lock, read};
-use common::ids::RunId;
+use common::ids::{RunId, Seq};
 use common::{Error, Result};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -147,20 +147,29 @@ impl Inner {
             }
             Effect::Ingest { seq, files } => self.show(seq, files, log_from),
             Effect::Note => self.shared.memory.release(reserved),
-            Effect::Stage { run, part, rows } => {
-                let replaced = queue.staged.add(run, part, rows, log_from);
-                queue.staged_bytes = queue.staged_bytes + reserved - replaced;
-                self.shared.staged.release(replaced);
-            }
-            Effect::Drop { run } => drop(self.unstage(queue, &[run])),
-            Effect::Apply { versions } => {
-                for (runs, version) in versions {
-                    let taken = self.unstage(queue, &runs);
-                    self.insert(Batch::at(version, &taken.rows), taken.log_from.min(log_from));
-                    queue.staged.remember(&runs, version);
-                    self.visible.set(version);
+            Effect::Stage { run, part, content } => {
+                queue.staged_bytes += reserved;
+                if let Some(replaced) = queue.staged.add(run, part, content, log_from) {
+                    queue.staged_bytes -= replaced.weight();
+                    self.shared.staged.release(replaced.weight());
+                    self.bury(replaced.sstables().iter().map(|s| s.name));
                 }
             }
+            Effect::Drop { run } => self.bury(self.unstage(queue, &[run]).sstables.iter().map(|s| s.name)),
+            Effect::Apply { versions } => versions.iter().for_each(|(runs, version)| self.show_runs(queue, runs, *version, log_from)),
+        }
+    }
+
+    /// Makes what runs have staged visible, all at once. Their SSTables go the way of ingested ones from here on.
+    fn show_runs(&self, queue: &mut Queue, runs: &[RunId], version: Seq, log_from: u64) {
+        let taken = self.unstage(queue, runs);
+        let log_from = taken.log_from.min(log_from);
+        self.insert(Batch::at(version, &taken.rows), log_from);
+        queue.staged.remember(runs, version);
+        if taken.sstables.is_empty() {
+            self.visible.set(version);
+        } else {
+            self.show(version, taken.sstables.into_iter().map(|s| s.numbered(version)).collect(), log_from);
         }
     }
 
@@ -182,7 +191,7 @@ impl Inner {
     fn give_back(&self, pending: &Pending) {
         match &pending.effect {
             Effect::Write(_) | Effect::DeleteRange(_) | Effect::Note => self.shared.memory.release(pending.reserved),
-            Effect::Stage { rows, .. } => self.shared.staged.release(staging::weight(rows)),
+            Effect::Stage { .. } => self.shared.staged.release(pending.reserved),
             Effect::Ingest { .. } | Effect::Apply { .. } | Effect::Drop { .. } => {}
         }
     }

@@ -1,8 +1,8 @@
-//! Rows of runs that are not yet published: in the log and in memory, outside every read.
+//! Rows of runs that are not yet published: in the log and in memory, or in SSTables that the log names; outside every read.
 
-use crate::format::{StagedRef, StoredRow};
-use bytes::Bytes;
+use crate::format::{LogBody, Rows, SstableRef, StagedRef, StoredRow};
 use common::ids::{RunId, Seq};
+use common::time::Micros;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 /// Applied runs that are remembered, so that a stage or apply that comes twice is known.
@@ -17,22 +17,53 @@ pub(super) struct Staged {
 
 #[derive(Debug)]
 struct StagedRun {
-    parts: BTreeMap<u32, Vec<StoredRow>>,
+    parts: BTreeMap<u32, Part>,
     /// The first log segment that holds some of it.
     log_from: u64,
 }
 
-/// What a run set, ready for the memtable.
+/// What one call has staged.
+#[derive(Debug)]
+pub(super) enum Part {
+    Rows(Vec<StoredRow>),
+    Sstables(Vec<SstableRef>),
+}
+
+impl Part {
+    /// Bytes that count as staged.
+    pub(super) fn weight(&self) -> usize {
+        match self {
+            Self::Rows(rows) => rows.iter().map(StoredRow::weight).sum(),
+            Self::Sstables(_) => 0,
+        }
+    }
+
+    pub(super) fn sstables(&self) -> &[SstableRef] {
+        match self {
+            Self::Rows(_) => &[],
+            Self::Sstables(sstables) => sstables,
+        }
+    }
+
+    /// What the log says of it.
+    pub(super) fn record(&self, run: RunId, part: u32, timestamp: Micros) -> LogBody {
+        match self {
+            Self::Rows(rows) => LogBody::Stage { run, part, timestamp, rows: Rows::of(rows, timestamp) },
+            Self::Sstables(sstables) => LogBody::StageSstables { run, part, sstables: sstables.clone() },
+        }
+    }
+}
+
+/// What a run set.
 #[derive(Debug)]
 pub(super) struct Taken {
+    /// Ready for the memtable.
     pub(super) rows: Vec<StoredRow>,
+    /// Yet to be numbered.
+    pub(super) sstables: Vec<SstableRef>,
     pub(super) log_from: u64,
     /// Bytes that were counted as staged.
     pub(super) weight: usize,
-}
-
-pub(super) fn weight(rows: &[StoredRow]) -> usize {
-    rows.iter().map(StoredRow::weight).sum()
 }
 
 impl Staged {
@@ -52,29 +83,36 @@ impl Staged {
         self.applied.iter().any(|(r, _)| *r == run)
     }
 
-    /// Adds a part; the bytes of what it replaces. A part that comes twice is the same part.
-    pub(super) fn add(&mut self, run: RunId, part: u32, rows: Vec<StoredRow>, log_from: u64) -> usize {
+    /// Adds a part; what it replaces. A part that comes twice is the same part.
+    pub(super) fn add(&mut self, run: RunId, part: u32, content: Part, log_from: u64) -> Option<Part> {
         let staged = self.runs.entry(run).or_insert_with(|| StagedRun { parts: BTreeMap::new(), log_from });
         staged.log_from = staged.log_from.min(log_from);
-        staged.parts.insert(part, rows).map_or(0, |old| weight(&old))
+        staged.parts.insert(part, content)
     }
 
     /// Takes the rows of runs published together: parts in order, rows of one key joined in order.
     pub(super) fn take(&mut self, runs: &[RunId]) -> Taken {
-        let mut taken = Taken { rows: Vec::new(), log_from: u64::MAX, weight: 0 };
-        let mut by_key: BTreeMap<Bytes, StoredRow> = BTreeMap::new();
+        let mut taken = Taken { rows: Vec::new(), sstables: Vec::new(), log_from: u64::MAX, weight: 0 };
+        let mut rows = Vec::new();
         for staged in runs.iter().filter_map(|run| self.runs.remove(run)) {
             taken.log_from = taken.log_from.min(staged.log_from);
-            for row in staged.parts.into_values().flatten() {
-                taken.weight += row.weight();
-                let joined = match by_key.remove(&row.key) {
-                    Some(earlier) => earlier.then(row),
-                    None => row,
-                };
-                by_key.insert(joined.key.clone(), joined);
+            for part in staged.parts.into_values() {
+                taken.weight += part.weight();
+                match part {
+                    Part::Rows(more) => rows.extend(more),
+                    Part::Sstables(more) => taken.sstables.extend(more),
+                }
             }
         }
-        taken.rows = by_key.into_values().collect();
+        // Mostly they are sorted; rows of one key keep their order.
+        rows.sort_by(|a, b| a.key.cmp(&b.key));
+        for row in rows {
+            let joined = match taken.rows.pop_if(|earlier| earlier.key == row.key) {
+                Some(earlier) => earlier.then(row),
+                None => row,
+            };
+            taken.rows.push(joined);
+        }
         taken
     }
 
@@ -95,15 +133,16 @@ impl Staged {
     }
 
     pub(super) fn references(&self) -> Vec<StagedRef> {
+        let sstables = |run: &StagedRun| run.parts.values().flat_map(Part::sstables).cloned().collect();
         let mut all: Vec<_> =
-            self.runs.iter().map(|(run, r)| StagedRef { run: *run, log_from: r.log_from, sstables: Vec::new() }).collect();
+            self.runs.iter().map(|(run, r)| StagedRef { run: *run, log_from: r.log_from, sstables: sstables(r) }).collect();
         all.sort_by_key(|r| r.run);
         all
     }
 
     /// All parts, for copying them to another log.
-    pub(super) fn parts(&self) -> impl Iterator<Item = (RunId, u32, &Vec<StoredRow>)> {
-        self.runs.iter().flat_map(|(run, r)| r.parts.iter().map(|(part, rows)| (*run, *part, rows)))
+    pub(super) fn parts(&self) -> impl Iterator<Item = (RunId, u32, &Part)> {
+        self.runs.iter().flat_map(|(run, r)| r.parts.iter().map(|(part, content)| (*run, *part, content)))
     }
 
     /// All of it now lies in the log from this segment on.

@@ -17,6 +17,19 @@ pub(super) fn check_row(row: &RowMutation, range: &KeyRange, table: &Table) -> R
     row.mutations.iter().try_for_each(|m| check_mutation(m, table))
 }
 
+/// Checks rows that go straight into SSTables, behind the one with the key `last`.
+pub(super) fn check_rising<'a>(mut last: Option<&'a Bytes>, rows: &'a [RowMutation], range: &KeyRange, table: &Table) -> Result<()> {
+    for row in rows {
+        if let Some(last) = last.filter(|last| **last >= row.key) {
+            let what = if *last == row.key { "comes twice".to_owned() } else { format!("comes after row {last:?}") };
+            return Err(Error::invalid(format!("row {:?} {what}: give each row once, in key order", row.key)));
+        }
+        check_row(row, range, table).map_err(|e| e.context(format!("row {:?}", row.key)))?;
+        last = Some(&row.key);
+    }
+    Ok(())
+}
+
 fn check_mutation(m: &Mutation, table: &Table) -> Result<()> {
     // That a set replaces nothing is looked at later: see `appended`.
     if table.spec.append_only && !matches!(m, Mutation::Set { .. }) {

@@ -22,5 +22,6 @@ mod range_deletes;
 mod reads;
 mod recovery;
 mod slices;
+mod staged_sstables;
 
 pub(crate) use golden::golden;

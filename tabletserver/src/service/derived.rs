@@ -3,14 +3,12 @@
 use crate::host::Host;
 use common::Result;
 use common::ids::{RunId, Seq};
-use common::row::RowMutation;
 use common::rpc::tablet::{ApplyRequest, Done, DropStagedRequest, StageRequest};
 
 /// Keeps rows of a run, all or none.
 pub async fn stage(host: &Host, request: StageRequest) -> Result<Done> {
     let tablet = host.tablet(request.target)?;
-    let rows = request.rows.into_iter().map(RowMutation::try_from).collect::<Result<_>>()?;
-    tablet.stage(RunId(request.run), request.part, rows).await.map_err(|e| host.refuse(&tablet, e))?;
+    tablet.stage_edits(RunId(request.run), request.part, request.edits).await.map_err(|e| host.refuse(&tablet, e))?;
     Ok(Done {})
 }
 

@@ -1,13 +1,20 @@
 use super::harness::{Client, World, changes, scan, set, table, target};
 use common::ErrorKind;
+use common::edit::{EditCell, RowEdit};
 use common::ids::{RunId, Seq};
-use common::row::RowMutation;
+use common::row::{Mutation, RowMutation};
 use common::rpc::tablet::{ApplyRequest, DropStagedRequest, ReadAt, RunVersion, StageRequest};
 use common::schema::{Table, TableKind};
 
 async fn stage(client: &mut Client, table: &Table, run: u64, rows: Vec<RowMutation>) {
-    let rows = rows.into_iter().map(Into::into).collect();
-    client.stage(StageRequest { target: target(table), run, part: 0, rows }).await.unwrap();
+    let mut edits = Vec::new();
+    for row in rows {
+        let [Mutation::Set { family, qualifier, value, .. }] = row.mutations.as_slice() else { panic!("{row:?}") };
+        let mut sets = Vec::new();
+        EditCell { family: *family, qualifier, value }.pack(&mut sets);
+        RowEdit { sets: &sets, ..RowEdit::delete(&row.key) }.pack(&mut edits);
+    }
+    client.stage(StageRequest { target: target(table), run, part: 0, edits: edits.into() }).await.unwrap();
 }
 
 fn at(version: u64, runs: &[(u64, u64)]) -> ReadAt {

@@ -1,6 +1,7 @@
 //! Messages about runs: staging, publishing and dropping their differences.
 
-use super::{RunVersion, Target, WireRowMutation};
+use super::{RunVersion, Target};
+use bytes::Bytes;
 
 /// Stages a run's difference at one tablet of a derived table. May be called several times for one run; `part` makes
 /// a repetition harmless.
@@ -12,12 +13,12 @@ pub struct StageRequest {
     /// [`crate::ids::RunId`].
     #[prost(uint64, tag = "2")]
     pub run: u64,
-    /// Counts this run's stage calls at this tablet, from 0.
+    /// Tells this run's stage calls apart.
     #[prost(uint32, tag = "3")]
     pub part: u32,
-    /// What the run writes and deletes.
-    #[prost(message, repeated, tag = "4")]
-    pub rows: Vec<WireRowMutation>,
+    /// What the run writes and deletes: [packed](crate::edit::RowEdit::pack), in key order.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub edits: Bytes,
 }
 
 /// Tells a tablet that runs were published, in version order.

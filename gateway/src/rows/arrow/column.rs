@@ -1,6 +1,7 @@
 //! One column of a query's output as typed values.
 
-use arrow::array::{Array, ArrayRef, AsArray, MapArray, RecordBatch, StringArray};
+use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, MapArray, RecordBatch, StringArray};
+use arrow::buffer::{BooleanBuffer, NullBuffer, ScalarBuffer};
 use arrow::compute::{CastOptions, cast_with_options};
 use arrow::datatypes::{DataType, Date32Type, Field, Float64Type, Int64Type, TimestampMicrosecondType};
 use arrow::json::writer::{EncoderOptions, make_encoder};
@@ -13,8 +14,20 @@ use std::sync::Arc;
 
 /// An output column, cast to what its target stores.
 pub struct TypedColumn {
-    ty: ValueType,
-    array: ArrayRef,
+    values: Values,
+    nulls: Option<NullBuffer>,
+}
+
+/// By [`ValueType`].
+enum Values {
+    Int64(ScalarBuffer<i64>),
+    Float64(ScalarBuffer<f64>),
+    String(StringArray),
+    Json(StringArray),
+    Bool(BooleanBuffer),
+    Timestamp(ScalarBuffer<i64>),
+    Date(ScalarBuffer<i32>),
+    Bytes(BinaryArray),
 }
 
 impl TypedColumn {
@@ -40,25 +53,49 @@ impl TypedColumn {
             nested if ty == ValueType::Json && nested.is_nested() => to_json(array)?,
             _ => cast_rows(array, ty, first_row)?,
         };
-        Ok(Self { ty, array })
+        let values = match ty {
+            ValueType::Int64 => Values::Int64(array.as_primitive::<Int64Type>().values().clone()),
+            ValueType::Float64 => Values::Float64(array.as_primitive::<Float64Type>().values().clone()),
+            ValueType::String => Values::String(array.as_string().clone()),
+            ValueType::Json => Values::Json(array.as_string().clone()),
+            ValueType::Bool => Values::Bool(array.as_boolean().values().clone()),
+            ValueType::Timestamp => Values::Timestamp(array.as_primitive::<TimestampMicrosecondType>().values().clone()),
+            ValueType::Date => Values::Date(array.as_primitive::<Date32Type>().values().clone()),
+            ValueType::Bytes => Values::Bytes(array.as_binary().clone()),
+        };
+        Ok(Self { values, nulls: array.nulls().cloned() })
     }
 
     /// The value in `row`, counted within this batch.
     #[must_use]
     pub fn value(&self, row: usize) -> Option<Value> {
-        if self.array.is_null(row) {
-            return None;
-        }
-        Some(match self.ty {
-            ValueType::Int64 => Value::Int64(self.array.as_primitive::<Int64Type>().value(row)),
-            ValueType::Float64 => Value::Float64(self.array.as_primitive::<Float64Type>().value(row)),
-            ValueType::String => Value::String(self.array.as_string::<i32>().value(row).to_owned()),
-            ValueType::Json => Value::Json(self.array.as_string::<i32>().value(row).to_owned()),
-            ValueType::Bool => Value::Bool(self.array.as_boolean().value(row)),
-            ValueType::Timestamp => Value::Timestamp(Micros(self.array.as_primitive::<TimestampMicrosecondType>().value(row))),
-            ValueType::Date => Value::Date(self.array.as_primitive::<Date32Type>().value(row)),
-            ValueType::Bytes => Value::Bytes(Bytes::copy_from_slice(self.array.as_binary::<i32>().value(row))),
+        Some(match self.present(row)? {
+            Values::Int64(values) => Value::Int64(values[row]),
+            Values::Float64(values) => Value::Float64(values[row]),
+            Values::String(values) => Value::String(values.value(row).to_owned()),
+            Values::Json(values) => Value::Json(values.value(row).to_owned()),
+            Values::Bool(values) => Value::Bool(values.value(row)),
+            Values::Timestamp(values) => Value::Timestamp(Micros(values[row])),
+            Values::Date(values) => Value::Date(values[row]),
+            Values::Bytes(values) => Value::Bytes(Bytes::copy_from_slice(values.value(row))),
         })
+    }
+
+    /// The same as [a cell holds it](Value::to_cell), without an allocation: a number lies in `room`.
+    pub(super) fn cell<'a>(&'a self, row: usize, room: &'a mut [u8; 8]) -> Option<&'a [u8]> {
+        *room = match self.present(row)? {
+            Values::Int64(values) | Values::Timestamp(values) => values[row].to_be_bytes(),
+            Values::Float64(values) => values[row].to_be_bytes(),
+            Values::Date(values) => i64::from(values[row]).to_be_bytes(),
+            Values::String(values) | Values::Json(values) => return Some(values.value(row).as_bytes()),
+            Values::Bool(values) => return Some(if values.value(row) { &[1] } else { &[0] }),
+            Values::Bytes(values) => return Some(values.value(row)),
+        };
+        Some(room)
+    }
+
+    fn present(&self, row: usize) -> Option<&Values> {
+        self.nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row)).then_some(&self.values)
     }
 }
 

@@ -41,11 +41,13 @@ fn columns_are_found_by_name_and_cast() {
     let window = by_time();
     let mut encoder = Encoder::new(&table, Some(&window), &[]);
     encoder.push(&rows(vec![Some("b"), Some("a")], vec![Some(3), None], vec![Some(7_000), Some(9_000)]), TimeRange::ALL).unwrap();
-    let rows = encoder.finish();
+    let output = encoder.finish().unwrap();
+    let rows: Vec<_> = output.rows().collect();
+    let cells = |row: usize| OutputCell::unpack(rows[row].cells).unwrap();
     assert_eq!(rows[0].key, table.key_schema().encode(&[Some(Value::String("a".into()))]).unwrap());
-    assert_eq!((rows[0].time, rows[0].cells.len()), (Some(Micros(9)), 1), "null is no cell");
-    assert_eq!(rows[1].cells[0].value, Value::Int64(3).to_cell());
-    assert_eq!(rows[1].cells[1].value, Value::Timestamp(Micros(7)).to_cell());
+    assert_eq!((rows[0].time, cells(0).len()), (Micros(9), 1), "null is no cell");
+    assert_eq!(cells(1)[0].value, Value::Int64(3).to_cell());
+    assert_eq!(cells(1)[1].value, Value::Timestamp(Micros(7)).to_cell());
 }
 
 #[test]
@@ -53,7 +55,7 @@ fn a_row_of_nulls_gets_a_marker() {
     let table = table(false);
     let mut encoder = Encoder::new(&table, None, &[]);
     encoder.push(&rows(vec![Some("a")], vec![None], vec![None]), TimeRange::ALL).unwrap();
-    let cells = encoder.finish().remove(0).cells;
+    let cells = OutputCell::unpack(encoder.finish().unwrap().get(0).unwrap().cells).unwrap();
     assert_eq!((cells.len(), cells[0].qualifier.as_ref(), cells[0].family), (1, ROW_MARKER, table.marker_family()));
 }
 
@@ -65,7 +67,7 @@ fn duplicates_stay_in_any_order_of_the_output() {
         for n in order {
             encoder.push(&rows(vec![Some("a")], vec![Some(*n)], vec![Some(0)]), TimeRange::ALL).unwrap();
         }
-        encoder.finish().into_iter().map(|r| r.key).collect::<Vec<_>>()
+        encoder.finish().unwrap().rows().map(|r| r.key.to_vec()).collect::<Vec<_>>()
     };
     let found = keys(&[1, 1, 2, 1]);
     assert_eq!(found, keys(&[2, 1, 1, 1]));
@@ -79,7 +81,7 @@ fn errors_name_table_column_and_row() {
     let fail = |batch: &RecordBatch| {
         let mut encoder = Encoder::new(&table, Some(&window), &unique);
         encoder.push(&rows(vec![Some("z")], vec![None], vec![Some(0)]), TimeRange::ALL).unwrap();
-        encoder.push(batch, TimeRange::ALL).unwrap_err().message
+        encoder.push(batch, TimeRange::ALL).and_then(|()| encoder.finish()).unwrap_err().message
     };
     let twice = fail(&rows(vec![Some("a"), Some("z")], vec![None, None], vec![Some(0), Some(0)]));
     assert!(twice.contains("row 3: has the same unique key as row 1: device = 'z'"), "{twice}");
@@ -124,4 +126,23 @@ fn a_date_is_its_midnight() {
     let column = TypedColumn::cast(&(Arc::new(Date32Array::from(vec![1])) as ArrayRef), ValueType::Date, 1).unwrap();
     let window = OutputWindow { date: true, ..by_time() };
     assert_eq!(column.value(0).and_then(|v| instant(&window, &v)), Some(Micros(DAY_MICROS)));
+}
+
+#[test]
+fn a_unique_key_beside_the_row_key_is_held_too() {
+    let (table, unique) = (table(true), ["n".to_owned()]);
+    let twice = rows(vec![Some("a"), Some("b")], vec![Some(1), Some(1)], vec![None, None]);
+    let error = Encoder::new(&table, None, &unique).push(&twice, TimeRange::ALL).unwrap_err();
+    assert!(error.message.contains("row 2: has the same unique key as row 1: n = 1"), "{error}");
+}
+
+#[test]
+fn cells_of_every_type_are_those_of_their_values() {
+    let texts = [(ValueType::Timestamp, "1969-01-02T03:04:05"), (ValueType::Date, "1969-01-02"), (ValueType::Bool, "true")];
+    for ty in ValueType::ALL {
+        let text = texts.iter().find(|(of, _)| *of == ty).map_or("-7", |(_, text)| text);
+        let column = TypedColumn::cast(&(Arc::new(StringArray::from(vec![Some(text), None])) as ArrayRef), ty, 1).unwrap();
+        assert_eq!(column.cell(0, &mut [0; 8]).unwrap(), column.value(0).unwrap().to_cell(), "{ty}");
+        assert_eq!(column.cell(1, &mut [0; 8]), None);
+    }
 }

@@ -1,0 +1,127 @@
+//! The rows that a run gives, as their table stores them: keys and packed cells in one buffer.
+
+use bytes::Bytes;
+use common::Result;
+use common::edit::EditCell;
+use common::ids::FamilyId;
+use common::time::Micros;
+use sha2::{Digest, Sha256};
+
+/// One cell of a row to write, at the timestamp that the run gives.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OutputCell {
+    /// Its family.
+    pub family: FamilyId,
+    /// Its stored qualifier.
+    pub qualifier: Bytes,
+    /// Its value.
+    pub value: Bytes,
+}
+
+impl OutputCell {
+    /// These cells, [packed](EditCell::pack).
+    #[must_use]
+    pub fn pack(cells: &[Self]) -> Vec<u8> {
+        let mut packed = Vec::new();
+        cells.iter().for_each(|c| EditCell { family: c.family, qualifier: &c.qualifier, value: &c.value }.pack(&mut packed));
+        packed
+    }
+
+    /// The reverse.
+    ///
+    /// # Errors
+    /// `Corrupt` if they are no packed cells.
+    pub fn unpack(packed: &[u8]) -> Result<Vec<Self>> {
+        let own = |c: EditCell| Self { family: c.family, qualifier: c.qualifier.to_vec().into(), value: c.value.to_vec().into() };
+        EditCell::unpack(packed).map(|cell| cell.map(own)).collect()
+    }
+}
+
+/// A digest of cells, the same in every process and release.
+#[must_use]
+pub fn hash_of<'a>(cells: impl IntoIterator<Item = EditCell<'a>>) -> [u8; 32] {
+    let mut hash = Sha256::new();
+    for cell in cells {
+        hash.update(cell.family.0.to_be_bytes());
+        for bytes in [cell.qualifier, cell.value] {
+            hash.update((bytes.len() as u64).to_be_bytes());
+            hash.update(bytes);
+        }
+    }
+    hash.finalize().into()
+}
+
+/// One row of an [`Output`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OutputRow<'a> {
+    /// The row key.
+    pub key: &'a [u8],
+    /// [Packed](EditCell::pack), sorted by family and qualifier; never empty.
+    pub cells: &'a [u8],
+    /// Of the time column; 0 in a table without windows.
+    pub time: Micros,
+}
+
+/// See the module's page.
+#[derive(Debug, Default)]
+pub struct Output {
+    data: Vec<u8>,
+    places: Vec<Place>,
+}
+
+/// Where a row lies: its key, then its cells.
+#[derive(Clone, Copy, Debug)]
+struct Place {
+    /// The first bytes of its key, with zeros behind a shorter one: most rows are sorted without a look at the buffer.
+    head: u128,
+    key: usize,
+    cells: usize,
+    end: usize,
+    time: Micros,
+}
+
+impl Place {
+    fn row<'a>(&self, data: &'a [u8]) -> OutputRow<'a> {
+        OutputRow { key: &data[self.key..self.cells], cells: &data[self.cells..self.end], time: self.time }
+    }
+}
+
+impl Output {
+    /// Adds a row.
+    pub fn push(&mut self, row: OutputRow<'_>) {
+        let (mut head, key) = ([0; size_of::<u128>()], self.data.len());
+        head.iter_mut().zip(row.key).for_each(|(to, byte)| *to = *byte);
+        self.data.extend_from_slice(row.key);
+        self.data.extend_from_slice(row.cells);
+        self.places.push(Place { head: u128::from_be_bytes(head), key, cells: key + row.key.len(), end: self.data.len(), time: row.time });
+    }
+
+    /// All rows.
+    pub fn rows(&self) -> impl ExactSizeIterator<Item = OutputRow<'_>> {
+        self.places.iter().map(|place| place.row(&self.data))
+    }
+
+    /// The row at this place, from 0.
+    #[must_use]
+    pub fn get(&self, at: usize) -> Option<OutputRow<'_>> {
+        self.places.get(at).map(|place| place.row(&self.data))
+    }
+
+    /// Keeps the rows of some keys.
+    pub fn retain(&mut self, wanted: impl Fn(&[u8]) -> bool) {
+        self.places.retain(|place| wanted(place.row(&self.data).key));
+    }
+
+    /// Sorts by key.
+    pub(super) fn sort(&mut self) {
+        let whole = |place: &Place| (place.row(&self.data).key, place.key);
+        self.places.sort_unstable_by(|a, b| a.head.cmp(&b.head).then_with(|| whole(a).cmp(&whole(b))));
+    }
+
+    /// Of sorted rows: a key that two of them have, and as which rows they were added, from 1.
+    pub(super) fn twice(&self) -> Option<(&[u8], [usize; 2])> {
+        let key = |place: &Place| place.row(&self.data).key;
+        let pair = self.places.array_windows().find(|[a, b]| a.head == b.head && key(a) == key(b))?;
+        Some((key(&pair[0]), pair.map(|one| self.places.iter().filter(|other| other.key <= one.key).count())))
+    }
+}

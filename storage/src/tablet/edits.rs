@@ -1,0 +1,74 @@
+//! Staging a run's edits: few as records in the log, many as SSTables, so that no run is too large for the server's memory.
+
+use super::inner::Inner;
+use super::staging::Part;
+use super::unnumbered::{Builder, Made};
+use super::validate::check_rising;
+use crate::sync::lock;
+use bytes::Bytes;
+use common::Result;
+use common::edit::{RowEdit, mutations};
+use common::ids::RunId;
+use common::time::Micros;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Edits that are enough for the SSTables of so many slices become SSTables, in however many they lie: a flush would make no fewer.
+const ANY_SLICES: usize = 32;
+/// One row of so many is asked for its slice.
+const SAMPLE: usize = 16;
+/// Rows that are unpacked at a time.
+const BATCH_ROWS: usize = 512;
+
+impl Inner {
+    pub(super) async fn stage_edits(self: &Arc<Self>, run: RunId, part: u32, edits: Bytes) -> Result<()> {
+        if !self.fill_sstables(&edits) {
+            return self.stage(run, part, mutations(&edits).collect::<Result<_>>()?).await;
+        }
+        self.check_open()?;
+        self.check_kind(true)?;
+        self.shared.log.ready()?;
+        if lock(&self.queue).knows(run, part) {
+            return Ok(());
+        }
+        let made = self.shared.pool.run(self.clone().write_edits(edits)).await;
+        let made = made.map_err(|e| e.context(format!("run {run}, part {part}")))?;
+        let Some((ticket, durable)) = self.submit_stage(run, part, |_| Part::Sstables(made.files.clone()))? else { return Ok(()) };
+        made.hand_over();
+        self.settled(ticket, durable).await
+    }
+
+    /// Whether they are worth an object for each slice that they lie in.
+    fn fill_sstables(&self, edits: &[u8]) -> bool {
+        let filled = edits.len() / self.shared.config.staged_sstable_bytes.max(1);
+        if filled == 0 || filled >= ANY_SLICES {
+            return filled > 0;
+        }
+        let slicer = self.slicer();
+        let times = RowEdit::unpack(edits).flatten().step_by(SAMPLE).filter_map(|edit| slicer.event_time(edit.key));
+        times.map(|time| slicer.slice(time)).collect::<BTreeSet<_>>().len() <= filled
+    }
+
+    async fn write_edits(self: Arc<Self>, edits: Bytes) -> Result<Made> {
+        let mut builder = Builder::new(&self);
+        match self.add_edits(&mut builder, &edits).await {
+            Ok(()) => builder.finish().await,
+            Err(e) => {
+                builder.abort().await;
+                Err(e)
+            }
+        }
+    }
+
+    async fn add_edits(&self, builder: &mut Builder, edits: &Bytes) -> Result<()> {
+        let (table, mut rest, mut last) = (self.table(), mutations(edits), None);
+        loop {
+            let rows = rest.by_ref().take(BATCH_ROWS).collect::<Result<Vec<_>>>()?;
+            check_rising(last.as_ref(), &rows, &self.range, &table)?;
+            let Some(row) = rows.last() else { return Ok(()) };
+            last = Some(row.key.clone());
+            // Edits bring their timestamps.
+            builder.add(self.unnumbered(rows, Micros::default())).await?;
+        }
+    }
+}

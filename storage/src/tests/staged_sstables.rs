@@ -1,0 +1,154 @@
+//! Runs whose edits are so many that they are staged as SSTables.
+
+use super::harness::{World, changes, family, values};
+use crate::Tablet;
+use crate::procedures::Procedures;
+use bytes::Bytes;
+use common::ErrorKind;
+use common::edit::{EditCell, RowEdit};
+use common::ids::{RunId, Seq};
+use common::schema::TableKind;
+use proptest::prelude::*;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Three rows and more become SSTables.
+fn world() -> World {
+    let mut world = World::of(TableKind::Derived);
+    world.tune = |config| (config.staged_sstable_bytes, config.log_segment_bytes) = (30, 1);
+    world
+}
+
+/// Each letter is a key, whose row is replaced; without a value it is deleted.
+fn edits(keys: &str, value: Option<u64>) -> Bytes {
+    let (mut sets, mut packed) = (Vec::new(), Vec::new());
+    value.iter().for_each(|n| EditCell { family: family("all"), qualifier: b"q", value: n.to_string().as_bytes() }.pack(&mut sets));
+    keys.bytes().for_each(|key| RowEdit { sets: &sets, ..RowEdit::delete(&[key]) }.pack(&mut packed));
+    packed.into()
+}
+
+async fn stage(tablet: &Tablet, run: u64, keys: &str) {
+    tablet.stage_edits(RunId(run), 0, edits(keys, Some(run))).await.unwrap();
+}
+
+async fn apply(tablet: &Tablet, run: u64) {
+    tablet.apply(&[(RunId(run), tablet.visible().next())]).await.unwrap();
+}
+
+async fn scrub(world: &World, tablet: &Tablet) -> usize {
+    Procedures::new(world.store.clone(), world.pins.clone()).scrub(tablet.id()).await.unwrap()
+}
+
+async fn until_sstables_are(world: &World, count: usize) {
+    let buried = async { while world.objects("tablets/9/sst").await.len() != count {} };
+    tokio::time::timeout(Duration::from_secs(20), buried).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_run_may_be_larger_than_the_memory_for_staged_rows() {
+    let mut world = world();
+    world.tune = |config| (config.staged_sstable_bytes, config.staged_bytes) = (30, 1);
+    let (_engine, t) = world.start().await;
+    for (part, keys) in [(0, "abc"), (1, "def"), (1, "def"), (2, "g")] {
+        t.stage_edits(RunId(1), part, edits(keys, Some(1))).await.unwrap();
+    }
+    until_sstables_are(&world, 2).await;
+    assert!(values(&t, Seq::MAX).await.is_empty());
+    apply(&t, 1).await;
+    assert_eq!((values(&t, Seq(1)).await.len(), changes(&t, Seq::ZERO, Seq(1)).await.len()), (7, 7));
+}
+
+#[tokio::test]
+async fn what_is_dropped_refused_or_staged_twice_leaves_no_object() {
+    let mut world = world();
+    let (_engine, t) = world.start().await;
+    assert_eq!(t.stage_edits(RunId(1), 0, edits("acb", Some(1))).await.unwrap_err().kind, ErrorKind::InvalidArgument);
+    tokio::join!(stage(&t, 2, "abc"), stage(&t, 2, "abc"), stage(&t, 3, "def"));
+    t.drop_staged(RunId(3)).await.unwrap();
+    until_sstables_are(&world, 1).await;
+    let (_engine, t) = world.start().await;
+    apply(&t, 2).await;
+    assert_eq!(values(&t, Seq::MAX).await, ["a=2", "b=2", "c=2"]);
+}
+
+#[tokio::test]
+async fn the_scrub_leaves_what_an_earlier_owner_has_staged() {
+    let mut world = world();
+    let (_, t) = world.start().await;
+    for run in 1..=2 {
+        stage(&t, run, "abc").await;
+        apply(&t, run).await;
+    }
+    stage(&t, 3, "bcd").await;
+    let (_engine, t) = world.start().await;
+    assert_eq!(scrub(&world, &t).await, 0);
+    apply(&t, 3).await;
+    // Its manifest comes before the one that lists what was applied.
+    t.compact().await.unwrap();
+    scrub(&world, &t).await;
+    let (_engine, t) = world.start().await;
+    assert_eq!(values(&t, Seq::MAX).await, ["a=2", "b=3", "c=3", "d=3"]);
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    /// These keys, set or deleted, in two parts.
+    Stage([String; 2], bool),
+    Apply,
+    Drop,
+    Flush,
+    Compact,
+    Copy,
+    Close,
+    Crash,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let stage = (["a?b?c?d?e?f?", "g?h?i?j"], prop::bool::weighted(0.8)).prop_map(|(keys, sets)| Step::Stage(keys, sets));
+    let others = prop::sample::select(vec![Step::Drop, Step::Flush, Step::Compact, Step::Copy, Step::Close, Step::Crash]);
+    prop_oneof![3 => stage, 2 => Just(Step::Apply), 4 => others]
+}
+
+async fn follow(steps: Vec<Step>) {
+    let mut world = world();
+    let (mut engine, mut t) = world.start().await;
+    let (mut staged, mut model) = (BTreeMap::new(), BTreeMap::new());
+    for (run, step) in (1..).zip(steps) {
+        match step {
+            Step::Stage(parts, sets) => {
+                for (part, keys) in (0..).zip(&parts) {
+                    t.stage_edits(RunId(run), part, edits(keys, sets.then_some(run))).await.unwrap();
+                }
+                staged.insert(run, (parts.concat(), sets));
+            }
+            Step::Apply => {
+                let Some((run, (keys, sets))) = staged.pop_first() else { continue };
+                apply(&t, run).await;
+                model.extend(keys.chars().map(|key| (key, sets.then(|| format!("{key}={run}")))));
+            }
+            Step::Drop => t.drop_staged(RunId(staged.pop_last().map_or(0, |(run, _)| run))).await.unwrap(),
+            Step::Flush => t.flush().await.unwrap(),
+            Step::Compact => t.compact().await.unwrap(),
+            Step::Copy => drop(t.inner_for_tests().copy_to_tail().await.unwrap()),
+            Step::Close => {
+                engine.close_tablet(t.id()).await.unwrap();
+                scrub(&world, &t).await;
+                (engine, t) = world.start().await;
+            }
+            Step::Crash => (engine, t) = world.start().await,
+        }
+        world.clock.advance(Duration::from_secs(100));
+        engine.trim_for_tests(t.inner_for_tests().log_from()).await;
+        scrub(&world, &t).await;
+        assert_eq!(values(&t, Seq::MAX).await, model.values().flatten().cloned().collect::<Vec<_>>());
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    #[test]
+    fn a_tablet_shows_the_runs_that_were_applied_whatever_comes_between(steps in prop::collection::vec(step(), 1..30)) {
+        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(follow(steps));
+    }
+}
