@@ -39,7 +39,8 @@ impl Pinning<'_> {
         let Compiled { artifact, fingerprint, .. } = compiled.as_ref();
         let table = self.catalog.table(&decision.table)?.clone();
         let window = planned.range.and(artifact.window.as_ref());
-        let ranges = window.map(|w| self.shared.failures(|f| f.narrow(table.id, &turn::alike(decision, planned, &w.windows))));
+        let ranges = window.map(|w| turn::alike(decision, planned, &w.windows, turn::room(w, self.last.get(&decision.table))));
+        let ranges = ranges.map(|ranges| self.shared.failures(|f| f.narrow(table.id, &ranges)));
         let rows = |input: &str| self.follower.rows(self.catalog.table(input)?.id);
         let small = is_small(artifact, ranges.as_ref(), self.last, rows);
         if !small && !may_be_large {

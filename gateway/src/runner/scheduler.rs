@@ -13,7 +13,7 @@ use super::schedules::Schedules;
 use super::shared::Shared;
 use super::size::LARGE_AT_ONCE;
 use super::status::{Running, Seen, Sources};
-use super::turn::MAX_WINDOWS;
+use super::turn::PLANNED_WINDOWS;
 use super::waited::Waited;
 use super::work::Work;
 use crate::cluster::noted;
@@ -186,7 +186,7 @@ impl Scheduler {
             failures,
             last_run: &self.last_run,
             idle: self.schedules.caught_up(),
-            max_windows: MAX_WINDOWS,
+            max_windows: PLANNED_WINDOWS,
         };
         let mut decided: Vec<String> = match touched {
             Some(touched) => {
