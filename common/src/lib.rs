@@ -2,7 +2,7 @@
 //! object-store wrappers and the RPC contracts that the roles speak to each other.
 //!
 //! Modules import one way: `ids`, `time`, `error`, `limits`, `objects`, `changes` → `key`, `value` →
-//! `schema`, `row` → `conditional`, `edit`, `predicate`, `catalog` → `rpc` → `surroundings` (with `store`, `threads`). `storage` and `derived` never import `rpc`.
+//! `schema`, `row` → `conditional`, `edit`, `grouping`, `predicate`, `catalog` → `rpc` → `surroundings` (with `store`, `threads`). `storage` and `derived` never import `rpc`.
 
 pub mod catalog;
 pub mod changes;
@@ -12,6 +12,7 @@ pub mod edit;
 pub mod envelope;
 pub mod environment;
 pub mod error;
+pub mod grouping;
 pub mod ids;
 pub mod key;
 pub mod limits;

@@ -58,6 +58,25 @@ impl PartCodec {
         })
     }
 
+    /// Whether the part has exactly 8 bytes in every key.
+    #[must_use]
+    pub fn is_word(&self) -> bool {
+        !self.nullable && matches!(self.ty, ValueType::Int64 | ValueType::Timestamp | ValueType::Date)
+    }
+
+    /// [Such a part](Self::is_word) of many keys, given as big-endian numbers; `None` if some are not encodings of it.
+    #[must_use]
+    pub fn decode_words(&self, words: Vec<u64>) -> Option<ArrayRef> {
+        let flip = if self.descending { u64::MAX } else { 0 } ^ 1 << 63;
+        let values: Vec<i64> = words.into_iter().map(|word| (word ^ flip).cast_signed()).collect();
+        match self.ty {
+            ValueType::Int64 => Some(Arc::new(Int64Array::from(values))),
+            ValueType::Timestamp => Some(Arc::new(TimestampMicrosecondArray::from(values))),
+            ValueType::Date => Some(Arc::new(Date32Array::from(days(&values).ok()?))),
+            _ => None,
+        }
+    }
+
     /// Moves the keys behind this part.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ use arrow::buffer::Buffer;
 use arrow::ipc::reader::StreamDecoder;
 use arrow::record_batch::RecordBatch;
 use common::catalog::Tablet;
+use common::grouping::Grouping;
 use common::ids::{Seq, TabletId};
 use common::predicate::Predicate;
 use common::row::ReadSpec;
@@ -32,6 +33,8 @@ pub struct TabletScan {
     pub predicates: Vec<Predicate>,
     /// Rows come as they lie, which costs less than in key order.
     pub any_order: bool,
+    /// Its groups come in the place of rows, whatever `columns` says.
+    pub grouping: Option<Grouping>,
 }
 
 pub(super) fn scan(cluster: Arc<Cluster>, table: Arc<Table>, columns: Vec<String>, spec: ReadSpec, at: Option<VersionMap>) -> Batches {
@@ -74,7 +77,7 @@ fn fixed(cluster: &Cluster, table: &Table, at: Option<VersionMap>) -> Result<Opt
 }
 
 pub(super) fn scan_tablet(cluster: Arc<Cluster>, table: Arc<Table>, tablet: Tablet, wanted: TabletScan, at: Option<VersionMap>) -> Batches {
-    let TabletScan { columns, spec, predicates, any_order } = wanted;
+    let TabletScan { columns, spec, predicates, any_order, grouping } = wanted;
     let bounds = table.key_schema().data_range().intersect(&tablet.range);
     let ranges = bounds.map_or_else(Vec::new, |bounds| clip(&merged(spec.ranges.clone()), &bounds));
     if ranges.is_empty() {
@@ -84,8 +87,9 @@ pub(super) fn scan_tablet(cluster: Arc<Cluster>, table: Arc<Table>, tablet: Tabl
         let at = fixed(&cluster, &table, at)?;
         let at = version::read_at(&cluster, &table, at.as_ref(), &tablet.range).await?;
         let spec = ReadSpec { ranges, keep_empty_rows: true, ..spec };
-        let conditions = ScanRequest::conditions_of(&predicates)?;
-        let request = ScanRequest { spec: Some(spec.into()), at: Some(at), columns, any_order, conditions, ..ScanRequest::default() };
+        let (conditions, groups) = (ScanRequest::conditions_of(&predicates)?, ScanRequest::groups_of(grouping.as_ref())?);
+        let request =
+            ScanRequest { spec: Some(spec.into()), at: Some(at), columns, any_order, conditions, groups, ..ScanRequest::default() };
         let send = |mut client: super::call::Client, target| {
             let request = ScanRequest { target: Some(target), ..request.clone() };
             async move { client.scan(request).await }

@@ -11,8 +11,8 @@ use futures::{Stream, TryStreamExt};
 /// How far behind the earliest stored time a row is looked for, before it may lie anywhere: those before it may have been deleted.
 const NEAR: [i64; 2] = [DAY_MICROS, 32 * DAY_MICROS];
 
-/// The earliest event time of a table, a date as its midnight; `None` if it is empty. `scan` gives its time column for all rows within a
-/// range, and maybe for others. Where SSTables say from when on they have rows, in `stored`, mostly only those of the first day are read.
+/// The earliest event time of a table, a date as its midnight; `None` if it is empty. `scan` gives times of rows, the earliest one within a
+/// range among them. Where SSTables say from when on they have rows, in `stored`, mostly only those of the first day are read.
 ///
 /// # Errors
 /// Those of the scan, and `Internal` for a column that is no time.

@@ -1,14 +1,16 @@
 //! The versions of tables without windows, raw and derived, as last looked at.
 
 use super::earliest;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, TabletScan};
 use common::Result;
 use common::catalog::Catalog;
+use common::grouping::{Function, Grouping, Measure};
 use common::ids::TableId;
 use common::row::ReadSpec;
 use common::schema::{Table, TableKind};
 use common::time::Micros;
 use common::version::VersionMap;
+use futures::stream;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,7 +90,10 @@ impl Looks {
             let stored = tablets.iter().filter_map(|(_, tablet)| tablet.earliest).min();
             let scan = |times| {
                 let spec = ReadSpec { event_time: Some(times), ..ReadSpec::range(table.key_schema().data_range()) };
-                cluster.scan(table, table.time_column.iter().cloned().collect(), spec, Some(pin.clone()))
+                let measures = table.time_column.iter().map(|time| Measure { function: Function::Min, column: time.clone() }).collect();
+                let wanted = TabletScan { spec, grouping: Some(Grouping { keys: Vec::new(), measures }), ..TabletScan::default() };
+                let each = tablets.iter().map(|(tablet, _)| cluster.scan_tablet(table, tablet, wanted.clone(), Some(pin.clone())));
+                stream::select_all(each)
             };
             earliest = Some(earliest::earliest(stored.map(Micros), scan).await?);
         }

@@ -1,6 +1,6 @@
 //! A definition's SQL as the plan of some of its windows.
 
-use crate::sql::from_datafusion;
+use crate::sql::{ROWS_SCANNED, from_datafusion};
 use common::time::{DAY_MICROS, Micros, TimeRange};
 use common::{Error, Result};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -116,7 +116,8 @@ fn task(session: &SessionState) -> TaskContext {
 /// Rows that the leaves of a plan gave.
 fn rows_read(plan: &Arc<dyn ExecutionPlan>) -> u64 {
     match plan.children().as_slice() {
-        [] => plan.metrics().and_then(|m| m.output_rows()).unwrap_or_default() as u64,
+        [] => plan.metrics().and_then(|m| m.sum_by_name(ROWS_SCANNED).map(|rows| rows.as_usize()).or(m.output_rows())).unwrap_or_default()
+            as u64,
         children => children.iter().map(|c| rows_read(c)).sum(),
     }
 }

@@ -5,6 +5,7 @@ mod environments;
 mod equals;
 pub(super) mod gates;
 mod grammar;
+mod groups;
 mod halves;
 mod itself;
 mod keys;

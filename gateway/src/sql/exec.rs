@@ -1,12 +1,13 @@
 use super::error::into_datafusion;
 use crate::cluster::{Cluster, TabletScan};
 use common::catalog::Tablet;
+use common::grouping::Grouping;
 use common::schema::Table;
 use common::time::Micros;
 use common::version::VersionMap;
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
-use datafusion::arrow::compute::SortOptions;
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::array::{AsArray, RecordBatch, RecordBatchOptions};
+use datafusion::arrow::compute::{SortOptions, sum};
+use datafusion::arrow::datatypes::{Int64Type, SchemaRef};
 use datafusion::common::Statistics;
 use datafusion::common::stats::Precision;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -15,13 +16,16 @@ use datafusion::execution::TaskContext;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr, PhysicalSortExpr};
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
-use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet};
+use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricBuilder, MetricsSet};
 use datafusion::physical_plan::statistics::StatisticsArgs;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, SendableRecordBatchStream};
 use futures::StreamExt;
 use std::fmt;
 use std::sync::Arc;
+
+/// The metric of a scan that counts the rows that passed its conditions, whether they came singly or in groups.
+pub const ROWS_SCANNED: &str = "rows_scanned";
 
 /// Scans the tablets of a table, one partition a tablet, each in key order.
 #[derive(Debug)]
@@ -87,6 +91,9 @@ impl DisplayAs for TabletScanExec {
         for predicate in &self.wanted.predicates {
             write!(f, ", {predicate}")?;
         }
+        if let Some(grouping) = &self.wanted.grouping {
+            write!(f, ", {grouping}")?;
+        }
         if self.wanted.any_order {
             write!(f, ", in any order")?;
         }
@@ -119,9 +126,12 @@ impl ExecutionPlan for TabletScanExec {
         let tablet = &self.tablets[partition];
         let batches = self.cluster.scan_tablet(&self.table, tablet, self.wanted.clone(), Some(self.at.clone()));
         let (schema, metrics) = (self.schema.clone(), BaselineMetrics::new(&self.metrics, partition));
+        let scanned = MetricBuilder::new(&self.metrics).counter(ROWS_SCANNED, partition);
         let batches = batches.map(move |batch| {
             let batch = batch.map_err(into_datafusion)?;
             metrics.record_output(batch.num_rows());
+            let grouped = batch.column_by_name(Grouping::ROWS).and_then(|rows| sum(rows.as_primitive_opt::<Int64Type>()?));
+            scanned.add(grouped.map_or(batch.num_rows(), |rows| rows as usize));
             // What crossed the wire may differ in field metadata.
             let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
             Ok(RecordBatch::try_new_with_options(schema.clone(), batch.columns().to_vec(), &options)?)

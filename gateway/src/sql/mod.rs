@@ -1,6 +1,6 @@
 //! SQL over the cluster: `DataFusion` with tables that are tablets.
 //!
-//! Parts, one way: `functions`, `error`, `brief`, `days`, `times` → `conditions` → `filters` → `exec` → `table`, `system` → `planner`,
+//! Parts, one way: `functions`, `error`, `brief`, `days`, `times` → `conditions` → `filters` → `exec` → `table`, `system` → `partial` → `planner`,
 //! `catalog` → [`Sql`].
 
 mod brief;
@@ -15,6 +15,7 @@ mod filters;
 #[cfg(test)]
 mod filters_tests;
 pub mod functions;
+mod partial;
 mod planner;
 mod system;
 mod table;
@@ -41,6 +42,7 @@ use datafusion::prelude::{DataFrame, SQLOptions, SessionConfig, SessionContext};
 use derived::Project;
 use derived::project::{Compiled, Compiler};
 pub use error::from_datafusion;
+pub use exec::ROWS_SCANNED;
 pub use planner::plan_for_run;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};

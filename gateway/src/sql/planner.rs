@@ -2,6 +2,7 @@
 
 use super::brief::is_brief;
 use super::days::DAYS;
+use super::partial::group_at_tablets;
 use super::table::{Usage, used};
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
@@ -46,7 +47,7 @@ impl QueryPlanner for Planner {
         let mut plan = tell(plan.clone(), Usage { any_order, counted })?;
         // Few rows are not worth the look.
         if !brief {
-            plan = plan.transform_up(count_days)?.data;
+            plan = group_at_tablets(plan).await?.transform_up(count_days)?.data;
         }
         DefaultPhysicalPlanner::default().create_physical_plan(&plan, session).await
     }

@@ -5,6 +5,7 @@ use super::filters::Pushed;
 use crate::cluster::TabletScan;
 use async_trait::async_trait;
 use common::catalog::Tablet;
+use common::grouping::Grouping;
 use common::ids::Seq;
 use common::row::ReadSpec;
 use common::schema::{Table, TableKind};
@@ -20,12 +21,14 @@ use std::any::Any;
 use std::sync::Arc;
 
 /// A table of the cluster at the session's version.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct TabletTable {
-    table: Arc<Table>,
+    pub(super) table: Arc<Table>,
     versions: Arc<Versions>,
     schema: SchemaRef,
     usage: Usage,
+    /// It shows these groups in the place of rows; filters still speak of rows.
+    grouping: Option<Grouping>,
 }
 
 /// What a query makes of a table, as far as scans care.
@@ -39,13 +42,24 @@ pub(super) struct Usage {
 
 impl TabletTable {
     pub(super) fn new(table: Arc<Table>, versions: Arc<Versions>) -> Self {
-        Self { schema: table.arrow_schema(), table, versions, usage: Usage::default() }
+        Self { schema: table.arrow_schema(), table, versions, usage: Usage::default(), grouping: None }
     }
 
-    /// About how many rows these tablets have; `None` where they do not say.
-    async fn count(&self, tablets: &[Tablet]) -> Option<u64> {
+    /// The one that a plan scans, if it is one.
+    pub(super) fn behind(source: &Arc<dyn TableSource>) -> Option<Self> {
+        (source_as_provider(source).ok()?.as_ref() as &dyn Any).downcast_ref().cloned()
+    }
+
+    /// Its groups; `None` if tablets do not make such ones.
+    pub(super) fn grouped(&self, grouping: Grouping) -> Option<Arc<dyn TableSource>> {
+        let (schema, usage) = (grouping.schema(&self.schema).ok()?, Usage { any_order: true, ..self.usage });
+        Some(provider_as_source(Arc::new(Self { schema, usage, grouping: Some(grouping), ..self.clone() })))
+    }
+
+    /// About how many rows some of its tablets have; `None` where they do not say.
+    pub(super) async fn count(&self, wanted: impl Fn(&Tablet) -> bool) -> Option<u64> {
         let all = self.versions.cluster().status(&self.table).await.ok()?;
-        Some(all.iter().filter(|(tablet, _)| tablets.iter().any(|t| t.id == tablet.id)).map(|(_, status)| status.row_estimate).sum())
+        Some(all.iter().filter(|(tablet, _)| wanted(tablet)).map(|(_, status)| status.row_estimate).sum())
     }
 }
 
@@ -83,8 +97,9 @@ impl TableProvider for TabletTable {
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
         let spec = ReadSpec { ranges, row_limit: limit.map_or(0, |n| n as u64), event_time: pushed.event_time(), ..ReadSpec::default() };
-        let rows = if self.usage.counted { self.count(&tablets).await } else { None };
-        let wanted = TabletScan { columns: names_of(&schema), spec, predicates: pushed.predicates(), any_order: self.usage.any_order };
+        let rows = if self.usage.counted { self.count(|tablet| tablets.iter().any(|t| t.id == tablet.id)).await } else { None };
+        let (predicates, grouping) = (pushed.predicates(), self.grouping.clone());
+        let wanted = TabletScan { columns: names_of(&schema), spec, predicates, any_order: self.usage.any_order, grouping };
         Ok(Arc::new(TabletScanExec::new(self.versions.cluster().clone(), self.table.clone(), tablets, wanted, at, schema).of_rows(rows)))
     }
 }
@@ -95,8 +110,6 @@ fn names_of(schema: &SchemaRef) -> Vec<String> {
 
 /// The same table for a query that uses it so; `None` if that changes nothing.
 pub(super) fn used(source: &Arc<dyn TableSource>, usage: Usage) -> Option<Arc<dyn TableSource>> {
-    let provider = source_as_provider(source).ok()?;
-    let table = (provider.as_ref() as &dyn Any).downcast_ref::<TabletTable>().filter(|table| table.usage != usage)?;
-    let TabletTable { table, versions, schema, .. } = table;
-    Some(provider_as_source(Arc::new(TabletTable { table: table.clone(), versions: versions.clone(), schema: schema.clone(), usage })))
+    let table = TabletTable::behind(source).filter(|table| table.usage != usage)?;
+    Some(provider_as_source(Arc::new(TabletTable { usage, ..table })))
 }

@@ -188,7 +188,7 @@ impl<W: ReadWide + Clone> Assembly<W> {
         let mut pieces = Pieces { packed: Vec::with_capacity(parts.len()), built: Vec::new() };
         for part in &parts {
             part.state.prepare(&part.runs, &part.wide).await?;
-            pieces.packed.push(part.state.packed(&chosen(&part.runs), &part.wide).await?);
+            pieces.packed.push(part.state.packed(&chosen(&part.runs), None, &part.wide).await?);
         }
         if let Some(built) = built {
             pieces.built = built.columns().iter().cloned().map(Column::plain).collect();

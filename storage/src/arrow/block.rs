@@ -4,18 +4,20 @@ use super::block_column::BlockColumn;
 use super::clean::{Window, unclean};
 use super::column::ColumnBuilder;
 use super::filter::Filter;
-use super::gather::Piece;
+use super::gather::{Piece, gather};
+use super::key_parts::key_parts;
 use super::mask::mask;
 use super::needs::{Binding, Needs, Output};
-use super::page::{Cells, Column, Rows, page_rows, with_value};
+use super::page::{Column, Form, Rows, page_rows, with_value};
 use super::projection::Projection;
-use super::value::{behind_prefix, wrong};
+use super::value::wrong;
 use crate::read::Covers;
 use crate::sstable::{Bounds, ColumnPage, ColumnarBlock, OverflowCell, OverflowColumn, WidePage};
 use arrow_array::ArrayRef;
 use arrow_array::builder::BinaryBuilder;
 use arrow_buffer::BooleanBuffer;
-use common::key::{KeyError, KeyRange, PartRef};
+use common::key::{KeyRange, PartRef};
+use common::time::Micros;
 use common::value::ValueType;
 use common::{Error, Result};
 use std::ops::Range;
@@ -60,8 +62,6 @@ pub(super) struct BlockState {
     pub(super) passing: Option<BooleanBuffer>,
     /// The needed columns.
     columns: Vec<OnceLock<BlockColumn>>,
-    /// The key parts, if the filter needed them.
-    parts: Vec<OnceLock<ArrayRef>>,
 }
 
 impl BlockState {
@@ -79,8 +79,7 @@ impl BlockState {
         let covered = is_covered(&block, bounds, covers);
         let unclean = if covered { Some(BooleanBuffer::new_set(block.rows())) } else { unclean(&block, &binding, &shape.window, bounds)? };
         let columns = shape.needs.columns.iter().map(|_| OnceLock::new()).collect();
-        let parts = shape.projection.table().key.iter().map(|_| OnceLock::new()).collect();
-        let mut out = Self { shape, block, binding, unclean, passing: None, columns, parts };
+        let mut out = Self { shape, block, binding, unclean, passing: None, columns };
         (out.passing, out.unclean) = out.judge(wide).await?;
         Ok(out)
     }
@@ -114,35 +113,21 @@ impl BlockState {
         for check in &filter.raw_key {
             join(&mut out, BooleanBuffer::collect_bool(rows, |row| check.passes(Some(PartRef::Bytes(self.block.key(row))))));
         }
-        if filter.parts.is_empty() {
-            return Ok(out);
-        }
-        let mut rest = self.keys(&Rows::Range(0..rows))?;
-        for (at, (codec, checks)) in filter.parts.iter().enumerate() {
-            let array = codec.decode_array(&mut rest).map_err(|e| self.wrong_part(at, e.0, e.1))?;
+        let judged: Vec<_> = filter.parts.iter().map(|(_, checks)| !checks.is_empty()).collect();
+        for (array, (_, checks)) in
+            key_parts(&self.shape.projection, &self.block, &Rows::Range(0..rows), &judged)?.iter().zip(&filter.parts)
+        {
+            let Some(array) = array else { continue };
             for check in checks {
-                join(&mut out, mask(check, &array)?);
+                join(&mut out, mask(check, array)?);
             }
-            // A second caller would have set the same.
-            let _ = self.parts[at].set(array);
         }
         Ok(out)
     }
 
-    /// The keys of these rows behind their table's prefix.
-    fn keys(&self, rows: &Rows) -> Result<Vec<&[u8]>> {
-        let (table, prefix) = (self.shape.projection.table(), self.shape.projection.key_prefix.as_slice());
-        let mut keys = Vec::with_capacity(rows.len());
-        rows.each(|row| {
-            keys.push(behind_prefix(table, self.block.key(row), prefix)?);
-            Ok(())
-        })?;
-        Ok(keys)
-    }
-
-    fn wrong_part(&self, part: usize, row: usize, e: Error) -> Error {
-        let table = self.shape.projection.table();
-        wrong(table, &table.key[part].name, self.block.key(row), &e)
+    /// Lowest and highest event time of its SSTable, if the key of every row has one.
+    pub(super) fn event_times(&self) -> Option<(Micros, Micros)> {
+        self.binding.event_times
     }
 
     /// Reads what these rows, in rising runs, need of wide columns.
@@ -189,14 +174,15 @@ impl BlockState {
         self.column(at)?.pieces(&self.block, rows, wrong, out)
     }
 
-    /// What of the output is made of keys and maps, for these rows: columns with their places in the output.
+    /// What of the output is made of keys and maps, for these rows: columns with their places in the output, but for `except`.
     ///
     /// # Errors
     /// As [`Self::pieces`].
-    pub(super) async fn packed(&self, rows: &Rows, wide: &impl ReadWide) -> Result<Vec<(usize, Column)>> {
-        let parts = self.key_arrays(rows)?;
+    pub(super) async fn packed(&self, rows: &Rows, except: Option<usize>, wide: &impl ReadWide) -> Result<Vec<(usize, Column)>> {
+        let shown: Vec<_> = self.shape.projection.parts.iter().map(|(_, output)| output.is_some() && *output != except).collect();
+        let parts = key_parts(&self.shape.projection, &self.block, rows, &shown)?;
         let mut out = Vec::new();
-        for (place, output) in self.shape.needs.outputs.iter().enumerate() {
+        for (place, output) in self.shape.needs.outputs.iter().enumerate().filter(|(place, _)| Some(*place) != except) {
             let array = match *output {
                 Output::RowKey => self.row_keys(rows),
                 Output::Part(at) => parts.get(at).cloned().flatten().ok_or_else(|| Error::internal("a key part was not decoded"))?,
@@ -214,28 +200,30 @@ impl BlockState {
         Arc::new(builder.finish())
     }
 
-    /// The asked key parts of these rows.
-    fn key_arrays(&self, rows: &Rows) -> Result<Vec<Option<ArrayRef>>> {
-        let parts = &self.shape.projection.parts;
-        let known = |at: usize| self.parts[at].get();
-        if parts.iter().enumerate().all(|(at, (_, output))| output.is_none() || known(at).is_some()) {
-            let pick = |(at, (_, output)): (usize, &(_, Option<usize>))| output.and_then(|_| known(at)).map(|a| rows.of(a)).transpose();
-            return parts.iter().enumerate().map(pick).collect();
-        }
-        let mut rest = self.keys(rows)?;
-        let named = |at: usize| move |(i, e): KeyError| self.wrong_part(at, rows.at(i), e);
-        let mut out = Vec::with_capacity(parts.len());
-        let wanted = parts.iter().rposition(|(_, output)| output.is_some()).map_or(0, |last| last + 1);
-        for (at, (codec, output)) in parts[..wanted].iter().enumerate() {
-            out.push(match output {
-                Some(_) => Some(codec.decode_array(&mut rest).map_err(named(at))?),
-                None => {
-                    codec.skip_all(&mut rest).map_err(named(at))?;
-                    None
-                }
+    /// These rows of all output columns, as far as can be in the form that the block has them in; a key part at `except` is absent.
+    ///
+    /// # Errors
+    /// As [`Self::prepare`] and [`Self::pieces`].
+    pub(super) async fn forms(&self, rows: &Rows, except: Option<usize>, wide: &impl ReadWide) -> Result<Vec<Form>> {
+        let mut forms = Vec::new();
+        for (place, output) in self.shape.needs.outputs.iter().enumerate() {
+            forms.push(match output {
+                Output::Column(at) => self.form(place, *at, rows, wide).await?,
+                _ => Form::Absent,
             });
         }
-        Ok(out)
+        self.packed(rows, except, wide).await?.into_iter().for_each(|(place, column)| forms[place] = column.form);
+        Ok(forms)
+    }
+
+    async fn form(&self, output: usize, at: usize, rows: &Rows, wide: &impl ReadWide) -> Result<Form> {
+        if let Some(column) = self.column(at)?.sound(&self.block) {
+            return column.form.pick(rows);
+        }
+        let (runs, mut pieces) = (rows.runs(), Vec::new());
+        self.read([at], &runs, wide).await?;
+        runs.into_iter().try_for_each(|run| self.pieces(output, run, &mut pieces))?;
+        gather(self.shape.projection.schema().field(output).data_type(), &pieces, rows.len()).map(Form::Plain)
     }
 
     fn column(&self, at: usize) -> Result<&BlockColumn> {
@@ -259,20 +247,7 @@ impl BlockState {
     fn column_of_overflow(&self, place: u32, ty: ValueType) -> Result<Column> {
         let Some(overflow) = self.block.overflow()? else { return Ok(Column::ABSENT) };
         let of_column = (overflow.rows.iter().enumerate()).filter_map(|(i, row)| Some((*row as usize, newest(overflow.at(i), place)?)));
-        let mut cells = Cells::new(ty);
-        for (row, cell) in of_column {
-            while cells.rows() < row {
-                cells.push_null();
-            }
-            cells.push(&overflow.value(cell));
-        }
-        if cells.rows() == 0 {
-            return Ok(Column::ABSENT);
-        }
-        while cells.rows() < self.block.rows() {
-            cells.push_null();
-        }
-        Ok(cells.finish())
+        Ok(Column::of_few(of_column.map(|(row, cell)| (row, overflow.bytes(cell))), self.block.rows(), ty))
     }
 
     /// The map of a family's undeclared columns, for these rows.

@@ -127,6 +127,11 @@ impl BlockColumn {
         Ok(())
     }
 
+    /// All of it, if it lies in one page and all its values are of its type.
+    pub(super) fn sound<'a>(&'a self, block: &'a ColumnarBlock) -> Option<&'a Column> {
+        self.whole(block).ok().filter(|column| column.bad.is_empty())
+    }
+
     /// A column in one page.
     fn whole<'a>(&'a self, block: &'a ColumnarBlock) -> Result<&'a Column> {
         match &self.place {

@@ -21,8 +21,8 @@ pub(super) fn mask_column(check: &Check, column: &Column, rows: usize) -> Result
                 return Ok(nulls(*wanted, codes.nulls(), rows));
             }
             // Each entry once, then the rows by their codes.
-            let passing = mask(check, entries)?;
-            let codes_pass = BooleanBuffer::collect_bool(codes.len(), |row| passing.value(codes.values()[row] as usize));
+            let (passing, of_rows): (Vec<bool>, &[u32]) = (mask(check, entries)?.iter().collect(), codes.values());
+            let codes_pass = BooleanBuffer::collect_bool(of_rows.len(), |row| passing[of_rows[row] as usize]);
             Ok(present(codes_pass, codes.nulls()))
         }
     }

@@ -10,7 +10,7 @@
 //! are compared by what their keys share. A scan that goes on has what it begins with,
 //! and the blocks behind, read and decoded on other threads (`ahead`). All other rows are joined, judged and built one by
 //! one ([`BatchBuilder`]). Blocks whose value bounds say that nothing passes (`bounds`) are left out where no other source
-//! has rows among theirs (`others`).
+//! has rows among theirs (`others`). A scan may give partial aggregates in the place of rows (`groups`).
 //!
 //! A value that does not decode as its column's type is an error that names table, column and key, never null. Only
 //! columns that are shown or have a condition are looked at.
@@ -28,6 +28,8 @@ mod clean;
 mod column;
 mod filter;
 mod gather;
+mod groups;
+mod key_parts;
 mod mask;
 mod needs;
 mod others;
@@ -42,6 +44,7 @@ mod value;
 
 pub use builder::BatchBuilder;
 pub use common::predicate::{Comparison, Predicate, Test};
+pub(crate) use groups::scan_groups;
 pub(crate) use plan::{Known, Plan};
 pub use projection::Projection;
 pub(crate) use projections::Projections;

@@ -104,6 +104,8 @@ pub(super) struct Binding {
     pub(super) known: bool,
     /// No row is unwanted for its event time.
     pub(super) in_time: bool,
+    /// Lowest and highest event time, if the key of every row has one.
+    pub(super) event_times: Option<(Micros, Micros)>,
 }
 
 impl Binding {
@@ -121,6 +123,7 @@ impl Binding {
             fresh_from: families.iter().flatten().map(|f| fresh_from(&f.gc, now)).max().unwrap_or(Micros::MIN),
             known: families.iter().all(Option::is_some),
             in_time: false,
+            event_times: None,
         }
     }
 }

@@ -36,7 +36,8 @@ impl Others {
     }
 }
 
-fn share_no_time(a: &SstableRef, b: &SstableRef) -> bool {
+/// Whether no event time is in both: then no key is, where keys have them.
+pub(super) fn share_no_time(a: &SstableRef, b: &SstableRef) -> bool {
     match (a.event_times, b.event_times) {
         (Some(a), Some(b)) => a.1 < b.0 || b.1 < a.0,
         _ => false,

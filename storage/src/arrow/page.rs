@@ -3,8 +3,10 @@
 use super::column::ColumnBuilder;
 use super::value::day;
 use crate::sstable::{ColumnPage, Values};
-use arrow_array::{Array, ArrayRef, BinaryArray, BooleanArray, Date32Array, StringArray, UInt32Array};
-use arrow_buffer::{Buffer, NullBuffer, OffsetBuffer, ScalarBuffer};
+use arrow_array::cast::AsArray;
+use arrow_array::types::Int64Type;
+use arrow_array::{Array, ArrayRef, BinaryArray, BooleanArray, Date32Array, Int64Array, StringArray, UInt32Array};
+use arrow_buffer::{BooleanBuffer, BooleanBufferBuilder, Buffer, NullBuffer, OffsetBuffer, ScalarBuffer};
 use arrow_schema::ArrowError;
 use arrow_select::take::take;
 use bytes::Bytes;
@@ -45,16 +47,56 @@ pub(super) enum Form {
     Absent,
 }
 
+impl Form {
+    /// These rows alone; a dictionary stays one.
+    pub(super) fn pick(&self, rows: &Rows) -> Result<Self> {
+        let of = |array: ArrayRef| rows.of(&array);
+        Ok(match self {
+            Self::Eights { values, nulls } => {
+                let picked = of(Arc::new(Int64Array::new(values.clone().into(), nulls.clone())))?;
+                Self::Eights { values: picked.as_primitive::<Int64Type>().values().inner().clone(), nulls: picked.nulls().cloned() }
+            }
+            Self::Text(texts) => Self::Plain(of(Arc::new(texts.clone()))?),
+            Self::Plain(array) => Self::Plain(rows.of(array)?),
+            Self::Dict { entries, codes } => {
+                Self::Dict { entries: entries.clone(), codes: of(Arc::new(codes.clone()))?.as_primitive().clone() }
+            }
+            Self::Absent => Self::Absent,
+        })
+    }
+}
+
 /// Some rows of a block.
 #[derive(Clone, Debug)]
 pub(super) enum Rows {
     /// Neighbours, in order.
     Range(Range<usize>),
-    /// In any order.
+    /// Rising.
     List(UInt32Array),
 }
 
 impl Rows {
+    /// Those whose bits are set; `None` if none is.
+    pub(super) fn marked(bits: &BooleanBuffer) -> Option<Self> {
+        let ((from, to), count) = (bits.set_slices().next()?, bits.count_set_bits());
+        if to - from == count {
+            return Some(Self::Range(from..to));
+        }
+        let mut list = Vec::with_capacity(count);
+        list.extend(bits.set_indices_u32());
+        Some(Self::List(list.into()))
+    }
+
+    /// As runs of neighbours.
+    pub(super) fn runs(&self) -> Vec<Range<usize>> {
+        match self {
+            Self::Range(range) => vec![range.clone()],
+            Self::List(list) => {
+                list.values().chunk_by(|a, b| a + 1 == *b).map(|run| run[0] as usize..run[0] as usize + run.len()).collect()
+            }
+        }
+    }
+
     pub(super) fn len(&self) -> usize {
         match self {
             Self::Range(range) => range.len(),
@@ -124,6 +166,23 @@ impl Column {
         form.map_or_else(|| cell_by_cell(page, ty), |form| Self { form, bad: Vec::new() })
     }
 
+    /// A column of so many rows of which only these, rising, have values.
+    pub(super) fn of_few<'a>(cells: impl Iterator<Item = (usize, &'a [u8])> + Clone, rows: usize, ty: ValueType) -> Self {
+        if cells.clone().next().is_none() {
+            return Self::ABSENT;
+        }
+        if let Some(form) = few_eights(cells.clone(), rows, ty) {
+            return Self { form, bad: Vec::new() };
+        }
+        let mut all = Cells::new(ty);
+        for (row, value) in cells {
+            (all.rows..row).for_each(|_| all.push_null());
+            all.push(value);
+        }
+        (all.rows..rows).for_each(|_| all.push_null());
+        all.finish()
+    }
+
     /// Has [`Self::of_page`] made once for all scans as long as the page stays in memory; gives what cannot be kept there. What is
     /// kept is [found](Self::kept), not handed out: to count its users would cost a read of few rows more than to look for it.
     pub(super) fn keep(page: &ColumnPage, ty: ValueType) -> Option<Self> {
@@ -179,6 +238,17 @@ fn fixed(values: &ScalarBuffer<i64>, nulls: Option<NullBuffer>, ty: ValueType) -
     }
 }
 
+/// Without a step for each row that has no value; `None` if they are not all numbers of type `ty`.
+fn few_eights<'a>(cells: impl Iterator<Item = (usize, &'a [u8])>, rows: usize, ty: ValueType) -> Option<Form> {
+    let (mut values, mut present) = (vec![0; rows], BooleanBufferBuilder::new(rows));
+    present.resize(rows);
+    for (row, value) in cells {
+        values[row] = i64::from_be_bytes(value.try_into().ok()?);
+        present.set_bit(row, true);
+    }
+    fixed(&values.into(), Some(present.finish().into()), ty)
+}
+
 /// `None` if some value is not text.
 fn text(offsets: &OffsetBuffer<i32>, data: &Bytes, nulls: Option<NullBuffer>) -> Option<StringArray> {
     StringArray::try_new(offsets.clone(), Buffer::from(data.clone()), nulls).ok()
@@ -220,22 +290,18 @@ fn cell_by_cell(page: &ColumnPage, ty: ValueType) -> Column {
 }
 
 /// Builds a column of cells of which some may not be of its type.
-pub(super) struct Cells {
+struct Cells {
     builder: ColumnBuilder,
     rows: usize,
     bad: Vec<RowError>,
 }
 
 impl Cells {
-    pub(super) fn new(ty: ValueType) -> Self {
+    fn new(ty: ValueType) -> Self {
         Self { builder: ColumnBuilder::of(&arrow_type(ty)), rows: 0, bad: Vec::new() }
     }
 
-    pub(super) fn rows(&self) -> usize {
-        self.rows
-    }
-
-    pub(super) fn push(&mut self, value: &[u8]) {
+    fn push(&mut self, value: &[u8]) {
         match self.builder.push_cell(value) {
             Ok(()) => self.rows += 1,
             Err(e) => self.push_bad(e),
@@ -247,12 +313,12 @@ impl Cells {
         self.push_null();
     }
 
-    pub(super) fn push_null(&mut self) {
+    fn push_null(&mut self) {
         self.builder.push_null();
         self.rows += 1;
     }
 
-    pub(super) fn finish(mut self) -> Column {
+    fn finish(mut self) -> Column {
         Column { form: Form::Plain(self.builder.finish()), bad: self.bad }
     }
 }

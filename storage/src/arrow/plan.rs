@@ -7,13 +7,13 @@ use super::needs::Needs;
 use super::projections::Projections;
 use super::spec::ScanSpec;
 use crate::event_time::{EventTimes, time_part};
-use crate::raw::{Scan, normalize};
+use crate::raw::{RawRow, Scan, normalize};
 use crate::read::{Rules, View};
 use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::predicate::{Comparison, Predicate, Test};
-use common::row::ReadSpec;
+use common::row::{ReadSpec, Row};
 use common::schema::Table;
 use common::time::{Micros, TimeRange};
 use common::value::{Value, ValueType};
@@ -83,9 +83,13 @@ impl Plan {
             table,
         })
     }
-}
 
-impl Plan {
+    /// Judges a row cell by cell: what it shows, if it is there and passes.
+    pub(super) fn judge(&self, row: RawRow) -> Result<Option<Row>> {
+        let Some(row) = self.view.resolve(row, self.scan.at) else { return Ok(None) };
+        Ok(self.shape.filter.passes(&self.table, &row)?.then_some(row))
+    }
+
     /// Which event times the rows wanted have.
     pub(crate) fn event_times(&self) -> Option<&EventTimes> {
         self.scan.event_times.as_ref()

@@ -5,7 +5,7 @@ use super::ahead::{begin, read_ahead};
 use super::block::{BlockState, ReadWide, Shape};
 use super::bounds::may_pass;
 use super::needs::Binding;
-use super::others::Others;
+use super::others::{Others, share_no_time};
 use super::plan::Plan;
 use crate::metrics::Metrics;
 use crate::raw::RawRow;
@@ -16,7 +16,7 @@ use common::ids::Seq;
 use common::schema::Table;
 use common::time::Micros;
 use futures::future::try_join_all;
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::fmt::Debug;
 use std::ops::{Deref, Range};
 use std::sync::Arc;
@@ -25,8 +25,8 @@ use std::sync::Arc;
 pub(super) enum Run {
     /// One row, with all that the sources have of it.
     Row(RawRow),
-    /// Clean rows of the block that a source is at, which no other source has.
-    Rows { source: usize, rows: Range<usize> },
+    /// Clean rows of [a block](RunMerge::at), which no other source has.
+    Rows(Range<usize>),
 }
 
 /// Reads the wide columns of a block.
@@ -61,7 +61,7 @@ struct Head<R> {
 }
 
 /// A block, and how its wide columns are read.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct At<R> {
     pub(super) state: Arc<BlockState>,
     pub(super) wide: Wide<R>,
@@ -79,7 +79,10 @@ enum Next {
 /// See the module's page.
 #[derive(Debug)]
 pub(super) struct RunMerge<R> {
-    heads: Vec<Head<R>>,
+    /// In the order of what comes next of them: a table has up to a thousand slices, and each may have the next row.
+    heads: VecDeque<Box<Head<R>>>,
+    /// Those that have yet to find their place there.
+    moved: VecDeque<Box<Head<R>>>,
     all: All<R>,
     /// Every source was asked what comes first.
     started: bool,
@@ -113,44 +116,43 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
     pub(super) fn new(sources: &Sources<R>, plan: &Plan, metrics: Arc<Metrics>) -> Self {
         let (scan, shape) = (&plan.scan, plan.shape.clone());
         let head = |source| Head { source, next: Next::Unknown, first: Vec::new(), at: None, binding: None };
-        let heads: Vec<_> = sources_of(sources, scan).into_iter().map(head).collect();
+        let moved: VecDeque<_> = sources_of(sources, scan).into_iter().map(head).map(Box::new).collect();
         let others = (!shape.filter.columns.is_empty()).then(|| sources.clone());
         let covering = sources.have_range_deletes().then(|| sources.clone());
         let goes_on = plan.row_limit == usize::MAX;
         let any_order = !plan.ordered && !scan.reverse;
         // Blocks are told apart by their coded keys, single rows are looked for in full ones.
-        let by_blocks = any_order && heads.iter().all(|head| head.source.sstable().is_some());
-        let keys = shape.needs_keys() || (heads.len() > 1 && !by_blocks);
+        let keys = if any_order { moved.iter().any(|head| head.source.sstable().is_none()) } else { shape.needs_keys() || moved.len() > 1 };
         let all = All { shape, others, fill_cache: scan.fill_cache, keys, reverse: scan.reverse, goes_on, now: plan.now, metrics };
-        Self { heads, all, started: false, covers: Covers::default(), covering, at: scan.at, reverse: scan.reverse, any_order }
+        let heads = VecDeque::new();
+        Self { heads, moved, all, started: false, covers: Covers::default(), covering, at: scan.at, reverse: scan.reverse, any_order }
     }
 
     /// The next run; `None` at the end. A run of rows stays the next one until it is [taken](Self::take_rows).
     pub(super) async fn next(&mut self) -> Result<Option<Run>> {
         self.settle().await?;
-        let Some((first, limit)) = self.first_two() else { return Ok(None) };
-        let head = &self.heads[first];
+        let Some(head) = self.heads.front() else { return Ok(None) };
         if let (Next::Rows(rows), Some(at)) = (&head.next, &head.at) {
-            let rows = match limit.and_then(|at| self.heads[at].key()) {
-                Some(_) if self.any_order => self.apart(first, &at.state.block, rows.clone()),
-                limit => before(&at.state.block, rows, limit, self.reverse),
+            let rows = match self.any_order {
+                true => self.apart(&at.state.block, rows.clone()),
+                false => before(&at.state.block, rows, self.heads.get(1).and_then(|second| second.key()), self.reverse),
             };
             let rows = self.clean(&at.state, rows);
             if rows.start < rows.end {
-                return Ok(Some(Run::Rows { source: first, rows }));
+                return Ok(Some(Run::Rows(rows)));
             }
         }
-        self.row(first).await.map(|row| row.map(Run::Row))
+        self.row().await.map(|row| row.map(Run::Row))
     }
 
-    /// The block that a source is at.
-    pub(super) fn at(&self, source: usize) -> Option<&At<R>> {
-        self.heads.get(source).and_then(|head| head.at.as_ref())
+    /// The block of the run that came last.
+    pub(super) fn at(&self) -> Option<&At<R>> {
+        self.heads.front().and_then(|head| head.at.as_ref())
     }
 
     /// Takes rows off the run that came last: all but `rest`.
-    pub(super) fn take_rows(&mut self, source: usize, run: &Range<usize>, rest: &Range<usize>) {
-        let head = &mut self.heads[source];
+    pub(super) fn take_rows(&mut self, run: &Range<usize>, rest: &Range<usize>) {
+        let Some(mut head) = self.heads.pop_front() else { return };
         let taken = run.len() - rest.len();
         head.source.skip(taken);
         if let Next::Rows(rows) = &mut head.next {
@@ -164,6 +166,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
             }
         }
         head.find_key(self.reverse);
+        self.moved.push_back(head);
     }
 
     /// Asks every source what comes next; those at their end go.
@@ -176,43 +179,27 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
         if !self.started {
             // Each has something to read first: none waits for the others.
             self.started = true;
-            let rest: Vec<bool> = try_join_all(self.heads.iter_mut().map(|head| head.start(all, covers))).await?;
+            let rest: Vec<bool> = try_join_all(self.moved.iter_mut().map(|head| head.start(all, covers))).await?;
             let mut rest = rest.into_iter();
-            self.heads.retain(|_| rest.next().unwrap_or(false));
-            return Ok(());
+            self.moved.retain(|_| rest.next().unwrap_or(false));
         }
-        let mut at = 0;
-        while at < self.heads.len() {
-            let head = &mut self.heads[at];
-            if matches!(head.next, Next::Unknown) && !head.settle(all, covers).await? {
-                self.heads.swap_remove(at);
-            } else {
-                at += 1;
+        while let Some(mut head) = self.moved.pop_front() {
+            if !matches!(head.next, Next::Unknown) || head.settle(all, covers).await? {
+                let place =
+                    self.heads.partition_point(|other| if self.reverse { other.key() > head.key() } else { other.key() < head.key() });
+                self.heads.insert(place, head);
             }
         }
         Ok(())
     }
 
-    /// The head with the first key, and the one with the first key among the others.
-    fn first_two(&self) -> Option<(usize, Option<usize>)> {
-        let mut first: Option<(usize, &[u8])> = None;
-        let mut second = first;
-        for (at, head) in self.heads.iter().enumerate() {
-            let Some(key) = head.key() else { continue };
-            let precedes = |other: Option<(usize, &[u8])>| other.is_none_or(|(_, k)| if self.reverse { key > k } else { key < k });
-            if precedes(first) {
-                second = first;
-                first = Some((at, key));
-            } else if precedes(second) {
-                second = Some((at, key));
+    /// The first of these rows of the first head's block that no other head has, whatever lies between them.
+    fn apart(&self, block: &ColumnarBlock, mut rows: Range<usize>) -> Range<usize> {
+        let own = self.heads.front().and_then(|head| head.source.sstable());
+        for other in self.heads.iter().skip(1) {
+            if own.zip(other.source.sstable()).is_some_and(|(a, b)| share_no_time(a.entry(), b.entry())) {
+                continue;
             }
-        }
-        first.map(|(at, _)| (at, second.map(|(at, _)| at)))
-    }
-
-    /// The first of these rows of a head's block that no other head has, whatever lies between them.
-    fn apart(&self, of: usize, block: &ColumnarBlock, mut rows: Range<usize>) -> Range<usize> {
-        for (_, other) in self.heads.iter().enumerate().filter(|(at, _)| *at != of) {
             let count = match (&other.next, &other.at) {
                 (Next::Rows(others), Some(at)) => block.count_apart(&rows, &at.state.block, others),
                 _ => block.count_before(&rows, other.key(), false),
@@ -234,15 +221,14 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
     }
 
     /// The first row, joined from all sources that have it; `None` if none has anything of it, and of what follows.
-    async fn row(&mut self, first: usize) -> Result<Option<RawRow>> {
-        let Some(key) = self.heads[first].key().map(<[u8]>::to_vec) else { return Ok(None) };
+    async fn row(&mut self) -> Result<Option<RawRow>> {
+        let Some(key) = self.heads.front().and_then(|head| head.key()).map(<[u8]>::to_vec) else { return Ok(None) };
         let mut row = RawRow { key: key.into(), ..RawRow::default() };
-        for head in &mut self.heads {
-            if head.key() == Some(&row.key)
-                && let Some(more) = head.take_row(&row.key).await?
-            {
+        while let Some(mut head) = self.heads.pop_front_if(|head| head.key() == Some(&row.key)) {
+            if let Some(more) = head.take_row(&row.key).await? {
                 row.join(more);
             }
+            self.moved.push_back(head);
         }
         row.covers.extend_from_slice(self.covers.of(&row.key));
         Ok(Some(row))
@@ -261,7 +247,11 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> Head<R> 
             let (shape, meta) = (&all.shape, reader.meta().await?);
             let table = shape.projection.table();
             let in_time = shape.filter.times.as_ref().is_none_or(|times| times.have(reader.entry().event_times));
-            let binding = Binding { in_time, ..Binding::new(&shape.needs, &shape.window.wanted, meta, table, all.now) };
+            let binding = Binding {
+                in_time,
+                event_times: reader.entry().event_times,
+                ..Binding::new(&shape.needs, &shape.window.wanted, meta, table, all.now)
+            };
             let binding = Arc::new(binding);
             let skip = all.others.as_ref().map(|sources| Others::of(sources, reader.entry(), times_are_of_keys(table)));
             if let Some(others) = skip {
@@ -281,7 +271,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> Head<R> 
     /// Finds out what comes next; false at the end.
     async fn settle(&mut self, all: &All<R>, covers: &Covers) -> Result<bool> {
         let Some(window) = self.source.window().await? else {
-            let row = self.source.next().await?;
+            let row = self.next_row(all).await?;
             return Ok(row.map(|row| self.next = Next::Row(row)).is_some());
         };
         if !self.at.as_ref().is_some_and(|at| Arc::ptr_eq(&at.state.block, &window.block)) {
@@ -297,6 +287,17 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> Head<R> 
         self.next = Next::Rows(window.rows);
         self.find_key(all.reverse);
         Ok(true)
+    }
+
+    /// The next single row. What a memtable has of other times is left out here, or each such row would cut the runs of all blocks.
+    async fn next_row(&mut self, all: &All<R>) -> Result<Option<RawRow>> {
+        let times = all.shape.filter.times.as_ref().filter(|_| self.source.sstable().is_none());
+        loop {
+            match (self.source.next().await?, times) {
+                (Some(row), Some(times)) if !times.passes(&row.key) => tokio::task::coop::consume_budget().await,
+                (row, _) => return Ok(row),
+            }
+        }
     }
 
     fn key(&self) -> Option<&[u8]> {

@@ -48,8 +48,8 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
             let Some(run) = self.merge.next().await? else { break };
             match run {
                 Run::Row(row) => self.row(row)?,
-                Run::Rows { source, rows } => {
-                    let Some(At { state, wide }) = self.merge.at(source) else { break };
+                Run::Rows(rows) => {
+                    let Some(At { state, wide }) = self.merge.at() else { break };
                     let mut alone = self.assembly.beside(state, &rows);
                     let assembly = alone.as_mut().unwrap_or(&mut self.assembly);
                     let before = assembly.rows();
@@ -57,7 +57,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
                     let taken = assembly.rows() - before;
                     self.left -= taken;
                     self.metrics.rows_scanned_by_column.add(taken as u64);
-                    self.merge.take_rows(source, &rows, &rest);
+                    self.merge.take_rows(&rows, &rest);
                     if let Some(mut alone) = alone {
                         self.metrics.rows_read.add(taken as u64);
                         return alone.finish().await;
@@ -75,8 +75,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
 
     /// Judges a row cell by cell.
     fn row(&mut self, row: RawRow) -> Result<()> {
-        let Some(row) = self.plan.view.resolve(row, self.plan.scan.at) else { return Ok(()) };
-        if self.plan.shape.filter.passes(&self.plan.table, &row)? {
+        if let Some(row) = self.plan.judge(row)? {
             self.assembly.push_row(&row)?;
             self.left -= 1;
         }

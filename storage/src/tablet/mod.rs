@@ -44,6 +44,7 @@ use arrow_array::RecordBatch;
 use bytes::Bytes;
 use common::Result;
 use common::conditional::{CheckAndMutate, Checked, Modified, ReadModifyWrite};
+use common::grouping::Grouping;
 use common::ids::{Epoch, RunId, Seq, TabletId};
 use common::key::KeyRange;
 use common::row::{Committed, ReadSpec, Row, RowChange, RowMutation};
@@ -237,7 +238,17 @@ impl Tablet {
     /// `InvalidArgument` for columns and conditions that do not fit the table; else as for [`Self::read`]. In the stream
     /// also `Corrupt` for a value that is not of its column's type, naming column and row.
     pub fn scan(&self, spec: ScanSpec, at: Seq) -> Result<ArrowBatches> {
-        self.inner.scan(&spec, at)
+        self.inner.scan(&spec, None, at)
+    }
+
+    /// The rows of a scan as partial aggregates, with the fields of [`Grouping::schema`]. What `spec` says of columns, order and a limit
+    /// does not count.
+    ///
+    /// # Errors
+    /// As for [`Self::scan`].
+    pub fn scan_groups(&self, spec: ScanSpec, grouping: Grouping, at: Seq) -> Result<ArrowBatches> {
+        let spec = ScanSpec { columns: grouping.columns(), ordered: false, reverse: false, row_limit: 0, ..spec };
+        self.inner.scan(&spec, Some(grouping), at)
     }
 
     /// Rows of `range` that mutations numbered in `(from, to]` touched, as visible at both ends. A row that is the same at

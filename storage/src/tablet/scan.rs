@@ -5,11 +5,12 @@ use super::point::of_row;
 use super::snapshots::SnapshotGuard;
 use super::state::{SstHandle, State};
 use super::{ArrowBatches, ChangeBatches, RowBatches, TabletStats};
-use crate::arrow::{Known, Plan, ScanSpec, scan};
+use crate::arrow::{Known, Plan, ScanSpec, scan, scan_groups};
 use crate::event_time::EventTimes;
 use crate::raw::{Scan, normalize, single_key};
 use crate::read::{KeyTimes, View, changes, rows};
 use arc_swap::Guard;
+use common::grouping::Grouping;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::row::ReadSpec;
@@ -30,12 +31,16 @@ impl Inner {
         Ok(rows(&state.sources_of(scan.event_times.as_ref()), scan, view, spec.row_limit, self.shared.metrics.clone(), guard))
     }
 
-    pub(super) fn scan(&self, spec: &ScanSpec, at: Seq) -> Result<ArrowBatches> {
+    pub(super) fn scan(&self, spec: &ScanSpec, grouping: Option<Grouping>, at: Seq) -> Result<ArrowBatches> {
         let (at, guard, state) = self.snapshot(at)?;
         let known = &state.known;
         let known = Known { table: &known.table, rules: &known.rules, projections: &known.projections };
         let plan = Plan::new(known, spec, &self.range, at, self.shared.config.clock.now())?;
-        Ok(scan(&state.sources_of(plan.event_times()), plan, self.shared.metrics.clone(), guard))
+        let (sources, metrics) = (state.sources_of(plan.event_times()), self.shared.metrics.clone());
+        match grouping {
+            Some(grouping) => scan_groups(&sources, plan, grouping, metrics, guard),
+            None => Ok(scan(&sources, plan, metrics, guard)),
+        }
     }
 
     pub(super) fn changes(&self, from: Seq, to: Seq, range: &KeyRange) -> Result<ChangeBatches> {

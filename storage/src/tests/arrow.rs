@@ -25,7 +25,7 @@ const SECOND: i64 = 1_000_000;
 const ATTRIBUTES: [&str; 4] = ["aa", "b", "c", "d"];
 
 /// Every type, a family whose cells age, one with versions, undeclared attributes.
-fn table() -> Arc<Table> {
+pub(super) fn table() -> Arc<Table> {
     static TABLE: OnceLock<Arc<Table>> = OnceLock::new();
     TABLE
         .get_or_init(|| {
@@ -54,7 +54,7 @@ fn names() -> Vec<String> {
     table().full_arrow_schema().fields().iter().map(|f| f.name().clone()).collect()
 }
 
-fn key_of(user: &str, at: i64, tie: Option<i64>) -> Bytes {
+pub(super) fn key_of(user: &str, at: i64, tie: Option<i64>) -> Bytes {
     let values = [Some(Value::String(user.into())), Some(Value::Timestamp(Micros(at))), tie.map(Value::Int64)];
     table().key_schema().encode(&values).unwrap()
 }
@@ -169,7 +169,7 @@ fn predicate() -> impl Strategy<Value = Predicate> {
     prop::sample::select(all).prop_flat_map(|(column, ty)| test(ty).prop_map(move |test| Predicate { column: column.clone(), test }))
 }
 
-fn scan_spec() -> impl Strategy<Value = ScanSpec> {
+pub(super) fn scan_spec() -> impl Strategy<Value = ScanSpec> {
     let ranges = prop_oneof![2 => Just(vec![KeyRange::ALL]), 1 => prop::collection::vec(range(), 0..4)];
     let times = prop_oneof![
         3 => Just(TimeRange::ALL),
@@ -193,7 +193,7 @@ fn scan_spec() -> impl Strategy<Value = ScanSpec> {
 }
 
 #[derive(Clone, Debug)]
-enum Op {
+pub(super) enum Op {
     Write(Vec<RowMutation>),
     /// Of rows of one key the last is ingested.
     Ingest(Vec<RowMutation>),
@@ -205,7 +205,7 @@ enum Op {
     Scan(Box<ScanSpec>, u64),
 }
 
-fn op() -> impl Strategy<Value = Op> {
+pub(super) fn op() -> impl Strategy<Value = Op> {
     prop_oneof![
         4 => fill().prop_map(Op::Write),
         4 => prop::collection::vec(row(), 1..6).prop_map(Op::Write),
@@ -263,14 +263,14 @@ fn lines(batch: &RecordBatch) -> Vec<String> {
     lines
 }
 
-struct Run {
+pub(super) struct Run {
     world: World,
     engine: Arc<Engine>,
-    tablet: Tablet,
+    pub(super) tablet: Tablet,
 }
 
 impl Run {
-    async fn new() -> Self {
+    pub(super) async fn new() -> Self {
         let mut world = World::new();
         world.tune = |config| {
             without_cache_at_times(config);
@@ -286,7 +286,7 @@ impl Run {
         Seq(floor + (visible - floor) * percent / 100)
     }
 
-    async fn step(&mut self, op: Op) {
+    pub(super) async fn step(&mut self, op: Op) {
         match op {
             Op::Write(rows) => {
                 self.tablet.write(rows, None).await.unwrap();
@@ -311,7 +311,7 @@ impl Run {
         }
     }
 
-    async fn expected(&self, spec: &ScanSpec, at: Seq) -> RecordBatch {
+    pub(super) async fn expected(&self, spec: &ScanSpec, at: Seq) -> RecordBatch {
         let ScanSpec { ranges, reverse, timestamps, .. } = spec.clone();
         let read = ReadSpec { ranges, reverse, timestamps, keep_empty_rows: true, ..ReadSpec::default() };
         let rows: Vec<Row> = self.tablet.read(read, at).unwrap().try_concat().await.unwrap();
@@ -341,12 +341,13 @@ impl Run {
 }
 
 /// `PROPTEST_CASES` asks for more.
-fn cases() -> u32 {
-    std::env::var("PROPTEST_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(24)
+pub(super) fn config() -> ProptestConfig {
+    let cases = std::env::var("PROPTEST_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(24);
+    ProptestConfig { cases, max_shrink_iters: 200, failure_persistence: None, ..ProptestConfig::default() }
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: cases(), max_shrink_iters: 200, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(config())]
     #[test]
     fn a_scan_gives_what_a_read_gives(ops in prop::collection::vec(op(), 1..30)) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -13,6 +13,7 @@ mod damage;
 mod derived;
 mod faults;
 mod golden;
+mod groups;
 mod harness;
 mod ingest;
 mod log;

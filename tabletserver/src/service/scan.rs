@@ -36,16 +36,19 @@ pub type Chunks = BoxStream<'static, Result<ArrowChunk, Status>>;
 /// Scans the asked columns.
 pub async fn scan(host: &Arc<Host>, pool: &ScanPool, request: ScanRequest) -> Result<Chunks> {
     let tablet = host.tablet(request.target)?;
-    let (predicates, ordered) = (request.predicates()?, !request.any_order);
+    let (predicates, grouping, ordered) = (request.predicates()?, request.grouping()?, !request.any_order);
     let at = version(host, &tablet, request.at).await?;
     let rows = ScanSpec::rows_of(clip(&tablet, required(request.spec, "spec")?), request.columns);
     let mut spec = ScanSpec { predicates, ordered, ..rows };
     if request.batch_rows > 0 {
         spec.batch_rows = request.batch_rows as usize;
     }
-    let schema = Projection::new(tablet.table(), &spec.columns)?.schema().clone();
     // The first permit is waited for inside, so a scan begins only when there is a turn to make its batches.
-    let batches = tablet.scan(spec, at).map_err(|e| host.refuse(&tablet, e))?;
+    let (schema, batches) = match grouping {
+        Some(grouping) => (grouping.schema(&tablet.table().full_arrow_schema())?, tablet.scan_groups(spec, grouping, at)),
+        None => (Projection::new(tablet.table(), &spec.columns)?.schema().clone(), tablet.scan(spec, at)),
+    };
+    let batches = batches.map_err(|e| host.refuse(&tablet, e))?;
     Ok(send(host, pool, tablet, schema, batches))
 }
 

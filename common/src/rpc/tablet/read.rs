@@ -1,6 +1,7 @@
 //! Messages that read: rows by cells, and scans into Arrow.
 
 use super::{ReadAt, Target, WireRange, WireTimes};
+use crate::grouping::Grouping;
 use crate::ids::FamilyId;
 use crate::predicate::Predicate;
 use crate::row::{Cell, ColumnRange, Columns, ReadSpec, Row};
@@ -222,11 +223,17 @@ pub struct ScanRequest {
     /// Conditions that all hold for each row given, in their envelope; empty: none. See [`Self::predicates`].
     #[prost(bytes = "bytes", tag = "7")]
     pub conditions: Bytes,
+    /// Groups are given instead of rows, in any order and whatever `columns` and the limit say; empty: rows. See [`Self::grouping()`].
+    #[prost(bytes = "bytes", tag = "8")]
+    pub groups: Bytes,
 }
 
 /// Kind of the record of a scan's conditions.
 const CONDITIONS_MAGIC: envelope::Magic = *b"STWP";
 const CONDITIONS_FORMAT: u16 = 1;
+/// Kind of the record of its grouping.
+const GROUPS_MAGIC: envelope::Magic = *b"STWG";
+const GROUPS_FORMAT: u16 = 1;
 
 impl ScanRequest {
     /// The record of these conditions.
@@ -238,6 +245,22 @@ impl ScanRequest {
             return Ok(Bytes::new());
         }
         envelope::encode(CONDITIONS_MAGIC, CONDITIONS_FORMAT, &predicates).map(Bytes::from)
+    }
+
+    /// The record of this grouping.
+    ///
+    /// # Errors
+    /// `Internal` if it has no encoding.
+    pub fn groups_of(grouping: Option<&Grouping>) -> Result<Bytes> {
+        grouping.map_or(Ok(Bytes::new()), |grouping| envelope::encode(GROUPS_MAGIC, GROUPS_FORMAT, grouping).map(Bytes::from))
+    }
+
+    /// Its grouping.
+    ///
+    /// # Errors
+    /// `Corrupt`.
+    pub fn grouping(&self) -> Result<Option<Grouping>> {
+        (!self.groups.is_empty()).then(|| envelope::decode(GROUPS_MAGIC, GROUPS_FORMAT, &self.groups)).transpose()
     }
 
     /// Its conditions.

@@ -50,7 +50,7 @@ fn events(random: &mut StdRng, count: usize) -> Vec<Event> {
         .collect()
 }
 
-async fn answer(context: &SessionContext, sql: &str, any_order: bool) -> (Vec<String>, String) {
+pub(super) async fn answer(context: &SessionContext, sql: &str, any_order: bool) -> (Vec<String>, String) {
     let mut session = context.state();
     if any_order {
         plan_for_run(&mut session, 1);
@@ -66,13 +66,16 @@ async fn answer(context: &SessionContext, sql: &str, any_order: bool) -> (Vec<St
     (rows, displayable(physical.as_ref()).indent(false).to_string())
 }
 
-/// All rows of the events, in memory.
-async fn in_memory(sql: &Sql) -> SessionContext {
-    let context = sql.context(HashMap::new()).unwrap();
-    let rows = context.sql("select * from raw.events").await.unwrap();
-    let schema = rows.schema().as_arrow().clone();
-    let rows = MemTable::try_new(Arc::new(schema), vec![rows.collect().await.unwrap()]).unwrap();
-    sql.session_with(vec![("raw.events".into(), Arc::new(rows))]).unwrap()
+/// All rows of these tables, in memory.
+pub(super) async fn in_memory(sql: &Sql, names: &[&str]) -> SessionContext {
+    let (context, mut tables) = (sql.context(HashMap::new()).unwrap(), Vec::new());
+    for name in names {
+        let rows = context.sql(&format!("select * from {name}")).await.unwrap();
+        let schema = rows.schema().as_arrow().clone();
+        let rows = MemTable::try_new(Arc::new(schema), vec![rows.collect().await.unwrap()]).unwrap();
+        tables.push(((*name).to_owned(), Arc::new(rows) as _));
+    }
+    sql.session_with(tables).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -84,7 +87,7 @@ async fn conditions_and_order_left_to_tablets_change_no_answer() {
         world.put(&events).await;
         world.delete(&events[..5]).await;
     }
-    let (tablets, memory) = (world.sql.context(HashMap::new()).unwrap(), in_memory(&world.sql).await);
+    let (tablets, memory) = (world.sql.context(HashMap::new()).unwrap(), in_memory(&world.sql, &["raw.events"]).await);
     for condition in CONDITIONS {
         for query in QUERIES {
             let sql = query.replace("{}", condition);
@@ -105,7 +108,7 @@ async fn tablets_do_what_they_can() {
     let counts = "select at::date as day, count(*) from raw.events where n = 2 group by 1";
     let plan = plan_of(counts, false).await;
     assert!(
-        plan.contains("columns=[at], n = Int64(2), in any order") && plan.contains("day_of(") && !plan.contains("FilterExec"),
+        plan.contains("n = Int64(2), grouped by [at to 86400 s], in any order") && plan.contains("day_of(") && !plan.contains("FilterExec"),
         "{plan}"
     );
     // Sums of floats hang on the order of rows, and so does what is first among equals.

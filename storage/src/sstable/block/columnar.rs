@@ -135,6 +135,12 @@ impl ColumnarBlock {
         }
     }
 
+    /// The 8 bytes at `offset` of each key, as a big-endian number. `None` if some key ends before, and if keys were put together: few of
+    /// them are then found at less cost than all of these.
+    pub(crate) fn key_words(&self, offset: usize) -> Option<Vec<u64>> {
+        if self.keys.if_full().is_some() { None } else { self.keys.coded.words(offset) }
+    }
+
     /// Puts the keys together, so that whoever asks for them need not.
     pub(crate) fn put_keys_together(&self) {
         self.keys.full();

@@ -65,6 +65,11 @@ impl Overflow {
         &self.cells[from as usize..self.ends[at] as usize]
     }
 
+    /// A cell's value, borrowed.
+    pub(crate) fn bytes(&self, cell: &OverflowCell) -> &[u8] {
+        &self.data[cell.value.0 as usize..cell.value.1 as usize]
+    }
+
     pub(crate) fn value(&self, cell: &OverflowCell) -> Bytes {
         self.data.slice(cell.value.0 as usize..cell.value.1 as usize)
     }

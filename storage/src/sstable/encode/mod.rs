@@ -45,7 +45,7 @@ pub(crate) fn fuzz(which: u8, count: usize, bytes: &::bytes::Bytes) {
     match which % 5 {
         0 => drop(decode_ints(input, count)),
         1 => drop(decode_bytes(input, count)),
-        2 => drop(decode_keys(input, count).map(|keys| keys.full())),
+        2 => drop(decode_keys(input, count).map(|keys| (keys.full(), keys.words(3)))),
         3 => drop(decode_bools(input, count)),
         _ => drop(decode_presence(input, count)),
     }

@@ -1,0 +1,115 @@
+//! Partial aggregates, as scans take them: rows that agree in some columns leave their tablet as one.
+
+use crate::{Error, Result};
+use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::sync::Arc;
+
+/// What a scan gives in the place of rows: for each group its keys, its measures and the number of its rows.
+///
+/// It is partial: a group may come any number of times, each time for other rows. No group is without rows.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grouping {
+    /// What the rows of a group agree in; null agrees with null. Each column once.
+    pub keys: Vec<GroupKey>,
+    /// What is said of their other columns.
+    pub measures: Vec<Measure>,
+}
+
+/// A column that tells groups apart.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupKey {
+    /// Its name.
+    pub column: String,
+    /// µs: a timestamp is rounded down to a multiple of it. 1 for every other type.
+    pub grain: i64,
+}
+
+/// One number for the values of a column in a group; nulls are left out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Measure {
+    /// Which number.
+    pub function: Function,
+    /// The column's name.
+    pub column: String,
+}
+
+/// Each is the same in whatever order and pieces rows come. All but the count are null without a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Function {
+    /// How many.
+    Count,
+    /// Beyond 64 bits it wraps around, as in SQL.
+    Sum,
+    /// The lowest.
+    Min,
+    /// The highest.
+    Max,
+}
+
+impl Function {
+    /// Whether it is known for a column of this type.
+    #[must_use]
+    pub fn takes(self, ty: &DataType) -> bool {
+        match self {
+            Self::Count => !ty.is_nested(),
+            Self::Sum => *ty == DataType::Int64,
+            Self::Min | Self::Max => matches!(ty, DataType::Int64 | DataType::Timestamp(..) | DataType::Date32),
+        }
+    }
+}
+
+impl Grouping {
+    /// The name of the last column: how many rows a group has.
+    pub const ROWS: &str = "partial count(*)";
+
+    /// The columns that it reads, each once; those of its keys come first.
+    #[must_use]
+    pub fn columns(&self) -> Vec<String> {
+        let mut all: Vec<_> = self.keys.iter().map(|key| key.column.clone()).collect();
+        for Measure { column, .. } in &self.measures {
+            if !all.contains(column) {
+                all.push(column.clone());
+            }
+        }
+        all
+    }
+
+    /// What it makes of rows of this schema: keys under their own names, measures as they are displayed, and [`Self::ROWS`].
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a column that is not there, or whose type does not fit.
+    pub fn schema(&self, rows: &Schema) -> Result<SchemaRef> {
+        let field = |name: &str, fits: &dyn Fn(&DataType) -> bool| {
+            let found = rows.field_with_name(name).ok().filter(|field| fits(field.data_type()));
+            found.ok_or_else(|| Error::invalid(format!("there is no column '{name}' that can be {self}")))
+        };
+        let mut fields = Vec::new();
+        for GroupKey { column, grain } in &self.keys {
+            let fits = |ty: &DataType| if matches!(ty, DataType::Timestamp(..)) { *grain > 0 } else { *grain == 1 && !ty.is_nested() };
+            fields.push(field(column, &fits)?.clone());
+        }
+        for measure in &self.measures {
+            let ty = field(&measure.column, &|ty| measure.function.takes(ty))?.data_type().clone();
+            fields.push(Field::new(measure.to_string(), if measure.function == Function::Count { DataType::Int64 } else { ty }, true));
+        }
+        fields.push(Field::new(Self::ROWS, DataType::Int64, false));
+        Ok(Arc::new(Schema::new(fields)))
+    }
+}
+
+impl fmt::Display for Measure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "partial {}({})", format!("{:?}", self.function).to_lowercase(), self.column)
+    }
+}
+
+impl fmt::Display for Grouping {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let key = |GroupKey { column, grain }: &GroupKey| {
+            if *grain == 1 { column.clone() } else { format!("{column} to {} s", *grain as f64 / 1e6) }
+        };
+        write!(f, "grouped by [{}]", self.keys.iter().map(key).collect::<Vec<_>>().join(", "))
+    }
+}

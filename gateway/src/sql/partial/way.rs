@@ -1,0 +1,85 @@
+//! The way of rows from a scan up to an aggregate, where each step treats equal rows alike, so that one may stand for all of them.
+
+use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::{Result, ScalarValue};
+use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, Projection, TableScan, ident, lit};
+use std::sync::Arc;
+
+/// See the module's page.
+pub(super) struct Way<'a> {
+    pub(super) scan: &'a TableScan,
+    /// From the scan upward: a node, and by which of its inputs the rows come.
+    steps: Vec<(&'a LogicalPlan, usize)>,
+}
+
+impl<'a> Way<'a> {
+    /// All that end in this node.
+    pub(super) fn all(plan: &'a LogicalPlan) -> Vec<Self> {
+        let sides: &[usize] = match plan {
+            LogicalPlan::TableScan(scan) if scan.fetch.is_none() => return vec![Self { scan, steps: Vec::new() }],
+            _ if plan.expressions().iter().any(Expr::is_volatile) => &[],
+            LogicalPlan::Projection(_) | LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_) => &[0],
+            // Not by a side that is filled with nulls, or whose rows do not come out.
+            LogicalPlan::Join(join) => match join.join_type {
+                JoinType::Inner => &[0, 1],
+                JoinType::Left | JoinType::LeftSemi | JoinType::LeftAnti => &[0],
+                JoinType::Right => &[1],
+                _ => &[],
+            },
+            _ => &[],
+        };
+        let mut all = Vec::new();
+        for &side in sides {
+            for mut way in Self::all(plan.inputs()[side]) {
+                way.steps.push((plan, side));
+                all.push(way);
+            }
+        }
+        all
+    }
+
+    /// An expression of its upper end in terms of the scan's columns, with null for those of others: it shows how they are used.
+    pub(super) fn lower(&self, expr: &Expr) -> Result<Expr> {
+        lower(expr.clone(), &self.steps)
+    }
+
+    /// What filters and joins look at, [lowered](Self::lower).
+    pub(super) fn conditions(&self) -> Result<Vec<Expr>> {
+        let judging = self.steps.iter().enumerate().filter(|(_, (node, _))| !matches!(node, LogicalPlan::Projection(_)));
+        judging.flat_map(|(at, (node, _))| node.expressions().into_iter().map(move |expr| lower(expr, &self.steps[..=at]))).collect()
+    }
+
+    /// The same steps over another scan, whose `added` columns are handed up; what is made of columns that it lacks is left out.
+    pub(super) fn over(&self, scan: TableScan, added: &[String]) -> Result<LogicalPlan> {
+        self.steps.iter().try_fold(LogicalPlan::TableScan(scan), |below, &(node, side)| {
+            if let LogicalPlan::Projection(projection) = node {
+                let kept = projection.expr.iter().filter(|expr| expr.column_refs().iter().all(|column| below.schema().has_column(column)));
+                let exprs = kept.cloned().chain(added.iter().map(ident)).collect();
+                return Projection::try_new(exprs, Arc::new(below)).map(LogicalPlan::Projection);
+            }
+            let (mut inputs, mut at) = (vec![None, None], 0);
+            inputs[side] = Some(below);
+            let replaced = node.clone().map_children(|input| {
+                at += 1;
+                Ok(Transformed::yes(inputs[at - 1].take().unwrap_or(input)))
+            });
+            replaced?.data.recompute_schema()
+        })
+    }
+}
+
+fn lower(expr: Expr, steps: &[(&LogicalPlan, usize)]) -> Result<Expr> {
+    steps.iter().rev().try_fold(expr.unalias_nested().data, |expr, &(node, side)| {
+        let below = node.inputs()[side].schema();
+        let lowered = expr.transform_up(|expr| {
+            let Expr::Column(column) = &expr else { return Ok(Transformed::no(expr)) };
+            Ok(Transformed::yes(match node {
+                LogicalPlan::Projection(made) => made.expr[made.schema.index_of_column(column)?].clone().unalias_nested().data,
+                LogicalPlan::SubqueryAlias(alias) => below.qualified_field(alias.schema.index_of_column(column)?).into(),
+                _ if below.has_column(column) => expr,
+                _ => lit(ScalarValue::Null),
+            }))
+        });
+        Ok(lowered?.data)
+    })
+}

@@ -1,0 +1,171 @@
+//! A scan that gives partial aggregates: rows are grouped as their blocks hold them, texts by the codes of their dictionaries, and the times
+//! of an SSTable that lies within one grain are not even decoded.
+//!
+//! Parts, one way: `values` → `keys` → `table` → this one.
+
+mod keys;
+mod table;
+mod values;
+
+use super::block::BlockState;
+use super::builder::BatchBuilder;
+use super::page::{Form, Rows};
+use super::plan::Plan;
+use super::runs::{At, Run, RunMerge};
+use crate::metrics::Metrics;
+use crate::raw::RawRow;
+use crate::read::Sources;
+use crate::sstable::Reader;
+use arrow_array::RecordBatch;
+use arrow_buffer::BooleanBufferBuilder;
+use common::grouping::Grouping;
+use common::{Error, Result};
+use futures::stream::{self, BoxStream, StreamExt, TryStreamExt, try_unfold};
+use std::fmt::Debug;
+use std::ops::{Deref, Range};
+use std::sync::Arc;
+use table::Groups;
+use values::Values;
+
+/// Bytes of groups at which they go out, and the scan begins with none again.
+const GROUP_BYTES: usize = 32 << 20;
+/// A run, or a row that is judged by itself, is as much work as so many rows of a block.
+const RUN_WORK: usize = 64;
+/// Work after which others get their turn: about a millisecond.
+const TURN: usize = 1 << 16;
+/// Turns after which groups go out however few they are: a reader that hears nothing takes the server for stuck.
+const TURNS: usize = 256;
+/// Blocks whose rows wait to be grouped, at most.
+const BLOCKS: usize = 16;
+/// Rows that were judged by themselves and wait, and their bytes, at most.
+const BUILT: (usize, usize) = (4096, 4 << 20);
+
+struct State<R, G> {
+    plan: Plan,
+    grouping: Grouping,
+    merge: RunMerge<R>,
+    groups: Groups,
+    /// Blocks with the rows that were taken of them: where sources interleave, those come a few at a time.
+    taken: Vec<(At<R>, BooleanBufferBuilder)>,
+    built: BatchBuilder,
+    metrics: Arc<Metrics>,
+    /// Held as long as the stream.
+    _guard: G,
+}
+
+/// The groups of a scan in any order whose columns are [those of the grouping](Grouping::columns).
+///
+/// # Errors
+/// As [`Grouping::schema`].
+pub(crate) fn scan_groups<R, G>(
+    sources: &Sources<R>,
+    plan: Plan,
+    grouping: Grouping,
+    metrics: Arc<Metrics>,
+    guard: G,
+) -> Result<BoxStream<'static, Result<RecordBatch>>>
+where
+    R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static,
+    G: Send + 'static,
+{
+    let (schema, batch_rows) = (grouping.schema(plan.shape.projection.schema())?, plan.batch_rows);
+    let (merge, built) = (RunMerge::new(sources, &plan, metrics.clone()), BatchBuilder::new(plan.shape.projection.clone()));
+    let state = State { groups: Groups::new(&grouping), taken: Vec::new(), plan, grouping, merge, built, metrics, _guard: guard };
+    let groups = try_unfold(Some(state), |state| async move {
+        let Some(mut state) = state else { return Ok::<_, Error>(None) };
+        let goes_on = state.read().await?;
+        Ok(Some((state.finish().await?, goes_on.then_some(state))))
+    });
+    Ok(groups.map_ok(move |groups| stream::iter(groups.into_batches(schema.clone(), batch_rows))).try_flatten().boxed())
+}
+
+impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State<R, G> {
+    /// Reads until it is time for the groups to go out; whether there may be more.
+    async fn read(&mut self) -> Result<bool> {
+        for _ in 0..TURNS {
+            let mut work = 0;
+            while work < TURN {
+                work += RUN_WORK;
+                match self.merge.next().await? {
+                    None => return Ok(false),
+                    Some(Run::Row(row)) => self.take_row(row)?,
+                    Some(Run::Rows(rows)) => {
+                        work += rows.len();
+                        self.take_run(rows).await?;
+                    }
+                }
+                if self.groups.bytes() >= GROUP_BYTES {
+                    return Ok(true);
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(true)
+    }
+
+    /// Gives up the groups of all that was read.
+    async fn finish(&mut self) -> Result<Groups> {
+        while !self.taken.is_empty() {
+            self.group_block(0).await?;
+        }
+        self.group_built()?;
+        Ok(std::mem::replace(&mut self.groups, Groups::new(&self.grouping)))
+    }
+
+    fn take_row(&mut self, row: RawRow) -> Result<()> {
+        let Some(row) = self.plan.judge(row)? else { return Ok(()) };
+        self.built.push(&row)?;
+        if self.built.rows() >= BUILT.0 || self.built.bytes() >= BUILT.1 { self.group_built() } else { Ok(()) }
+    }
+
+    async fn take_run(&mut self, rows: Range<usize>) -> Result<()> {
+        let at = self.merge.at().ok_or_else(|| Error::internal("a run of rows without their block"))?;
+        let is_last = rows.end == at.state.block.rows();
+        let place = self.taken.iter().rposition(|(other, _)| Arc::ptr_eq(&other.state, &at.state)).unwrap_or_else(|| {
+            self.taken.push((at.clone(), BooleanBufferBuilder::new(at.state.block.rows())));
+            self.taken.len() - 1
+        });
+        let (_, taken) = &mut self.taken[place];
+        taken.resize(rows.start);
+        taken.append_n(rows.len(), true);
+        self.merge.take_rows(&rows, &(rows.end..rows.end));
+        if is_last {
+            self.group_block(place).await?;
+        }
+        if self.taken.len() > BLOCKS { self.group_block(0).await } else { Ok(()) }
+    }
+
+    fn group_built(&mut self) -> Result<()> {
+        let batch = self.built.finish()?;
+        let columns = batch.columns().iter().map(|array| Values::of(Form::Plain(array.clone()))).collect::<Result<Vec<_>>>()?;
+        self.metrics.rows_read.add(batch.num_rows() as u64);
+        self.groups.add(&columns, batch.num_rows());
+        Ok(())
+    }
+
+    /// Groups those rows that pass of the block at this place among the taken ones.
+    async fn group_block(&mut self, place: usize) -> Result<()> {
+        let (At { state, wide }, mut taken) = self.taken.remove(place);
+        let taken = taken.finish();
+        let passing = state.passing.as_ref().map(|passing| &passing.slice(0, taken.len()) & &taken);
+        let Some(rows) = Rows::marked(&passing.unwrap_or(taken)) else { return Ok(()) };
+        let time = self.one_time(&state);
+        let forms = state.forms(&rows, time.map(|(key, _)| key), &wide).await?;
+        let mut columns = forms.into_iter().map(Values::of).collect::<Result<Vec<_>>>()?;
+        if let Some((key, time)) = time {
+            columns[key] = Values::Same(Some(time));
+        }
+        self.metrics.rows_read.add(rows.len() as u64);
+        self.metrics.rows_scanned_by_column.add(rows.len() as u64);
+        self.groups.add(&columns, rows.len());
+        Ok(())
+    }
+
+    /// The key that is the event time, with an instant that stands for all rows of a block; `None` if their own ones are needed.
+    fn one_time(&self, block: &BlockState) -> Option<(usize, i64)> {
+        let (time, (first, last)) = (self.plan.table.time_column.as_ref()?, block.event_times()?);
+        let (at, key) = self.grouping.keys.iter().enumerate().find(|(_, key)| key.column == *time && key.grain > 1)?;
+        let is_measured = self.grouping.measures.iter().any(|measure| measure.column == *time);
+        (!is_measured && first.0.div_euclid(key.grain) == last.0.div_euclid(key.grain)).then_some((at, first.0))
+    }
+}

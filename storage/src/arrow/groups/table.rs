@@ -1,0 +1,115 @@
+//! The groups that a scan has come upon, with their measures.
+
+use super::keys::Keys;
+use super::values::{Values, typed};
+use crate::arrow::page::internal;
+use arrow_array::{Array, Int64Array, RecordBatch};
+use arrow_schema::SchemaRef;
+use common::Result;
+use common::grouping::{Function, Grouping, Measure};
+use std::sync::Arc;
+
+/// Bytes of the texts of a batch at most, unless one group has more.
+const BATCH_BYTES: usize = 4 << 20;
+
+/// See the module's page.
+#[derive(Debug)]
+pub(super) struct Groups {
+    keys: Keys,
+    measures: Vec<Measured>,
+    /// By group.
+    rows: Vec<i64>,
+}
+
+/// One measure of all groups.
+#[derive(Debug)]
+struct Measured {
+    function: Function,
+    /// Among [`Grouping::columns`].
+    column: usize,
+    /// By group: what it has come to, and whether that is of any value.
+    numbers: Vec<(i64, bool)>,
+}
+
+impl Groups {
+    pub(super) fn new(grouping: &Grouping) -> Self {
+        let columns = grouping.columns();
+        let measured = |Measure { function, column }: &Measure| {
+            let column = columns.iter().position(|name| name == column).expect("a grouping reads what it measures");
+            Measured { function: *function, column, numbers: Vec::new() }
+        };
+        Self {
+            keys: Keys::new(grouping.keys.iter().map(|key| key.grain)),
+            measures: grouping.measures.iter().map(measured).collect(),
+            rows: Vec::new(),
+        }
+    }
+
+    /// Adds so many rows, of the [columns](Grouping::columns) of its grouping.
+    pub(super) fn add(&mut self, columns: &[Values], rows: usize) {
+        let groups = self.keys.groups(columns, rows);
+        self.rows.resize(self.keys.len(), 0);
+        let counts = self.rows.as_mut_slice();
+        groups.iter().for_each(|group| counts[*group as usize] += 1);
+        for measure in &mut self.measures {
+            measure.add(&columns[measure.column], &groups, counts.len());
+        }
+    }
+
+    /// Bytes in memory, about.
+    pub(super) fn bytes(&self) -> usize {
+        self.keys.bytes() + self.rows.len() * (1 + self.measures.len()) * size_of::<(i64, bool)>()
+    }
+
+    /// All groups, at most `batch_rows` at a time.
+    pub(super) fn into_batches(self, schema: SchemaRef, batch_rows: usize) -> impl Iterator<Item = Result<RecordBatch>> {
+        let (most, mut rest) = ((BATCH_BYTES / self.keys.widest().max(1)).clamp(1, batch_rows), 0..self.rows.len() as u32);
+        std::iter::from_fn(move || {
+            let groups: Vec<_> = rest.by_ref().filter(|group| self.rows[*group as usize] > 0).take(most).collect();
+            (!groups.is_empty()).then(|| self.batch(&groups, &schema))
+        })
+    }
+
+    fn batch(&self, groups: &[u32], schema: &SchemaRef) -> Result<RecordBatch> {
+        let mut columns = self.keys.arrays(groups, schema)?;
+        for measure in &self.measures {
+            let numbers = groups.iter().map(|group| measure.numbers[*group as usize]).map(|(number, any)| any.then_some(number));
+            columns.push(typed(numbers.collect(), schema.field(columns.len()).data_type()));
+        }
+        columns.push(Arc::new(Int64Array::from_iter_values(groups.iter().map(|group| self.rows[*group as usize]))));
+        RecordBatch::try_new(schema.clone(), columns).map_err(|e| internal(&e))
+    }
+}
+
+impl Measured {
+    /// Adds the values of rows of these groups, of which there are `all`.
+    fn add(&mut self, values: &Values, groups: &[u32], all: usize) {
+        let start = match self.function {
+            Function::Count => (0, true),
+            Function::Sum => (0, false),
+            Function::Min => (i64::MAX, false),
+            Function::Max => (i64::MIN, false),
+        };
+        self.numbers.resize(all, start);
+        let nulls = values.nulls(groups.len());
+        let numbers = match (values, self.function) {
+            (_, Function::Count) | (Values::Texts { .. }, _) => &Int64Array::new(vec![1; groups.len()].into(), nulls),
+            (Values::Same(value), _) => &Int64Array::new(vec![value.unwrap_or_default(); groups.len()].into(), nulls),
+            (Values::Numbers(numbers), _) => numbers,
+        };
+        match self.function {
+            Function::Count | Function::Sum => self.fold(numbers, groups, i64::wrapping_add),
+            Function::Min => self.fold(numbers, groups, i64::min),
+            Function::Max => self.fold(numbers, groups, i64::max),
+        }
+    }
+
+    fn fold(&mut self, numbers: &Int64Array, groups: &[u32], with: impl Fn(i64, i64) -> i64) {
+        let so_far = self.numbers.as_mut_slice();
+        let mut add = |group: u32, number: i64| so_far[group as usize] = (with(so_far[group as usize].0, number), true);
+        match numbers.nulls() {
+            None => groups.iter().zip(numbers.values()).for_each(|(group, number)| add(*group, *number)),
+            Some(nulls) => nulls.valid_indices().for_each(|row| add(groups[row], numbers.value(row))),
+        }
+    }
+}
