@@ -103,7 +103,7 @@ impl DeadLogs {
         if log == self.own() {
             return Ok(Arc::new(self.shared.log.reader(0)));
         }
-        // A tablet that was closed with staged rows leaves them in the log of a server that goes on.
+        // A tablet that an earlier release has closed with staged rows left them in the log of a server that goes on.
         if fence.is_none() && self.folder(log).is_none() {
             let reader = self.as_it_is(log).await?;
             let mut records = reader.records(part);

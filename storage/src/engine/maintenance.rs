@@ -79,7 +79,6 @@ pub(super) fn needed_segment(shared: &Shared, tablets: &Tablets) -> Option<u64> 
         match slot {
             Slot::Opening => return None,
             Slot::Open(inner) => needed = needed.min(inner.log_from()),
-            Slot::Closed(from) => needed = needed.min(*from),
         }
     }
     Some(needed)

@@ -30,8 +30,6 @@ use tokio::task::JoinSet;
 enum Slot {
     Opening,
     Open(Arc<Inner>),
-    /// Closed with staged rows: the log is kept from this segment on until it is opened again.
-    Closed(u64),
 }
 
 /// One log, one memory budget, one block cache, many tablets.
@@ -99,27 +97,27 @@ impl Engine {
     /// `Corrupt` if its log or manifest is damaged, `Unavailable` if the store or the log is out of reach.
     pub async fn open_tablet(&self, open: TabletOpen) -> Result<Tablet> {
         let id = open.tablet;
-        let before = self.begin_opening(id)?;
+        self.begin_opening(id)?;
         let opened = tablet::open(self.shared.clone(), self.dead_logs.as_ref(), open).await;
         let mut tablets = lock(&self.tablets);
-        match (&opened, before) {
-            (Ok(inner), _) => tablets.insert(id, Slot::Open(inner.clone())),
-            (Err(_), Some(before)) => tablets.insert(id, before),
-            (Err(_), None) => tablets.remove(&id),
+        match &opened {
+            Ok(inner) => tablets.insert(id, Slot::Open(inner.clone())),
+            Err(_) => tablets.remove(&id),
         };
         drop(tablets);
         self.dead_logs.look_again();
         Ok(Tablet::new(opened?))
     }
 
-    fn begin_opening(&self, id: TabletId) -> Result<Option<Slot>> {
+    fn begin_opening(&self, id: TabletId) -> Result<()> {
         let mut tablets = lock(&self.tablets);
         match tablets.get(&id) {
             Some(Slot::Opening) => return Err(Error::already_exists(format!("tablet {id} is being opened here"))),
             Some(Slot::Open(inner)) if !inner.has_ended() => return Err(Error::already_exists(format!("tablet {id} is open here"))),
             _ => {}
         }
-        Ok(tablets.insert(id, Slot::Opening).filter(|slot| matches!(slot, Slot::Closed(_))))
+        tablets.insert(id, Slot::Opening);
+        Ok(())
     }
 
     /// Ends a tablet here: waits for its writes, flushes, refuses everything after. Not open: done already.
@@ -131,14 +129,8 @@ impl Engine {
             Some(Slot::Open(inner)) => inner.clone(),
             _ => return Ok(()),
         };
-        // What a fenced tablet has staged belongs to its next owner, from the log as it is.
-        let fenced = inner.has_ended();
         inner.close().await?;
-        let mut tablets = lock(&self.tablets);
-        match inner.holds_log().filter(|_| !fenced) {
-            Some(from) => tablets.insert(id, Slot::Closed(from)),
-            None => tablets.remove(&id),
-        };
+        lock(&self.tablets).remove(&id);
         Ok(())
     }
 

@@ -132,7 +132,7 @@ impl SstableRef {
 pub struct StagedRef {
     /// The run.
     pub run: RunId,
-    /// First log segment that holds rows of it; 0: none does.
+    /// First log segment that holds or names rows of it; 0: all are in `sstables`, as after a clean end.
     pub log_from: u64,
     /// SSTables that hold rows of it.
     pub sstables: Vec<SstableRef>,
@@ -208,6 +208,11 @@ impl Manifest {
     #[must_use]
     pub fn had_owner(&self) -> bool {
         self.log_epoch > Epoch(0)
+    }
+
+    /// All SSTables that it names: the live ones, and those of runs.
+    pub(crate) fn named(&self) -> impl Iterator<Item = SstableName> {
+        self.sstables.iter().chain(self.staged.iter().flat_map(|run| &run.sstables)).map(|s| s.name)
     }
 
     /// All places where requests of this tablet are remembered.

@@ -68,7 +68,7 @@ pub enum LogBody {
         /// The run.
         run: RunId,
     },
-    /// The owner closed the tablet; everything above is flushed, staged rows excepted.
+    /// The owner closed the tablet; its manifest names everything above.
     ClosedTablet,
     /// Requests remembered from an earlier log.
     Requests(Vec<Remembered>),

@@ -2,7 +2,7 @@
 
 use super::{Procedures, Referrer};
 use crate::compaction::Points;
-use crate::format::{LogName, Manifest, NO_SEGMENT, SstableName, SstableRef};
+use crate::format::{LogName, Manifest, NO_SEGMENT, SstableName, SstableRef, StagedRef};
 use crate::manifest::ManifestStore;
 use common::ids::{Epoch, Incarnation, Seq, ServerId, TableId, TabletId};
 use common::key::KeyRange;
@@ -89,18 +89,19 @@ impl Procedures {
     }
 
     /// Makes tablets of the parts of a closed one; `epoch`, higher than all before, ends the parent's last owner. The
-    /// parent's manifest stays as it was, until [`Self::end_tablet`].
+    /// parent's manifest stays as it was, until [`Self::end_tablet`]. What runs have staged goes with the parts.
     ///
     /// # Errors
-    /// `FailedPrecondition` if the parts are not exactly the parent, if it was not closed with everything flushed, if it
-    /// has rows of unpublished runs, or without object pins; `Fenced` if it has a newer owner; `Unavailable`: it can be
+    /// `FailedPrecondition` if the parts are not exactly the parent, if it was not closed with everything flushed,
+    /// or without object pins; `Fenced` if it has a newer owner; `Unavailable`: it can be
     /// repeated with a higher epoch.
     pub async fn split_tablet(&self, parent: TabletId, epoch: Epoch, parts: &[NewTablet]) -> Result<()> {
         self.fence(parent, epoch).await?;
         for part in parts {
             let found = self.pinned(&Referrer::Tablet(part.tablet), &Source::Tablet(parent)).await?;
             check_parts(&found, parts)?;
-            self.begin(Manifest { requests_from: found.remembering(), ..child(&found, part) }).await?;
+            self.begin(Manifest { requests_from: found.remembering(), staged: staged_within(&found, &part.range), ..child(&found, part) })
+                .await?;
         }
         Ok(())
     }
@@ -125,10 +126,6 @@ impl Procedures {
         let (number, found) = self.newest(tablet).await?;
         if found.log_from != NO_SEGMENT {
             return Err(Error::refused(format!("tablet {tablet} is not closed: its log holds rows that are not flushed; close it first")));
-        }
-        if !found.staged.is_empty() {
-            let runs: Vec<_> = found.staged.iter().map(|s| s.run.to_string()).collect();
-            return Err(Error::refused(format!("tablet {tablet} has staged rows of runs {}: apply or drop them first", runs.join(", "))));
         }
         if found.epoch > epoch {
             return Err(Error::fenced(format!("tablet {tablet}: epoch {epoch} is not above {}", found.epoch)));
@@ -206,16 +203,35 @@ fn joined(left: &Manifest, right: &Manifest, into: &NewTablet) -> Result<Manifes
         points: readable.kept().to_vec(),
         highest_timestamp: left.highest_timestamp.max(right.highest_timestamp),
         schema_version: left.schema_version.max(right.schema_version),
-        sstables: join_references(left, right)?,
+        sstables: join_references(&left.sstables, &right.sstables)?,
+        staged: join_staged(&left.staged, &right.staged)?,
         requests_from: [left.remembering(), right.remembering()].concat(),
         ..child(left, into)
     })
 }
 
+/// What runs have staged in a part of a tablet.
+fn staged_within(of: &Manifest, range: &KeyRange) -> Vec<StagedRef> {
+    let clipped = |run: &StagedRef| StagedRef { sstables: run.sstables.iter().filter_map(|s| s.within(range)).collect(), ..*run };
+    of.staged.iter().map(clipped).filter(|run| !run.sstables.is_empty()).collect()
+}
+
+/// What runs have staged in two neighbours.
+fn join_staged(left: &[StagedRef], right: &[StagedRef]) -> Result<Vec<StagedRef>> {
+    let mut all = left.to_vec();
+    for staged in right {
+        match all.iter_mut().find(|there| there.run == staged.run) {
+            Some(there) => there.sstables = join_references(&there.sstables, &staged.sstables)?,
+            None => all.push(staged.clone()),
+        }
+    }
+    Ok(all)
+}
+
 /// The SSTables of both; two parts of one that meet become one.
-fn join_references(left: &Manifest, right: &Manifest) -> Result<Vec<SstableRef>> {
-    let mut all = left.sstables.clone();
-    for part in &right.sstables {
+fn join_references(left: &[SstableRef], right: &[SstableRef]) -> Result<Vec<SstableRef>> {
+    let mut all = left.to_vec();
+    for part in right {
         match all.iter_mut().find(|s| s.name == part.name) {
             None => all.push(part.clone()),
             Some(there) if there.range.end.as_ref() == Some(&part.range.start) => {
@@ -223,7 +239,7 @@ fn join_references(left: &Manifest, right: &Manifest) -> Result<Vec<SstableRef>>
                 there.range_deletes = part.span_of_both(there);
             }
             Some(_) => {
-                let text = format!("tablets {} and {} name parts of SSTable {:?} that do not meet", left.tablet, right.tablet, part.name);
+                let text = format!("the tablets name parts of SSTable {:?} that do not meet", part.name);
                 return Err(Error::refused(format!("{text}: compact one of them first")));
             }
         }

@@ -30,7 +30,7 @@ impl Procedures {
         if found.epoch > epoch {
             return Err(Error::fenced(format!("tablet {tablet}: epoch {epoch} is not above {}", found.epoch)));
         }
-        if !found.sstables.is_empty() || found.epoch < epoch {
+        if found.named().next().is_some() || found.epoch < epoch {
             let empty = Manifest { epoch, sstables: Vec::new(), staged: Vec::new(), ..found };
             ManifestStore::take(self.store.clone(), number, empty).await?;
         }
@@ -52,8 +52,7 @@ impl Procedures {
         // The list first: what appears in a manifest later was not an orphan.
         let there = self.objects(tablet).await?;
         let manifest = self.manifest(tablet).await?;
-        let staged = manifest.staged.iter().flat_map(|run| &run.sstables);
-        let named: BTreeSet<_> = manifest.sstables.iter().chain(staged).map(|s| s.name).collect();
+        let named: BTreeSet<_> = manifest.named().collect();
         // Until recovery is done the log of an earlier epoch may name what it ingested.
         let recovered = if manifest.log_from == NO_SEGMENT { manifest.epoch } else { manifest.log_epoch.min(manifest.epoch) };
         let orphans: Vec<_> = there.into_iter().filter(|name| name.epoch < recovered && !named.contains(name)).collect();

@@ -66,7 +66,7 @@ impl Procedures {
         }
         for _ in 0..ATTEMPTS {
             let manifest = self.read(source).await?;
-            let new: BTreeSet<_> = manifest.sstables.iter().map(|s| s.name.home).filter(|home| !pinned.contains(home)).collect();
+            let new: BTreeSet<_> = manifest.named().map(|name| name.home).filter(|home| !pinned.contains(home)).collect();
             if new.is_empty() {
                 return Ok(manifest);
             }
@@ -115,6 +115,6 @@ pub fn names_of(manifest: &Manifest) -> Vec<SstableName> {
 
 /// The SSTables that a manifest names, each once.
 pub(crate) fn names(manifest: &Manifest) -> Vec<SstableName> {
-    let all: BTreeSet<_> = manifest.sstables.iter().map(|s| s.name).collect();
+    let all: BTreeSet<_> = manifest.named().collect();
     all.into_iter().collect()
 }

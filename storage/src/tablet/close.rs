@@ -1,8 +1,11 @@
 //! Giving a tablet up in good order.
 
 use super::inner::{Inner, Status};
-use crate::format::LogBody;
+use super::sst::reference;
+use crate::format::{LogBody, NO_SEGMENT};
 use crate::log::EncodedRecords;
+use crate::memtable::{Batch, Memtable};
+use crate::sstable::UNNUMBERED;
 use crate::sync::{lock, read, write};
 use common::ids::Seq;
 use common::{Error, Result};
@@ -17,6 +20,7 @@ impl Inner {
         // An ingest that writes now is waited for; later ones find it closing.
         drop(self.building.write().await);
         self.drain().await;
+        self.seal_staged().await?;
         self.flush().await?;
         fail::fail_point!("close-flushed", |_| Err(Error::unavailable("failpoint: close-flushed")));
         let _compacting = self.compacting.write().await;
@@ -82,10 +86,21 @@ impl Inner {
         }
     }
 
-    /// The first log segment that its staged rows need, if it has some.
-    pub(crate) fn holds_log(&self) -> Option<u64> {
-        let needed = lock(&self.queue).log_from();
-        (needed != u64::MAX).then_some(needed)
+    /// Brings what runs have staged into SSTables: it then goes with the manifest, to the next owner or to the parts of a split.
+    async fn seal_staged(&self) -> Result<()> {
+        let _one = self.flushing.lock().await;
+        loop {
+            let Some((run, taken)) = lock(&self.queue).staged.unsealed() else { return Ok(()) };
+            let rows = Memtable::new();
+            rows.insert(Batch::at(UNNUMBERED, &taken.rows), NO_SEGMENT);
+            let made = self.write_table(&rows, None).await?;
+            let mut queue = lock(&self.queue);
+            // One that has ended has given its memory back.
+            self.check_serving()?;
+            queue.staged.seal(run, made.iter().map(|output| reference(output, 0, &self.range)).chain(taken.sstables).collect());
+            queue.staged_bytes -= taken.weight;
+            self.shared.staged.release(taken.weight);
+        }
     }
 
     /// Stops taking writes and waits for those in flight: what is not flushed stays in the log.

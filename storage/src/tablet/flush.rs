@@ -42,7 +42,8 @@ impl Inner {
     }
 
     async fn flush_one(&self, frozen: Frozen) -> Result<()> {
-        let outputs = if frozen.table.is_empty() { Vec::new() } else { self.write_table(&frozen.table).await? };
+        let warm = Warm { cache: self.shared.reader.cache.clone(), rows: true, partitions: true };
+        let outputs = self.write_table(&frozen.table, Some(warm)).await?;
         let new = self.open_outputs(&outputs, 0);
         let entries: Vec<_> = new.iter().map(|sst| sst.entry.clone()).collect();
         self.shared.metrics.flush_bytes_written.add(entries.iter().map(|e| e.size).sum());
@@ -61,9 +62,11 @@ impl Inner {
         Ok(())
     }
 
-    async fn write_table(&self, table: &Arc<Memtable>) -> Result<Vec<Output>> {
-        let warm = Warm { cache: self.shared.reader.cache.clone(), rows: true, partitions: true };
-        let (table, target) = (table.clone(), self.target(u64::MAX, Some(warm)));
+    pub(super) async fn write_table(&self, table: &Arc<Memtable>, warm: Option<Warm>) -> Result<Vec<Output>> {
+        if table.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (table, target) = (table.clone(), self.target(u64::MAX, warm));
         self.shared.pool.run(async move { compaction::flush(&table, target).await }).await
     }
 

@@ -260,7 +260,8 @@ impl Tablet {
         self.inner.changes(from, to, &range)
     }
 
-    /// Keeps rows of a run, durable and invisible, until it is applied or dropped. A part staged twice counts once.
+    /// Keeps rows of a run, durable and invisible, until it is applied or dropped. A part staged twice counts once; all changes of
+    /// one row belong into one part.
     ///
     /// # Errors
     /// `FailedPrecondition` for a table that is not derived, `InvalidArgument` for a wrong row (nothing is staged),

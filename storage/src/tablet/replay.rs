@@ -60,7 +60,7 @@ impl Replayed {
         Self {
             memtable: Memtable::new(),
             ingested: Vec::new(),
-            staged: Staged::new(manifest.applied_runs.clone()),
+            staged: Staged::of(manifest),
             staged_bytes: 0,
             remembered: Vec::new(),
             requests: Requests::default(),
@@ -77,7 +77,7 @@ impl Replayed {
     }
 
     fn stage(&mut self, run: RunId, part: u32, content: Part, segment: u64) {
-        if !self.staged.is_applied(run) {
+        if !self.staged.is_applied(run) && !self.staged.is_sealed(run) {
             self.staged_bytes += content.weight();
             self.staged_bytes -= self.staged.add(run, part, content, segment).map_or(0, |replaced| replaced.weight());
         }

@@ -1,29 +1,32 @@
 //! Rows of runs that are not yet published: in the log and in memory, or in SSTables that the log names; outside every read.
 
-use crate::format::{LogBody, Rows, SstableRef, StagedRef, StoredRow};
+use crate::format::{LogBody, Manifest, NO_SEGMENT, Rows, SstableRef, StagedRef, StoredRow};
 use common::ids::{RunId, Seq};
 use common::time::Micros;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 /// Applied runs that are remembered, so that a stage or apply that comes twice is known.
 const REMEMBER_RUNS: usize = 64;
 
+/// The number of the one part that a run has once it is [sealed](Staged::seal).
+const SEALED: u32 = u32::MAX;
+
 /// A tablet's staged sets, and the runs applied last.
 #[derive(Debug, Default)]
 pub(super) struct Staged {
-    runs: HashMap<RunId, StagedRun>,
+    runs: BTreeMap<RunId, StagedRun>,
     applied: VecDeque<(RunId, Seq)>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct StagedRun {
     parts: BTreeMap<u32, Part>,
-    /// The first log segment that holds some of it.
+    /// The first log segment that holds some of it; [`NO_SEGMENT`] while it is sealed.
     log_from: u64,
 }
 
 /// What one call has staged.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Part {
     Rows(Vec<StoredRow>),
     Sstables(Vec<SstableRef>),
@@ -66,9 +69,57 @@ pub(super) struct Taken {
     pub(super) weight: usize,
 }
 
+impl Taken {
+    fn of(runs: impl IntoIterator<Item = StagedRun>) -> Self {
+        let mut taken = Self { rows: Vec::new(), sstables: Vec::new(), log_from: u64::MAX, weight: 0 };
+        let mut rows = Vec::new();
+        for staged in runs {
+            taken.log_from = taken.log_from.min(staged.log_from);
+            for part in staged.parts.into_values() {
+                taken.weight += part.weight();
+                match part {
+                    Part::Rows(more) => rows.extend(more),
+                    Part::Sstables(more) => taken.sstables.extend(more),
+                }
+            }
+        }
+        // A log may hold a part from before its run was sealed, too.
+        taken.sstables.sort_by_key(|s| s.name);
+        taken.sstables.dedup_by_key(|s| s.name);
+        // Mostly they are sorted; rows of one key keep their order.
+        rows.sort_by(|a, b| a.key.cmp(&b.key));
+        for row in rows {
+            let joined = match taken.rows.pop_if(|earlier| earlier.key == row.key) {
+                Some(earlier) => earlier.then(row),
+                None => row,
+            };
+            taken.rows.push(joined);
+        }
+        taken
+    }
+}
+
 impl Staged {
-    pub(super) fn new(applied: Vec<(RunId, Seq)>) -> Self {
-        Self { runs: HashMap::new(), applied: applied.into() }
+    /// What a manifest says without the log.
+    pub(super) fn of(manifest: &Manifest) -> Self {
+        let mut this = Self { runs: BTreeMap::new(), applied: manifest.applied_runs.clone().into() };
+        manifest.staged.iter().filter(|run| run.log_from == 0).for_each(|run| this.seal(run.run, run.sstables.clone()));
+        this
+    }
+
+    /// All of a run is in these SSTables: the next manifest says so, and no log is needed for it.
+    pub(super) fn seal(&mut self, run: RunId, sstables: Vec<SstableRef>) {
+        self.runs.insert(run, StagedRun { parts: [(SEALED, Part::Sstables(sstables))].into(), log_from: NO_SEGMENT });
+    }
+
+    pub(super) fn is_sealed(&self, run: RunId) -> bool {
+        self.runs.get(&run).is_some_and(|r| r.log_from == NO_SEGMENT)
+    }
+
+    /// A run that is not sealed, with a copy of what it has staged.
+    pub(super) fn unsealed(&self) -> Option<(RunId, Taken)> {
+        let (run, staged) = self.runs.iter().find(|(_, r)| r.log_from != NO_SEGMENT)?;
+        Some((*run, Taken::of([staged.clone()])))
     }
 
     pub(super) fn has_run(&self, run: RunId) -> bool {
@@ -92,28 +143,7 @@ impl Staged {
 
     /// Takes the rows of runs published together: parts in order, rows of one key joined in order.
     pub(super) fn take(&mut self, runs: &[RunId]) -> Taken {
-        let mut taken = Taken { rows: Vec::new(), sstables: Vec::new(), log_from: u64::MAX, weight: 0 };
-        let mut rows = Vec::new();
-        for staged in runs.iter().filter_map(|run| self.runs.remove(run)) {
-            taken.log_from = taken.log_from.min(staged.log_from);
-            for part in staged.parts.into_values() {
-                taken.weight += part.weight();
-                match part {
-                    Part::Rows(more) => rows.extend(more),
-                    Part::Sstables(more) => taken.sstables.extend(more),
-                }
-            }
-        }
-        // Mostly they are sorted; rows of one key keep their order.
-        rows.sort_by(|a, b| a.key.cmp(&b.key));
-        for row in rows {
-            let joined = match taken.rows.pop_if(|earlier| earlier.key == row.key) {
-                Some(earlier) => earlier.then(row),
-                None => row,
-            };
-            taken.rows.push(joined);
-        }
-        taken
+        Taken::of(runs.iter().filter_map(|run| self.runs.remove(run)))
     }
 
     pub(super) fn remember(&mut self, runs: &[RunId], version: Seq) {
@@ -134,10 +164,8 @@ impl Staged {
 
     pub(super) fn references(&self) -> Vec<StagedRef> {
         let sstables = |run: &StagedRun| run.parts.values().flat_map(Part::sstables).cloned().collect();
-        let mut all: Vec<_> =
-            self.runs.iter().map(|(run, r)| StagedRef { run: *run, log_from: r.log_from, sstables: sstables(r) }).collect();
-        all.sort_by_key(|r| r.run);
-        all
+        let log_from = |run: &StagedRun| if run.log_from == NO_SEGMENT { 0 } else { run.log_from };
+        self.runs.iter().map(|(run, r)| StagedRef { run: *run, log_from: log_from(r), sstables: sstables(r) }).collect()
     }
 
     /// All parts, for copying them to another log.

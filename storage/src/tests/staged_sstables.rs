@@ -1,12 +1,14 @@
 //! Runs whose edits are so many that they are staged as SSTables.
 
-use super::harness::{World, changes, family, values};
-use crate::Tablet;
-use crate::procedures::Procedures;
+use super::harness::{World, changes, family, read, values};
+use crate::procedures::{NewTablet, Procedures, Source};
+use crate::{Tablet, TabletOpen};
 use bytes::Bytes;
 use common::ErrorKind;
 use common::edit::{EditCell, RowEdit};
-use common::ids::{RunId, Seq};
+use common::ids::{Epoch, RunId, Seq, TabletId};
+use common::key::KeyRange;
+use common::row::ReadSpec;
 use common::schema::TableKind;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -90,10 +92,60 @@ async fn the_scrub_leaves_what_an_earlier_owner_has_staged() {
     assert_eq!(values(&t, Seq::MAX).await, ["a=2", "b=3", "c=3", "d=3"]);
 }
 
+#[tokio::test]
+async fn a_part_that_comes_again_after_a_move_gives_each_cell_once() {
+    let mut world = world();
+    let (engine, t) = world.start().await;
+    stage_parts(&t, 1, &["abc".into(), "d".into()], true).await;
+    engine.close_tablet(t.id()).await.unwrap();
+    let (_engine, t) = world.start().await;
+    stage_parts(&t, 1, &["abc".into(), "d".into()], true).await;
+    apply(&t, 1).await;
+    for _ in 0..2 {
+        let rows = read(&t, ReadSpec { versions: 9, ..ReadSpec::default() }, Seq::MAX).await;
+        assert_eq!(rows.iter().map(|row| row.cells.len()).collect::<Vec<_>>(), [1; 4]);
+        t.flush().await.unwrap();
+        t.compact().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn splits_and_merges_carry_staged_runs_and_clones_leave_them() {
+    let mut world = world();
+    let (engine, t) = world.start().await;
+    stage_parts(&t, 1, &["abcd".into(), "e".into()], true).await;
+    stage(&t, 2, "bc").await;
+    stage(&t, 3, "abcde").await;
+    let new = |id, range| NewTablet { tablet: TabletId(id), table: t.table().id, range };
+    let open = async |new: &NewTablet| {
+        engine.open_tablet(TabletOpen { tablet: new.tablet, range: new.range.clone(), ..world.opening() }).await.unwrap()
+    };
+    let parts = [new(10, KeyRange::new(Bytes::new(), Some(Bytes::from("c")))), new(11, KeyRange::new(Bytes::from("c"), None::<Bytes>))];
+    let (procedures, clone, merged) = (engine.procedures(), new(12, KeyRange::ALL), new(13, KeyRange::ALL));
+    engine.close_tablet(t.id()).await.unwrap();
+    procedures.clone_tablet(&Source::Tablet(t.id()), &clone).await.unwrap();
+    procedures.split_tablet(t.id(), Epoch(5), &parts).await.unwrap();
+    assert_eq!(procedures.end_tablet(t.id(), Epoch(6)).await.unwrap(), 4, "the parts hold what was staged");
+    for (new, want) in [(&parts[0], "a=1 b=1"), (&parts[1], "c=1 d=1 e=1"), (&clone, "")] {
+        let tablet = open(new).await;
+        apply(&tablet, 1).await;
+        tablet.drop_staged(RunId(3)).await.unwrap();
+        assert_eq!(values(&tablet, Seq::MAX).await.join(" "), want);
+        engine.close_tablet(new.tablet).await.unwrap();
+    }
+    procedures.merge_tablets(parts.map(|part| (part.tablet, Epoch(5))), &merged).await.unwrap();
+    let tablet = open(&merged).await;
+    apply(&tablet, 2).await;
+    assert_eq!(values(&tablet, Seq::MAX).await.join(" "), "a=1 b=2 c=2 d=1 e=1");
+    assert_eq!(procedures.end_tablet(t.id(), Epoch(6)).await.unwrap(), 3, "nobody holds what was dropped");
+}
+
 #[derive(Clone, Debug)]
 enum Step {
     /// These keys, set or deleted, in two parts.
     Stage([String; 2], bool),
+    /// The same once more, as after a lost answer.
+    Again,
     Apply,
     Drop,
     Flush,
@@ -105,8 +157,14 @@ enum Step {
 
 fn step() -> impl Strategy<Value = Step> {
     let stage = (["a?b?c?d?e?f?", "g?h?i?j"], prop::bool::weighted(0.8)).prop_map(|(keys, sets)| Step::Stage(keys, sets));
-    let others = prop::sample::select(vec![Step::Drop, Step::Flush, Step::Compact, Step::Copy, Step::Close, Step::Crash]);
+    let others = prop::sample::select(vec![Step::Again, Step::Drop, Step::Flush, Step::Compact, Step::Copy, Step::Close, Step::Crash]);
     prop_oneof![3 => stage, 2 => Just(Step::Apply), 4 => others]
+}
+
+async fn stage_parts(tablet: &Tablet, run: u64, parts: &[String], sets: bool) {
+    for (part, keys) in (0..).zip(parts) {
+        tablet.stage_edits(RunId(run), part, edits(keys, sets.then_some(run))).await.unwrap();
+    }
 }
 
 async fn follow(steps: Vec<Step>) {
@@ -116,15 +174,17 @@ async fn follow(steps: Vec<Step>) {
     for (run, step) in (1..).zip(steps) {
         match step {
             Step::Stage(parts, sets) => {
-                for (part, keys) in (0..).zip(&parts) {
-                    t.stage_edits(RunId(run), part, edits(keys, sets.then_some(run))).await.unwrap();
-                }
-                staged.insert(run, (parts.concat(), sets));
+                stage_parts(&t, run, &parts, sets).await;
+                staged.insert(run, (parts, sets));
+            }
+            Step::Again => {
+                let Some((run, (parts, sets))) = staged.first_key_value() else { continue };
+                stage_parts(&t, *run, parts, *sets).await;
             }
             Step::Apply => {
                 let Some((run, (keys, sets))) = staged.pop_first() else { continue };
                 apply(&t, run).await;
-                model.extend(keys.chars().map(|key| (key, sets.then(|| format!("{key}={run}")))));
+                model.extend(keys.concat().chars().map(|key| (key, sets.then(|| format!("{key}={run}")))));
             }
             Step::Drop => t.drop_staged(RunId(staged.pop_last().map_or(0, |(run, _)| run))).await.unwrap(),
             Step::Flush => t.flush().await.unwrap(),
