@@ -10,8 +10,8 @@ use super::{ClusterState, Definition, Derived, NewPart, TableProcedure, TableSte
 use super::{copies, endings, procedures, snapshots, tables};
 use common::catalog::FollowedInput;
 use common::environment;
-use common::ids::{RunId, Seq, TableId};
-use common::rpc::master::TableSource;
+use common::ids::{Seq, TableId};
+use common::rpc::master::{SnapshotPartView, TableSource};
 use common::schema::{Table, TableSpec};
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
@@ -59,8 +59,14 @@ pub(super) fn published(state: &mut ClusterState, table: TableId, windows: &Rang
     }
 }
 
-/// The clone is made: `parts` are its tablets, `shown` the versions that they show.
-pub(super) fn done(state: &mut ClusterState, table: TableId, parts: &[NewPart], shown: &[Seq], begins: &Beginning, at: Micros) {
+/// The version that all parts of a snapshot show; `None` if some lack a run that others have, or that the books count on.
+pub(super) fn version(parts: &[SnapshotPartView], begins: &Beginning) -> Option<Seq> {
+    let version = parts.first()?.seq;
+    (version >= begins.books.version && parts.iter().all(|part| part.seq == version)).then_some(version)
+}
+
+/// The clone is made: `parts` are its tablets, which show this version.
+pub(super) fn done(state: &mut ClusterState, table: TableId, parts: &[NewPart], version: Seq, begins: &Beginning, at: Micros) {
     let empty: Vec<_> = state.tablets_of(table).map(|(id, tablet)| (id, tablet.clone())).collect();
     for (id, was) in empty {
         procedures::tablet_dropped(state, id, at);
@@ -75,10 +81,6 @@ pub(super) fn done(state: &mut ClusterState, table: TableId, parts: &[NewPart], 
     let inputs: Vec<_> = own.inputs.iter().map(|f| followed(state, f.input, &begins.books)).collect();
     let same = same_definition && inputs.iter().all(Option::is_some);
     let was = &begins.books;
-    let version = shown.iter().copied().max().unwrap_or_default().max(was.version);
-    let oldest = shown.iter().copied().min().unwrap_or(version);
-    // A tablet that shows less has nothing staged: these runs only bring it to the version of the others.
-    let runs: Vec<(RunId, Seq)> = (oldest.0 + 1..=version.0).map(|v| (state.ids.run(), Seq(v))).collect();
     let books = Derived {
         version,
         published_at: was.published_at,
@@ -86,7 +88,6 @@ pub(super) fn done(state: &mut ClusterState, table: TableId, parts: &[NewPart], 
         complete: was.complete.clone(),
         forced: if same { was.forced.clone() } else { was.windows.union(&was.forced) },
         inputs: own.inputs.into_iter().zip(inputs).map(|(new, known)| known.unwrap_or(new)).collect(),
-        runs,
         clone_of: own.clone_of,
         ..Derived::default()
     };

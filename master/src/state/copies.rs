@@ -215,8 +215,10 @@ pub(super) fn done(state: &mut ClusterState, id: ProcedureId, at: Micros) {
             snapshots::set_stage(state, id, SnapshotStage::Ready);
         }
         TableWork::Clone { snapshot, table, makes, begins: Some(begins), .. } => {
-            let shown = state.snapshots.get(snapshot).map(|s| s.parts.iter().map(|part| part.seq).collect::<Vec<_>>());
-            clones::done(state, table.id, makes, &shown.unwrap_or_default(), begins, at);
+            let Some(version) = state.snapshots.get(snapshot).and_then(|s| clones::version(&s.parts, begins)) else {
+                return fail(state, id, "a run was published while the tablets were cloned: the table is computed instead", at);
+            };
+            clones::done(state, table.id, makes, version, begins, at);
         }
         TableWork::Clone { snapshot, table, makes, begins: None, .. } => {
             let watermark = state.snapshots.get(snapshot).and_then(|s| s.watermark);

@@ -72,11 +72,15 @@ fn of_another_definition_all_is_due() {
 }
 
 #[test]
-fn tablets_that_show_less_are_brought_to_one_version() {
+fn tablets_that_show_half_a_run_make_no_clone() {
     let mut c = beginning("f1", "f1");
-    make(&mut c, "core__dev.b", "core.b", 0);
+    let begins = c.state.copies[&procedure(&c, "core__dev.b")].begins().unwrap();
+    let part = |seq| SnapshotPartView { tablet: common::ids::TabletId(1), range: common::key::KeyRange::ALL, seq: Seq(seq), bytes: 1 };
+    assert_eq!([[3, 3], [2, 3]].map(|seqs| crate::state::clones::version(&seqs.map(part), begins)), [Some(Seq(3)), None]);
+    make(&mut c, "core__dev.b", "core.b", 1);
     let books = &c.state.derived[&c.id("core__dev.b")];
-    assert_eq!((books.version, books.runs.iter().map(|(_, v)| v.0).collect::<Vec<_>>()), (Seq(2), vec![1, 2]));
+    assert!(books.version == Seq::ZERO && books.windows.is_empty(), "it is computed as any new table");
+    c.claim(c.id("core__dev.b"), windows(&[(0, 10)])).unwrap();
 }
 
 #[test]
