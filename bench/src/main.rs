@@ -20,7 +20,7 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 use workloads::compare::{self, Plan};
-use workloads::{Workload, amplification, build, changes, definitions, history, increments, large, latency, live, reopen, updater};
+use workloads::{Workload, amplification, build, changes, definitions, history, increments, large, latency, live, reopen, slices, updater};
 
 #[derive(Debug, Parser)]
 #[command(about, long_about = None)]
@@ -50,6 +50,8 @@ enum Command {
     Latency(latency::Sizes),
     /// A one-day scan and a change scan with 1, 10 and 100 days of history.
     History(history::Sizes),
+    /// Reads by key over such histories, with and without slices of time.
+    Slices(history::Sizes),
     /// Increments of one counter by many clients, over a store with slow puts.
     Increments(increments::Sizes),
     /// Validates a project of many derived tables, cold and after edits.
@@ -124,6 +126,7 @@ fn main() -> Result<()> {
         Command::Amplification => runtime.block_on(amplification::run(dir.to_owned())),
         Command::Latency(sizes) => runtime.block_on(latency::run(dir.to_owned(), sizes)),
         Command::History(sizes) => runtime.block_on(history::run(dir, sizes)),
+        Command::Slices(sizes) => runtime.block_on(slices::run(dir, sizes)),
         Command::Increments(sizes) => runtime.block_on(increments::run(dir.to_owned(), sizes)),
         Command::Definitions(args) => definitions::run(dir, &args),
         Command::Build(means) => build::run(dir, &means),

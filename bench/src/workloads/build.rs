@@ -1,7 +1,7 @@
 //! What it costs to build two days of a DAG of derived tables, beside the same statements straight on DuckDB: CPU-seconds of the
 //! whole server against those of the bare database, and the same rows, table by table.
 
-use super::dag::Dag;
+use super::dag::{Dag, definition, median, path};
 use super::served::Server;
 use crate::arguments::WithDuckdb;
 use crate::machine;
@@ -18,6 +18,9 @@ use std::time::{Duration, Instant};
 const BAR: f64 = 2.0;
 /// Of one core, with nothing to do.
 const IDLE_BAR: f64 = 0.02;
+/// CPU-seconds of a plan after one change, and how many are made.
+const PLAN_BAR: f64 = 0.5;
+const PLANS: usize = 5;
 /// Flushes and compactions of what was just built are no part of that.
 const SETTLING: Duration = Duration::from_secs(10);
 /// Tables compared by one query.
@@ -126,7 +129,9 @@ pub fn run(dir: &Path, means: &Means) -> Result<()> {
     let idle = idle(&server, Duration::from_secs(means.idle));
     println!("idle: {:.2} % of a core (bar ≤ {:.0})", idle * 100.0, IDLE_BAR * 100.0);
     compare(&server, &floor_dir)?;
-    ensure!(!missed && idle <= IDLE_BAR * 1.1, "a bar is missed");
+    let plan = plans(&server, &project, &dag)?;
+    println!("plan after one change: {plan:.2} CPU-s (bar ≤ {PLAN_BAR})");
+    ensure!(!missed && plan <= PLAN_BAR * 1.1 && idle <= IDLE_BAR * 1.1, "a bar is missed");
     Ok(())
 }
 
@@ -144,6 +149,19 @@ fn idle(server: &Server, time: Duration) -> f64 {
     let before = server.cpu();
     std::thread::sleep(time);
     (server.cpu() - before) / time.as_secs_f64()
+}
+
+/// CPU-seconds of command and server together for a plan after an edit of a table of the first layer: the median.
+fn plans(server: &Server, project: &Path, dag: &Dag) -> Result<f64> {
+    let (so_far, model) = (|| server.cpu() + machine::children_ticks() as f64 / 100.0, &dag.models[0]);
+    let one = |edit| {
+        std::fs::write(path(project, model), definition(model, edit))?;
+        let before = so_far();
+        let planned = server.command(&["derived", "plan", &project.display().to_string()]).output()?;
+        ensure!(planned.status.code() == Some(2), "the plan has no change: {}", String::from_utf8_lossy(&planned.stderr));
+        Ok(so_far() - before)
+    };
+    Ok(median((1..=PLANS).map(one).collect::<Result<_>>()?))
 }
 
 /// Holds rows, days and a checksum of each table against the floor's.

@@ -15,7 +15,7 @@ use futures::TryStreamExt;
 use std::path::Path;
 
 /// Days of history, rising.
-const DAYS: [usize; 3] = [1, 10, 100];
+pub(super) const DAYS: [usize; 3] = [1, 10, 100];
 /// Late rows, spread over one day of the history.
 const LATE: usize = 1_000;
 /// At most so much more at 100× than at 1×.
@@ -37,7 +37,7 @@ struct Cost {
 }
 
 /// Events of `days` days; the users of all days are the same.
-fn history(rows_a_day: usize, days: usize) -> impl Iterator<Item = Event> {
+pub(super) fn history(rows_a_day: usize, days: usize) -> impl Iterator<Item = Event> {
     (0..days).flat_map(move |day| one_day(rows_a_day, day, day as u64))
 }
 

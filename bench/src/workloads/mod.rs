@@ -15,6 +15,7 @@ pub mod live;
 pub mod reopen;
 mod requests;
 mod served;
+pub mod slices;
 mod solo;
 pub mod updater;
 

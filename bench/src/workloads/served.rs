@@ -230,7 +230,9 @@ impl Server {
         Ok(String::from_utf8(done.stdout)?)
     }
 
-    fn command(&self, arguments: &[&str]) -> Command {
+    /// A command of `stele` on it, yet to be run.
+    #[must_use]
+    pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.stele);
         command.args(arguments).args(["--url", &self.url]);
         command
