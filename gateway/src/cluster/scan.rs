@@ -10,6 +10,7 @@ use arrow::record_batch::RecordBatch;
 use common::catalog::Tablet;
 use common::grouping::Grouping;
 use common::ids::{Seq, TabletId};
+use common::key::KeyRange;
 use common::predicate::Predicate;
 use common::row::ReadSpec;
 use common::rpc::tablet::{ArrowChunk, ChangesRequest, ScanRequest};
@@ -38,18 +39,21 @@ pub struct TabletScan {
 }
 
 pub(super) fn scan(cluster: Arc<Cluster>, table: Arc<Table>, columns: Vec<String>, spec: ReadSpec, at: Option<VersionMap>) -> Batches {
-    let limit = if spec.row_limit == 0 { u64::MAX } else { spec.row_limit };
-    let start = async move {
-        let at = fixed(&cluster, &table, at)?;
-        let mut tablets = cluster.view().tablets(&table)?.to_vec();
-        if spec.reverse {
-            tablets.reverse();
-        }
-        let wanted = TabletScan { columns, spec, ..TabletScan::default() };
-        let each = move |t| scan_tablet(cluster.clone(), table.clone(), t, wanted.clone(), at.clone());
-        Ok::<_, Error>(stream::iter(tablets).flat_map(each))
-    };
-    limited(stream::once(start).try_flatten().boxed(), limit)
+    let start = async move { scan_range(cluster, table, &KeyRange::ALL, TabletScan { columns, spec, ..TabletScan::default() }, at) };
+    stream::once(start).try_flatten().boxed()
+}
+
+/// Scans the tablets that hold these keys now, one after the other.
+fn scan_range(cluster: Arc<Cluster>, table: Arc<Table>, range: &KeyRange, wanted: TabletScan, at: Option<VersionMap>) -> Result<Batches> {
+    let limit = if wanted.spec.row_limit == 0 { u64::MAX } else { wanted.spec.row_limit };
+    let at = fixed(&cluster, &table, at)?;
+    let part = |tablet: &Tablet| Some(Tablet { range: tablet.range.intersect(range)?, ..tablet.clone() });
+    let mut tablets: Vec<_> = cluster.view().tablets(&table)?.iter().filter_map(part).collect();
+    if wanted.spec.reverse {
+        tablets.reverse();
+    }
+    let each = move |t| scan_tablet(cluster.clone(), table.clone(), t, wanted.clone(), at.clone());
+    Ok(limited(stream::iter(tablets).flat_map(each).boxed(), limit))
 }
 
 /// Cuts a stream after `left` rows, so that later tablets are not even asked.
@@ -77,7 +81,7 @@ fn fixed(cluster: &Cluster, table: &Table, at: Option<VersionMap>) -> Result<Opt
 }
 
 pub(super) fn scan_tablet(cluster: Arc<Cluster>, table: Arc<Table>, tablet: Tablet, wanted: TabletScan, at: Option<VersionMap>) -> Batches {
-    let TabletScan { columns, spec, predicates, any_order, grouping } = wanted;
+    let TabletScan { columns, spec, predicates, any_order, grouping } = wanted.clone();
     let bounds = table.key_schema().data_range().intersect(&tablet.range);
     let ranges = bounds.map_or_else(Vec::new, |bounds| clip(&merged(spec.ranges.clone()), &bounds));
     if ranges.is_empty() {
@@ -85,17 +89,21 @@ pub(super) fn scan_tablet(cluster: Arc<Cluster>, table: Arc<Table>, tablet: Tabl
     }
     let start = async move {
         let at = fixed(&cluster, &table, at)?;
-        let at = version::read_at(&cluster, &table, at.as_ref(), &tablet.range).await?;
+        let read_at = version::read_at(&cluster, &table, at.as_ref(), &tablet.range).await?;
         let spec = ReadSpec { ranges, keep_empty_rows: true, ..spec };
         let (conditions, groups) = (ScanRequest::conditions_of(&predicates)?, ScanRequest::groups_of(grouping.as_ref())?);
         let request =
-            ScanRequest { spec: Some(spec.into()), at: Some(at), columns, any_order, conditions, groups, ..ScanRequest::default() };
+            ScanRequest { spec: Some(spec.into()), at: Some(read_at), columns, any_order, conditions, groups, ..ScanRequest::default() };
         let send = |mut client: super::call::Client, target| {
             let request = ScanRequest { target: Some(target), ..request.clone() };
             async move { client.scan(request).await }
         };
-        let chunks = cluster.call(table.id, tablet.id, send).await?;
-        Ok::<_, Error>(decoded(cluster, tablet.id, chunks))
+        match cluster.call(table.id, tablet.id, send).await {
+            Ok(chunks) => Ok(decoded(cluster, tablet.id, chunks)),
+            // It was split or merged since the scan was planned.
+            Err(_) if cluster.view().tablet(table.id, tablet.id).is_none() => scan_range(cluster, table, &tablet.range, wanted, at),
+            Err(e) => Err(e),
+        }
     };
     stream::once(start).try_flatten().boxed()
 }

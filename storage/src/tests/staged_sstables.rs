@@ -102,7 +102,7 @@ async fn a_part_that_comes_again_after_a_move_gives_each_cell_once() {
     stage_parts(&t, 1, &["abc".into(), "d".into()], true).await;
     apply(&t, 1).await;
     for _ in 0..2 {
-        let rows = read(&t, ReadSpec { versions: 9, ..ReadSpec::default() }, Seq::MAX).await;
+        let rows = read(&t, ReadSpec { cells_per_column: 9, ..ReadSpec::default() }, Seq::MAX).await;
         assert_eq!(rows.iter().map(|row| row.cells.len()).collect::<Vec<_>>(), [1; 4]);
         t.flush().await.unwrap();
         t.compact().await.unwrap();
@@ -120,7 +120,7 @@ async fn splits_and_merges_carry_staged_runs_and_clones_leave_them() {
     let open = async |new: &NewTablet| {
         engine.open_tablet(TabletOpen { tablet: new.tablet, range: new.range.clone(), ..world.opening() }).await.unwrap()
     };
-    let parts = [new(10, KeyRange::new(Bytes::new(), Some(Bytes::from("c")))), new(11, KeyRange::new(Bytes::from("c"), None::<Bytes>))];
+    let parts = [new(10, KeyRange::new(Bytes::new(), Some(Bytes::from("c")))), new(11, KeyRange::new(Bytes::from("c"), None))];
     let (procedures, clone, merged) = (engine.procedures(), new(12, KeyRange::ALL), new(13, KeyRange::ALL));
     engine.close_tablet(t.id()).await.unwrap();
     procedures.clone_tablet(&Source::Tablet(t.id()), &clone).await.unwrap();

@@ -1,11 +1,13 @@
-//! Runs that stop at a chosen step, for good, as if their process had.
+//! Runs that stop at a chosen step, until a test lets them go on, or for good, as if their process had.
 
 use super::super::execute::Step;
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use tokio::sync::oneshot;
 
-type Gates = HashMap<(String, Step), oneshot::Sender<()>>;
+/// Lets a run that has stopped go on; dropped, it never does.
+pub(super) type GoOn = oneshot::Sender<()>;
+type Gates = HashMap<(String, Step), oneshot::Sender<GoOn>>;
 
 static GATES: Mutex<Option<Gates>> = Mutex::new(None);
 
@@ -13,8 +15,8 @@ fn with<T>(f: impl FnOnce(&mut Gates) -> T) -> T {
     f(GATES.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default())
 }
 
-/// The next run of this runner ends at this step; tells when it is there.
-pub(super) fn stop(runner: &str, step: Step) -> oneshot::Receiver<()> {
+/// The next run of this runner stops at this step; tells when it is there.
+pub(super) fn stop(runner: &str, step: Step) -> oneshot::Receiver<GoOn> {
     let (there, told) = oneshot::channel();
     with(|gates| gates.insert((runner.to_owned(), step), there));
     told
@@ -23,7 +25,10 @@ pub(super) fn stop(runner: &str, step: Step) -> oneshot::Receiver<()> {
 /// Called by runs.
 pub(in super::super) async fn pass(runner: &str, step: Step) {
     if let Some(there) = with(|gates| gates.remove(&(runner.to_owned(), step))) {
-        let _ = there.send(());
-        std::future::pending::<()>().await;
+        let (go_on, told) = oneshot::channel();
+        let _ = there.send(go_on);
+        if told.await.is_err() {
+            std::future::pending::<()>().await;
+        }
     }
 }

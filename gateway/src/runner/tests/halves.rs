@@ -4,6 +4,9 @@ use super::super::execute::Step;
 use super::super::{Runner, api};
 use super::gates;
 use super::world::{DEADLINE, World};
+use common::ids::TabletId;
+use common::rpc::master::{Command, Procedure, Reply};
+use common::value::Value;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio_util::task::AbortOnDropHandle;
@@ -59,8 +62,8 @@ async fn look(sql: &Arc<crate::sql::Sql>) -> (i64, i64, i64) {
     (value(0), value(1), value(2))
 }
 
-async fn started() -> World {
-    let mut world = World::new().await;
+async fn started(nodes: usize) -> World {
+    let mut world = World::of(nodes, 16 << 20).await;
     world.put(&(0..USERS).map(|n| (format!("u{n}"), n % 2 * 24, n, 1)).collect::<Vec<_>>()).await;
     world.apply(&[("totals.yaml", TOTALS)]).await;
     world.fresh().await;
@@ -70,7 +73,7 @@ async fn started() -> World {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_run_that_ends_at_any_step_is_seen_whole_or_not_at_all() {
-    let mut world = started().await;
+    let mut world = started(1).await;
     let reader = Reader::start(&world);
     for (n, step) in [Step::Claimed, Step::Staged, Step::Published, Step::Staged].into_iter().enumerate() {
         let n = n as i64;
@@ -96,7 +99,7 @@ async fn a_run_that_ends_at_any_step_is_seen_whole_or_not_at_all() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn runners_and_appliers_that_race_are_seen_whole() {
-    let mut world = started().await;
+    let mut world = started(1).await;
     let reader = Reader::start(&world);
     let start = |name: &str| Runner::start(world.cluster.clone(), world.sql.clone(), name.into());
     let (one, two) = (start("one"), start("two"));
@@ -114,4 +117,106 @@ async fn runners_and_appliers_that_race_are_seen_whole() {
     two.stop().await;
     assert_eq!(look(&world.sql).await, (USERS, 1, USERS + 8));
     assert!(reader.end().await > 0);
+}
+
+/// Starts a runner and a run, which stops at this step.
+async fn stopped_at(world: &mut World, runner: &str, step: Step) -> gates::GoOn {
+    let there = gates::stop(runner, step);
+    world.runner = Some(Runner::start(world.cluster.clone(), world.sql.clone(), runner.into()));
+    world.put(&[("u1".into(), 0, 1000, 1)]).await;
+    tokio::time::timeout(DEADLINE, there).await.unwrap().unwrap()
+}
+
+/// The tablets of the table in key order, once all are open.
+async fn tablets(world: &World) -> Vec<TabletId> {
+    let (table, mut catalog) = (world.cluster.table("test.totals").unwrap().id, world.cluster.catalog());
+    while !catalog.tablets_of(table).iter().all(|tablet| tablet.open) {
+        catalog = world.cluster.catalog_after(catalog.version).await;
+    }
+    catalog.tablets_of(table).iter().map(|tablet| tablet.id).collect()
+}
+
+async fn carry_out(world: &World, procedure: Procedure) {
+    world.cluster.submit(Command::Begin { procedure }).await.unwrap();
+    procedures_done(world).await;
+}
+
+async fn procedures_done(world: &World) {
+    let done = async {
+        loop {
+            let Ok(Reply::Procedures { procedures }) = world.cluster.submit(Command::ListProcedures).await else { panic!("no list") };
+            assert!(procedures.iter().all(|p| p.error.is_none()), "{procedures:?}");
+            if procedures.iter().all(|p| p.ended_at.is_some()) {
+                return;
+            }
+        }
+    };
+    tokio::time::timeout(DEADLINE, done).await.unwrap();
+}
+
+async fn split(world: &World, tablet: usize, user: &str) {
+    let at = world.cluster.table("test.totals").unwrap().key_schema().encode(&[Some(Value::String(user.into()))]).unwrap();
+    carry_out(world, Procedure::Split { tablet: tablets(world).await[tablet], at: Some(at) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_query_finds_the_tablets_that_were_cut_anew_since_it_was_planned() {
+    let world = started(1).await;
+    split(&world, 0, "u2").await;
+    let context = world.sql.context(std::collections::HashMap::new()).unwrap();
+    let plan = context.sql("select total from test.totals").await.unwrap().create_physical_plan().await.unwrap();
+    split(&world, 1, "u3").await;
+    let parts = tablets(&world).await;
+    carry_out(&world, Procedure::Merge { tablets: [parts[0], parts[1]] }).await;
+    let batches = datafusion::physical_plan::collect(plan, context.task_ctx()).await.unwrap();
+    assert_eq!(batches.iter().map(|batch| batch.num_rows() as i64).sum::<i64>(), USERS);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn split_move_and_merge_carry_a_staged_run_and_a_clone_leaves_it_behind() {
+    let mut world = started(3).await;
+    let go_on = stopped_at(&mut world, "is carried", Step::Staged).await;
+    let reader = Reader::start(&world);
+    split(&world, 0, "u2").await;
+    split(&world, 1, "u3").await;
+    let parts = tablets(&world).await;
+    carry_out(&world, Procedure::Move { tablet: parts[2], to: None }).await;
+    carry_out(&world, Procedure::Merge { tablets: [parts[0], parts[1]] }).await;
+    // Its own run fails, so that it goes on to show what it was cloned with.
+    let files = [("totals.yaml".to_owned(), TOTALS.replace("count(*) as", "count(*) / (count(*) - sum(n)) as") + "retries: 0\n")].into();
+    api::apply(&world.cluster, &world.sql, &api::Order { files, environment: "dev".into(), ..api::Order::default() }).await.unwrap();
+    procedures_done(&world).await;
+    assert_eq!(look(&world.sql).await, (USERS, 1, USERS));
+    go_on.send(()).unwrap();
+    world.settled().await;
+    assert_eq!(look(&world.sql).await, (USERS, 1, USERS + 1));
+    assert_eq!(world.rows("select total, count(*) from test__dev.totals group by 1").await, [format!("{USERS} | {USERS}")]);
+    assert!(reader.end().await > 0);
+    let runs: Vec<_> = world.runs().await.into_iter().filter(|run| run.table == "test.totals").map(|run| run.status).collect();
+    assert_eq!(runs, ["published"; 2], "it was not made again");
+}
+
+/// Waits until all masters vote, and takes the leader out of the world.
+async fn leader(world: &mut World) -> master::Master {
+    loop {
+        let Ok(Reply::Masters { nodes }) = world.cluster.submit(Command::ListMasters).await else { continue };
+        let Some(leader) = nodes.iter().find(|node| node.leads).filter(|_| nodes.iter().filter(|node| node.votes).count() == 3) else {
+            continue;
+        };
+        return world.masters.remove(world.masters.iter().position(|m| m.local_addr().to_string() == leader.address).unwrap());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_publish_whose_master_is_lost_is_seen_whole_and_once() {
+    for step in [Step::Staged, Step::Published] {
+        let mut world = started(3).await;
+        split(&world, 0, "u2").await;
+        let (leader, reader) = (tokio::time::timeout(DEADLINE, leader(&mut world)).await.unwrap(), Reader::start(&world));
+        stopped_at(&mut world, "loses its master", step).await.send(()).unwrap();
+        leader.shutdown().await.unwrap();
+        world.fresh().await;
+        assert_eq!((look(&world.sql).await, world.version("test.totals")), ((USERS, 1, USERS + 1), 2), "{step:?}");
+        assert!(reader.end().await > 0);
+    }
 }

@@ -38,15 +38,15 @@ pub(super) fn days(n: i64) -> Vec<Event> {
     (0..n).map(|day| (format!("u{}", day % 3), day * 24, day, day % 3)).collect()
 }
 
-/// A cluster of one with a table `raw.events(user, at, id, n)` and a runner.
+/// A cluster with a table `raw.events(user, at, id, n)` and a runner.
 pub(super) struct World {
     pub(super) cluster: Arc<Cluster>,
     pub(super) sql: Arc<Sql>,
     pub(super) events: Arc<Table>,
     users: Arc<Table>,
     pub(super) runner: Option<Arc<Runner>>,
-    _tabletserver: tabletserver::TabletServer,
-    _master: master::Master,
+    _servers: Vec<tabletserver::TabletServer>,
+    pub(super) masters: Vec<master::Master>,
     dir: TempDir,
 }
 
@@ -60,27 +60,37 @@ impl World {
 
     /// One whose tablet server flushes what is larger than this.
     pub(super) async fn with_memtable(memtable_bytes: usize) -> Self {
+        Self::of(1, memtable_bytes).await
+    }
+
+    /// One with so many masters, and as many tablet servers.
+    pub(super) async fn of(nodes: usize, memtable_bytes: usize) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let listen: SocketAddr = "127.0.0.1:0".parse().unwrap();
-        let folder = |name: &str| dir.path().join(name);
-        let store = folder("bucket").display().to_string();
-        let clock = SystemClock::shared();
-        let config = MasterConfig::new(listen, folder("master"), store.clone());
-        let master = master::Master::start(config, clock.clone()).await.unwrap();
-        let masters = vec![master.local_addr().to_string()];
-        let config = TabletServerConfig {
-            listen,
-            advertise: None,
-            data_dir: folder("server"),
-            store,
-            masters: masters.clone(),
-            memtable_bytes,
-            log: LogKind::Disk,
-            cache_bytes: 64 << 20,
-            disk_cache_bytes: None,
-        };
-        let tabletserver = tabletserver::TabletServer::start(config, clock.clone()).await.unwrap();
-        let cluster = Cluster::connect(&masters, clock).await.unwrap();
+        let (store, clock) = (dir.path().join("bucket").display().to_string(), SystemClock::shared());
+        let (mut masters, mut addresses, mut servers) = (Vec::new(), Vec::new(), Vec::new());
+        for n in 0..nodes {
+            let config = MasterConfig::new(listen, dir.path().join(format!("master{n}")), store.clone());
+            // Among several, tablets go where a test says.
+            let config = MasterConfig { masters: addresses.clone(), automatic: nodes == 1, ..config };
+            masters.push(master::Master::start(config, clock.clone()).await.unwrap());
+            addresses.push(masters[n].local_addr().to_string());
+        }
+        for n in 0..nodes {
+            let config = TabletServerConfig {
+                listen,
+                advertise: None,
+                data_dir: dir.path().join(format!("server{n}")),
+                store: store.clone(),
+                masters: addresses.clone(),
+                memtable_bytes,
+                log: if nodes == 1 { LogKind::Disk } else { LogKind::Object },
+                cache_bytes: 64 << 20,
+                disk_cache_bytes: None,
+            };
+            servers.push(tabletserver::TabletServer::start(config, clock.clone()).await.unwrap());
+        }
+        let cluster = Cluster::connect(&addresses, clock).await.unwrap();
         let sql = Sql::new(cluster.clone()).unwrap();
         cluster.submit(Command::CreateTable { spec: events_spec() }).await.unwrap();
         let events = cluster.table("raw.events").unwrap();
@@ -91,7 +101,7 @@ impl World {
             .await
             .unwrap();
         let runner = Some(Runner::start(cluster.clone(), sql.clone(), "test".into()));
-        Self { cluster, sql, events, users, runner, _tabletserver: tabletserver, _master: master, dir }
+        Self { cluster, sql, events, users, runner, _servers: servers, masters, dir }
     }
 
     /// The objects of the store that lie in this folder, by path, with their bytes.
