@@ -120,7 +120,8 @@ impl Outputs {
         if self.open.get(&key).is_some_and(|open| open.writer.bytes() >= self.target.file_bytes)
             && let Some(full) = self.open.remove(&key)
         {
-            self.done.push(full.finish(key).await?);
+            // Boxed, or its kilobytes of state are copied for each row.
+            self.done.push(Box::pin(full.finish(key)).await?);
         }
         Ok(self.open.entry(key).or_insert_with(|| Open::new(self.target.writer())))
     }

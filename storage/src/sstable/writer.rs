@@ -1,4 +1,6 @@
 //! Writing an SSTable: rows in, in key order; one object out.
+//!
+//! What only one row of thousands has to wait for is boxed: else the future of each row has room for it, and is copied whole.
 
 mod columnar;
 mod end;
@@ -124,7 +126,7 @@ impl Writer {
             return Ok(());
         }
         if !self.layout.is_small(row.cells.len(), bytes) {
-            return self.add_cells(row).await;
+            return Box::pin(self.add_cells(row)).await;
         }
         self.end_cells().await?;
         self.stripe.add(row, &mut self.names, &self.layout);
@@ -145,13 +147,13 @@ impl Writer {
     /// Writes what is left of rows too large for columnar blocks.
     async fn end_cells(&mut self) -> Result<()> {
         match self.cells.finish_block() {
-            Some(block) => self.write_cells(block).await,
+            Some(block) => Box::pin(self.write_cells(block)).await,
             None => Ok(()),
         }
     }
 
     async fn write_full_stripe(&mut self) -> Result<()> {
-        if self.stripe.bytes() >= self.layout.stripe_bytes { self.write_stripe().await } else { Ok(()) }
+        if self.stripe.bytes() >= self.layout.stripe_bytes { Box::pin(self.write_stripe()).await } else { Ok(()) }
     }
 
     /// Adds a delete of all rows of a range, in any order.
@@ -185,7 +187,7 @@ impl Writer {
     async fn add_deletes(&mut self, row: &RawRow) -> Result<()> {
         for (i, delete) in row.deletes.iter().enumerate() {
             if let Some(block) = self.deletes.put_delete(&row.key, i > 0, delete) {
-                self.write_deletes(block).await?;
+                Box::pin(self.write_deletes(block)).await?;
             }
         }
         self.deletes.end_row(&row.key);
