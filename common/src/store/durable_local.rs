@@ -8,9 +8,11 @@ use object_store::{
     CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMode, PutMultipartOptions, PutOptions,
     PutPayload, PutResult, RenameOptions, UploadPart,
 };
+use rustix::buffer::spare_capacity;
+use rustix::io::{pread, retry_on_intr};
 use std::fmt;
 use std::fs::{self, File};
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, Write};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -100,19 +102,25 @@ fn read_ranges(place: &std::path::Path, location: &Path, ranges: &[Range<u64>]) 
         io::ErrorKind::NotFound => object_store::Error::NotFound { path: location.to_string(), source: e.into() },
         _ => generic(location, e),
     };
-    let mut file = File::open(place).map_err(wrong)?;
+    let file = File::open(place).map_err(wrong)?;
     let size = file.metadata().map_err(wrong)?.len();
-    ranges.iter().map(|range| read_range(&mut file, size, range).map_err(wrong)).collect()
+    ranges.iter().map(|range| read_range(&file, size, range).map_err(wrong)).collect()
 }
 
-fn read_range(file: &mut File, size: u64, range: &Range<u64>) -> io::Result<Bytes> {
+fn read_range(file: &File, size: u64, range: &Range<u64>) -> io::Result<Bytes> {
     if range.start >= size || range.end <= range.start {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("bytes {} to {} of {size}", range.start, range.end)));
     }
-    let length = range.end.min(size) - range.start;
-    let mut out = Vec::with_capacity(usize::try_from(length).map_err(io::Error::other)?);
-    file.seek(SeekFrom::Start(range.start))?;
-    file.take(length).read_to_end(&mut out)?;
+    let length = usize::try_from(range.end.min(size) - range.start).map_err(io::Error::other)?;
+    let mut out = Vec::with_capacity(length);
+    // The standard library would fill the memory first, and ask for it in several pieces.
+    while out.len() < length {
+        let offset = range.start + out.len() as u64;
+        if retry_on_intr(|| pread(file, spare_capacity(&mut out), offset))? == 0 {
+            break;
+        }
+    }
+    out.truncate(length);
     Ok(out.into())
 }
 

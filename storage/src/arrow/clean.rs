@@ -154,9 +154,6 @@ impl OverflowJudge<'_> {
 
 /// Whether a row's cell in a page is newer than this one of its overflow.
 fn is_older(block: &ColumnarBlock, page: &ColumnPage, row: usize, cell: &OverflowCell) -> Result<bool> {
-    let here = match page.exception(row) {
-        Some(here) => here,
-        None => block.versions()?.of(row),
-    };
-    Ok(page.is_present(row) && here > (cell.timestamp, cell.seq))
+    let own = block.versions()?.of(row);
+    Ok(page.is_present(row) && page.exception(row).unwrap_or(own) > cell.version(own))
 }

@@ -1,7 +1,7 @@
 //! Merging sources by key alone: where only one has rows, and they lie in a columnar block, they are handed on as a run
 //! of that block's rows, unread.
 
-use super::ahead::{begin, read_ahead};
+use super::ahead::{Room, begin, read_ahead};
 use super::block::{BlockState, ReadWide, Shape};
 use super::bounds::may_pass;
 use super::needs::Binding;
@@ -103,6 +103,7 @@ struct All<R> {
     /// All sources, if blocks may be left out for their values: those that no other source has rows among.
     others: Option<Sources<R>>,
     fill_cache: bool,
+    room: Room,
     /// Keys are needed in full.
     keys: bool,
     reverse: bool,
@@ -123,7 +124,8 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
         let any_order = !plan.ordered && !scan.reverse;
         // Blocks are told apart by their coded keys, single rows are looked for in full ones.
         let keys = if any_order { moved.iter().any(|head| head.source.sstable().is_none()) } else { shape.needs_keys() || moved.len() > 1 };
-        let all = All { shape, others, fill_cache: scan.fill_cache, keys, reverse: scan.reverse, goes_on, now: plan.now, metrics };
+        let room = Room::of(&sources.sstables);
+        let all = All { shape, others, room, fill_cache: scan.fill_cache, keys, reverse: scan.reverse, goes_on, now: plan.now, metrics };
         let heads = VecDeque::new();
         Self { heads, moved, all, started: false, covers: Covers::default(), covering, at: scan.at, reverse: scan.reverse, any_order }
     }
@@ -134,7 +136,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
         let Some(head) = self.heads.front() else { return Ok(None) };
         if let (Next::Rows(rows), Some(at)) = (&head.next, &head.at) {
             let rows = match self.any_order {
-                true => self.apart(&at.state.block, rows.clone()),
+                true => self.apart(at, rows.clone()),
                 false => before(&at.state.block, rows, self.heads.get(1).and_then(|second| second.key()), self.reverse),
             };
             let rows = self.clean(&at.state, rows);
@@ -194,14 +196,15 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
     }
 
     /// The first of these rows of the first head's block that no other head has, whatever lies between them.
-    fn apart(&self, block: &ColumnarBlock, mut rows: Range<usize>) -> Range<usize> {
-        let own = self.heads.front().and_then(|head| head.source.sstable());
+    fn apart(&self, at: &At<R>, mut rows: Range<usize>) -> Range<usize> {
+        let (own, block) = (&at.wide.reader, &at.state.block);
         for other in self.heads.iter().skip(1) {
-            if own.zip(other.source.sstable()).is_some_and(|(a, b)| share_no_time(a.entry(), b.entry())) {
-                continue;
-            }
             let count = match (&other.next, &other.at) {
-                (Next::Rows(others), Some(at)) => block.count_apart(&rows, &at.state.block, others),
+                _ if other.source.sstable().is_some_and(|theirs| share_no_time(own.entry(), theirs.entry())) => continue,
+                (Next::Rows(others), Some(At { state, wide })) => match own.shares_a_key(block, (&wide.reader, &state.block)) {
+                    true => block.count_apart(&rows, &state.block, others),
+                    false => block.count_up_to(&rows, &state.block, others),
+                },
                 _ => block.count_before(&rows, other.key(), false),
             };
             rows.end = rows.start + count;
@@ -262,7 +265,8 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> Head<R> 
                     skip
                 }));
             }
-            self.source.set_prefetch(read_ahead(reader.clone(), shape, &binding, (all.keys, all.fill_cache)), all.goes_on);
+            self.source
+                .set_prefetch(read_ahead(reader.clone(), shape, &binding, (all.keys, all.fill_cache), all.room.clone()), all.goes_on);
             self.binding = Some(binding);
         }
         self.settle(all, covers).await

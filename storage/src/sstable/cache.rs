@@ -26,6 +26,9 @@ const PARTITION_BYTES: u64 = 32 << 10;
 /// Rows are told of what partitions leave once it has changed by one in so many of all bytes.
 const STEP: u64 = 64;
 
+/// For so many bytes it is remembered of one pair of blocks whether they share a key, which takes a hundredth of that.
+const BYTES_A_PAIR: u64 = 8 << 10;
+
 /// Beside the bytes of a block that is not decoded.
 const STORED_EXTRA: u64 = 128;
 
@@ -115,6 +118,8 @@ pub(crate) struct BlockCache {
     bytes: u64,
     rows: Cache<CacheKey, Rows, Bytes>,
     partitions: Cache<CacheKey, Partition, Bytes>,
+    /// Of two blocks, the lower first: whether they have a row key in common.
+    shared: Cache<[CacheKey; 2], bool>,
     /// Bytes that partitions had when rows were last told.
     told: Mutex<u64>,
     disk: Option<DiskCache>,
@@ -128,6 +133,7 @@ impl BlockCache {
             bytes,
             rows: Cache::with_weighter(items(block_bytes as u64), bytes, Bytes),
             partitions: Cache::with_weighter(items(PARTITION_BYTES), bytes / PARTITIONS_SHARE, Bytes),
+            shared: Cache::new(items(BYTES_A_PAIR)),
             told: Mutex::new(0),
             disk: None,
         }
@@ -152,6 +158,21 @@ impl BlockCache {
 
     pub(super) fn keep_rows(&self, key: CacheKey, rows: Rows) {
         self.rows.insert(key, rows);
+    }
+
+    /// Bytes that it may hold in memory.
+    pub(super) fn capacity(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Whether two blocks have a row key in common; `look` finds out if that is not known.
+    pub(super) fn share_a_key(&self, mut blocks: [CacheKey; 2], look: impl FnOnce() -> bool) -> bool {
+        blocks.sort_unstable();
+        self.shared.get(&blocks).unwrap_or_else(|| {
+            let found = look();
+            self.shared.insert(blocks, found);
+            found
+        })
     }
 
     pub(super) fn partition(&self, key: CacheKey) -> Option<Partition> {

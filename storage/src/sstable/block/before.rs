@@ -34,6 +34,18 @@ impl ColumnarBlock {
     pub(crate) fn count_apart(&self, rows: &Range<usize>, other: &Self, others: &Range<usize>) -> usize {
         self.keys.coded.count_apart(rows, &other.keys.coded, others)
     }
+
+    /// The same where the two [share no key](Self::shares_a_key).
+    pub(crate) fn count_up_to(&self, rows: &Range<usize>, other: &Self, others: &Range<usize>) -> usize {
+        others.clone().next_back().map_or(0, |last| self.count_before(rows, Some(&other.keys.coded.key(last)), false))
+    }
+
+    /// Whether some row key is in both.
+    pub(in crate::sstable) fn shares_a_key(&self, other: &Self) -> bool {
+        let (rows, others) = (0..self.rows(), 0..other.rows());
+        let apart = self.count_apart(&rows, other, &others);
+        apart < rows.len() && other.search(&self.keys.coded.key(apart)).is_ok()
+    }
 }
 
 /// How many of the first of `len` items are inside, where nothing is inside behind what is not. Looks at the last first,

@@ -212,7 +212,7 @@ impl ColumnarBlock {
         if let Some(overflow) = slot.decoded.get() {
             return Ok(Some(overflow));
         }
-        let overflow = overflow::decode(&slot.raw, self.versions()?).map_err(|d| self.damaged(d))?;
+        let overflow = overflow::decode(&slot.raw, self.rows()).map_err(|d| self.damaged(d))?;
         Ok(Some(slot.decoded.get_or_init(|| overflow)))
     }
 

@@ -10,7 +10,6 @@
 //! Column and kind: bits 0 and 1 the kind of the cell; bit 2: 0 the rest is a place in the dictionary, 1 a name's place.
 
 use super::super::page::RawPage;
-use super::versions::Versions;
 use crate::codec::{Damaged, Input, Result, put_bytes, put_i64, put_u64};
 use crate::format::CellKind;
 use bytes::Bytes;
@@ -34,11 +33,18 @@ pub(crate) struct Overflow {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OverflowCell {
     pub(crate) column: OverflowColumn,
-    pub(crate) timestamp: i64,
-    pub(crate) seq: u64,
+    /// Its timestamp and seq less those of its row, modulo 2^64: who only wants values does not decode these.
+    pub(in crate::sstable) after_row: (i64, u64),
     pub(crate) kind: CellKind,
     /// Where in the overflow's data its value lies.
     pub(crate) value: (u32, u32),
+}
+
+impl OverflowCell {
+    /// Its timestamp and seq, by those of its row.
+    pub(crate) fn version(&self, (timestamp, seq): (i64, u64)) -> (i64, u64) {
+        (timestamp.wrapping_add(self.after_row.0), seq.wrapping_add(self.after_row.1))
+    }
 }
 
 /// A column of the overflow.
@@ -76,7 +82,7 @@ impl Overflow {
 }
 
 /// Appends the page.
-pub(in crate::sstable) fn encode(overflow: &Overflow, data: &[u8], timestamps: &[i64], seqs: &[u64], out: &mut Vec<u8>) {
+pub(in crate::sstable) fn encode(overflow: &Overflow, data: &[u8], out: &mut Vec<u8>) {
     put_u64(out, overflow.names.len() as u64);
     for (family, qualifier) in &overflow.names {
         put_u64(out, u64::from(family.0));
@@ -89,37 +95,30 @@ pub(in crate::sstable) fn encode(overflow: &Overflow, data: &[u8], timestamps: &
         before = i64::from(*row);
         put_u64(out, overflow.at(at).len() as u64);
     }
-    for (at, row) in overflow.rows.iter().enumerate() {
-        let (timestamp, seq) = (timestamps[*row as usize], seqs[*row as usize]);
-        for cell in overflow.at(at) {
-            let column = match cell.column {
-                OverflowColumn::Listed(place) => u64::from(place) << 3,
-                OverflowColumn::Named(name) => u64::from(name) << 3 | 4,
-            };
-            put_u64(out, column | u64::from(cell.kind.byte()));
-            put_i64(out, cell.timestamp.wrapping_sub(timestamp));
-            put_i64(out, cell.seq.wrapping_sub(seq) as i64);
-            put_u64(out, u64::from(cell.value.1 - cell.value.0));
-        }
+    for cell in &overflow.cells {
+        let column = match cell.column {
+            OverflowColumn::Listed(place) => u64::from(place) << 3,
+            OverflowColumn::Named(name) => u64::from(name) << 3 | 4,
+        };
+        put_u64(out, column | u64::from(cell.kind.byte()));
+        put_i64(out, cell.after_row.0);
+        put_i64(out, cell.after_row.1 as i64);
+        put_u64(out, u64::from(cell.value.1 - cell.value.0));
     }
     overflow.cells.iter().for_each(|c| out.extend_from_slice(&data[c.value.0 as usize..c.value.1 as usize]));
 }
 
-/// Decodes the page of a block whose rows have these versions.
-pub(super) fn decode(raw: &RawPage, versions: &Versions) -> Result<Overflow> {
+/// Decodes the page of a block of so many rows.
+pub(super) fn decode(raw: &RawPage, rows: usize) -> Result<Overflow> {
     let data = raw.open()?;
     let mut input = Input::new(&data, 0, data.len());
     let names = read_names(&mut input)?;
-    let (rows, ends) = read_rows(&mut input, versions.timestamps.len())?;
+    let (rows, ends) = read_rows(&mut input, rows)?;
     let count = ends.last().copied().unwrap_or(0) as usize;
     let mut cells = Vec::with_capacity(count.min(input.left()));
-    let (mut end, mut from) = (0u32, 0);
-    for (row, to) in rows.iter().zip(&ends) {
-        let of_row = versions.of(*row as usize);
-        for _ in from..*to {
-            cells.push(read_cell(&mut input, of_row, names.len(), &mut end)?);
-        }
-        from = *to;
+    let mut end = 0;
+    for _ in 0..count {
+        cells.push(read_cell(&mut input, names.len(), &mut end)?);
     }
     if end as usize != input.left() {
         return Err(Damaged("values in the overflow do not fit it"));
@@ -156,7 +155,7 @@ fn read_rows(input: &mut Input<'_>, of_block: usize) -> Result<(Vec<u32>, Vec<u3
     Ok((rows, ends))
 }
 
-fn read_cell(input: &mut Input<'_>, (timestamp, seq): (i64, u64), names: usize, end: &mut u32) -> Result<OverflowCell> {
+fn read_cell(input: &mut Input<'_>, names: usize, end: &mut u32) -> Result<OverflowCell> {
     let column = input.u64()?;
     let kind = CellKind::of(column as u8 & 3).ok_or(Damaged("a cell of an unknown kind"))?;
     let place = u32::try_from(column >> 3).map_err(|_| Damaged("a column's place is above 32 bits"))?;
@@ -165,9 +164,8 @@ fn read_cell(input: &mut Input<'_>, (timestamp, seq): (i64, u64), names: usize, 
         _ if (place as usize) < names => OverflowColumn::Named(place),
         _ => return Err(Damaged("a column without a name")),
     };
-    let timestamp = timestamp.wrapping_add(input.i64()?);
-    let seq = seq.wrapping_add(input.i64()? as u64);
+    let after_row = (input.i64()?, input.i64()? as u64);
     let from = *end;
     *end = input.u32()?.checked_add(from).ok_or(Damaged("values in the overflow are above 4 GiB"))?;
-    Ok(OverflowCell { column, timestamp, seq, kind, value: (from, *end) })
+    Ok(OverflowCell { column, after_row, kind, value: (from, *end) })
 }

@@ -126,8 +126,8 @@ pub(in crate::sstable) fn read_row(
     out: &mut Vec<RawCell>,
 ) -> common::Result<()> {
     let overflow = block.overflow()?;
-    let mut spilled = Spilled { overflow, cells: overflow.map_or(&[], |o| o.of_row(row)), dictionary, wanted };
     let own = block.versions()?.of(row);
+    let mut spilled = Spilled { overflow, own, cells: overflow.map_or(&[], |o| o.of_row(row)), dictionary, wanted };
     for (at, slot) in block.columns().iter().enumerate() {
         let place = slot.info.place;
         let column = dictionary.column(place).ok_or_else(|| block.damaged(Damaged("a column is not in the dictionary")))?;
@@ -178,6 +178,8 @@ impl ColumnPage {
 /// A row's overflow cells still to come.
 struct Spilled<'a> {
     overflow: Option<&'a Overflow>,
+    /// The row's timestamp and seq.
+    own: (i64, u64),
     cells: &'a [OverflowCell],
     dictionary: &'a Dictionary,
     wanted: &'a Wanted<'a>,
@@ -207,7 +209,8 @@ impl Spilled<'_> {
     fn push(&mut self, scratch: &mut Scratch, out: &mut Vec<RawCell>) -> Result<()> {
         let (Some((cell, rest)), Some(overflow)) = (self.cells.split_first(), self.overflow) else { return Ok(()) };
         self.cells = rest;
-        if cell.seq > self.wanted.at().0 {
+        let (timestamp, seq) = cell.version(self.own);
+        if seq > self.wanted.at().0 {
             return Ok(());
         }
         let (family, qualifier) = self.name(cell)?;
@@ -219,7 +222,7 @@ impl Spilled<'_> {
             return Ok(());
         }
         let value = if asked { scratch.slice(&overflow.data, cell.value.0 as usize, cell.value.1 as usize) } else { Bytes::new() };
-        let (timestamp, seq) = (Micros(cell.timestamp), Seq(cell.seq));
+        let (timestamp, seq) = (Micros(timestamp), Seq(seq));
         out.push(RawCell { family, qualifier: qualifier.clone(), timestamp, seq, kind: cell.kind, value });
         Ok(())
     }

@@ -3,7 +3,7 @@
 use super::Reader;
 use crate::sstable::block::Block;
 use crate::sstable::block::column::ColumnPage;
-use crate::sstable::block::columnar::WidePage;
+use crate::sstable::block::columnar::{ColumnarBlock, WidePage};
 use crate::sstable::index::IndexEntry;
 use common::Result;
 use std::sync::Arc;
@@ -21,10 +21,22 @@ impl Reader {
         self.meta.get().is_some()
     }
 
+    /// Bytes that the cache of all readers may hold in memory.
+    pub(crate) fn cache_bytes(&self) -> u64 {
+        self.context.cache.capacity()
+    }
+
+    /// Whether one of its blocks has a row key in common with one of another SSTable. Events are hardly ever written twice, but
+    /// to be sure takes longer than to scan both, so the answer outlives the blocks in the cache.
+    pub(crate) fn shares_a_key(&self, block: &ColumnarBlock, (other, theirs): (&Self, &ColumnarBlock)) -> bool {
+        self.context.cache.share_a_key([(self.number, block.offset()), (other.number, theirs.offset())], || block.shares_a_key(theirs))
+    }
+
     /// Reads blocks at rising offsets and decodes their columns at `places` of the dictionary, the pages of wide ones
     /// included; each page is shown to `look` with the number of its place in the list. With `keys`, theirs are put together too. Of
     /// pages that do not decode nothing is said: whoever asks for them is told. What was read is decoded in one go, for as long as that
-    /// takes: were windows decoded in turns, the one that is waited for would be done with the last.
+    /// takes: were windows decoded in turns, the one that is waited for would be done with the last. Without `keep`, blocks
+    /// `fill` the cache on disk alone.
     ///
     /// # Errors
     /// `Corrupt` naming object and offset, `NotFound`, `Unavailable`.
@@ -32,10 +44,11 @@ impl Reader {
         &self,
         entries: &[IndexEntry],
         (keys, places): (bool, &[Option<u32>]),
-        fill: bool,
+        (fill, keep): (bool, bool),
         look: impl Fn(usize, &ColumnPage) + Send,
     ) -> Result<Ahead> {
-        let blocks = self.load_blocks(&entries.iter().collect::<Vec<_>>(), fill).await?;
+        let entries: Vec<_> = entries.iter().collect();
+        let blocks = if keep { self.load_blocks(&entries, fill).await? } else { self.read_blocks(&entries, fill).await? };
         let mut wide: Vec<(&WidePage, usize)> = Vec::new();
         for block in &blocks {
             let Block::Columnar(block) = block else { continue };

@@ -197,13 +197,18 @@ impl Reader {
 
     /// Reads blocks at rising offsets.
     pub(in crate::sstable) async fn load_blocks(&self, entries: &[&IndexEntry], fill: bool) -> Result<Vec<Block>> {
-        let ranges: Vec<_> = entries.iter().map(|e| e.offset..e.offset + u64::from(e.length)).collect();
-        self.context.metrics.cache_misses.add(entries.len() as u64);
-        let blocks = self.load(&ranges, fill, |i, stored, check| self.parse(entries[i], stored, check)).await?;
+        let blocks = self.read_blocks(entries, fill).await?;
         for (entry, block) in entries.iter().zip(&blocks).filter(|_| fill) {
             self.keep_rows(entry.offset, Rows::Block(block.clone()));
         }
         Ok(blocks)
+    }
+
+    /// The same without keeping them in memory.
+    pub(super) async fn read_blocks(&self, entries: &[&IndexEntry], fill: bool) -> Result<Vec<Block>> {
+        let ranges: Vec<_> = entries.iter().map(|e| e.offset..e.offset + u64::from(e.length)).collect();
+        self.context.metrics.cache_misses.add(entries.len() as u64);
+        self.load(&ranges, fill, |i, stored, check| self.parse(entries[i], stored, check)).await
     }
 
     /// Decodes a block that its writer left, for all to come. What does not decode is read from the store.

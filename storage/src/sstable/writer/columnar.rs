@@ -215,13 +215,14 @@ impl<'a> BlockWriter<'a> {
             let from = data.len() as u32;
             self.put(item.value, &mut data);
             let value = (from, data.len() as u32);
-            out.cells.push(OverflowCell { column, timestamp: item.timestamp, seq: item.seq, kind: item.kind, value });
+            let (stripe, row) = (self.input.stripe, self.input.rows.start + item.row as usize);
+            let after_row = (item.timestamp.wrapping_sub(stripe.timestamps[row]), item.seq.wrapping_sub(stripe.seqs[row]));
+            out.cells.push(OverflowCell { column, after_row, kind: item.kind, value });
             if let Some(end) = out.ends.last_mut() {
                 *end = out.cells.len() as u32;
             }
         }
-        let (stripe, rows) = (self.input.stripe, self.input.rows.clone());
-        overflow::encode(&out, &data, &stripe.timestamps[rows.clone()], &stripe.seqs[rows], &mut self.scratch);
+        overflow::encode(&out, &data, &mut self.scratch);
         Some(self.page())
     }
 
