@@ -12,7 +12,7 @@ use rand::{Rng, SeedableRng};
 use std::collections::HashMap;
 
 /// Each query with what tablets group its rows by.
-const GROUPED: [(&str, &str); 27] = [
+const GROUPED: [(&str, &str); 29] = [
     ("", "select count(*), count(s), sum(n), min(at), max(d), min(rare), sum(rare) from raw.all"),
     ("", "select count(*), count(n), sum(n), max(at) from raw.all where s = 'none'"),
     ("at to 86400 s, s", "select at::date, s, count(*), sum(n), max(at) from raw.all group by 1, 2"),
@@ -20,6 +20,11 @@ const GROUPED: [(&str, &str); 27] = [
     ("at to 3600 s", "select at::date, extract(hour from at), count(*) from raw.all group by 1, 2"),
     ("at to 60 s", "select at::date, count(*) filter (where at < timestamp '2026-01-02 03:04:00') from raw.all group by 1"),
     ("t to 86400 s", "select t::date, count(*) from raw.all where t is null or t >= timestamp '1969-12-31' group by 1"),
+    ("at to 86400 s, id, s", "select at::date, id, s, min(at) from raw.all where at::date = date '2026-01-02' group by all"),
+    (
+        "at to 3600 s",
+        "select date_trunc('hour', at), count(*) from raw.all where at between '2026-01-02 03:10:00' and '2026-01-02 03:50:00' group by 1",
+    ),
     ("f, b, d", "select f, b, d, count(*) from raw.all group by all"),
     ("rare, s", "select distinct upper(s), rare from raw.all"),
     ("id, s", "select s, count(distinct id) from raw.all group by 1"),

@@ -130,19 +130,23 @@ impl Key {
 #[derive(Debug)]
 pub(super) struct Keys {
     keys: Vec<Key>,
-    /// For each key but the first: its ids, paired with those of all keys before it.
+    /// How many of the first keys have one value in all rows, so that they tell no groups apart.
+    fixed: usize,
+    /// For each of the others but their first: its ids, paired with those of the ones before it.
     pairs: Vec<Ids>,
 }
 
 impl Keys {
-    pub(super) fn new(grains: impl Iterator<Item = i64>) -> Self {
-        let keys: Vec<_> = grains.map(|grain| Key { grain, ..Key::default() }).collect();
-        Self { pairs: keys.iter().skip(1).map(|_| Ids::default()).collect(), keys }
+    /// `first`: the value that the first key has in all rows, if that is known.
+    pub(super) fn new(grains: impl Iterator<Item = i64>, first: Option<i64>) -> Self {
+        let (mut keys, fixed): (Vec<_>, _) = (grains.map(|grain| Key { grain, ..Key::default() }).collect(), usize::from(first.is_some()));
+        keys[..fixed].iter_mut().for_each(|key| drop(key.ids(&Values::Same(first), 0)));
+        Self { pairs: keys.iter().skip(fixed + 1).map(|_| Ids::default()).collect(), fixed, keys }
     }
 
     /// The group of each of so many rows, whose first columns are the keys.
     pub(super) fn groups(&mut self, columns: &[Values], rows: usize) -> Vec<u32> {
-        let mut ids = self.keys.iter_mut().zip(columns).map(|(key, values)| key.ids(values, rows));
+        let mut ids = self.keys.iter_mut().zip(columns).skip(self.fixed).map(|(key, values)| key.ids(values, rows));
         let mut groups = ids.next().unwrap_or_else(|| vec![0; rows]);
         for (ids, pairs) in ids.zip(&mut self.pairs) {
             groups.iter_mut().zip(ids).for_each(|(group, id)| *group = pairs.of(pair(*group, id)));
@@ -152,7 +156,12 @@ impl Keys {
 
     /// All groups are below it; some of those may be without rows.
     pub(super) fn len(&self) -> usize {
-        self.pairs.last().map(|pairs| pairs.numbers.len()).or(self.keys.first().map(Key::len)).unwrap_or(1)
+        self.pairs.last().map(|pairs| pairs.numbers.len()).or(self.keys.get(self.fixed).map(Key::len)).unwrap_or(1)
+    }
+
+    /// How many values a key has had, about.
+    pub(super) fn values(&self, key: usize) -> usize {
+        self.keys[key].len()
     }
 
     /// Bytes in memory, about.
@@ -171,9 +180,10 @@ impl Keys {
         let (mut before, mut arrays) = (groups.to_vec(), Vec::new());
         for (at, key) in self.keys.iter().enumerate().rev() {
             let own: Vec<u32>;
-            (before, own) = match at.checked_sub(1) {
+            (before, own) = match at.checked_sub(self.fixed + 1) {
                 Some(at) => before.iter().map(|id| unpair(self.pairs[at].numbers[*id as usize])).unzip(),
-                None => (Vec::new(), before),
+                // What lies before has had one value.
+                None => (vec![NULL + 1; groups.len()], before),
             };
             arrays.insert(0, key.array(&own, schema.field(at).data_type())?);
         }

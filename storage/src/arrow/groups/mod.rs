@@ -29,6 +29,8 @@ use values::Values;
 
 /// Bytes of groups at which they go out, and the scan begins with none again.
 const GROUP_BYTES: usize = 32 << 20;
+/// Values of the first key part at which they do: rows come in its order, so these groups are done, and few stay in the processor's cache.
+const LEADING_VALUES: usize = 2048;
 /// A run, or a row that is judged by itself, is as much work as so many rows of a block.
 const RUN_WORK: usize = 64;
 /// Work after which others get their turn: about a millisecond.
@@ -70,13 +72,25 @@ where
 {
     let (schema, batch_rows) = (grouping.schema(plan.shape.projection.schema())?, plan.batch_rows);
     let (merge, built) = (RunMerge::new(sources, &plan, metrics.clone()), BatchBuilder::new(plan.shape.projection.clone()));
-    let state = State { groups: Groups::new(&grouping), taken: Vec::new(), plan, grouping, merge, built, metrics, _guard: guard };
+    let state = State { groups: no_groups(&plan, &grouping), taken: Vec::new(), plan, grouping, merge, built, metrics, _guard: guard };
     let groups = try_unfold(Some(state), |state| async move {
         let Some(mut state) = state else { return Ok::<_, Error>(None) };
         let goes_on = state.read().await?;
         Ok(Some((state.finish().await?, goes_on.then_some(state))))
     });
     Ok(groups.map_ok(move |groups| stream::iter(groups.into_batches(schema.clone(), batch_rows))).try_flatten().boxed())
+}
+
+/// What a scan begins with. Mostly its first key is the event time, of which it wants a single grain: the window of a run.
+fn no_groups(plan: &Plan, grouping: &Grouping) -> Groups {
+    let is_time =
+        |name: &String| plan.table.time_column.as_ref() == Some(name) && plan.table.key_part(name).is_some_and(|(_, p)| !p.codec.nullable);
+    let key = grouping.keys.first().filter(|key| key.grain > 1 && is_time(&key.column));
+    let one = key.zip(plan.event_times()).and_then(|(key, times)| {
+        let (first, last) = (times.wanted.start.0, times.wanted.end.0.saturating_sub(1));
+        (first.div_euclid(key.grain) == last.div_euclid(key.grain)).then_some(first)
+    });
+    Groups::new(grouping, one)
 }
 
 impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State<R, G> {
@@ -94,7 +108,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
                         self.take_run(rows).await?;
                     }
                 }
-                if self.groups.bytes() >= GROUP_BYTES {
+                if self.is_full() {
                     return Ok(true);
                 }
             }
@@ -103,13 +117,18 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
         Ok(true)
     }
 
+    fn is_full(&self) -> bool {
+        let leading = self.plan.table.key.first().and_then(|part| self.grouping.keys.iter().position(|key| key.column == part.name));
+        self.groups.bytes() >= GROUP_BYTES || leading.is_some_and(|key| self.groups.keys.values(key) >= LEADING_VALUES)
+    }
+
     /// Gives up the groups of all that was read.
     async fn finish(&mut self) -> Result<Groups> {
         while !self.taken.is_empty() {
             self.group_block(0).await?;
         }
         self.group_built()?;
-        Ok(std::mem::replace(&mut self.groups, Groups::new(&self.grouping)))
+        Ok(std::mem::replace(&mut self.groups, no_groups(&self.plan, &self.grouping)))
     }
 
     fn take_row(&mut self, row: RawRow) -> Result<()> {

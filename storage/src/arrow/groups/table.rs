@@ -15,7 +15,7 @@ const BATCH_BYTES: usize = 4 << 20;
 /// See the module's page.
 #[derive(Debug)]
 pub(super) struct Groups {
-    keys: Keys,
+    pub(super) keys: Keys,
     measures: Vec<Measured>,
     /// By group.
     rows: Vec<i64>,
@@ -32,14 +32,15 @@ struct Measured {
 }
 
 impl Groups {
-    pub(super) fn new(grouping: &Grouping) -> Self {
+    /// `first` as for [`Keys::new`].
+    pub(super) fn new(grouping: &Grouping, first: Option<i64>) -> Self {
         let columns = grouping.columns();
         let measured = |Measure { function, column }: &Measure| {
             let column = columns.iter().position(|name| name == column).expect("a grouping reads what it measures");
             Measured { function: *function, column, numbers: Vec::new() }
         };
         Self {
-            keys: Keys::new(grouping.keys.iter().map(|key| key.grain)),
+            keys: Keys::new(grouping.keys.iter().map(|key| key.grain), first),
             measures: grouping.measures.iter().map(measured).collect(),
             rows: Vec::new(),
         }
