@@ -60,13 +60,17 @@ impl<'a> RowEdit<'a> {
 
     /// Packed edits one by one; `Corrupt` ends them where they are none.
     pub fn unpack(packed: &'a [u8]) -> impl Iterator<Item = Result<Self>> {
-        let edit = |(key, clears, deletes, sets, timestamp)| Self { key, clears, deletes, sets, timestamp: Micros(timestamp) };
-        unpack(packed).map(move |fields| fields.map(edit))
+        unpack(packed).map(|fields| fields.map(Self::of))
+    }
+
+    fn of((key, clears, deletes, sets, timestamp): (&'a [u8], bool, &'a [u8], &'a [u8], i64)) -> Self {
+        Self { key, clears, deletes, sets, timestamp: Micros(timestamp) }
     }
 
     /// It lies in `packed`, whose memory the mutation shares.
     fn mutation(self, packed: &Bytes) -> Result<RowMutation> {
-        let mut mutations = Vec::from_iter(self.clears.then_some(Mutation::DeleteRow));
+        let mut mutations = Vec::new();
+        mutations.extend(self.clears.then_some(Mutation::DeleteRow));
         for cell in EditCell::unpack(self.deletes) {
             let EditCell { family, qualifier, .. } = cell?;
             mutations.push(Mutation::DeleteColumn { family, qualifier: packed.slice_ref(qualifier), timestamps: TimeRange::ALL });
@@ -85,6 +89,22 @@ pub fn mutations(packed: &Bytes) -> impl Iterator<Item = Result<RowMutation>> {
     RowEdit::unpack(packed).map(|edit| edit?.mutation(packed))
 }
 
+/// Bytes of the first edits, up to one for which `goes_on` does not hold; it is told how many bytes lie before each.
+///
+/// # Errors
+/// `Corrupt` if they are none.
+pub fn length_while(packed: &[u8], goes_on: impl Fn(usize, &RowEdit<'_>) -> bool) -> Result<usize> {
+    let mut length = 0;
+    while length < packed.len() {
+        let (fields, more) = first(&packed[length..])?;
+        if !goes_on(length, &RowEdit::of(fields)) {
+            break;
+        }
+        length += more;
+    }
+    Ok(length)
+}
+
 fn pack(fields: impl Encode, out: &mut Vec<u8>) {
     bincode::encode_into_std_write(fields, out, bincode::config::standard()).expect("numbers and bytes encode, and a vector takes all");
 }
@@ -92,14 +112,17 @@ fn pack(fields: impl Encode, out: &mut Vec<u8>) {
 fn unpack<'a, T: BorrowDecode<'a, ()>>(mut rest: &'a [u8]) -> impl Iterator<Item = Result<T>> {
     std::iter::from_fn(move || {
         let packed = Some(std::mem::take(&mut rest)).filter(|packed| !packed.is_empty())?;
-        Some(match bincode::borrow_decode_from_slice(packed, bincode::config::standard()) {
-            Ok((fields, length)) => {
-                rest = &packed[length..];
-                Ok(fields)
-            }
-            Err(e) => Err(Error::corrupt(format!("the edits of a run do not decode: {e}"))),
-        })
+        Some(first(packed).map(|(fields, length)| {
+            rest = &packed[length..];
+            fields
+        }))
     })
+}
+
+#[inline]
+fn first<'a, T: BorrowDecode<'a, ()>>(packed: &'a [u8]) -> Result<(T, usize)> {
+    bincode::borrow_decode_from_slice(packed, bincode::config::standard())
+        .map_err(|e| Error::corrupt(format!("the edits of a run do not decode: {e}")))
 }
 
 #[cfg(test)]

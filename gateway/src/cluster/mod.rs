@@ -327,7 +327,7 @@ impl Cluster {
     ///
     /// # Errors
     /// `Unavailable` if a tablet stays unreachable, and the tablets' own refusals.
-    pub async fn stage(&self, table: &Table, run: RunId, edits: &[u8]) -> Result<()> {
+    pub async fn stage(&self, table: &Table, run: RunId, edits: bytes::Bytes) -> Result<()> {
         stage::stage(self, table, run, edits).await
     }
 

@@ -3,9 +3,10 @@
 use super::Cluster;
 use super::call::Client;
 use super::version::AT_ONCE;
+use bytes::Bytes;
 use common::Result;
 use common::catalog::Tablet;
-use common::edit::RowEdit;
+use common::edit::{RowEdit, length_while};
 use common::ids::{RunId, Seq, TabletId};
 use common::rpc::tablet::{ApplyRequest, DropStagedRequest, RunVersion, StageRequest};
 use common::schema::Table;
@@ -16,20 +17,14 @@ pub(super) const PART_BYTES: usize = 24 << 20;
 /// Parts of a run that are on their way at a time.
 const PARTS_AT_ONCE: usize = 4;
 
-pub(super) async fn stage(cluster: &Cluster, table: &Table, run: RunId, edits: &[u8]) -> Result<()> {
+pub(super) async fn stage(cluster: &Cluster, table: &Table, run: RunId, mut rest: Bytes) -> Result<()> {
     let view = cluster.view();
-    let mut rest = RowEdit::unpack(edits).peekable();
     let mut calls = FuturesUnordered::new();
     for part in 0.. {
-        let Some(first) = rest.next().transpose()? else { break };
-        let (tablet, mut edits) = (view.tablet_at(table, first.key)?, Vec::new());
-        first.pack(&mut edits);
-        while edits.len() < PART_BYTES
-            && let Some(edit) = rest.next_if(|edit| edit.as_ref().is_ok_and(|edit| tablet.range.contains(edit.key)))
-        {
-            edit?.pack(&mut edits);
-        }
-        calls.push(stage_at(cluster, table, tablet.id, StageRequest { target: None, run: run.0, part, edits: edits.into() }));
+        let Some(first) = RowEdit::unpack(&rest).next().transpose()? else { break };
+        let tablet = view.tablet_at(table, first.key)?;
+        let edits = rest.split_to(length_while(&rest, |before, edit| before < PART_BYTES && tablet.range.contains(edit.key))?);
+        calls.push(stage_at(cluster, table, tablet.id, StageRequest { target: None, run: run.0, part, edits }));
         if calls.len() >= PARTS_AT_ONCE {
             calls.try_next().await?;
         }

@@ -75,6 +75,11 @@ impl<'a> Encoder<'a> {
         self.push_batch(batch, piece).map_err(|e| e.context(format!("table '{}'", self.table.name)))
     }
 
+    /// So many more rows will come.
+    pub fn expect(&mut self, rows: usize) {
+        self.output.reserve(rows);
+    }
+
     /// All rows, sorted by key.
     ///
     /// # Errors

@@ -71,7 +71,7 @@ pub async fn compute(session: &SessionState, work: &Work, run: RunId, path: Opti
             test(&work.artifact, &batches)?;
         }
         let piece = query.windows.map_or(TimeRange::ALL, |(start, end)| TimeRange { start, end });
-        batches.into_iter().try_for_each(|batch| sink.push(&batch, piece))?;
+        sink.push(batches, piece)?;
     }
     let mut rows = sink.finish(work)?;
     if let (Rows::Plain(rows), Some(Path::Keys(keys))) = (&mut rows, path) {
@@ -174,11 +174,17 @@ impl<'a> Sink<'a> {
         }
     }
 
-    fn push(&mut self, batch: &RecordBatch, piece: TimeRange) -> Result<()> {
-        match self {
-            Self::Plain(rows) => rows.push(batch, piece),
-            Self::Parts(parts) => parts.push(batch, piece),
-        }
+    /// Each batch is given up as soon as it is taken.
+    fn push(&mut self, batches: Vec<RecordBatch>, piece: TimeRange) -> Result<()> {
+        let mut left: usize = batches.iter().map(RecordBatch::num_rows).sum();
+        batches.into_iter().try_for_each(|batch| match self {
+            Self::Plain(rows) => {
+                rows.expect(left);
+                left -= batch.num_rows();
+                rows.push(&batch, piece)
+            }
+            Self::Parts(parts) => parts.push(&batch, piece),
+        })
     }
 
     fn finish(self, work: &Work) -> Result<Rows> {

@@ -11,6 +11,9 @@ use common::version::RangeSet;
 use common::{Error, Result};
 use derived::document::OutputWindow;
 
+/// Bytes of an edit beside key and cells, about.
+const EDIT_BYTES: usize = 18;
+
 /// What to stage, and what it replaces.
 #[derive(Debug, Default)]
 pub struct Difference {
@@ -54,7 +57,13 @@ impl<'a> Comparison<'a> {
     /// `output` is sorted by key; changed cells get `timestamp`, or the time of their row where rows are dropped by their age.
     #[must_use]
     pub fn new(table: &'a Table, scope: Scope<'a>, output: &'a Output, timestamp: Micros) -> Self {
-        Self { table, scope, timestamp, output, found: Difference::default() }
+        Self {
+            table,
+            scope,
+            timestamp,
+            output,
+            found: Difference { after: Vec::with_capacity(output.rows().len()), ..Difference::default() },
+        }
     }
 
     /// Takes the table's next row.
@@ -87,6 +96,10 @@ impl<'a> Comparison<'a> {
     /// All that differs.
     #[must_use]
     pub fn finish(mut self) -> Difference {
+        if self.found.after.is_empty() {
+            // All rows are new.
+            self.found.edits.reserve(self.output.bytes() + self.output.rows().len() * EDIT_BYTES);
+        }
         self.insert_while(|_| true);
         self.found
     }

@@ -118,7 +118,7 @@ async fn stage(base: &Base<'_>, work: &Work, found: Difference, partial: bool, r
     let mut edits = found.edits;
     // Hidden rows lie before all others.
     edits.splice(..0, records::edits(&work.table, changed, at)?);
-    base.cluster.stage(&work.table, run, &edits).await
+    base.cluster.stage(&work.table, run, edits.into()).await
 }
 
 fn appended_before(work: &Work, key: &[u8]) -> Error {

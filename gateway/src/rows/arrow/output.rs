@@ -7,6 +7,9 @@ use common::ids::FamilyId;
 use common::time::Micros;
 use sha2::{Digest, Sha256};
 
+/// Of larger rows it is not taken for granted that others are like them.
+const USUAL_ROW_BYTES: usize = 256;
+
 /// One cell of a row to write, at the timestamp that the run gives.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OutputCell {
@@ -94,6 +97,19 @@ impl Output {
         self.data.extend_from_slice(row.key);
         self.data.extend_from_slice(row.cells);
         self.places.push(Place { head: u128::from_be_bytes(head), key, cells: key + row.key.len(), end: self.data.len(), time: row.time });
+    }
+
+    /// Makes room for so many more rows like those so far: a buffer that grows step by step has the system clear twice its memory.
+    pub(super) fn reserve(&mut self, rows: usize) {
+        let each = self.data.len() / self.places.len().max(1);
+        self.data.reserve(rows * each.min(USUAL_ROW_BYTES));
+        self.places.reserve(rows);
+    }
+
+    /// Bytes of all keys and cells.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.data.len()
     }
 
     /// All rows.
