@@ -182,8 +182,8 @@ impl Keys {
             let own: Vec<u32>;
             (before, own) = match at.checked_sub(self.fixed + 1) {
                 Some(at) => before.iter().map(|id| unpair(self.pairs[at].numbers[*id as usize])).unzip(),
-                // What lies before has had one value.
-                None => (vec![NULL + 1; groups.len()], before),
+                None if at < self.fixed => (Vec::new(), vec![NULL + 1; groups.len()]),
+                None => (Vec::new(), before),
             };
             arrays.insert(0, key.array(&own, schema.field(at).data_type())?);
         }
