@@ -5,9 +5,10 @@ use super::filter::FilterIndex;
 use super::footer::Footer;
 use super::index::{PARTITION_ENTRIES, PartitionEntry, TopIndex};
 use super::properties::{Dictionary, Properties};
+use common::ids::Seq;
 
 /// See the module's page.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Meta {
     pub(crate) dictionary: Dictionary,
     pub(crate) properties: Properties,
@@ -17,6 +18,11 @@ pub(crate) struct Meta {
 }
 
 impl Meta {
+    /// As [`super::index::Bounds::number`].
+    pub(super) fn number(&mut self, given: Option<Seq>) {
+        self.top.cells.iter_mut().chain(&mut self.top.deletes).for_each(|p| p.bounds.number(given));
+    }
+
     pub(super) fn top(&self, section: Section) -> &[PartitionEntry] {
         match section {
             Section::Cells => &self.top.cells,

@@ -9,6 +9,7 @@ use super::page::{PageHead, RawPage};
 use crate::format::SstableName;
 use crate::range_delete::RangeDelete;
 use bytes::Bytes;
+use common::ids::Seq;
 use std::sync::Arc;
 
 /// Which of what is written stays in the caches.
@@ -32,12 +33,27 @@ pub(super) struct Warming {
 }
 
 /// What the reader of a new SSTable begins with.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Fresh {
     pub(super) number: u64,
     pub(super) meta: Arc<Meta>,
     pub(super) range_deletes: Vec<RangeDelete>,
     pub(super) partitions: Vec<(u64, Partition)>,
+}
+
+impl Fresh {
+    /// The same of an SSTable that is given its seq after it was written.
+    pub(crate) fn numbered(&self, seq: Seq) -> Self {
+        let mut this = self.clone();
+        Arc::make_mut(&mut this.meta).number(Some(seq));
+        this.range_deletes.iter_mut().for_each(|delete| delete.seq = seq);
+        for (_, partition) in &mut this.partitions {
+            if let Partition::Index(entries) = partition {
+                Arc::make_mut(entries).iter_mut().for_each(|entry| entry.bounds.number(Some(seq)));
+            }
+        }
+        this
+    }
 }
 
 impl Warming {

@@ -4,6 +4,7 @@ use super::inner::Inner;
 use super::staging::Part;
 use super::unnumbered::{Builder, Made};
 use super::validate::check_rising;
+use crate::sstable::Warm;
 use crate::sync::lock;
 use bytes::Bytes;
 use common::Result;
@@ -33,7 +34,9 @@ impl Inner {
         }
         let made = self.shared.pool.run(self.clone().write_edits(edits)).await;
         let made = made.map_err(|e| e.context(format!("run {run}, part {part}")))?;
-        let Some((ticket, durable)) = self.submit_stage(run, part, |_| Part::Sstables(made.files.clone()))? else { return Ok(()) };
+        let Some((ticket, durable)) = self.submit_stage(run, part, |_| Part::Sstables(made.files.clone(), made.warmth.clone()))? else {
+            return Ok(());
+        };
         made.hand_over();
         self.settled(ticket, durable).await
     }
@@ -50,7 +53,9 @@ impl Inner {
     }
 
     async fn write_edits(self: Arc<Self>, edits: Bytes) -> Result<Made> {
-        let mut builder = Builder::new(&self);
+        // As after a flush: the tables downstream read it next.
+        let warm = Warm { cache: self.shared.reader.cache.clone(), rows: true, partitions: true };
+        let mut builder = Builder::new(&self, Some(warm));
         match self.add_edits(&mut builder, &edits).await {
             Ok(()) => builder.finish().await,
             Err(e) => {

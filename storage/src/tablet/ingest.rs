@@ -13,7 +13,7 @@ use super::inner::Inner;
 use super::queue::Effect;
 use super::requests::{Answer, answered, result, single};
 use super::settle::{Acknowledge, Numbered, Step};
-use super::sst::Sst;
+use super::sst::{Sst, Warmth};
 use super::state::{Frozen, Ingested, SstHandle};
 use super::unnumbered::{Builder, Made};
 use super::validate::check_rising;
@@ -70,7 +70,8 @@ impl Ingest {
         let timestamp = inner.timestamp(&mut lock(&inner.numbering));
         let (work, todo) = mpsc::channel(WAITING);
         let failed = Arc::default();
-        inner.shared.pool.spawn(build(Builder::new(inner), todo, Arc::clone(&failed)));
+        // What is loaded in bulk is not what is read next: it displaces nothing in the caches.
+        inner.shared.pool.spawn(build(Builder::new(inner, None), todo, Arc::clone(&failed)));
         Ok(Self { inner: inner.clone(), request, repeated, timestamp, last: None, work, failed })
     }
 
@@ -181,8 +182,9 @@ impl Inner {
     }
 
     /// Lets reads see what was ingested. Under the queue's lock, so that nothing is inserted meanwhile.
-    pub(super) fn show(&self, seq: Seq, files: Vec<SstableRef>, log_from: u64) {
-        let new: Vec<_> = files.iter().map(|f| SstHandle(Sst::open(&self.shared, f.clone()))).collect();
+    pub(super) fn show(&self, seq: Seq, files: Vec<SstableRef>, warmth: &Warmth, log_from: u64) {
+        let fresh = |file: &SstableRef| warmth.get(&file.name).map(|fresh| fresh.numbered(seq));
+        let new: Vec<_> = files.iter().map(|f| SstHandle(Sst::open_fresh(&self.shared, f.clone(), fresh(f).as_ref()))).collect();
         self.shared.metrics.sstables_ingested.add(new.len() as u64);
         let ingested = Some(Ingested { files: files.into(), log_from });
         self.change_state(|state| {

@@ -1,6 +1,7 @@
 //! What a log's records make of a manifest: the same as if they had never been in a memtable that was lost.
 
 use super::requests::{Requests, is_recent, joined, of_record};
+use super::sst::Warmth;
 use super::staging::{Part, Staged};
 use crate::format::{LogBody, LogRecord, Manifest, Remembered, Shapes, SstableRef};
 use crate::log::RecordStream;
@@ -121,7 +122,7 @@ impl Replayed {
                 self.highest = self.highest.max(timestamp);
                 self.stage(run, part, Part::Rows(rows.iter(timestamp).map(|row| row.to_stored()).collect()), segment);
             }
-            LogBody::StageSstables { run, part, sstables } => self.stage(run, part, Part::Sstables(sstables), segment),
+            LogBody::StageSstables { run, part, sstables } => self.stage(run, part, Part::Sstables(sstables, Warmth::new()), segment),
             LogBody::Apply { runs } => {
                 let taken = self.staged.take(&runs);
                 self.staged_bytes -= taken.weight;

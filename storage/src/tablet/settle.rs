@@ -4,6 +4,7 @@ use super::inner::{Inner, Status};
 use super::numbering::Numbering;
 use super::queue::{Effect, Pending, Queue};
 use super::requests::{Answer, Told};
+use super::sst::Warmth;
 use super::staging::Taken;
 use crate::format::Remembered;
 use crate::log::{Durable, EncodedRecords};
@@ -145,7 +146,7 @@ impl Inner {
                 self.state().active.insert_range_delete(delete, log_from);
                 self.visible.set(seq);
             }
-            Effect::Ingest { seq, files } => self.show(seq, files, log_from),
+            Effect::Ingest { seq, files } => self.show(seq, files, &Warmth::new(), log_from),
             Effect::Note => self.shared.memory.release(reserved),
             Effect::Stage { run, part, content } => {
                 queue.staged_bytes += reserved;
@@ -169,7 +170,7 @@ impl Inner {
         if taken.sstables.is_empty() {
             self.visible.set(version);
         } else {
-            self.show(version, taken.sstables.into_iter().map(|s| s.numbered(version)).collect(), log_from);
+            self.show(version, taken.sstables.into_iter().map(|s| s.numbered(version)).collect(), &taken.warmth, log_from);
         }
     }
 

@@ -1,15 +1,19 @@
 //! An SSTable as a tablet holds it: buried once its manifest no longer names it and no reader holds it.
 
 use crate::compaction::Output;
-use crate::format::SstableRef;
+use crate::format::{SstableName, SstableRef};
 use crate::shared::{Retired, Shared};
 use crate::sstable::{Fresh, Reader};
 use common::ids::{Epoch, TabletId};
 use common::key::KeyRange;
+use std::collections::HashMap;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc;
+
+/// What their writer has left of new SSTables.
+pub(super) type Warmth = HashMap<SstableName, Arc<Fresh>>;
 
 /// See the module's page.
 #[derive(Debug)]

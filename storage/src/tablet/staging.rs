@@ -1,5 +1,6 @@
 //! Rows of runs that are not yet published: in the log and in memory, or in SSTables that the log names; outside every read.
 
+use super::sst::Warmth;
 use crate::format::{LogBody, Manifest, NO_SEGMENT, Rows, SstableRef, StagedRef, StoredRow};
 use common::ids::{RunId, Seq};
 use common::time::Micros;
@@ -29,7 +30,7 @@ struct StagedRun {
 #[derive(Clone, Debug)]
 pub(super) enum Part {
     Rows(Vec<StoredRow>),
-    Sstables(Vec<SstableRef>),
+    Sstables(Vec<SstableRef>, Warmth),
 }
 
 impl Part {
@@ -37,14 +38,14 @@ impl Part {
     pub(super) fn weight(&self) -> usize {
         match self {
             Self::Rows(rows) => rows.iter().map(StoredRow::weight).sum(),
-            Self::Sstables(_) => 0,
+            Self::Sstables(..) => 0,
         }
     }
 
     pub(super) fn sstables(&self) -> &[SstableRef] {
         match self {
             Self::Rows(_) => &[],
-            Self::Sstables(sstables) => sstables,
+            Self::Sstables(sstables, _) => sstables,
         }
     }
 
@@ -52,7 +53,7 @@ impl Part {
     pub(super) fn record(&self, run: RunId, part: u32, timestamp: Micros) -> LogBody {
         match self {
             Self::Rows(rows) => LogBody::Stage { run, part, timestamp, rows: Rows::of(rows, timestamp) },
-            Self::Sstables(sstables) => LogBody::StageSstables { run, part, sstables: sstables.clone() },
+            Self::Sstables(sstables, _) => LogBody::StageSstables { run, part, sstables: sstables.clone() },
         }
     }
 }
@@ -64,6 +65,7 @@ pub(super) struct Taken {
     pub(super) rows: Vec<StoredRow>,
     /// Yet to be numbered.
     pub(super) sstables: Vec<SstableRef>,
+    pub(super) warmth: Warmth,
     pub(super) log_from: u64,
     /// Bytes that were counted as staged.
     pub(super) weight: usize,
@@ -71,7 +73,7 @@ pub(super) struct Taken {
 
 impl Taken {
     fn of(runs: impl IntoIterator<Item = StagedRun>) -> Self {
-        let mut taken = Self { rows: Vec::new(), sstables: Vec::new(), log_from: u64::MAX, weight: 0 };
+        let mut taken = Self { rows: Vec::new(), sstables: Vec::new(), warmth: Warmth::new(), log_from: u64::MAX, weight: 0 };
         let mut rows = Vec::new();
         for staged in runs {
             taken.log_from = taken.log_from.min(staged.log_from);
@@ -79,7 +81,10 @@ impl Taken {
                 taken.weight += part.weight();
                 match part {
                     Part::Rows(more) => rows.extend(more),
-                    Part::Sstables(more) => taken.sstables.extend(more),
+                    Part::Sstables(more, warmth) => {
+                        taken.sstables.extend(more);
+                        taken.warmth.extend(warmth);
+                    }
                 }
             }
         }
@@ -109,7 +114,7 @@ impl Staged {
 
     /// All of a run is in these SSTables: the next manifest says so, and no log is needed for it.
     pub(super) fn seal(&mut self, run: RunId, sstables: Vec<SstableRef>) {
-        self.runs.insert(run, StagedRun { parts: [(SEALED, Part::Sstables(sstables))].into(), log_from: NO_SEGMENT });
+        self.runs.insert(run, StagedRun { parts: [(SEALED, Part::Sstables(sstables, Warmth::new()))].into(), log_from: NO_SEGMENT });
     }
 
     pub(super) fn is_sealed(&self, run: RunId) -> bool {

@@ -5,11 +5,11 @@
 //! found by the scrub, which leaves epochs alone whose log is not recovered.
 
 use super::inner::Inner;
-use super::sst::reference;
+use super::sst::{Warmth, reference};
 use crate::compaction::{Names, Outputs, Target};
 use crate::format::{Draft, SstableName, SstableRef};
 use crate::memtable::Batch;
-use crate::sstable::UNNUMBERED;
+use crate::sstable::{UNNUMBERED, Warm};
 use crate::sync::lock;
 use common::Result;
 use common::row::RowMutation;
@@ -29,6 +29,7 @@ pub(super) struct Builder {
 /// Finished SSTables.
 pub(super) struct Made {
     pub(super) files: Vec<SstableRef>,
+    pub(super) warmth: Warmth,
     names: Given,
 }
 
@@ -52,7 +53,7 @@ impl Drop for Given {
 }
 
 impl Builder {
-    pub(super) fn new(inner: &Arc<Inner>) -> Self {
+    pub(super) fn new(inner: &Arc<Inner>, warm: Option<Warm>) -> Self {
         let names: Arc<Mutex<Vec<SstableName>>> = Arc::default();
         let (next, given) = (inner.sstable_names(), names.clone());
         let named: Names = Arc::new(move || {
@@ -60,8 +61,7 @@ impl Builder {
             lock(&given).push(name);
             name
         });
-        // What comes in bulk displaces nothing in the caches.
-        let target = Target { names: named, ..inner.target(FILE_BYTES, None) };
+        let target = Target { names: named, ..inner.target(FILE_BYTES, warm) };
         Self { inner: inner.clone(), outputs: Outputs::new(target), names: Given { inner: inner.clone(), names } }
     }
 
@@ -81,7 +81,8 @@ impl Builder {
         let bytes = files.iter().map(|f| f.size).sum();
         inner.shared.metrics.sstable_bytes_written.add(bytes);
         inner.shared.metrics.ingest_bytes_written.add(bytes);
-        Ok(Made { files, names })
+        let warmth = made.into_iter().filter_map(|output| Some((output.finished.name, output.finished.fresh?))).collect();
+        Ok(Made { files, warmth, names })
     }
 
     pub(super) async fn abort(self) {

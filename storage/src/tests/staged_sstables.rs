@@ -61,6 +61,19 @@ async fn a_run_may_be_larger_than_the_memory_for_staged_rows() {
 }
 
 #[tokio::test]
+async fn what_was_just_published_is_read_from_the_cache_and_as_of_its_version() {
+    let mut world = world();
+    let (engine, t) = world.start().await;
+    for run in 1..=3 {
+        stage(&t, run, "abc").await;
+        apply(&t, run).await;
+    }
+    assert_eq!(values(&t, Seq(2)).await, ["a=2", "b=2", "c=2"]);
+    assert_eq!(changes(&t, Seq(2), Seq(3)).await.len(), 3);
+    assert_eq!(engine.metrics().sstable_bytes_read, 0);
+}
+
+#[tokio::test]
 async fn what_is_dropped_refused_or_staged_twice_leaves_no_object() {
     let mut world = world();
     let (_engine, t) = world.start().await;

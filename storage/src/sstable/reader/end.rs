@@ -46,7 +46,7 @@ impl Reader {
             footer,
         };
         self.check(&meta)?;
-        meta.top.cells.iter_mut().chain(&mut meta.top.deletes).for_each(|p| p.bounds.number(self.object.given));
+        meta.number(self.object.given);
         Ok(Arc::new(meta))
     }
 
