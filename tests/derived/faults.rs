@@ -75,12 +75,12 @@ impl Hundred {
         self.project.cluster.http().number(&format!("select sum(events) as n from {table}"))
     }
 
-    /// The error that the bad table shows, once it does.
-    fn failure(&self) -> String {
+    /// Waits until the bad table shows this error: up to the runner's next look it shows that of its definition before.
+    fn fails_with(&self, says: &str) {
         let http = self.project.cluster.http();
-        wait_for("the failure to show", || {
-            http.get("/v1/derived/app.bad")["status"]["failures"][0]["error"].as_str().map(ToOwned::to_owned)
-        })
+        wait_for(&format!("a failure that says {says}"), || {
+            http.get("/v1/derived/app.bad")["status"]["failures"][0]["error"].as_str()?.contains(says).then_some(())
+        });
     }
 }
 
@@ -120,7 +120,7 @@ fn whatever_is_wrong_with_one_table_others_are_applied_and_run() {
         all.project.write("derived/bad.yaml", &(more.to_owned() + &good.replace("count(*)", sql)));
         all.change_another();
         all.project.derived(&["apply", "--yes"]).ok();
-        assert!(all.failure().contains(says), "{}", all.failure());
+        all.fails_with(says);
         all.more_events();
         all.others_have_all();
         assert_eq!((all.events_of("app.bad"), all.events_of("app.below23")), (12, 12), "the last good rows serve");
