@@ -9,6 +9,8 @@ use common::version::RangeSet;
 const REPAIRS: i64 = 25;
 /// So small that the rows of some dozen repairs are flushed.
 const MEMTABLE_BYTES: usize = 100_000;
+/// One for each of four days at rest; for the repaired day and for the window records, four that are being merged and what that makes.
+const MOST_SSTABLES: usize = 4 + 2 * (4 + 1);
 
 /// What is kept of `test.counts`, without the numbers that grow: a digit stands for any number.
 #[derive(Debug, PartialEq)]
@@ -64,7 +66,7 @@ async fn repairing_one_day_again_and_again_leaves_only_runs_in_the_log() {
     assert_eq!(after, before);
     assert_eq!(world.runs().await.len(), runs + usize::try_from(repairs).unwrap());
     assert_eq!(world.rows("select events from test.counts where day = '2026-01-03'").await, [(repairs + 4).to_string()]);
-    assert!(self::objects(&world) <= objects.max(8), "compaction keeps few, however many were flushed");
+    assert!(self::objects(&world) <= MOST_SSTABLES, "compaction keeps few, however many were flushed");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
