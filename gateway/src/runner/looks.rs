@@ -10,7 +10,7 @@ use common::row::ReadSpec;
 use common::schema::{Table, TableKind};
 use common::time::Micros;
 use common::version::VersionMap;
-use futures::stream;
+use futures::{StreamExt, stream};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,7 +93,7 @@ impl Looks {
                 let measures = table.time_column.iter().map(|time| Measure { function: Function::Min, column: time.clone() }).collect();
                 let wanted = TabletScan { spec, grouping: Some(Grouping { keys: Vec::new(), measures }), ..TabletScan::default() };
                 let each = tablets.iter().map(|(tablet, _)| cluster.scan_tablet(table, tablet, wanted.clone(), Some(pin.clone())));
-                stream::select_all(each)
+                stream::iter(each.collect::<Vec<_>>()).flatten()
             };
             earliest = Some(earliest::earliest(stored.map(Micros), scan).await?);
         }
