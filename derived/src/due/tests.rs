@@ -750,3 +750,15 @@ fn a_backfill_holds_nobody_once_nothing_becomes_of_it_by_itself() {
         assert_eq!(w.runs("b"), days(1, 2), "{end}");
     }
 }
+
+#[test]
+fn a_table_whose_lookup_has_no_version_waits_and_says_so() {
+    let latest = format!("{DAILY}\ninputs: {{g.a: {{need: latest}}}}");
+    let mut w = world(&[("a", FROM_EVENTS, WHOLE), ("b", FROM_BOTH, &latest)]);
+    w.pause("a");
+    let b = w.decide("b");
+    assert_eq!((w.runs("b"), &b.blocked), (RangeSet::empty(), &days(1, 3)));
+    assert!(b.waits.iter().any(|wait| wait.why == "g.a has no version yet"), "{:?}", b.waits);
+    w.publish("a", RangeSet::all(), RangeSet::all());
+    assert_eq!((w.runs("b"), w.decide("b").blocked), (days(1, 3), RangeSet::empty()));
+}

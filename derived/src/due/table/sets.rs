@@ -74,13 +74,14 @@ impl Sets {
         Some(Marks { start: s, end: e, complete: ready && mixed.is_empty(), reason, mixed })
     }
 
-    /// Why a window that is not [`Self::due`] would be, if an input were complete there; `None`: it would not.
+    /// Why a window that is not [`Self::due`] would be, if an input were complete there, or had a version; `None`: it would not.
     pub(super) fn blocked(&self, table: &Deciding<'_>, window: &OutputWindow, s: Micros, e: Micros) -> Option<String> {
         let stands = table.published.windows.covers(s, e) && !self.forced.covers(s, e) && !self.dirty.covers(s, e);
-        if stands || table.artifact.timing.eager {
+        if stands {
             return None;
         }
-        let input = table.inputs.incomplete(window, s, e)?;
+        let incomplete = table.inputs.incomplete(window, s, e).filter(|_| !table.artifact.timing.eager);
+        let Some(input) = incomplete else { return table.inputs.missing() };
         if input == table.artifact.name {
             return Some(EARLIER.into());
         }
