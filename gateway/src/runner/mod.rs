@@ -152,7 +152,7 @@ impl Runner {
     /// What the last tick saw, with all definitions that there are.
     #[must_use]
     pub fn status(&self) -> Arc<Status> {
-        Arc::new(self.shared.seen.borrow().status().with_new(&self.cluster.catalog()))
+        Arc::new(self.shared.seen.borrow().status(&self.cluster.catalog()))
     }
 
     /// Waits until every change that is visible now has been followed up by everything that reads it, or nothing goes on

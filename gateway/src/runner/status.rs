@@ -236,10 +236,22 @@ impl Seen {
         self.tables.get(name).filter(|t| !matches!(t.state, "due" | "running"))
     }
 
-    /// For people and programs.
+    /// For people and programs. Of a table that `catalog` defines otherwise by now, no more is known than what it serves.
     #[must_use]
-    pub fn status(&self) -> Status {
-        Status { fresh: self.fresh(), settled: self.settled(), as_of: self.as_of, tables: self.tables.values().cloned().collect() }
+    pub fn status(&self, catalog: &Catalog) -> Status {
+        let tables = self.tables.values().cloned().collect();
+        let mut status = Status { fresh: self.fresh(), settled: self.settled(), as_of: self.as_of, tables };
+        for table in status.tables.iter_mut().filter(|table| self.is_redefined(&table.table, catalog)) {
+            *table =
+                Arc::new(TableStatus { version: table.version, last_run: table.last_run.clone(), ..TableStatus::unseen(&table.table) });
+            (status.fresh, status.settled) = (false, false);
+        }
+        status.with_new(catalog)
+    }
+
+    fn is_redefined(&self, name: &str, catalog: &Catalog) -> bool {
+        let differs = || Some(self.definitions.get(name)?.fingerprint != catalog.definition(name)?.fingerprint);
+        !self.definitions.ptr_eq(&catalog.definitions) && differs() == Some(true)
     }
 
     /// Takes in how one table stands now.
@@ -392,5 +404,25 @@ fn run(record: &RunRecord) -> RunStatus {
         duration_ms: (record.ended_at.0 - record.started_at.0) / 1000,
         rows_out: record.rows_out,
         rows_changed: record.rows_changed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn catalog(fingerprint: &str) -> Catalog {
+        let (name, fingerprint) = ("app.x".to_owned(), fingerprint.to_owned());
+        let definition = Definition { name, table: TableId(1), document: String::new(), fingerprint, paused: false, applied_at: Micros(0) };
+        Catalog { definitions: OrdMap::unit(definition.name.clone(), Arc::new(definition)), ..Catalog::default() }
+    }
+
+    #[test]
+    fn what_was_seen_of_one_definition_is_not_said_of_the_next() {
+        let mut seen = Seen::default();
+        seen.retain(&catalog("old"));
+        seen.tables.insert("app.x".into(), Arc::new(TableStatus { state: "failed", version: 3, ..TableStatus::unseen("app.x") }));
+        let shown = ["old", "new"].map(|fingerprint| seen.status(&catalog(fingerprint)));
+        assert_eq!(shown.map(|s| (s.settled, s.tables[0].state, s.tables[0].version)), [(true, "failed", 3), (false, "waiting", 3)]);
     }
 }
