@@ -67,8 +67,11 @@ impl<'a> RowEdit<'a> {
         Self { key, clears, deletes, sets, timestamp: Micros(timestamp) }
     }
 
-    /// It lies in `packed`, whose memory the mutation shares.
-    fn mutation(self, packed: &Bytes) -> Result<RowMutation> {
+    /// What it means. It lies in `packed`, whose memory the mutation shares.
+    ///
+    /// # Errors
+    /// `Corrupt` if its cells do not decode.
+    pub fn mutation(self, packed: &Bytes) -> Result<RowMutation> {
         let mut mutations = Vec::new();
         mutations.extend(self.clears.then_some(Mutation::DeleteRow));
         for cell in EditCell::unpack(self.deletes) {

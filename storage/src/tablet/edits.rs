@@ -3,12 +3,14 @@
 use super::inner::Inner;
 use super::staging::Part;
 use super::unnumbered::{Builder, Made};
-use super::validate::check_rising;
-use crate::sstable::Warm;
+use super::validate::{check_rising, is_plain};
+use crate::format::Draft;
+use crate::memtable::Batch;
+use crate::sstable::{UNNUMBERED, Warm};
 use crate::sync::lock;
 use bytes::Bytes;
 use common::Result;
-use common::edit::{RowEdit, mutations};
+use common::edit::{EditCell, RowEdit, mutations};
 use common::ids::RunId;
 use common::time::Micros;
 use std::collections::BTreeSet;
@@ -65,15 +67,33 @@ impl Inner {
         }
     }
 
-    async fn add_edits(&self, builder: &mut Builder, edits: &Bytes) -> Result<()> {
-        let (table, mut rest, mut last) = (self.table(), mutations(edits), None);
+    async fn add_edits(&self, builder: &mut Builder, packed: &Bytes) -> Result<()> {
+        let (mut rest, mut before) = (RowEdit::unpack(packed), None);
         loop {
-            let rows = rest.by_ref().take(BATCH_ROWS).collect::<Result<Vec<_>>>()?;
-            check_rising(last.as_ref(), &rows, &self.range, &table)?;
-            let Some(row) = rows.last() else { return Ok(()) };
-            last = Some(row.key.clone());
-            // Edits bring their timestamps.
-            builder.add(self.unnumbered(rows, Micros::default())).await?;
+            let edits = rest.by_ref().take(BATCH_ROWS).collect::<Result<Vec<_>>>()?;
+            let Some(last) = edits.last() else { return Ok(()) };
+            builder.add(self.batch_of(&edits, before, packed)?).await?;
+            before = Some(last.key);
         }
+    }
+
+    /// Checks and encodes edits that lie in `packed`, behind the one with the key `before`. Most are new rows, and need not become mutations.
+    fn batch_of<'a>(&self, edits: &[RowEdit<'a>], mut before: Option<&'a [u8]>, packed: &Bytes) -> Result<Batch> {
+        let bytes = edits.iter().map(|edit| edit.key.len() + edit.sets.len() + size_of::<Micros>()).sum();
+        let (table, mut draft, mut sets) = (self.table(), Draft::with_capacity(edits.len(), bytes, &self.shapes), Vec::new());
+        for edit in edits {
+            sets.clear();
+            EditCell::unpack(edit.sets).try_for_each(|cell| cell.map(|cell| sets.push(cell)))?;
+            if before < Some(edit.key) && is_plain(edit, &sets, &self.range, &table) {
+                draft.push_cells(edit.key, edit.timestamp, &sets);
+            } else {
+                let row = edit.mutation(packed)?;
+                check_rising(before, std::slice::from_ref(&row), &self.range, &table)?;
+                draft.push(row);
+            }
+            before = Some(edit.key);
+        }
+        // Edits bring their timestamps.
+        Ok(Batch::of(UNNUMBERED, Micros::default(), draft.finish(Micros::default())))
     }
 }

@@ -92,7 +92,7 @@ impl Ingest {
         if let Some(e) = self.failed.get() {
             return Err(e.clone());
         }
-        check_rising(self.last.as_ref(), &rows, &self.inner.range, &self.inner.table())?;
+        check_rising(self.last.as_deref(), &rows, &self.inner.range, &self.inner.table())?;
         let last = rows.last().map(|row| row.key.clone());
         if last.is_none() || self.repeated.is_some() {
             return Ok(());

@@ -1,8 +1,10 @@
 //! Which rows of a request may be written.
 
 use bytes::Bytes;
+use common::edit::{EditCell, RowEdit};
 use common::ids::FamilyId;
-use common::key::KeyRange;
+use common::key::{KeyRange, check_key};
+use common::limits::{MAX_CELL_BYTES, MAX_QUALIFIER_BYTES};
 use common::row::{Mutation, RowMutation};
 use common::schema::{StoredQualifier, Table, TableKind};
 use common::value::ValueType;
@@ -18,16 +20,26 @@ pub(super) fn check_row(row: &RowMutation, range: &KeyRange, table: &Table) -> R
 }
 
 /// Checks rows that go straight into SSTables, behind the one with the key `last`.
-pub(super) fn check_rising<'a>(mut last: Option<&'a Bytes>, rows: &'a [RowMutation], range: &KeyRange, table: &Table) -> Result<()> {
+pub(super) fn check_rising<'a>(mut last: Option<&'a [u8]>, rows: &'a [RowMutation], range: &KeyRange, table: &Table) -> Result<()> {
     for row in rows {
-        if let Some(last) = last.filter(|last| **last >= row.key) {
-            let what = if *last == row.key { "comes twice".to_owned() } else { format!("comes after row {last:?}") };
+        if let Some(last) = last.filter(|last| **last >= row.key).map(Bytes::copy_from_slice) {
+            let what = if last == row.key { "comes twice".to_owned() } else { format!("comes after row {last:?}") };
             return Err(Error::invalid(format!("row {:?} {what}: give each row once, in key order", row.key)));
         }
         check_row(row, range, table).map_err(|e| e.context(format!("row {:?}", row.key)))?;
         last = Some(&row.key);
     }
     Ok(())
+}
+
+/// Whether an edit does nothing but set these cells, in the order of their columns, and [`check_row`] would have nothing against it.
+pub(super) fn is_plain(edit: &RowEdit<'_>, sets: &[EditCell<'_>], range: &KeyRange, table: &Table) -> bool {
+    let fits = |c: &EditCell| {
+        c.value.len() <= MAX_CELL_BYTES && c.qualifier.len() <= MAX_QUALIFIER_BYTES && table.family_by_id(c.family).is_some()
+    };
+    let only_sets = !edit.clears && edit.deletes.is_empty() && !sets.is_empty();
+    let in_order = sets.is_sorted_by(|a, b| (a.family, a.qualifier) < (b.family, b.qualifier));
+    only_sets && in_order && sets.iter().all(fits) && check_key(edit.key).is_ok() && range.contains(edit.key)
 }
 
 fn check_mutation(m: &Mutation, table: &Table) -> Result<()> {

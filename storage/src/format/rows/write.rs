@@ -6,6 +6,7 @@ use super::{BATCH, RowPlace, Rows};
 use crate::codec::{put_bytes, put_i64, put_u64};
 use crate::format::row::{CellKind, Delete, StoredCell, StoredRow};
 use bytes::Bytes;
+use common::edit::EditCell;
 use common::ids::FamilyId;
 use common::row::{Mutation, RowMutation};
 use common::time::{Micros, TimeRange};
@@ -35,9 +36,13 @@ impl Draft {
         };
         // Of most cells column and length take two or three bytes.
         let row = |r: &RowMutation| 4 + r.key.len() + r.mutations.iter().map(|m| 3 + value(m)).sum::<usize>();
-        let bytes = rows.iter().map(row).sum();
+        Self::with_capacity(rows.len(), rows.iter().map(row).sum(), shapes)
+    }
+
+    /// The same for so many rows of so many bytes together.
+    pub(crate) fn with_capacity(rows: usize, bytes: usize, shapes: &Shapes) -> Self {
         let columns = Numbering::begin_with(shapes.last());
-        Self { columns, data: Vec::with_capacity(bytes), places: Vec::with_capacity(rows.len()), ..Self::default() }
+        Self { columns, data: Vec::with_capacity(bytes), places: Vec::with_capacity(rows), ..Self::default() }
     }
 
     /// How many.
@@ -66,6 +71,12 @@ impl Draft {
             Some(Sets::Explicit(first)) => self.push_sets(&row.key, Some(first), &row.mutations),
             None => self.push_other(row),
         }
+    }
+
+    /// Adds a row that only sets these cells, whose columns rise.
+    pub(crate) fn push_cells(&mut self, key: &[u8], timestamp: Micros, cells: &[EditCell<'_>]) {
+        self.begin(key, Some(timestamp), (cells.len() as u64) << COUNT_SHIFT);
+        cells.iter().for_each(|cell| self.put_cell((cell.family, cell.qualifier), false, None, cell.value));
     }
 
     /// Adds sets of rising columns; `base`: the timestamp of the first, `None` if all get the server's.
@@ -123,7 +134,7 @@ impl Draft {
         timestamp.into_iter().for_each(|t| put_i64(&mut self.data, t.0));
     }
 
-    fn put_cell(&mut self, (family, qualifier): (FamilyId, &Bytes), mixed: bool, own: Option<(CellKind, i64)>, value: &[u8]) {
+    fn put_cell(&mut self, (family, qualifier): (FamilyId, &[u8]), mixed: bool, own: Option<(CellKind, i64)>, value: &[u8]) {
         let column = self.columns.of(family, qualifier) as u64;
         put_u64(&mut self.data, if mixed { column << 1 | u64::from(own.is_some()) } else { column });
         if let Some((kind, timestamp)) = own {
