@@ -4,7 +4,7 @@ mod column;
 mod output;
 
 pub use column::TypedColumn;
-pub use output::{Output, OutputCell, OutputRow, hash_of};
+pub use output::{Output, OutputCell, OutputRow};
 
 use arrow::array::RecordBatch;
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use common::time::{DAY_MICROS, Micros, TimeRange};
 use common::value::{Value, ValueType};
 use common::{Error, Result};
 use derived::document::OutputWindow;
+use output::hash_of;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 

@@ -41,8 +41,10 @@ pub struct WindowRecord {
     pub fingerprint: String,
     /// Rows (merge: parts) in these windows.
     pub rows: u64,
-    /// Wrapping sum over [`super::stored::checksum`] of those rows.
-    pub checksum: u64,
+    /// Wrapping sum over [`super::stored::checksum`] of those rows. `None` where a build with another checksum has made some of them:
+    /// they are only counted then.
+    #[serde(rename = "xxh3")]
+    pub checksum: Option<u64>,
 }
 
 /// One row or part that lies in a window.
@@ -58,8 +60,13 @@ impl WindowRecord {
     /// A record of a run that made these items.
     #[must_use]
     pub fn of(run: RunId, windows: RangeSet, fingerprint: &str, items: &[Item]) -> Self {
-        let checksum = items.iter().fold(0u64, |sum, i| sum.wrapping_add(i.checksum));
+        let checksum = Some(items.iter().fold(0u64, |sum, i| sum.wrapping_add(i.checksum)));
         Self { key: key(run, &windows), run, windows, fingerprint: fingerprint.into(), rows: items.len() as u64, checksum }
+    }
+
+    fn take_out(&mut self, item: &Item) {
+        self.rows = self.rows.saturating_sub(1);
+        self.checksum = self.checksum.map(|sum| sum.wrapping_sub(item.checksum));
     }
 
     /// Appends the edit that puts it in the place of what its row holds; one without windows is deleted.
@@ -141,11 +148,8 @@ pub fn update(old: Vec<WindowRecord>, replaced: &[Item], new: WindowRecord) -> V
         if kept == record.windows {
             continue;
         }
-        for item in replaced.iter().filter(|i| holds(&record.windows, i.time)) {
-            record.rows = record.rows.saturating_sub(1);
-            record.checksum = record.checksum.wrapping_sub(item.checksum);
-        }
-        record.windows = kept;
+        let had = std::mem::replace(&mut record.windows, kept);
+        replaced.iter().filter(|item| holds(&had, item.time)).for_each(|item| record.take_out(item));
         changes.push(record);
     }
     changes.push(new);
@@ -159,10 +163,9 @@ pub fn carry_on(mut old: Vec<WindowRecord>, before: &[Item], mut new: WindowReco
     for record in &mut old {
         record.windows = RangeSet::empty();
         new.rows += record.rows;
-        new.checksum = new.checksum.wrapping_add(record.checksum);
+        new.checksum = new.checksum.zip(record.checksum).map(|(new, old)| new.wrapping_add(old));
     }
-    new.rows = new.rows.saturating_sub(before.len() as u64);
-    new.checksum = before.iter().fold(new.checksum, |sum, item| sum.wrapping_sub(item.checksum));
+    before.iter().for_each(|item| new.take_out(item));
     old.push(new);
     old
 }

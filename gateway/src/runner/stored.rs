@@ -1,8 +1,7 @@
 //! Rows of a derived table as the table holds them.
 
-use crate::rows::arrow::{OutputCell, hash_of, instant};
+use crate::rows::arrow::{OutputCell, instant};
 use bytes::Bytes;
-use common::edit::EditCell;
 use common::ids::FamilyId;
 use common::row::{Cell, Row};
 use common::schema::Table;
@@ -10,6 +9,7 @@ use common::time::Micros;
 use common::value::Value;
 use common::{Error, Result};
 use derived::document::OutputWindow;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// A stored row's cells, the shown ones apart from merge parts.
 pub struct StoredRow {
@@ -52,10 +52,20 @@ impl StoredRow {
     }
 }
 
-/// What a window record's checksum adds up: a digest of a key with its packed cells.
+/// What a window record's checksum adds up: XXH3 of packed cells, seeded with that of their key.
 #[must_use]
 pub fn checksum(key: &[u8], cells: &[u8]) -> u64 {
-    let whole = EditCell { family: FamilyId(0), qualifier: key, value: &hash_of(EditCell::unpack(cells).flatten()) };
-    let [a, b, c, d, e, f, g, h, ..] = hash_of([whole]);
-    u64::from_be_bytes([a, b, c, d, e, f, g, h])
+    xxh3_64_with_seed(cells, xxh3_64(key))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn checksums_are_those_that_records_hold() {
+        let cells = OutputCell::pack(&[OutputCell { family: FamilyId(300), qualifier: "q".into(), value: "value".into() }]);
+        assert_eq!(cells, b"\xFB\x2C\x01\x01q\x05value");
+        assert_eq!(checksum(b"key", &cells), 0x99ED_5051_0A2A_7B06);
+    }
 }

@@ -165,13 +165,13 @@ impl Sums {
             return;
         };
         record.rows = record.rows.wrapping_sub(1);
-        record.checksum = record.checksum.wrapping_sub(checksum);
+        record.checksum = record.checksum.map(|sum| sum.wrapping_sub(checksum));
     }
 
     /// Windows in which there is not what runs have published, of those that lie after a time with all that their run made.
     fn altered(&self, from: Micros) -> RangeSet {
         let is_kept = |r: &&WindowRecord| r.windows.ranges().first().is_none_or(|(start, _)| *start >= from);
-        let wrong = self.records.iter().filter(|r| r.rows != 0 || r.checksum != 0).filter(is_kept);
+        let wrong = self.records.iter().filter(|r| r.rows != 0 || r.checksum.is_some_and(|sum| sum != 0)).filter(is_kept);
         wrong.fold(self.unknown.intersect(&RangeSet::of(from, Micros::MAX)), |all, r| all.union(&r.windows))
     }
 }
@@ -195,6 +195,15 @@ mod tests {
         let mut sums = Sums::new(vec![record(1, 0, 10, &[(1, 5), (9, 6)]), record(2, 20, 30, &[(20, 7)]), record(3, 10, 20, &[])]);
         read.iter().for_each(|&(at, checksum)| sums.take(Micros(at), checksum));
         sums.altered(from)
+    }
+
+    #[test]
+    fn rows_with_the_checksum_of_an_earlier_build_are_counted() {
+        let earlier = serde_json::to_string(&record(1, 0, 10, &[(1, 5)])).unwrap().replace("xxh3", "checksum");
+        let mut sums = Sums::new(vec![serde_json::from_str(&earlier).unwrap()]);
+        assert!(!sums.altered(Micros::MIN).is_empty(), "its row is missing");
+        sums.take(Micros(1), 77);
+        assert!(sums.altered(Micros::MIN).is_empty());
     }
 
     #[test]

@@ -41,8 +41,7 @@ impl OutputCell {
 }
 
 /// A digest of cells, the same in every process and release.
-#[must_use]
-pub fn hash_of<'a>(cells: impl IntoIterator<Item = EditCell<'a>>) -> [u8; 32] {
+pub(super) fn hash_of<'a>(cells: impl IntoIterator<Item = EditCell<'a>>) -> [u8; 32] {
     let mut hash = Sha256::new();
     for cell in cells {
         hash.update(cell.family.0.to_be_bytes());
