@@ -1,6 +1,7 @@
 //! Which group each row belongs to. The values of each key get small ids, and so do pairs of ids, key after key: a text of a dictionary is
 //! looked at once for all its rows, and most rows take no hash at all.
 
+use super::ids::{Ids, Pairs};
 use super::values::{Values, typed};
 use crate::arrow::page::internal;
 use arrow_array::{ArrayRef, BinaryArray, StringArray};
@@ -8,57 +9,12 @@ use arrow_schema::{DataType, Schema};
 use common::Result;
 use foldhash::HashMap;
 use std::sync::Arc;
+use strength_reduce::StrengthReducedU64;
 
 /// The id of null; values count from 1.
 const NULL: u32 = 0;
-/// Places among recent numbers for each that is known, and how many there are at least.
-const SPREAD: usize = 8;
-const LEAST_PLACES: usize = 1 << 10;
-/// Pairs whose second ids are below this lie side by side there.
-const STRIDE: u32 = 32;
 /// What an id takes in memory, about.
 const ID_BYTES: usize = 80;
-
-/// Gives each number an id, counting from 0.
-#[derive(Debug, Default)]
-struct Ids {
-    /// By id.
-    numbers: Vec<i64>,
-    all: HashMap<i64, u32>,
-    /// By the low bits of a number: the id of the last one that had them. A power of two long.
-    recent: Vec<u32>,
-}
-
-impl Ids {
-    #[inline(always)]
-    fn of(&mut self, number: i64) -> u32 {
-        match self.recent.get(self.place(number)) {
-            Some(&id) if self.numbers.get(id as usize) == Some(&number) => id,
-            _ => self.find(number),
-        }
-    }
-
-    #[inline(always)]
-    fn place(&self, number: i64) -> usize {
-        number as usize & self.recent.len().wrapping_sub(1)
-    }
-
-    #[inline(never)]
-    fn find(&mut self, number: i64) -> u32 {
-        let id = *self.all.entry(number).or_insert_with(|| {
-            self.numbers.push(number);
-            self.numbers.len() as u32 - 1
-        });
-        if self.recent.is_empty() {
-            self.recent.resize(LEAST_PLACES, 0);
-        } else if self.recent.len() < self.numbers.len() * SPREAD {
-            self.recent.extend_from_within(..);
-        }
-        let place = self.place(number);
-        self.recent[place] = id;
-        id
-    }
-}
 
 /// The values that one key has had.
 #[derive(Debug, Default)]
@@ -78,9 +34,9 @@ impl Key {
     fn ids(&mut self, values: &Values, rows: usize) -> Vec<u32> {
         let grain = self.grain;
         let mut ids: Vec<u32> = match values {
-            Values::Same(value) => return vec![value.map_or(NULL, |n| self.numbers.of(n.div_euclid(grain)) + 1); rows],
-            Values::Numbers(numbers) if grain == 1 => numbers.values().iter().map(|n| self.numbers.of(*n) + 1).collect(),
-            Values::Numbers(numbers) => numbers.values().iter().map(|n| self.numbers.of(n.div_euclid(grain)) + 1).collect(),
+            Values::Same(value) => return vec![value.map_or(NULL, |n| self.numbers.of(&[n], |n| n.div_euclid(grain))[0]); rows],
+            Values::Numbers(numbers) if grain == 1 => self.numbers.of(numbers.values(), |n| n),
+            Values::Numbers(numbers) => self.numbers.of(numbers.values(), floor_by(grain)),
             Values::Texts { entries, codes: None } => return self.text_ids(entries),
             Values::Texts { entries, codes: Some(codes) } => {
                 let of_entries = self.text_ids(entries);
@@ -133,7 +89,7 @@ pub(super) struct Keys {
     /// How many of the first keys have one value in all rows, so that they tell no groups apart.
     fixed: usize,
     /// For each of the others but their first: its ids, paired with those of the ones before it.
-    pairs: Vec<Ids>,
+    pairs: Vec<Pairs>,
 }
 
 impl Keys {
@@ -141,22 +97,23 @@ impl Keys {
     pub(super) fn new(grains: impl Iterator<Item = i64>, first: Option<i64>) -> Self {
         let (mut keys, fixed): (Vec<_>, _) = (grains.map(|grain| Key { grain, ..Key::default() }).collect(), usize::from(first.is_some()));
         keys[..fixed].iter_mut().for_each(|key| drop(key.ids(&Values::Same(first), 0)));
-        Self { pairs: keys.iter().skip(fixed + 1).map(|_| Ids::default()).collect(), fixed, keys }
+        Self { pairs: keys.iter().skip(fixed + 1).map(|_| Pairs::default()).collect(), fixed, keys }
     }
 
     /// The group of each of so many rows, whose first columns are the keys.
     pub(super) fn groups(&mut self, columns: &[Values], rows: usize) -> Vec<u32> {
-        let mut ids = self.keys.iter_mut().zip(columns).skip(self.fixed).map(|(key, values)| key.ids(values, rows));
-        let mut groups = ids.next().unwrap_or_else(|| vec![0; rows]);
-        for (ids, pairs) in ids.zip(&mut self.pairs) {
-            groups.iter_mut().zip(ids).for_each(|(group, id)| *group = pairs.of(pair(*group, id)));
+        let mut ids = self.keys.iter_mut().zip(columns).skip(self.fixed).map(|(key, values)| (key.ids(values, rows), key.len()));
+        let (mut groups, mut firsts) = ids.next().unwrap_or_else(|| (vec![0; rows], 1));
+        for ((ids, seconds), pairs) in ids.zip(&mut self.pairs) {
+            pairs.join(&mut groups, &ids, (firsts, seconds));
+            firsts = pairs.pairs.len();
         }
         groups
     }
 
     /// All groups are below it; some of those may be without rows.
     pub(super) fn len(&self) -> usize {
-        self.pairs.last().map(|pairs| pairs.numbers.len()).or(self.keys.get(self.fixed).map(Key::len)).unwrap_or(1)
+        self.pairs.last().map(|pairs| pairs.pairs.len()).or(self.keys.get(self.fixed).map(Key::len)).unwrap_or(1)
     }
 
     /// How many values a key has had, about.
@@ -166,7 +123,7 @@ impl Keys {
 
     /// Bytes in memory, about.
     pub(super) fn bytes(&self) -> usize {
-        let ids = self.keys.iter().map(Key::len).chain(self.pairs.iter().map(|pairs| pairs.numbers.len()));
+        let ids = self.keys.iter().map(Key::len).chain(self.pairs.iter().map(|pairs| pairs.pairs.len()));
         ids.sum::<usize>() * ID_BYTES + self.keys.iter().map(|key| key.text_bytes).sum::<usize>()
     }
 
@@ -181,7 +138,7 @@ impl Keys {
         for (at, key) in self.keys.iter().enumerate().rev() {
             let own: Vec<u32>;
             (before, own) = match at.checked_sub(self.fixed + 1) {
-                Some(at) => before.iter().map(|id| unpair(self.pairs[at].numbers[*id as usize])).unzip(),
+                Some(at) => before.iter().map(|id| self.pairs[at].pairs[*id as usize]).unzip(),
                 None if at < self.fixed => (Vec::new(), vec![NULL + 1; groups.len()]),
                 None => (Vec::new(), before),
             };
@@ -191,12 +148,24 @@ impl Keys {
     }
 }
 
-/// Two ids as one number whose low bits are of both. A scan keeps far fewer than 2^26 ids.
-fn pair(first: u32, second: u32) -> i64 {
-    i64::from(second) << 32 | i64::from(first * STRIDE + second)
+/// Divides, rounding down, by a multiplication: a division takes some processors as long as all else that is done for a row.
+fn floor_by(grain: i64) -> impl Fn(i64) -> i64 {
+    let grain = StrengthReducedU64::new(grain.cast_unsigned());
+    move |number| {
+        // Below zero it is the same, seen in a mirror.
+        let mirror = number >> 63;
+        ((number ^ mirror).cast_unsigned() / grain).cast_signed() ^ mirror
+    }
 }
 
-fn unpair(both: i64) -> (u32, u32) {
-    let second = (both >> 32) as u32;
-    ((both as u32 - second) / STRIDE, second)
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn grains_round_down(number in prop_oneof![-9i64..9, any::<i64>()], grain in prop_oneof![1i64..9, 1..=i64::MAX]) {
+            prop_assert_eq!(super::floor_by(grain)(number), number.div_euclid(grain));
+        }
+    }
 }

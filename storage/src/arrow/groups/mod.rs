@@ -1,8 +1,9 @@
 //! A scan that gives partial aggregates: rows are grouped as their blocks hold them, texts by the codes of their dictionaries, and the times
 //! of an SSTable that lies within one grain are not even decoded.
 //!
-//! Parts, one way: `values` → `keys` → `table` → this one.
+//! Parts, one way: `values`, `ids` → `keys` → `table` → this one.
 
+mod ids;
 mod keys;
 mod table;
 mod values;

@@ -1,0 +1,111 @@
+//! Small ids for numbers, and for pairs of ids. A hash map knows them all, and an array in front of it answers for most rows.
+
+use foldhash::HashMap;
+
+/// Places among recent numbers for each that is known, and how many there are at least.
+const SPREAD: usize = 4;
+const LEAST_PLACES: usize = 1 << 10;
+/// Places of a grid at most, and for each row so far: to clear it must not take longer than to hash these.
+const GRID: usize = 1 << 20;
+const GRID_A_ROW: usize = 4;
+/// In a place of the grid that no row has asked for yet.
+const UNKNOWN: u32 = u32::MAX;
+
+/// Gives each number an id, counting from 1.
+#[derive(Debug, Default)]
+pub(super) struct Ids {
+    /// In the order of their ids.
+    pub(super) numbers: Vec<i64>,
+    all: HashMap<i64, u32>,
+    /// By the low bits of a number: where the last one that had them is listed. A power of two long.
+    recent: Vec<u32>,
+}
+
+impl Ids {
+    /// The id of what `map` makes of each number.
+    pub(super) fn of(&mut self, numbers: &[i64], map: impl Fn(i64) -> i64) -> Vec<u32> {
+        let mut ids = vec![0; numbers.len()];
+        // Only a miss changes these two, so they stay in registers.
+        let (mut recent, mut known) = (self.recent.as_slice(), self.numbers.as_slice());
+        for (id, number) in ids.iter_mut().zip(numbers.iter().copied().map(map)) {
+            match recent.get(place(number, recent)) {
+                Some(&last) if known.get(last as usize) == Some(&number) => *id = last + 1,
+                _ => {
+                    *id = self.miss(number) + 1;
+                    (recent, known) = (&self.recent, &self.numbers);
+                }
+            }
+        }
+        ids
+    }
+
+    #[inline(never)]
+    fn miss(&mut self, number: i64) -> u32 {
+        let id = find(&mut self.all, &mut self.numbers, number);
+        if self.recent.is_empty() {
+            self.recent.resize(LEAST_PLACES, 0);
+        } else if self.recent.len() < self.numbers.len() * SPREAD {
+            self.recent.extend_from_within(..);
+        }
+        let place = place(number, &self.recent);
+        self.recent[place] = id;
+        id
+    }
+}
+
+fn place(number: i64, recent: &[u32]) -> usize {
+    number as usize & recent.len().wrapping_sub(1)
+}
+
+/// Gives each pair of ids an id, counting from 0.
+#[derive(Debug, Default)]
+pub(super) struct Pairs {
+    /// By id.
+    pub(super) pairs: Vec<(u32, u32)>,
+    all: HashMap<(u32, u32), u32>,
+    /// The id of a pair at `first * stride + second`.
+    grid: Vec<u32>,
+    stride: usize,
+    rows: usize,
+}
+
+impl Pairs {
+    /// Puts in the place of each of `firsts` the id of its pair with the one of `seconds`; they are `below` these two.
+    pub(super) fn join(&mut self, firsts: &mut [u32], seconds: &[u32], below: (usize, usize)) {
+        self.rows += firsts.len();
+        let has_grid = self.make_grid(below);
+        let (grid, stride, rows) = (self.grid.as_mut_slice(), self.stride, firsts.iter_mut().zip(seconds));
+        if !has_grid {
+            return rows.for_each(|(first, second)| *first = find(&mut self.all, &mut self.pairs, (*first, *second)));
+        }
+        for (first, second) in rows {
+            let id = &mut grid[*first as usize * stride + *second as usize];
+            if *id == UNKNOWN {
+                *id = find(&mut self.all, &mut self.pairs, (*first, *second));
+            }
+            *first = *id;
+        }
+    }
+
+    /// Whether it has a place for every pair below these.
+    fn make_grid(&mut self, (firsts, seconds): (usize, usize)) -> bool {
+        if self.stride < seconds {
+            self.stride = seconds + seconds / 4;
+            self.grid.clear();
+        }
+        let fits = firsts * self.stride <= GRID.min(self.rows * GRID_A_ROW);
+        if fits {
+            self.grid.resize(firsts * self.stride, UNKNOWN);
+        }
+        fits
+    }
+}
+
+/// Where a value is listed; a new one is added.
+#[inline(never)]
+fn find<T: Copy + Eq + std::hash::Hash>(all: &mut HashMap<T, u32>, listed: &mut Vec<T>, value: T) -> u32 {
+    *all.entry(value).or_insert_with(|| {
+        listed.push(value);
+        listed.len() as u32 - 1
+    })
+}
