@@ -1,6 +1,6 @@
 //! Event times of row keys, and which of them a read wants.
 
-use common::key::KeyRange;
+use common::key::{KeyRange, PartCodec};
 use common::schema::{KeySchema, Table, TableKind};
 use common::time::{Micros, TimeRange};
 use std::sync::Arc;
@@ -38,6 +38,11 @@ impl EventTimes {
     /// Whether some rows may come without all of their cells: those that do not [pass](Self::passes).
     pub(crate) fn is_partial(&self) -> bool {
         self.partial
+    }
+
+    /// The key part that holds them.
+    pub(crate) fn part(&self) -> (usize, PartCodec) {
+        (self.part, self.table.key[self.part].codec)
     }
 
     /// The event time in a row key.

@@ -58,13 +58,13 @@ impl PartCodec {
         })
     }
 
-    /// Whether the part has exactly 8 bytes in every key.
+    /// Whether its values are whole numbers, which take the last 8 of the part's bytes.
     #[must_use]
     pub fn is_word(&self) -> bool {
-        !self.nullable && matches!(self.ty, ValueType::Int64 | ValueType::Timestamp | ValueType::Date)
+        matches!(self.ty, ValueType::Int64 | ValueType::Timestamp | ValueType::Date)
     }
 
-    /// [Such a part](Self::is_word) of many keys, given as big-endian numbers; `None` if some are not encodings of it.
+    /// [Such values](Self::is_word) of many keys, given as big-endian numbers; `None` if some are not encodings of one.
     #[must_use]
     pub fn decode_words(&self, words: Vec<u64>) -> Option<ArrayRef> {
         let flip = if self.descending { u64::MAX } else { 0 } ^ 1 << 63;

@@ -99,6 +99,24 @@ impl<'a> KeySchema<'a> {
         KeyRange::prefix(prefix).covers(range).then_some(prefix)
     }
 
+    /// For each part, the bytes that each key has there; those of the first begin with the [prefix](Self::prefix). `None` unless all keys
+    /// are made of exactly these parts.
+    #[must_use]
+    pub fn cut<'k>(&self, keys: &[&'k [u8]]) -> Option<Vec<Vec<&'k [u8]>>> {
+        let mut parts: Vec<_> = self.parts.iter().map(|_| Vec::with_capacity(keys.len())).collect();
+        for mut key in keys.iter().copied() {
+            let mut rest = if self.prefixed { key.strip_prefix(&[DATA_PREFIX])? } else { key };
+            for (part, values) in self.parts.iter().zip(&mut parts) {
+                part.codec.skip(&mut rest)?;
+                values.push(key.split_off(..key.len() - rest.len())?);
+            }
+            if !key.is_empty() {
+                return None;
+            }
+        }
+        (!parts.is_empty()).then_some(parts)
+    }
+
     /// What of a key begins with the time's part.
     fn time_bytes<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
         let mut rest = if self.prefixed { key.strip_prefix(&[DATA_PREFIX])? } else { key };

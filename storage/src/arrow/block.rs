@@ -5,8 +5,8 @@ use super::clean::{Window, unclean};
 use super::column::ColumnBuilder;
 use super::filter::Filter;
 use super::gather::{Piece, gather};
-use super::key_parts::key_parts;
-use super::mask::mask;
+use super::key_parts::{key_parts, within};
+use super::mask::mask_column;
 use super::needs::{Binding, Needs, Output};
 use super::page::{Column, Form, Rows, page_rows, with_value};
 use super::projection::Projection;
@@ -108,18 +108,18 @@ impl BlockState {
         let (filter, rows) = (&self.shape.filter, self.block.rows());
         let mut out = None;
         if let Some(times) = filter.times.as_ref().filter(|_| !self.binding.in_time) {
-            join(&mut out, BooleanBuffer::collect_bool(rows, |row| times.passes(self.block.key(row))));
+            join(&mut out, within(times, &self.block));
         }
         for check in &filter.raw_key {
             join(&mut out, BooleanBuffer::collect_bool(rows, |row| check.passes(Some(PartRef::Bytes(self.block.key(row))))));
         }
         let judged: Vec<_> = filter.parts.iter().map(|(_, checks)| !checks.is_empty()).collect();
-        for (array, (_, checks)) in
-            key_parts(&self.shape.projection, &self.block, &Rows::Range(0..rows), &judged)?.iter().zip(&filter.parts)
+        for (form, (_, checks)) in
+            key_parts(&self.shape.projection, &self.block, &Rows::Range(0..rows), &judged)?.into_iter().zip(&filter.parts)
         {
-            let Some(array) = array else { continue };
+            let Some(part) = form.map(Column::sound) else { continue };
             for check in checks {
-                join(&mut out, mask(check, array)?);
+                join(&mut out, mask_column(check, &part, rows)?);
             }
         }
         Ok(out)
@@ -183,13 +183,13 @@ impl BlockState {
         let parts = key_parts(&self.shape.projection, &self.block, rows, &shown)?;
         let mut out = Vec::new();
         for (place, output) in self.shape.needs.outputs.iter().enumerate().filter(|(place, _)| Some(*place) != except) {
-            let array = match *output {
-                Output::RowKey => self.row_keys(rows),
+            let form = match *output {
+                Output::RowKey => Form::Plain(self.row_keys(rows)),
                 Output::Part(at) => parts.get(at).cloned().flatten().ok_or_else(|| Error::internal("a key part was not decoded"))?,
-                Output::Map(at) => self.map(at, rows, wide).await?,
+                Output::Map(at) => Form::Plain(self.map(at, rows, wide).await?),
                 Output::Column(_) => continue,
             };
-            out.push((place, Column::plain(array)));
+            out.push((place, Column::sound(form)));
         }
         Ok(out)
     }

@@ -29,7 +29,7 @@ pub(super) fn mask_column(check: &Check, column: &Column, rows: usize) -> Result
 }
 
 /// Which values of an array pass.
-pub(super) fn mask(check: &Check, array: &dyn Array) -> Result<BooleanBuffer> {
+fn mask(check: &Check, array: &dyn Array) -> Result<BooleanBuffer> {
     let len = array.len();
     let passing = match (check, array.data_type()) {
         (Check::Null(wanted), _) => return Ok(nulls(*wanted, array.nulls(), len)),

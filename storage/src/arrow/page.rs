@@ -127,6 +127,17 @@ impl Rows {
         }
     }
 
+    /// From the first to the last.
+    pub(super) fn span(&self) -> Range<usize> {
+        self.len().checked_sub(1).map_or(0..0, |last| self.at(0)..self.at(last) + 1)
+    }
+
+    /// Theirs among the values of their [span](Self::span).
+    pub(super) fn of_span<T: Copy>(&self, values: Vec<T>) -> Vec<T> {
+        let (Self::List(list), first) = (self, self.span().start) else { return values };
+        list.values().iter().map(|row| values[*row as usize - first]).collect()
+    }
+
     /// These rows of an array of the block's.
     pub(super) fn of(&self, array: &ArrayRef) -> Result<ArrayRef> {
         match self {
@@ -146,7 +157,12 @@ impl Column {
 
     /// A column as an array has it.
     pub(super) fn plain(array: ArrayRef) -> Self {
-        Self { form: Form::Plain(array), bad: Vec::new() }
+        Self::sound(Form::Plain(array))
+    }
+
+    /// A column all whose values are of its type.
+    pub(super) fn sound(form: Form) -> Self {
+        Self { form, bad: Vec::new() }
     }
 
     /// The page of a column of type `ty`.
@@ -163,7 +179,7 @@ impl Column {
                 .filter(|entries| in_dictionary(codes, entries.len()))
                 .map(|entries| Form::Dict { entries, codes: UInt32Array::new(codes.clone(), nulls) }),
         };
-        form.map_or_else(|| cell_by_cell(page, ty), |form| Self { form, bad: Vec::new() })
+        form.map_or_else(|| cell_by_cell(page, ty), Self::sound)
     }
 
     /// A column of so many rows of which only these, rising, have values.
@@ -172,7 +188,7 @@ impl Column {
             return Self::ABSENT;
         }
         if let Some(form) = few_eights(cells.clone(), rows, ty) {
-            return Self { form, bad: Vec::new() };
+            return Self::sound(form);
         }
         let mut all = Cells::new(ty);
         for (row, value) in cells {

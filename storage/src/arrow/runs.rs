@@ -55,6 +55,8 @@ struct Head<R> {
     next: Next,
     /// Key of the first of the rows that come next in a block, if some do.
     first: Vec<u8>,
+    /// Key of the last of them, where rows may come in any order.
+    last: Vec<u8>,
     /// The block that was read last.
     at: Option<At<R>>,
     binding: Option<Arc<Binding>>,
@@ -65,6 +67,13 @@ struct Head<R> {
 pub(super) struct At<R> {
     pub(super) state: Arc<BlockState>,
     pub(super) wide: Wide<R>,
+}
+
+impl<R: Deref<Target = Reader>> At<R> {
+    /// Whether some row key is in both blocks.
+    fn meets(&self, other: &Self) -> bool {
+        self.wide.reader.shares_a_key(&self.state.block, (&other.wide.reader, &other.state.block))
+    }
 }
 
 #[derive(Debug)]
@@ -92,8 +101,6 @@ pub(super) struct RunMerge<R> {
     covering: Option<Sources<R>>,
     at: Seq,
     reverse: bool,
-    /// Rows may come in any order, as long as each comes once.
-    any_order: bool,
 }
 
 /// What is the same for all sources.
@@ -107,6 +114,8 @@ struct All<R> {
     /// Keys are needed in full.
     keys: bool,
     reverse: bool,
+    /// Rows may come in any order, as long as each comes once.
+    any_order: bool,
     /// All rows are wanted, as far as one knows.
     goes_on: bool,
     now: Micros,
@@ -116,7 +125,7 @@ struct All<R> {
 impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge<R> {
     pub(super) fn new(sources: &Sources<R>, plan: &Plan, metrics: Arc<Metrics>) -> Self {
         let (scan, shape) = (&plan.scan, plan.shape.clone());
-        let head = |source| Head { source, next: Next::Unknown, first: Vec::new(), at: None, binding: None };
+        let head = |source| Head { source, next: Next::Unknown, first: Vec::new(), last: Vec::new(), at: None, binding: None };
         let moved: VecDeque<_> = sources_of(sources, scan).into_iter().map(head).map(Box::new).collect();
         let others = (!shape.filter.columns.is_empty()).then(|| sources.clone());
         let covering = sources.have_range_deletes().then(|| sources.clone());
@@ -125,17 +134,32 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
         // Blocks are told apart by their coded keys, single rows are looked for in full ones.
         let keys = if any_order { moved.iter().any(|head| head.source.sstable().is_none()) } else { shape.needs_keys() || moved.len() > 1 };
         let room = Room::of(&sources.sstables);
-        let all = All { shape, others, room, fill_cache: scan.fill_cache, keys, reverse: scan.reverse, goes_on, now: plan.now, metrics };
+        let all = All {
+            shape,
+            others,
+            room,
+            fill_cache: scan.fill_cache,
+            keys,
+            reverse: scan.reverse,
+            any_order,
+            goes_on,
+            now: plan.now,
+            metrics,
+        };
         let heads = VecDeque::new();
-        Self { heads, moved, all, started: false, covers: Covers::default(), covering, at: scan.at, reverse: scan.reverse, any_order }
+        Self { heads, moved, all, started: false, covers: Covers::default(), covering, at: scan.at, reverse: scan.reverse }
     }
 
-    /// The next run; `None` at the end. A run of rows stays the next one until it is [taken](Self::take_rows).
+    /// The next run; `None` at the end. A run of rows has to be [taken](Self::take_rows) before the next one is asked for.
     pub(super) async fn next(&mut self) -> Result<Option<Run>> {
         self.settle().await?;
+        if let Some((place, rows)) = self.whole_block() {
+            self.heads.make_contiguous()[..=place].rotate_right(1);
+            return Ok(Some(Run::Rows(rows)));
+        }
         let Some(head) = self.heads.front() else { return Ok(None) };
-        if let (Next::Rows(rows), Some(at)) = (&head.next, &head.at) {
-            let rows = match self.any_order {
+        if let Some((at, rows)) = head.rows() {
+            let rows = match self.all.any_order {
                 true => self.apart(at, rows.clone()),
                 false => before(&at.state.block, rows, self.heads.get(1).and_then(|second| second.key()), self.reverse),
             };
@@ -195,17 +219,37 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
         Ok(())
     }
 
+    /// Where the order does not matter: a head all whose next rows are one run, by its place. Of blocks that lie among each other
+    /// that is the one that ends first; the one that begins first would be cut wherever another one ends.
+    fn whole_block(&self) -> Option<(usize, Range<usize>)> {
+        let mut place = self.all.any_order.then_some(0)?;
+        loop {
+            let head = self.heads.get(place)?;
+            let (at, rows) = head.rows().filter(|(at, _)| at.state.unclean.is_none())?;
+            match self.rivals(place, at).min_by_key(|(_, other)| other.known_until()) {
+                Some((sooner, other)) if other.known_until() < head.known_until() => place = sooner,
+                _ => {
+                    let is_apart =
+                        |other: &Head<R>| other.key() > Some(&head.last) || other.rows().is_some_and(|(theirs, _)| !at.meets(theirs));
+                    return self.rivals(place, at).all(|(_, other)| is_apart(other)).then(|| (place, rows.clone()));
+                }
+            }
+        }
+    }
+
+    /// The heads that may have rows of the one at this place, with their places.
+    fn rivals(&self, place: usize, at: &At<R>) -> impl Iterator<Item = (usize, &Head<R>)> {
+        let shares_time =
+            |other: &Head<R>| other.source.sstable().is_none_or(|theirs| !share_no_time(at.wide.reader.entry(), theirs.entry()));
+        self.heads.iter().map(Box::as_ref).enumerate().filter(move |(theirs, other)| *theirs != place && shares_time(other))
+    }
+
     /// The first of these rows of the first head's block that no other head has, whatever lies between them.
     fn apart(&self, at: &At<R>, mut rows: Range<usize>) -> Range<usize> {
-        let (own, block) = (&at.wide.reader, &at.state.block);
-        for other in self.heads.iter().skip(1) {
-            let count = match (&other.next, &other.at) {
-                _ if other.source.sstable().is_some_and(|theirs| share_no_time(own.entry(), theirs.entry())) => continue,
-                (Next::Rows(others), Some(At { state, wide })) => match own.shares_a_key(block, (&wide.reader, &state.block)) {
-                    true => block.count_apart(&rows, &state.block, others),
-                    false => block.count_up_to(&rows, &state.block, others),
-                },
-                _ => block.count_before(&rows, other.key(), false),
+        for (_, other) in self.rivals(0, at) {
+            let count = match other.rows() {
+                Some((theirs, others)) if at.meets(theirs) => at.state.block.count_apart(&rows, &theirs.state.block, others),
+                _ => at.state.block.count_before(&rows, Some(other.known_until()), false),
             };
             rows.end = rows.start + count;
         }
@@ -288,6 +332,9 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> Head<R> 
             let state = BlockState::new(all.shape.clone(), window.block, binding.clone(), (&window.bounds, covers), &wide).await?;
             self.at = Some(At { state: Arc::new(state), wide });
         }
+        if let Some(at) = self.at.as_ref().filter(|_| all.any_order) {
+            at.state.block.copy_key(window.rows.end - 1, &mut self.last);
+        }
         self.next = Next::Rows(window.rows);
         self.find_key(all.reverse);
         Ok(true)
@@ -310,6 +357,16 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> Head<R> 
             Next::Row(row) => Some(&row.key),
             Next::Rows(_) => Some(&self.first),
         }
+    }
+
+    /// The block and its rows, if such come next.
+    fn rows(&self) -> Option<(&At<R>, &Range<usize>)> {
+        if let Next::Rows(rows) = &self.next { self.at.as_ref().map(|at| (at, rows)) } else { None }
+    }
+
+    /// The key up to which it is known what it has.
+    fn known_until(&self) -> &[u8] {
+        if let Next::Row(row) = &self.next { &row.key } else { &self.last }
     }
 
     /// Notes the key of the first of the rows that come next in a block.

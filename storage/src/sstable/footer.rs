@@ -3,7 +3,7 @@
 //! ```text
 //! sections    7 × (offset u64 LE, length u32 LE): range deletes, index partitions, filter partitions, filter index, top index,
 //!             dictionary, properties
-//! version     u16 LE   3
+//! version     u16 LE   4
 //! reserved    u16 LE   0
 //! crc32c      u32 LE   of the 88 bytes above
 //! magic       8 bytes  b"STELESST"
@@ -11,7 +11,9 @@
 
 pub(super) const FOOTER_BYTES: usize = 100;
 const MAGIC: &[u8; 8] = b"STELESST";
-const VERSION: u16 = 3;
+const VERSION: u16 = 4;
+/// Its blocks are those of this one whose keys are front-coded.
+const OLDEST: u16 = 3;
 const SECTIONS: usize = 7;
 const VERSION_AT: usize = 12 * SECTIONS;
 const CRC_AT: usize = 88;
@@ -68,7 +70,7 @@ impl Footer {
         let u32_at = |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
         if &bytes[MAGIC_AT..] != MAGIC {
             return Err(if bytes[OLD_AT..].starts_with(MAGIC) {
-                format!("format version {}, this build reads {VERSION}: write the table anew", u32_at(OLD_AT + MAGIC.len()))
+                format!("format version {}, this build reads {OLDEST} to {VERSION}: write the table anew", u32_at(OLD_AT + MAGIC.len()))
             } else {
                 "it is no SSTable: wrong magic".into()
             });
@@ -76,8 +78,8 @@ impl Footer {
         if u32_at(CRC_AT) != crc32c::crc32c(&bytes[..CRC_AT]) {
             return Err("footer: checksum mismatch".into());
         }
-        if u32_at(VERSION_AT) != u32::from(VERSION) {
-            return Err(format!("format version {}, this build reads {VERSION}", u32_at(VERSION_AT)));
+        if !(u32::from(OLDEST)..=u32::from(VERSION)).contains(&u32_at(VERSION_AT)) {
+            return Err(format!("format version {}, this build reads {OLDEST} to {VERSION}", u32_at(VERSION_AT)));
         }
         let place = |i: usize| {
             let at = 12 * i;

@@ -1,6 +1,8 @@
 //! How a writer lays an SSTable out: sizes, and what is known of columns beforehand.
 
+use super::encode::MAX_PARTS;
 use crate::EngineConfig;
+use crate::event_time::time_part;
 use bytes::Bytes;
 use common::ids::FamilyId;
 use common::schema::{KeyPart, KeySchema, Table, TableKind};
@@ -47,23 +49,31 @@ pub(crate) struct Layout {
     pub(crate) cell_block_bytes: usize,
     /// Declared columns by family and stored qualifier.
     pub(crate) kinds: Arc<HashMap<(FamilyId, Bytes), Kind>>,
-    pub(crate) prefix: Option<KeyPrefix>,
+    pub(crate) keys: KeyParts,
 }
 
-/// What lies before the event time in a table's keys.
-#[derive(Clone, Debug)]
-pub(crate) struct KeyPrefix {
+/// What a table's keys are made of.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KeyParts {
     parts: Arc<[KeyPart]>,
     derived: bool,
-    time: usize,
+    /// The one with the event time.
+    time: Option<usize>,
+}
+
+impl KeyParts {
+    pub(crate) fn of(table: &Table) -> Self {
+        Self { parts: table.key.clone().into(), derived: table.kind == TableKind::Derived, time: time_part(table) }
+    }
+
+    fn schema(&self) -> KeySchema<'_> {
+        KeySchema::new(&self.parts, self.derived).with_time(self.time)
+    }
 }
 
 impl Layout {
     pub(crate) fn new(config: &EngineConfig, table: &Table) -> Self {
         let kinds = table.columns.iter().map(|c| ((c.family, c.stored()), Kind::of(c.ty))).collect();
-        let time = table.time_column.as_ref().and_then(|name| table.key_part(name)).map(|(at, _)| at);
-        let derived = table.kind == TableKind::Derived;
-        let prefix = time.map(|time| KeyPrefix { parts: table.key.clone().into(), derived, time });
         Self {
             block_bytes: config.block_bytes,
             block_rows: config.block_rows.clamp(1, MAX_BLOCK_ROWS),
@@ -73,7 +83,7 @@ impl Layout {
             cell_block_cells: config.cell_block_cells,
             cell_block_bytes: config.cell_block_bytes,
             kinds: Arc::new(kinds),
-            prefix,
+            keys: KeyParts::of(table),
         }
     }
 
@@ -89,7 +99,7 @@ impl Layout {
             cell_block_cells: 24,
             cell_block_bytes: block_bytes * 2,
             kinds: Arc::default(),
-            prefix: None,
+            keys: KeyParts::default(),
         }
     }
 
@@ -110,7 +120,11 @@ impl Layout {
 
     /// Bytes of a key before its event time, if it has one.
     pub(super) fn prefix_len(&self, key: &[u8]) -> Option<usize> {
-        let prefix = self.prefix.as_ref()?;
-        KeySchema::new(&prefix.parts, prefix.derived).with_time(Some(prefix.time)).prefix_len(key)
+        self.keys.schema().prefix_len(key)
+    }
+
+    /// See [`KeySchema::cut`]; `None` also for more parts than a block keeps apart.
+    pub(super) fn cut<'k>(&self, keys: &[&'k [u8]]) -> Option<Vec<Vec<&'k [u8]>>> {
+        if self.keys.parts.len() <= MAX_PARTS { self.keys.schema().cut(keys) } else { None }
     }
 }

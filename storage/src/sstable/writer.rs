@@ -292,7 +292,7 @@ impl Writer {
 
     async fn write_columnar(&mut self, stripe: &Stripe, plan: &Plan, rows: Range<usize>, wide: &[Vec<WideRun>]) -> Result<()> {
         let (offset, first_ordinal) = (self.upload.offset(), self.ordinal + rows.start as u64);
-        let block = encode_block(&BlockInput { stripe, plan, names: &self.names, rows, first_ordinal, wide, offset });
+        let block = encode_block(&BlockInput { stripe, plan, names: &self.names, layout: &self.layout, rows, first_ordinal, wide, offset });
         self.warming.iter().for_each(|w| w.block(offset, &[&block.header, &block.pages]));
         self.upload.write(&block.header).await?;
         self.upload.write(&block.pages).await?;

@@ -6,7 +6,7 @@ use crate::format::{
     StagedRef, StoredRow,
 };
 use crate::raw::{RawCell, RawDelete, RawRow};
-use crate::sstable::{BlockCache, Kind, Layout, Reader, ReaderContext, Writer};
+use crate::sstable::{BlockCache, KeyParts, Kind, Layout, Reader, ReaderContext, Writer};
 use bytes::Bytes;
 use common::envelope::AsJson;
 use common::ids::{Epoch, FamilyId, Incarnation, RunId, SchemaVersion, Seq, ServerId, TableId, TabletId};
@@ -182,7 +182,32 @@ async fn sstable_bytes_are_as_released() {
     let finished = writer.finish().await.unwrap();
     let bytes = store.get(&crate::format::names::sstable(&name)).await.unwrap().bytes().await.unwrap();
     assert_eq!(bytes.len() as u64, finished.size);
-    golden("sstable-v3", &bytes);
+    golden("sstable-v4", &bytes);
+}
+
+#[tokio::test]
+async fn bytes_of_keys_by_parts_are_as_released() {
+    let store: SharedStore = Arc::new(InMemory::new());
+    let name = SstableName { home: TabletId(9), epoch: Epoch(3), number: 12 };
+    let keys = KeyParts::of(&super::arrow::table());
+    let mut writer = Writer::new(store.clone(), name, Arc::new(Layout { block_rows: 20, keys, ..Layout::small(4096) }));
+    for i in 0..60 {
+        let user = ["ann", "bob", "carol", "dan", "eve-of-the-long-name", "eve-of-the-long-nose"][i as usize / 10];
+        let key = super::arrow::key_of(user, 1_000_000 - 7000 * i, (i != 30).then_some(i * i));
+        writer.add(&RawRow { key, cells: giant_row().cells[..1].to_vec(), ..RawRow::default() }).await.unwrap();
+    }
+    writer.finish().await.unwrap();
+    let bytes = store.get(&crate::format::names::sstable(&name)).await.unwrap().bytes().await.unwrap();
+    golden("sstable-v4-parts", &bytes);
+    assert_eq!(crate::inspect::Sstable::read(bytes).await.unwrap().properties.rows, 60);
+}
+
+#[test]
+fn bytes_of_staged_sstables_are_as_released() {
+    let body = LogBody::StageSstables { run: RunId(5), part: 2, sstables: vec![ingested()] };
+    let mut encoded = crate::log::EncodedRecords::default();
+    encoded.push(&LogRecord { tablet: TabletId(9), epoch: Epoch(4), first: Seq(0), last: Seq(0), body }).unwrap();
+    golden("log-segment-v2-staged", &crate::log::segment_for_tests(LOG, 3, encoded));
 }
 
 fn sstable_row(i: u64) -> RawRow {

@@ -1,61 +1,98 @@
 //! How far a block's rows come before a key, and how far they are its own.
 
 use super::columnar::ColumnarBlock;
+use super::keys::{BlockKeys, Coded, Keys};
 use std::ops::Range;
 
 impl ColumnarBlock {
     /// How many of these rows come before `limit`, from the first in the scan's direction on.
     pub(crate) fn count_before(&self, rows: &Range<usize>, limit: Option<&[u8]>, reverse: bool) -> usize {
-        let Some(limit) = limit else { return rows.len() };
-        if reverse {
-            return count(rows.len(), |i| self.key(rows.end - 1 - i) > limit);
-        }
-        match self.keys.if_full() {
-            Some(keys) => count(rows.len(), |i| keys.get(rows.start + i) < limit),
-            None => self.keys.coded.search(rows, limit).unwrap_or_else(|before| before),
+        match limit {
+            None => rows.len(),
+            Some(limit) if reverse => count(rows.len(), |i| self.key(rows.end - 1 - i) > limit),
+            Some(limit) => self.keys.count_before(rows, limit),
         }
     }
 
     /// The first row with a key at or above `key`; the number of rows if there is none.
     pub(crate) fn row_at_or_above(&self, key: &[u8]) -> usize {
-        self.search(key).unwrap_or_else(|before| before)
+        self.keys.search(key).unwrap_or_else(|before| before)
     }
 
     /// The row with this key; as an error, how many rows come before it.
     pub(in crate::sstable) fn search(&self, key: &[u8]) -> Result<usize, usize> {
-        match self.keys.if_full() {
-            Some(keys) => keys.search(key),
-            None => self.keys.coded.search(&(0..self.rows()), key),
-        }
+        self.keys.search(key)
     }
 
     /// How many of these rows come, from the first on, before one that `other` has among `others` too, or that lies behind all of
     /// those: nothing is known of what follows them.
     pub(crate) fn count_apart(&self, rows: &Range<usize>, other: &Self, others: &Range<usize>) -> usize {
-        self.keys.coded.count_apart(rows, &other.keys.coded, others)
+        self.keys.count_apart(rows, &other.keys, others)
     }
 
-    /// The same where the two [share no key](Self::shares_a_key).
-    pub(crate) fn count_up_to(&self, rows: &Range<usize>, other: &Self, others: &Range<usize>) -> usize {
-        others.clone().next_back().map_or(0, |last| self.count_before(rows, Some(&other.keys.coded.key(last)), false))
-    }
-
-    /// Whether some row key is in both.
+    /// Whether some row key is in both, which are of one table.
     pub(in crate::sstable) fn shares_a_key(&self, other: &Self) -> bool {
-        let (rows, others) = (0..self.rows(), 0..other.rows());
-        let apart = self.count_apart(&rows, other, &others);
-        apart < rows.len() && other.search(&self.keys.coded.key(apart)).is_ok()
+        self.keys.meet(&other.keys)
     }
+}
+
+impl BlockKeys {
+    fn count_before(&self, rows: &Range<usize>, limit: &[u8]) -> usize {
+        match (self.if_full(), &self.coded) {
+            (Some(keys), _) => count(rows.len(), |i| keys.get(rows.start + i) < limit),
+            (None, Coded::Front(keys)) => keys.search(rows, limit).unwrap_or_else(|before| before),
+            (None, Coded::Parted(_)) => {
+                let mut key = Vec::with_capacity(limit.len());
+                count(rows.len(), |i| self.copy(rows.start + i, &mut key) < limit)
+            }
+        }
+    }
+
+    fn search(&self, key: &[u8]) -> Result<usize, usize> {
+        if let Some(keys) = self.if_full() {
+            return keys.search(key);
+        }
+        let row = self.count_before(&(0..self.len()), key);
+        if row < self.len() && self.copy(row, &mut Vec::new()) == key { Ok(row) } else { Err(row) }
+    }
+
+    fn count_apart(&self, rows: &Range<usize>, other: &Self, others: &Range<usize>) -> usize {
+        match (&self.coded, &other.coded) {
+            (Coded::Front(mine), Coded::Front(theirs)) => mine.count_apart(rows, theirs, others),
+            _ => first_not_apart((self.full(), rows.clone()), (other.full(), others.clone())) - rows.start,
+        }
+    }
+
+    fn meet(&self, other: &Self) -> bool {
+        if matches!((&self.coded, &other.coded), (Coded::Parted(mine), Coded::Parted(theirs)) if !mine.may_meet(theirs)) {
+            return false;
+        }
+        let apart = self.count_apart(&(0..self.len()), other, &(0..other.len()));
+        apart < self.len() && other.search(self.copy(apart, &mut Vec::new())).is_ok()
+    }
+}
+
+/// In turns, each side steps over what it has before the other's next key.
+fn first_not_apart((mine, mut rows): (&Keys, Range<usize>), (theirs, mut others): (&Keys, Range<usize>)) -> usize {
+    while !rows.is_empty() {
+        others.start += gallop(others.len(), |i| theirs.get(others.start + i) < mine.get(rows.start));
+        let apart = if others.is_empty() { 0 } else { gallop(rows.len(), |i| mine.get(rows.start + i) < theirs.get(others.start)) };
+        if apart == 0 {
+            break;
+        }
+        rows.start += apart;
+    }
+    rows.start
 }
 
 /// How many of the first of `len` items are inside, where nothing is inside behind what is not. Looks at the last first,
 /// then ever further from the beginning: most runs take all or little.
-fn count(len: usize, inside: impl Fn(usize) -> bool) -> usize {
+fn count(len: usize, mut inside: impl FnMut(usize) -> bool) -> usize {
     if len == 0 || inside(len - 1) { len } else { gallop(len, inside) }
 }
 
 /// [`count`] that looks ever further from the beginning only.
-fn gallop(len: usize, inside: impl Fn(usize) -> bool) -> usize {
+fn gallop(len: usize, mut inside: impl FnMut(usize) -> bool) -> usize {
     let mut step = 1;
     while step < len && inside(step - 1) {
         step *= 2;
@@ -70,7 +107,59 @@ fn gallop(len: usize, inside: impl Fn(usize) -> bool) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use super::super::keys::KeyCoding;
     use super::*;
+    use crate::sstable::encode::{PartedKeys, encode_keys};
+    use proptest::prelude::*;
+    use std::collections::BTreeSet;
+
+    /// Keys as their parts.
+    type Sorted = BTreeSet<Vec<Vec<u8>>>;
+
+    /// No value is the beginning of another one.
+    fn part(kind: u8) -> BoxedStrategy<Vec<u8>> {
+        let word = |n: u64| n.to_be_bytes().to_vec();
+        match kind {
+            0 => (0u64..3).prop_map(word).boxed(),
+            1 => (0u64..3000).prop_map(move |n| [vec![1], word(7 + n * 1000)].concat()).boxed(),
+            2 => prop_oneof![9 => any::<u64>(), 1 => Just(0), 1 => Just(u64::MAX)].prop_map(word).boxed(),
+            3 => "id-[a-c]{2}".prop_map(String::into_bytes).boxed(),
+            4 => "[ab]xxxxxxxx[ab]".prop_map(String::into_bytes).boxed(),
+            _ => "u[ab]{0,3};".prop_map(String::into_bytes).boxed(),
+        }
+    }
+
+    fn two_blocks() -> impl Strategy<Value = [Sorted; 2]> {
+        let block =
+            |kinds: &[u8]| prop::collection::vec(kinds.iter().copied().map(part).collect::<Vec<_>>(), 1..60).prop_map(Sorted::from_iter);
+        prop::collection::vec(0u8..6, 1..4).prop_flat_map(move |kinds| [block(&kinds), block(&kinds)])
+    }
+
+    fn coded(keys: &Sorted, coding: KeyCoding) -> (Vec<Vec<u8>>, BlockKeys) {
+        let (full, mut page): (Vec<_>, _) = (keys.iter().map(|parts| parts.concat()).collect(), Vec::new());
+        let part = |at: usize| keys.iter().map(|key| key[at].as_slice()).collect();
+        match coding {
+            KeyCoding::Front => encode_keys(&full.iter().map(Vec::as_slice).collect::<Vec<_>>(), &mut page),
+            KeyCoding::Parted => PartedKeys::encode(&(0..keys.first().unwrap().len()).map(part).collect::<Vec<_>>(), &mut page),
+        }
+        (full, BlockKeys::decode(coding, &page.into(), keys.len()).unwrap())
+    }
+
+    proptest! {
+        #[test]
+        fn keys_by_parts_compare_as_full_ones([mine, theirs] in two_blocks(), mixed: bool, cuts: [usize; 2]) {
+            let (all, keys) = coded(&mine, KeyCoding::Parted);
+            let (others, other) = coded(&theirs, if mixed { KeyCoding::Front } else { KeyCoding::Parted });
+            for key in all.iter().chain(&others) {
+                prop_assert_eq!(keys.search(key), all.binary_search(key));
+            }
+            prop_assert_eq!(keys.meet(&other), !mine.is_disjoint(&theirs));
+            let (rows, among) = (cuts[0] % all.len()..all.len(), cuts[1] % others.len()..others.len());
+            let is_apart = |key: &&Vec<u8>| Some(*key) < others.last() && !others[among.clone()].contains(key);
+            prop_assert_eq!(keys.count_apart(&rows, &other, &among), all[rows.clone()].iter().take_while(is_apart).count());
+            prop_assert!((0..all.len()).map(|row| keys.full().get(row)).eq(&all));
+        }
+    }
 
     #[test]
     fn what_lies_inside_is_counted() {

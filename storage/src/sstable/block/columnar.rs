@@ -1,10 +1,11 @@
 //! A columnar block in memory: keys, a timestamp and a seq a row, and columns; all but the keys are decoded when first asked for, and
 //! those are put together then.
 
+use super::super::encode::KeyColumn;
 use super::super::object::Object;
 use super::super::page::{PageHead, RawPage};
 use super::column::{self, ColumnPage};
-use super::keys::BlockKeys;
+use super::keys::{BlockKeys, Coded};
 use super::overflow::{self, Overflow};
 use super::points::Points;
 use super::versions::{Versions, VersionsSlot};
@@ -105,7 +106,7 @@ pub(super) struct OverflowSlot {
 
 impl ColumnarBlock {
     pub(crate) fn rows(&self) -> usize {
-        self.keys.coded.len()
+        self.keys.len()
     }
 
     /// Where it lies in its object.
@@ -128,17 +129,15 @@ impl ColumnarBlock {
 
     /// Puts a row's key in the place of what `out` holds.
     pub(crate) fn copy_key(&self, row: usize, out: &mut Vec<u8>) {
-        out.clear();
-        match self.keys.if_full() {
-            Some(keys) => out.extend_from_slice(keys.get(row)),
-            None => *out = self.keys.coded.key(row),
-        }
+        self.keys.copy(row, out);
     }
 
-    /// The 8 bytes at `offset` of each key, as a big-endian number. `None` if some key ends before, and if keys were put together: few of
-    /// them are then found at less cost than all of these.
-    pub(crate) fn key_words(&self, offset: usize) -> Option<Vec<u64>> {
-        if self.keys.if_full().is_some() { None } else { self.keys.coded.words(offset) }
+    /// One for each key part, the first with its table's prefix in front; `None` if it does not keep its keys so.
+    pub(crate) fn key_columns(&self) -> Option<&[KeyColumn]> {
+        match &self.keys.coded {
+            Coded::Parted(keys) => Some(&keys.columns),
+            Coded::Front(_) => None,
+        }
     }
 
     /// Puts the keys together, so that whoever asks for them need not.

@@ -6,16 +6,15 @@
 //! heads of the pages of keys, timestamps, seqs
 //! columns varint, each: place varint, flags u8 (1 dense, 2 with exceptions, 4 wide), then its page's head, or for a wide one
 //!     pages varint, each: rows varint, bytes from it to the block varint, head
-//! overflow u8: 0 none, 1: its head follows
+//! flags u8 (1 the head of the overflow follows, 2 keys lie part by part)
 //! pages: keys, timestamps, seqs, each column that is not wide, overflow
 //! ```
 
-use super::super::encode::decode_keys;
 use super::super::layout::MAX_BLOCK_ROWS;
 use super::super::page::{PageHead, RawPage};
 use super::Object;
 use super::columnar::{ColumnInfo, ColumnSlot, ColumnarBlock, OverflowSlot, Pages, RowReads, WidePage};
-use super::keys::BlockKeys;
+use super::keys::{BlockKeys, KeyCoding};
 use super::points::BYTES_A_ROW as POINT_BYTES;
 use super::versions::VersionsSlot;
 use crate::codec::{Damaged, Input, Result, put_u64};
@@ -27,6 +26,9 @@ pub(super) const HEADER_BYTES: usize = 8;
 const DENSE: u8 = 1;
 const EXCEPTIONS: u8 = 2;
 const WIDE: u8 = 4;
+/// Flags of the block itself.
+const OVERFLOW: u8 = 1;
+const PARTED: u8 = 2;
 
 /// A page of a wide column that is written already.
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +52,7 @@ pub(in crate::sstable) enum HeaderPages<'a> {
 pub(in crate::sstable) struct Header<'a> {
     pub(in crate::sstable) rows: usize,
     pub(in crate::sstable) first_ordinal: u64,
+    pub(in crate::sstable) key_coding: KeyCoding,
     /// Keys, timestamps, seqs.
     pub(in crate::sstable) rows_pages: [PageHead; 3],
     pub(in crate::sstable) columns: Vec<HeaderColumn<'a>>,
@@ -73,7 +76,7 @@ impl Header<'_> {
                 HeaderPages::Wide(runs) => put_runs(runs, offset, &mut out),
             }
         }
-        out.push(u8::from(self.overflow.is_some()));
+        out.push((u8::from(self.overflow.is_some()) * OVERFLOW) | (u8::from(self.key_coding == KeyCoding::Parted) * PARTED));
         self.overflow.iter().for_each(|head| head.put(&mut out));
         let length = (out.len() - HEADER_BYTES) as u32;
         out[..4].copy_from_slice(&length.to_le_bytes());
@@ -130,15 +133,16 @@ impl Parser<'_> {
         for _ in 0..count {
             columns.push(self.column(rows)?);
         }
-        let overflow = match self.input.u8()? {
+        let flags = self.input.u8()?;
+        let overflow = match flags & OVERFLOW {
             0 => None,
             _ => Some(OverflowSlot { raw: self.page()?, decoded: OnceLock::new() }),
         };
         if self.page_at != self.bytes.len() || !self.input.is_done() {
             return Err(Damaged("the pages of a block are not all of it"));
         }
-        let keys = read_keys(&keys, rows)?;
-        let weight = self.weight + (rows * (16 + POINT_BYTES) + keys.coded.weight() + 256 + columns.len() * 96) as u64;
+        let keys = BlockKeys::decode(if flags & PARTED == 0 { KeyCoding::Front } else { KeyCoding::Parted }, &keys.open()?, rows)?;
+        let weight = self.weight + (rows * (16 + POINT_BYTES) + keys.weight() + 256 + columns.len() * 96) as u64;
         Ok(ColumnarBlock {
             object: object.clone(),
             offset: self.offset,
@@ -191,9 +195,4 @@ impl Parser<'_> {
         }
         if first_row == rows { Ok(pages) } else { Err(Damaged("wide pages do not fit their block's rows")) }
     }
-}
-
-fn read_keys(page: &RawPage, rows: usize) -> Result<BlockKeys> {
-    let data = page.open()?;
-    Ok(BlockKeys::new(decode_keys(&mut Input::new(&data, 0, data.len()), rows)?))
 }

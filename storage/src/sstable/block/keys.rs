@@ -1,6 +1,7 @@
 //! The keys of a columnar block, which are put together only for who needs them in full.
 
-use super::super::encode::FrontCoded;
+use super::super::encode::{FrontCoded, PartedKeys, decode_keys, encode_keys, front_coded_bytes};
+use crate::codec::{self, Input};
 use arrow_buffer::OffsetBuffer;
 use bytes::Bytes;
 use std::cmp::Ordering;
@@ -9,8 +10,38 @@ use std::sync::OnceLock;
 /// Sorted keys. Whoever but compares them with those of another block, or with few others, needs none in full.
 #[derive(Debug)]
 pub(super) struct BlockKeys {
-    pub(super) coded: FrontCoded,
+    pub(super) coded: Coded,
     full: OnceLock<Keys>,
+}
+
+/// Keys as their page has them.
+#[derive(Debug)]
+pub(super) enum Coded {
+    Front(FrontCoded),
+    Parted(PartedKeys),
+}
+
+/// Which of the two a page is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sstable) enum KeyCoding {
+    Front,
+    Parted,
+}
+
+impl KeyCoding {
+    /// Appends keys: by their `parts` if they have some, unless that takes a quarter more, as it does of long texts that begin alike.
+    pub(in crate::sstable) fn encode(keys: &[&[u8]], parts: Option<&[Vec<&[u8]>]>, out: &mut Vec<u8>) -> Self {
+        let from = out.len();
+        if let Some(parts) = parts {
+            PartedKeys::encode(parts, out);
+            if (out.len() - from) * 4 <= front_coded_bytes(keys) * 5 {
+                return Self::Parted;
+            }
+        }
+        out.truncate(from);
+        encode_keys(keys, out);
+        Self::Front
+    }
 }
 
 /// Sorted keys, one behind the other.
@@ -21,14 +52,48 @@ pub(crate) struct Keys {
 }
 
 impl BlockKeys {
-    pub(super) fn new(coded: FrontCoded) -> Self {
-        Self { coded, full: OnceLock::new() }
+    pub(super) fn decode(coding: KeyCoding, page: &Bytes, rows: usize) -> codec::Result<Self> {
+        let input = &mut Input::new(page, 0, page.len());
+        let coded = match coding {
+            KeyCoding::Front => Coded::Front(decode_keys(input, rows)?),
+            KeyCoding::Parted => Coded::Parted(PartedKeys::decode(input, rows)?),
+        };
+        Ok(Self { coded, full: OnceLock::new() })
+    }
+
+    pub(super) fn len(&self) -> usize {
+        match &self.coded {
+            Coded::Front(keys) => keys.len(),
+            Coded::Parted(keys) => keys.len(),
+        }
+    }
+
+    /// Bytes in memory once they are put together.
+    pub(super) fn weight(&self) -> usize {
+        match &self.coded {
+            Coded::Front(keys) => keys.weight(),
+            Coded::Parted(keys) => keys.weight(),
+        }
+    }
+
+    /// Puts a row's key in the place of what `out` holds.
+    pub(super) fn copy<'a>(&self, row: usize, out: &'a mut Vec<u8>) -> &'a [u8] {
+        out.clear();
+        match (self.if_full(), &self.coded) {
+            (Some(keys), _) => out.extend_from_slice(keys.get(row)),
+            (None, Coded::Front(keys)) => *out = keys.key(row),
+            (None, Coded::Parted(keys)) => keys.put(row, out),
+        }
+        out
     }
 
     /// All keys in full.
     pub(super) fn full(&self) -> &Keys {
         self.full.get_or_init(|| {
-            let (offsets, data) = self.coded.full();
+            let (offsets, data) = match &self.coded {
+                Coded::Front(keys) => keys.full(),
+                Coded::Parted(keys) => keys.full(),
+            };
             Keys { offsets: OffsetBuffer::new(offsets.into()), data }
         })
     }

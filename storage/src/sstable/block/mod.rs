@@ -17,6 +17,7 @@ mod versions;
 use super::object::Object;
 pub(in crate::sstable) use clean::{Shown, WideOfRows, clean_rows};
 pub(in crate::sstable) use header::{Header, HeaderColumn, HeaderPages, WideRun, parse};
+pub(in crate::sstable) use keys::KeyCoding;
 pub(in crate::sstable) use row::{Scratch, WidePages, read_row, wide_needed};
 use std::sync::Arc;
 

@@ -151,13 +151,6 @@ mod tests {
 
     proptest! {
         #[test]
-        fn words_are_those_of_full_keys(keys in sorted(), least in 0usize..16, offset in 0usize..8) {
-            let keys: Sorted = keys.into_iter().filter(|key| key.len() >= least).collect();
-            let word = |key: &Vec<u8>| Some(u64::from_be_bytes(*key.get(offset..)?.first_chunk()?));
-            prop_assert_eq!(coded(&keys).words(offset), keys.iter().map(word).collect());
-        }
-
-        #[test]
         fn coded_keys_compare_as_full_ones(mine in sorted(), theirs in sorted(), cuts in [any::<(usize, usize)>(); 2]) {
             let (all, others) = (Vec::from_iter(&mine), Vec::from_iter(&theirs));
             let (keys, among) = (part(all.len(), cuts[0]), part(others.len(), cuts[1]));

@@ -33,6 +33,13 @@ pub(in crate::sstable) fn encode_keys(keys: &[&[u8]], out: &mut Vec<u8>) {
     }
 }
 
+/// What [`encode_keys`] appends, about: by a sample of the keys, with a byte for each of a key's two lengths.
+pub(in crate::sstable) fn front_coded_bytes(keys: &[&[u8]]) -> usize {
+    const SAMPLE: usize = 7;
+    let own = keys.array_windows().step_by(SAMPLE).map(|[before, key]| 2 + key.len() - common_prefix(before, key));
+    keys.first().map_or(0, |first| first.len()) + SAMPLE * own.sum::<usize>()
+}
+
 /// Bytes that both begin with.
 pub(super) fn common_prefix(a: &[u8], b: &[u8]) -> usize {
     let (words, _) = a.as_chunks::<8>();
@@ -121,23 +128,6 @@ impl FrontCoded {
         self.starts[at] as usize..self.starts[at + 1] as usize
     }
 
-    /// The 8 bytes at `offset` of each key, as a big-endian number; `None` if some key ends before.
-    pub(in crate::sstable) fn words(&self, offset: usize) -> Option<Vec<u64>> {
-        let (own, end, mut word) = (self.own.as_ref(), offset + 8, 0);
-        let mut words = vec![0; self.len()];
-        for ((out, shared), [from, to]) in words.iter_mut().zip(&self.shared).zip(self.starts.array_windows()) {
-            let (shared, from, to) = (usize::from(*shared), *from as usize, *to as usize);
-            if shared < end {
-                // Where the word ends among the own bytes of all. What it shares is taken from the word before.
-                let until = Some(from + end - shared).filter(|until| *until <= to)?;
-                let new = u64::MAX >> (8 * shared.saturating_sub(offset));
-                word = word & !new | last_word(&own[..until]) & new;
-            }
-            *out = word;
-        }
-        Some(words)
-    }
-
     /// All keys in full: offsets, one more than there are keys, and the bytes of all, one after the other.
     pub(in crate::sstable) fn full(&self) -> (Vec<i32>, Bytes) {
         let mut full = Full {
@@ -153,11 +143,6 @@ impl FrontCoded {
         }
         (full.offsets, full.data.into())
     }
-}
-
-/// The last 8 bytes as a big-endian number. Own bytes up to the end of a word are never fewer: the first key shares nothing.
-fn last_word(bytes: &[u8]) -> u64 {
-    bytes.last_chunk().map_or(0, |word| u64::from_be_bytes(*word))
 }
 
 /// The longest key that is put together apart: what is read from where it was just written in other pieces has to wait for them,

@@ -11,17 +11,22 @@ mod booleans;
 mod choice;
 mod decimals;
 mod integers;
+mod key_column;
 mod keys;
 mod pack;
+mod parted;
 mod presence;
 mod spread;
 mod strings;
 #[cfg(test)]
 mod tests;
+mod words;
 
 pub(super) use booleans::{decode_bools, encode_bools};
 pub(super) use integers::{decode_ints, encode_ints};
-pub(super) use keys::{FrontCoded, decode_keys, encode_keys};
+pub(crate) use key_column::KeyColumn;
+pub(super) use keys::{FrontCoded, decode_keys, encode_keys, front_coded_bytes};
+pub(super) use parted::{MAX_PARTS, PartedKeys};
 pub(super) use presence::{decode_presence, encode_presence};
 pub(super) use spread::{spread, spread_offsets};
 pub(super) use strings::{ByteColumn, decode_bytes, encode_bytes};
@@ -42,11 +47,12 @@ fn check_count(count: usize) -> Result<()> {
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn fuzz(which: u8, count: usize, bytes: &::bytes::Bytes) {
     let input = &mut crate::codec::Input::new(bytes, 0, bytes.len());
-    match which % 5 {
+    match which % 6 {
         0 => drop(decode_ints(input, count)),
         1 => drop(decode_bytes(input, count)),
-        2 => drop(decode_keys(input, count).map(|keys| (keys.full(), keys.words(3)))),
+        2 => drop(decode_keys(input, count).map(|keys| keys.full())),
         3 => drop(decode_bools(input, count)),
-        _ => drop(decode_presence(input, count)),
+        4 => drop(decode_presence(input, count)),
+        _ => drop(PartedKeys::decode(input, count).map(|keys| (keys.full(), keys.may_meet(&keys)))),
     }
 }

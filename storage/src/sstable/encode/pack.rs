@@ -62,6 +62,14 @@ pub(super) fn unpack<T: Copy>(packed: &[u8], width: u32, out: &mut [T], map: imp
         41 42 43 44 45 46 47 48 49 50 51 52 53 54 55 56 57)
 }
 
+/// The value at one place of `packed`.
+pub(super) fn unpack_one(packed: &[u8], width: u32, at: usize) -> u64 {
+    let bit = at * width as usize;
+    let rest = &packed[bit / 8..];
+    let word = rest.first_chunk().copied().unwrap_or_else(|| std::array::from_fn(|i| rest.get(i).copied().unwrap_or(0)));
+    (u64::from_le_bytes(word) >> (bit % 8)) & u64::MAX.unbounded_shr(u64::BITS - width)
+}
+
 fn unpack_words<T>(packed: &[u8], out: &mut [T], map: impl Fn(u64) -> T) {
     for (slot, word) in out.iter_mut().zip(packed.as_chunks().0) {
         *slot = map(u64::from_le_bytes(*word));
@@ -133,6 +141,7 @@ mod tests {
                 let mut out = vec![0; count];
                 unpack(&packed, width, &mut out, |v| v);
                 assert_eq!(out, values, "width {width}, count {count}");
+                assert!((0..count).map(|at| unpack_one(&packed, width, at)).eq(values), "width {width}, count {count}");
             }
         }
     }

@@ -58,7 +58,7 @@ fn plain_bytes(values: &[&[u8]]) -> usize {
     values.iter().map(|v| v.len() + 1).sum()
 }
 
-fn encode_plain(values: &[&[u8]], out: &mut Vec<u8>) {
+pub(super) fn encode_plain(values: &[&[u8]], out: &mut Vec<u8>) {
     let lengths: Vec<i64> = values.iter().map(|v| v.len() as i64).collect();
     encode_ints(&lengths, out);
     values.iter().for_each(|v| out.extend_from_slice(v));
@@ -84,7 +84,7 @@ pub(in crate::sstable) fn decode_bytes(input: &mut Input<'_>, count: usize) -> R
     }
 }
 
-fn decode_plain(input: &mut Input<'_>, count: usize) -> Result<(Vec<i32>, Bytes)> {
+pub(super) fn decode_plain(input: &mut Input<'_>, count: usize) -> Result<(Vec<i32>, Bytes)> {
     let offsets = take_offsets(input, count)?;
     let data = input.take_bytes(last(&offsets))?;
     Ok((offsets, data))

@@ -3,9 +3,10 @@
 use crate::format::CellKind;
 use crate::sstable::block::columnar::ColumnInfo;
 use crate::sstable::block::overflow::{self, Overflow, OverflowCell, OverflowColumn};
-use crate::sstable::block::{Header, HeaderColumn, HeaderPages, WideRun};
-use crate::sstable::encode::{encode_ints, encode_keys};
+use crate::sstable::block::{Header, HeaderColumn, HeaderPages, KeyCoding, WideRun};
+use crate::sstable::encode::encode_ints;
 use crate::sstable::index::{BlockKind, Bounds, ColumnBounds, IndexEntry};
+use crate::sstable::layout::Layout;
 use crate::sstable::names::Names;
 use crate::sstable::page::PageHead;
 use crate::sstable::statistics::BlockBounds;
@@ -17,6 +18,8 @@ use std::ops::Range;
 
 /// A column in fewer than one of so many rows of a block goes to the overflow.
 const RARE: usize = 8;
+/// The same for a declared one. Every scan looks through the overflow, but a page only if it wants its column.
+const RARE_IF_DECLARED: usize = 64;
 
 /// See the module's page.
 #[derive(Debug)]
@@ -24,6 +27,7 @@ pub(super) struct BlockInput<'a> {
     pub(super) stripe: &'a Stripe,
     pub(super) plan: &'a Plan,
     pub(super) names: &'a Names,
+    pub(super) layout: &'a Layout,
     pub(super) rows: Range<usize>,
     pub(super) first_ordinal: u64,
     /// The pages of each wide column for these rows, by column; empty for others.
@@ -42,7 +46,7 @@ pub(super) struct Encoded {
 /// Encodes the block.
 pub(super) fn encode_block(input: &BlockInput<'_>) -> Encoded {
     let mut writer = BlockWriter { input, pages: Vec::new(), scratch: Vec::new(), columns: Vec::new(), rare: Vec::new() };
-    let rows_pages = writer.rows();
+    let (key_coding, rows_pages) = writer.rows();
     for column in &input.plan.order {
         writer.column(*column);
     }
@@ -50,7 +54,7 @@ pub(super) fn encode_block(input: &BlockInput<'_>) -> Encoded {
     let overflow = writer.overflow(&items);
     let values = writer.values(&items);
     let BlockWriter { pages, columns, .. } = writer;
-    let header = Header { rows: input.rows.len(), first_ordinal: input.first_ordinal, rows_pages, columns, overflow };
+    let header = Header { rows: input.rows.len(), first_ordinal: input.first_ordinal, key_coding, rows_pages, columns, overflow };
     let header = header.encode(input.offset);
     let entry = IndexEntry {
         first_key: Bytes::copy_from_slice(input.stripe.key(input.rows.start)),
@@ -123,17 +127,17 @@ impl<'a> BlockWriter<'a> {
         head
     }
 
-    fn rows(&mut self) -> [PageHead; 3] {
+    fn rows(&mut self) -> (KeyCoding, [PageHead; 3]) {
         let (stripe, rows) = (self.input.stripe, self.input.rows.clone());
         let keys: Vec<&[u8]> = rows.clone().map(|row| stripe.key(row)).collect();
-        encode_keys(&keys, &mut self.scratch);
+        let coding = KeyCoding::encode(&keys, self.input.layout.cut(&keys).as_deref(), &mut self.scratch);
         let keys = PageHead::pack_for_all(&self.scratch, &mut self.pages);
         self.scratch.clear();
         encode_ints(&stripe.timestamps[rows.clone()], &mut self.scratch);
         let timestamps = self.page();
         let seqs: Vec<i64> = stripe.seqs[rows].iter().map(|seq| *seq as i64).collect();
         encode_ints(&seqs, &mut self.scratch);
-        [keys, timestamps, self.page()]
+        (coding, [keys, timestamps, self.page()])
     }
 
     fn column(&mut self, number: usize) {
@@ -149,7 +153,7 @@ impl<'a> BlockWriter<'a> {
             let e = &column.cells.exceptions.rows;
             info.exceptions = e.iter().any(|row| input.rows.contains(&(*row as usize)));
             self.columns.push(HeaderColumn { info, pages: HeaderPages::Wide(&input.wide[number]) });
-        } else if entries.len() * RARE < input.rows.len() {
+        } else if entries.len() * input.names.kind(column.place).map_or(RARE, |_| RARE_IF_DECLARED) < input.rows.len() {
             self.rare.push((number, entries));
         } else {
             info.exceptions = column.cells.encode(&input.rows, entries, &mut self.scratch);
