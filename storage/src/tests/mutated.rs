@@ -5,6 +5,7 @@ use proptest::prelude::*;
 
 const LOG: &[u8] = include_bytes!("../../testdata/log-segment-v2");
 const SSTABLE: &[u8] = include_bytes!("../../testdata/sstable-v3");
+const PARTED: &[u8] = include_bytes!("../../testdata/sstable-v4-parts");
 const MANIFEST: &[u8] = include_bytes!("../../testdata/manifest-v4");
 
 /// Bytes set, cut out and put in, each at a place of a file.
@@ -33,6 +34,7 @@ proptest! {
         fuzzing::log(&changed(LOG, &changes));
         fuzzing::manifest(&changed(MANIFEST, &changes));
         fuzzing::sstable(&changed(SSTABLE, &changes));
+        fuzzing::sstable(&changed(PARTED, &changes));
     }
 
     #[test]
