@@ -9,10 +9,10 @@ use datafusion::arrow::record_batch::RecordBatch;
 use futures::{Stream, TryStreamExt};
 
 /// How far behind the earliest stored time a row is looked for, before it may lie anywhere: those before it may have been deleted.
-const NEAR: [i64; 2] = [DAY_MICROS, 32 * DAY_MICROS];
+const NEAR: [i64; 3] = [1, DAY_MICROS, 32 * DAY_MICROS];
 
 /// The earliest event time of a table, a date as its midnight; `None` if it is empty. `scan` gives times of rows, the earliest one within a
-/// range among them. Where SSTables say from when on they have rows, in `stored`, mostly only those of the first day are read.
+/// range among them. Where SSTables say from when on they have rows, in `stored`, mostly only the one with that time is read.
 ///
 /// # Errors
 /// Those of the scan, and `Internal` for a column that is no time.
