@@ -1,7 +1,7 @@
 //! Merging sources by key alone: where only one has rows, and they lie in a columnar block, they are handed on as a run
 //! of that block's rows, unread.
 
-use super::ahead::{Room, begin, read_ahead};
+use super::ahead::{begin, read_ahead};
 use super::block::{BlockState, ReadWide, Shape};
 use super::bounds::may_pass;
 use super::needs::Binding;
@@ -10,7 +10,7 @@ use super::plan::Plan;
 use crate::metrics::Metrics;
 use crate::raw::RawRow;
 use crate::read::{Covers, Source, Sources, sources_of};
-use crate::sstable::{ColumnPage, ColumnarBlock, Reader, WidePage};
+use crate::sstable::{ColumnPage, ColumnarBlock, Reader, Room, WidePage};
 use common::Result;
 use common::ids::Seq;
 use common::schema::Table;
@@ -100,7 +100,6 @@ pub(super) struct RunMerge<R> {
     /// Where they come from, until they are read.
     covering: Option<Sources<R>>,
     at: Seq,
-    reverse: bool,
 }
 
 /// What is the same for all sources.
@@ -133,7 +132,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
         let any_order = !plan.ordered && !scan.reverse;
         // Blocks are told apart by their coded keys, single rows are looked for in full ones.
         let keys = if any_order { moved.iter().any(|head| head.source.sstable().is_none()) } else { shape.needs_keys() || moved.len() > 1 };
-        let room = Room::of(&sources.sstables);
+        let room = Room::of(sources.sstables.iter().map(|s| s.entry()), sources.sstables.first().map_or(0, |s| s.cache_bytes()));
         let all = All {
             shape,
             others,
@@ -147,7 +146,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
             metrics,
         };
         let heads = VecDeque::new();
-        Self { heads, moved, all, started: false, covers: Covers::default(), covering, at: scan.at, reverse: scan.reverse }
+        Self { heads, moved, all, started: false, covers: Covers::default(), covering, at: scan.at }
     }
 
     /// The next run; `None` at the end. A run of rows has to be [taken](Self::take_rows) before the next one is asked for.
@@ -161,7 +160,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
         if let Some((at, rows)) = head.rows() {
             let rows = match self.all.any_order {
                 true => self.apart(at, rows.clone()),
-                false => before(&at.state.block, rows, self.heads.get(1).and_then(|second| second.key()), self.reverse),
+                false => before(&at.state.block, rows, self.heads.get(1).and_then(|second| second.key()), self.all.reverse),
             };
             let rows = self.clean(&at.state, rows);
             if rows.start < rows.end {
@@ -182,7 +181,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
         let taken = run.len() - rest.len();
         head.source.skip(taken);
         if let Next::Rows(rows) = &mut head.next {
-            if self.reverse {
+            if self.all.reverse {
                 rows.end -= taken
             } else {
                 rows.start += taken
@@ -191,7 +190,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
                 head.next = Next::Unknown;
             }
         }
-        head.find_key(self.reverse);
+        head.find_key(self.all.reverse);
         self.moved.push_back(head);
     }
 
@@ -212,7 +211,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
         while let Some(mut head) = self.moved.pop_front() {
             if !matches!(head.next, Next::Unknown) || head.settle(all, covers).await? {
                 let place =
-                    self.heads.partition_point(|other| if self.reverse { other.key() > head.key() } else { other.key() < head.key() });
+                    self.heads.partition_point(|other| if self.all.reverse { other.key() > head.key() } else { other.key() < head.key() });
                 self.heads.insert(place, head);
             }
         }
@@ -259,7 +258,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
     /// The first of these rows as far as they need not be judged cell by cell.
     fn clean(&self, state: &BlockState, rows: Range<usize>) -> Range<usize> {
         let Some(unclean) = &state.unclean else { return rows };
-        if self.reverse {
+        if self.all.reverse {
             let from = rows.clone().rev().find(|row| unclean.value(*row)).map_or(rows.start, |row| row + 1);
             return from..rows.end;
         }

@@ -5,6 +5,7 @@
 
 use super::block::Block;
 use super::block::column::{ColumnPage, Values};
+use super::block::columnar::ColumnarBlock;
 use super::block::rowwise::Rowwise;
 use super::disk_cache::DiskCache;
 use super::filter::FilterPartition;
@@ -43,6 +44,8 @@ pub(super) fn next_number() -> u64 {
 #[derive(Clone, Debug)]
 pub(super) enum Rows {
     Block(Block),
+    /// A block of which nothing is ever decoded: who wants it takes [a copy](ColumnarBlock::bare).
+    Bare(Arc<ColumnarBlock>),
     /// Of a wide column.
     Page(Arc<ColumnPage>),
     /// A block that was just written, decoded when asked for.
@@ -66,6 +69,7 @@ impl Rows {
         match self {
             Self::Block(Block::Columnar(block)) => block.weight(),
             Self::Block(Block::Keyed(block)) => block.weight(),
+            Self::Bare(block) => block.bare_weight(),
             Self::Page(page) => page.weight(),
             Self::StoredBlock(stored) => stored.len() as u64 + STORED_EXTRA,
             Self::Rowwise(rows) => rows.weight(),

@@ -5,7 +5,7 @@
 //! range deletes · index partitions · filter partitions · filter index · top index · dictionary · properties · footer
 //! ```
 //!
-//! Modules import one way: `encode`, `page` → `block` → `stripe`, `section` → `writer`, and `block`, `disk_cache` → `cache`, `meta` →
+//! Modules import one way: `encode`, `page` → `block` → `stripe`, `section` → `writer`, and `block`, `disk_cache` → `cache`, `meta`, `room` →
 //! `warm` → `writer`, `reader` → `cursor`. The one exception: a lookup of a row that may span blocks is a cursor's.
 
 use common::ids::Seq;
@@ -27,6 +27,7 @@ mod properties;
 mod range_deletes;
 mod reader;
 mod rename;
+mod room;
 mod samples;
 mod section;
 mod statistics;
@@ -61,6 +62,7 @@ pub(crate) use properties::Dictionary;
 pub use properties::{ColumnStats, Properties};
 pub(crate) use reader::{Clean, Found, Place, Reader, ReaderContext};
 pub use rename::RenamedEnd;
+pub(crate) use room::Room;
 pub use survey::Sstable;
 pub(crate) use warm::{Fresh, Warm};
 pub(crate) use writer::{Finished, Writer};

@@ -22,6 +22,7 @@ mod mutated;
 mod range_deletes;
 mod reads;
 mod recovery;
+mod room;
 mod slices;
 mod staged_sstables;
 

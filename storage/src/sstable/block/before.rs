@@ -38,7 +38,7 @@ impl ColumnarBlock {
 
 impl BlockKeys {
     fn count_before(&self, rows: &Range<usize>, limit: &[u8]) -> usize {
-        match (self.if_full(), &self.coded) {
+        match (self.if_full(), &*self.coded) {
             (Some(keys), _) => count(rows.len(), |i| keys.get(rows.start + i) < limit),
             (None, Coded::Front(keys)) => keys.search(rows, limit).unwrap_or_else(|before| before),
             (None, Coded::Parted(_)) => {
@@ -57,14 +57,14 @@ impl BlockKeys {
     }
 
     fn count_apart(&self, rows: &Range<usize>, other: &Self, others: &Range<usize>) -> usize {
-        match (&self.coded, &other.coded) {
+        match (&*self.coded, &*other.coded) {
             (Coded::Front(mine), Coded::Front(theirs)) => mine.count_apart(rows, theirs, others),
             _ => first_not_apart((self.full(), rows.clone()), (other.full(), others.clone())) - rows.start,
         }
     }
 
     fn meet(&self, other: &Self) -> bool {
-        if matches!((&self.coded, &other.coded), (Coded::Parted(mine), Coded::Parted(theirs)) if !mine.may_meet(theirs)) {
+        if matches!((&*self.coded, &*other.coded), (Coded::Parted(mine), Coded::Parted(theirs)) if !mine.may_meet(theirs)) {
             return false;
         }
         let apart = self.count_apart(&(0..self.len()), other, &(0..other.len()));

@@ -33,8 +33,10 @@ pub(crate) struct ColumnarBlock {
     pub(super) overflow: Option<OverflowSlot>,
     /// Bytes in memory once everything is decoded, wide pages apart.
     pub(super) weight: u64,
-    /// Some page of it did not decode.
-    pub(super) damaged: AtomicBool,
+    /// The same while nothing is.
+    pub(super) bare_weight: u64,
+    /// Some page of it, or of a [bare](Self::bare) copy, did not decode.
+    pub(super) damaged: Arc<AtomicBool>,
 }
 
 /// How often single rows of a block were read.
@@ -134,7 +136,7 @@ impl ColumnarBlock {
 
     /// One for each key part, the first with its table's prefix in front; `None` if it does not keep its keys so.
     pub(crate) fn key_columns(&self) -> Option<&[KeyColumn]> {
-        match &self.keys.coded {
+        match &*self.keys.coded {
             Coded::Parted(keys) => Some(&keys.columns),
             Coded::Front(_) => None,
         }
@@ -243,9 +245,38 @@ impl ColumnarBlock {
     pub(crate) fn weight(&self) -> u64 {
         self.weight
     }
+
+    /// The same while nothing is.
+    pub(in crate::sstable) fn bare_weight(&self) -> u64 {
+        self.bare_weight
+    }
+
+    /// The same block with nothing decoded. It shares the stored bytes.
+    pub(in crate::sstable) fn bare(&self) -> Self {
+        let VersionsSlot { timestamps, seqs, .. } = &self.versions;
+        Self {
+            object: self.object.clone(),
+            keys: self.keys.bare(),
+            points: OnceLock::new(),
+            row_reads: RowReads::default(),
+            versions: VersionsSlot { timestamps: timestamps.clone(), seqs: seqs.clone(), decoded: OnceLock::new() },
+            columns: self.columns.iter().map(ColumnSlot::bare).collect(),
+            overflow: self.overflow.as_ref().map(|slot| OverflowSlot { raw: slot.raw.clone(), decoded: OnceLock::new() }),
+            damaged: self.damaged.clone(),
+            ..*self
+        }
+    }
 }
 
 impl ColumnSlot {
+    fn bare(&self) -> Self {
+        let pages = match &self.pages {
+            Pages::Narrow { raw, .. } => Pages::Narrow { raw: raw.clone(), decoded: OnceLock::new() },
+            Pages::Wide(pages) => Pages::Wide(pages.clone()),
+        };
+        Self { info: self.info, pages }
+    }
+
     /// Where the pages of a wide column lie; empty if the column is not wide here.
     pub(crate) fn wide(&self) -> &[WidePage] {
         match &self.pages {

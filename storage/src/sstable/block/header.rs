@@ -19,7 +19,6 @@ use super::points::BYTES_A_ROW as POINT_BYTES;
 use super::versions::VersionsSlot;
 use crate::codec::{Damaged, Input, Result, put_u64};
 use bytes::Bytes;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 pub(super) const HEADER_BYTES: usize = 8;
@@ -141,8 +140,11 @@ impl Parser<'_> {
         if self.page_at != self.bytes.len() || !self.input.is_done() {
             return Err(Damaged("the pages of a block are not all of it"));
         }
+        let unpacked = if keys.head.stored < keys.head.length { keys.head.length as usize } else { 0 };
         let keys = BlockKeys::decode(if flags & PARTED == 0 { KeyCoding::Front } else { KeyCoding::Parted }, &keys.open()?, rows)?;
-        let weight = self.weight + (rows * (16 + POINT_BYTES) + keys.weight() + 256 + columns.len() * 96) as u64;
+        let parsed = keys.weight() + size_of::<ColumnarBlock>() + size_of_val(columns.as_slice());
+        let weight = self.weight + (parsed + rows * (16 + POINT_BYTES) + keys.full_weight()) as u64;
+        let bare_weight = self.bytes.len() + unpacked + parsed;
         Ok(ColumnarBlock {
             object: object.clone(),
             offset: self.offset,
@@ -154,7 +156,8 @@ impl Parser<'_> {
             columns,
             overflow,
             weight,
-            damaged: AtomicBool::new(false),
+            bare_weight: bare_weight as u64,
+            damaged: Arc::default(),
         })
     }
 

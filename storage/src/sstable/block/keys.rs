@@ -5,12 +5,12 @@ use crate::codec::{self, Input};
 use arrow_buffer::OffsetBuffer;
 use bytes::Bytes;
 use std::cmp::Ordering;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 /// Sorted keys. Whoever but compares them with those of another block, or with few others, needs none in full.
 #[derive(Debug)]
 pub(super) struct BlockKeys {
-    pub(super) coded: Coded,
+    pub(super) coded: Arc<Coded>,
     full: OnceLock<Keys>,
 }
 
@@ -58,19 +58,30 @@ impl BlockKeys {
             KeyCoding::Front => Coded::Front(decode_keys(input, rows)?),
             KeyCoding::Parted => Coded::Parted(PartedKeys::decode(input, rows)?),
         };
-        Ok(Self { coded, full: OnceLock::new() })
+        Ok(Self { coded: Arc::new(coded), full: OnceLock::new() })
+    }
+
+    /// The same, not put together.
+    pub(super) fn bare(&self) -> Self {
+        Self { coded: self.coded.clone(), full: OnceLock::new() }
     }
 
     pub(super) fn len(&self) -> usize {
-        match &self.coded {
+        match &*self.coded {
             Coded::Front(keys) => keys.len(),
             Coded::Parted(keys) => keys.len(),
         }
     }
 
-    /// Bytes in memory once they are put together.
+    /// Bytes that it takes to put them together.
+    pub(super) fn full_weight(&self) -> usize {
+        let (Coded::Front(FrontCoded { total, .. }) | Coded::Parted(PartedKeys { total, .. })) = &*self.coded;
+        4 * self.len() + total
+    }
+
+    /// Bytes in memory beside their page.
     pub(super) fn weight(&self) -> usize {
-        match &self.coded {
+        match &*self.coded {
             Coded::Front(keys) => keys.weight(),
             Coded::Parted(keys) => keys.weight(),
         }
@@ -79,7 +90,7 @@ impl BlockKeys {
     /// Puts a row's key in the place of what `out` holds.
     pub(super) fn copy<'a>(&self, row: usize, out: &'a mut Vec<u8>) -> &'a [u8] {
         out.clear();
-        match (self.if_full(), &self.coded) {
+        match (self.if_full(), &*self.coded) {
             (Some(keys), _) => out.extend_from_slice(keys.get(row)),
             (None, Coded::Front(keys)) => *out = keys.key(row),
             (None, Coded::Parted(keys)) => keys.put(row, out),
@@ -90,7 +101,7 @@ impl BlockKeys {
     /// All keys in full.
     pub(super) fn full(&self) -> &Keys {
         self.full.get_or_init(|| {
-            let (offsets, data) = match &self.coded {
+            let (offsets, data) = match &*self.coded {
                 Coded::Front(keys) => keys.full(),
                 Coded::Parted(keys) => keys.full(),
             };

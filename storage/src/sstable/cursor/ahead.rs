@@ -7,6 +7,7 @@ use crate::sstable::block::items::Wanted;
 use crate::sstable::block::{Block, wide_needed};
 use crate::sstable::index::{IndexEntry, PARTITION_ENTRIES, PartitionEntry};
 use crate::sstable::reader::{Ahead, Reader};
+use crate::sstable::room::Room;
 use common::{Error, Result};
 use std::collections::HashMap;
 use std::ops::Deref;
@@ -14,7 +15,14 @@ use std::sync::Arc;
 use tokio::task::JoinHandle;
 
 /// Starts reading blocks, at rising offsets, away from whoever uses the cursor, and makes of them what that one will ask for.
-pub(crate) type Prefetch = Arc<dyn Fn(Vec<IndexEntry>) -> JoinHandle<Result<Ahead>> + Send + Sync>;
+type Start = dyn Fn(Vec<IndexEntry>, Room) -> JoinHandle<Result<Ahead>> + Send + Sync;
+
+/// How a scan has its blocks read.
+#[derive(Clone)]
+pub(crate) struct Prefetch {
+    pub(crate) start: Arc<Start>,
+    pub(crate) room: Room,
+}
 
 /// Blocks that are being read: their numbers, in the scan's order. Nobody waits for them once it is dropped.
 pub(super) struct Pending {
@@ -89,9 +97,9 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
 
     /// Starts reading a block and those behind it, beside the scan.
     fn start(&mut self, number: usize) -> Result<()> {
-        if let Some(prefetch) = self.prefetch.clone() {
+        if let Some(Prefetch { start, room }) = self.prefetch.clone() {
             let (numbers, entries) = self.next_blocks(number)?;
-            self.pending.push_back(Pending { numbers, task: prefetch(entries) });
+            self.pending.push_back(Pending { numbers, task: start(entries, room) });
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use crate::sstable::filter::KeyHash;
 use crate::sstable::index::{BlockKind, Bounds, ColumnSpan, IndexEntry, PARTITION_ENTRIES};
 use crate::sstable::meta::Meta;
 use crate::sstable::reader::{Need, Reader, Step, Stop};
+use crate::sstable::room::Keep;
 use common::key::KeyRange;
 use common::row::Columns;
 use std::ops::Deref;
@@ -230,7 +231,8 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
                 if self.pending.iter().any(|pending| pending.reads(number)) {
                     return Err(Stop::Need(Need::Block(number, Box::new(entry.clone()))));
                 }
-                self.reader.block_now(&entry).ok_or_else(|| Stop::Need(Need::Block(number, Box::new(entry.clone()))))?
+                let keep = || self.prefetch.as_ref().map_or(Keep::Decoded, |prefetch| prefetch.room.take(entry.length));
+                self.reader.block_kept(&entry, keep).ok_or_else(|| Stop::Need(Need::Block(number, Box::new(entry.clone()))))?
             }
         };
         if self.ahead.front().is_some_and(|(n, _)| *n == number) {

@@ -63,7 +63,7 @@ pub(in crate::sstable) struct FrontCoded {
     starts: Vec<u32>,
     own: Bytes,
     /// Bytes of all keys.
-    total: usize,
+    pub(in crate::sstable) total: usize,
 }
 
 /// Reads `count` keys.
@@ -114,9 +114,9 @@ impl FrontCoded {
         self.shared.len()
     }
 
-    /// Bytes in memory, and as many as [full keys](Self::full) take.
+    /// Bytes in memory beside its page.
     pub(in crate::sstable) fn weight(&self) -> usize {
-        6 * self.len() + self.own.len() + 4 * self.len() + self.total
+        6 * self.len()
     }
 
     /// The bytes of a key that it does not share with the one before.

@@ -19,7 +19,7 @@ pub(in crate::sstable) struct PartedKeys {
     pub(in crate::sstable) columns: Vec<KeyColumn>,
     rows: usize,
     /// Bytes of all keys.
-    total: usize,
+    pub(in crate::sstable) total: usize,
 }
 
 impl PartedKeys {
@@ -43,9 +43,9 @@ impl PartedKeys {
         self.rows
     }
 
-    /// Bytes in memory beside its page, and as many as [full keys](Self::full) take.
+    /// Bytes in memory beside its page.
     pub(in crate::sstable) fn weight(&self) -> usize {
-        self.columns.iter().map(KeyColumn::weight).sum::<usize>() + 4 * self.rows + self.total
+        self.columns.iter().map(KeyColumn::weight).sum()
     }
 
     /// Appends the key of a row.

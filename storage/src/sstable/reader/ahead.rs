@@ -5,6 +5,7 @@ use crate::sstable::block::Block;
 use crate::sstable::block::column::ColumnPage;
 use crate::sstable::block::columnar::{ColumnarBlock, WidePage};
 use crate::sstable::index::IndexEntry;
+use crate::sstable::room::{Keep, Room};
 use common::Result;
 use std::sync::Arc;
 
@@ -35,8 +36,8 @@ impl Reader {
     /// Reads blocks at rising offsets and decodes their columns at `places` of the dictionary, the pages of wide ones
     /// included; each page is shown to `look` with the number of its place in the list. With `keys`, theirs are put together too. Of
     /// pages that do not decode nothing is said: whoever asks for them is told. What was read is decoded in one go, for as long as that
-    /// takes: were windows decoded in turns, the one that is waited for would be done with the last. Without `keep`, blocks
-    /// `fill` the cache on disk alone.
+    /// takes: were windows decoded in turns, the one that is waited for would be done with the last. Blocks `fill`
+    /// the cache on disk, and memory as far as there is `room`.
     ///
     /// # Errors
     /// `Corrupt` naming object and offset, `NotFound`, `Unavailable`.
@@ -44,11 +45,10 @@ impl Reader {
         &self,
         entries: &[IndexEntry],
         (keys, places): (bool, &[Option<u32>]),
-        (fill, keep): (bool, bool),
+        (fill, room): (bool, &Room),
         look: impl Fn(usize, &ColumnPage) + Send,
     ) -> Result<Ahead> {
-        let entries: Vec<_> = entries.iter().collect();
-        let blocks = if keep { self.load_blocks(&entries, fill).await? } else { self.read_blocks(&entries, fill).await? };
+        let blocks = self.blocks_of_scan(entries, fill, room).await?;
         let mut wide: Vec<(&WidePage, usize)> = Vec::new();
         for block in &blocks {
             let Block::Columnar(block) = block else { continue };
@@ -70,5 +70,16 @@ impl Reader {
             pages.push((place.offset, page));
         }
         Ok(Ahead { blocks, pages })
+    }
+
+    /// Reads only those that memory lacks: scans of the same rows often go side by side.
+    async fn blocks_of_scan(&self, entries: &[IndexEntry], fill: bool, room: &Room) -> Result<Vec<Block>> {
+        let keep = |entry: &IndexEntry| if fill { room.take(entry.length) } else { Keep::Not };
+        let cached: Vec<_> = entries.iter().map(|entry| self.block_kept(entry, || keep(entry))).collect();
+        let missing: Vec<_> = entries.iter().zip(&cached).filter_map(|(entry, block)| block.is_none().then_some(entry)).collect();
+        let read = self.read_blocks(&missing, fill).await?;
+        missing.iter().zip(&read).for_each(|(entry, block)| self.keep_block(entry, block, keep(entry)));
+        let mut read = read.into_iter();
+        Ok(cached.into_iter().filter_map(|block| block.or_else(|| read.next())).collect())
     }
 }

@@ -211,14 +211,12 @@ impl Reader {
         self.load(&ranges, fill, |i, stored, check| self.parse(entries[i], stored, check)).await
     }
 
-    /// Decodes a block that its writer left, for all to come. What does not decode is read from the store.
+    /// Decodes a block that its writer left. What does not decode is read from the store.
     pub(super) fn stored_block(&self, entry: &IndexEntry, stored: &Bytes) -> Option<Block> {
-        let block = self.parse(entry, stored, Check::Later).ok()?;
-        self.keep_rows(entry.offset, Rows::Block(block.clone()));
-        Some(block)
+        self.parse(entry, stored, Check::Later).ok()
     }
 
-    /// The same for a page of a wide column.
+    /// The same for a page of a wide column, for all to come.
     pub(super) fn stored_page(&self, offset: u64, raw: &RawPage, rows: usize) -> Option<Arc<ColumnPage>> {
         let page = Arc::new(column::decode(raw, rows, self.object.given).ok()?);
         self.keep_rows(offset, Rows::Page(page.clone()));

@@ -18,6 +18,7 @@ use super::filter::{Ask, FilterPartition, KeyHash};
 use super::index::IndexEntry;
 use super::meta::Meta;
 use super::object::Object;
+use super::room::Keep;
 use crate::format::{SstableRef, names};
 use crate::metrics::Metrics;
 use crate::range_delete::RangeDelete;
@@ -196,18 +197,31 @@ impl Reader {
     }
 
     pub(super) fn block_now(&self, entry: &IndexEntry) -> Option<Block> {
-        match self.context.cache.rows((self.number, entry.offset)) {
-            // What turned out damaged is read again: the store may have been right.
-            Some(Rows::Block(block)) if !block.is_damaged() => {
-                self.context.metrics.cache_hits.add(1);
-                Some(block)
-            }
-            Some(Rows::StoredBlock(stored)) => {
-                let block = self.stored_block(entry, &stored)?;
-                self.context.metrics.cache_hits.add(1);
-                Some(block)
-            }
-            _ => None,
+        self.block_kept(entry, || Keep::Decoded)
+    }
+
+    /// A block that is in memory; `keep` then says how it stays, unless it is decoded there already.
+    pub(super) fn block_kept(&self, entry: &IndexEntry, keep: impl FnOnce() -> Keep) -> Option<Block> {
+        let (block, keep) = match (self.context.cache.rows((self.number, entry.offset))?, keep()) {
+            (Rows::Block(block), _) => (block, Keep::Not),
+            (Rows::Bare(block), keep) => (Block::Columnar(Arc::new(block.bare())), if keep == Keep::Bare { Keep::Not } else { keep }),
+            (Rows::StoredBlock(stored), keep) => (self.stored_block(entry, &stored)?, keep),
+            _ => return None,
+        };
+        // What turned out damaged is read again: the store may have been right.
+        if block.is_damaged() {
+            return None;
+        }
+        self.keep_block(entry, &block, keep);
+        self.context.metrics.cache_hits.add(1);
+        Some(block)
+    }
+
+    fn keep_block(&self, entry: &IndexEntry, block: &Block, keep: Keep) {
+        match (keep, block) {
+            (Keep::Not, _) => {}
+            (Keep::Bare, Block::Columnar(block)) => self.keep_rows(entry.offset, Rows::Bare(Arc::new(block.bare()))),
+            _ => self.keep_rows(entry.offset, Rows::Block(block.clone())),
         }
     }
 
