@@ -87,6 +87,10 @@ impl Pairs {
         }
     }
 
+    pub(super) fn grid_bytes(&self) -> usize {
+        size_of_val(self.grid.as_slice())
+    }
+
     /// Whether it has a place for every pair below these.
     fn make_grid(&mut self, (firsts, seconds): (usize, usize)) -> bool {
         if self.stride < seconds {

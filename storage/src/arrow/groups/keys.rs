@@ -124,7 +124,8 @@ impl Keys {
     /// Bytes in memory, about.
     pub(super) fn bytes(&self) -> usize {
         let ids = self.keys.iter().map(Key::len).chain(self.pairs.iter().map(|pairs| pairs.pairs.len()));
-        ids.sum::<usize>() * ID_BYTES + self.keys.iter().map(|key| key.text_bytes).sum::<usize>()
+        let beside = self.keys.iter().map(|key| key.text_bytes).chain(self.pairs.iter().map(Pairs::grid_bytes));
+        ids.sum::<usize>() * ID_BYTES + beside.sum::<usize>()
     }
 
     /// Bytes of the texts of one group at most.
