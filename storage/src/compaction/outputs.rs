@@ -58,7 +58,8 @@ pub(crate) struct Output {
 /// See the module's page.
 pub(crate) struct Outputs {
     target: Target,
-    open: BTreeMap<SliceKey, Open>,
+    /// Boxed, or a future that may hold one has its kilobytes copied for each row.
+    open: BTreeMap<SliceKey, Box<Open>>,
     done: Vec<Output>,
 }
 
@@ -181,8 +182,8 @@ struct Open {
 }
 
 impl Open {
-    fn new(writer: Writer) -> Self {
-        Self { writer, families: Vec::new(), times: (Micros::MAX, Micros::MIN), timed: true, low: false }
+    fn new(writer: Writer) -> Box<Self> {
+        Box::new(Self { writer, families: Vec::new(), times: (Micros::MAX, Micros::MIN), timed: true, low: false })
     }
 
     async fn add(&mut self, row: &RawRow, time: Option<Micros>) -> Result<()> {
