@@ -1,6 +1,6 @@
 //! Sums, minima and maxima that writers add without reading.
 
-use super::harness::{World, bytes, changes, family, read, write};
+use super::harness::{World, bytes, changes, family, object_log, read, write};
 use crate::Tablet;
 use crate::manifest::ManifestStore;
 use bytes::Bytes;
@@ -61,6 +61,7 @@ async fn a_counter_counts_each_write_once_whatever_happens_between() {
 #[tokio::test]
 async fn many_writers_of_one_cell_do_not_wait_for_each_other_and_nothing_is_lost() {
     let mut world = World::new();
+    world.tune = object_log;
     let (engine, t) = world.start().await;
     let before = engine.metrics().log_groups;
     let all = (0..500).map(|n| add(&t, n));

@@ -1,6 +1,6 @@
 //! Conditional writes and read-modify-writes.
 
-use super::harness::{World, bytes, family, read, set, set_at, values, write};
+use super::harness::{World, bytes, family, object_log, read, set, set_at, values, write};
 use crate::Tablet;
 use bytes::Bytes;
 use common::conditional::{CellTest, CheckAndMutate, Checked, Modified, Modify, ModifyRule, Predicate, ReadModifyWrite, ValueTest};
@@ -241,6 +241,7 @@ async fn predicates_see_versions_times_and_deletes() {
 #[tokio::test]
 async fn a_caller_that_goes_away_leaves_its_write() {
     let mut world = World::new();
+    world.tune = object_log;
     let (_, tablet) = world.start().await;
     let mut gone = Box::pin(tablet.read_modify_write(increment("k", 3), None));
     assert!(futures::poll!(&mut gone).is_pending());

@@ -1,7 +1,7 @@
 //! An engine on a temporary folder, driven by a manual clock.
 
 use crate::procedures::PinBook;
-use crate::{Engine, EngineConfig, Tablet, TabletOpen};
+use crate::{Engine, EngineConfig, LogConfig, ObjectLogSettings, Tablet, TabletOpen};
 use bytes::Bytes;
 use common::ids::{Epoch, FamilyId, Incarnation, Seq, ServerId, TableId, TabletId};
 use common::key::KeyRange;
@@ -38,6 +38,11 @@ pub(super) fn without_cache_at_times(config: &mut EngineConfig) {
     if config.incarnation.0.is_multiple_of(2) {
         config.cache_bytes = 0;
     }
+}
+
+/// The log in the store. Its writer is a task, not a thread: in a test of one thread nothing gets durable until the test waits.
+pub(super) fn object_log(config: &mut EngineConfig) {
+    config.log = LogConfig::Object(ObjectLogSettings { gather: Duration::ZERO, ..ObjectLogSettings::default() });
 }
 
 /// The family `all` of a table.

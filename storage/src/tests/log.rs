@@ -1,7 +1,6 @@
 //! The log under tablets: copies to its end, trims, and takeovers, on disk and in the object store.
 
-use super::harness::{World, bytes, delete_row, set, values, write};
-use crate::{LogConfig, ObjectLogSettings};
+use super::harness::{World, bytes, delete_row, object_log, set, values, write};
 use common::ErrorKind;
 use common::ids::{RunId, Seq};
 use common::row::{Mutation, RowMutation};
@@ -12,10 +11,6 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-fn object_log(config: &mut crate::EngineConfig) {
-    config.log = LogConfig::Object(ObjectLogSettings { gather: Duration::ZERO, ..ObjectLogSettings::default() });
-}
 
 fn small_segments(config: &mut crate::EngineConfig) {
     config.log_segment_bytes = 200;
