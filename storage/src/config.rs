@@ -39,8 +39,8 @@ pub struct EngineConfig {
     pub disk_cache: Option<DiskCacheConfig>,
     /// Bytes at which a log segment on disk is closed and the next begun. More: fewer files, trimmed later.
     pub log_segment_bytes: u64,
-    /// Bytes of log above which the tablets that hold its oldest part back are flushed, or copied to its end if they
-    /// have little in it. More: fewer flushes, longer recovery.
+    /// Bytes of log to stay within. From three quarters of it on, the tablets that hold its oldest part back are flushed, or copied to its
+    /// end if they have little in it, the more at a time the longer it is. More: fewer flushes, longer recovery.
     pub log_bytes: u64,
     /// The same as a number of segments or objects. More: more requests at recovery.
     pub log_segments: usize,

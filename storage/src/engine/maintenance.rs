@@ -5,7 +5,7 @@ use super::{Slot, open_tablets};
 use crate::shared::Shared;
 use crate::sync::lock;
 use common::ids::TabletId;
-use std::collections::HashMap;
+use std::collections::{BinaryHeap, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -14,6 +14,10 @@ const ROUND: Duration = Duration::from_secs(1);
 
 /// Time between two looks for compactions that age alone makes due.
 const COMPACT_EVERY: Duration = Duration::from_secs(10);
+
+/// Above so many quarters of the log's budget, so many tablets move on in it at a time. Hundreds that were written together fall behind
+/// together, and all at once they would keep reads waiting for a second; but a few at a time do not keep up with a slow store.
+const MOVING: [(usize, usize); 5] = [(3, 2), (4, 8), (5, 32), (6, 128), (8, usize::MAX)];
 
 type Tablets = Mutex<HashMap<TabletId, Slot>>;
 
@@ -46,30 +50,39 @@ pub(super) async fn run(shared: Arc<Shared>, tablets: Arc<Tablets>, dead_logs: A
 
 /// Above half of the budget the largest memtables are flushed; unfinished flushes are taken up again.
 fn flush_for_memory(shared: &Shared, tablets: &Tablets) {
-    let mut open = open_tablets(tablets);
+    let open = open_tablets(tablets);
     open.iter().filter(|t| t.has_frozen()).for_each(|t| t.maintain());
-    let mut active: usize = open.iter().map(|t| t.active_bytes()).sum();
-    if active <= shared.memory.limit() / 2 {
-        return;
-    }
-    open.sort_by_key(|t| t.active_bytes());
-    while active > shared.memory.limit() / 2
-        && let Some(largest) = open.pop()
-    {
-        active -= largest.active_bytes().min(active);
-        largest.maintain();
-    }
+    largest_above(&open, |t| t.active_bytes(), shared.memory.limit() / 2).for_each(|t| t.maintain());
 }
 
-/// Above the log's budget the tablets that hold its oldest part back move on in it, until three quarters are left.
+/// The largest ones, without which the others hold at most `limit` bytes. Each is asked once: they are written meanwhile.
+fn largest_above<T>(all: &[T], mut bytes: impl FnMut(&T) -> usize, limit: usize) -> impl Iterator<Item = &T> {
+    let mut sizes: BinaryHeap<_> = all.iter().enumerate().map(|(at, one)| (bytes(one), at)).collect();
+    let mut held: usize = sizes.iter().map(|(size, _)| size).sum();
+    std::iter::from_fn(move || {
+        let (size, at) = sizes.pop().filter(|_| held > limit)?;
+        held -= size;
+        Some(&all[at])
+    })
+}
+
+/// Tablets that need more than three quarters of the log's budget move on in it. One that is done wakes the next round.
 fn move_on_in_log(shared: &Shared, tablets: &Tablets) {
-    let (bytes, segments) = (shared.config.log_bytes, shared.config.log_segments);
+    let (bytes, segments) = (shared.config.log_bytes / 4, shared.config.log_segments.div_ceil(4));
+    let keep_from = |quarters: usize| shared.log.keep_from(bytes.saturating_mul(quarters as u64), segments.saturating_mul(quarters));
     let open = open_tablets(tablets);
-    let needed = open.iter().map(|t| t.log_from()).min().unwrap_or(u64::MAX);
-    if needed < shared.log.keep_from(bytes, segments) {
-        let keep = shared.log.keep_from(bytes / 4 * 3, segments / 4 * 3);
-        open.iter().filter(|t| t.log_from() < keep).for_each(|t| t.move_on());
-    }
+    furthest_behind(open.iter().map(|t| t.log_from()), keep_from).into_iter().for_each(|at| open[at].move_on());
+}
+
+/// Which tablets are to move on now, by their places among `needs`, the first segment that each needs. `keep_from` gives the first one
+/// within so many quarters of the budget.
+fn furthest_behind(needs: impl Iterator<Item = u64>, keep_from: impl Fn(usize) -> u64) -> Vec<usize> {
+    let keep = keep_from(MOVING[0].0);
+    let mut behind: Vec<_> = needs.zip(0..).filter(|(from, _)| *from < keep).collect();
+    behind.sort_unstable();
+    let Some(&(oldest, _)) = behind.first() else { return Vec::new() };
+    let at_once = MOVING.iter().take_while(|(quarters, _)| oldest < keep_from(*quarters)).last().map_or(0, |(_, tablets)| *tablets);
+    behind.into_iter().take(at_once).map(|(_, at)| at).collect()
 }
 
 /// The first segment that some tablet's manifest needs; `None` while that cannot be told.
@@ -86,4 +99,32 @@ pub(super) fn needed_segment(shared: &Shared, tablets: &Tablets) -> Option<u64> 
 
 fn is_opening(tablets: &Tablets) -> bool {
     lock(tablets).values().any(|slot| matches!(slot, Slot::Opening))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_memtables_are_found_while_they_grow_and_are_flushed() {
+        let (sizes, mut asked) = (Vec::from_iter((0..1000).map(|n| n * 37 % 1000)), [0; 1000]);
+        let changing = |size: &usize| {
+            asked[*size] += 1;
+            size * asked[*size] % 1000
+        };
+        let all: usize = sizes.iter().sum();
+        assert_eq!(Vec::from_iter(largest_above(&sizes, changing, all - 2000)), [&999, &998, &997]);
+        assert_eq!(largest_above(&sizes, |size| *size, all).count(), 0);
+    }
+
+    #[test]
+    fn the_longer_the_log_the_more_tablets_move_on_at_a_time() {
+        // A budget of 400 segments; the tablet at 500 is furthest behind, and the last one is up to date.
+        let moving = |newest: u64| {
+            let needs = (0..1000).map(|at| u64::from(at != 500)).chain([newest]);
+            furthest_behind(needs, |quarters| newest.saturating_sub(100 * quarters as u64))
+        };
+        assert_eq!(moving(350), [500, 0]);
+        assert_eq!([300, 450, 550, 900].map(|newest| moving(newest).len()), [0, 8, 32, 1000]);
+    }
 }
