@@ -16,7 +16,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
-use tokio::time::sleep_until;
 
 /// How often the last table is asked for one.
 const LOOK: Duration = Duration::from_millis(5);
@@ -177,7 +176,8 @@ async fn at_rate(server: &Server, load: &Load, request: impl Fn(u64) -> RequestB
     let (begun, cpu, mut sent) = (Instant::now(), server.cpu(), JoinSet::new());
     for n in 0..u64::from(load.rate) * load.seconds {
         let due = begun + Duration::from_secs(n) / load.rate;
-        sleep_until(due.into()).await;
+        // The runtime's timer is a millisecond late in the mean, which would count as the server's. Requests run on other threads.
+        std::thread::sleep(due.saturating_duration_since(Instant::now()));
         let request = request(n);
         sent.spawn(async move {
             let answer = request.send().await?;
