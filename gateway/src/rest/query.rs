@@ -70,7 +70,12 @@ impl RowQuery {
         if let Some(option) = ["from", "to", "prefix", "limit", "page_token", "order"].iter().find(|o| parser.get(o).is_some()) {
             return Err(Error::invalid(format!("'{option}' does not go with the read of one row: use …/rows")));
         }
-        parser.query(rows)
+        let mut query = parser.query(rows)?;
+        // A single key is looked up, and SSTables without it are left out by their filters; a prefix is scanned in all of them.
+        if !rows.table().key.iter().any(|part| part.hidden) {
+            query.spec.ranges.iter_mut().for_each(|range| *range = KeyRange::single(&range.start));
+        }
+        Ok(query)
     }
 
     /// Whether a row passes the conditions that its key range does not answer.
@@ -306,4 +311,22 @@ impl Parser<'_> {
 enum Bounds {
     Key(Allowed),
     Time(TimeFilter),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::ids::TableId;
+    use common::schema::TableKind;
+
+    #[test]
+    fn one_row_is_a_single_key_unless_a_hidden_part_follows() {
+        let spec = serde_json::from_str(r#"{"name": "app.rows", "key": [{"id": "int64"}]}"#).unwrap();
+        let mut table = Table::create(TableId(1), TableKind::Raw, spec).unwrap();
+        let key = table.key_schema().encode(&[Some(Value::Int64(7))]).unwrap();
+        let ranges = |table: &Table| RowQuery::one(&JsonRows::new(table.clone().into()), &[("id".into(), "7".into())]).unwrap().spec.ranges;
+        assert_eq!(ranges(&table), [KeyRange::single(&key)]);
+        table.key.push(KeyPart { name: "tie".into(), hidden: true, ..table.key[0].clone() });
+        assert_eq!(ranges(&table), [KeyRange::prefix(&key)]);
+    }
 }
