@@ -3,9 +3,13 @@
 use crate::document::{Artifact, OutputWindow, Strategy};
 use common::schema::KeyPartSpec;
 use common::{Error, Result};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::LogicalPlan;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
+
+/// Rows of a VALUES list that the text of a plan shows.
+const SHOWN_VALUES: usize = 5;
 
 /// All that counts besides the plan. Descriptions, tests and timing do not.
 #[derive(Serialize)]
@@ -31,8 +35,20 @@ pub(super) fn of(artifact: &Artifact, plan: &LogicalPlan) -> Result<String> {
     let settings =
         serde_json::to_vec(&settings).map_err(|e| Error::internal(format!("settings of '{}' do not encode: {e}", artifact.name)))?;
     let mut hash = Sha256::new();
-    hash.update(plan.display_indent_schema().to_string());
+    hash.update(text(plan)?);
     hash.update([0]);
     hash.update(settings);
     Ok(hex::encode(hash.finalize()))
+}
+
+/// A plan with all that decides its rows.
+pub(super) fn text(plan: &LogicalPlan) -> Result<String> {
+    let mut text = plan.display_indent_schema().to_string();
+    let walked = plan.apply_with_subqueries(|node| {
+        if let LogicalPlan::Values(list) = node {
+            text.extend(list.values.iter().skip(SHOWN_VALUES).flatten().map(|value| format!("\n{value}")));
+        }
+        Ok(TreeNodeRecursion::Continue)
+    });
+    walked.map(|_| text).map_err(|e| Error::internal(format!("a plan cannot be walked: {e}")))
 }

@@ -161,6 +161,16 @@ fn a_merge_publishes_its_key_and_ruled_columns() {
 }
 
 #[test]
+fn every_row_of_a_list_of_values_is_in_the_fingerprint() {
+    let with = |last: i64| {
+        let sql = format!("select n from (values (1), (2), (3), (4), (5), (6), ({last})) as v(n)");
+        let found = compiled(&[("derived/x.yaml", &format!("name: a.x\nkey: {{partition: [n]}}\nsql: {sql}\n"))]);
+        found.artifacts().next().unwrap().fingerprint.clone()
+    };
+    assert_ne!(with(7), with(8));
+}
+
+#[test]
 fn comments_and_layout_do_not_change_the_fingerprint() {
     let plain = daily("select user_id, at::date as day, count(*) as n from raw.events group by 1, 2");
     let same = daily(
