@@ -39,12 +39,38 @@ pub struct Facts<'a> {
     pub pending: &'a BTreeMap<(TableId, TableId), RangeSet>,
     /// Failed windows of derived tables, until they succeed, their inputs or definition change, or somebody resumes them.
     pub failures: &'a BTreeMap<TableId, Vec<Failure>>,
-    /// When each derived table's last run ended.
-    pub last_run: &'a BTreeMap<TableId, Micros>,
+    /// When each derived table's last runs ended.
+    pub last_run: &'a BTreeMap<TableId, LastRun>,
     /// Up to when each derived table with a schedule has computed all that was due.
     pub idle: &'a BTreeMap<TableId, Micros>,
     /// Windows of one run at most; at least 1.
     pub max_windows: usize,
+}
+
+/// Why complete windows run again.
+pub const LATE_DATA: &str = "late data";
+
+/// When the last runs of a table ended. Repairs have a clock of their own: were there one for both, whichever runs more often would
+/// keep the other resting for ever.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastRun {
+    /// The last one for [`LATE_DATA`].
+    pub repair: Micros,
+    /// The last one for any other reason.
+    pub other: Micros,
+}
+
+impl LastRun {
+    /// After a first run, which starts both clocks.
+    #[must_use]
+    pub fn at(ended: Micros) -> Self {
+        Self { repair: ended, other: ended }
+    }
+
+    /// Another one has ended.
+    pub fn note(&mut self, reason: &str, ended: Micros) {
+        *(if reason == LATE_DATA { &mut self.repair } else { &mut self.other }) = ended;
+    }
 }
 
 /// Windows of which the last run failed.

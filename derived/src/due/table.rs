@@ -6,7 +6,7 @@ mod whole;
 
 use super::group::{self, Marks};
 use super::inputs::Inputs;
-use super::{Decision, Facts, Failure, State, Wait, stretch, why_frozen};
+use super::{Decision, Facts, Failure, LATE_DATA, State, Wait, stretch, why_frozen};
 use crate::definition::Need;
 use crate::document::{Artifact, Input, OutputWindow, Strategy};
 use common::catalog::Published;
@@ -265,13 +265,12 @@ impl Deciding<'_> {
 
     /// The end of the interval that keeps such a window from running again.
     fn resting(&self, due: &Marks) -> Option<Micros> {
-        let timing = &self.artifact.timing;
-        let interval = match due.reason {
-            "late data" => timing.repair_interval,
-            "new data" if !due.complete || self.artifact.window.is_none() => timing.min_interval,
-            _ => None,
+        let (timing, last) = (&self.artifact.timing, self.facts.last_run.get(&self.published.table)?);
+        let until = match due.reason {
+            LATE_DATA => last.repair.after(timing.repair_interval?),
+            "new data" if !due.complete || self.artifact.window.is_none() => last.other.after(timing.min_interval?),
+            _ => return None,
         };
-        let until = self.facts.last_run.get(&self.published.table)?.after(interval?);
         (self.facts.now < until).then_some(until)
     }
 }

@@ -18,7 +18,7 @@ struct World {
     earliest: BTreeMap<TableId, Micros>,
     pending: BTreeMap<(TableId, TableId), RangeSet>,
     failures: BTreeMap<TableId, Vec<Failure>>,
-    last_run: BTreeMap<TableId, Micros>,
+    last_run: BTreeMap<TableId, LastRun>,
     idle: BTreeMap<TableId, Micros>,
     max_windows: usize,
 }
@@ -189,12 +189,12 @@ fn eager_windows_run_early_at_most_every_min_interval_and_again_when_complete() 
     assert_eq!(w.runs("a"), RangeSet::empty(), "nothing changed");
     w.change("a", EVENTS_ID, days(3, 4));
     assert_eq!(w.runs("a"), days(3, 4));
-    w.last_run.insert(w.id("a"), w.now.before(Duration::from_secs(60)));
+    w.last_run.insert(w.id("a"), LastRun::at(w.now.before(Duration::from_secs(60))));
     assert_eq!(w.runs("a"), RangeSet::empty());
     assert!(w.decide("a").waits[0].why.contains("rests until 2026-01-03T12:09:00Z"));
     w.pending.clear();
     w.now = at("2026-01-04T01:00:00Z");
-    w.last_run.insert(w.id("a"), w.now);
+    w.last_run.insert(w.id("a"), LastRun::at(w.now));
     let run = w.decide("a").runs.into_iter().find(|r| r.complete).unwrap();
     assert_eq!(run.range, Some((at("2026-01-03"), at("2026-01-04"))));
 }
@@ -239,8 +239,21 @@ fn late_data_repairs_its_window_at_most_every_repair_interval() {
     w.change("a", EVENTS_ID, days(1, 2));
     assert_eq!(w.decide("a").runs[0].reason, "late data");
     assert_eq!(w.runs("a"), days(1, 2));
-    w.last_run.insert(w.id("a"), w.now.before(Duration::from_secs(60)));
+    w.last_run.insert(w.id("a"), LastRun::at(w.now.before(Duration::from_secs(60))));
     assert_eq!(w.runs("a"), RangeSet::empty());
+}
+
+#[test]
+fn runs_for_new_data_put_no_repair_off() {
+    let mut w = world(&[("a", FROM_EVENTS, &format!("{DAILY}\nrepair_interval: 5m"))]);
+    w.publish("a", days(1, 3), days(1, 3));
+    w.change("a", EVENTS_ID, days(1, 2));
+    let mut last = LastRun::at(w.now.before(Duration::from_secs(600)));
+    for (reason, runs) in [("new data", days(1, 2)), (LATE_DATA, RangeSet::empty())] {
+        last.note(reason, w.now);
+        w.last_run.insert(w.id("a"), last);
+        assert_eq!(w.runs("a"), runs, "after {reason}");
+    }
 }
 
 #[test]
@@ -259,7 +272,7 @@ fn a_table_rests_as_long_as_something_due_waits_for_that_alone() {
     w.change("c", EVENTS_ID, RangeSet::all());
     assert!(["a", "b", "c"].iter().all(|name| !w.decide(name).rests), "they can run");
     for name in ["a", "b", "c"] {
-        w.last_run.insert(w.id(name), w.now);
+        w.last_run.insert(w.id(name), LastRun::at(w.now));
         assert!(w.decide(name).rests, "{name}");
     }
     w.fail("a", days(1, 2), 9);
@@ -331,7 +344,7 @@ fn a_stuck_ancestor_is_not_waited_for_and_named() {
         match stuck {
             "failed" => w.fail("a", days(1, 2), 9),
             "paused" => w.pause("a"),
-            _ => drop(w.last_run.insert(w.id("a"), w.now)),
+            _ => drop(w.last_run.insert(w.id("a"), LastRun::at(w.now))),
         }
         assert_eq!(w.runs("a"), RangeSet::empty(), "{stuck}");
         let runs = w.decide("b").runs;
@@ -469,7 +482,7 @@ fn min_interval_bounds_how_often_a_table_without_windows_is_built() {
     let mut w = world(&[("a", FROM_EVENTS, &format!("{WHOLE}\nmin_interval: 1m"))]);
     w.publish("a", RangeSet::all(), RangeSet::all());
     w.change("a", EVENTS_ID, RangeSet::all());
-    w.last_run.insert(w.id("a"), w.now);
+    w.last_run.insert(w.id("a"), LastRun::at(w.now));
     assert!(w.decide("a").runs.is_empty());
     w.now = w.now.after(Duration::from_secs(60));
     assert_eq!(w.decide("a").runs.len(), 1);

@@ -22,7 +22,7 @@ use common::catalog::{Author, Catalog, Definition, RunRecord};
 use common::ids::TableId;
 use common::time::Micros;
 use common::version::RangeSet;
-use derived::due::{Decider, Facts};
+use derived::due::{Decider, Facts, LastRun};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap};
 use std::num::NonZero;
@@ -68,7 +68,7 @@ pub struct Scheduler {
     last: HashMap<String, RunRecord>,
     /// The windows of the run that each table began last.
     begun: HashMap<String, RangeSet>,
-    last_run: BTreeMap<TableId, Micros>,
+    last_run: BTreeMap<TableId, LastRun>,
     schedules: Schedules,
     /// Monotonic: tables that start nothing before.
     resting: HashMap<TableId, Duration>,
@@ -336,14 +336,14 @@ impl Scheduler {
                 return;
             }
         };
-        let (id, computed, clock) = (work.table.id, work.windows(), self.executor.cluster.clock());
+        let (id, computed, clock) = (work.table.id, work.windows(), self.executor.cluster.clock().clone());
         let running = self.running.remove(&work.table.name);
         self.large.remove(&work.table.name);
         self.touched.insert(work.table.name.clone());
         self.cursors.moved(id, clock.monotonic());
         match outcome {
             Outcome::Published(record) => {
-                self.last_run.insert(id, record.ended_at);
+                self.ran(&work, record.ended_at);
                 self.shared.failures(|f| f.succeeded(id, &computed));
                 if let Some((_, running)) = running {
                     self.schedules.done(id, &computed, running.since);
@@ -359,9 +359,13 @@ impl Scheduler {
                 let windows = work.artifact.window.as_ref().map(|w| &w.windows);
                 let failed = FailedRun { table: id, computed, windows, fingerprint: &work.fingerprint, forced };
                 self.shared.failures(|f| f.failed(&failed, &error, clock.now()));
-                self.last_run.insert(id, clock.now());
+                self.ran(&work, clock.now());
             }
         }
+    }
+
+    fn ran(&mut self, work: &Work, ended: Micros) {
+        self.last_run.entry(work.table.id).or_insert(LastRun::at(ended)).note(&work.reason, ended);
     }
 
     /// Tells the master what no run tells it: how far inputs were followed, and that nothing more becomes of a backfill.

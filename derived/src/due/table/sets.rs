@@ -4,6 +4,7 @@ use super::Deciding;
 use super::walked::EARLIER;
 use crate::definition::Late;
 use crate::document::{OutputWindow, Strategy};
+use crate::due::LATE_DATA;
 use crate::due::group::Marks;
 use common::time::Micros;
 use common::version::RangeSet;
@@ -62,7 +63,7 @@ impl Sets {
             () if !published => "new data",
             () if self.dirty.covers(s, e) => {
                 if was_complete {
-                    "late data"
+                    LATE_DATA
                 } else {
                     "new data"
                 }

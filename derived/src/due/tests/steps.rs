@@ -50,7 +50,7 @@ impl World {
             Step::Settle => self.pending.retain(|(table, _), _| *table != id),
             Step::Fail(attempts) => self.fail(name, days(1, 2), *attempts),
             Step::Recover => drop(self.failures.remove(&id)),
-            Step::Rest => drop(self.last_run.insert(id, self.now)),
+            Step::Rest => drop(self.last_run.insert(id, crate::due::LastRun::at(self.now))),
             Step::Pause(true) => self.pause(name),
             Step::Pause(false) => drop(self.catalog.definitions.remove(&format!("g.{name}"))),
         }
