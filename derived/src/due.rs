@@ -87,7 +87,7 @@ pub struct Failure {
 }
 
 /// What to do with one derived table.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
     /// `dataset.name`.
     pub table: String,

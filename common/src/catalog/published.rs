@@ -6,7 +6,7 @@ use crate::version::{RangeSet, VersionMap};
 use serde::{Deserialize, Serialize};
 
 /// Where a derived table stands.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Published {
     /// The derived table.
     pub table: TableId,

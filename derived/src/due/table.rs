@@ -20,7 +20,7 @@ use walked::{Held, Walked};
 
 pub(super) fn decide(facts: &Facts<'_>, artifact: &Artifact, states: &BTreeMap<String, State>) -> Option<(Decision, State)> {
     let id = facts.catalog.table(&artifact.name)?.id;
-    let blank = blank(id);
+    let blank = Published { table: id, ..Published::default() };
     let published = facts.catalog.published(id).unwrap_or(&blank);
     let inputs = Inputs { facts, artifact, states, own: None };
     let inputs = Inputs { own: itself(&inputs, published), ..inputs };
@@ -55,24 +55,6 @@ fn itself(inputs: &Inputs<'_>, published: &Published) -> Option<State> {
     let (start, frozen) = (inputs.start(window), inputs.frozen(&published.windows));
     let before = start.map_or_else(RangeSet::empty, |s| RangeSet::of(Micros::MIN, s));
     Some(State { complete: published.complete.union(&before).union(&frozen), published: true, start, ..State::default() })
-}
-
-fn blank(table: TableId) -> Published {
-    let none = RangeSet::empty;
-    Published {
-        table,
-        version: common::ids::Seq::ZERO,
-        published_at: Micros(0),
-        windows: none(),
-        complete: none(),
-        forced: none(),
-        inputs: Vec::new(),
-        claimed: none(),
-        under_way: Vec::new(),
-        cancelled: Vec::new(),
-        backfill: None,
-        runs: Vec::new(),
-    }
 }
 
 struct Deciding<'a> {

@@ -91,22 +91,7 @@ impl World {
     /// A table has published these windows, of which these are complete.
     fn publish(&mut self, name: &str, windows: RangeSet, complete: RangeSet) -> &mut Published {
         let table = self.id(name);
-        let none = RangeSet::empty;
-        let (forced, claimed) = (none(), none());
-        let published = Published {
-            table,
-            version: Seq(1),
-            published_at: Micros(0),
-            windows,
-            complete,
-            forced,
-            inputs: Vec::new(),
-            claimed,
-            under_way: Vec::new(),
-            cancelled: Vec::new(),
-            backfill: None,
-            runs: Vec::new(),
-        };
+        let published = Published { table, version: Seq(1), windows, complete, ..Published::default() };
         self.catalog.published.insert(table, Arc::new(published));
         self.published(table)
     }

@@ -84,16 +84,10 @@ mod tests {
         let with = |forced| Published {
             table: TableId(1),
             version: Seq(1),
-            published_at: Micros(0),
             windows: RangeSet::of(day(0), day(10)),
-            complete: RangeSet::empty(),
             forced,
-            inputs: Vec::new(),
-            claimed: RangeSet::empty(),
-            under_way: Vec::new(),
-            cancelled: Vec::new(),
             backfill: Some(Backfill { windows: RangeSet::of(day(0), day(10)), hold: false, since: Micros(0) }),
-            runs: Vec::new(),
+            ..Published::default()
         };
         let status = |until: i64| BackfillStatus::of(artifact, &with(RangeSet::of(day(0), day(until))), &Catalog::default(), day(10));
         assert_eq!(status(10).map(|s| (s.windows, s.done)), Some((2, 0)));

@@ -244,20 +244,12 @@ mod tests {
 
     #[test]
     fn runs_tell_what_they_computed_as_long_as_all_are_known() {
-        let (table, none) = (TableId(1), RangeSet::empty);
+        let table = TableId(1);
         let published = Published {
             table,
             version: Seq(4),
-            published_at: Micros(0),
-            windows: none(),
-            complete: none(),
-            forced: none(),
-            inputs: Vec::new(),
-            claimed: none(),
-            under_way: Vec::new(),
-            cancelled: Vec::new(),
-            backfill: None,
             runs: vec![(RunId(12), Seq(2)), (RunId(13), Seq(3)), (RunId(14), Seq(4))],
+            ..Published::default()
         };
         let record = |run: u64| RunRecord { run: RunId(run), windows: day(run as i64), ..RunRecord::default() };
         let catalog = Catalog {

@@ -244,20 +244,7 @@ mod tests {
         failures.inputs_changed(TableId(1), &RangeSet::all(), 3);
         assert_eq!(list(&failures)[0].attempts, 3);
         let none = RangeSet::empty;
-        let published = Published {
-            table: TableId(1),
-            version: common::ids::Seq(1),
-            published_at: Micros(0),
-            windows: none(),
-            complete: none(),
-            forced: RangeSet::all(),
-            inputs: Vec::new(),
-            claimed: none(),
-            under_way: Vec::new(),
-            cancelled: Vec::new(),
-            backfill: None,
-            runs: Vec::new(),
-        };
+        let published = Published { table: TableId(1), version: common::ids::Seq(1), forced: RangeSet::all(), ..Published::default() };
         failures.refresh(&published, "f");
         assert!(list(&failures).is_empty());
     }

@@ -56,38 +56,14 @@ mod tests {
 
     fn published(table: TableId, windows: &[(i64, i64)], forced: &[(i64, i64)]) -> Published {
         let ranges = |of: &[(i64, i64)]| of.iter().map(|&(s, e)| (Micros(s), Micros(e))).collect::<RangeSet>();
-        Published {
-            table,
-            version: Seq(7),
-            published_at: Micros(0),
-            windows: ranges(windows),
-            complete: RangeSet::empty(),
-            forced: ranges(forced),
-            inputs: Vec::new(),
-            claimed: RangeSet::empty(),
-            under_way: Vec::new(),
-            cancelled: Vec::new(),
-            backfill: None,
-            runs: Vec::new(),
-        }
+        Published { table, version: Seq(7), windows: ranges(windows), forced: ranges(forced), ..Published::default() }
     }
 
     /// Whether `app.a` of `next` would take the place of one that serves 0..10.
     fn is_ready(new: Option<Published>, start: Option<i64>) -> bool {
         let published = [Some(published(OLD, &[(0, 10)], &[])), new].into_iter().flatten().map(|p| (p.table, Arc::new(p))).collect();
         let catalog = Catalog { published, ..defining(&[("app.a", OLD), ("app__next.a", NEW)]) };
-        let decision = Decision {
-            table: "app__next.a".into(),
-            due: RangeSet::empty(),
-            blocked: RangeSet::empty(),
-            runs: Vec::new(),
-            waits: Vec::new(),
-            rests: false,
-            start: start.map(Micros),
-            watermark: None,
-            frozen: RangeSet::empty(),
-            read_until: std::collections::BTreeMap::new(),
-        };
+        let decision = Decision { table: "app__next.a".into(), start: start.map(Micros), ..Decision::default() };
         match ready_by(&catalog, |_| Some(&decision)) {
             None => false,
             Some(Command::Promote { environment, expected }) => {

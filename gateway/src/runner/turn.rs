@@ -64,7 +64,6 @@ pub fn alike(decision: &Decision, planned: &PlannedRun, windows: &Windows, room:
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeMap;
 
     const DAY: i64 = 86_400_000_000;
 
@@ -82,18 +81,7 @@ mod tests {
             mixed_with: Vec::new(),
             run_time: None,
         };
-        Decision {
-            table: "a.b".into(),
-            due: RangeSet::empty(),
-            blocked: RangeSet::empty(),
-            runs: runs.iter().map(run).collect(),
-            waits: Vec::new(),
-            rests: false,
-            start: None,
-            watermark: None,
-            frozen: RangeSet::empty(),
-            read_until: BTreeMap::new(),
-        }
+        Decision { table: "a.b".into(), runs: runs.iter().map(run).collect(), ..Decision::default() }
     }
 
     #[test]

@@ -75,7 +75,6 @@ impl Waited {
 mod tests {
     use super::*;
     use derived::due::Wait;
-    use std::collections::BTreeMap;
 
     fn windows(from: i64, to: i64) -> RangeSet {
         RangeSet::of(Micros(from), Micros(to))
@@ -85,14 +84,8 @@ mod tests {
         Decision {
             table: "a.b".into(),
             due,
-            blocked: RangeSet::empty(),
-            runs: Vec::new(),
             waits: waits.iter().map(|(why, windows)| Wait { windows: windows.clone(), why: (*why).into() }).collect(),
-            rests: false,
-            start: None,
-            watermark: None,
-            frozen: RangeSet::empty(),
-            read_until: BTreeMap::new(),
+            ..Decision::default()
         }
     }
 

@@ -6,7 +6,6 @@ use crate::due::group::Marks;
 use crate::due::{Decision, PlannedRun, State, Wait};
 use common::time::Micros;
 use common::version::RangeSet;
-use std::collections::BTreeMap;
 
 impl Deciding<'_> {
     pub(super) fn whole(&self) -> (Decision, State) {
@@ -50,14 +49,10 @@ impl Deciding<'_> {
         let decision = Decision {
             table: self.artifact.name.clone(),
             due: if is_due { RangeSet::all() } else { RangeSet::empty() },
-            blocked: RangeSet::empty(),
             runs,
             waits,
             rests,
-            start: None,
-            watermark: None,
-            frozen: RangeSet::empty(),
-            read_until: BTreeMap::new(),
+            ..Decision::default()
         };
         (decision, state)
     }
