@@ -95,6 +95,8 @@ pub struct Decision {
     pub due: RangeSet,
     /// Windows that would be due too if an input were complete there. Further on it is: in between it has failed, or waits itself.
     pub blocked: RangeSet,
+    /// Of a table with a schedule: windows that ancestors are about to make due, if their runs change anything.
+    pub coming: RangeSet,
     /// What to run, the most urgent first. Runs of one table that are `whole` must not overlap.
     pub runs: Vec<PlannedRun>,
     /// What waits, and for what.

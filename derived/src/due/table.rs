@@ -104,6 +104,7 @@ impl Deciding<'_> {
             table: self.artifact.name.clone(),
             due: walked.due(),
             blocked: walked.blocked,
+            coming: self.coming(&reached),
             runs: group::runs(&window.windows, walked.marks, self.facts.max_windows, whole),
             waits: walked.waits.into_iter().map(|(why, windows)| Wait { windows, why }).collect(),
             rests: !walked.resting.is_empty(),
@@ -180,6 +181,12 @@ impl Deciding<'_> {
             .chain(failures.map(|f| &f.windows));
         let limit = stretch::beside(&window.windows, (s, e), limit, all);
         self.inputs.alike(window, (s, e), limit)
+    }
+
+    /// See [`Decision::coming`].
+    fn coming(&self, reached: &[(&str, RangeSet)]) -> RangeSet {
+        let scheduled = reached.iter().filter(|_| self.artifact.timing.schedule.is_some());
+        scheduled.fold(RangeSet::empty(), |all, (_, windows)| all.union(windows))
     }
 
     /// Until when its schedule keeps due work waiting: once all that was due is computed, up to the next scheduled time.

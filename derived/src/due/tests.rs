@@ -527,6 +527,17 @@ fn a_schedule_limits_when_due_windows_may_start_and_makes_none_due() {
 }
 
 #[test]
+fn a_scheduled_table_knows_what_its_ancestors_are_about_to_make_due() {
+    let mut w = world(&[("a", FROM_EVENTS, DAILY), ("b", FROM_BOTH, &format!("{DAILY}\nschedule: every 1h"))]);
+    for name in ["a", "b"] {
+        w.publish(name, days(1, 3), days(1, 3));
+    }
+    assert!(w.decide("b").coming.is_empty());
+    w.change("a", EVENTS_ID, days(1, 2));
+    assert_eq!((w.decide("b").due, w.decide("b").coming), (RangeSet::empty(), days(1, 2)));
+}
+
+#[test]
 fn a_table_that_uses_now_is_due_at_each_scheduled_time() {
     let mut w = world(&[("a", "select now()::date as day, count(*) as n from raw.events", &format!("{WHOLE}\nschedule: every 1h"))]);
     let run = w.decide("a").runs.remove(0);

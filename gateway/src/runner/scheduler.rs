@@ -22,6 +22,7 @@ use common::catalog::{Author, Catalog, Definition, RunRecord};
 use common::ids::TableId;
 use common::time::Micros;
 use common::version::RangeSet;
+use derived::Artifact;
 use derived::due::{Decider, Facts, LastRun};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap};
@@ -138,14 +139,13 @@ impl Scheduler {
         let touched = tick.touched.as_ref().map(|t| t.union(&ended).cloned().collect::<BTreeSet<_>>());
         let failures = self.refresh_failures(&tick, touched.as_ref().filter(|_| !all));
         let decided = self.decide(&tick, &failures, touched, all);
-        self.note_due(&tick, &decided);
+        if all {
+            self.note_due(&tick);
+        }
         self.seen.promoting = self.only.is_none() && self.follower.promoting() && self.promote(&tick.catalog).await;
         let started = self.start(&tick);
         if all {
             self.decided_all = clock;
-            let scheduled = self.follower.artifacts().iter().filter(|(_, a)| a.timing.schedule.is_some());
-            let scheduled: Vec<_> = scheduled.map(|(name, _)| name.clone()).collect();
-            self.note_due(&tick, &scheduled);
             self.tell_master(&tick).await;
             self.watch_for(&tick, &failures);
         }
@@ -216,13 +216,18 @@ impl Scheduler {
         decided
     }
 
-    /// Notes what is due of those of these tables that have a schedule and no run under way.
-    fn note_due(&mut self, tick: &Tick, names: &[String]) {
-        for name in names.iter().filter(|name| !self.running.contains_key(*name)) {
-            let Some(schedule) = self.follower.artifacts().get(name).and_then(|a| a.timing.schedule.as_ref()) else { continue };
-            let (Some(decision), Some(definition)) = (self.decider.of(name), tick.catalog.definition(name)) else { continue };
-            self.schedules.note(definition.table, schedule, &decision.due, tick.now);
-        }
+    /// Notes what is due of the tables that have a schedule and no run under way. All that time may have changed is decided on: a
+    /// scheduled time has come for their ancestors too.
+    fn note_due(&mut self, tick: &Tick) {
+        let scheduled: Vec<_> = self.follower.artifacts().values().filter(|a| a.timing.schedule.is_some()).cloned().collect();
+        scheduled.iter().for_each(|artifact| self.note_due_of(tick, artifact));
+    }
+
+    fn note_due_of(&mut self, tick: &Tick, artifact: &Artifact) {
+        let name = &artifact.name;
+        let Some(schedule) = artifact.timing.schedule.as_ref().filter(|_| !self.running.contains_key(name)) else { return };
+        let (Some(decision), Some(definition)) = (self.decider.of(name), tick.catalog.definition(name)) else { return };
+        self.schedules.note(definition.table, schedule, &decision.due.union(&decision.coming), tick.now);
     }
 
     /// Lets changed definitions take their place if they have caught up; whether they have.
@@ -304,6 +309,7 @@ impl Scheduler {
     }
 
     fn spawn(&mut self, tick: &Tick, work: Work) {
+        self.note_due_of(tick, &work.artifact);
         let running = Running { windows: work.windows(), reason: work.reason.clone(), since: tick.now };
         let published = tick.catalog.published(work.table.id);
         let forced = published.is_some_and(|p| !p.forced.intersect(&running.windows).is_empty());

@@ -30,16 +30,17 @@ impl Schedules {
         &self.caught_up
     }
 
-    /// Takes in what is due of a table of which nothing runs.
+    /// Takes in what is due, or [about to be](derived::due::Decision::coming), of a table of which nothing runs.
     pub fn note(&mut self, table: TableId, schedule: &Schedule, due: &RangeSet, now: Micros) {
         if due.is_empty() {
             self.behind.remove(&table);
             self.caught_up.insert(table, now);
             return;
         }
-        let known = self.behind.get(&table).is_some_and(|behind| schedule.last(now).is_none_or(|at| at <= behind.since));
-        if !known {
-            self.behind.insert(table, Behind { since: now, left: due.clone() });
+        match self.behind.get(&table).filter(|behind| schedule.last(now).is_none_or(|at| at <= behind.since)) {
+            // What was about to be due may never be, and another runner may have computed some.
+            Some(behind) => self.done(table, &behind.left.subtract(due), now),
+            None => drop(self.behind.insert(table, Behind { since: now, left: due.clone() })),
         }
     }
 
@@ -90,5 +91,15 @@ mod tests {
         schedules.note(TABLE, &hourly, &windows(2, 3), at(121));
         schedules.done(TABLE, &windows(2, 3), at(121));
         assert_eq!(caught_up(&schedules), Some(at(121)));
+    }
+
+    #[test]
+    fn what_was_about_to_be_due_and_never_is_keeps_no_table_behind() {
+        let (hourly, mut schedules) = (Schedule::parse("every 1h", "UTC").unwrap().unwrap(), Schedules::default());
+        schedules.note(TABLE, &hourly, &windows(0, 2), at(61));
+        schedules.done(TABLE, &windows(0, 1), at(62));
+        assert_eq!(schedules.caught_up().get(&TABLE), None);
+        schedules.note(TABLE, &hourly, &windows(5, 6), at(63));
+        assert_eq!(schedules.caught_up().get(&TABLE), Some(&at(61)));
     }
 }

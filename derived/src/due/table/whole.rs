@@ -49,6 +49,7 @@ impl Deciding<'_> {
         let decision = Decision {
             table: self.artifact.name.clone(),
             due: if is_due { RangeSet::all() } else { RangeSet::empty() },
+            coming: self.coming(&reached),
             runs,
             waits,
             rests,
