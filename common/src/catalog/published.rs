@@ -34,6 +34,12 @@ pub struct Published {
     /// Windows that somebody has computed anew, until all are.
     #[serde(default)]
     pub backfill: Option<Backfill>,
+    /// Up to when it had computed all that its schedule let it, as far as a runner has said.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caught_up: Option<Micros>,
+    /// How often it was resumed: each time all runners forget what has failed.
+    #[serde(default)]
+    pub resumed: u64,
     /// Published runs that some tablet has not yet reported as applied, oldest first.
     pub runs: Vec<(RunId, Seq)>,
 }

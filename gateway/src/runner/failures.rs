@@ -20,6 +20,8 @@ struct Known {
     fingerprint: String,
     /// Whether the windows were due by force when they failed: becoming so later is a wish to try again.
     forced: bool,
+    /// See [`FailedRun::resumed`].
+    resumed: u64,
 }
 
 /// Failed windows by table.
@@ -46,6 +48,8 @@ pub struct FailedRun<'a> {
     pub fingerprint: &'a str,
     /// Whether its windows were due by force.
     pub forced: bool,
+    /// How often its table had been resumed.
+    pub resumed: u64,
 }
 
 impl Failures {
@@ -96,7 +100,7 @@ impl Failures {
             // What passes by itself is no reason to give up.
             let attempts = if passes { before } else { before + 1 };
             let failure = Failure { windows: run.computed.clone(), attempts, at, error: error.message.clone() };
-            known.push(Known { failure, fingerprint: run.fingerprint.to_owned(), forced: run.forced });
+            known.push(Known { failure, fingerprint: run.fingerprint.to_owned(), forced: run.forced, resumed: run.resumed });
         });
     }
 
@@ -126,12 +130,12 @@ impl Failures {
         });
     }
 
-    /// Drops failures of other definitions than `fingerprint`, and those whose windows are now due by force.
+    /// Drops failures of other definitions than `fingerprint`, those of a table that was resumed since, and those whose windows are now due by force.
     pub fn refresh(&mut self, published: &Published, fingerprint: &str) {
         self.change(published.table, |known| {
             known.retain(|k| {
                 let wished = !k.forced && !k.failure.windows.intersect(&published.forced).is_empty();
-                k.fingerprint == fingerprint && !wished
+                k.fingerprint == fingerprint && !wished && k.resumed == published.resumed
             });
         });
     }
@@ -173,7 +177,7 @@ mod tests {
     }
 
     fn run(windows: &Windows, computed: RangeSet) -> FailedRun<'_> {
-        FailedRun { table: TableId(1), computed, windows: Some(windows), fingerprint: "f", forced: false }
+        FailedRun { table: TableId(1), computed, windows: Some(windows), fingerprint: "f", forced: false, resumed: 0 }
     }
 
     fn list(failures: &Failures) -> Vec<Failure> {
@@ -243,9 +247,18 @@ mod tests {
         assert_eq!(list(&failures)[0].attempts, 5);
         failures.inputs_changed(TableId(1), &RangeSet::all(), 3);
         assert_eq!(list(&failures)[0].attempts, 3);
-        let none = RangeSet::empty;
         let published = Published { table: TableId(1), version: common::ids::Seq(1), forced: RangeSet::all(), ..Published::default() };
         failures.refresh(&published, "f");
         assert!(list(&failures).is_empty());
+    }
+
+    #[test]
+    fn a_table_that_is_resumed_at_another_gateway_is_tried_again() {
+        let (windows, mut failures) = (Windows::daily_utc(), Failures::default());
+        failures.failed(&run(&windows, days(1, 2)), &Error::invalid("bad"), Micros(0));
+        for (resumed, left) in [(0, 1), (1, 0)] {
+            failures.refresh(&Published { table: TableId(1), resumed, ..Published::default() }, "f");
+            assert_eq!(list(&failures).len(), left);
+        }
     }
 }

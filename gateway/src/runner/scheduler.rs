@@ -20,6 +20,7 @@ use crate::cluster::noted;
 use crate::sql::Sql;
 use common::catalog::{Author, Catalog, Definition, RunRecord};
 use common::ids::TableId;
+use common::rpc::master::Command;
 use common::time::Micros;
 use common::version::RangeSet;
 use derived::Artifact;
@@ -138,6 +139,9 @@ impl Scheduler {
         let ended = std::mem::take(&mut self.touched);
         let touched = tick.touched.as_ref().map(|t| t.union(&ended).cloned().collect::<BTreeSet<_>>());
         let failures = self.refresh_failures(&tick, touched.as_ref().filter(|_| !all));
+        if all || touched.is_none() {
+            tick.catalog.published.values().for_each(|published| self.schedules.hear(published));
+        }
         let decided = self.decide(&tick, &failures, touched, all);
         if all {
             self.note_due(&tick);
@@ -363,7 +367,8 @@ impl Scheduler {
             }
             Outcome::Failed(error) => {
                 let windows = work.artifact.window.as_ref().map(|w| &w.windows);
-                let failed = FailedRun { table: id, computed, windows, fingerprint: &work.fingerprint, forced };
+                let resumed = self.executor.cluster.catalog().published(id).map_or(0, |p| p.resumed);
+                let failed = FailedRun { table: id, computed, windows, fingerprint: &work.fingerprint, forced, resumed };
                 self.shared.failures(|f| f.failed(&failed, &error, clock.now()));
                 self.ran(&work, clock.now());
             }
@@ -374,12 +379,19 @@ impl Scheduler {
         self.last_run.entry(work.table.id).or_insert(LastRun::at(ended)).note(&work.reason, ended);
     }
 
-    /// Tells the master what no run tells it: how far inputs were followed, and that nothing more becomes of a backfill.
+    /// Tells the master what no run tells it: how far inputs and schedules were followed, and that nothing more becomes of a backfill.
     async fn tell_master(&mut self, tick: &Tick) {
         let cluster = &self.executor.cluster;
         let resting = self.decider.decisions().filter(|d| d.runs.is_empty() && !self.running.contains_key(&d.table));
         let mut commands = self.cursors.overdue(&tick.catalog, &self.follower, resting, cluster.clock().monotonic());
         commands.extend(backfill::given_up(&tick.catalog, self.follower.artifacts(), tick.now));
+        let untold = |artifact: &Arc<Artifact>| {
+            let schedule = artifact.timing.schedule.as_ref()?;
+            let published = tick.catalog.published(tick.catalog.definition(&artifact.name)?.table)?;
+            Some((published.table, self.schedules.untold(published, schedule)?))
+        };
+        let tables: Vec<_> = self.follower.artifacts().values().filter_map(untold).collect();
+        commands.extend((!tables.is_empty()).then_some(Command::CatchUp { tables }));
         for command in commands {
             if let Err(e) = cluster.submit(command).await {
                 tracing::debug!(error = %e, "the books of a table were not moved on");

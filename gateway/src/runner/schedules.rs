@@ -3,11 +3,16 @@
 //! Where rows come in all the time something is due all the time. So what was due when a scheduled time let a table begin is kept; once
 //! it is computed, the table has caught up, whatever came meanwhile.
 
+use common::catalog::Published;
 use common::ids::TableId;
 use common::time::Micros;
 use common::version::RangeSet;
 use derived::schedule::Schedule;
 use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+/// Of schedules with shorter periods the masters are not told: a restart begins little too early, and a cluster at rest writes nothing.
+const TOLD_PERIOD: Duration = Duration::from_secs(600);
 
 /// See the module's page.
 #[derive(Debug, Default)]
@@ -28,6 +33,21 @@ impl Schedules {
     #[must_use]
     pub fn caught_up(&self) -> &BTreeMap<TableId, Micros> {
         &self.caught_up
+    }
+
+    /// Takes in how far an earlier runner, or another one, has come with a table.
+    pub fn hear(&mut self, published: &Published) {
+        if let Some(at) = published.caught_up.filter(|at| self.caught_up.get(&published.table) < Some(at)) {
+            self.caught_up.insert(published.table, at);
+        }
+    }
+
+    /// Up to when a table has caught up, if the masters do not know that it has since its last scheduled time.
+    #[must_use]
+    pub fn untold(&self, published: &Published, schedule: &Schedule) -> Option<Micros> {
+        let at = *self.caught_up.get(&published.table)?;
+        let (last, next) = (schedule.last(at)?, schedule.next(at)?);
+        (published.caught_up < Some(last) && last.after(TOLD_PERIOD) <= next).then_some(at)
     }
 
     /// Takes in what is due, or [about to be](derived::due::Decision::coming), of a table of which nothing runs.
@@ -101,5 +121,19 @@ mod tests {
         assert_eq!(schedules.caught_up().get(&TABLE), None);
         schedules.note(TABLE, &hourly, &windows(5, 6), at(63));
         assert_eq!(schedules.caught_up().get(&TABLE), Some(&at(61)));
+    }
+
+    #[test]
+    fn the_next_runner_hears_once_a_period_how_far_a_table_has_come() {
+        let (hourly, mut schedules) = (Schedule::parse("every 1h", "UTC").unwrap().unwrap(), Schedules::default());
+        let mut published = Published { table: TABLE, ..Published::default() };
+        for (minute, untold) in [(10, Some(at(10))), (20, None), (61, Some(at(61)))] {
+            schedules.note(TABLE, &hourly, &RangeSet::empty(), at(minute));
+            assert_eq!(schedules.untold(&published, &hourly), untold);
+            published.caught_up = untold.or(published.caught_up);
+        }
+        let mut next = Schedules::default();
+        next.hear(&published);
+        assert_eq!(next.caught_up(), schedules.caught_up());
     }
 }

@@ -243,7 +243,12 @@ pub(super) fn of_name<'a>(state: &'a mut ClusterState, name: &str) -> Result<&'a
 /// # Errors
 /// `NotFound`.
 pub(super) fn pause(state: &mut ClusterState, name: &str, paused: bool) -> Result<()> {
-    of_name(state, name)?.paused = paused;
+    let definition = of_name(state, name)?;
+    definition.paused = paused;
+    let table = definition.table;
+    if let Some(derived) = state.derived.get_mut(&table).filter(|_| !paused) {
+        derived.resumed += 1;
+    }
     Ok(())
 }
 

@@ -238,6 +238,10 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         Command::MoveCursors { table, fingerprint, inputs } => {
             publishing::move_cursors(state, *table, fingerprint, inputs).map(|()| done())
         }
+        Command::CatchUp { tables } => {
+            publishing::catch_up(state, tables);
+            Ok(done())
+        }
         Command::ClearRunRecords { runs } => {
             runs.iter().for_each(|run| drop(state.outbox.remove(run)));
             Ok(done())

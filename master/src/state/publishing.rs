@@ -50,6 +50,15 @@ pub(super) fn move_cursors(state: &mut ClusterState, table: TableId, fingerprint
     Ok(())
 }
 
+/// Notes up to when tables have computed all that their schedules let them.
+pub(super) fn catch_up(state: &mut ClusterState, tables: &[(TableId, Micros)]) {
+    for (table, at) in tables {
+        if let Some(derived) = state.derived.get_mut(table) {
+            derived.caught_up = derived.caught_up.max(Some(*at));
+        }
+    }
+}
+
 fn derived_mut(state: &mut ClusterState, table: TableId) -> Result<&mut Derived> {
     state.derived.get_mut(&table).ok_or_else(|| Error::internal(format!("derived table {table} has no books")))
 }

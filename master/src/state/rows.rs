@@ -110,6 +110,12 @@ pub struct Derived {
     /// What somebody has had computed anew, until all of it is.
     #[serde(default)]
     pub backfill: Option<Backfill>,
+    /// Up to when it had computed all that its schedule let it, as far as a runner has said.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caught_up: Option<Micros>,
+    /// How often it was resumed.
+    #[serde(default)]
+    pub resumed: u64,
     /// How far it has followed each input, by input.
     pub inputs: Vec<FollowedInput>,
     /// What was published after the base of the oldest live claim.

@@ -112,6 +112,8 @@ fn published(state: &ClusterState, table: TableId, d: &Derived) -> Published {
         under_way: claims.iter().map(under_way).collect(),
         cancelled: d.cancelled.clone(),
         backfill: d.backfill.clone(),
+        caught_up: d.caught_up,
+        resumed: d.resumed,
         runs: d.runs.clone(),
     }
 }

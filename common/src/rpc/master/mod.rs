@@ -136,6 +136,11 @@ pub enum Command {
         /// See [`Publish::inputs`].
         inputs: Vec<InputProgress>,
     },
+    /// Says up to when tables have computed all that their schedules let them, for the runner that comes next.
+    CatchUp {
+        /// Derived tables, each with that time.
+        tables: Vec<(TableId, Micros)>,
+    },
     /// Clears run records that have been written to `system.runs`.
     ClearRunRecords {
         /// Their runs.
