@@ -1,5 +1,6 @@
 //! Windows that no run computes, as an input has dropped rows that they read.
 
+use crate::definition::OnChange;
 use crate::document::{Artifact, Input};
 use crate::explain::retention;
 use common::catalog::Catalog;
@@ -8,7 +9,10 @@ use common::time::Micros;
 use common::version::RangeSet;
 use std::sync::Arc;
 
-/// Windows that read what an input no longer holds, by its GC rule. Only of inputs that a window reads from some time on.
+/// Windows that read what an input no longer holds, by its GC rule.
+///
+/// Where no time says from when on a window reads an input, every window might, and none would ever run. There the published ones are
+/// frozen that begin before the input's oldest row: computed anew, they would lose the rows of their own time.
 #[must_use]
 pub fn frozen(artifact: &Artifact, catalog: &Catalog, now: Micros) -> RangeSet {
     by_input(artifact, catalog, now).fold(RangeSet::empty(), |all, (_, windows)| all.union(&windows))
@@ -34,9 +38,12 @@ fn by_input<'a>(artifact: &'a Artifact, catalog: &'a Catalog, now: Micros) -> im
         let (window, table) = (artifact.window.as_ref()?, catalog.table(&input.name)?);
         let oldest = now.before(table.max_age()?);
         let gone = RangeSet::of(Micros::MIN, input.time.as_ref()?.value(oldest));
-        let windows = input.reach.is_bounded().then(|| input.reach.dirty(&window.windows, &gone))?;
-        let has_end = windows.ranges().last().is_some_and(|r| r.1 != Micros::MAX);
-        has_end.then_some((table, windows))
+        let windows = input.reach.dirty(&window.windows, &gone);
+        if windows.ranges().last().is_none_or(|r| r.1 != Micros::MAX) {
+            return Some((table, windows));
+        }
+        let published = catalog.published(catalog.table(&artifact.name)?.id).filter(|_| input.on_change == OnChange::Exact)?;
+        Some((table, published.windows.intersect(&RangeSet::of(Micros::MIN, window.windows.ceil(oldest)))))
     };
     artifact.inputs.iter().filter_map(of_input)
 }

@@ -512,6 +512,17 @@ fn windows_that_read_what_an_input_no_longer_holds_are_frozen() {
 }
 
 #[test]
+fn published_windows_freeze_too_where_no_time_bounds_what_they_read() {
+    let sql = "select day, lag(n) over (order by day) as n from (select at::date as day, count(*) as n from raw.events group by 1)";
+    let mut w = world(&[("a", sql, DAILY)]);
+    w.now = at("2026-01-08T12:00:00Z");
+    w.publish("a", days(1, 9), days(1, 9));
+    w.keep_events(3 * 86_400);
+    w.change("a", EVENTS_ID, RangeSet::all());
+    assert_eq!((w.decide("a").frozen, w.runs("a")), (days(1, 6), days(6, 8)));
+}
+
+#[test]
 fn a_schedule_limits_when_due_windows_may_start_and_makes_none_due() {
     let mut w = world(&[("a", FROM_EVENTS, &format!("{DAILY}\nschedule: every 1h"))]);
     assert_eq!(w.runs("a"), days(1, 3), "never seen idle: what is due may start");
