@@ -234,7 +234,7 @@ impl Draft {
 
     /// Where the columns of the row key are, if no two rows can share one.
     fn key_positions(&self, columns: &[Column], spec: &TableSpec) -> Option<Vec<usize>> {
-        spec.key.iter().map(|p| columns.iter().position(|c| c.name == p.name)).collect()
+        spec.unsalted_key().map(|p| columns.iter().position(|c| c.name == p.name)).collect()
     }
 
     fn time_bounds(&self, plans: &Plans, time_column: usize, window: &OutputWindow, reads: &[&Known]) -> BTreeMap<String, (Reach, String)> {

@@ -18,6 +18,7 @@ pub(crate) use parse::{memory, schedule};
 
 use crate::fold::Rule;
 use crate::window::WindowSpec;
+use common::schema::Salt;
 use common::value::ValueType;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -225,15 +226,37 @@ pub enum OnChange {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct KeySpec {
-    /// First parts.
+    /// First parts. `salt(column, n)` in front of them spreads rows over n key ranges by a hash of that column.
     #[serde(default)]
     pub partition: Vec<String>,
     /// Parts after those; `day desc` puts the newest first.
     #[serde(default)]
     pub cluster: Vec<String>,
-    /// Columns of which no two rows hold the same.
+    /// Columns of which no two rows hold the same. Those that partition and cluster lack follow them in the row key.
     #[serde(default)]
     pub unique: Vec<String>,
+}
+
+impl KeySpec {
+    /// Its salt, and the words of all other parts. A hashed column that is not named again is the first of them.
+    ///
+    /// # Errors
+    /// A sentence, for a salt that is none or not in front.
+    pub fn parts(&self) -> Result<(Option<Salt>, Vec<String>), String> {
+        let mut words: Vec<_> = self.partition.iter().chain(&self.cluster).cloned().collect();
+        let is_salt = |words: &String| words.starts_with(Salt::OPENING);
+        if words.iter().skip(1).any(is_salt) {
+            return Err("a salt is the first part of partition, and there is one".into());
+        }
+        let Some(first) = words.first().filter(|first| is_salt(first)) else { return Ok((None, words)) };
+        // In a list of one line YAML cuts it at its comma.
+        let pieces = if first.ends_with(')') { 1 } else { words.len().min(2) };
+        let salt = Salt::parse(&words.drain(..pieces).collect::<Vec<_>>().join(", "))?;
+        if !words.iter().any(|part| part.split_whitespace().next() == Some(&salt.column)) {
+            words.insert(0, salt.column.clone());
+        }
+        Ok((Some(salt), words))
+    }
 }
 
 /// Refines an input.

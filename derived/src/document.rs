@@ -251,7 +251,7 @@ impl Artifact {
     /// Where the columns of the row key are in the SQL's result; `None`: a hidden part tells rows apart.
     #[must_use]
     pub fn key_positions(&self) -> Option<Vec<usize>> {
-        self.spec.key.iter().map(|p| self.columns.iter().position(|c| c.name == p.name)).collect()
+        self.spec.unsalted_key().map(|p| self.columns.iter().position(|c| c.name == p.name)).collect()
     }
 
     /// The input of this name.

@@ -4,7 +4,7 @@ use crate::bounds::{Edge, Reach, Span, Step, TimeMap};
 use crate::definition::{Late, Need, OnChange};
 use crate::document::{Artifact, Input, Strategy};
 use crate::window::WindowSpec;
-use common::schema::{Table, TableKind};
+use common::schema::{KeyPartSpec, PartRole, Table, TableKind};
 use std::fmt::Write as _;
 
 /// The explanation, one fact a line.
@@ -71,7 +71,11 @@ fn window(artifact: &Artifact) -> String {
 }
 
 fn key(artifact: &Artifact) -> String {
-    let parts: Vec<_> = artifact.spec.key.iter().map(|p| format!("{}{}", p.name, if p.descending { " desc" } else { "" })).collect();
+    let part = |p: &KeyPartSpec| match &p.role {
+        PartRole::Salt(salt) => salt.to_string(),
+        _ => format!("{}{}", p.name, if p.descending { " desc" } else { "" }),
+    };
+    let parts: Vec<_> = artifact.spec.key.iter().map(part).collect();
     match artifact.unique.as_slice() {
         [] => format!("{} (rows that are alike stay)", parts.join(", ")),
         unique => format!("{}; unique by {}", parts.join(", "), unique.join(", ")),

@@ -13,7 +13,7 @@ use bytes::{Bytes, BytesMut};
 use common::ids::{ColumnId, Epoch, FamilyId, Incarnation, Seq, ServerId, TableId, TabletId};
 use common::key::KeyRange;
 use common::row::{Mutation, ReadSpec, Row as StoredRow, RowMutation};
-use common::schema::{ColumnSpec, KeyPartSpec, StoredQualifier, Table, TableKind, TableSpec};
+use common::schema::{ColumnSpec, KeyPartSpec, PartRole, StoredQualifier, Table, TableKind, TableSpec};
 use common::store::DurableLocal;
 use common::time::SystemClock;
 use common::value::ValueType;
@@ -46,7 +46,14 @@ const TABLET: TabletId = TabletId(1);
 /// # Errors
 /// Never: the spec is a constant.
 pub fn table(sliced: bool) -> Result<Table> {
-    let part = |(name, ty): (&str, ValueType)| KeyPartSpec { name: name.into(), ty, descending: false, nullable: false, hidden: false };
+    let part = |(name, ty): (&str, ValueType)| KeyPartSpec {
+        name: name.into(),
+        ty,
+        descending: false,
+        nullable: false,
+        hidden: false,
+        role: PartRole::Declared,
+    };
     let column = |(name, ty): (&str, ValueType)| ColumnSpec { name: name.into(), ty, family: "data".into(), qualifier: None };
     let mut spec = TableSpec {
         key: [("user_id", ValueType::String), ("at", ValueType::Timestamp), ("event_id", ValueType::Int64)].map(part).into(),

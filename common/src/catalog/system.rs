@@ -1,7 +1,7 @@
 //! Tables that every cluster has, and only Stele writes.
 
 use super::changes::CHANGES_TABLE;
-use crate::schema::{ColumnSpec, DATA_FAMILY, FamilySpec, GcRule, KeyPartSpec, TableSpec};
+use crate::schema::{ColumnSpec, DATA_FAMILY, FamilySpec, GcRule, KeyPartSpec, PartRole, TableSpec};
 use crate::value::ValueType::{self, Float64, Int64, Json, String as Text, Timestamp};
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const RUNS_KEPT_DAYS: u64 = 90;
 const CHANGES_KEPT_DAYS: u64 = 730;
 
 fn part(name: &str, ty: ValueType, descending: bool) -> KeyPartSpec {
-    KeyPartSpec { name: name.into(), ty, descending, nullable: false, hidden: false }
+    KeyPartSpec { name: name.into(), ty, descending, nullable: false, hidden: false, role: PartRole::Declared }
 }
 
 fn column((name, ty): (&str, ValueType)) -> ColumnSpec {

@@ -1,11 +1,13 @@
 //! The row keys of one table.
 
+use super::role::{PartRole, Salt};
 use crate::key::{KeyRange, PartCodec, check_key};
 use crate::time::{Micros, TimeRange};
 use crate::value::Value;
 use crate::{Error, Result};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 
 /// First byte of every visible row key of a derived table.
 pub const DATA_PREFIX: u8 = 0x01;
@@ -21,6 +23,9 @@ pub struct KeyPart {
     pub codec: PartCodec,
     /// See [`super::KeyPartSpec::hidden`].
     pub hidden: bool,
+    /// Why it is there.
+    #[serde(default, skip_serializing_if = "PartRole::is_declared")]
+    pub role: PartRole,
 }
 
 /// Encodes and decodes the row keys of one table.
@@ -132,6 +137,53 @@ impl<'a> KeySchema<'a> {
         self.parts
     }
 
+    /// Its salt, if it has one.
+    #[must_use]
+    pub fn salt(&self) -> Option<&'a Salt> {
+        if let PartRole::Salt(salt) = &self.parts.first()?.role { Some(salt) } else { None }
+    }
+
+    /// The parts behind its salt; all, if it has none.
+    #[must_use]
+    pub fn unsalted(&self) -> &'a [KeyPart] {
+        &self.parts[usize::from(self.salt().is_some())..]
+    }
+
+    /// The buckets of the keys whose [unsalted](Self::unsalted) parts begin with these values: one if the hashed part is among them.
+    fn buckets(&self, salt: &Salt, values: &[Option<Value>]) -> Result<Range<i64>> {
+        let Some((part, value)) = self.unsalted().iter().zip(values).find(|(part, _)| part.name == salt.column) else {
+            return Ok(0..salt.buckets.into());
+        };
+        let mut encoded = Vec::new();
+        part.codec.encode(value.as_ref(), &mut encoded).map_err(|e| e.context(format!("key part '{}'", part.name)))?;
+        let bucket = salt.bucket(&encoded);
+        Ok(bucket..bucket + 1)
+    }
+
+    /// What the keys begin with whose [unsalted](Self::unsalted) parts begin with these values: one prefix, or one for each bucket.
+    ///
+    /// # Errors
+    /// As [`Self::encode_prefix`].
+    pub fn prefixes(&self, values: &[Option<Value>]) -> Result<Vec<Vec<u8>>> {
+        let Some(salt) = self.salt() else { return Ok(vec![self.encode_prefix(values)?]) };
+        self.buckets(salt, values)?.map(|bucket| self.encode_prefix(&[&[Some(Value::Int64(bucket))], values].concat())).collect()
+    }
+
+    /// [`Self::encode`] of the [unsalted](Self::unsalted) parts.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn encode_unsalted(&self, values: &[Option<Value>]) -> Result<Bytes> {
+        let Some(salt) = self.salt() else { return self.encode(values) };
+        self.encode(&[&[Some(Value::Int64(self.buckets(salt, values)?.start))], values].concat())
+    }
+
+    /// How many bytes of a key say in which bucket it lies; 0 without a salt.
+    #[must_use]
+    pub fn bucket_bytes(&self) -> usize {
+        self.salt().map_or(0, |_| usize::from(self.prefixed) + size_of::<i64>())
+    }
+
     /// The range that holds all visible rows.
     #[must_use]
     pub fn data_range(&self) -> KeyRange {
@@ -197,7 +249,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn part(name: &str, ty: ValueType, descending: bool, nullable: bool) -> KeyPart {
-        KeyPart { name: name.into(), codec: PartCodec { ty, descending, nullable }, hidden: false }
+        KeyPart { name: name.into(), codec: PartCodec { ty, descending, nullable }, hidden: false, role: PartRole::Declared }
     }
 
     fn prefix_end_of(prefix: &[u8]) -> Bytes {

@@ -2,6 +2,7 @@
 
 use super::gc::GcRule;
 use super::names::{check_column_name, check_family_name, check_table_name};
+use super::role::{PartRole, Salt};
 use crate::time::parse_duration;
 use crate::value::ValueType;
 use crate::{Error, Result, limits};
@@ -104,6 +105,8 @@ pub struct KeyPartSpec {
     pub nullable: bool,
     /// Not shown in SQL `*` nor JSON, optional in key reads (a derived table's tie-break).
     pub hidden: bool,
+    /// Why it is there.
+    pub role: PartRole,
 }
 
 /// One declared column.
@@ -152,6 +155,11 @@ impl Serialize for KeyPartSpec {
                 words.push_str(word);
             }
         }
+        match &self.role {
+            PartRole::Declared => {}
+            PartRole::Unique => words.push_str(" unique"),
+            PartRole::Salt(salt) => words.push_str(&format!(" {salt}")),
+        }
         BTreeMap::from([(&self.name, words)]).serialize(s)
     }
 }
@@ -165,13 +173,15 @@ impl<'de> Deserialize<'de> for KeyPartSpec {
         };
         let mut words = words.split_whitespace();
         let ty = ValueType::parse(words.next().unwrap_or_default()).map_err(de::Error::custom)?;
-        let mut part = Self { name, ty, descending: false, nullable: false, hidden: false };
+        let mut part = Self { name, ty, descending: false, nullable: false, hidden: false, role: PartRole::Declared };
         for word in words {
             match word {
                 "asc" => part.descending = false,
                 "desc" => part.descending = true,
                 "nullable" => part.nullable = true,
                 "hidden" => part.hidden = true,
+                "unique" => part.role = PartRole::Unique,
+                salt if salt.starts_with(Salt::OPENING) => part.role = PartRole::Salt(Salt::parse(salt).map_err(de::Error::custom)?),
                 other => {
                     return Err(de::Error::custom(format!(
                         "key part '{}': unknown word '{other}': write asc, desc or nullable",
@@ -242,6 +252,11 @@ impl TableSpec {
             Self { description: None, families: families.collect(), ..spec.clone() }
         };
         form(self) == form(other)
+    }
+
+    /// The key parts behind its salt; all, if it has none.
+    pub fn unsalted_key(&self) -> impl Iterator<Item = &KeyPartSpec> {
+        self.key.iter().filter(|part| !matches!(part.role, PartRole::Salt(_)))
     }
 
     /// A spec with a name and nothing else.

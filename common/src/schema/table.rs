@@ -109,6 +109,9 @@ impl Table {
     /// `InvalidArgument` if the spec does not [check](TableSpec::check).
     pub fn create(id: TableId, kind: TableKind, spec: TableSpec) -> Result<Self> {
         spec.check()?;
+        if let Some(part) = spec.key.iter().find(|p| kind != TableKind::Derived && !p.role.is_declared()) {
+            return Err(Error::invalid(format!("table '{}': key part '{}': salt and unique are for derived tables", spec.name, part.name)));
+        }
         let family_id = |i: usize| FamilyId(i as u32 + 1);
         let families: Vec<_> = (spec.family_names().into_iter().enumerate())
             .map(|(i, name)| {
@@ -124,6 +127,7 @@ impl Table {
                 name: p.name.clone(),
                 codec: PartCodec { ty: p.ty, descending: p.descending, nullable: p.nullable },
                 hidden: p.hidden,
+                role: p.role.clone(),
             })
             .collect();
         Ok(Self {

@@ -31,7 +31,7 @@ pub(super) fn driver(plan: &LogicalPlan, reads: &[&Known]) -> Result<String, Fau
 
 /// Refuses a unique key that is only a part of the row key: rows that were appended before are found by their row key alone.
 pub(super) fn check_key(spec: &TableSpec, unique: &[String]) -> Result<(), Fault> {
-    match spec.key.iter().find(|p| !unique.is_empty() && !unique.contains(&p.name)) {
+    match spec.unsalted_key().find(|p| !unique.is_empty() && !unique.contains(&p.name)) {
         None => Ok(()),
         Some(part) => Err((
             "key",

@@ -6,7 +6,7 @@ use crate::document::OutputColumn;
 use crate::fold::{MergeColumn, MergeRules, Part};
 use crate::lineage::ColumnRef;
 use crate::row_test::RowTest;
-use common::schema::{ColumnSpec, DATA_FAMILY, FamilySpec, GcRule, KeyPartSpec, TableSpec, is_json};
+use common::schema::{ColumnSpec, DATA_FAMILY, FamilySpec, GcRule, KeyPartSpec, PartRole, TableSpec, is_json};
 use common::time::parse_duration;
 use common::value::ValueType;
 use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// The hidden key part that keeps rows apart which no declared key tells apart.
 pub const TIE_PART: &str = "_tie";
+/// The hidden key part that holds the bucket of a salt.
+const SALT_PART: &str = "_salt";
 
 /// A refusal: the key of the definition that it is about, and a sentence.
 pub(super) type Fault = (&'static str, String);
@@ -178,39 +180,34 @@ fn merge_rules(definition: &Definition, columns: &[Column]) -> Result<MergeRules
 }
 
 fn key(definition: &Definition, columns: &[Column], merge: Option<&MergeRules>) -> Result<Vec<KeyPartSpec>, Fault> {
-    let written = definition.key.partition.iter().chain(&definition.key.cluster).map(String::as_str);
-    let mut words: Vec<&str> = written.collect();
+    let (salt, mut words) = definition.key.parts().map_err(|e| ("key", format!("key: {e}")))?;
     if let (Some(merge), true) = (merge, words.is_empty()) {
-        words = merge.key.iter().map(String::as_str).collect();
+        words.clone_from(&merge.key);
     }
     if words.is_empty() {
         return Err(("key", "key: name the columns of the row key, as in key: {partition: [user_id], cluster: [day]}".into()));
     }
-    let mut parts = words.into_iter().map(|w| part(definition, w, columns)).collect::<Result<Vec<_>, _>>()?;
-    let unique = match merge {
-        Some(merge) => &merge.key,
-        None => &definition.key.unique,
-    };
-    if let Some(name) = unique.iter().find(|u| !parts.iter().any(|p| p.name == **u)) {
+    let mut parts = Vec::from_iter(salt.map(|salt| hidden(SALT_PART, ValueType::Int64, PartRole::Salt(salt))));
+    for words in &words {
+        parts.push(part(definition, words, columns)?);
+    }
+    let unique = merge.map_or(&definition.key.unique, |merge| &merge.key);
+    for name in unique {
         find("key", "key.unique", name, columns)?;
-        return Err((
-            "key",
-            format!(
-                "key: unique column '{name}' is not in partition or cluster; checking it elsewhere is not built yet: add it to cluster"
-            ),
-        ));
+        if !parts.iter().any(|p| p.name == *name) {
+            parts.push(KeyPartSpec { role: PartRole::Unique, ..part(definition, name, columns)? });
+        }
     }
-    if unique.is_empty() {
-        parts.push(KeyPartSpec { name: TIE_PART.into(), ty: ValueType::Bytes, descending: false, nullable: false, hidden: true });
-    }
+    parts.extend(unique.is_empty().then(|| hidden(TIE_PART, ValueType::Bytes, PartRole::Declared)));
     Ok(parts)
+}
+
+fn hidden(name: &str, ty: ValueType, role: PartRole) -> KeyPartSpec {
+    KeyPartSpec { name: name.into(), ty, descending: false, nullable: false, hidden: true, role }
 }
 
 /// `column`, `column desc` or `column asc`.
 fn part(definition: &Definition, words: &str, columns: &[Column]) -> Result<KeyPartSpec, Fault> {
-    if words.starts_with("salt(") {
-        return Err(("key", format!("key: '{words}': a salt is not built yet: leave it out")));
-    }
     let mut split = words.split_whitespace();
     let (name, order) = (split.next().unwrap_or_default(), split.next());
     let descending = match (order, split.next()) {
@@ -221,7 +218,14 @@ fn part(definition: &Definition, words: &str, columns: &[Column]) -> Result<KeyP
     let column = find("key", "key", name, columns)?;
     // A row without a time fails the run, so the time column is never null.
     let is_time = definition.time_column.as_deref() == Some(name);
-    Ok(KeyPartSpec { name: name.into(), ty: column.ty, descending, nullable: column.nullable && !is_time, hidden: false })
+    Ok(KeyPartSpec {
+        name: name.into(),
+        ty: column.ty,
+        descending,
+        nullable: column.nullable && !is_time,
+        hidden: false,
+        role: PartRole::Declared,
+    })
 }
 
 pub(super) fn tests(definition: &Definition, columns: &[Column]) -> Result<Vec<RowTest>, Fault> {

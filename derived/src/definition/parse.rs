@@ -156,7 +156,9 @@ fn fits_merge(key: &super::KeySpec, merge: &[String]) -> bool {
         names
     };
     let merge = sorted(&mut merge.iter());
-    let (parts, unique) = (sorted(&mut key.partition.iter().chain(&key.cluster)), sorted(&mut key.unique.iter()));
+    // What is wrong with a salt is told where the key is made.
+    let (_, words) = key.parts().unwrap_or_default();
+    let (parts, unique) = (sorted(&mut words.iter()), sorted(&mut key.unique.iter()));
     (parts.is_empty() || parts == merge) && (unique.is_empty() || unique == merge)
 }
 

@@ -5,7 +5,7 @@ use super::source::notes;
 use super::words::{self, ColumnWords};
 use crate::problem::Problem;
 use crate::yaml;
-use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, TableSpec};
+use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, TableSpec};
 use common::time::Micros;
 use common::value::ValueType;
 use schemars::JsonSchema;
@@ -93,7 +93,14 @@ fn default_name(file: &str) -> String {
 
 fn spec(name: String, words: &SeedWords, columns: &[String], key: &[String], types: &[ValueType]) -> TableSpec {
     let ty = |name: &String| columns.iter().position(|c| c == name).map_or(ValueType::String, |at| types[at]);
-    let part = |name: &String| KeyPartSpec { name: name.clone(), ty: ty(name), descending: false, nullable: false, hidden: false };
+    let part = |name: &String| KeyPartSpec {
+        name: name.clone(),
+        ty: ty(name),
+        descending: false,
+        nullable: false,
+        hidden: false,
+        role: PartRole::Declared,
+    };
     let column = |name: &String| ColumnSpec { name: name.clone(), ty: ty(name), family: DATA_FAMILY.into(), qualifier: None };
     TableSpec {
         description: words.description.clone(),

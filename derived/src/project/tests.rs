@@ -142,8 +142,13 @@ fn the_row_key_has_a_tie_break_unless_it_holds_a_unique_key() {
     let tied = with_key("{partition: [user_id], cluster: [day desc]}").unwrap();
     assert_eq!(names(&tied), ["user_id", "day", "_tie"]);
     assert!(tied.spec.key[1].descending && tied.spec.key[2].hidden);
-    assert!(with_key("{partition: [user_id], unique: [event_id]}").unwrap_err().contains("add it to cluster"));
-    assert!(with_key("{partition: [salt(user_id, 8)]}").unwrap_err().contains("not built"));
+    assert_eq!(names(&with_key("{partition: [user_id], unique: [event_id]}").unwrap()), ["user_id", "event_id"]);
+    assert_eq!(names(&with_key("{partition: [salt(user_id, 8)]}").unwrap()), ["_salt", "user_id", "_tie"]);
+    assert_eq!(
+        names(&with_key("{partition: ['salt(day, 2)', user_id], cluster: [day desc]}").unwrap()),
+        ["_salt", "user_id", "day", "_tie"]
+    );
+    assert!(with_key("{partition: [user_id, salt(day, 8)]}").unwrap_err().contains("first part"));
     assert!(with_key("{partition: [nobody]}").unwrap_err().contains("there are user_id, day, event_id"));
 }
 

@@ -60,7 +60,7 @@ impl RowQuery {
     /// As [`Self::parse`], and for a missing key part.
     pub fn one(rows: &JsonRows, params: &[(String, String)]) -> Result<Self> {
         let parser = Parser { table: rows.table(), params };
-        let missing = rows.table().key.iter().find(|p| !p.hidden && parser.get(&p.name).is_none());
+        let missing = rows.table().key.iter().find(|p| !p.hidden && p.role.is_declared() && parser.get(&p.name).is_none());
         if let Some(part) = missing {
             return Err(Error::invalid(format!("key part '{}' is missing: one row needs all of them", part.name)));
         }
@@ -72,7 +72,7 @@ impl RowQuery {
         }
         let mut query = parser.query(rows)?;
         // A single key is looked up, and SSTables without it are left out by their filters; a prefix is scanned in all of them.
-        if !rows.table().key.iter().any(|part| part.hidden) {
+        if rows.table().key_schema().unsalted().iter().all(|part| parser.get(&part.name).is_some()) {
             query.spec.ranges.iter_mut().for_each(|range| *range = KeyRange::single(&range.start));
         }
         Ok(query)
@@ -222,7 +222,7 @@ impl Parser<'_> {
     fn time_behind(&self, next: usize) -> Option<TimeSource> {
         let name = self.table.time_column.as_deref()?;
         match self.table.key_part(name) {
-            Some((at, _)) => (at > next).then_some(TimeSource::Part(at)),
+            Some((at, _)) => self.visible().skip(next + 1).any(|part| part.name == name).then_some(TimeSource::Part(at)),
             None => self.table.column(name).map(|c| TimeSource::Column(c.family, c.stored(), c.ty)),
         }
     }
@@ -242,11 +242,12 @@ impl Parser<'_> {
             return Err(Error::invalid("'prefix' needs a next key part of type string"));
         };
         let value = if part.codec.ty == ValueType::Json { Value::Json(prefix.into()) } else { Value::String(prefix.into()) };
-        let mut key = self.table.key_schema().encode_prefix(&values)?;
-        part.codec.encode(Some(&value), &mut key)?;
-        // Without the two bytes that end a text, this is where all longer ones begin.
-        key.truncate(key.len() - 2);
-        Ok(vec![KeyRange::prefix(&key)])
+        let range = |mut key: Vec<u8>| {
+            part.codec.encode(Some(&value), &mut key)?;
+            // Without the two bytes that end a text, this is where all longer ones begin.
+            Ok(KeyRange::prefix(&key[..key.len() - 2]))
+        };
+        self.table.key_schema().prefixes(&values)?.into_iter().map(range).collect()
     }
 
     /// Ranges of a table without key parts, whose keys are text here.

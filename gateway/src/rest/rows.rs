@@ -4,6 +4,7 @@ use super::page::PageToken;
 use super::problem::{Problem, Refused};
 use super::query::RowQuery;
 use crate::rows::json::JsonRows;
+use crate::rows::merge::{Order, merged};
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
@@ -89,7 +90,7 @@ impl Reading {
             None => app.cluster.snapshot_in(rows.table(), &query.spec.ranges).await?,
             Some(text) => {
                 let token = PageToken::decode(text, rows.table().id, params)?;
-                query.spec.ranges = behind(&query.spec, &token.after);
+                query.spec.ranges = behind(&query.spec, &token.after, rows.table().key_schema().bucket_bytes());
                 token.version
             }
         };
@@ -99,8 +100,14 @@ impl Reading {
     /// The rows that pass; at most `limit` are read where none can be left out.
     fn read(&self, limit: Option<usize>) -> BoxStream<'static, Result<Vec<Row>>> {
         let pushed = limit.filter(|_| !self.query.filters()).map_or(0, |n| n as u64);
-        let spec = ReadSpec { row_limit: pushed, ..self.query.spec.clone() };
-        self.app.cluster.read(self.rows.table(), spec, Some(self.version.clone()))
+        let (table, spec) = (self.rows.table(), &self.query.spec);
+        // Each bucket of a salt is in order by itself.
+        let order = Order { skip: table.key_schema().bucket_bytes(), reverse: spec.reverse };
+        let read = |ranges: &[KeyRange]| {
+            let spec = ReadSpec { ranges: ranges.to_vec(), row_limit: pushed, ..spec.clone() };
+            self.app.cluster.read(table, spec, Some(self.version.clone()))
+        };
+        merged(spec.ranges.chunk_by(|a, b| a.start.get(..order.skip) == b.start.get(..order.skip)).map(read).collect(), order)
     }
 
     async fn page(self, params: &[(String, String)]) -> Result<Response, Refused> {
@@ -169,12 +176,14 @@ fn until_done(
         .map_ok(|(bytes, _)| bytes)
 }
 
-/// What of a read's ranges comes after a key, in its order.
-fn behind(spec: &ReadSpec, key: &Bytes) -> Vec<KeyRange> {
-    let rest = if spec.reverse {
-        KeyRange::new(Bytes::new(), Some(key.clone()))
-    } else {
-        KeyRange { start: KeyRange::single(key).end.unwrap_or_default(), end: None }
+/// What of a read's ranges comes after a key, in its order; the first `skip` bytes of keys do not count.
+fn behind(spec: &ReadSpec, key: &[u8], skip: usize) -> Vec<KeyRange> {
+    let rest = |range: &KeyRange| {
+        let key = [range.start.get(..skip)?, key.get(skip..)?].concat();
+        range.intersect(&match spec.reverse {
+            true => KeyRange::new(Bytes::new(), Some(key.into())),
+            false => KeyRange { start: KeyRange::single(&key).end.unwrap_or_default(), end: None },
+        })
     };
-    spec.ranges.iter().filter_map(|r| r.intersect(&rest)).collect()
+    spec.ranges.iter().filter_map(rest).collect()
 }

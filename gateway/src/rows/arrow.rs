@@ -11,7 +11,7 @@ use bytes::Bytes;
 use common::edit::EditCell;
 use common::ids::{FamilyId, RunId};
 use common::key::{PartCodec, check_key};
-use common::schema::{ROW_MARKER, Table};
+use common::schema::{PartRole, ROW_MARKER, Salt, Table};
 use common::time::{DAY_MICROS, Micros, TimeRange};
 use common::value::{Value, ValueType};
 use common::{Error, Result};
@@ -56,7 +56,7 @@ impl<'a> Encoder<'a> {
     /// An encoder of rows of `table`, no two of which may agree in all of `unique` (nothing is checked if it is empty).
     #[must_use]
     pub fn new(table: &'a Table, window: Option<&'a OutputWindow>, unique: &'a [String]) -> Self {
-        let is_row_key = table.key.iter().all(|part| unique.contains(&part.name));
+        let is_row_key = table.key_schema().unsalted().iter().all(|part| unique.contains(&part.name));
         let unique = if is_row_key { Vec::new() } else { unique.iter().map(String::as_str).collect() };
         let (key, output, equals, seen) = (table.key_schema().prefix(), Output::default(), HashMap::new(), HashMap::new());
         Self { table, window, unique, output, prefix: key.len(), key, cells: Vec::new(), equals, seen, run: None }
@@ -106,7 +106,11 @@ impl<'a> Encoder<'a> {
         columns.pack_cells(self.table, row, &mut self.cells);
         self.key.truncate(self.prefix);
         for (part, column) in self.table.key.iter().zip(&columns.key) {
-            let value = column.as_ref().map_or_else(|| Some(self.tie_break()), |column| column.value(row));
+            let value = match (column, &part.role) {
+                (Some(column), _) => column.value(row),
+                (None, PartRole::Salt(salt)) => Some(columns.bucket(self.table, salt, row)?),
+                (None, _) => Some(self.tie_break()),
+            };
             part.codec.encode(value.as_ref(), &mut self.key).map_err(|e| e.context(format!("key part '{}'", part.name)))?;
         }
         check_key(&self.key)?;
@@ -188,11 +192,10 @@ pub fn describe<S: AsRef<str>>(names: &[S], values: &[Option<Value>]) -> String 
 /// A row key as people read it.
 #[must_use]
 pub fn key_text(table: &Table, key: &[u8]) -> String {
-    let shown: Vec<_> = table.key.iter().filter(|p| !p.hidden).map(|p| p.name.as_str()).collect();
-    match table.key_schema().decode(key) {
-        Ok(values) => describe(&shown, &values),
-        Err(_) => format!("{key:02x?}"),
-    }
+    let Ok(values) = table.key_schema().decode(key) else { return format!("{key:02x?}") };
+    let shown = table.key.iter().zip(values).filter(|(part, _)| !part.hidden);
+    let (names, values): (Vec<_>, Vec<_>) = shown.map(|(part, value)| (part.name.as_str(), value)).unzip();
+    describe(&names, &values)
 }
 
 fn same_unique_key(other: usize, key: &str) -> Error {
@@ -203,7 +206,7 @@ fn same_unique_key(other: usize, key: &str) -> Error {
 
 /// The columns of one batch by their use.
 struct Columns {
-    /// One a key part; `None` for the hidden one.
+    /// One a key part; `None` for hidden ones.
     key: Vec<Option<TypedColumn>>,
     /// The declared columns with family and stored qualifier, sorted by these.
     declared: Vec<((FamilyId, Bytes), TypedColumn)>,
@@ -227,6 +230,13 @@ impl Columns {
             unique_types,
             time: window.map(|w| typed(&w.time_column, time_type(w))).transpose()?,
         })
+    }
+
+    fn bucket(&self, table: &Table, salt: &Salt, row: usize) -> Result<Value> {
+        let (at, part) = table.key_part(&salt.column).ok_or_else(|| Error::internal("a salt of what is no key part"))?;
+        let (value, mut encoded) = (self.key[at].as_ref().and_then(|column| column.value(row)), Vec::new());
+        part.codec.encode(value.as_ref(), &mut encoded).map_err(|e| e.context(format!("key part '{}'", part.name)))?;
+        Ok(Value::Int64(salt.bucket(&encoded)))
     }
 
     /// Puts the cells of a row in the place of what `out` holds.

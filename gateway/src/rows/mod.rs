@@ -5,5 +5,6 @@
 pub mod arrow;
 pub(crate) mod documents;
 pub mod json;
+pub mod merge;
 pub mod ranges;
 pub mod values;

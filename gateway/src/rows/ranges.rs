@@ -22,7 +22,8 @@ pub enum Allowed {
     Between(Bound<Value>, Bound<Value>),
 }
 
-/// The keys whose leading parts are as `allowed` says, part by part; `Between` may only come last.
+/// The keys whose leading parts are as `allowed` says, part by part; `Between` may only come last. A salt is none of these parts: each
+/// range lies within one of its buckets.
 ///
 /// # Errors
 /// `InvalidArgument` for values that are none of their part, for more than [`MOST_RANGES`] combinations, and for
@@ -39,11 +40,12 @@ pub fn key_ranges(keys: KeySchema<'_>, allowed: &[Allowed]) -> Result<Vec<KeyRan
     }
     let mut ranges = Vec::with_capacity(prefixes.len());
     for values in &prefixes {
-        let prefix = keys.encode_prefix(values)?;
-        ranges.extend(match last {
-            None => Some(KeyRange::prefix(&prefix)),
-            Some((lower, upper)) => between(keys, values.len(), &prefix, lower, upper)?,
-        });
+        for prefix in keys.prefixes(values)? {
+            ranges.extend(match last {
+                None => Some(KeyRange::prefix(&prefix)),
+                Some((lower, upper)) => between(keys, values.len(), &prefix, lower, upper)?,
+            });
+        }
     }
     Ok(ranges)
 }
@@ -58,10 +60,10 @@ fn combined(prefixes: &[Vec<Option<Value>>], values: &[Option<Value>]) -> Result
 
 /// The keys that begin with `prefix` and whose part number `at` lies between the bounds; `None` if there are none.
 fn between(keys: KeySchema<'_>, at: usize, prefix: &[u8], lower: &Bound<Value>, upper: &Bound<Value>) -> Result<Option<KeyRange>> {
-    let codec = keys.parts().get(at).map(|p| p.codec).ok_or_else(|| Error::invalid("bounds behind the last key part"))?;
+    let codec = keys.unsalted().get(at).map(|p| p.codec).ok_or_else(|| Error::invalid("bounds behind the last key part"))?;
     let encoded = |value: &Value| {
         let mut out = prefix.to_vec();
-        codec.encode(Some(value), &mut out).map(|()| out).map_err(|e| e.context(format!("key part '{}'", keys.parts()[at].name)))
+        codec.encode(Some(value), &mut out).map(|()| out).map_err(|e| e.context(format!("key part '{}'", keys.unsalted()[at].name)))
     };
     let (first, last) = if codec.descending { (upper, lower) } else { (lower, upper) };
     let mut range = if codec.nullable { non_null(prefix, codec.descending) } else { KeyRange::prefix(prefix) };
@@ -95,12 +97,17 @@ fn non_null(prefix: &[u8], descending: bool) -> KeyRange {
 mod tests {
     use super::*;
     use common::key::PartCodec;
-    use common::schema::KeyPart;
+    use common::schema::{KeyPart, PartRole};
     use common::value::ValueType;
     use proptest::prelude::*;
 
     fn part(descending: bool, nullable: bool) -> KeyPart {
-        KeyPart { name: "p".into(), codec: PartCodec { ty: ValueType::Int64, descending, nullable }, hidden: false }
+        KeyPart {
+            name: "p".into(),
+            codec: PartCodec { ty: ValueType::Int64, descending, nullable },
+            hidden: false,
+            role: PartRole::Declared,
+        }
     }
 
     fn bound() -> impl Strategy<Value = Bound<Value>> {

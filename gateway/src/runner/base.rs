@@ -3,6 +3,7 @@
 use super::merge::qualifier_of;
 use super::records::{self, WindowRecord};
 use crate::cluster::Cluster;
+use crate::rows::merge::{Order, Rows, merged};
 use bytes::Bytes;
 use common::Result;
 use common::ids::Seq;
@@ -14,16 +15,14 @@ use common::version::{RangeSet, VersionMap};
 use derived::document::OutputWindow;
 use derived::fold::Part;
 use futures::TryStreamExt;
-use futures::stream::{self, BoxStream, StreamExt, try_unfold};
-use std::collections::{BTreeSet, VecDeque};
+use futures::stream::{self, StreamExt};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Reads at once of windows that lie scattered.
 const MAX_READS: usize = 8;
 /// Rows of a merge that are read by their keys; of more all rows of the table are read.
 pub const MAX_KEYS: usize = 10_000;
-
-type Rows = BoxStream<'static, Result<Vec<Row>>>;
 
 /// A derived table at one version.
 pub struct Base<'a> {
@@ -41,7 +40,7 @@ impl Base<'_> {
     pub fn rows(&self, windows: Option<(&OutputWindow, &RangeSet)>) -> Rows {
         let all = ReadSpec::range(self.table.key_schema().data_range());
         let Some(times) = windows.and_then(|(window, windows)| self.event_times(window, windows)) else { return self.read(all) };
-        merged(times.into_iter().map(|times| self.read(ReadSpec { event_time: Some(times), ..all.clone() })).collect())
+        merged(times.into_iter().map(|times| self.read(ReadSpec { event_time: Some(times), ..all.clone() })).collect(), Order::default())
     }
 
     /// Whether the key of a row says in which window it lies.
@@ -105,76 +104,5 @@ impl Base<'_> {
     fn event_times(&self, window: &OutputWindow, windows: &RangeSet) -> Option<Vec<TimeRange>> {
         let times = |&(start, end): &(Micros, Micros)| TimeRange { start: window.time_value(start), end: window.time_value(end) };
         self.has_time_in_key(window).then(|| windows.joined(MAX_READS).ranges().iter().map(times).collect())
-    }
-}
-
-/// One of several reads, with what has come of it.
-struct Under {
-    next: VecDeque<Row>,
-    rest: Rows,
-}
-
-impl Under {
-    /// Whether there is a next row.
-    async fn look(&mut self) -> Result<bool> {
-        while self.next.is_empty() {
-            let Some(rows) = self.rest.try_next().await? else { return Ok(false) };
-            self.next = rows.into();
-        }
-        Ok(true)
-    }
-}
-
-/// Rows that are given in key order, all in key order.
-fn merged(mut parts: Vec<Rows>) -> Rows {
-    if parts.len() == 1 {
-        return parts.remove(0);
-    }
-    let parts: Vec<_> = parts.into_iter().map(|rest| Under { next: VecDeque::new(), rest }).collect();
-    try_unfold(parts, |mut parts| async move { Ok(next_of(&mut parts).await?.map(|rows| (rows, parts))) }).boxed()
-}
-
-/// The next rows of all parts: as far as it is known that nothing comes between them.
-async fn next_of(parts: &mut Vec<Under>) -> Result<Option<Vec<Row>>> {
-    let mut at = 0;
-    while let Some(part) = parts.get_mut(at) {
-        if part.look().await? {
-            at += 1;
-        } else {
-            parts.swap_remove(at);
-        }
-    }
-    let Some(known) = parts.iter().filter_map(|part| part.next.back()).map(|row| row.key.clone()).min() else { return Ok(None) };
-    let mut rows = Vec::new();
-    for part in parts {
-        let count = part.next.partition_point(|row| row.key <= known);
-        rows.extend(part.next.drain(..count));
-    }
-    rows.sort_unstable_by(|a, b| a.key.cmp(&b.key));
-    Ok(Some(rows))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use common::Error;
-
-    fn row(key: u8) -> Row {
-        Row { key: Bytes::copy_from_slice(&[key]), cells: Vec::new() }
-    }
-
-    fn read(batches: &[&[u8]]) -> Rows {
-        let batches: Vec<Result<Vec<Row>>> = batches.iter().map(|keys| Ok(keys.iter().copied().map(row).collect())).collect();
-        stream::iter(batches).boxed()
-    }
-
-    #[tokio::test]
-    async fn reads_of_scattered_windows_give_their_rows_in_key_order() {
-        let parts = vec![read(&[&[1, 4, 9], &[12]]), read(&[&[], &[2, 3], &[10, 11]]), read(&[]), read(&[&[0]])];
-        let batches: Vec<Vec<Row>> = merged(parts).try_collect().await.unwrap();
-        assert!(batches.iter().all(|rows| !rows.is_empty()));
-        assert_eq!(batches.concat(), [0, 1, 2, 3, 4, 9, 10, 11, 12].map(row));
-        let broken = stream::iter([Err(Error::unavailable("away"))]).boxed();
-        assert!(merged(vec![read(&[&[1]]), broken]).try_collect::<Vec<_>>().await.is_err());
     }
 }

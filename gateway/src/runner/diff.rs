@@ -275,14 +275,21 @@ mod tests {
     use super::*;
     use common::ids::TableId;
     use common::row::Cell;
-    use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, TableKind, TableSpec};
+    use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, TableKind, TableSpec};
     use common::time::Micros;
     use common::value::{Value as Stored, ValueType};
     use derived::window::Windows;
 
     fn table(id: u64, time: &str) -> Arc<Table> {
         let spec = TableSpec {
-            key: vec![KeyPartSpec { name: "id".into(), ty: ValueType::Int64, descending: false, nullable: false, hidden: false }],
+            key: vec![KeyPartSpec {
+                name: "id".into(),
+                ty: ValueType::Int64,
+                descending: false,
+                nullable: false,
+                hidden: false,
+                role: PartRole::Declared,
+            }],
             columns: vec![ColumnSpec { name: time.into(), ty: ValueType::Timestamp, family: DATA_FAMILY.into(), qualifier: None }],
             ..TableSpec::named("a.x")
         };

@@ -2,7 +2,7 @@ use super::*;
 use common::edit::EditCell;
 use common::ids::TableId;
 use common::row::Cell;
-use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, TableKind, TableSpec};
+use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, TableKind, TableSpec};
 use common::value::{Value, ValueType};
 use derived::window::Windows;
 use proptest::prelude::*;
@@ -16,7 +16,14 @@ fn by_time() -> OutputWindow {
 }
 
 fn table() -> Table {
-    let part = |name: &str| KeyPartSpec { name: name.into(), ty: ValueType::Int64, descending: false, nullable: false, hidden: false };
+    let part = |name: &str| KeyPartSpec {
+        name: name.into(),
+        ty: ValueType::Int64,
+        descending: false,
+        nullable: false,
+        hidden: false,
+        role: PartRole::Declared,
+    };
     let column = |name: &str, ty| ColumnSpec { name: name.into(), ty, family: DATA_FAMILY.into(), qualifier: None };
     let spec = TableSpec {
         key: vec![part("id")],

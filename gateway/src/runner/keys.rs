@@ -111,15 +111,15 @@ pub async fn path(cluster: &Arc<Cluster>, session: &SessionState, work: &Work) -
 impl DirtyKeys {
     /// From batches whose columns are those of the row key.
     fn of(work: &Work, positions: &[usize], batches: &[RecordBatch]) -> Result<Self> {
-        let mut rows = BTreeSet::new();
+        let (keys, mut rows) = (work.table.key_schema(), BTreeSet::new());
         let mut columns: Vec<HashSet<ScalarValue>> = vec![HashSet::new(); positions.len()];
         for batch in batches {
-            let typed = work.table.key.iter().zip(batch.columns()).map(|(part, array)| TypedColumn::cast(array, part.codec.ty, 1));
+            let typed = keys.unsalted().iter().zip(batch.columns()).map(|(part, array)| TypedColumn::cast(array, part.codec.ty, 1));
             let typed = typed.collect::<Result<Vec<_>>>()?;
             for row in 0..batch.num_rows() {
                 let parts: Vec<_> = typed.iter().map(|c| c.value(row)).collect();
                 // A row with null where the key has none is no row of the table; if the SQL gives one, the run fails.
-                if let Ok(key) = work.table.key_schema().encode(&parts) {
+                if let Ok(key) = keys.encode_unsalted(&parts) {
                     rows.insert(key);
                 }
                 for (values, array) in columns.iter_mut().zip(batch.columns()) {
@@ -128,7 +128,7 @@ impl DirtyKeys {
             }
         }
         let unique = |part: &str| work.artifact.unique.iter().any(|u| u == part);
-        let named = work.table.key.iter().zip(positions).zip(columns);
+        let named = keys.unsalted().iter().zip(positions).zip(columns);
         let columns = named.filter(|((part, _), _)| unique(&part.name)).map(|((_, at), values)| (*at, values.into_iter().collect()));
         Ok(Self { columns: columns.collect(), rows })
     }

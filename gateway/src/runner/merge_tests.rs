@@ -1,7 +1,7 @@
 use super::*;
 use common::ids::TableId;
 use common::row::{Cell, Mutation};
-use common::schema::{ColumnSpec, DATA_FAMILY, FamilySpec, KeyPartSpec, TableKind, TableSpec};
+use common::schema::{ColumnSpec, DATA_FAMILY, FamilySpec, KeyPartSpec, PartRole, TableKind, TableSpec};
 use common::value::{Value, ValueType};
 use proptest::prelude::*;
 
@@ -23,7 +23,14 @@ impl FoldParts for Sum<'_> {
 type Model = BTreeMap<u8, BTreeMap<i64, u8>>;
 
 fn table() -> Table {
-    let part = KeyPartSpec { name: "id".into(), ty: ValueType::Int64, descending: false, nullable: false, hidden: false };
+    let part = KeyPartSpec {
+        name: "id".into(),
+        ty: ValueType::Int64,
+        descending: false,
+        nullable: false,
+        hidden: false,
+        role: PartRole::Declared,
+    };
     let column = |name: &str| ColumnSpec { name: name.into(), ty: ValueType::Int64, family: DATA_FAMILY.into(), qualifier: None };
     let spec = TableSpec {
         key: vec![part],

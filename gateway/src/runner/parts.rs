@@ -55,7 +55,7 @@ impl<'a> PartsEncoder<'a> {
     fn push_batch(&mut self, batch: &RecordBatch, piece: TimeRange) -> Result<()> {
         let first = self.count + 1;
         let typed = |name: &str, ty| TypedColumn::of(batch, name, ty, first);
-        let key = self.table.key.iter().map(|p| typed(&p.name, p.codec.ty)).collect::<Result<Vec<_>>>()?;
+        let key = self.table.key_schema().unsalted().iter().map(|p| typed(&p.name, p.codec.ty)).collect::<Result<Vec<_>>>()?;
         let order = self.rules.order_by.as_deref().map(|name| typed(name, self.output_type(name)?)).transpose()?;
         let folded = self.rules.columns.iter().map(|c| typed(&c.name, self.output_type(&c.name)?)).collect::<Result<Vec<_>>>()?;
         let window = self.artifact.window.as_ref();
@@ -63,7 +63,7 @@ impl<'a> PartsEncoder<'a> {
         for row in 0..batch.num_rows() {
             let at_row = |e: Error| e.context(format!("row {}", first + row));
             let parts: Vec<_> = key.iter().map(|c| c.value(row)).collect();
-            let key = self.table.key_schema().encode(&parts).map_err(at_row)?;
+            let key = self.table.key_schema().encode_unsalted(&parts).map_err(at_row)?;
             let at = time.as_ref().map(|(w, column)| time_within(w, Some(column), row, piece).map(|at| w.windows.floor(at)));
             let window = at.transpose().map_err(at_row)?.unwrap_or(Part::WHOLE);
             let values = folded.iter().map(|c| c.value(row)).collect();

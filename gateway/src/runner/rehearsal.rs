@@ -202,7 +202,7 @@ fn typed(name: &str, ty: ValueType, value: &Value) -> Result<Option<String>> {
 /// # Errors
 /// As [`Rehearsal::new`].
 pub(super) fn rows_in_memory(spec: &TableSpec, rows: &[FixtureRow]) -> Result<Arc<dyn TableProvider>> {
-    let table = Table::create(TableId(0), TableKind::Raw, spec.clone())?;
+    let table = Table::create(TableId(0), TableKind::Derived, spec.clone())?;
     let batch = batch(&table, rows).map_err(|e| e.context(format!("table '{}'", table.name)))?;
     Ok(Arc::new(MemTable::try_new(batch.schema(), vec![vec![batch]]).map_err(|e| from_datafusion(&e))?))
 }

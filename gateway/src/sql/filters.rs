@@ -232,7 +232,7 @@ fn passes(value: Option<&Value>, lower: &Bound<Value>, upper: &Bound<Value>) -> 
 fn leading(table: &Table, known: &HashMap<&str, Known>) -> (Vec<Allowed>, Vec<String>) {
     let (mut allowed, mut covered, mut combinations) = (Vec::new(), Vec::new(), 1);
     let raw = table.key.is_empty().then_some(Table::ROW_KEY);
-    for name in table.key.iter().map(|p| p.name.as_str()).chain(raw) {
+    for name in table.key_schema().unsalted().iter().map(|p| p.name.as_str()).chain(raw) {
         let Some(next) = known.get(name).and_then(Known::allowed) else { break };
         if let Allowed::OneOf(values) = &next {
             combinations *= values.len();

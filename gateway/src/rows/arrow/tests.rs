@@ -1,12 +1,19 @@
 use super::*;
 use arrow::array::{ArrayRef, Date32Array, Int32Array, Int64Array, StringArray, TimestampNanosecondArray};
 use common::ids::TableId;
-use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, TableKind, TableSpec};
+use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, TableKind, TableSpec};
 use derived::window::Windows;
 use std::sync::Arc;
 
 fn table(hidden: bool) -> Table {
-    let part = |name: &str, ty, hidden| KeyPartSpec { name: name.into(), ty, descending: false, nullable: false, hidden };
+    let part = |name: &str, ty, hidden| KeyPartSpec {
+        name: name.into(),
+        ty,
+        descending: false,
+        nullable: false,
+        hidden,
+        role: PartRole::Declared,
+    };
     let column = |name: &str, ty| ColumnSpec { name: name.into(), ty, family: DATA_FAMILY.into(), qualifier: None };
     let mut key = vec![part("device", ValueType::String, false)];
     key.extend(hidden.then(|| part("_tie", ValueType::Bytes, true)));

@@ -6,7 +6,7 @@ use common::config::{LogKind, MasterConfig, TabletServerConfig};
 use common::ids::{RunId, Seq};
 use common::row::{Mutation, RowMutation};
 use common::rpc::master::Command;
-use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, Table, TableSpec};
+use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, Table, TableSpec};
 use common::time::{Micros, SystemClock};
 use common::value::{Value, ValueType};
 use datafusion::arrow::util::display::array_value_to_string;
@@ -258,7 +258,14 @@ impl World {
 }
 
 fn events_spec() -> TableSpec {
-    let part = |name: &str, ty, descending| KeyPartSpec { name: name.into(), ty, descending, nullable: false, hidden: false };
+    let part = |name: &str, ty, descending| KeyPartSpec {
+        name: name.into(),
+        ty,
+        descending,
+        nullable: false,
+        hidden: false,
+        role: PartRole::Declared,
+    };
     TableSpec {
         key: vec![part("user", ValueType::String, false), part("at", ValueType::Timestamp, true), part("id", ValueType::Int64, false)],
         columns: vec![ColumnSpec { name: "n".into(), ty: ValueType::Int64, family: DATA_FAMILY.into(), qualifier: None }],
@@ -270,7 +277,14 @@ fn events_spec() -> TableSpec {
 
 fn users() -> TableSpec {
     TableSpec {
-        key: vec![KeyPartSpec { name: "user".into(), ty: ValueType::String, descending: false, nullable: false, hidden: false }],
+        key: vec![KeyPartSpec {
+            name: "user".into(),
+            ty: ValueType::String,
+            descending: false,
+            nullable: false,
+            hidden: false,
+            role: PartRole::Declared,
+        }],
         columns: vec![ColumnSpec { name: "country".into(), ty: ValueType::String, family: DATA_FAMILY.into(), qualifier: None }],
         undeclared: Some("none".into()),
         ..TableSpec::named("raw.users")
