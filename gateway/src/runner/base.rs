@@ -9,7 +9,7 @@ use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::row::{ColumnRange, Columns, ReadSpec, Row};
-use common::schema::{Column, Table};
+use common::schema::Table;
 use common::time::{Micros, TimeRange};
 use common::version::{RangeSet, VersionMap};
 use derived::document::OutputWindow;
@@ -47,13 +47,6 @@ impl Base<'_> {
     #[must_use]
     pub fn has_time_in_key(&self, window: &OutputWindow) -> bool {
         self.table.time_column.as_ref() == Some(&window.time_column) && self.table.key_part(&window.time_column).is_some()
-    }
-
-    /// This column alone of its visible rows, in key order; a row without it may be left out.
-    #[must_use]
-    pub fn column(&self, column: &Column) -> Rows {
-        let columns = Columns::Some(vec![(column.family, Some(column.stored()))]);
-        self.read(ReadSpec { columns, ..ReadSpec::range(self.table.key_schema().data_range()) })
     }
 
     /// Its visible rows of these keys, in key order.

@@ -67,7 +67,7 @@ impl Maker {
         stages.next(record.rows_out, "compare");
         let found = difference(&base, work, computed, path, record.started_at).await?;
         record.rows_changed = found.changed;
-        unique::check(&base, &work.artifact.tests, &found).await?;
+        unique::check(&base, &work.artifact, &found).await?;
         // A first version is given even to an empty table: then it counts as computed.
         let changed = found.changed > 0 || base.version == Seq::ZERO;
         if changed {

@@ -53,3 +53,17 @@ async fn references_is_held_for_changed_rows_and_again_when_the_referenced_table
     }
     assert_eq!(world.rows(rows).await, ["u0", "u1", "u9"]);
 }
+
+const ORDERS: &str = "name: a.orders\nwindow: {every: day}\ntime_column: at\nkey: {partition: [user], cluster: [at], unique: [id]}\nretries: 0\nsql: select \"user\", at, id from raw.events\n";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_unique_key_is_held_against_the_rows_of_other_windows() {
+    let world = World::new().await;
+    world.put(&[("u1".into(), 1, 1, 1), ("u1".into(), 1, 2, 1)]).await;
+    world.apply(&[("derived/orders.yaml", ORDERS)]).await;
+    world.fresh().await;
+    world.put(&[("u2".into(), 30, 2, 1)]).await;
+    let status = world.settled().await;
+    assert!(status.tables[0].failures[0].error.contains("have the same unique key: id = 2"), "{:?}", status.tables[0].failures);
+    assert_eq!(world.rows("select \"user\", id from a.orders").await, ["u1 | 1", "u1 | 2"]);
+}
