@@ -1,13 +1,13 @@
 //! A run's queries, its tests, and its output as rows or parts.
 
-use super::failing::Failing;
 use super::keys::Path;
-use super::merge::{FoldParts, Parts};
+use super::merge::Parts;
 use super::parts::{Fold, PartsEncoder};
 use super::query::{self, Restriction};
 use super::records::holds;
+use super::row_tests;
 use super::work::{PinnedInput, Work};
-use crate::rows::arrow::{Encoder, Output, OutputCell, OutputRow, TypedColumn, instant, time_type};
+use crate::rows::arrow::{Encoder, Output, TypedColumn, instant, time_type};
 use bytes::Bytes;
 use common::ids::RunId;
 use common::time::{Micros, TimeRange};
@@ -17,7 +17,7 @@ use datafusion::arrow::array::BooleanArray;
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::session_state::SessionState;
-use derived::document::{Artifact, Query, Strategy};
+use derived::document::{Query, Strategy};
 use derived::sql::at_run_time;
 use std::collections::{BTreeMap, HashMap};
 
@@ -68,7 +68,7 @@ pub async fn compute(session: &SessionState, work: &Work, run: RunId, path: Opti
         rows_given += batches.iter().map(|b| b.num_rows() as u64).sum::<u64>();
         // What an earlier definition made was held against its tests.
         if !query.windows.is_some_and(|windows| work.artifact.is_earlier(windows)) {
-            test(&work.artifact, &batches)?;
+            row_tests::of_given(&work.artifact, &batches)?;
         }
         let piece = query.windows.map_or(TimeRange::ALL, |(start, end)| TimeRange { start, end });
         sink.push(batches, piece)?;
@@ -144,23 +144,6 @@ fn restrictions(work: &Work, windows: Option<(Micros, Micros)>) -> HashMap<Strin
     work.inputs.iter().filter_map(one).collect()
 }
 
-/// Holds a definition's tests against rows that it gives.
-///
-/// # Errors
-/// `InvalidArgument`, naming the first that fails, for how many rows, and the keys of some.
-pub fn test(artifact: &Artifact, batches: &[RecordBatch]) -> Result<()> {
-    for test in &artifact.tests {
-        let mut failing = Failing::default();
-        for batch in batches {
-            failing.add(artifact, batch, &test.failing(batch)?)?;
-        }
-        if failing.rows > 0 {
-            return Err(Error::invalid(format!("table '{}': test '{test}' does not hold for {failing}", artifact.name)));
-        }
-    }
-    Ok(())
-}
-
 enum Sink<'a> {
     Plain(Encoder<'a>),
     Parts(PartsEncoder<'a>),
@@ -192,11 +175,8 @@ impl<'a> Sink<'a> {
             (Self::Plain(rows), _) => Rows::Plain(rows.finish()?),
             // Without windows a key has one part, which is its row.
             (Self::Parts(parts), Strategy::Merge(rules)) if work.artifact.window.is_none() => {
-                let fold = Fold { table: &work.table, rules };
-                let mut rows = Output::default();
-                for (key, parts) in &parts.finish()? {
-                    rows.push(OutputRow { key, cells: &OutputCell::pack(&fold.fold(parts)?), time: Micros::default() });
-                }
+                let rows = Fold { table: &work.table, rules }.rows(&parts.finish()?)?;
+                row_tests::of_folded(&work.artifact, &work.table, &rows)?;
                 Rows::Plain(rows)
             }
             (Self::Parts(parts), _) => Rows::Parts(parts.finish()?),

@@ -25,6 +25,8 @@ pub struct Difference {
     pub before: Vec<Item>,
     /// Those they hold afterwards.
     pub after: Vec<Item>,
+    /// Of a merge with windows: what readers see of the rows that change.
+    pub folded: Output,
 }
 
 impl Difference {

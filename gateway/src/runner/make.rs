@@ -9,6 +9,7 @@ use super::keys::{self, Path};
 use super::merge::PartsComparison;
 use super::parts::Fold;
 use super::records::{self, WindowRecord};
+use super::row_tests;
 use super::size::LARGE_AT_ONCE;
 use super::stages::Stages;
 use super::unique;
@@ -67,6 +68,7 @@ impl Maker {
         stages.next(record.rows_out, "compare");
         let found = difference(&base, work, computed, path, record.started_at).await?;
         record.rows_changed = found.changed;
+        row_tests::of_folded(&work.artifact, &work.table, &found.folded)?;
         unique::check(&base, &work.artifact, &found).await?;
         // A first version is given even to an empty table: then it counts as computed.
         let changed = found.changed > 0 || base.version == Seq::ZERO;

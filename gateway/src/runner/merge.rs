@@ -6,7 +6,7 @@
 use super::difference::Difference;
 use super::records::{Item, holds};
 use super::stored::{StoredRow, checksum};
-use crate::rows::arrow::OutputCell;
+use crate::rows::arrow::{OutputCell, OutputRow};
 use bytes::Bytes;
 use common::edit::RowEdit;
 use common::ids::FamilyId;
@@ -111,6 +111,7 @@ impl<'a> PartsComparison<'a> {
         let changed = new.iter().filter(|(w, p)| old.get(w) != Some(p)).map(|(w, p)| self.cell(*w, p));
         let gone = old.keys().filter(|w| !new.contains_key(w)).map(|w| self.cell(*w, &Bytes::new()));
         let folded = self.fold.fold(new)?;
+        self.found.folded.push(OutputRow { key, cells: &OutputCell::pack(&folded), time: Micros::default() });
         let same = |list: &[OutputCell], c: &OutputCell| list.binary_search(c).is_ok();
         let sets: Vec<_> = folded.iter().filter(|c| !same(shown, c)).cloned().chain(changed).collect();
         let outdated = shown.iter().filter(|c| !same(&folded, c)).cloned().chain(gone);

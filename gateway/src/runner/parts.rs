@@ -1,7 +1,7 @@
 //! The output of a merge's SQL as parts, and parts as the shown cells of a row.
 
 use super::merge::{FoldParts, Parts};
-use crate::rows::arrow::{OutputCell, TypedColumn, time_type, time_within, type_of};
+use crate::rows::arrow::{Output, OutputCell, OutputRow, TypedColumn, time_type, time_within, type_of};
 use bytes::Bytes;
 use common::schema::{ROW_MARKER, Table};
 use common::time::{Micros, TimeRange};
@@ -86,6 +86,20 @@ pub struct Fold<'a> {
     pub table: &'a Table,
     /// Its rules.
     pub rules: &'a MergeRules,
+}
+
+impl Fold<'_> {
+    /// The rows that readers see of keys with just these parts.
+    ///
+    /// # Errors
+    /// As [`FoldParts::fold`].
+    pub fn rows(&self, parts: &BTreeMap<Bytes, Parts>) -> Result<Output> {
+        let mut rows = Output::default();
+        for (key, parts) in parts {
+            rows.push(OutputRow { key, cells: &OutputCell::pack(&self.fold(parts)?), time: Micros::default() });
+        }
+        Ok(rows)
+    }
 }
 
 impl FoldParts for Fold<'_> {

@@ -2,10 +2,9 @@
 //!
 //! The queries, the restriction of inputs, the tests, the encoding of rows and the fold of merges are those of runs.
 
-use super::compute::test;
-use super::merge::FoldParts;
 use super::parts::{Fold, PartsEncoder};
 use super::query::{self, Restriction};
+use super::row_tests;
 use crate::rows::arrow::{Encoder, OutputCell};
 use crate::rows::json::{JsonRows, Shape};
 use crate::rows::values::{BASE64, from_json, write_json};
@@ -72,7 +71,7 @@ impl Rehearsal {
             let plan = query::plan(&self.session, &query.sql).await?;
             let restricted = if narrowed { restrictions(artifact, query.windows) } else { HashMap::new() };
             let output = query::run(&self.session, query::restrict_inputs(plan, &restricted)?).await?;
-            test(artifact, &output.batches)?;
+            row_tests::of_given(artifact, &output.batches)?;
             let piece = query.windows.map_or(TimeRange::ALL, |(start, end)| TimeRange { start, end });
             output.batches.iter().try_for_each(|batch| sink.push(batch, piece))?;
         }
@@ -130,14 +129,15 @@ impl<'a> Sink<'a> {
 
     /// Keys and cells as readers see them.
     fn finish(self, artifact: &Artifact, table: &Table) -> Result<Vec<(Bytes, Vec<OutputCell>)>> {
-        match self {
-            Self::Plain(rows) => rows.finish()?.rows().map(|row| Ok((row.key.to_vec().into(), OutputCell::unpack(row.cells)?))).collect(),
+        let rows = match self {
+            Self::Plain(rows) => rows.finish()?,
             Self::Parts(parts) => {
                 let Strategy::Merge(rules) = &artifact.strategy else { return Err(Error::internal("parts of no merge")) };
-                let fold = Fold { table, rules };
-                parts.finish()?.into_iter().map(|(key, parts)| Ok((key, fold.fold(&parts)?))).collect()
+                Fold { table, rules }.rows(&parts.finish()?)?
             }
-        }
+        };
+        row_tests::of_folded(artifact, table, &rows)?;
+        rows.rows().map(|row| Ok((row.key.to_vec().into(), OutputCell::unpack(row.cells)?))).collect()
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::rows::arrow::{OutputCell, instant};
 use bytes::Bytes;
+use common::edit::EditCell;
 use common::ids::FamilyId;
 use common::row::{Cell, Row};
 use common::schema::Table;
@@ -50,6 +51,19 @@ impl StoredRow {
         let cell = self.shown.iter().find(|c| c.family == declared.family && c.qualifier == stored);
         cell.map(|c| Value::from_cell(declared.ty, &c.value)).transpose()
     }
+}
+
+/// The value of a key part or column in a row with this key and these packed cells.
+///
+/// # Errors
+/// `Corrupt` if it does not decode.
+pub fn value_in(table: &Table, name: &str, key: &[u8], cells: &[u8]) -> Result<Option<Value>> {
+    if let Some((at, _)) = table.key_part(name) {
+        return Ok(table.key_schema().decode(key)?.swap_remove(at));
+    }
+    let Some(declared) = table.column(name) else { return Ok(None) };
+    let cell = EditCell::unpack(cells).flatten().find(|cell| cell.family == declared.family && cell.qualifier == declared.stored());
+    cell.map(|cell| Value::from_cell(declared.ty, &Bytes::copy_from_slice(cell.value))).transpose()
 }
 
 /// What a window record's checksum adds up: XXH3 of packed cells, seeded with that of their key.

@@ -11,6 +11,7 @@ mod itself;
 mod keys;
 mod life;
 mod meaning;
+mod merges;
 mod notices;
 mod repairs;
 mod scans;

@@ -2,10 +2,11 @@
 
 use super::base::Base;
 use super::difference::Difference;
+use super::stored::value_in;
 use crate::cluster::TabletScan;
 use crate::rows::arrow::{TypedColumn, describe, key_text, type_of};
 use crate::rows::ranges::{Allowed, key_ranges};
-use common::edit::{EditCell, RowEdit};
+use common::edit::RowEdit;
 use common::ids::Seq;
 use common::key::PartCodec;
 use common::predicate::{Predicate, Test};
@@ -64,7 +65,7 @@ impl Rule<'_> {
     fn taken<'a>(&self, table: &Table, changes: &[RowEdit<'a>]) -> Result<Taken<'a>> {
         let mut taken = Taken::new();
         for row in changes.iter().filter(|row| !row.sets.is_empty()) {
-            let values = self.columns.iter().map(|column| value_of(table, column, row)).collect::<Result<Vec<_>>>()?;
+            let values = self.columns.iter().map(|column| value_in(table, column, row.key, row.sets)).collect::<Result<Vec<_>>>()?;
             if self.test.is_some() && values.contains(&None) {
                 continue;
             }
@@ -140,14 +141,4 @@ impl Rule<'_> {
             ),
         })
     }
-}
-
-/// The value that a change gives a column or key part of its row.
-fn value_of(table: &Table, column: &str, row: &RowEdit<'_>) -> Result<Option<Value>> {
-    if let Some((at, _)) = table.key_part(column) {
-        return Ok(table.key_schema().decode(row.key)?.swap_remove(at));
-    }
-    let Some(declared) = table.column(column) else { return Ok(None) };
-    let cell = EditCell::unpack(row.sets).flatten().find(|cell| cell.family == declared.family && cell.qualifier == declared.stored());
-    cell.map(|cell| Value::from_cell(declared.ty, &cell.value.to_vec().into())).transpose()
 }
