@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use decider::Decider;
-pub use frozen::{frozen, why_frozen};
+pub use frozen::{frozen, frozen_until, why_frozen};
 
 /// Everything a decision depends on.
 #[derive(Clone, Copy, Debug)]

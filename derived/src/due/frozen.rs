@@ -18,6 +18,15 @@ pub fn frozen(artifact: &Artifact, catalog: &Catalog, now: Micros) -> RangeSet {
     by_input(artifact, catalog, now).fold(RangeSet::empty(), |all, (_, windows)| all.union(&windows))
 }
 
+/// The time before which all windows that have rows are [`frozen`]; [`Micros::MIN`] if there is none.
+#[must_use]
+pub fn frozen_until(artifact: &Artifact, catalog: &Catalog, now: Micros) -> Micros {
+    let frozen = frozen(artifact, catalog, now);
+    let published = catalog.table(&artifact.name).and_then(|table| catalog.published(table.id));
+    let first = published.and_then(|published| published.windows.ranges().first()).map(|range| range.0);
+    frozen.ranges().first().filter(|range| Some(range.0) <= first).map_or(Micros::MIN, |range| range.1)
+}
+
 /// Why some of `windows` are [`frozen`], for people: each reason names the setting that drops the rows, and comes with its windows.
 #[must_use]
 pub fn why_frozen(artifact: &Artifact, catalog: &Catalog, now: Micros, windows: &RangeSet) -> Vec<(String, RangeSet)> {

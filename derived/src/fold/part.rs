@@ -17,6 +17,22 @@ impl Part {
     /// The window of a merge without windows.
     pub const WHOLE: Micros = Micros(0);
 
+    /// The window of the *base part*, into which the parts of frozen windows are folded.
+    pub const BASE: Micros = Micros::MIN;
+
+    /// The base part that stands for all windows before `until`. That time follows its values, where no rule sees it.
+    #[must_use]
+    pub fn base(mut values: Values, until: Micros) -> Self {
+        values.push(Some(Value::Timestamp(until)));
+        Self(values)
+    }
+
+    /// Of a [base part](Self::base): the windows before this time are in it.
+    #[must_use]
+    pub fn until(&self) -> Option<Micros> {
+        if let Some(Some(Value::Timestamp(until))) = self.0.last() { Some(*until) } else { None }
+    }
+
     /// The qualifier of a window's part: its start, so that byte order is window order.
     #[must_use]
     pub fn qualifier(window_start: Micros) -> Bytes {

@@ -104,7 +104,7 @@ async fn difference(base: &Base<'_>, work: &Work, computed: Computed, path: Opti
             let fold = Fold { table: &work.table, rules };
             // Of one more than are read by themselves, all are.
             let keys = parts.keys().take(MAX_KEYS + 1).cloned().collect();
-            let mut comparison = PartsComparison::new(&work.table, &windows, parts, &fold, at)?;
+            let mut comparison = PartsComparison::new(&work.table, &windows, parts, &fold, at)?.frozen_until(work.frozen_until);
             each(base.rows_with_parts(&windows, keys).await?, |row| comparison.stored(row)).await?;
             comparison.finish()
         }

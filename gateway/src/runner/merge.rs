@@ -1,7 +1,8 @@
 //! The `merge` strategy: one part a key and window, the shown row is the fold of its parts.
 //!
 //! Parts lie in a hidden family of the row itself (see [`Part`]). A run swaps the parts of its windows; a key whose
-//! parts changed is folded again, a key without parts is deleted.
+//! parts changed is folded again, a key without parts is deleted. Whenever a key is written, its parts of frozen windows become one,
+//! so that a row does not grow for ever.
 
 use super::difference::Difference;
 use super::records::{Item, holds};
@@ -29,6 +30,12 @@ pub trait FoldParts: Send + Sync {
     /// # Errors
     /// `Corrupt` for a part that does not decode.
     fn fold(&self, parts: &Parts) -> Result<Vec<OutputCell>>;
+
+    /// The [base part](Part::base) that stands for these, which are all before `until`.
+    ///
+    /// # Errors
+    /// As [`Self::fold`].
+    fn base(&self, parts: &Parts, until: Micros) -> Result<Bytes>;
 }
 
 /// Swaps the parts of some windows in rows that are given in key order.
@@ -38,6 +45,8 @@ pub struct PartsComparison<'a> {
     windows: &'a RangeSet,
     fold: &'a dyn FoldParts,
     timestamp: Micros,
+    /// The windows before it are frozen.
+    frozen_until: Micros,
     output: Peekable<std::collections::btree_map::IntoIter<Bytes, Parts>>,
     found: Difference,
 }
@@ -57,7 +66,13 @@ impl<'a> PartsComparison<'a> {
         let family = table.family(Part::FAMILY).filter(|f| f.hidden).map(|f| f.id);
         let family = family.ok_or_else(|| Error::internal(format!("table '{}' has no family for merge parts", table.name)))?;
         let output = output.into_iter().peekable();
-        Ok(Self { table, family, windows, fold, timestamp, output, found: Difference::default() })
+        Ok(Self { table, family, windows, fold, timestamp, frozen_until: Micros::MIN, output, found: Difference::default() })
+    }
+
+    /// The same where no run computes the windows before this time any more.
+    #[must_use]
+    pub fn frozen_until(self, frozen_until: Micros) -> Self {
+        Self { frozen_until, ..self }
     }
 
     /// Takes the table's next row.
@@ -85,8 +100,12 @@ impl<'a> PartsComparison<'a> {
         Ok(self.found)
     }
 
-    fn compare(&mut self, key: Bytes, old: &Parts, computed: Parts, shown: &[OutputCell]) -> Result<()> {
-        let (before, kept): (Parts, Parts) = old.iter().map(|(w, p)| (*w, p.clone())).partition(|(w, _)| holds(self.windows, *w));
+    fn compare(&mut self, key: Bytes, old: &Parts, mut computed: Parts, shown: &[OutputCell]) -> Result<()> {
+        // An input that is kept for longer thaws windows; those that are in the base part would count twice.
+        let based = old.get(&Part::BASE).map(|base| Part::decode(base)).transpose()?.and_then(|base| base.until()).unwrap_or(Micros::MIN);
+        let computed = computed.split_off(&based);
+        let (before, kept): (Parts, Parts) =
+            old.iter().map(|(w, p)| (*w, p.clone())).partition(|(w, _)| *w != Part::BASE && holds(self.windows, *w));
         let item = |(window, part): (&Micros, &Bytes)| Item {
             time: *window,
             checksum: checksum(&key, &OutputCell::pack(&[self.cell(*window, part)])),
@@ -103,7 +122,18 @@ impl<'a> PartsComparison<'a> {
             self.found.push(RowEdit::delete(&key));
             return Ok(());
         }
+        let parts = self.with_base(parts, self.frozen_until.max(based))?;
         self.rewrite(&key, old, &parts, shown)
+    }
+
+    /// The same parts with one in the place of all before `until`.
+    fn with_base(&self, mut parts: Parts, until: Micros) -> Result<Parts> {
+        if parts.range(..until).nth(1).is_none() {
+            return Ok(parts);
+        }
+        let mut later = parts.split_off(&until);
+        later.insert(Part::BASE, self.fold.base(&parts, until)?);
+        Ok(later)
     }
 
     /// Changes only what differs. Each set cell of a row that is there is deleted first, as an older one may bear a later timestamp.
@@ -111,7 +141,6 @@ impl<'a> PartsComparison<'a> {
         let changed = new.iter().filter(|(w, p)| old.get(w) != Some(p)).map(|(w, p)| self.cell(*w, p));
         let gone = old.keys().filter(|w| !new.contains_key(w)).map(|w| self.cell(*w, &Bytes::new()));
         let folded = self.fold.fold(new)?;
-        self.found.folded.push(OutputRow { key, cells: &OutputCell::pack(&folded), time: Micros::default() });
         let same = |list: &[OutputCell], c: &OutputCell| list.binary_search(c).is_ok();
         let sets: Vec<_> = folded.iter().filter(|c| !same(shown, c)).cloned().chain(changed).collect();
         let outdated = shown.iter().filter(|c| !same(&folded, c)).cloned().chain(gone);
@@ -119,6 +148,7 @@ impl<'a> PartsComparison<'a> {
         let mut deletes: Vec<_> = replaced.chain(outdated).map(|c| OutputCell { value: Bytes::new(), ..c }).collect();
         deletes.sort();
         deletes.dedup();
+        self.found.folded.push(OutputRow { key, cells: &OutputCell::pack(&folded), time: Micros::default() });
         let (deletes, sets) = (&OutputCell::pack(&deletes), &OutputCell::pack(&sets));
         self.found.push(RowEdit { key, clears: false, deletes, sets, timestamp: self.timestamp });
         Ok(())

@@ -9,6 +9,10 @@ use proptest::prelude::*;
 struct Sum<'a>(&'a Table);
 
 impl FoldParts for Sum<'_> {
+    fn base(&self, _: &Parts, _: Micros) -> Result<Bytes> {
+        unreachable!("no window is frozen")
+    }
+
     fn fold(&self, parts: &Parts) -> Result<Vec<OutputCell>> {
         let sum: i64 = parts.values().map(|p| i64::from(p[0])).sum();
         let cell = |name: &str| {

@@ -100,12 +100,20 @@ impl Fold<'_> {
         }
         Ok(rows)
     }
+
+    fn values(&self, parts: &Parts) -> Result<Values> {
+        let parts = parts.values().map(|p| Part::decode(p)).collect::<Result<Vec<_>>>()?;
+        Ok(self.rules.fold(parts).unwrap_or_default())
+    }
 }
 
 impl FoldParts for Fold<'_> {
+    fn base(&self, parts: &Parts, until: Micros) -> Result<Bytes> {
+        Part::base(self.values(parts)?, until).encode()
+    }
+
     fn fold(&self, parts: &Parts) -> Result<Vec<OutputCell>> {
-        let parts = parts.values().map(|p| Part::decode(p)).collect::<Result<Vec<_>>>()?;
-        let values = self.rules.fold(parts).unwrap_or_default();
+        let values = self.values(parts)?;
         let cell = |(name, value): (&String, Option<Value>)| {
             let (column, value) = (self.table.column(name)?, value?);
             Some(OutputCell { family: column.family, qualifier: column.stored(), value: value.to_cell() })

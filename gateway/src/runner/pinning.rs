@@ -10,13 +10,16 @@ use super::work::{PinnedInput, Work};
 use common::catalog::{Catalog, RunRecord};
 use common::ids::{Seq, TableId};
 use common::schema::Table;
+use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
-use derived::due::Decision;
+use derived::due::{Decision, frozen_until};
 use std::collections::HashMap;
 use std::sync::Arc;
 
 /// What a tick knows of all tables.
 pub struct Pinning<'a> {
+    /// Wall clock.
+    pub now: Micros,
     /// Tables and published versions.
     pub catalog: &'a Catalog,
     /// Definitions, and the versions of inputs that were looked at.
@@ -54,6 +57,7 @@ impl Pinning<'_> {
             seen: self.catalog.published(table.id).map(|p| p.version).unwrap_or_default(),
             waited_for: self.waited.of(&decision.table, &ranges.clone().unwrap_or_else(RangeSet::all)),
             first: self.is_first(table.id, ranges.as_ref()),
+            frozen_until: frozen_until(artifact, self.catalog, self.now),
             table,
             ranges,
             whole: planned.whole,

@@ -298,7 +298,7 @@ impl Scheduler {
         while self.tasks.len() < *AT_ONCE
             && let Some(Reverse((_, name))) = waiting.pop()
         {
-            let Some(work) = self.work(&tick.catalog, &name) else { continue };
+            let Some(work) = self.work(tick, &name) else { continue };
             if self.resting.get(&work.table.id).is_some_and(|until| now < *until) {
                 continue;
             }
@@ -330,8 +330,10 @@ impl Scheduler {
     }
 
     /// A table's next run with everything fixed; `None` if an input was not looked at yet, or no more large runs may begin.
-    fn work(&self, catalog: &Catalog, name: &str) -> Option<Work> {
-        let pinning = Pinning { catalog, follower: &self.follower, shared: &self.shared, last: &self.last, waited: &self.waited };
+    fn work(&self, tick: &Tick, name: &str) -> Option<Work> {
+        let Tick { now, catalog, .. } = tick;
+        let pinning =
+            Pinning { now: *now, catalog, follower: &self.follower, shared: &self.shared, last: &self.last, waited: &self.waited };
         pinning.work(self.decider.of(name)?, self.begun.get(name), self.large.len() < LARGE_AT_ONCE)
     }
 

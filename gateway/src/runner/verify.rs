@@ -20,6 +20,7 @@ use common::time::Micros;
 use common::version::RangeSet;
 use common::{Error, ErrorKind, Result};
 use derived::document::{Artifact, OutputWindow, Strategy};
+use derived::due::frozen_until;
 use derived::fold::Part;
 use futures::TryStreamExt;
 use serde::Serialize;
@@ -69,7 +70,10 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: boo
             found.rows = sums.rows;
             // Of what has begun to go by its age, not all that was published is there.
             let kept_from = artifact.window.as_ref().and_then(|w| w.kept_from(cluster.clock().now()));
-            let altered = sums.altered(kept_from.unwrap_or(Micros::MIN));
+            // Nor are the parts of frozen windows, once they are folded.
+            let folded =
+                matches!(artifact.strategy, Strategy::Merge(_)).then(|| frozen_until(&artifact, &cluster.catalog(), cluster.clock().now()));
+            let altered = sums.altered(kept_from.max(folded).unwrap_or(Micros::MIN));
             if !altered.is_empty() {
                 (found.state, found.windows) = ("altered", windows_json(&altered));
                 found.error = Some("rows do not add up to what runs have published".into());
@@ -150,7 +154,7 @@ impl Sums {
             self.take(time, checksum(&stored.key, &OutputCell::pack(&stored.shown)));
             return Ok(());
         };
-        for part in stored.hidden.iter().filter(|c| c.family == family) {
+        for part in stored.hidden.iter().filter(|c| c.family == family && c.qualifier != super::merge::qualifier_of(Part::BASE)) {
             self.take(super::merge::window_of(&part.qualifier)?, checksum(&stored.key, &OutputCell::pack(std::slice::from_ref(part))));
         }
         Ok(())

@@ -23,6 +23,8 @@ pub struct Work {
     pub ranges: Option<RangeSet>,
     /// No run has computed any of its windows before, so the table has no rows in them.
     pub first: bool,
+    /// No run computes the windows before this time any more: an input has dropped what they read.
+    pub frozen_until: Micros,
     /// It may write any row: it must claim the whole table.
     pub whole: bool,
     /// All inputs are complete and settled for these windows.

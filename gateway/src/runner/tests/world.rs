@@ -191,6 +191,14 @@ impl World {
         batches.iter().flat_map(|b| (0..b.num_rows()).map(|row| one(b, row)).collect::<Vec<_>>()).collect()
     }
 
+    /// Gives events a max age, by which those before this time are gone by now.
+    pub(super) async fn keep_events_from(&self, micros: i64) {
+        let seconds = self.cluster.clock().now().0.abs_diff(micros) / 1_000_000;
+        let family = common::schema::FamilySpec { gc: Some(common::schema::GcRule::MaxAgeSeconds(seconds)), hidden: false };
+        let spec = TableSpec { families: [(DATA_FAMILY.to_owned(), family)].into(), ..events_spec() };
+        self.cluster.submit(Command::ChangeTable { spec }).await.unwrap();
+    }
+
     /// Events are complete up to this hour.
     pub(super) async fn complete_until(&self, hour: i64) {
         let at = Micros(BEGIN + hour * HOUR);

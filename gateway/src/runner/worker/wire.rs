@@ -137,6 +137,7 @@ mod tests {
             seen: Seq::ZERO,
             ranges: None,
             first: false,
+            frozen_until: common::time::Micros::MIN,
             whole: false,
             complete: true,
             reason: String::new(),
