@@ -1,6 +1,7 @@
 //! Which event times of an input changed between two of its versions.
 
 use super::query::columns_read;
+use super::sieve::Sieve;
 use crate::cluster::Cluster;
 use crate::rows::arrow::TypedColumn;
 use common::catalog::Catalog;
@@ -69,12 +70,25 @@ impl Changed {
 /// # Errors
 /// `Unavailable` and the like.
 pub async fn changed(cluster: &Arc<Cluster>, followed: &Followed<'_>, from: &VersionMap, to: &VersionMap) -> Result<Changed> {
+    sifted(cluster, followed, None, (from, to)).await
+}
+
+/// The same of the rows that pass a sieve.
+///
+/// # Errors
+/// As [`changed`].
+pub async fn sifted(
+    cluster: &Arc<Cluster>,
+    followed: &Followed<'_>,
+    sieve: Option<&Sieve>,
+    (from, to): (&VersionMap, &VersionMap),
+) -> Result<Changed> {
     let mut batches = cluster.changes(followed.table, followed.columns.to_vec(), from, to);
     let mut times = Times::default();
     // Once nothing is known of some rows, nothing more can be learnt.
     while !times.unknown {
         match batches.try_next().await {
-            Ok(Some(batch)) => times.add(followed.input, &batch)?,
+            Ok(Some(batch)) => times.add(followed.input, &sieve.into_iter().fold(batch, |batch, sieve| sieve.sift(batch)))?,
             Ok(None) => break,
             Err(e) if e.kind == ErrorKind::ChangesLost => {
                 tracing::warn!(input = %followed.table.name, error = %e, "changes are lost: all that they can reach is due");

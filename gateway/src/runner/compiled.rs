@@ -2,6 +2,7 @@
 
 use super::changes::columns_of;
 use super::query;
+use super::sieve::Sieve;
 use crate::sql::Sql;
 use common::Result;
 use common::catalog::{Catalog, Definition};
@@ -13,6 +14,7 @@ use derived::document::{Artifact, Input};
 use derived::sql::at_run_time;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use tokio::sync::OnceCell;
 
 /// A compiled definition with what following its inputs takes.
 pub struct Compiled {
@@ -26,6 +28,8 @@ pub struct Compiled {
     pub artifact: Arc<Artifact>,
     /// The columns of each input whose changes count.
     columns: HashMap<String, Vec<String>>,
+    /// Made when they are first asked for: it takes as long as a small run.
+    sieves: OnceCell<HashMap<String, Sieve>>,
 }
 
 impl Compiled {
@@ -33,6 +37,12 @@ impl Compiled {
     #[must_use]
     pub fn columns(&self, input: &str) -> &[String] {
         self.columns.get(input).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// Which rows of an input count; `None`: all.
+    pub async fn sieve(&self, sql: &Sql, input: &str) -> Option<&Sieve> {
+        // What cannot be planned fails in its runs.
+        self.sieves.get_or_init(|| async { Sieve::all(sql, &self.artifact).await.unwrap_or_default() }).await.get(input)
     }
 
     /// Whether the earliest row of its inputs says where it begins.
@@ -51,7 +61,7 @@ impl Compiled {
             None => columns_planned(sql, &artifact).await?,
         };
         let (fingerprint, applied_at) = (definition.fingerprint.clone(), definition.applied_at);
-        Ok(Self { fingerprint, applied_at, found, artifact: Arc::new(artifact), columns })
+        Ok(Self { fingerprint, applied_at, found, artifact: Arc::new(artifact), columns, sieves: OnceCell::new() })
     }
 
     fn is_of(&self, definition: &Definition, catalog: &Catalog) -> bool {

@@ -4,7 +4,7 @@
 //! watermark seen is covered by the snapshot taken after it, and what is pending is what lies between the
 //! published cursor and the pin: exactly that of all windows that were ever computed.
 
-use super::changes::{Changed, Followed, SharedScans, computed_since};
+use super::changes::{Changed, Followed, SharedScans, computed_since, sifted};
 use super::compiled::{Compiled, Definitions};
 use super::leads::Leads;
 use super::looks::Looks;
@@ -343,12 +343,31 @@ impl Follower {
             self.looks.lower_earliest(table.id, changed.earliest);
             scanned.leads = leading;
             if !leading {
+                let changed = self.sift(follows, &followed, changed, (&scanned.scan.to, &to)).await?;
                 scanned.new = due::pending(&compiled.artifact, input, &changed.times, read_until, &cursor.dirty);
                 scanned.scan.windows = scanned.scan.windows.union(&scanned.new);
             }
         }
         scanned.scan.to = to;
         Ok(scanned)
+    }
+
+    /// The same changes without the rows that its SQL filters out, where that may spare a table a run. Readers share their first look
+    /// at changes, and most of these reach only windows that are due anyway.
+    async fn sift(
+        &self,
+        follows: &Follows<'_>,
+        followed: &Followed<'_>,
+        changed: Changed,
+        between: (&VersionMap, &VersionMap),
+    ) -> Result<Changed> {
+        let Follows { key: (reader, _), compiled, input, .. } = *follows;
+        let reached = compiled.artifact.dirty(input, &changed.times);
+        let is_computed = self.catalog.published(reader).is_some_and(|p| !p.windows.intersect(&reached).is_empty());
+        if is_computed && let Some(sieve) = compiled.sieve(&self.sql, &input.name).await {
+            return sifted(&self.cluster, followed, Some(sieve), between).await;
+        }
+        Ok(changed)
     }
 
     /// What changed of a derived input in `(from, to]` at most, where that reaches no window that its reader has computed: all of those

@@ -13,6 +13,7 @@ mod life;
 mod meaning;
 mod merges;
 mod notices;
+mod reach;
 mod repairs;
 mod scans;
 mod seeds;
