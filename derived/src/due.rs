@@ -109,6 +109,8 @@ pub struct Decision {
     pub watermark: Option<Micros>,
     /// Windows that are never computed again: an input no longer holds all that they read, or they keep rows of an earlier definition.
     pub frozen: RangeSet,
+    /// Windows that no change makes due: the frozen ones, and with `late: ignore` all that are published. Rows for them are counted.
+    pub closed: RangeSet,
     /// Inputs of which only what is complete is read: rows before these values of their time column.
     pub read_until: BTreeMap<String, Micros>,
 }

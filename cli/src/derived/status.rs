@@ -59,6 +59,8 @@ struct TableStatus {
     #[serde(default)]
     waits: Vec<Wait>,
     #[serde(default)]
+    late_rows: u64,
+    #[serde(default)]
     failures: Vec<Failure>,
     #[serde(default)]
     backfill: Option<Backfill>,
@@ -134,7 +136,8 @@ impl TableStatus {
             windows if windows.is_empty() => w.why.clone(),
             windows => format!("{windows}: {}", w.why),
         });
-        backfill.chain(waits).collect::<Vec<_>>().join("; ")
+        let late = (self.late_rows > 0).then(|| format!("{} came too late", print::count(self.late_rows, "row")));
+        backfill.chain(waits).chain(late).collect::<Vec<_>>().join("; ")
     }
 }
 

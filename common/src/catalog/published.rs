@@ -37,6 +37,9 @@ pub struct Published {
     /// Up to when it had computed all that its schedule let it, as far as a runner has said.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caught_up: Option<Micros>,
+    /// Rows that have come for frozen windows, or were left out by `late: ignore`, up to its cursors.
+    #[serde(default)]
+    pub late_rows: u64,
     /// How often it was resumed: each time all runners forget what has failed.
     #[serde(default)]
     pub resumed: u64,

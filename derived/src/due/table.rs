@@ -110,6 +110,7 @@ impl Deciding<'_> {
             rests: !walked.resting.is_empty(),
             start,
             watermark,
+            closed: if self.ignores_late() { frozen.union(&self.published.windows) } else { frozen.clone() },
             frozen,
             read_until: self.inputs.read_until(),
         };

@@ -6,15 +6,18 @@ use crate::cluster::Cluster;
 use crate::rows::arrow::TypedColumn;
 use common::catalog::Catalog;
 use common::ids::TableId;
+use common::rpc::tablet::{IMAGE_COLUMN, OLD_IMAGE};
 use common::schema::Table;
 use common::time::{DAY_MICROS, Micros};
 use common::value::{Value, ValueType};
 use common::version::{RangeSet, VersionMap};
 use common::{ErrorKind, Result};
+use datafusion::arrow::array::AsArray;
+use datafusion::arrow::datatypes::Int8Type;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
-use derived::document::Input;
+use derived::document::{Artifact, Input};
 use futures::TryStreamExt;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -55,13 +58,26 @@ pub struct Changed {
     pub times: RangeSet,
     /// The earliest event time among the changed rows, [`Micros::MIN`] if that is not known; `None`: nothing changed.
     pub earliest: Option<Micros>,
+    /// How many rows were written, by the first event time of each minute that has some.
+    pub written: Vec<(Micros, u64)>,
 }
 
 impl Changed {
     /// Anything may have changed.
     #[must_use]
     pub fn unknown() -> Self {
-        Self { times: RangeSet::all(), earliest: Some(Micros::MIN) }
+        Self { times: RangeSet::all(), earliest: Some(Micros::MIN), written: Vec::new() }
+    }
+
+    /// How many of the written rows of an input came for some of these windows of its reader.
+    #[must_use]
+    pub fn rows_for(&self, artifact: &Artifact, input: &Input, windows: &RangeSet) -> u64 {
+        let is_for = |at: Micros| {
+            let own = RangeSet::of(at, Micros(at.0.saturating_add(1)));
+            let reached = if input.reach.is_bounded() { artifact.dirty(input, &own) } else { own };
+            !reached.intersect(windows).is_empty()
+        };
+        self.written.iter().filter(|(at, _)| !windows.is_empty() && is_for(*at)).map(|(_, rows)| rows).sum()
     }
 }
 
@@ -172,8 +188,8 @@ pub fn times_of(input: &Input, batches: &[RecordBatch]) -> Result<Changed> {
 struct Times {
     /// Some changed row may lie anywhere.
     unknown: bool,
-    /// By [`GRAIN`]: the first and the last.
-    grains: BTreeMap<i64, (i64, i64)>,
+    /// By [`GRAIN`]: the first, the last, and how many are of new images.
+    grains: BTreeMap<i64, (i64, i64, u64)>,
 }
 
 impl Times {
@@ -187,29 +203,32 @@ impl Times {
         };
         let ty = if time.date { ValueType::Date } else { ValueType::Timestamp };
         let column = TypedColumn::of(batch, &time.column, ty, 1)?;
+        let images = batch.column_by_name(IMAGE_COLUMN).and_then(|images| images.as_primitive_opt::<Int8Type>());
         for row in 0..batch.num_rows() {
+            let is_new = images.is_none_or(|images| images.value(row) != OLD_IMAGE);
             match column.value(row) {
-                Some(Value::Timestamp(t)) => self.add_one(t.0),
-                Some(Value::Date(d)) => self.add_one(i64::from(d).saturating_mul(DAY_MICROS)),
+                Some(Value::Timestamp(t)) => self.add_one(t.0, is_new),
+                Some(Value::Date(d)) => self.add_one(i64::from(d).saturating_mul(DAY_MICROS), is_new),
                 _ => self.unknown = true,
             }
         }
         Ok(())
     }
 
-    fn add_one(&mut self, at: i64) {
-        let grain = self.grains.entry(at.div_euclid(GRAIN)).or_insert((at, at));
-        *grain = (grain.0.min(at), grain.1.max(at));
+    fn add_one(&mut self, at: i64, is_new: bool) {
+        let grain = self.grains.entry(at.div_euclid(GRAIN)).or_insert((at, at, 0));
+        *grain = (grain.0.min(at), grain.1.max(at), grain.2 + u64::from(is_new));
     }
 
     fn changed(self, input: &Input) -> Changed {
-        let earliest = self.grains.values().next().map(|(first, _)| Micros(*first));
+        let earliest = self.grains.values().next().map(|(first, ..)| Micros(*first));
+        let written = self.grains.values().map(|(first, _, rows)| (Micros(*first), *rows)).collect();
         let earliest = if self.unknown { Some(Micros::MIN) } else { earliest };
         let times = match self.unknown || (earliest.is_some() && !input.reach.is_bounded()) {
             true => RangeSet::all(),
-            false => self.grains.into_values().map(|(first, last)| (Micros(first), Micros(last.saturating_add(1)))).collect(),
+            false => self.grains.into_values().map(|(first, last, _)| (Micros(first), Micros(last.saturating_add(1)))).collect(),
         };
-        Changed { times, earliest }
+        Changed { times, earliest, written }
     }
 }
 

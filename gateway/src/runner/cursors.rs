@@ -59,7 +59,7 @@ fn lagging(catalog: &Catalog, follower: &Follower, table: TableId) -> Vec<InputP
     let one = |f: &FollowedInput| {
         let pin = follower.pin(table, f.input).filter(|pin| !f.cursor.is_empty() && **pin != f.cursor)?;
         let newly_dirty: RangeSet = follower.pending().get(&(table, f.input)).cloned().unwrap_or_default();
-        Some(InputProgress { input: f.input, cursor: pin.clone(), newly_dirty })
+        Some(InputProgress { input: f.input, cursor: pin.clone(), newly_dirty, late_rows: follower.late_rows(table, f.input) })
     };
     followed.iter().filter_map(one).collect()
 }

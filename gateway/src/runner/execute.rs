@@ -147,6 +147,7 @@ impl Executor {
             input: i.table.id,
             cursor: i.version.clone(),
             newly_dirty: i.still_dirty(&work.artifact, &windows),
+            late_rows: i.late_rows,
         };
         let publish = Publish {
             claim: claim.id,

@@ -30,6 +30,8 @@ struct Scan {
     from: VersionMap,
     to: VersionMap,
     windows: RangeSet,
+    /// Rows that came for windows which no change makes due.
+    late_rows: u64,
 }
 
 /// One input that one table follows.
@@ -41,6 +43,8 @@ struct Follows<'a> {
     cursor: &'a FollowedInput,
     /// See [`derived::due::Decision::read_until`].
     read_until: Option<Micros>,
+    /// See [`Decision::closed`].
+    closed: Option<&'a RangeSet>,
 }
 
 /// A scan that was brought up to a pin.
@@ -156,6 +160,12 @@ impl Follower {
     #[must_use]
     pub fn pin(&self, table: TableId, input: TableId) -> Option<&VersionMap> {
         self.pins.get(&(table, input))
+    }
+
+    /// Rows of an input past the cursor of a table that came for its [closed](Decision::closed) windows.
+    #[must_use]
+    pub fn late_rows(&self, table: TableId, input: TableId) -> u64 {
+        self.scans.get(&(table, input)).map_or(0, |scan| scan.late_rows)
     }
 
     /// See [`Looks::rows`].
@@ -293,7 +303,7 @@ impl Follower {
                 continue;
             };
             let read_until = decision.and_then(|d| d.read_until.get(&input.name).copied());
-            let follows = Follows { key, compiled, input, table, cursor, read_until };
+            let follows = Follows { key, compiled, input, table, cursor, read_until, closed: decision.map(|d| &d.closed) };
             found.push((key, self.scan(&follows, to, &mut leads, scans).await?));
         }
         let reached = match found.iter().any(|(_, s)| s.leads) {
@@ -324,9 +334,9 @@ impl Follower {
     }
 
     async fn scan(&mut self, follows: &Follows<'_>, to: VersionMap, leads: &mut Leads, scans: &mut SharedScans) -> Result<Scanned> {
-        let Follows { key, compiled, input, table, cursor, read_until } = *follows;
+        let Follows { key, compiled, input, table, cursor, read_until, closed } = *follows;
         let known = self.scans.get(&key).filter(|scan| scan.from == cursor.cursor).cloned();
-        let blank = || Scan { from: cursor.cursor.clone(), to: cursor.cursor.clone(), windows: RangeSet::empty() };
+        let blank = || Scan { from: cursor.cursor.clone(), to: cursor.cursor.clone(), windows: RangeSet::empty(), late_rows: 0 };
         let mut scanned = Scanned { scan: known.unwrap_or_else(blank), new: RangeSet::empty(), leads: false };
         if scanned.scan.to == to {
             return Ok(scanned);
@@ -344,6 +354,7 @@ impl Follower {
             scanned.leads = leading;
             if !leading {
                 let changed = self.sift(follows, &followed, changed, (&scanned.scan.to, &to)).await?;
+                scanned.scan.late_rows += closed.map_or(0, |closed| changed.rows_for(&compiled.artifact, input, closed));
                 scanned.new = due::pending(&compiled.artifact, input, &changed.times, read_until, &cursor.dirty);
                 scanned.scan.windows = scanned.scan.windows.union(&scanned.new);
             }
@@ -383,7 +394,7 @@ impl Follower {
         let times = input.changes(&computed_since(&self.catalog, table.id, from, to)?);
         let reached = compiled.artifact.dirty(input, &times);
         let is_ahead = reached.intersect(&self.catalog.published(reader)?.windows).is_empty();
-        is_ahead.then(|| Changed { earliest: times.ranges().first().map(|range| range.0), times })
+        is_ahead.then(|| Changed { earliest: times.ranges().first().map(|range| range.0), times, written: Vec::new() })
     }
 
     /// Forgets what belongs to tables that are no more, and to inputs that nobody follows any more.

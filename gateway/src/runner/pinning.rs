@@ -80,6 +80,7 @@ impl Pinning<'_> {
         Some(PinnedInput {
             version: self.follower.pin(own.id, input.id)?.clone(),
             pending: self.follower.pending().get(&(own.id, input.id)).cloned().unwrap_or_default(),
+            late_rows: self.follower.late_rows(own.id, input.id),
             since: computed_from(self.catalog, own.id, input.id),
             columns: compiled.columns(&input.name).to_vec(),
             read_until: decision.read_until.get(&input.name).copied(),

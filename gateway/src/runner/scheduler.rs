@@ -278,6 +278,7 @@ impl Scheduler {
             running: &self.running,
             last: &self.last,
             broken: &broken,
+            late_rows: &|table, input| self.follower.late_rows(table, input),
         };
         self.seen.retain(&tick.catalog);
         names.for_each(|name| self.seen.update(name, &sources));

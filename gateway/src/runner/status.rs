@@ -52,6 +52,8 @@ pub struct TableStatus {
     pub due: serde_json::Value,
     /// What windows wait for.
     pub waits: Vec<WaitStatus>,
+    /// Rows that have come for frozen windows, or were left out by `late: ignore`.
+    pub late_rows: u64,
     /// The run under way.
     pub running: Option<RunningStatus>,
     /// Windows that somebody has computed anew, until all are.
@@ -182,6 +184,7 @@ impl TableStatus {
             start: None,
             due: serde_json::Value::Array(Vec::new()),
             waits: vec![looking()],
+            late_rows: 0,
             running: None,
             backfill: None,
             failures: Vec::new(),
@@ -303,6 +306,8 @@ pub struct Sources<'a> {
     pub last: &'a HashMap<String, RunRecord>,
     /// Why a definition cannot be run.
     pub broken: &'a dyn Fn(&str) -> Option<String>,
+    /// The late rows of a table that its books do not count yet, by input.
+    pub late_rows: &'a dyn Fn(TableId, TableId) -> u64,
 }
 
 impl Sources<'_> {
@@ -349,6 +354,9 @@ impl Sources<'_> {
                 .flat_map(|d| &d.waits)
                 .map(|w| WaitStatus { windows: windows_json(&w.windows), why: w.why.clone() })
                 .collect(),
+            late_rows: self
+                .published(name)
+                .map_or(0, |p| p.late_rows + p.inputs.iter().map(|f| (self.late_rows)(p.table, f.input)).sum::<u64>()),
             running: running(self.running.get(name).map(|(_, r)| r), self.published(name)),
             backfill: self.published(name).and_then(|p| BackfillStatus::of(self.artifacts.get(name)?, p, self.catalog, self.now)),
             failures: self.failures_of(name).iter().map(failure).collect(),

@@ -52,6 +52,8 @@ pub struct PinnedInput {
     pub version: VersionMap,
     /// Windows that changes from the published cursor up to this version reach.
     pub pending: RangeSet,
+    /// Rows among these changes that came for windows which no change makes due.
+    pub late_rows: u64,
     /// The version that all of the table was computed from, but for changes since; `None`: parts of it are due anyway.
     pub since: Option<VersionMap>,
     /// The columns whose changes count.

@@ -104,6 +104,8 @@ fn progress(derived: &mut Derived, inputs: &[InputProgress], cleaned: &RangeSet)
         let dirty_of = |old: &RangeSet| old.subtract(cleaned).union(&progress.newly_dirty);
         match derived.inputs.iter_mut().find(|f| f.input == progress.input) {
             Some(followed) => {
+                // The same may be said twice.
+                derived.late_rows += if followed.cursor == progress.cursor { 0 } else { progress.late_rows };
                 followed.dirty = dirty_of(&followed.dirty);
                 followed.cursor = progress.cursor.clone();
             }

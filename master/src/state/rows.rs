@@ -113,6 +113,9 @@ pub struct Derived {
     /// Up to when it had computed all that its schedule let it, as far as a runner has said.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caught_up: Option<Micros>,
+    /// Rows that have come for windows which no change makes due.
+    #[serde(default)]
+    pub late_rows: u64,
     /// How often it was resumed.
     #[serde(default)]
     pub resumed: u64,

@@ -113,6 +113,7 @@ fn published(state: &ClusterState, table: TableId, d: &Derived) -> Published {
         cancelled: d.cancelled.clone(),
         backfill: d.backfill.clone(),
         caught_up: d.caught_up,
+        late_rows: d.late_rows,
         resumed: d.resumed,
         runs: d.runs.clone(),
     }

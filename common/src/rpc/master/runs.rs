@@ -65,4 +65,7 @@ pub struct InputProgress {
     pub cursor: VersionMap,
     /// Windows that a publish has cleaned are taken out of, and these put into, the dirty set.
     pub newly_dirty: RangeSet,
+    /// Rows since the cursor before that came for windows which no change makes due.
+    #[serde(default)]
+    pub late_rows: u64,
 }

@@ -33,7 +33,7 @@ impl Deciding<'_> {
         Sets { candidates, late: dirty.union(&forced).union(&never).intersect(frozen), dirty, forced }
     }
 
-    fn ignores_late(&self) -> bool {
+    pub(super) fn ignores_late(&self) -> bool {
         matches!(self.artifact.strategy, Strategy::Append { late: Late::Ignore })
     }
 }

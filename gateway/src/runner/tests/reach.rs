@@ -19,3 +19,18 @@ async fn a_changed_row_counts_only_if_one_of_its_images_passes_the_constant_cond
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_that_come_too_late_are_counted_once() {
+    let world = World::new().await;
+    world.put(&days(3)).await;
+    world.complete_until(3 * 24).await;
+    world.apply(&[("counts.yaml", &COUNTS.replace("strategy: replace", "strategy: append\nlate: ignore"))]).await;
+    world.fresh().await;
+    world.put(&[("late".into(), 1, 97, 0), ("late".into(), 30, 98, 0), ("early".into(), 80, 99, 0)]).await;
+    assert_eq!(world.settled().await.tables[0].late_rows, 2);
+    // The next run takes them into the books.
+    world.complete_until(4 * 24).await;
+    assert_eq!(world.settled().await.tables[0].late_rows, 2);
+    assert_eq!(world.cluster.catalog().published.values().next().unwrap().late_rows, 2);
+}
