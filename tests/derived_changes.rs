@@ -4,6 +4,8 @@
 
 mod support;
 
+#[path = "derived/damage.rs"]
+mod damage;
 #[path = "derived/faults.rs"]
 mod faults;
 
@@ -222,40 +224,6 @@ fn an_environment_is_tried_beside_production() {
     project.fresh();
     assert!(project.sql("select sum(events) as n from app.totals").contains("600"));
     project.derived(&["env", "drop", "dev"]).fails_with(&["no environment 'dev'"]);
-}
-
-#[test]
-fn a_damaged_table_is_noticed_and_built_anew() {
-    let mut project = Project::served();
-    let sound = project.derived(&["verify"]);
-    assert_eq!(sound.code, Some(0), "{sound:?}");
-    assert!(sound.out.contains("2 tables looked at") && sound.out.contains("30"), "{}", sound.out);
-    let http = project.cluster.http();
-    let tablets = http.get("/v1/admin/tablets?table=app.daily")["tablets"].as_array().unwrap().clone();
-    let tablets: Vec<u64> = tablets.iter().map(|t| t["id"].as_u64().unwrap()).collect();
-    // What it holds is in SSTables after a clean end.
-    project.cluster.end(Role::TabletServer);
-    let is_sstable = |path: &Path| tablets.iter().any(|t| path.to_str().unwrap().contains(&format!("/tablets/{t}/sst")));
-    let found: Vec<_> = project.objects().into_iter().filter(|(path, _)| is_sstable(path)).collect();
-    assert!(!found.is_empty());
-    for (path, mut bytes) in found {
-        // The first data block; index and footer lie behind.
-        for byte in bytes.iter_mut().take(200) {
-            *byte ^= 0x55;
-        }
-        std::fs::write(&path, bytes).unwrap();
-    }
-    project.cluster.restart(Role::TabletServer);
-    project.cluster.wait_ready();
-    let broken = wait_for("the damage to show", || Some(project.derived(&["verify", "app.daily"])).filter(|f| f.code == Some(2)));
-    assert!(broken.out.contains("unreadable") && broken.out.contains("/sst"), "{}", broken.out);
-    project.run(&["sql", "select * from app.daily"]).fails_with(&["sst"]);
-    let repaired = project.derived(&["verify", "app.daily", "--repair"]);
-    assert!(repaired.code == Some(2) && repaired.out.contains("built anew"), "{repaired:?}");
-    project.fresh();
-    assert_eq!(project.derived(&["verify"]).code, Some(0));
-    assert!(project.sql("select sum(events) as n from app.daily").contains("300"));
-    assert!(project.sql("select sum(events) as n from app.totals").contains("300"));
 }
 
 #[test]

@@ -3,7 +3,7 @@ use crate::cluster::Cluster;
 use crate::connections;
 use crate::rest::{App, router};
 use crate::runner::worker::Workers;
-use crate::runner::{Runner, Webhook};
+use crate::runner::{Runner, Webhook, repair_suspects, verify_daily};
 use crate::sql::Sql;
 use crate::writes::Admission;
 use common::config::GatewayConfig;
@@ -17,6 +17,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 /// One that is busy must not keep the others' requests waiting.
 const LEAST_THREADS: usize = 2;
@@ -32,6 +33,8 @@ pub struct Gateway {
     server: JoinHandle<()>,
     /// Stops when dropped.
     runner: Option<Arc<Runner>>,
+    /// Look after derived tables.
+    _guards: Vec<AbortOnDropHandle<()>>,
     /// For requests alone: a small read must not wait until the runner, or a tablet server of this process, has done its next step.
     _threads: Pool,
 }
@@ -68,6 +71,8 @@ impl Gateway {
         if let (Some(runner), Some(webhook)) = (&runner, webhook) {
             runner.tell(webhook);
         }
+        let mut guards = vec![AbortOnDropHandle::new(tokio::spawn(repair_suspects(cluster.clone())))];
+        guards.extend(config.runs.then(|| AbortOnDropHandle::new(tokio::spawn(verify_daily(cluster.clone())))));
         let admission = Arc::new(Admission::of(config.write_buffer_bytes));
         let grpc = bigtable::routes(cluster.clone(), admission.clone());
         let rest = router(Arc::new(App { cluster, sql, runner: runner.clone(), admission }));
@@ -75,7 +80,7 @@ impl Gateway {
         let processors = std::thread::available_parallelism().map_or(LEAST_THREADS, std::num::NonZero::get);
         let threads = Pool::new(around.threads, "http", processors.max(LEAST_THREADS))?;
         let server = threads.spawn(connections::serve(listener, rest.merge(grpc), stop.clone()));
-        Ok(Self { address, stop, server, runner, _threads: threads })
+        Ok(Self { address, stop, server, runner, _guards: guards, _threads: threads })
     }
 
     /// Where it listens, for HTTP/1.1 and HTTP/2.

@@ -44,6 +44,7 @@ impl Tablets for TabletsService {
     type ReadStream = BoxStream<'static, Result<ReadResponse, Status>>;
     type ScanStream = BoxStream<'static, Result<ArrowChunk, Status>>;
     type ChangesStream = BoxStream<'static, Result<ArrowChunk, Status>>;
+    type SurveyStream = BoxStream<'static, Result<Done, Status>>;
 
     async fn write(&self, request: Request<WriteRequest>) -> Answer<WriteResponse> {
         Ok(Response::new(write::write(&self.host, request.into_inner()).await?))
@@ -79,6 +80,10 @@ impl Tablets for TabletsService {
 
     async fn drop_staged(&self, request: Request<DropStagedRequest>) -> Answer<Done> {
         Ok(Response::new(derived::drop_staged(&self.host, request.into_inner()).await?))
+    }
+
+    async fn survey(&self, request: Request<StatusRequest>) -> Answer<Self::SurveyStream> {
+        Ok(Response::new(scan::survey(&self.host, &self.pool, request.into_inner())?))
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Answer<StatusResponse> {

@@ -46,6 +46,9 @@ pub enum OrderCommand {
         /// Have computed anew what is wrong.
         #[arg(long)]
         repair: bool,
+        /// Build a table that cannot be read anew also if it has frozen windows: they lose their rows.
+        #[arg(long, requires = "repair")]
+        drop_frozen: bool,
         /// Print JSON.
         #[arg(long)]
         json: bool,
@@ -73,9 +76,9 @@ pub async fn run(command: OrderCommand) -> Result<ExitCode> {
     match command {
         OrderCommand::Backfill(args) => return backfill::run(args).await,
         OrderCommand::Cancel { run, again, json, url } => return cancel(&url.client()?, &run, again, json).await,
-        OrderCommand::Verify { tables, repair, json, url } => {
+        OrderCommand::Verify { tables, repair, drop_frozen, json, url } => {
             let client = url.client()?;
-            return verify::run(&client, tables.names(&client).await?, repair, json).await;
+            return verify::run(&client, tables.names(&client).await?, (repair, drop_frozen), json).await;
         }
         OrderCommand::Invalidate { tables, times, url } => {
             let range = json!({ "from": times.from.map(Micros::to_rfc3339), "to": times.to.map(Micros::to_rfc3339) });

@@ -17,24 +17,27 @@ struct Verified {
     state: String,
     rows: u64,
     windows: serde_json::Value,
+    #[serde(default)]
+    lost: serde_json::Value,
     error: Option<String>,
     repair: Option<String>,
 }
 
 /// Looks at these tables, one after another.
-pub async fn run(client: &Client, tables: Vec<String>, repair: bool, json: bool) -> Result<ExitCode> {
+pub async fn run(client: &Client, tables: Vec<String>, (repair, drop_frozen): (bool, bool), json: bool) -> Result<ExitCode> {
     let mut found = Vec::new();
     for table in &tables {
-        let request = client.request(Method::POST, &["derived", table, "verify"]).query(&[("repair", repair)]);
+        let request =
+            client.request(Method::POST, &["derived", table, "verify"]).query(&[("repair", repair), ("drop_frozen", drop_frozen)]);
         found.push(client.json::<Verified>(request).await?);
     }
     if json {
         println!("{}", serde_json::to_string_pretty(&found)?);
     } else {
-        let mut grid = Grid::with(&["table", "state", ">rows", "what is wrong", "repair"]);
+        let mut grid = Grid::with(&["table", "state", ">rows", "what is wrong", "frozen", "repair"]);
         for v in &found {
             let (error, repair) = (v.error.clone().unwrap_or_default(), v.repair.clone().unwrap_or_default());
-            grid.push(vec![v.table.clone(), v.state.clone(), v.rows.to_string(), error, repair]);
+            grid.push(vec![v.table.clone(), v.state.clone(), v.rows.to_string(), error, print::windows(&v.lost), repair]);
         }
         print!("{}", grid.render("", 160));
         println!("{} looked at", print::count(found.len() as u64, "table"));

@@ -2,12 +2,13 @@
 //!
 //! [`Cluster`] follows the master's catalog, routes by its tablets and hides moves, restarts and
 //! back-pressure for a bounded time. Parts, one way: `author`, `patience`, `hedge`, `channels`, `traffic`, `view` → `master` →
-//! `call` → `version` → `router` → `conditional`, `delete`, `rows`, `scan`, `stage`.
+//! `call` → `damage`, `version` → `router` → `conditional`, `delete`, `rows`, `scan`, `stage`.
 
 mod author;
 mod call;
 mod channels;
 mod conditional;
+mod damage;
 mod delete;
 mod hedge;
 mod master;
@@ -26,7 +27,7 @@ use arrow::record_batch::RecordBatch;
 pub use author::noted;
 use channels::Channels;
 use common::catalog::{Catalog, Cost, Tablet};
-use common::ids::{RunId, Seq};
+use common::ids::{RunId, Seq, TableId};
 use common::key::KeyRange;
 use common::row::{Committed, ReadSpec, Row, RowMutation};
 use common::rpc::master::{Command, Reply};
@@ -36,11 +37,13 @@ use common::surroundings::Surroundings;
 use common::time::SharedClock;
 use common::version::VersionMap;
 use common::{Error, Result};
+pub use damage::is_damage;
 use futures::stream::BoxStream;
 use hedge::Hedge;
 use master::MasterClient;
 pub use router::fit_one_request;
 pub use scan::TabletScan;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -65,6 +68,8 @@ pub struct Cluster {
     hedge: Hedge,
     clock: SharedClock,
     traffic: Traffic,
+    /// Derived tables of which a read has come upon damage.
+    suspects: watch::Sender<BTreeSet<TableId>>,
     _follower: Option<AbortOnDropHandle<()>>,
 }
 
@@ -122,6 +127,7 @@ impl Cluster {
             hedge: Hedge::new(hedge_after),
             clock: around.clock.clone(),
             traffic: Traffic::default(),
+            suspects: watch::Sender::default(),
             _follower: Some(follower),
         }))
     }
@@ -138,6 +144,7 @@ impl Cluster {
             hedge: Hedge::new(None),
             clock: around.clock.clone(),
             traffic: Traffic::default(),
+            suspects: watch::Sender::default(),
             _follower: None,
         };
         (Arc::new(cluster), Shown(sender))

@@ -76,7 +76,10 @@ impl Cursor {
                 Ok(Some(rows)) => return Ok(Some(rows)),
                 Ok(None) => {}
                 Err(e) if may_pass(&e) && self.cluster.wait(&mut self.patience, &e).await => self.open = None,
-                Err(e) => return Err(e),
+                Err(e) => {
+                    self.cluster.suspect(&self.table, &e);
+                    return Err(e);
+                }
             }
         }
     }

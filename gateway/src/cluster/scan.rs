@@ -99,7 +99,7 @@ pub(super) fn scan_tablet(cluster: Arc<Cluster>, table: Arc<Table>, tablet: Tabl
             async move { client.scan(request).await }
         };
         match cluster.call(table.id, tablet.id, send).await {
-            Ok(chunks) => Ok(decoded(cluster, tablet.id, chunks)),
+            Ok(chunks) => Ok(decoded(cluster, table, tablet.id, chunks)),
             // It was split or merged since the scan was planned.
             Err(_) if cluster.view().tablet(table.id, tablet.id).is_none() => scan_range(cluster, table, &tablet.range, wanted, at),
             Err(e) => Err(e),
@@ -134,7 +134,7 @@ fn changes_of(cluster: Arc<Cluster>, table: Arc<Table>, tablet: Tablet, columns:
             async move { client.changes(request).await }
         };
         let chunks = cluster.call(table.id, tablet.id, send).await?;
-        Ok::<_, Error>(decoded(cluster, tablet.id, chunks))
+        Ok::<_, Error>(decoded(cluster, table, tablet.id, chunks))
     };
     stream::once(start).try_flatten().boxed()
 }
@@ -142,14 +142,15 @@ fn changes_of(cluster: Arc<Cluster>, table: Arc<Table>, tablet: Tablet, columns:
 /// What of an Arrow IPC stream has come in and is not decoded.
 struct Decoding {
     cluster: Arc<Cluster>,
+    table: Arc<Table>,
     tablet: TabletId,
     chunks: Streaming<ArrowChunk>,
     decoder: StreamDecoder,
     buffer: Buffer,
 }
 
-fn decoded(cluster: Arc<Cluster>, tablet: TabletId, chunks: Streaming<ArrowChunk>) -> Batches {
-    let decoding = Decoding { cluster, tablet, chunks, decoder: StreamDecoder::new(), buffer: Buffer::from(Vec::<u8>::new()) };
+fn decoded(cluster: Arc<Cluster>, table: Arc<Table>, tablet: TabletId, chunks: Streaming<ArrowChunk>) -> Batches {
+    let decoding = Decoding { cluster, table, tablet, chunks, decoder: StreamDecoder::new(), buffer: Buffer::from(Vec::<u8>::new()) };
     try_unfold(decoding, |mut d| async { Ok(d.next().await?.map(|batch| (batch, d))) }).boxed()
 }
 
@@ -160,7 +161,7 @@ impl Decoding {
             if let Some(batch) = self.decoder.decode(&mut self.buffer).map_err(damaged)? {
                 return Ok(Some(batch));
             }
-            match answered(self.tablet, self.chunks.message()).await? {
+            match answered(self.tablet, self.chunks.message()).await.inspect_err(|e| self.cluster.suspect(&self.table, e))? {
                 Some(chunk) => {
                     self.cluster.traffic.add(chunk.ipc.len(), chunk.object_requests);
                     self.buffer = Buffer::from(chunk.ipc);

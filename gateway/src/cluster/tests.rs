@@ -92,6 +92,12 @@ impl Fake {
 
 #[tonic::async_trait]
 impl Tablets for Fake {
+    type SurveyStream = futures::stream::Empty<Result<Done, Status>>;
+
+    async fn survey(&self, _: Request<StatusRequest>) -> Result<Response<Self::SurveyStream>, Status> {
+        Ok(Response::new(futures::stream::empty()))
+    }
+
     type ReadStream = BoxStream<'static, Result<ReadResponse, Status>>;
     type ScanStream = BoxStream<'static, Result<ArrowChunk, Status>>;
     type ChangesStream = BoxStream<'static, Result<ArrowChunk, Status>>;

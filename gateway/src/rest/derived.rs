@@ -197,11 +197,17 @@ pub async fn apply(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Resu
 ///
 /// With `repair=true`, altered windows are computed anew, and a table that cannot be read any more is built anew beside it.
 #[utoipa::path(post, path = "/v1/derived/{table}/verify", tag = "derived",
-    params(("table", Path, description = "`dataset.name`"), ("repair" = Option<bool>, Query, description = "have computed anew what is wrong")),
+    params(("table", Path, description = "`dataset.name`"), ("repair" = Option<bool>, Query, description = "have computed anew what is wrong"),
+        ("drop_frozen" = Option<bool>, Query, description = "with `repair`: also if frozen windows lose their rows by that")),
     responses((status = 200, body = Verified), (status = 404, body = Problem)))]
 pub async fn verify(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<axum::Json<Verified>, Refused> {
-    params.only(&["repair"])?;
-    Ok(axum::Json(api::verify(&app.cluster, &name, params.flag("repair")?).await?))
+    params.only(&["repair", "drop_frozen"])?;
+    let repair = match (params.flag("repair")?, params.flag("drop_frozen")?) {
+        (false, _) => api::Repair::No,
+        (true, false) => api::Repair::Yes,
+        (true, true) => api::Repair::DropFrozen,
+    };
+    Ok(axum::Json(api::verify(&app.cluster, &name, repair).await?))
 }
 
 /// Hold the tests of a table's definition against what the table shows.

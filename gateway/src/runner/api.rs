@@ -6,7 +6,7 @@ pub use super::diff::{Differences, diff, tables_apart};
 pub use super::environments::{EnvironmentView, discard, list as environments, promote};
 pub use super::orders::{UnderWayView, backfill, cancel, invalidate, pause, release, table_of, under_way};
 pub use super::preview::{PreviewOrder, preview};
-pub use super::verify::Verified;
+pub use super::verify::{Repair, Verified};
 
 use super::backfill::BackfillStatus;
 use super::orders::find;
@@ -112,11 +112,11 @@ pub fn get(cluster: &Cluster, name: &str) -> Result<DefinitionView> {
     })
 }
 
-/// Reads all of a table and compares it with what its runs have published; with `repair`, has computed anew what is wrong.
+/// Reads all of a table and compares it with what its runs have published; has computed anew what is wrong, as `repair` says.
 ///
 /// # Errors
 /// `NotFound`; `Unavailable` where it could not be read for now.
-pub async fn verify(cluster: &Arc<Cluster>, name: &str, repair: bool) -> Result<Verified> {
+pub async fn verify(cluster: &Arc<Cluster>, name: &str, repair: Repair) -> Result<Verified> {
     super::verify::verify(cluster, &find(cluster, name)?, repair).await
 }
 

@@ -102,7 +102,9 @@ impl Executor {
     }
 
     async fn make_and_publish(&self, work: &Work, claim: &Claim, record: &mut RunRecord) -> Result<()> {
-        let changed = self.place.make(work, claim.base, record).await?;
+        // A worker's reads are not this gateway's, and its error does not say of which table they were.
+        let suspect = |e: &Error| work.tables().for_each(|table| self.cluster.suspect(table, e));
+        let changed = self.place.make(work, claim.base, record).await.inspect_err(suspect)?;
         self.publish(work, claim, changed, record).await
     }
 

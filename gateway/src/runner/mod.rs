@@ -5,7 +5,7 @@
 //! `work` → `row_tests`, `difference`, `merge`, `narrow`, `sieve` → `parts`, `base` → `unique`, `changes`, `claims`, `touched` → `appended` → `keys`, `leads` →
 //! `compute` (`rehearsal`: without a cluster), `stages` → `make` → `worker` → `place` → `execute`, `compiled`, `earliest` → `looks` → `facts`, `alerts`,
 //! `backfill` → `status`, `cursors`, `schedules`, `size`, `turn`, `waited` → `shared` → `pinning` → `scheduler`, `outbox` → `notify`,
-//! `seeds`, `estimate` → `apply` → `preview` → [`Runner`] → `orders`, `alike` → `audit`, `diff` → `api`.
+//! `seeds`, `estimate` → `apply` → `preview` → [`Runner`] → `orders`, `alike` → `audit`, `diff`, `verify` → `guard`, `api`.
 
 mod alerts;
 mod alike;
@@ -29,6 +29,7 @@ mod execute;
 mod facts;
 mod failing;
 mod failures;
+mod guard;
 mod keys;
 mod leads;
 mod looks;
@@ -67,6 +68,7 @@ mod work;
 pub mod worker;
 
 pub use backfill::BackfillStatus;
+pub use guard::{repair_suspects, verify_daily};
 pub use notify::Webhook;
 pub use status::{FailureStatus, RunStatus, RunningStatus, Status, TableStatus, WaitStatus};
 

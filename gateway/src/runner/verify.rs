@@ -8,24 +8,28 @@ use super::base::Base;
 use super::outbox::windows_json;
 use super::records::WindowRecord;
 use super::stored::{StoredRow, checksum};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, is_damage};
 use crate::rows::arrow::OutputCell;
 use common::catalog::Definition;
-use common::environment::NEXT;
+use common::environment::{NEXT, name_in};
 use common::ids::FamilyId;
+use common::key::KeyRange;
 use common::row::Row;
 use common::rpc::master::{Command, PutDefinition};
 use common::schema::Table;
 use common::time::Micros;
 use common::version::RangeSet;
-use common::{Error, ErrorKind, Result};
+use common::{Error, Result};
 use derived::document::{Artifact, OutputWindow, Strategy};
-use derived::due::frozen_until;
+use derived::due::{frozen, frozen_until};
 use derived::fold::Part;
 use futures::TryStreamExt;
 use serde::Serialize;
 use std::sync::Arc;
 use utoipa::ToSchema;
+
+const BUILT_ANEW: &str = "it is built anew beside this table, and takes its place when it has caught up";
+const WOULD_LOSE: &str = "none: built anew, it would lose its frozen windows, the sound ones too; verify --repair --drop-frozen does that";
 
 /// What was found in a derived table.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -41,61 +45,85 @@ pub struct Verified {
     /// Windows that are altered, as pairs of times; an open end is null.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
     pub windows: serde_json::Value,
+    /// Frozen windows that are altered, or that the table would not have if it were built anew: no run can compute them.
+    #[schema(value_type = Vec<Vec<Option<String>>>)]
+    pub lost: serde_json::Value,
     /// What is wrong.
     pub error: Option<String>,
     /// What was begun to repair it.
     pub repair: Option<String>,
 }
 
-/// Reads all of a table and adds its rows up; with `repair`, has computed anew what is wrong.
+/// What is done about a table that is not sound.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Repair {
+    /// Nothing.
+    No,
+    /// What is wrong is computed anew, unless rows of frozen windows would go by that.
+    Yes,
+    /// Also then.
+    DropFrozen,
+}
+
+/// Verifies the stored objects of a table, reads all of it and adds its rows up; has computed anew what is wrong, as `repair` says.
 ///
 /// # Errors
 /// `Unavailable` and the like, where it could not be read for now; the master's refusals of a repair.
-pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: bool) -> Result<Verified> {
-    let artifact = Artifact::from_document(&definition.document)?;
-    let table = cluster.table(&definition.name)?;
-    let version = cluster.catalog().published(definition.table).map(|p| p.version).unwrap_or_default();
-    let base = Base { cluster, table: &table, version };
-    let mut found = Verified {
-        table: definition.name.clone(),
-        version: version.0,
-        state: "sound",
-        rows: 0,
-        windows: windows_json(&RangeSet::empty()),
-        error: None,
-        repair: None,
-    };
-    match add_up(&base, &artifact).await {
+pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Repair) -> Result<Verified> {
+    let artifact = Artifact::from_document(&definition.document)?.placed(&definition.name, str::to_owned)?;
+    let (table, catalog, now) = (cluster.table(&definition.name)?, cluster.catalog(), cluster.clock().now());
+    let published = catalog.published(definition.table).cloned().unwrap_or_default();
+    let frozen = frozen(&artifact, &catalog, now).intersect(&published.windows);
+    let mut found = Verified::sound(&definition.name, published.version.0);
+    match add_up(&Base { cluster, table: &table, version: published.version }, &artifact).await {
         Ok(sums) => {
             found.rows = sums.rows;
-            // Of what has begun to go by its age, not all that was published is there.
-            let kept_from = artifact.window.as_ref().and_then(|w| w.kept_from(cluster.clock().now()));
-            // Nor are the parts of frozen windows, once they are folded.
-            let folded =
-                matches!(artifact.strategy, Strategy::Merge(_)).then(|| frozen_until(&artifact, &cluster.catalog(), cluster.clock().now()));
-            let altered = sums.altered(kept_from.max(folded).unwrap_or(Micros::MIN));
-            if !altered.is_empty() {
-                (found.state, found.windows) = ("altered", windows_json(&altered));
-                found.error = Some("rows do not add up to what runs have published".into());
-                if repair {
-                    cluster.submit(Command::MarkDirty { name: definition.name.clone(), windows: altered }).await?;
-                    found.repair = Some("these windows are computed anew".into());
-                }
-            }
+            // Not all that was published is there of what has begun to go by its age, nor of parts that were folded.
+            let kept = artifact.window.as_ref().and_then(|w| w.kept_from(now));
+            let folded = matches!(artifact.strategy, Strategy::Merge(_)).then(|| frozen_until(&artifact, &catalog, now));
+            found.altered(cluster, &sums.altered(kept.max(folded).unwrap_or(Micros::MIN)), &frozen, repair).await?;
         }
-        Err(e) if matches!(e.kind, ErrorKind::Corrupt | ErrorKind::NotFound) => {
-            (found.state, found.error) = ("unreadable", Some(e.message));
-            if repair {
-                rebuild(cluster, definition, &artifact).await?;
-                found.repair = Some("it is built anew beside this table, and takes its place when it has caught up".into());
-            }
+        Err(e) if is_damage(&e) => {
+            (found.state, found.error, found.lost) = ("unreadable", Some(e.message), windows_json(&frozen));
+            found.repair = match repair {
+                Repair::No => None,
+                Repair::Yes if !frozen.is_empty() => Some(WOULD_LOSE.into()),
+                Repair::Yes | Repair::DropFrozen => Some(rebuild(cluster, definition, &artifact).await?.into()),
+            };
         }
         Err(e) => return Err(e),
     }
     Ok(found)
 }
 
+impl Verified {
+    fn sound(table: &str, version: u64) -> Self {
+        let none = || windows_json(&RangeSet::empty());
+        Self { table: table.into(), version, state: "sound", rows: 0, windows: none(), lost: none(), error: None, repair: None }
+    }
+
+    /// Takes in that these windows are altered, if there are any.
+    async fn altered(&mut self, cluster: &Cluster, altered: &RangeSet, frozen: &RangeSet, repair: Repair) -> Result<()> {
+        if altered.is_empty() {
+            return Ok(());
+        }
+        (self.state, self.windows, self.lost) = ("altered", windows_json(altered), windows_json(&altered.intersect(frozen)));
+        self.error = Some("rows do not add up to what runs have published".into());
+        let windows = altered.subtract(frozen);
+        if repair != Repair::No && !windows.is_empty() {
+            let which = if windows == *altered { "these windows" } else { "those that are not frozen" };
+            cluster.submit(Command::MarkDirty { name: self.table.clone(), windows }).await?;
+            self.repair = Some(format!("{which} are computed anew"));
+        }
+        Ok(())
+    }
+}
+
 async fn add_up(base: &Base<'_>, artifact: &Artifact) -> Result<Sums> {
+    // Rows may come from a cache long after their object is gone.
+    for tablet in base.cluster.tablets_in(base.table, &[KeyRange::ALL])? {
+        base.cluster.survey(&tablet).await?;
+    }
     let parts = base.table.family(Part::FAMILY).filter(|_| matches!(artifact.strategy, Strategy::Merge(_))).map(|f| f.id);
     let window = artifact.window.as_ref();
     let mut sums = Sums::new(base.records(&RangeSet::all()).await?);
@@ -108,9 +136,14 @@ async fn add_up(base: &Base<'_>, artifact: &Artifact) -> Result<Sums> {
     Ok(sums)
 }
 
-async fn rebuild(cluster: &Arc<Cluster>, definition: &Definition, artifact: &Artifact) -> Result<()> {
+/// Has a table built anew beside itself; what is done, for people.
+async fn rebuild(cluster: &Arc<Cluster>, definition: &Definition, artifact: &Artifact) -> Result<&'static str> {
     if !definition.environment().is_empty() {
         return Err(Error::refused(format!("table '{}' is not of production: drop its environment and apply it again", definition.name)));
+    }
+    let catalog = cluster.catalog();
+    if catalog.definition(&name_in(NEXT, &definition.name)).is_some() {
+        return Ok(BUILT_ANEW);
     }
     let put = PutDefinition {
         renamed_from: None,
@@ -122,10 +155,13 @@ async fn rebuild(cluster: &Arc<Cluster>, definition: &Definition, artifact: &Art
         fingerprint: definition.fingerprint.clone(),
         inputs: artifact.inputs.iter().map(|i| i.name.clone()).collect(),
     };
-    cluster
-        .submit(Command::ApplyDefinitions { sources: Vec::new(), put: vec![put], remove: Vec::new(), base: None, seeds: String::new() })
-        .await
-        .map(drop)
+    // To read a table takes its time, and the definition may be another one by now.
+    if catalog.definition(&definition.name) != Some(definition) {
+        return Err(Error::refused(format!("table '{}' was changed meanwhile: verify it again", definition.name)));
+    }
+    let (put, base) = (vec![put], Some(catalog.definitions_version));
+    cluster.submit(Command::ApplyDefinitions { sources: Vec::new(), put, remove: Vec::new(), base, seeds: String::new() }).await?;
+    Ok(BUILT_ANEW)
 }
 
 /// What records say, less what was read.

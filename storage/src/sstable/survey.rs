@@ -8,7 +8,7 @@ use super::properties::{ColumnStats, META_FORMAT, PROPERTIES_MAGIC, Properties};
 use super::reader::{Held, Need};
 use super::tally::Tally;
 use super::{BlockCache, BlockCursor, Meta, Reader, ReaderContext, Section};
-use crate::format::names;
+use crate::format::{SstableName, names};
 use crate::range_delete::RangeDelete;
 use crate::raw::Scan;
 use ::bytes::Bytes;
@@ -50,6 +50,16 @@ pub struct Sstable {
 }
 
 impl Sstable {
+    /// [`Self::read`] of an object of the store.
+    ///
+    /// # Errors
+    /// As there, naming the object; `NotFound`, `Unavailable`.
+    pub(crate) async fn of_object(store: &SharedStore, name: &SstableName) -> Result<Self> {
+        let path = names::sstable(name);
+        let bytes = async { store.get(&path).await?.bytes().await }.await.map_err(|e| failed("read", &path, &e))?;
+        Self::read(bytes).await.map_err(|e| e.context(format!("object '{path}'")))
+    }
+
     /// Reads and verifies a whole SSTable: checksums of everything, that all its bytes belong to something, the order of keys and
     /// cells, that the filter knows every row, that index, dictionary and properties say what is there. Bytes before encoding
     /// and event times are taken as they are said: what they are hangs on the table's schema.

@@ -363,6 +363,13 @@ impl Tablet {
         self.inner.split_points(parts).await
     }
 
+    /// Reads its SSTables from the store, past all caches, and verifies all of each: one item for each, `Corrupt` or `NotFound` for one
+    /// that is damaged or lost. Each is held in memory whole.
+    #[must_use]
+    pub fn survey(&self) -> BoxStream<'static, Result<()>> {
+        self.inner.survey()
+    }
+
     /// Its size.
     #[must_use]
     pub fn stats(&self) -> TabletStats {

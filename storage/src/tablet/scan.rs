@@ -3,12 +3,14 @@
 use super::inner::Inner;
 use super::point::of_row;
 use super::snapshots::SnapshotGuard;
+use super::sst::Sst;
 use super::state::{SstHandle, State};
 use super::{ArrowBatches, ChangeBatches, RowBatches, TabletStats};
 use crate::arrow::{Known, Plan, ScanSpec, scan, scan_groups};
 use crate::event_time::EventTimes;
 use crate::raw::{Scan, normalize, single_key};
 use crate::read::{KeyTimes, View, changes, rows};
+use crate::sstable::Sstable;
 use arc_swap::Guard;
 use common::grouping::Grouping;
 use common::ids::Seq;
@@ -16,7 +18,7 @@ use common::key::KeyRange;
 use common::row::ReadSpec;
 use common::{Error, Result};
 use futures::StreamExt;
-use futures::stream;
+use futures::stream::{self, BoxStream};
 use std::sync::Arc;
 
 impl Inner {
@@ -95,6 +97,16 @@ impl Inner {
                 return Err(Error::snapshot_too_old(text));
             }
         }
+    }
+
+    pub(super) fn survey(&self) -> BoxStream<'static, Result<()>> {
+        let store = self.shared.reader.store.clone();
+        // An SSTable that is held is not deleted.
+        let one = move |sstable: Arc<Sst>| {
+            let store = store.clone();
+            async move { Sstable::of_object(&store, &sstable.entry.name).await.map(drop) }
+        };
+        stream::iter(self.state().sstables.iter().map(|s| s.0.clone()).collect::<Vec<_>>()).then(one).boxed()
     }
 
     pub(super) fn stats(&self) -> TabletStats {

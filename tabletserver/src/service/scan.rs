@@ -11,7 +11,7 @@ use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::row::RowChange;
-use common::rpc::tablet::{ArrowChunk, ChangesRequest, IMAGE_COLUMN, NEW_IMAGE, OLD_IMAGE, ScanRequest, required};
+use common::rpc::tablet::{ArrowChunk, ChangesRequest, Done, IMAGE_COLUMN, NEW_IMAGE, OLD_IMAGE, ScanRequest, StatusRequest, required};
 use futures::StreamExt;
 use futures::stream::{BoxStream, try_unfold};
 use std::sync::Arc;
@@ -76,6 +76,19 @@ pub async fn changes(host: &Arc<Host>, pool: &ScanPool, request: ChangesRequest)
     let schema = images.builder.schema().clone();
     let batches = try_unfold(images, |mut images| async move { Ok(images.next().await?.map(|batch| (batch, images))) });
     Ok(send(host, pool, tablet, schema, batches.boxed()))
+}
+
+/// Verifies the stored objects of a tablet: one message for each, so that the asker sees that it goes on.
+pub fn survey(host: &Host, pool: &ScanPool, request: StatusRequest) -> Result<BoxStream<'static, Result<Done, Status>>> {
+    let (mut objects, (results, out)) = (host.tablet(request.target)?.survey(), mpsc::channel(AHEAD));
+    pool.spawn(async move {
+        while let Some(result) = objects.next().await {
+            if results.send(result.map(|()| Done::default()).map_err(Into::into)).await.is_err() {
+                return;
+            }
+        }
+    });
+    Ok(ReceiverStream::new(out).boxed())
 }
 
 fn push_change(projection: &Projection, change: &RowChange, out: &mut BatchBuilder) -> Result<()> {

@@ -151,7 +151,7 @@ async fn only_rows_that_are_kept_are_made_and_another_retention_makes_more() {
         world.fresh().await;
         assert_eq!(world.rows("select min(day), count(*) from test.counts").await, [format!("{begins} | {}", days - 1)]);
         let definition = world.cluster.catalog().definition("test.counts").unwrap().clone();
-        let verified = crate::runner::verify::verify(&world.cluster, &definition, false).await.unwrap();
+        let verified = crate::runner::verify::verify(&world.cluster, &definition, crate::runner::api::Repair::No).await.unwrap();
         assert_eq!((verified.state, verified.rows), ("sound", days as u64 - 1));
     }
 }
