@@ -1,39 +1,124 @@
-//! Random projects out of a small grammar. Every table has the columns `user`, `day` and `n`, so that any may read any.
+//! Random projects out of a small grammar. Above the first level every table has the columns `user`, `day` and `n`, so that any may
+//! read any.
 
 use rand::Rng;
 use rand::rngs::StdRng;
+
+/// Events are complete up to this hour, the first of a Monday. Each level may read a day ahead, and weeks end
+/// on Mondays: those of the last level must still hold all events. No later, as a table that reads itself runs window by window.
+pub(super) const COMPLETE_UNTIL: i64 = 24 * 18 + 1;
 
 /// One table of a project.
 #[derive(Clone, Debug)]
 pub(super) struct Defined {
     pub(super) name: String,
-    /// Its definition, with `{k}` for its variable.
-    yaml: String,
+    shape: Shape,
+    /// `every` and `zone`, if its shape has windows.
+    window: &'static str,
+    /// With `{k}` for its variable.
+    sql: String,
     /// Of the variable.
     k: u32,
-}
-
-impl Defined {
-    pub(super) fn file(&self) -> (String, String) {
-        (format!("{}.yaml", self.name), self.yaml.replace("{k}", &self.k.to_string()))
-    }
-
-    /// Another value of its variable.
-    pub(super) fn vary(&mut self, random: &mut StdRng) {
-        self.k = random.random_range(0..6);
-    }
+    /// It has one more column.
+    wide: bool,
 }
 
 /// How a table gets its rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shape {
+    /// Events, some twice, in windows.
+    Hours,
+    /// Each row of a log once, without windows.
+    Log,
     /// One row a user and day, in windows.
-    Days,
+    Days { append: bool, unique: bool },
+    /// The same out of its own earlier windows.
+    Own { append: bool },
     /// One row a user and day, by key.
     Keys,
+    /// The same without a unique key: all at once.
+    Whole,
     /// One row a user, folded.
     Users,
 }
+
+impl Defined {
+    /// Another value of its variable.
+    pub(super) fn vary(&mut self, random: &mut StdRng) {
+        self.k = (self.k + random.random_range(1..6_u32)) % 6;
+    }
+
+    /// Another form: it gets a column, or loses that again.
+    pub(super) fn reshape(&mut self) {
+        self.wide = !self.wide;
+    }
+
+    fn yaml(&self) -> String {
+        format!("name: test.{}\n{}\nsql: |\n  {}\n", self.name, self.settings(), self.query().replace('\n', "\n  "))
+    }
+
+    fn query(&self) -> String {
+        let sql = self.sql.replace("{k}", &["{{ var.", self.name.as_str(), " }}"].concat());
+        let folded = if self.shape == Shape::Users { ", n as low, n as high, n as oldest, n as newest, n as seen" } else { "" };
+        match format!("{folded}{}", self.if_wide(", n * 2 as twice")) {
+            more if more.is_empty() => sql,
+            more => format!("select q.*{more} from ({sql}) q"),
+        }
+    }
+
+    fn settings(&self) -> String {
+        let windows = |time: &str| format!("start: 2025-12-29\nwindow: {{{}}}\ntime_column: {time}", self.window);
+        let days = |append: bool, key: &str| format!("strategy: {}\n{}\n{key}", if append { "append" } else { "replace" }, windows("day"));
+        match self.shape {
+            Shape::Hours => format!("{}\n{BY_USER}", windows("at")),
+            Shape::Log => format!("strategy: append\n{BY_USER}"),
+            Shape::Days { append, unique } => days(append, if unique { UNIQUE } else { NOT_UNIQUE }),
+            Shape::Own { append } => {
+                let (days, more) = (days(append, UNIQUE), self.if_wide(", twice: {type: int64}"));
+                format!("{days}\ncolumns: {{user: {{type: string}}, day: {{type: date}}, n: {{type: int64}}{more}}}")
+            }
+            Shape::Keys => UNIQUE.to_owned(),
+            Shape::Whole => BY_USER.to_owned(),
+            Shape::Users => {
+                let rules =
+                    format!("n: sum, low: min, high: max, oldest: first, newest: latest, seen: count{}", self.if_wide(", twice: sum"));
+                format!("strategy: {{merge: {{key: [user], order_by: day, columns: {{{rules}}}}}}}\n{}", windows("day"))
+            }
+        }
+    }
+
+    fn if_wide(&self, text: &'static str) -> &'static str {
+        if self.wide { text } else { "" }
+    }
+}
+
+/// The files of a project: its definitions, and its settings with a variable for each.
+pub(super) fn files(tables: &[Defined]) -> Vec<(String, String)> {
+    let variables: Vec<_> = tables.iter().map(|t| format!("{}: {}", t.name, t.k)).collect();
+    let settings = ("stele.yaml".to_owned(), format!("variables: {{{}}}\n", variables.join(", ")));
+    tables.iter().map(|t| (format!("{}.yaml", t.name), t.yaml())).chain([settings]).collect()
+}
+
+const UNIQUE: &str = "key: {partition: [user], cluster: [day], unique: [user, day]}";
+const NOT_UNIQUE: &str = "key: {partition: [user], cluster: [day]}";
+const BY_USER: &str = "key: {partition: [user]}";
+
+/// Days first.
+const WINDOWS: [&str; 3] = ["every: day", "every: day, zone: Europe/Berlin", "every: week"];
+/// They begin at half past.
+const HOURS: &str = "every: hour, zone: Asia/Kolkata";
+
+/// The first level. Every new event changes `test.hours`.
+const FIRST: [(&str, Shape, &str); 2] = [
+    ("hours", Shape::Hours, r#"select "user", at, n from raw.events union all select "user", at, n from raw.events where n >= {k}"#),
+    ("logged", Shape::Log, r#"select "user", at::date as day, n from raw.log where n >= {k}"#),
+];
+
+/// Queries over the first level, each giving one row a user and day.
+const SECOND: [&str; 2] = [
+    r#"select "user", at::date as day, sum(n) + {k} as n from test.hours group by 1, 2"#,
+    r#"select "user", day, sum(n) + {k} as n from test.logged group by 1, 2"#,
+];
 
 /// Queries over raw tables, each giving one row a user and day.
 const BASE: [&str; 4] = [
@@ -67,45 +152,52 @@ const ABOVE: [&str; 13] = [
     r#"select e."user", e.day, e.n + coalesce(b.n, 0) as n from (select "user", at::date as day, sum(n) as n from raw.events where n >= {k} group by 1, 2) e left join {own} b on b."user" = e."user" and b.day = e.day - interval '1 day'"#,
 ];
 
-/// A project of `levels` levels, two tables each.
+/// A project of `levels` levels, at least three, of two tables each. The last table is a merge, unless it reads itself.
 pub(super) fn project(random: &mut StdRng, levels: usize) -> Vec<Defined> {
-    let mut tables: Vec<(Defined, Shape)> = Vec::new();
+    let mut tables = Vec::new();
     for level in 0..levels {
-        for place in 0..2 {
-            let name = format!("t{level}{}", ["a", "b"][place]);
-            let below: Vec<_> = tables.iter().filter(|(_, s)| *s != Shape::Users).map(|(d, _)| format!("test.{}", d.name)).collect();
-            let of = |random: &mut StdRng| below[random.random_range(0..below.len())].clone();
-            let (sql, is_own) = match level {
-                0 => (BASE[random.random_range(0..BASE.len())].to_owned(), false),
-                _ => {
-                    let sql = ABOVE[random.random_range(0..ABOVE.len())];
-                    let both = sql.replace("{a}", &of(random)).replace("{b}", &of(random));
-                    (both.replace("{own}", &format!("test.{name}")), sql.contains("{own}"))
-                }
-            };
-            let shape = match random.random_range(0..8) {
-                _ if is_own => Shape::Days,
-                0 | 1 => Shape::Keys,
-                2 if level > 0 && level + 1 == levels => Shape::Users,
-                _ => Shape::Days,
-            };
-            let yaml = yaml(&name, shape, is_own, random.random_bool(0.3), &sql);
-            tables.push((Defined { name, yaml, k: random.random_range(0..4) }, shape));
+        for (place, (name, shape, sql)) in FIRST.into_iter().enumerate() {
+            let k = random.random_range(0..4);
+            if level == 0 {
+                tables.push(Defined { name: name.to_owned(), shape, window: HOURS, sql: sql.to_owned(), k, wide: false });
+                continue;
+            }
+            let (name, is_last) = (format!("t{level}{}", ["a", "b"][place]), level + 1 == levels);
+            let sql = query(random, &tables[FIRST.len()..level * 2], place);
+            let shape = self::shape(random, &sql, is_last && place == 1);
+            // Weeks in between would leave the last level incomplete.
+            let any_window = (level == 1 || is_last) && !matches!(shape, Shape::Own { .. });
+            let window = if any_window { pick(random, &WINDOWS) } else { WINDOWS[0] };
+            let sql = sql.replace("{own}", &format!("test.{name}"));
+            tables.push(Defined { name, shape, window, sql, k, wide: false });
         }
     }
-    tables.into_iter().map(|(d, _)| d).collect()
+    tables
 }
 
-fn yaml(name: &str, shape: Shape, is_own: bool, append: bool, sql: &str) -> String {
-    let settings = match shape {
-        Shape::Keys => "key: {partition: [user], cluster: [day], unique: [user, day]}".to_owned(),
-        Shape::Users => "start: 2025-12-25\nstrategy: {merge: {key: [user], order_by: day, columns: {n: sum, day: max}}}\nwindow: {every: day}\ntime_column: day".to_owned(),
-        Shape::Days => {
-            let strategy = if append { "strategy: append\n" } else { "" };
-            let typed = if is_own { "columns: {user: {type: string}, day: {type: date}, n: {type: int64}}\n" } else { "" };
-            format!("start: 2025-12-25\n{strategy}{typed}window: {{every: day}}\ntime_column: day\nkey: {{partition: [user], cluster: [day], unique: [user, day]}}")
+/// A query over the table in the same place of the level before, and any other of `below`: the levels from the second on.
+fn query(random: &mut StdRng, below: &[Defined], place: usize) -> String {
+    match (below.len(), place) {
+        (0, 0) => pick(random, &SECOND).to_owned(),
+        (0, _) => pick(random, &BASE).to_owned(),
+        (n, _) => {
+            let (a, b) = (&below[n - 2 + place].name, &below[random.random_range(0..n)].name);
+            pick(random, &ABOVE).replace("{a}", &format!("test.{a}")).replace("{b}", &format!("test.{b}"))
         }
-    };
-    let sql = sql.replace('\n', "\n  ");
-    format!("name: test.{name}\n{settings}\nsql: |\n  {sql}\n")
+    }
+}
+
+fn shape(random: &mut StdRng, sql: &str, is_last: bool) -> Shape {
+    let append = random.random_bool(0.3);
+    match random.random_range(0..8) {
+        _ if sql.contains("{own}") => Shape::Own { append },
+        _ if is_last => Shape::Users,
+        0 | 1 => Shape::Keys,
+        2 => Shape::Whole,
+        n => Shape::Days { append, unique: n > 3 },
+    }
+}
+
+fn pick(random: &mut StdRng, of: &[&'static str]) -> &'static str {
+    of[random.random_range(0..of.len())]
 }
