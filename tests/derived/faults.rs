@@ -53,6 +53,32 @@ impl Hundred {
         self.events += 3;
     }
 
+    /// So many events of the first day that have these cents.
+    fn odd_events(&mut self, events: usize, cents: u64) {
+        let line = |n: usize| json!({ "user_id": format!("odd{}", self.events + n), "at": "2026-01-01T02:00:00Z", "cents": cents });
+        let lines: String = (0..events).map(|n| line(n).to_string() + "\n").collect();
+        assert_eq!(self.project.cluster.http().ingest("raw.events", &lines).unwrap().1["rows"], events);
+        self.events += events;
+    }
+
+    /// Lets the bad table count in another way, which is right for all events so far.
+    fn counts_well_by(&self, sql: &str, settings: &str) {
+        self.project.write("derived/bad.yaml", &(settings.to_owned() + &counts("app.bad", "raw.events", 1).replace("count(*)", sql)));
+        self.project.derived(&["apply", "--yes"]).ok();
+        self.project.fresh();
+        assert_eq!([self.events_of("app.bad"), self.events_of("app.below23")], [self.events as u64; 2], "{sql}");
+    }
+
+    /// Events of the first day, as the bad table and the last one that reads it show them.
+    fn first_day(&self) -> [u64; 2] {
+        ["app.bad", "app.below23"].map(|table| self.events_of(&format!("{table} where day = '2026-01-01'")))
+    }
+
+    /// The run of the bad table that is under way.
+    fn bad_run(&self) -> Option<u64> {
+        self.project.cluster.http().get("/v1/derived/app.bad")["status"]["running"]["run"].as_u64()
+    }
+
     /// Changes one of the others, so that there is something to apply beside what is wrong.
     fn change_another(&mut self) {
         self.factor += 1;
@@ -125,6 +151,38 @@ fn whatever_is_wrong_with_one_table_others_are_applied_and_run() {
         all.others_have_all();
         assert_eq!((all.events_of("app.bad"), all.events_of("app.below23")), (12, 12), "the last good rows serve");
     }
+    a_row_fails_a_healthy_table(&mut all);
+    rows_make_a_healthy_table_run_without_end(&mut all);
+}
+
+fn a_row_fails_a_healthy_table(all: &mut Hundred) {
+    let fails = [
+        ("count(*) / min(2 - cents)", "", 2, "ivide"),
+        ("count(*) + max(length(repeat('x', cents))) / 1000", "memory: 512MiB\n", 2_000_000_000, "512.0 MiB"),
+    ];
+    for (sql, settings, cents, says) in fails {
+        all.counts_well_by(sql, settings);
+        let good = all.first_day();
+        all.odd_events(1, cents);
+        all.fails_with(says);
+        all.more_events();
+        all.others_have_all();
+        assert_eq!(all.first_day(), good, "the last good rows serve");
+    }
+}
+
+/// It has no `timeout` of its own, so that nothing but another definition ends its run.
+fn rows_make_a_healthy_table_run_without_end(all: &mut Hundred) {
+    let odd = ["a", "b", "c", "d", "e", "f"].map(|name| format!("(select user_id from raw.events where cents = 3) {name}"));
+    all.counts_well_by(&format!("count(*) + (select count(*) from {})", odd.join(", ")), "");
+    let good = all.first_day();
+    all.odd_events(300, 3);
+    let endless = wait_for("the endless run", || all.bad_run());
+    all.more_events();
+    all.others_have_all();
+    assert_eq!(all.bad_run(), Some(endless), "the others have published while it was under way");
+    assert_eq!(all.first_day(), good, "the last good rows serve");
+    all.counts_well_by("count(*)", "");
 }
 
 /// A table that takes long to compute: all pairs of events for each event.
