@@ -15,6 +15,7 @@ mod merges;
 mod notices;
 mod reach;
 mod repairs;
+mod rules;
 mod scans;
 mod seeds;
 mod system;
