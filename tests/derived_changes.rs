@@ -227,6 +227,23 @@ fn an_environment_is_tried_beside_production() {
 }
 
 #[test]
+fn what_is_promoted_with_the_variables_of_an_environment_is_planned_anew() {
+    let project = Project::served();
+    project.write("stele.yaml", "variables: {times: 2}\nenvironments: {prod: {variables: {times: 1}}, dev: {variables: {times: 3}}}\n");
+    project.write("derived/daily.yaml", &DAILY.replace("count(*)", "count(*) * {{ var.times }}"));
+    project.derived(&["apply"]).ok();
+    project.fresh();
+    assert!(project.derived(&["render", "app.daily", "--env", "dev"]).ok().contains("count(*) * 3"));
+    project.derived(&["apply", "--env", "dev"]).ok();
+    project.fresh();
+    assert!(project.sql("select sum(events) as n from app__dev.totals").contains("900"));
+    assert_eq!(project.derived(&["plan"]).code, Some(0));
+    project.derived(&["promote", "dev"]).ok();
+    let plan = project.derived(&["plan"]);
+    assert!(plan.code == Some(2) && plan.out.contains("app.daily"), "{plan:?}");
+}
+
+#[test]
 fn rows_of_several_tables_are_read_in_one_call() {
     let project = Project::served();
     let http = project.cluster.http();

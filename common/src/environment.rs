@@ -4,6 +4,8 @@
 
 /// Between a dataset and the environment.
 const MARK: &str = "__";
+/// What people call production, which has no name in those of tables.
+pub const PRODUCTION: &str = "prod";
 /// The environment in which applied changes are built that cannot take the place of what serves at once.
 pub const NEXT: &str = "next";
 /// How names of environments begin that keep what a change has replaced.
@@ -63,7 +65,7 @@ pub fn check(environment: &str) -> Result<(), String> {
     if !fits || environment.contains(MARK) || environment.starts_with('_') || environment.ends_with('_') {
         return Err(format!("environment '{environment}': a name is 1 to 32 lower case letters, digits and single _ within"));
     }
-    if environment == "prod" || environment == NEXT || expires(environment) {
+    if environment == PRODUCTION || environment == NEXT || expires(environment) {
         return Err(format!("environment '{environment}': prod, next, undo… and loading… are Stele's own; choose another name"));
     }
     Ok(())

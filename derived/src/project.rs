@@ -7,7 +7,7 @@
 //! | `derived/*.yaml`, with `*.sql` beside | a derived table each |
 //! | `macros/*.jinja` | macros for SQL |
 //! | `tests/*.yaml` | a unit test each |
-//! | `stele.yaml` | `variables:` for SQL |
+//! | `stele.yaml` | `variables:` for SQL, and `environments:` with their own |
 //!
 //! A broken file is one failed table; what reads it is blocked; the rest goes on.
 

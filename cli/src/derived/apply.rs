@@ -122,6 +122,7 @@ fn sent(dir: &Path, to: &Where) -> Result<Sent> {
     Ok(Sent {
         files: Project::folder(dir)?.definitions()?,
         environment: to.environment().to_owned(),
+        variables_of: None,
         prune: to.prune,
         select: to.select.clone(),
         old: Choice::from(&to.old),

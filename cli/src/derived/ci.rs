@@ -15,7 +15,7 @@ use crate::role::Ends;
 use crate::sql;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
-use common::environment;
+use common::environment::{self, PRODUCTION};
 use derived::Problem;
 use reqwest::Method;
 use serde_json::Value;
@@ -30,7 +30,7 @@ pub struct CiArgs {
     /// A project's folder, or its `derived` folder.
     #[arg(default_value = ".")]
     dir: PathBuf,
-    /// The environment of the trial: made for it, and dropped afterwards [default: ci_ and a number].
+    /// The environment of the trial: made for it, and dropped afterwards [default: ci_ and a number, with production's variables].
     #[arg(long, value_parser = chosen)]
     env: Option<String>,
     /// Write the report to this file, not to the screen.
@@ -70,7 +70,7 @@ struct Trial {
 /// Does it: 1 if something is wrong, 2 if merging would change something.
 pub async fn run(args: CiArgs) -> Result<ExitCode> {
     let client = Client::new(&args.url.url)?;
-    let loaded = load(&args.dir, &args.url).await?;
+    let loaded = load(&args.dir, PRODUCTION, &args.url).await?;
     let report = examine(&client, &args, &loaded).await?;
     let text = report.markdown();
     match &args.out {
@@ -111,6 +111,8 @@ async fn trial(client: &Client, args: &CiArgs, sent: Sent, created: Vec<String>)
     if members(client, &environment).await?.is_some() {
         bail!("environment '{environment}' is there already: drop it, or choose another name");
     }
+    // With other variables than production's, tables would differ that the change does not touch.
+    let sent = Sent { variables_of: args.env.is_none().then(|| PRODUCTION.to_owned()), ..sent };
     let (patience, mut ends) = (Duration::from_secs(args.timeout), Ends::listen()?);
     let differences = tokio::select! {
         found = tokio::time::timeout(patience, compared(client, &environment, sent)) => {

@@ -58,6 +58,9 @@ pub struct Sent {
     pub files: Definitions,
     /// Empty: production.
     pub environment: String,
+    /// The environment whose variables count, if not its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub variables_of: Option<String>,
     /// Retire what is not among them.
     pub prune: bool,
     /// What becomes of windows that were computed before.

@@ -30,7 +30,7 @@ type Edges = BTreeMap<String, BTreeSet<String>>;
 
 /// Does it.
 pub async fn run(args: LineageArgs) -> Result<ExitCode> {
-    let loaded = load(&args.table.dir, &args.table.url).await?;
+    let loaded = load(&args.table.dir, &args.table.env, &args.table.url).await?;
     let name = &args.table.table;
     let known = loaded.compiled.items();
     if !known.iter().any(|i| i.name == *name) && loaded.table(name).is_none() {

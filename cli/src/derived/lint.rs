@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 /// Does it: 2 if there are findings.
 pub async fn run(args: ProjectArgs) -> Result<ExitCode> {
-    let loaded = load(&args.dir, &args.more.url).await?;
+    let loaded = load(&args.dir, &args.more.env, &args.more.url).await?;
     let off = loaded.project.lint_off().map_err(|e| anyhow!("{e}"))?;
     if let Some(unknown) = off.iter().find(|rule| !RULES.iter().any(|(name, _)| name == rule)) {
         let names: Vec<_> = RULES.iter().map(|(name, _)| *name).collect();

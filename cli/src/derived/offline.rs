@@ -4,6 +4,7 @@ use crate::client::{Client, Unreachable, UrlArgs};
 use crate::project::Project;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
+use common::environment::PRODUCTION;
 use common::ids::TableId;
 use common::schema::{Table, TableKind, TableSpec};
 use derived::project::{Compiled, Compiler, NodeState};
@@ -29,6 +30,9 @@ pub struct MoreArgs {
     /// Only these tables: names (`app.*`), `tag:`, `owner:`, `path:`; `+t` with all it reads, `t+` with all that reads it.
     #[arg(long, value_name = "TERMS", value_parser = Selection::parse)]
     pub select: Option<Selection>,
+    /// The environment whose variables of `stele.yaml` count.
+    #[arg(long, default_value = PRODUCTION)]
+    pub env: String,
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
@@ -52,17 +56,17 @@ pub fn compiler() -> Result<Compiler> {
     Compiler::new(&gateway::sql::session_without_tables).map_err(|e| anyhow!("{e}"))
 }
 
-/// Compiles a project. What it reads and does not declare is asked of the gateway, if one answers.
-pub async fn load(dir: &Path, url: &UrlArgs) -> Result<Loaded> {
-    let (loaded, _) = load_with(compiler()?, dir, url).await?;
+/// Compiles a project with the variables of an environment. What it reads and does not declare is asked of the gateway, if one answers.
+pub async fn load(dir: &Path, environment: &str, url: &UrlArgs) -> Result<Loaded> {
+    let (loaded, _) = load_with(compiler()?, dir, environment, url).await?;
     Ok(loaded)
 }
 
 /// As [`load`], with a compiler that may have compiled an earlier state.
-pub async fn load_with(mut compiler: Compiler, dir: &Path, url: &UrlArgs) -> Result<(Loaded, Compiler)> {
+pub async fn load_with(mut compiler: Compiler, dir: &Path, environment: &str, url: &UrlArgs) -> Result<(Loaded, Compiler)> {
     let files = Project::folder(dir)?;
     files.definitions()?;
-    let project = files.all();
+    let project = files.all().in_environment(environment);
     let compiled = compiler.compile(&project, &[]);
     if compiled.unknown.is_empty() {
         return Ok((Loaded { project, compiled, cluster: Vec::new() }, compiler));

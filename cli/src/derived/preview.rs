@@ -27,7 +27,8 @@ pub struct PreviewArgs {
 /// Does it.
 pub async fn run(args: PreviewArgs) -> Result<ExitCode> {
     let files = Project::folder(&args.table.dir)?.definitions()?;
-    let body = json!({ "files": files, "table": args.table.table, "window": args.window, "limit": args.limit });
+    let body =
+        json!({ "files": files, "variables_of": args.table.env, "table": args.table.table, "window": args.window, "limit": args.limit });
     let client = Client::new(&args.table.url.url)?;
     let accept = if args.table.json { "application/json" } else { ARROW };
     let response = client.send(client.request(Method::POST, &["derived", "preview"]).header(ACCEPT, accept).json(&body)).await?;

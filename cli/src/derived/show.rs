@@ -6,6 +6,7 @@ use crate::client::UrlArgs;
 use crate::print::Grid;
 use anyhow::{Context, Result, anyhow};
 use clap::{Args, Subcommand, ValueEnum};
+use common::environment::PRODUCTION;
 use common::schema::TableSpec;
 use common::time::Micros;
 use derived::Artifact;
@@ -26,6 +27,9 @@ pub struct TableArgs {
     /// A project's folder, or its `derived` folder.
     #[arg(long, default_value = ".")]
     pub dir: PathBuf,
+    /// The environment whose variables of `stele.yaml` count.
+    #[arg(long, default_value = PRODUCTION)]
+    pub env: String,
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
@@ -84,8 +88,8 @@ pub fn schema(kind: Kind) -> Value {
 /// Does it.
 pub async fn run(command: ShowCommand) -> Result<ExitCode> {
     match command {
-        ShowCommand::List(ProjectArgs { dir, more }) => list(&load(&dir, &more.url).await?, &more)?,
-        ShowCommand::Show(args) => match (load(&args.dir, &args.url).await, deployed(&args.url, &args.table, &args.dir).await) {
+        ShowCommand::List(ProjectArgs { dir, more }) => list(&load(&dir, &more.env, &more.url).await?, &more)?,
+        ShowCommand::Show(args) => match (load(&args.dir, &args.env, &args.url).await, deployed(&args.url, &args.table, &args.dir).await) {
             (Ok(loaded), deployed) if loaded.compiled.items().iter().any(|i| i.name == args.table) => {
                 // What the project says can be shown whatever answers there.
                 let deployed = deployed.unwrap_or_else(|e| {
@@ -99,7 +103,7 @@ pub async fn run(command: ShowCommand) -> Result<ExitCode> {
             (_, Err(e)) => return Err(e),
         },
         ShowCommand::Explain(args) => {
-            let loaded = load(&args.dir, &args.url).await?;
+            let loaded = load(&args.dir, &args.env, &args.url).await?;
             let artifact = loaded.artifact(&args.table)?;
             match args.json {
                 true => println!("{}", serde_json::to_string_pretty(&explained(artifact))?),
@@ -107,7 +111,7 @@ pub async fn run(command: ShowCommand) -> Result<ExitCode> {
             }
         }
         ShowCommand::Render { table, window } => {
-            let loaded = load(&table.dir, &table.url).await?;
+            let loaded = load(&table.dir, &table.env, &table.url).await?;
             render(loaded.artifact(&table.table)?, window.as_deref(), table.json)?;
         }
         ShowCommand::Schema { kind } => println!("{}", serde_json::to_string_pretty(&schema(kind))?),

@@ -56,7 +56,7 @@ impl Outcome {
 
 /// Does it: 1 if a test does not hold.
 pub async fn run(args: TestArgs) -> Result<ExitCode> {
-    let loaded = load(&args.project.dir, &args.project.more.url).await?;
+    let loaded = load(&args.project.dir, &args.project.more.env, &args.project.more.url).await?;
     if let Some(table) = &args.create {
         return create::run(&loaded, &args.project, table, args.window.as_deref()).await;
     }

@@ -236,4 +236,17 @@ mod tests {
         assert_eq!((broken.artifacts().count(), broken.problems().count()), (0, 1));
         assert_eq!(compiler.compile(&project(&[]), &[]), project(&[]).compile(&session, &[]));
     }
+
+    #[test]
+    fn variables_belong_to_an_environment() {
+        let settings = "variables: {more: 1}\nenvironments:\n  prod: {variables: {more: 2}}\n  dev: {variables: {more: 3}}\n";
+        let mut compiler = Compiler::new(&session).unwrap();
+        for (environment, more) in [("", 2), ("dev", 3), ("other", 1), ("prod", 2)] {
+            let compiled = compiler.compile(&project(&[("stele.yaml", settings)]).in_environment(environment), &[]);
+            let sql = &compiled.artifacts().find(|a| a.name == "a.y").unwrap().sql;
+            assert!(sql.contains(&format!("cents + {more}")), "{environment}: {sql}");
+        }
+        let wrong = project(&[("stele.yaml", &settings.replace("dev", "Dev"))]).variables().unwrap_err();
+        assert!(wrong.line == 4 && wrong.message.contains("lower case"), "{wrong}");
+    }
 }

@@ -3,6 +3,7 @@ use crate::problem::Problem;
 use crate::template::Templates;
 use crate::unit_test::UnitTest;
 use crate::yaml;
+use common::environment::{self, PRODUCTION};
 use common::{Error, Result};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -12,6 +13,8 @@ use std::path::Path;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Project {
     files: BTreeMap<String, String>,
+    /// Whose variables count; `""` is production.
+    environment: String,
 }
 
 /// Folders of a project, each with the endings of the files in it that count.
@@ -30,8 +33,19 @@ struct Settings {
     /// What templates find under `var`.
     #[serde(default)]
     variables: BTreeMap<String, serde_json::Value>,
+    /// By name; production is [`PRODUCTION`].
+    #[serde(default)]
+    environments: BTreeMap<String, EnvironmentSettings>,
     #[serde(default)]
     lint: LintSettings,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct EnvironmentSettings {
+    /// Each takes the place of the project's variable of its name.
+    #[serde(default)]
+    variables: BTreeMap<String, serde_json::Value>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -53,7 +67,13 @@ impl Project {
         for text in files.values_mut().filter(|text| text.starts_with('\u{feff}')) {
             text.replace_range(..'\u{feff}'.len_utf8(), "");
         }
-        Self { files }
+        Self { files, environment: String::new() }
+    }
+
+    /// The same files with the variables of an environment; `""` and `prod` are production, whose variables count unless this is said.
+    #[must_use]
+    pub fn in_environment(self, environment: &str) -> Self {
+        Self { environment: if environment == PRODUCTION { String::new() } else { environment.to_owned() }, ..self }
     }
 
     /// Reads a project's folder.
@@ -129,12 +149,20 @@ impl Project {
         })
     }
 
-    /// The variables of `stele.yaml`.
+    /// The variables of `stele.yaml`, with those of the project's environment over them.
     ///
     /// # Errors
     /// What is wrong with the file.
     pub fn variables(&self) -> Result<BTreeMap<String, serde_json::Value>, Problem> {
-        Ok(self.settings()?.variables)
+        let Settings { mut variables, mut environments, .. } = self.settings()?;
+        // Settings under a name that no environment can have would never count.
+        for name in environments.keys().filter(|name| *name != PRODUCTION) {
+            let text = self.file(SETTINGS).unwrap_or_default();
+            environment::check(name).map_err(|e| Problem::at_path(SETTINGS, text, &["environments", name.as_str()], e))?;
+        }
+        let name = if self.environment.is_empty() { PRODUCTION } else { self.environment.as_str() };
+        variables.extend(environments.remove(name).unwrap_or_default().variables);
+        Ok(variables)
     }
 
     /// Lint rules that the project turns off.
@@ -147,9 +175,8 @@ impl Project {
 
     /// Variables and macros.
     pub(super) fn templates(&self) -> Result<Templates, Problem> {
-        let settings = self.settings()?;
         let macros = self.files.iter().filter_map(|(path, text)| Some((path.strip_prefix("macros/")?.to_owned(), text.clone())));
-        Ok(Templates { variables: settings.variables, macros: macros.collect() })
+        Ok(Templates { variables: self.variables()?, macros: macros.collect() })
     }
 }
 

@@ -34,6 +34,9 @@ pub struct Files {
     /// Where; left out: production.
     #[serde(default)]
     environment: String,
+    /// The environment whose variables of `stele.yaml` count, `prod` for production; left out: those of `environment`.
+    #[serde(default)]
+    variables_of: Option<String>,
     /// Whether definitions that the files do not have are retired.
     #[serde(default)]
     prune: bool,
@@ -64,6 +67,9 @@ pub struct Preview {
     /// See [`Files`].
     #[schema(value_type = Object)]
     files: BTreeMap<String, String>,
+    /// The environment whose variables of `stele.yaml` count; left out: production.
+    #[serde(default)]
+    variables_of: String,
     /// `dataset.name` of one of its definitions.
     table: String,
     /// `2026-01-01` (the window that begins there) or `2026-01-01..2026-01-03`; left out: all there is.
@@ -83,6 +89,7 @@ impl From<Files> for Order {
         Self {
             files: f.files,
             environment: f.environment,
+            variables_of: f.variables_of,
             prune: f.prune,
             select: f.select,
             base: f.base,
@@ -163,7 +170,7 @@ async fn applied_by(app: &App, definition: &DefinitionView) -> Result<Option<Val
 #[utoipa::path(post, path = "/v1/derived/validate", tag = "derived", request_body = Files,
     responses((status = 200, body = Findings), (status = 400, body = Problem, description = "everything that is wrong, by file and line")))]
 pub async fn validate(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Result<axum::Json<Findings>, Refused> {
-    Ok(axum::Json(api::validate(&app.cluster, &app.sql, &body.files).await?))
+    Ok(axum::Json(api::validate(&app.cluster, &app.sql, &body.into()).await?))
 }
 
 /// Say what applying definitions would change; nothing is changed.
@@ -180,7 +187,8 @@ pub async fn plan(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Resul
     responses((status = 200, body = serde_json::Value), (status = 400, body = Problem), (status = 404, body = Problem)))]
 pub async fn preview(State(app): State<Arc<App>>, headers: HeaderMap, Json(body): Json<Preview>) -> Result<Response, Refused> {
     let began = app.cluster.clock().monotonic();
-    let order = PreviewOrder { files: body.files, table: body.table, window: body.window, limit: body.limit };
+    let order =
+        PreviewOrder { files: body.files, variables_of: body.variables_of, table: body.table, window: body.window, limit: body.limit };
     answer(&app, &headers, api::preview(&app.cluster, &app.sql, &order).await?, began).await
 }
 

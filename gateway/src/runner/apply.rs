@@ -108,6 +108,8 @@ pub struct Order {
     pub files: BTreeMap<String, String>,
     /// `""` is production.
     pub environment: String,
+    /// The environment whose variables count, if not its own.
+    pub variables_of: Option<String>,
     /// Retire what the project does not have.
     pub prune: bool,
     /// Only these definitions, see [`Selection`]; `None`: all.
@@ -124,11 +126,10 @@ pub struct Order {
 ///
 /// # Errors
 /// `InvalidArgument` with everything that is wrong, each with its file and line.
-pub async fn validate(cluster: &Arc<Cluster>, sql: &Arc<Sql>, files: &BTreeMap<String, String>) -> Result<Findings> {
-    let order = Order { files: files.clone(), ..Order::default() };
-    let planned = planned(cluster, sql, &order).await?;
+pub async fn validate(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &Order) -> Result<Findings> {
+    let planned = planned(cluster, sql, order).await?;
     planned.plan.check()?;
-    planned.found(cluster, &order).await
+    planned.found(cluster, order).await
 }
 
 /// Says what applying would change.
@@ -250,7 +251,8 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &Order) -> Resul
     if !order.environment.is_empty() {
         environment::check(&order.environment).map_err(Error::invalid)?;
     }
-    let compiled = compile(cluster, sql, &order.files).await?;
+    let variables_of = order.variables_of.as_ref().unwrap_or(&order.environment);
+    let compiled = compile(cluster, sql, project(&order.files, variables_of)).await?;
     let apart = match order.environment.as_str() {
         "" => seeds::reshaped(&cluster.catalog(), &compiled.seeds)?,
         _ => seeds::apart(cluster, &compiled.seeds).await?,
@@ -284,13 +286,17 @@ fn selected(compiled: &Compiled, catalog: &Catalog, wanted: Wanted<'_>, select: 
     only(compiled, catalog, wanted, &select)
 }
 
+/// The project of files that were sent, with the variables of an environment.
+pub(super) fn project(files: &BTreeMap<String, String>, environment: &str) -> Project {
+    let place = |path: &String| if PLACES.iter().any(|p| path.starts_with(p)) { path.clone() } else { format!("derived/{path}") };
+    Project::from_files(files.iter().map(|(path, text)| (place(path), text.clone())).collect()).in_environment(environment)
+}
+
 /// Compiles a project against the raw tables of the cluster.
 ///
 /// # Errors
 /// `Internal` if no session can be set up.
-pub(super) async fn compile(cluster: &Arc<Cluster>, sql: &Arc<Sql>, files: &BTreeMap<String, String>) -> Result<Compiled> {
-    let place = |path: &String| if PLACES.iter().any(|p| path.starts_with(p)) { path.clone() } else { format!("derived/{path}") };
-    let project = Project::from_files(files.iter().map(|(path, text)| (place(path), text.clone())).collect());
+pub(super) async fn compile(cluster: &Arc<Cluster>, sql: &Arc<Sql>, project: Project) -> Result<Compiled> {
     let catalog = cluster.catalog();
     // Those of environments are read by the names that they have in production.
     let is_known = |t: &&Arc<Table>| t.kind == TableKind::Raw && !catalog.seeds.contains_key(&t.id);

@@ -1,6 +1,6 @@
 //! What a definition that is not applied would give, over the cluster's data. Nothing is written.
 
-use super::apply::compile;
+use super::apply::{compile, project};
 use super::query;
 use super::rehearsal::{restrictions, rows_in_memory};
 use crate::cluster::Cluster;
@@ -26,6 +26,8 @@ const MAX_QUERIES: u64 = 100;
 pub struct PreviewOrder {
     /// The project's files by their path.
     pub files: BTreeMap<String, String>,
+    /// The environment whose variables count; `""` is production.
+    pub variables_of: String,
     /// `dataset.name` of one of its definitions.
     pub table: String,
     /// `2026-01-01` (the window that begins there) or `2026-01-01..2026-01-03`; `None`: all there is.
@@ -41,7 +43,7 @@ pub struct PreviewOrder {
 /// `NotFound` if the project has no such definition, `InvalidArgument` if it is wrong, or for a window that it does not have,
 /// `FailedPrecondition` if it reads a changed table that one query cannot compute.
 pub async fn preview(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &PreviewOrder) -> Result<SendableRecordBatchStream> {
-    let compiled = compile(cluster, sql, &order.files).await?;
+    let compiled = compile(cluster, sql, project(&order.files, &order.variables_of)).await?;
     let artifact = find(&compiled, &order.table)?;
     let session = session(cluster, sql, &compiled, artifact).await?.state();
     let mut all: Option<DataFrame> = None;
