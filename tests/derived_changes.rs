@@ -211,6 +211,20 @@ fn a_source_gets_columns_after_it_has_rows() {
 }
 
 #[test]
+fn the_cluster_keeps_the_tags_of_a_source() {
+    let project = Project::served();
+    project.write("sources/events.yaml", &EVENTS.replace("cents: int64", "cents: {type: int64, tags: [money]}"));
+    assert!(project.derived(&["apply"]).ok().contains("raw.events: changed"));
+    assert!(project.sql("select tags from system.columns where table_name = 'raw.events'").contains("money"));
+    project.write("sources/events.yaml", EVENTS);
+    let plan: Value = serde_json::from_str(&project.derived(&["plan", "--json"]).out).unwrap();
+    assert_eq!(plan["change"][0]["change"], "changed", "to lose a tag is not harmless");
+    std::fs::remove_dir_all(project.dir.path().join("sources")).unwrap();
+    project.write("derived/daily.yaml", &DAILY.replace("count(*)", "sum(cents)"));
+    project.derived(&["plan"]).fails_with(&["raw.events.cents → app.daily.events"]);
+}
+
+#[test]
 fn an_environment_is_tried_beside_production() {
     let project = Project::served();
     project.write("derived/daily.yaml", &DAILY.replace("count(*)", "count(*) * 2"));

@@ -12,7 +12,7 @@ mod words;
 pub use format::{Format, json_schema};
 pub use parse::parse;
 pub use seed::{Seed, SeedWords};
-pub use source::{ColumnNote, Source, SourceWords};
+pub use source::{Source, SourceWords};
 
 pub(crate) use parse::{memory, schedule};
 

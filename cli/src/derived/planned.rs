@@ -27,7 +27,7 @@ pub struct Plan {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct SourceChange {
     name: String,
-    /// `additive` or `changed`.
+    /// `metadata`, `additive` or `changed`.
     change: String,
     /// The keys that differ.
     keys: Vec<String>,

@@ -7,10 +7,10 @@ use crate::print::Grid;
 use anyhow::{Context, Result, anyhow};
 use clap::{Args, Subcommand, ValueEnum};
 use common::environment::PRODUCTION;
-use common::schema::TableSpec;
+use common::schema::{ColumnNote, TableSpec};
 use common::time::Micros;
 use derived::Artifact;
-use derived::definition::{ColumnNote, Format, json_schema};
+use derived::definition::{Format, json_schema};
 use derived::document::Strategy;
 use derived::project::NodeState;
 use derived::window::WindowSpec;
@@ -143,7 +143,7 @@ pub fn describe_all(loaded: &Loaded) -> Vec<Value> {
     let sources = loaded.compiled.sources.iter().map(|s| {
         json!({
             "name": s.spec.name, "kind": "source", "file": s.file, "description": s.spec.description, "owner": s.owner, "tags": s.tags,
-            "lateness": s.spec.lateness, "freshness": s.freshness.map(|f| f.as_secs()), "columns": spec_columns(&s.spec, &s.notes),
+            "lateness": s.spec.lateness, "freshness": s.freshness.map(|f| f.as_secs()), "columns": spec_columns(&s.spec, &s.spec.notes),
             "time_column": s.spec.time_column, "inputs": [],
         })
     });

@@ -5,7 +5,7 @@ use crate::client::{Client, UrlArgs};
 use crate::exit::CHANGES;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, Subcommand};
-use common::schema::{ColumnSpec, DATA_FAMILY, TableSpec};
+use common::schema::{ColumnNote, ColumnSpec, DATA_FAMILY, TableSpec};
 use derived::Project;
 use derived::definition::Source;
 use derived::select::{Item, Selection};
@@ -87,10 +87,10 @@ fn words(spec: &TableSpec) -> Result<String> {
     let mut out = format!("name: {}\n", spec.name);
     for (key, value) in all.as_object().into_iter().flatten().filter(|(key, value)| *key != "name" && defaults.get(*key) != Some(*value)) {
         match key.as_str() {
-            "columns" => {
-                out.push_str("columns:\n");
-                spec.columns.iter().for_each(|c| out.push_str(&column(c)));
-            }
+            "columns" => out.push_str(&columns(spec)),
+            // A source says them with its columns, of which it may have none but those of its key.
+            "notes" if spec.columns.is_empty() => out.push_str(&columns(spec)),
+            "notes" => {}
             _ => out.push_str(&format!("{key}: {}\n", flow(value))),
         }
     }
@@ -100,17 +100,34 @@ fn words(spec: &TableSpec) -> Result<String> {
     Ok(out)
 }
 
-fn column(c: &ColumnSpec) -> String {
+/// Key parts of which something is said, then all columns.
+fn columns(spec: &TableSpec) -> String {
+    let mut out = "columns:\n".to_owned();
+    for (name, note) in spec.key.iter().filter_map(|part| spec.notes.get_key_value(&part.name)) {
+        out.push_str(&format!("  {}: {{{}}}\n", flow(&name.clone().into()), said(note).join(", ")));
+    }
+    out.extend(spec.columns.iter().map(|c| column(c, spec.notes.get(&c.name))));
+    out
+}
+
+fn column(c: &ColumnSpec, note: Option<&ColumnNote>) -> String {
     let mut more = Vec::new();
     if c.family != DATA_FAMILY {
         more.push(format!("family: {}", flow(&c.family.clone().into())));
     }
     more.extend(c.qualifier.as_ref().map(|q| format!("qualifier: {}", flow(&q.clone().into()))));
+    more.extend(note.into_iter().flat_map(said));
     let name = flow(&c.name.clone().into());
     match more.is_empty() {
         true => format!("  {name}: {}\n", c.ty.name()),
         false => format!("  {name}: {{type: {}, {}}}\n", c.ty.name(), more.join(", ")),
     }
+}
+
+fn said(note: &ColumnNote) -> Vec<String> {
+    let description = note.description.as_ref().map(|text| format!("description: {}", flow(&text.clone().into())));
+    let tags = (!note.tags.is_empty()).then(|| format!("tags: {}", flow(&note.tags.clone().into())));
+    description.into_iter().chain(tags).collect()
 }
 
 /// A value on one line.
@@ -163,5 +180,14 @@ mod tests {
             assert!(text.lines().any(|l| l == line), "no '{line}' in\n{text}");
         }
         assert!(!text.contains("append_only") && !text.contains("null"), "{text}");
+    }
+
+    #[test]
+    fn tags_and_descriptions_of_columns_are_written() {
+        let key_alone = "name: raw.users\nkey: [id: string]\ncolumns:\n  id: {description: who, tags: [personal]}\n";
+        for text in [key_alone.to_owned(), format!("{key_alone}  email: {{type: string, tags: [personal, contact]}}\n")] {
+            let written = words(&Source::parse("users.yaml", &text).unwrap().spec).unwrap();
+            assert!(text.lines().skip(2).all(|line| written.contains(line)), "{written}");
+        }
     }
 }

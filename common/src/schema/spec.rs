@@ -2,6 +2,7 @@
 
 use super::gc::GcRule;
 use super::names::{check_column_name, check_family_name, check_table_name};
+use super::note::ColumnNote;
 use super::role::{PartRole, Salt};
 use crate::time::parse_duration;
 use crate::value::ValueType;
@@ -38,6 +39,9 @@ pub struct TableSpec {
     /// Declared columns in order.
     #[serde(default, with = "columns")]
     pub columns: Vec<ColumnSpec>,
+    /// Descriptions and privacy tags of columns and key parts, by name, where there are any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub notes: BTreeMap<String, ColumnNote>,
     /// Families by name; those that columns name are added with the default rule.
     #[serde(default)]
     pub families: BTreeMap<String, FamilySpec>,
@@ -249,7 +253,7 @@ impl TableSpec {
             let gc = |name: &str| ages(name).then_some(GcRule::MaxAgeSeconds(0));
             let family = |name: String| (name.clone(), FamilySpec { gc: gc(&name), hidden: hidden(&name) });
             let families = spec.family_names().into_iter().map(family);
-            Self { description: None, families: families.collect(), ..spec.clone() }
+            Self { description: None, notes: BTreeMap::new(), families: families.collect(), ..spec.clone() }
         };
         form(self) == form(other)
     }
@@ -266,6 +270,7 @@ impl TableSpec {
             description: None,
             key: Vec::new(),
             columns: Vec::new(),
+            notes: BTreeMap::new(),
             families: BTreeMap::new(),
             time_column: None,
             undeclared: None,
@@ -323,6 +328,9 @@ impl TableSpec {
         }
         if let Some(lateness) = &self.lateness {
             parse_duration(lateness).map_err(|e| format!("lateness: {e}"))?;
+        }
+        if let Some(name) = self.notes.keys().find(|name| !names.contains(name.as_str())) {
+            return Err(format!("notes: '{name}' is neither a key part nor a column"));
         }
         self.check_from(&names)?;
         self.check_time_column()

@@ -185,4 +185,15 @@ undeclared: none
         let found = project.compile(&session, &[]);
         assert!(found.problems().next().unwrap().message.contains("core.vips.name → a.x.n"));
     }
+
+    #[test]
+    fn a_tag_of_a_table_that_only_the_cluster_knows_counts_too() {
+        use common::schema::{Table, TableKind};
+        let spec = crate::definition::Source::parse("sources/people.yaml", PEOPLE).unwrap().spec;
+        let stored = serde_json::from_str(&serde_json::to_string(&spec).unwrap()).unwrap();
+        let table = Table::create(common::ids::TableId(1), TableKind::Raw, stored).unwrap();
+        let yaml = "name: a.x\nkey: {partition: [country]}\nsql: select country, email from raw.people\n";
+        let found = Project::from_files([("derived/x.yaml".to_owned(), yaml.to_owned())].into()).compile(&session, &[table]);
+        assert!(found.problems().next().unwrap().message.contains("raw.people.email → a.x.email"));
+    }
 }

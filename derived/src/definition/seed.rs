@@ -1,11 +1,10 @@
 //! `seeds/*.csv`: lookup tables that lie in the project, with a YAML file of the same name beside them if there is more to say.
 
-use super::ColumnNote;
 use super::source::notes;
 use super::words::{self, ColumnWords};
 use crate::problem::Problem;
 use crate::yaml;
-use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, TableSpec};
+use common::schema::{ColumnNote, ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, TableSpec};
 use common::time::Micros;
 use common::value::ValueType;
 use schemars::JsonSchema;

@@ -3,10 +3,10 @@
 use super::words::{self, ColumnWords};
 use crate::problem::Problem;
 use crate::yaml;
-use common::schema::{ColumnSpec, CompactionKind, FamilySpec, KeyPartSpec, TableSpec};
+use common::schema::{ColumnNote, ColumnSpec, CompactionKind, FamilySpec, KeyPartSpec, TableSpec};
 use common::time::parse_duration;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -68,17 +68,6 @@ pub struct Source {
     pub tags: Vec<String>,
     /// How long it may be without a new row.
     pub freshness: Option<Duration>,
-    /// What is said of columns and key parts.
-    pub notes: BTreeMap<String, ColumnNote>,
-}
-
-/// What is said of a column.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ColumnNote {
-    /// For people.
-    pub description: Option<String>,
-    /// Privacy tags.
-    pub tags: Vec<String>,
 }
 
 impl Source {
@@ -108,6 +97,7 @@ impl Source {
             description: words.description,
             key: words.key,
             columns,
+            notes: notes(&words.columns),
             families: words.families,
             time_column: words.time_column,
             undeclared: words.undeclared,
@@ -119,7 +109,7 @@ impl Source {
             ..TableSpec::named(words.name)
         };
         spec.check().map_err(|e| Problem::at_key(file, text, about(&spec, &e.message), e.message))?;
-        Ok(Self { file: file.into(), spec, owner: words.owner, tags: words.tags, freshness, notes: notes(&words.columns) })
+        Ok(Self { file: file.into(), spec, owner: words.owner, tags: words.tags, freshness })
     }
 }
 
@@ -162,9 +152,9 @@ freshness: 6h
     fn columns_are_types_or_more_and_key_parts_may_be_described() {
         let source = Source::parse("sources/users.yaml", WHOLE).unwrap();
         assert_eq!(source.spec.columns.iter().map(|c| c.name.as_str()).collect::<Vec<_>>(), ["email", "country"]);
-        assert_eq!(source.notes["user_id"].tags, ["personal"]);
-        assert_eq!(source.notes["user_id"].description.as_deref(), Some("the account"));
-        assert!(!source.notes.contains_key("country"));
+        assert_eq!(source.spec.notes["user_id"].tags, ["personal"]);
+        assert_eq!(source.spec.notes["user_id"].description.as_deref(), Some("the account"));
+        assert!(!source.spec.notes.contains_key("country"));
         assert_eq!(source.freshness, Some(Duration::from_secs(6 * 3600)));
         let list = Source::parse("s.yaml", "name: raw.x\ncolumns: [{name: a, type: int64}, {name: b, type: json, family: f}]").unwrap();
         assert_eq!((list.spec.columns[0].ty.name(), list.spec.columns[1].family.as_str()), ("int64", "f"));

@@ -15,12 +15,13 @@ pub struct SourceChange {
     pub spec: TableSpec,
     /// The keys that differ.
     pub keys: Vec<String>,
-    /// `Additive` if all that anybody sees stays as it was, else `Changed`: rows may go by another rule, or be late by another.
+    /// `Metadata` if only what is said of columns differs, `Additive` if all that anybody sees stays as it was, else `Changed`: rows may
+    /// go by another rule, or be late by another, or a column loses a privacy tag.
     pub change: Change,
 }
 
 /// Keys that take nothing from who reads or writes a table as it was.
-const HARMLESS: [&str; 5] = ["columns", "compaction", "description", "from", "split_at"];
+const HARMLESS: [&str; 6] = ["columns", "compaction", "description", "from", "notes", "split_at"];
 
 /// Puts into the plan which raw tables are created, which change, and which cannot.
 pub(super) fn place(compiled: &Compiled, catalog: &Catalog, wanted: Wanted<'_>, plan: &mut Plan) {
@@ -58,6 +59,16 @@ fn changed(source: &Source, table: &Table, wanted: Wanted<'_>) -> Result<Option<
     }
     let keys = table.spec.differences(spec);
     let is_harmless = keys.iter().all(|key| HARMLESS.contains(&key.as_str()));
-    let change = if is_harmless { Change::Additive } else { Change::Changed };
+    let change = match () {
+        () if !is_harmless || loses_tag(&table.spec, spec) => Change::Changed,
+        () if keys == ["notes"] => Change::Metadata,
+        () => Change::Additive,
+    };
     Ok(Some(SourceChange { spec: spec.clone(), keys, change }))
+}
+
+/// Whether a column loses a privacy tag. That frees all who read it from the tag rule, so it should not pass for harmless.
+fn loses_tag(old: &TableSpec, new: &TableSpec) -> bool {
+    let stays = |column: &String, tag: &String| new.notes.get(column).is_some_and(|note| note.tags.contains(tag));
+    old.notes.iter().any(|(column, note)| note.tags.iter().any(|tag| !stays(column, tag)))
 }

@@ -1,12 +1,12 @@
 //! Definitions as a graph: who reads whom, who is broken, and who is blocked by that.
 
 use super::nodes::{Node, NodeState};
-use crate::compile::{Draft, Known, declared};
-use crate::definition::{ColumnNote, Seed, Source};
+use crate::compile::{Draft, Known, Tags, declared};
+use crate::definition::{Seed, Source};
 use crate::graph::{cycle, order};
 use crate::problem::Problem;
 use common::ids::TableId;
-use common::schema::{Table, TableKind, TableSpec};
+use common::schema::{ColumnNote, Table, TableKind, TableSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(super) struct Graph {
 impl Graph {
     /// Adds a raw table of the project; a problem if its name is taken.
     pub fn add_source(&mut self, source: Source) -> Option<Problem> {
-        let problem = self.add_table(&source.file, &source.spec, &source.notes, source.freshness);
+        let problem = self.add_table(&source.file, &source.spec, &source.spec.notes, source.freshness);
         if problem.is_none() {
             self.sources.push(source);
         }
@@ -58,7 +58,7 @@ impl Graph {
         self.files.insert(spec.name.clone(), file.to_owned());
         match Table::create(TableId(0), TableKind::Raw, spec.clone()) {
             Ok(table) => {
-                let tags = declared(&spec.name, notes.iter().map(|(c, note)| (c.as_str(), note.tags.as_slice())));
+                let tags = tags_of(&spec.name, notes);
                 self.known
                     .insert(spec.name.clone(), Arc::new(Known { table, derived: false, windows: None, appended: false, tags, freshness }));
                 None
@@ -83,7 +83,7 @@ impl Graph {
                     derived: false,
                     windows: None,
                     appended: false,
-                    tags: BTreeMap::new(),
+                    tags: tags_of(&table.name, &table.spec.notes),
                     freshness: None,
                 })
             };
@@ -176,6 +176,10 @@ impl Graph {
             }
         }
     }
+}
+
+fn tags_of(table: &str, notes: &BTreeMap<String, ColumnNote>) -> Tags {
+    declared(table, notes.iter().map(|(column, note)| (column.as_str(), note.tags.as_slice())))
 }
 
 /// So many tables at most are named to someone who asked for one that is not there.

@@ -66,7 +66,7 @@ pub struct Findings {
 pub struct SourceView {
     /// `dataset.name`.
     pub name: String,
-    /// `additive`, or `changed` if rows may go or be late by another rule.
+    /// `metadata`, `additive`, or `changed` if rows may go or be late by another rule, or a column loses a privacy tag.
     #[schema(value_type = String)]
     pub change: Change,
     /// The keys that differ.

@@ -46,6 +46,7 @@ fn a_source_changes_its_table_where_no_row_has_to_be_written_anew() {
     let changes = |plan: &Plan| plan.change.iter().map(|c| (c.keys.join(" "), c.change)).collect::<Vec<_>>();
     let same = |plan: &Plan| plan.change.is_empty() && plan.problems.is_empty();
     assert!(same(&planned("", "", "")));
+    assert_eq!(changes(&planned("", "cents: int64", "cents: {type: int64, tags: [money]}")), [("notes".into(), Change::Metadata)]);
     let column = ("cents: int64", "cents: int64, color: string");
     assert_eq!(changes(&planned("", column.0, column.1)), [("columns".into(), Change::Additive)]);
     assert_eq!(changes(&planned("", "1h", "2h")), [("lateness".into(), Change::Changed)]);

@@ -3,7 +3,7 @@
 use super::{definitions, list, numbers, sheet, texts};
 use common::Result;
 use common::catalog::Catalog;
-use common::schema::Table;
+use common::schema::{ColumnNote, Table};
 use common::value::ValueType;
 use datafusion::arrow::array::RecordBatch;
 use derived::Artifact;
@@ -26,6 +26,10 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
 }
 
 fn of(table: &Table, artifact: Option<&Artifact>) -> Vec<Row> {
+    let note = |column: &str| match artifact {
+        Some(artifact) => note_in(artifact, column),
+        None => table.spec.notes.get(column).cloned().unwrap_or_default(),
+    };
     let row = |column: &str, ty| Row {
         table: table.name.clone(),
         column: column.to_owned(),
@@ -33,14 +37,21 @@ fn of(table: &Table, artifact: Option<&Artifact>) -> Vec<Row> {
         key_position: None,
         ty,
         family: None,
-        description: artifact.and_then(|a| a.column_descriptions.iter().find(|(name, _)| name == column)).map(|(_, text)| text.clone()),
-        tags: artifact.and_then(|a| a.columns.iter().find(|c| c.name == column)).and_then(|c| list(&c.tags)),
+        description: note(column).description,
+        tags: list(&note(column).tags),
     };
     let key = table.key.iter().filter(|part| !part.hidden).enumerate();
     let key = key.map(|(at, part)| Row { key_position: Some(at + 1), ..row(&part.name, part.codec.ty) });
     let family = |id| table.family_by_id(id).map(|f| f.name.clone());
     let columns = table.columns.iter().map(|c| Row { family: family(c.family), ..row(&c.name, c.ty) });
     key.chain(columns).enumerate().map(|(at, row)| Row { position: at + 1, ..row }).collect()
+}
+
+fn note_in(artifact: &Artifact, column: &str) -> ColumnNote {
+    ColumnNote {
+        description: artifact.column_descriptions.iter().find(|(name, _)| name == column).map(|(_, text)| text.clone()),
+        tags: artifact.columns.iter().find(|c| c.name == column).map(|c| c.tags.clone()).unwrap_or_default(),
+    }
 }
 
 pub(super) fn batch(rows: &[Row]) -> Result<RecordBatch> {
