@@ -286,6 +286,29 @@ fn rows_of_several_tables_are_read_in_one_call() {
 }
 
 #[test]
+fn definitions_are_explained_linted_and_tested_over_rest() {
+    let project = Project::served();
+    let http = project.cluster.http();
+    assert!(http.get("/v1/derived/app.daily/explain")["text"].as_str().unwrap().contains("every day in UTC by day"));
+    assert!(http.get("/v1/derived/app.daily/render?window=2026-01-02")["queries"][0].as_str().unwrap().contains("2026-01-03"));
+    let edges = json!([{ "from": "app.daily", "to": "app.totals" }, { "from": "raw.events", "to": "app.daily" }]);
+    assert_eq!(http.get("/v1/derived/app.totals/lineage")["edges"], edges);
+    let down = http.get("/v1/derived/raw.events/lineage?column=at&down=true");
+    assert_eq!(down["edges"], json!([{ "from": "raw.events.at", "to": "app.daily.day" }]));
+    let files = |events: u32| {
+        let inputs = "inputs: {raw.events: [{user_id: u, at: '2026-01-01T10:00:00Z'}]}";
+        let test = format!("table: app.daily\n{inputs}\nexpect: [{{user_id: u, day: '2026-01-01', events: {events}}}]\n");
+        json!({ "files": { "derived/daily.yaml": DAILY, "tests/daily.yaml": test } })
+    };
+    let (_, linted) = http.post("/v1/derived/lint", &files(1)).unwrap();
+    assert!(linted["findings"].as_array().unwrap().iter().any(|f| f["rule"] == "no-owner"), "{linted}");
+    for (events, holds) in [(1, true), (2, false)] {
+        let (_, tested) = http.post("/v1/derived/test", &files(events)).unwrap();
+        assert_eq!(tested["tests"][0]["holds"], holds, "{tested}");
+    }
+}
+
+#[test]
 fn runs_are_told_ordered_and_ended() {
     let project = Project::served();
     let told = project.derived(&["logs", "app.daily"]).ok();

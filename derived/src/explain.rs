@@ -5,6 +5,7 @@ use crate::definition::{Late, Need, OnChange};
 use crate::document::{Artifact, Input, Strategy};
 use crate::window::WindowSpec;
 use common::schema::{KeyPartSpec, PartRole, Table, TableKind};
+use serde_json::{Value, json};
 use std::fmt::Write as _;
 
 /// The explanation, one fact a line.
@@ -39,6 +40,16 @@ pub fn explain(artifact: &Artifact) -> String {
     }
     line("plan", artifact.fingerprint.chars().take(12).collect());
     out
+}
+
+/// The explanation for programs; `text` is that of [`explain`].
+#[must_use]
+pub fn explained(a: &Artifact) -> Value {
+    let input = |i: &Input| json!({ "name": i.name, "reads": i.reach, "why": i.why, "need": i.need, "on_change": i.on_change });
+    json!({
+        "name": a.name, "strategy": a.strategy, "window": a.window, "inputs": a.inputs.iter().map(input).collect::<Vec<_>>(),
+        "tests": a.tests, "warnings": a.warnings, "text": explain(a),
+    })
 }
 
 fn strategy(strategy: &Strategy) -> String {

@@ -7,8 +7,9 @@
 //!
 //! Modules import one way: `yaml`, `problem`, `window`, `graph`, `sql`, `schedule` (on `window`) → `bounds`, `lineage`, `fold`, `row_test`, `unit_test` →
 //! `touched` → `definition`, `template`, `layout` → `document` → `explain` → `compile` → `project` → `plan` (→ `sound`), `select`, `lint`;
-//! `explain` → `due`.
+//! `explain` → `due`; `document` → `ancestry`.
 
+pub mod ancestry;
 pub mod bounds;
 pub mod chosen;
 pub mod compile;

@@ -2,6 +2,7 @@
 //! (`lint: {off: [no-owner]}`).
 
 use crate::document::Artifact;
+use crate::problem::Problem;
 use crate::project::{Compiled, Project};
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -31,6 +32,16 @@ pub const RULES: [(&str, &str); 9] = [
     ("unused-variable", "each variable is used"),
     ("stale-warning", "compiling warns of nothing"),
 ];
+
+/// Checks the rules that a project turns off.
+///
+/// # Errors
+/// What is wrong with `stele.yaml`, or the first rule that there is not.
+pub fn check_off(project: &Project) -> Result<(), Problem> {
+    let names: Vec<&str> = RULES.iter().map(|(name, _)| *name).collect();
+    let Some(unknown) = project.lint_off()?.into_iter().find(|rule| !names.contains(&rule.as_str())) else { return Ok(()) };
+    Err(Problem::in_file(crate::project::SETTINGS, format!("lint: there is no rule '{unknown}': there are {}", names.join(", "))))
+}
 
 /// All findings of a compiled project but those of rules that it turns off, in order of files.
 #[must_use]

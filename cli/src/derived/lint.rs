@@ -3,17 +3,13 @@
 use super::offline::{ProjectArgs, load};
 use crate::exit::CHANGES;
 use anyhow::{Result, anyhow, bail};
-use derived::lint::{RULES, lint};
+use derived::lint::{check_off, lint};
 use std::process::ExitCode;
 
 /// Does it: 2 if there are findings.
 pub async fn run(args: ProjectArgs) -> Result<ExitCode> {
     let loaded = load(&args.dir, &args.more.env, &args.more.url).await?;
-    let off = loaded.project.lint_off().map_err(|e| anyhow!("{e}"))?;
-    if let Some(unknown) = off.iter().find(|rule| !RULES.iter().any(|(name, _)| name == rule)) {
-        let names: Vec<_> = RULES.iter().map(|(name, _)| *name).collect();
-        bail!("stele.yaml: lint: there is no rule '{unknown}': there are {}", names.join(", "));
-    }
+    check_off(&loaded.project).map_err(|e| anyhow!("{e}"))?;
     let chosen = loaded.chosen(args.more.select.as_ref())?;
     let is_chosen = |table: &Option<String>| chosen.as_ref().is_none_or(|c| table.as_ref().is_some_and(|t| c.contains(t)));
     let found: Vec<_> = lint(&loaded.project, &loaded.compiled).into_iter().filter(|f| is_chosen(&f.table)).collect();

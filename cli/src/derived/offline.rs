@@ -129,11 +129,6 @@ impl Loaded {
 
     /// The table of this name, as SQL sees it.
     pub fn table(&self, name: &str) -> Option<Table> {
-        let spec = |spec: &TableSpec, kind| Table::create(TableId(0), kind, spec.clone()).ok();
-        let source =
-            self.compiled.sources.iter().map(|s| &s.spec).chain(self.compiled.seeds.iter().map(|s| &s.spec)).find(|s| s.name == name);
-        let derived = || self.compiled.artifacts().find(|a| a.name == name).and_then(|a| spec(&a.spec, TableKind::Derived));
-        let cluster = || self.cluster.iter().find(|t| t.name == name).cloned();
-        source.and_then(|s| spec(s, TableKind::Raw)).or_else(derived).or_else(cluster)
+        self.compiled.table(name, &self.cluster)
     }
 }

@@ -106,7 +106,7 @@ pub async fn run(command: ShowCommand) -> Result<ExitCode> {
             let loaded = load(&args.dir, &args.env, &args.url).await?;
             let artifact = loaded.artifact(&args.table)?;
             match args.json {
-                true => println!("{}", serde_json::to_string_pretty(&explained(artifact))?),
+                true => println!("{}", serde_json::to_string_pretty(&derived::explain::explained(artifact))?),
                 false => print!("{}", derived::explain::explain(artifact)),
             }
         }
@@ -190,12 +190,6 @@ fn describe(a: &Artifact) -> Value {
         "tests": a.tests.iter().map(ToString::to_string).collect::<Vec<_>>(), "warnings": a.warnings, "fingerprint": a.fingerprint,
         "sql": a.source, "explain": derived::explain::explain(a),
     })
-}
-
-fn explained(a: &Artifact) -> Value {
-    let input =
-        |i: &derived::document::Input| json!({ "name": i.name, "reads": i.reach, "why": i.why, "need": i.need, "on_change": i.on_change });
-    json!({ "name": a.name, "strategy": a.strategy, "window": a.window, "inputs": a.inputs.iter().map(input).collect::<Vec<_>>(), "tests": a.tests, "warnings": a.warnings })
 }
 
 fn show(loaded: &Loaded, args: &TableArgs, deployed: Option<Value>) -> Result<()> {

@@ -2,20 +2,15 @@
 
 mod bounds;
 mod create;
-mod diff;
 
 use super::offline::{Loaded, ProjectArgs, load};
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
-use common::schema::{Table, TableKind};
-use common::time::Micros;
-use derived::Artifact;
 use derived::unit_test::UnitTest;
-use gateway::runner::rehearsal::{Rehearsal, ShownRow, expected};
+use gateway::runner::fixtures::faults;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::process::ExitCode;
-use std::sync::Arc;
 
 /// Options of `test`.
 #[derive(Clone, Debug, Args)]
@@ -111,57 +106,5 @@ fn report(outcomes: &[Outcome], as_json: bool) -> Result<ExitCode> {
 
 /// What differs; nothing if the test holds.
 async fn one(loaded: &Loaded, test: &UnitTest) -> Result<String> {
-    let artifact = loaded.artifact(&test.words.table)?;
-    let table = Arc::new(made_by(artifact)?);
-    let want = test
-        .words
-        .expect
-        .iter()
-        .enumerate()
-        .map(|(number, row)| expected(&table, row).map_err(|e| anyhow!("{}: expect: row {}: {e}", test.file, number + 1)));
-    let want: Vec<ShownRow> = want.collect::<Result<_>>()?;
-    let got =
-        rehearsal(loaded, artifact, test)?.compute(artifact, &table, range(artifact, test), true).await.map_err(|e| anyhow!("{e}"))?;
-    let named: BTreeSet<&String> = test.words.expect.iter().flat_map(serde_json::Map::keys).collect();
-    let kept = |mut row: ShownRow| {
-        row.retain(|name, _| !test.words.partial || named.contains(name));
-        row
-    };
-    let key: Vec<String> = table.key.iter().filter(|p| !p.hidden).map(|p| p.name.clone()).collect();
-    Ok(diff::diff(&key, want, got.into_iter().map(kept).collect()))
-}
-
-fn made_by(artifact: &Artifact) -> Result<Table> {
-    Table::create(common::ids::TableId(0), TableKind::Derived, artifact.spec.clone()).map_err(|e| anyhow!("{e}"))
-}
-
-/// The inputs of a test in memory.
-fn rehearsal(loaded: &Loaded, artifact: &Artifact, test: &UnitTest) -> Result<Rehearsal> {
-    if let Some(name) = test.words.inputs.keys().find(|name| artifact.input(name).is_none()) {
-        let reads: Vec<_> = artifact.inputs.iter().map(|i| i.name.as_str()).collect();
-        bail!("{}: inputs: '{}' does not read '{name}'; it reads {}", test.file, artifact.name, reads.join(", "));
-    }
-    let mut tables = Vec::new();
-    for input in &artifact.inputs {
-        let table = loaded.table(&input.name).ok_or_else(|| anyhow!("table '{}' is not known", input.name))?;
-        let seeded = loaded.compiled.seeds.iter().find(|s| s.spec.name == input.name).map(|s| s.rows.as_slice());
-        // A seed that a test does not give is as it is in the project.
-        let rows = test.words.inputs.get(&input.name).map(Vec::as_slice).or(seeded).unwrap_or_default();
-        tables.push((Arc::new(table), rows));
-    }
-    Rehearsal::new(&tables).map_err(|e| anyhow!("{}: inputs: {e}", test.file))
-}
-
-/// The times that a test computes.
-fn range(artifact: &Artifact, test: &UnitTest) -> Option<(Micros, Micros)> {
-    let (start, end) = test.window?;
-    let Some(window) = &artifact.window else { return Some((start, end.unwrap_or(start))) };
-    let words = test.words.window.as_ref()?;
-    let instant = |text: &str, at: Micros| if text.trim().len() == "2026-01-01".len() { window.windows.instant(at) } else { at };
-    let start = instant(&words.start, start);
-    let end = match (end, words.end.as_deref()) {
-        (Some(end), Some(text)) => instant(text, end),
-        _ => window.windows.ceil(Micros(start.0 + 1)),
-    };
-    Some((start, end))
+    faults(&loaded.compiled, &loaded.cluster, loaded.artifact(&test.words.table)?, test).await.map_err(|e| anyhow!("{e}"))
 }

@@ -5,7 +5,8 @@ use crate::definition::{self, Seed, Source};
 use crate::document::Artifact;
 use crate::problem::Problem;
 use crate::template::{Origin, Renderer};
-use common::schema::Table;
+use common::ids::TableId;
+use common::schema::{Table, TableKind, TableSpec};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -53,6 +54,15 @@ impl Compiled {
             NodeState::Compiled(artifact) => Some(artifact.as_ref()),
             _ => None,
         })
+    }
+
+    /// The table of this name, as SQL sees it. `cluster`: the raw tables that the project was compiled with.
+    #[must_use]
+    pub fn table(&self, name: &str, cluster: &[Table]) -> Option<Table> {
+        let of = |spec: &TableSpec, kind| Table::create(TableId(0), kind, spec.clone()).ok();
+        let source = self.sources.iter().map(|s| &s.spec).chain(self.seeds.iter().map(|s| &s.spec)).find(|s| s.name == name);
+        let derived = || self.artifacts().find(|a| a.name == name).and_then(|a| of(&a.spec, TableKind::Derived));
+        source.and_then(|s| of(s, TableKind::Raw)).or_else(derived).or_else(|| cluster.iter().find(|t| t.name == name).cloned())
     }
 
     /// All that is wrong.

@@ -8,6 +8,7 @@ mod author;
 mod batch;
 mod conditional;
 mod deadline;
+mod definitions;
 mod delete;
 mod derived;
 mod encode;
@@ -68,6 +69,7 @@ pub struct App {
         rows::one, rows::range, mutate::mutate, delete::range, conditional::check, conditional::modify, ingest::ingest, ingest::open, ingest::close,
         batch::get, sql::run,
         derived::list, derived::get, derived::validate, derived::plan, derived::preview, derived::apply, derived::verify, derived::audit,
+        definitions::explain, definitions::render, definitions::lineage, definitions::lint, definitions::unit_tests,
         runs::list, runs::get, runs::cancel, runs::of_table, runs::backfill, runs::release, runs::invalidate, runs::cancel_all, runs::pause, runs::resume,
         environments::list, environments::promote, environments::diff, environments::discard,
         admin::masters, admin::remove_master, admin::servers, admin::drain, admin::undrain, tablets::list, admin::procedures, admin::begin, admin::cancel,
@@ -105,11 +107,16 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/v1/derived/plan", post(derived::plan))
         .route("/v1/derived/preview", post(derived::preview))
         .route("/v1/derived/apply", post(derived::apply))
+        .route("/v1/derived/lint", post(definitions::lint))
+        .route("/v1/derived/test", post(definitions::unit_tests))
         .route("/v1/environments", get(environments::list))
         .route("/v1/environments/{environment}/promote", post(environments::promote))
         .route("/v1/environments/{environment}/diff/{other}", get(environments::diff))
         .route("/v1/environments/{environment}", delete(environments::discard))
         .route("/v1/derived/{table}", get(derived::get))
+        .route("/v1/derived/{table}/explain", get(definitions::explain))
+        .route("/v1/derived/{table}/render", get(definitions::render))
+        .route("/v1/derived/{table}/lineage", get(definitions::lineage))
         .route("/v1/derived/{table}/verify", post(derived::verify))
         .route("/v1/derived/{table}/audit", post(derived::audit))
         .route("/v1/derived/{table}/runs", get(runs::of_table))
@@ -155,7 +162,7 @@ mod tests {
         for path in ["/v1/tables/{table}/rows", "/v1/tables/{table}/ingest", "/v1/sql", "/v1/derived/{table}/backfill", "/readyz"] {
             assert!(paths.contains_key(path), "{path}");
         }
-        assert_eq!(paths.len(), 47);
+        assert_eq!(paths.len(), 52);
         assert!(api["components"]["schemas"]["Problem"]["properties"]["detail"].is_object());
     }
 }

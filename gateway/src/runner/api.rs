@@ -6,6 +6,8 @@ pub use super::diff::{Differences, diff, tables_apart};
 pub use super::environments::{EnvironmentView, discard, list as environments, promote};
 pub use super::orders::{UnderWayView, backfill, cancel, invalidate, pause, release, table_of, under_way};
 pub use super::preview::{PreviewOrder, preview};
+pub use super::review::{Linted, Tested, lint, unit_tests};
+pub use super::told::{Rendered, explain, lineage, render};
 pub use super::verify::{Repair, Verified};
 
 use super::backfill::BackfillStatus;

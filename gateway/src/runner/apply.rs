@@ -24,7 +24,7 @@ use std::sync::Arc;
 use utoipa::ToSchema;
 
 /// The folders of a project, and its settings: paths that begin otherwise lie within `derived/`.
-const PLACES: [&str; 5] = ["sources/", "seeds/", "derived/", "macros/", "stele.yaml"];
+const PLACES: [&str; 6] = ["sources/", "seeds/", "derived/", "macros/", "tests/", "stele.yaml"];
 
 /// What applying does, or has done, to one definition.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -297,14 +297,18 @@ pub(super) fn project(files: &BTreeMap<String, String>, environment: &str) -> Pr
 /// # Errors
 /// `Internal` if no session can be set up.
 pub(super) async fn compile(cluster: &Arc<Cluster>, sql: &Arc<Sql>, project: Project) -> Result<Compiled> {
-    let catalog = cluster.catalog();
-    // Those of environments are read by the names that they have in production.
-    let is_known = |t: &&Arc<Table>| t.kind == TableKind::Raw && !catalog.seeds.contains_key(&t.id);
-    let tables: Vec<_> = catalog.tables.iter().filter(is_known).map(|t| Table::clone(t)).collect();
-    let sql = sql.clone();
+    let (tables, sql) = (raw_tables(cluster), sql.clone());
     // Compiling is work for a thread of its own.
     let compiled = tokio::task::spawn_blocking(move || sql.compile(&project, &tables));
     compiled.await.map_err(|e| Error::internal(format!("a compiler ended: {e}")))?
+}
+
+/// The tables that a project may read without declaring them.
+pub(super) fn raw_tables(cluster: &Cluster) -> Vec<Table> {
+    let catalog = cluster.catalog();
+    // Those of environments are read by the names that they have in production.
+    let is_known = |t: &&Arc<Table>| t.kind == TableKind::Raw && !catalog.seeds.contains_key(&t.id);
+    catalog.tables.iter().filter(is_known).map(|t| Table::clone(t)).collect()
 }
 
 fn findings(plan: &Plan) -> Vec<Finding> {

@@ -5,7 +5,7 @@
 //! `work` → `row_tests`, `difference`, `merge`, `narrow`, `sieve` → `parts`, `base` → `unique`, `changes`, `claims`, `touched` → `appended` → `keys`, `leads` →
 //! `compute` (`rehearsal`: without a cluster), `stages` → `make` → `worker` → `place` → `execute`, `compiled`, `earliest` → `looks` → `facts`, `alerts`,
 //! `backfill` → `status`, `cursors`, `schedules`, `size`, `turn`, `waited` → `shared` → `pinning` → `scheduler`, `outbox` → `notify`,
-//! `seeds`, `estimate` → `apply` → `preview` → [`Runner`] → `orders`, `alike` → `audit`, `diff`, `verify` → `guard`, `api`.
+//! `seeds`, `estimate` → `apply` → `preview` → [`Runner`] → `orders`, `alike` → `audit`, `diff`, `told`, `review` (on `fixtures`), `verify` → `guard`, `api`.
 
 mod alerts;
 mod alike;
@@ -29,6 +29,7 @@ mod execute;
 mod facts;
 mod failing;
 mod failures;
+pub mod fixtures;
 mod guard;
 mod keys;
 mod leads;
@@ -47,6 +48,7 @@ mod promotion;
 mod query;
 mod records;
 pub mod rehearsal;
+mod review;
 mod row_tests;
 mod scheduler;
 mod schedules;
@@ -59,6 +61,7 @@ mod status;
 mod stored;
 #[cfg(test)]
 mod tests;
+mod told;
 mod touched;
 mod turn;
 mod unique;

@@ -63,7 +63,7 @@ pub async fn preview(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &PreviewOrde
     some.execute_stream().await.map_err(|e| from_datafusion(&e))
 }
 
-fn find<'a>(compiled: &'a Compiled, name: &str) -> Result<&'a Artifact> {
+pub(super) fn find<'a>(compiled: &'a Compiled, name: &str) -> Result<&'a Artifact> {
     match compiled.nodes.iter().find(|n| n.name == name).map(|n| &n.state) {
         Some(NodeState::Compiled(artifact)) => Ok(artifact),
         Some(NodeState::Failed(problem)) => Err(Error::invalid(problem.to_string())),
@@ -78,7 +78,7 @@ fn find<'a>(compiled: &'a Compiled, name: &str) -> Result<&'a Artifact> {
     }
 }
 
-fn queries(artifact: &Artifact, window: Option<&str>, now: Micros) -> Result<Vec<Query>> {
+pub(super) fn queries(artifact: &Artifact, window: Option<&str>, now: Micros) -> Result<Vec<Query>> {
     match (&artifact.window, window) {
         (None, None) => Ok(artifact.queries(None).into_iter().map(|q| Query { sql: at_run_time(&q.sql, now), ..q }).collect()),
         (None, Some(_)) => Err(Error::invalid(format!("window: '{}' has no windows", artifact.name))),

@@ -1,12 +1,13 @@
 //! `test --bounds`: the author's promise that a window needs no more of an input than `back` and `ahead` around it.
 
-use super::{Outcome, made_by, rehearsal, report};
+use super::{Outcome, report};
 use crate::derived::offline::Loaded;
 use anyhow::{Result, anyhow};
 use common::time::Micros;
 use derived::Artifact;
 use derived::bounds::Reach;
 use derived::unit_test::UnitTest;
+use gateway::runner::fixtures::{diff, made_by, rehearsal};
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -32,13 +33,14 @@ pub async fn run(loaded: &Loaded, tests: &[UnitTest], samples: usize, as_json: b
 }
 
 async fn one(loaded: &Loaded, artifact: &Artifact, test: &UnitTest, samples: usize) -> Result<String> {
-    let (table, rehearsal) = (Arc::new(made_by(artifact)?), rehearsal(loaded, artifact, test)?);
+    let table = Arc::new(made_by(artifact).map_err(|e| anyhow!("{e}"))?);
+    let rehearsal = rehearsal(&loaded.compiled, &loaded.cluster, artifact, test).map_err(|e| anyhow!("{e}"))?;
     let key: Vec<String> = table.key.iter().filter(|p| !p.hidden).map(|p| p.name.clone()).collect();
     let mut faults = String::new();
     for window in windows(artifact, test, samples) {
         let compute = async |narrowed| rehearsal.compute(artifact, &table, Some(window), narrowed).await.map_err(|e| anyhow!("{e}"));
         let (whole, narrowed) = (compute(false).await?, compute(true).await?);
-        let found = super::diff::diff(&key, whole, narrowed);
+        let found = diff(&key, whole, narrowed);
         if !found.is_empty() {
             faults.push_str(&format!(
                 "window {} to {} is other from {} than from all there is:\n{found}",
