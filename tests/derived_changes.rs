@@ -309,6 +309,26 @@ fn definitions_are_explained_linted_and_tested_over_rest() {
 }
 
 #[test]
+fn what_changes_a_cluster_prints_one_json_document_if_asked() {
+    let project = Project::served();
+    let json = |arguments: &[&str]| {
+        let done = project.derived(&[arguments, &["--json"]].concat());
+        serde_json::from_str::<Value>(&done.out).unwrap_or_else(|e| panic!("{e}: {done:?}"))
+    };
+    for order in ["pause", "resume", "invalidate", "backfill"] {
+        let done = json(&[order, "--select", "app.daily"]);
+        assert!(done["order"] == order && done["tables"][0] == "app.daily", "{done}");
+    }
+    project.fresh();
+    assert_eq!(json(&["ci"])["plan"]["changes"], false);
+    project.write("derived/daily.yaml", &DAILY.replace("count(*)", "count(*) * 2"));
+    assert_eq!(json(&["apply", "--env", "dev"])["tables"][0]["name"], "app.daily");
+    project.fresh();
+    assert_eq!(json(&["promote", "dev"])["promoted"], "dev");
+    assert!(json(&["rollback"])["promoted"].as_str().unwrap().starts_with("undo"));
+}
+
+#[test]
 fn runs_are_told_ordered_and_ended() {
     let project = Project::served();
     let told = project.derived(&["logs", "app.daily"]).ok();

@@ -10,7 +10,7 @@ use crate::project::Project;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use reqwest::Method;
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -43,6 +43,9 @@ pub enum ApplyCommand {
         /// Do not ask, also where tables get another form or are retired.
         #[arg(long, short)]
         yes: bool,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
         #[command(flatten)]
         url: ChangeArgs,
     },
@@ -94,7 +97,7 @@ pub async fn run(command: ApplyCommand) -> Result<ExitCode> {
             }
             show(&plan, json)
         }
-        ApplyCommand::Apply { from, to, yes, url } => {
+        ApplyCommand::Apply { from, to, yes, json, url } => {
             let client = url.client()?.with_commit_of(if from.is_file() { from.parent().unwrap_or(&from) } else { &from });
             let (sent, plan) = match from.is_file() {
                 true => {
@@ -112,7 +115,10 @@ pub async fn run(command: ApplyCommand) -> Result<ExitCode> {
                 ask(&plan)?;
             }
             let found = files::send(&client, "apply", &Sent { base: Some(plan.base), ..sent }).await?;
-            report(&found);
+            match json {
+                true => println!("{}", serde_json::to_string_pretty(&found)?),
+                false => report(&found),
+            }
             found.check().map(|()| ExitCode::SUCCESS)
         }
     }
@@ -150,8 +156,8 @@ fn ask(plan: &Plan) -> Result<()> {
     if !std::io::stdin().is_terminal() {
         bail!("{}this needs somebody's consent: look at it with `stele derived plan`, and repeat with --yes", plan.render());
     }
-    print!("{}Apply this? [y/N] ", plan.render());
-    std::io::stdout().flush()?;
+    // Stdout is for the outcome, which a program may read.
+    eprint!("{}Apply this? [y/N] ", plan.render());
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer)?;
     match answer.trim() {

@@ -33,6 +33,9 @@ pub struct BackfillArgs {
     /// Show the progress until all is published; `stele derived status` shows it too.
     #[arg(long)]
     wait: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     url: ChangeArgs,
 }
@@ -49,15 +52,19 @@ pub async fn run(args: BackfillArgs) -> Result<ExitCode> {
     let body = json!({
         "from": args.times.from.map(Micros::to_rfc3339), "to": args.times.to.map(Micros::to_rfc3339), "hold_downstream": args.hold_downstream,
     });
+    let (verb, outcome) = if args.release { ("release", "holds nobody") } else { ("backfill", "is due again") };
     for table in &tables {
-        let (verb, outcome) = if args.release { ("release", "holds nobody") } else { ("backfill", "is due again") };
         let request = client.request(Method::POST, &["derived", table, verb]);
         client.done(if args.release { request } else { request.json(&body) }).await?;
-        println!("{table} {outcome}");
+        if !args.json {
+            println!("{table} {outcome}");
+        }
     }
-    if args.wait {
-        let began = Instant::now();
-        let windows = follow(&client, &tables).await?;
+    let began = Instant::now();
+    let windows = if args.wait { Some(follow(&client, &tables).await?) } else { None };
+    if args.json {
+        println!("{:#}", json!({ "order": verb, "tables": tables, "windows_published": windows }));
+    } else if let Some(windows) = windows {
         println!("{} published anew in {}", print::count(windows, "window"), print::time(began.elapsed()));
     }
     Ok(ExitCode::SUCCESS)

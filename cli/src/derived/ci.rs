@@ -18,7 +18,7 @@ use clap::Args;
 use common::environment::{self, PRODUCTION};
 use derived::Problem;
 use reqwest::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::fmt::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -36,6 +36,9 @@ pub struct CiArgs {
     /// Write the report to this file, not to the screen.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Print JSON; --out still gets the Markdown.
+    #[arg(long)]
+    json: bool,
     /// Seconds that the trial may take to build its tables.
     #[arg(long, default_value_t = 1800, value_name = "SECONDS")]
     timeout: u64,
@@ -75,7 +78,11 @@ pub async fn run(args: CiArgs) -> Result<ExitCode> {
     let text = report.markdown();
     match &args.out {
         Some(path) => std::fs::write(path, &text).with_context(|| format!("cannot write '{}'", path.display()))?,
+        None if args.json => {}
         None => print!("{text}"),
+    }
+    if args.json {
+        println!("{:#}", report.json());
     }
     if let Some(wrong) = report.wrong() {
         bail!("{wrong}");
@@ -170,6 +177,12 @@ impl Report {
             return Some(format!("{failed} of {} do not hold", count(self.tests.len() as u64, "test")));
         }
         self.trial.as_ref().and_then(|t| t.differences.as_ref().err()).map(|e| format!("the changed tables cannot be built: {e:#}"))
+    }
+
+    fn json(&self) -> Value {
+        let tests: Vec<_> = self.tests.iter().map(Outcome::json).collect();
+        let differences = self.trial.as_ref().and_then(|t| t.differences.as_ref().ok());
+        json!({ "wrong": self.wrong(), "problems": self.problems, "tests": tests, "plan": self.plan, "differences": differences })
     }
 
     fn markdown(&self) -> String {

@@ -19,6 +19,9 @@ pub enum EnvironmentCommand {
     Promote {
         /// Its name.
         environment: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
         #[command(flatten)]
         url: ChangeArgs,
     },
@@ -26,6 +29,9 @@ pub enum EnvironmentCommand {
     Rollback {
         /// As `stele derived env list` shows it, undo…
         kept: Option<String>,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
         #[command(flatten)]
         url: ChangeArgs,
     },
@@ -95,14 +101,14 @@ pub async fn run(command: EnvironmentCommand) -> Result<ExitCode> {
             client.done(client.request(Method::DELETE, &["environments", &environment])).await?;
             println!("{environment} is dropped");
         }
-        EnvironmentCommand::Promote { environment, url } => promote(&url.client()?, &environment).await?,
-        EnvironmentCommand::Rollback { kept, url } => {
+        EnvironmentCommand::Promote { environment, json, url } => promote(&url.client()?, &environment, json).await?,
+        EnvironmentCommand::Rollback { kept, json, url } => {
             let client = url.client()?;
             let kept = match kept {
                 Some(kept) => kept,
                 None => newest(&all(&client).await?).context("nothing is kept that a change has replaced")?,
             };
-            promote(&client, &kept).await?;
+            promote(&client, &kept, json).await?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -127,9 +133,12 @@ fn newest(all: &[Environment]) -> Option<String> {
     all.iter().filter_map(|e| Some((number(e)?, e.name.clone()))).max().map(|(_, name)| name)
 }
 
-async fn promote(client: &Client, environment: &str) -> Result<()> {
+async fn promote(client: &Client, environment: &str, json: bool) -> Result<()> {
     client.done(client.request(Method::POST, &["environments", environment, "promote"])).await?;
-    println!("{environment} serves now; `stele derived rollback` takes that back");
+    match json {
+        true => println!("{:#}", serde_json::json!({ "promoted": environment })),
+        false => println!("{environment} serves now; `stele derived rollback` takes that back"),
+    }
     Ok(())
 }
 

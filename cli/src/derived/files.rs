@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct Findings {
     tables: Vec<Finding>,
     #[serde(default)]
@@ -33,7 +33,7 @@ impl Findings {
 }
 
 /// What the gateway did with one seed.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 struct SeedFinding {
     name: String,
     status: String,
@@ -42,7 +42,7 @@ struct SeedFinding {
 }
 
 /// What the gateway found in one definition.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct Finding {
     name: String,
     /// `created`, `changed`, `rebuilt`, `updated`, `removed` or `unchanged`.

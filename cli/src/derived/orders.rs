@@ -23,6 +23,9 @@ pub enum OrderCommand {
         tables: TablesArgs,
         #[command(flatten)]
         times: TimesArgs,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
         #[command(flatten)]
         url: ChangeArgs,
     },
@@ -59,6 +62,9 @@ pub enum OrderCommand {
     Pause {
         #[command(flatten)]
         tables: TablesArgs,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
         #[command(flatten)]
         url: ChangeArgs,
     },
@@ -66,6 +72,9 @@ pub enum OrderCommand {
     Resume {
         #[command(flatten)]
         tables: TablesArgs,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
         #[command(flatten)]
         url: ChangeArgs,
     },
@@ -80,21 +89,27 @@ pub async fn run(command: OrderCommand) -> Result<ExitCode> {
             let client = url.client()?;
             return verify::run(&client, tables.names(&client).await?, (repair, drop_frozen), json).await;
         }
-        OrderCommand::Invalidate { tables, times, url } => {
+        OrderCommand::Invalidate { tables, times, json, url } => {
             let range = json!({ "from": times.from.map(Micros::to_rfc3339), "to": times.to.map(Micros::to_rfc3339) });
-            order(&url, &tables, "invalidate", &range, "is due").await?;
+            order(&url, &tables, "invalidate", &range, "is due", json).await?;
         }
-        OrderCommand::Pause { tables, url } => order(&url, &tables, "pause", &json!({}), "rests").await?,
-        OrderCommand::Resume { tables, url } => order(&url, &tables, "resume", &json!({}), "runs again").await?,
+        OrderCommand::Pause { tables, json, url } => order(&url, &tables, "pause", &json!({}), "rests", json).await?,
+        OrderCommand::Resume { tables, json, url } => order(&url, &tables, "resume", &json!({}), "runs again", json).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn order(url: &ChangeArgs, tables: &TablesArgs, verb: &str, body: &Value, outcome: &str) -> Result<()> {
+async fn order(url: &ChangeArgs, tables: &TablesArgs, verb: &str, body: &Value, outcome: &str, json: bool) -> Result<()> {
     let client = url.client()?;
-    for table in tables.some(&client).await? {
-        client.done(client.request(Method::POST, &["derived", &table, verb]).json(body)).await?;
-        println!("{table} {outcome}");
+    let tables = tables.some(&client).await?;
+    for table in &tables {
+        client.done(client.request(Method::POST, &["derived", table, verb]).json(body)).await?;
+        if !json {
+            println!("{table} {outcome}");
+        }
+    }
+    if json {
+        println!("{:#}", json!({ "order": verb, "tables": tables }));
     }
     Ok(())
 }

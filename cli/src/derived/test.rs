@@ -8,7 +8,7 @@ use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use derived::unit_test::UnitTest;
 use gateway::runner::fixtures::faults;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
@@ -40,6 +40,11 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// For programs.
+    pub fn json(&self) -> Value {
+        json!({ "file": self.file, "table": self.table, "holds": self.faults.is_empty(), "faults": self.faults })
+    }
+
     /// For a pull request.
     pub fn markdown(&self) -> String {
         match self.faults.is_empty() {
@@ -90,8 +95,7 @@ pub async fn outcomes(loaded: &Loaded, chosen: Option<&BTreeSet<String>>) -> Res
 fn report(outcomes: &[Outcome], as_json: bool) -> Result<ExitCode> {
     let failed = outcomes.iter().filter(|o| !o.faults.is_empty()).count();
     if as_json {
-        let one = |o: &Outcome| json!({ "file": o.file, "table": o.table, "holds": o.faults.is_empty(), "faults": o.faults });
-        println!("{}", serde_json::to_string_pretty(&outcomes.iter().map(one).collect::<Vec<_>>())?);
+        println!("{}", serde_json::to_string_pretty(&outcomes.iter().map(Outcome::json).collect::<Vec<_>>())?);
         return Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }
     for outcome in outcomes {
