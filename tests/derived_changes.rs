@@ -329,6 +329,20 @@ fn what_changes_a_cluster_prints_one_json_document_if_asked() {
 }
 
 #[test]
+fn a_test_of_rows_is_held_before_publish_and_by_audit() {
+    let project = Project::served();
+    let tests = "retries: 0\ntests: [{name: few but for u1, expect: \"events <= iff(user_id = 'u1', 99, 30)\"}]\n";
+    project.write("derived/totals.yaml", &format!("{TOTALS}{tests}"));
+    project.derived(&["apply"]).ok();
+    project.fresh();
+    assert!(project.derived(&["audit", "app.totals"]).ok().contains("few but for u1"));
+    assert!(project.sql("select test from system.tests").contains("few but for u1"));
+    project.cluster.http().ingest("raw.events", r#"{"user_id": "u2", "at": "2026-01-02T12:00:00Z"}"#).unwrap();
+    project.derived(&["status", "--wait", "app.totals"]).fails_with(&["few but for u1", "user_id = 'u2'"]);
+    assert!(project.sql("select sum(events) as n from app.totals").contains("300"));
+}
+
+#[test]
 fn runs_are_told_ordered_and_ended() {
     let project = Project::served();
     let told = project.derived(&["logs", "app.daily"]).ok();

@@ -3,6 +3,7 @@
 mod append;
 mod check;
 mod columns;
+mod expectations;
 mod fingerprint;
 mod inputs;
 mod itself;
@@ -15,6 +16,7 @@ mod session;
 pub use output::TIE_PART;
 pub use session::NewSession;
 
+pub(crate) use expectations::{check_text, expected};
 pub(crate) use privacy::{Tags, declared};
 pub(crate) use references::asked;
 pub(crate) use session::{Parsed, Planner};
@@ -70,6 +72,8 @@ pub(crate) struct Draft {
     /// The SQL as written.
     pub source: String,
     pub parsed: Parsed,
+    /// The SQL without what is asked for tests, if the definition has `tests`.
+    pub untested: Option<String>,
 }
 
 /// Attempts after a failed one, if the definition does not say.
@@ -81,10 +85,24 @@ impl Draft {
     /// # Errors
     /// What is wrong, with its place.
     pub fn compile(&self, planner: &Planner, known: &BTreeMap<String, Arc<Known>>) -> Result<(Artifact, Tags), Problem> {
+        self.check_tests(planner)?;
         self.resolve(planner, known).map_err(|(key, message)| match key {
             "sql" => sql_problem(&self.sql_file, &self.yaml, &self.file, self.lines_before, &message),
             key => Problem::at_key(&self.file, &self.yaml, key, message),
         })
+    }
+
+    /// Resolves each of its `tests` alone, so that what is wrong with one is not blamed on the SQL.
+    fn check_tests(&self, planner: &Planner) -> Result<(), Problem> {
+        let Some(sql) = &self.untested else { return Ok(()) };
+        let own = planner.read(sql, self.definition.window.is_some()).and_then(|parsed| planner.plan(&parsed));
+        let sound = own.and_then(|plans| check::determinism(&plans.analyzed));
+        sound.map_err(|e| sql_problem(&self.sql_file, &self.yaml, &self.file, self.lines_before, &e.message))?;
+        for at in 0..self.definition.tests.len() {
+            let checked = expectations::check_resolved(&self.definition, at, sql, planner);
+            checked.map_err(|e| test_problem(&self.file, &self.yaml, &self.definition, at, &e.message))?;
+        }
+        Ok(())
     }
 
     fn resolve(&self, planner: &Planner, known: &BTreeMap<String, Arc<Known>>) -> Result<(Artifact, Tags), Fault> {
@@ -292,6 +310,12 @@ fn timing(d: &Definition) -> Timing {
 
 fn descriptions(d: &Definition) -> Vec<(String, String)> {
     d.columns.iter().filter_map(|(name, rule)| Some((name.clone(), rule.description.clone()?))).collect()
+}
+
+/// A problem with one of a definition's `tests`, by its number.
+pub(crate) fn test_problem(file: &str, yaml: &str, definition: &Definition, at: usize, message: &str) -> Problem {
+    let number = at.to_string();
+    Problem::at_path(file, yaml, &["tests", number.as_str(), "expect"], format!("tests: {}: {message}", definition.tests[at].name))
 }
 
 /// A problem with SQL, at the place that the parser names.

@@ -42,6 +42,9 @@ pub struct Definition {
     /// What is known of output columns.
     #[serde(default)]
     pub columns: BTreeMap<String, ColumnRule>,
+    /// What must hold of every row, over several of its columns.
+    #[serde(default)]
+    pub tests: Vec<Expectation>,
     /// How rows get into the table.
     #[serde(default)]
     pub strategy: StrategySpec,
@@ -87,6 +90,16 @@ pub struct Definition {
     pub untag: Vec<Untag>,
     /// The SQL, or the name of a file beside this one that ends in `.sql`.
     pub sql: String,
+}
+
+/// What must hold of every row.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Expectation {
+    /// For people: what failures call it.
+    pub name: String,
+    /// A condition in SQL over the output columns of one row. A row fails if it is false; null passes, as in a CHECK constraint.
+    pub expect: String,
 }
 
 /// A column that drops the privacy tags of what it is made of.

@@ -5,13 +5,14 @@ use crate::problem::Problem;
 use serde_yaml_ng::Value;
 
 /// Keys of a definition in the order in which they are written.
-const ORDER: [&str; 24] = [
+const ORDER: [&str; 25] = [
     "name",
     "renamed_from",
     "description",
     "owner",
     "tags",
     "columns",
+    "tests",
     "untag",
     "strategy",
     "window",

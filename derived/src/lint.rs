@@ -74,7 +74,8 @@ fn table(artifact: &Artifact, tested: bool) -> Vec<(&'static str, String)> {
     if !tested && artifact.tests.is_empty() && artifact.unique.is_empty() {
         found.push(("no-tests", "nothing of it is tested: add a file to tests/, tests to columns, or a unique key".to_owned()));
     }
-    if has_star(&artifact.sql) {
+    // What the compiler puts around SQL to ask for tests is not its author's.
+    if has_star(&artifact.sql.replace("SELECT _q.*,", "SELECT")) {
         found.push(("select-star", "its SQL selects *: name the columns, or a new one upstream appears here unasked".to_owned()));
     }
     found.extend(artifact.warnings.iter().map(|w| ("stale-warning", w.clone())));

@@ -1,4 +1,4 @@
-//! Tests of columns, held before a run publishes: most row by row, on what it would publish.
+//! Tests of columns and rows, held before a run publishes: most row by row, on what it would publish.
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Scalar, StringArray};
 use arrow::compute::kernels::cmp::{gt, lt};
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
-/// What must hold of a column in every row.
+/// What must hold in every row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RowTest {
@@ -51,6 +51,17 @@ pub enum RowTest {
         /// The column of the result that says whether it is.
         found: String,
     },
+    /// A condition over its columns is not false.
+    Expect {
+        /// For people.
+        name: String,
+        /// The condition, in SQL.
+        expect: String,
+        /// The output columns that it names; one at least.
+        columns: Vec<String>,
+        /// The column of the result that says whether it holds.
+        held: String,
+    },
 }
 
 impl fmt::Display for RowTest {
@@ -64,20 +75,22 @@ impl fmt::Display for RowTest {
                 write!(f, "{column} is {}", ends.into_iter().flatten().collect::<Vec<_>>().join(" and "))
             }
             Self::References { column, to, .. } => write!(f, "{column} is in {to}"),
+            Self::Expect { name, .. } => f.write_str(name),
         }
     }
 }
 
 impl RowTest {
-    /// The column that it is of.
+    /// The columns that it is of; one at least.
     #[must_use]
-    pub fn column(&self) -> &str {
+    pub fn columns(&self) -> &[String] {
         match self {
             Self::NotNull { column }
             | Self::Unique { column }
             | Self::AcceptedValues { column, .. }
             | Self::Range { column, .. }
-            | Self::References { column, .. } => column,
+            | Self::References { column, .. } => std::slice::from_ref(column),
+            Self::Expect { columns, .. } => columns,
         }
     }
 
@@ -105,6 +118,10 @@ impl RowTest {
             Self::References { found, .. } => {
                 let found = find(found)?.as_boolean_opt().ok_or_else(|| Error::internal(format!("test '{self}': no answer")))?;
                 Ok(found.iter().map(|held| Some(held != Some(true))).collect())
+            }
+            Self::Expect { held, .. } => {
+                let held = find(held)?.as_boolean_opt().ok_or_else(|| Error::internal(format!("test '{self}': no answer")))?;
+                Ok(held.iter().map(|held| Some(held == Some(false))).collect())
             }
             Self::AcceptedValues { column, values } => {
                 let text = cast_with_options(find(column)?, &DataType::Utf8, &CastOptions::default()).map_err(wrong)?;

@@ -1,6 +1,6 @@
 //! The table that a definition makes: columns, types and row key.
 
-use super::references;
+use super::{expectations, references};
 use crate::definition::{ColumnTest, Definition, RangeSpec, StrategySpec};
 use crate::document::OutputColumn;
 use crate::fold::{MergeColumn, MergeRules, Part};
@@ -33,7 +33,7 @@ pub(super) struct Column {
 /// The result's columns in order.
 pub(super) fn columns(definition: &Definition, schema: &DFSchema) -> Result<Vec<Column>, Fault> {
     let mut names = BTreeSet::new();
-    let columns = schema.fields().iter().filter(|field| !references::is_asked(field.name())).map(|field| {
+    let columns = schema.fields().iter().filter(|field| !is_asked(field.name())).map(|field| {
         let ty = value_type(field).map_err(|e| ("sql", e))?;
         if !names.insert(field.name().as_str()) {
             return Err(("sql", format!("two output columns are called '{}': name one with AS", field.name())));
@@ -45,6 +45,10 @@ pub(super) fn columns(definition: &Definition, schema: &DFSchema) -> Result<Vec<
         Some(name) => Err(("columns", unknown("columns", name, &columns))),
         None => Ok(columns),
     }
+}
+
+fn is_asked(column: &str) -> bool {
+    references::is_asked(column) || expectations::is_asked(column)
 }
 
 fn column(definition: &Definition, field: &Field, ty: ValueType) -> Result<Column, Fault> {
@@ -242,6 +246,7 @@ pub(super) fn tests(definition: &Definition, columns: &[Column]) -> Result<Vec<R
         }
     }
     out.extend(references::tests(definition));
+    out.extend(expectations::tests(definition, &columns.iter().map(|c| c.name.as_str()).collect::<Vec<_>>()));
     Ok(out)
 }
 

@@ -4,7 +4,7 @@
 pub(super) fn not_built(key: &str) -> Option<&'static str> {
     Some(match key {
         "access" | "masking" | "exports" | "mask" => "privacy rules are not enforced yet: leave the key out and do not rely on it",
-        "references" | "tests" => "write tests below columns, as in columns: {day: {tests: [not_null]}}",
+        "references" => "write it below a column, as in columns: {user_id: {tests: [{references: {table: core.users}}]}}",
         "depends_on" => "inputs are inferred from the SQL: leave it out",
         _ => return None,
     })

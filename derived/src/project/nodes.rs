@@ -1,6 +1,6 @@
 use super::compiler::Compiler;
 use super::files::Project;
-use crate::compile::{Draft, NewSession, Planner, asked, sql_problem};
+use crate::compile::{Draft, NewSession, Planner, asked, check_text, expected, sql_problem, test_problem};
 use crate::definition::{self, Seed, Source};
 use crate::document::Artifact;
 use crate::problem::Problem;
@@ -98,10 +98,19 @@ impl Project {
         let rendered = renderer.render(Origin { file: &sql_file, lines_before }, &source)?;
         let wrong = |e: common::Error| sql_problem(&sql_file, yaml, file, lines_before, &e.message);
         let mut parsed = planner.read(&rendered, definition.window.is_some()).map_err(wrong)?;
+        for at in 0..definition.tests.len() {
+            check_text(&definition, at, planner).map_err(|e| test_problem(file, yaml, &definition, at, &e.message))?;
+        }
+        let mut untested = None;
+        // Before references, whose joins bring columns that a condition does not mean.
+        if let Some(sql) = expected(&definition, &parsed.sql) {
+            untested = Some(parsed.sql);
+            parsed = planner.read(&sql, definition.window.is_some()).map_err(wrong)?;
+        }
         if let Some(sql) = asked(&definition, &parsed.sql) {
             parsed = planner.read(&sql, definition.window.is_some()).map_err(wrong)?;
         }
-        Ok(Draft { file: file.into(), yaml: yaml.into(), sql_file: sql_file.clone(), lines_before, source, parsed, definition })
+        Ok(Draft { file: file.into(), yaml: yaml.into(), sql_file: sql_file.clone(), lines_before, source, parsed, untested, definition })
     }
 }
 

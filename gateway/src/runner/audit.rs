@@ -2,6 +2,7 @@
 
 use super::failing::Failing;
 use super::orders::find;
+use super::query;
 use crate::cluster::Cluster;
 use crate::sql::{Sql, from_datafusion};
 use common::schema::Table;
@@ -9,7 +10,7 @@ use common::version::VersionMap;
 use common::{Error, Result};
 use datafusion::arrow::array::BooleanArray;
 use datafusion::physical_plan::SendableRecordBatchStream;
-use datafusion::prelude::SessionContext;
+use datafusion::prelude::{DataFrame, SessionContext};
 use derived::document::Artifact;
 use derived::row_test::RowTest;
 use futures::TryStreamExt;
@@ -51,7 +52,7 @@ pub async fn audit(cluster: &Arc<Cluster>, sql: &Arc<Sql>, name: &str) -> Result
     let (artifact, table) = (Artifact::from_document(&definition.document)?, cluster.table(name)?);
     let version = cluster.catalog().published(table.id).map(|p| p.version).unwrap_or_default();
     // Of a merge not all that is tested is published.
-    let tests: Vec<_> = artifact.tests.iter().filter(|t| has(&table, t.column())).collect();
+    let tests: Vec<_> = artifact.tests.iter().filter(|t| t.columns().iter().all(|c| has(&table, c))).collect();
     let context = sql.context(HashMap::from([(table.id, VersionMap::whole(version))]))?;
     let mut failing = vec![Failing::default(); tests.len()];
     by_row(&context, &artifact, &table, &tests, &mut failing).await?;
@@ -59,8 +60,8 @@ pub async fn audit(cluster: &Arc<Cluster>, sql: &Arc<Sql>, name: &str) -> Result
     // Its environment may have a table of its own by that name.
     let meant = |name: &str| catalog.resolve(definition.environment(), name).map_or_else(|| name.to_owned(), |t| t.name.clone());
     for (test, failing) in tests.iter().zip(&mut failing) {
-        if let Some(fails) = by_others(&table, test, meant)? {
-            all_where(&context, &artifact, &table, test.column(), &fails, failing).await?;
+        if let Some(fails) = by_query(&table, test, meant)? {
+            all_where(&context, &artifact, &table, test.columns(), &fails, failing).await?;
         }
     }
     let tests: Vec<_> =
@@ -73,28 +74,28 @@ fn has(table: &Table, column: &str) -> bool {
 }
 
 async fn by_row(context: &SessionContext, artifact: &Artifact, table: &Table, tests: &[&RowTest], failing: &mut [Failing]) -> Result<()> {
-    let columns = columns(table, tests.iter().map(|t| t.column()));
-    if tests.iter().all(|t| asks_others(t)) {
+    let columns = columns(table, tests.iter().flat_map(|t| t.columns()).map(String::as_str));
+    if tests.iter().all(|t| takes_query(t)) {
         return Ok(());
     }
     let mut rows = rows(context, &format!("select {columns} from {}", table.name)).await?;
     while let Some(batch) = rows.try_next().await.map_err(|e| from_datafusion(&e))? {
-        for (test, failing) in tests.iter().zip(failing.iter_mut()).filter(|(test, _)| !asks_others(test)) {
+        for (test, failing) in tests.iter().zip(failing.iter_mut()).filter(|(test, _)| !takes_query(test)) {
             failing.add(artifact, &batch, &test.failing(&batch)?)?;
         }
     }
     Ok(())
 }
 
-/// Whether a row alone does not tell if it fails.
-fn asks_others(test: &RowTest) -> bool {
-    matches!(test, RowTest::Unique { .. } | RowTest::References { .. })
+/// Whether it takes a query to tell which rows fail.
+fn takes_query(test: &RowTest) -> bool {
+    matches!(test, RowTest::Unique { .. } | RowTest::References { .. } | RowTest::Expect { .. })
 }
 
-/// What holds in SQL of rows that fail a test because of other rows; `None`: each row tells by itself. `meant` gives the table that the
+/// What holds in SQL of rows that fail a test which takes a query; `None`: it takes none. `meant` gives the table that the
 /// definition means by a name.
-fn by_others(table: &Table, test: &RowTest, meant: impl Fn(&str) -> String) -> Result<Option<String>> {
-    let (column, name) = (quoted(test.column()), &table.name);
+fn by_query(table: &Table, test: &RowTest, meant: impl Fn(&str) -> String) -> Result<Option<String>> {
+    let (column, name) = (listed(test.columns()), &table.name);
     Ok(match test {
         RowTest::Unique { .. } => {
             Some(format!("{column} in (select {column} from {name} where {column} is not null group by {column} having count(*) > 1)"))
@@ -104,6 +105,7 @@ fn by_others(table: &Table, test: &RowTest, meant: impl Fn(&str) -> String) -> R
             let (other, key) = (meant(other), quoted(key));
             Some(format!("{column} is not null and {column} not in (select {key} from {other} where {key} is not null)"))
         }
+        RowTest::Expect { expect, .. } => Some(format!("not ({expect}\n)")),
         _ => None,
     })
 }
@@ -113,21 +115,23 @@ async fn all_where(
     context: &SessionContext,
     artifact: &Artifact,
     table: &Table,
-    column: &str,
+    tested: &[String],
     fails: &str,
     failing: &mut Failing,
 ) -> Result<()> {
-    let (columns, column, name) = (columns(table, [column].into_iter()), quoted(column), &table.name);
-    let mut rows = rows(context, &format!("select {columns} from {name} where {fails} order by {column}")).await?;
+    let (columns, order, name) = (columns(table, tested.iter().map(String::as_str)), listed(tested), &table.name);
+    let mut rows = rows(context, &format!("select {columns} from {name} where {fails} order by {order}")).await?;
     while let Some(batch) = rows.try_next().await.map_err(|e| from_datafusion(&e))? {
         failing.add(artifact, &batch, &BooleanArray::from(vec![true; batch.num_rows()]))?;
     }
     Ok(())
 }
 
-async fn rows(context: &SessionContext, query: &str) -> Result<SendableRecordBatchStream> {
-    let frame = context.sql(query).await.map_err(|e| from_datafusion(&e).context("an audit's query"))?;
-    frame.execute_stream().await.map_err(|e| from_datafusion(&e))
+async fn rows(context: &SessionContext, sql: &str) -> Result<SendableRecordBatchStream> {
+    // In the dialect of definitions, as their conditions are.
+    let session = context.state();
+    let plan = query::plan(&session, sql).await.map_err(|e| e.context("an audit's query"))?;
+    DataFrame::new(session, plan).execute_stream().await.map_err(|e| from_datafusion(&e))
 }
 
 /// These columns with those of the key, each once.
@@ -135,6 +139,10 @@ fn columns<'a>(table: &'a Table, more: impl Iterator<Item = &'a str>) -> String 
     let key = table.key.iter().filter(|p| !p.hidden).map(|p| p.name.as_str());
     let all: BTreeSet<_> = key.chain(more).map(quoted).collect();
     all.into_iter().collect::<Vec<_>>().join(", ")
+}
+
+fn listed(columns: &[String]) -> String {
+    columns.iter().map(|c| quoted(c)).collect::<Vec<_>>().join(", ")
 }
 
 fn quoted(column: &str) -> String {

@@ -35,7 +35,8 @@ struct Run {
 
 pub(super) struct Row {
     table: String,
-    column: String,
+    /// `None`: it is of several.
+    column: Option<String>,
     test: String,
     last: Option<Run>,
 }
@@ -50,7 +51,8 @@ pub(super) async fn rows(cluster: &Arc<Cluster>, catalog: &Catalog) -> Result<Ve
             let runs = newest(cluster, log, &table).await?;
             let row = |test: &RowTest| {
                 let text = test.to_string();
-                Row { table: table.clone(), column: test.column().to_owned(), last: last(&runs, &text), test: text }
+                let column = test.columns().first().filter(|_| test.columns().len() == 1).cloned();
+                Row { table: table.clone(), column, last: last(&runs, &text), test: text }
             };
             Ok::<_, Error>(tests.iter().map(row).collect::<Vec<_>>())
         }
@@ -110,7 +112,7 @@ pub(super) fn batch(rows: &[Row]) -> Result<RecordBatch> {
     let last = |r: &Row| r.last.clone();
     sheet([
         ("table_name", texts(rows, |r| Some(r.table.clone()))),
-        ("column_name", texts(rows, |r| Some(r.column.clone()))),
+        ("column_name", texts(rows, |r| r.column.clone())),
         ("test", texts(rows, |r| Some(r.test.clone()))),
         ("result", texts(rows, |r| Some(if r.last.as_ref()?.error.is_none() { "holds" } else { "fails" }.to_owned()))),
         ("run", numbers(rows, |r| Some(last(r)?.run))),

@@ -1,0 +1,148 @@
+//! The `tests` of a definition: conditions over the output columns of one row.
+//!
+//! As for [references](super::references), the definition's SQL is asked along with it whether each holds, in a column that is not
+//! published.
+
+use super::check::determinism;
+use super::session::Planner;
+use crate::definition::{Definition, Expectation};
+use crate::row_test::RowTest;
+use common::{Error, Result};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+
+/// What the names of the columns that are asked for begin with.
+const PREFIX: &str = "_expect_";
+/// Words by which a condition would look at other rows, or make more of them.
+const BEYOND_A_ROW: [&str; 3] = ["select", "over", "unnest"];
+
+/// The SQL with a column more for each of these tests.
+fn with(tests: &[Expectation], sql: &str) -> String {
+    // A condition may end in a comment.
+    let columns: Vec<_> = tests.iter().enumerate().map(|(at, test)| format!("({}\n) AS \"{PREFIX}{at}\"", test.expect.trim())).collect();
+    format!("SELECT _q.*, {} FROM (\n{sql}\n) AS _q", columns.join(", "))
+}
+
+/// The SQL with a column more for each test. `None`: the definition has none.
+pub(crate) fn expected(definition: &Definition, sql: &str) -> Option<String> {
+    (!definition.tests.is_empty()).then(|| with(&definition.tests, sql))
+}
+
+/// Whether a column of the result is only there for a test.
+pub(super) fn is_asked(column: &str) -> bool {
+    column.starts_with(PREFIX)
+}
+
+/// The tests of a definition with these output columns.
+pub(super) fn tests(definition: &Definition, columns: &[&str]) -> Vec<RowTest> {
+    let one = |(at, test): (usize, &Expectation)| RowTest::Expect {
+        name: test.name.clone(),
+        expect: test.expect.trim().to_owned(),
+        columns: named(&test.expect, columns),
+        held: format!("{PREFIX}{at}"),
+    };
+    definition.tests.iter().enumerate().map(one).collect()
+}
+
+/// Those of these columns that a condition names.
+fn named(expect: &str, columns: &[&str]) -> Vec<String> {
+    let tokens = tokens(expect).unwrap_or_default();
+    let names = |token: &Token, column: &str| match token {
+        Token::Word(word) if word.quote_style.is_some() => word.value == column,
+        Token::Word(word) => word.value.to_lowercase() == column,
+        _ => false,
+    };
+    columns.iter().filter(|column| tokens.iter().any(|token| names(token, column))).map(|column| (*column).to_owned()).collect()
+}
+
+fn tokens(expect: &str) -> Result<Vec<Token>> {
+    Tokenizer::new(&PostgreSqlDialect {}, expect).tokenize().map_err(|e| Error::invalid(e.to_string()))
+}
+
+/// Refuses a test, by its number, that is not one condition on one row, as far as its text tells.
+pub(crate) fn check_text(definition: &Definition, at: usize, planner: &Planner) -> Result<()> {
+    let test = &definition.tests[at];
+    if test.name.trim().is_empty() || definition.tests[..at].iter().any(|other| other.name == test.name) {
+        return Err(Error::invalid("give it a name of its own"));
+    }
+    check_tokens(&tokens(&test.expect)?)?;
+    let parsed = planner.read(&format!("SELECT ({}\n)", test.expect.trim()), definition.window.is_some())?;
+    if parsed.uses_window || parsed.uses_run_time {
+        return Err(Error::invalid("it depends on when it is held: select that time as a column, and compare with it"));
+    }
+    Ok(())
+}
+
+fn check_tokens(tokens: &[Token]) -> Result<()> {
+    let mut depth = 0_usize;
+    for token in tokens {
+        match token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth = depth.checked_sub(1).ok_or_else(|| Error::invalid("a ) closes nothing: write one condition"))?,
+            Token::Word(word) if word.quote_style.is_none() && BEYOND_A_ROW.iter().any(|w| word.value.eq_ignore_ascii_case(w)) => {
+                return Err(Error::invalid(format!("a test sees one row, so no {}: compute that as a column in the SQL", word.value)));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a test, by its number, that is no condition over the columns of the definition's own SQL.
+pub(super) fn check_resolved(definition: &Definition, at: usize, sql: &str, planner: &Planner) -> Result<()> {
+    let plans = planner.plan(&planner.read(&with(&definition.tests[at..=at], sql), definition.window.is_some())?)?;
+    determinism(&plans.analyzed)?;
+    let fields = plans.analyzed.schema().fields();
+    if let Some(other) = fields.last().map(|field| field.data_type()).filter(|ty| **ty != DataType::Boolean) {
+        return Err(Error::invalid(format!("it is of type {other}: write a condition, as in low <= high")));
+    }
+    let columns: Vec<&str> = fields.iter().map(|field| field.name().as_str()).collect();
+    if named(&definition.tests[at].expect, &columns).is_empty() {
+        return Err(Error::invalid("it names no output column: write a condition over some"));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::project::Compiled;
+    use crate::testing::compiled;
+    use arrow::array::{ArrayRef, BooleanArray, RecordBatch};
+    use std::sync::Arc;
+
+    fn expecting(expect: &str) -> Compiled {
+        let sql = "select user_id, min(cents) as low, max(cents) as high from raw.events group by 1";
+        let tests = format!("tests:\n  - {{name: some, expect: low > 0}}\n  - {{name: ordered, expect: \"{expect}\"}}");
+        compiled(&[("derived/x.yaml", &format!("name: a.x\nkey: {{partition: [user_id], unique: [user_id]}}\n{tests}\nsql: {sql}\n"))])
+    }
+
+    #[test]
+    fn a_condition_is_asked_in_a_column_that_is_not_published() {
+        let found = expecting("LOW <= high");
+        let artifact = found.artifacts().next().unwrap_or_else(|| panic!("{:?}", found.problems().next()));
+        assert!(artifact.columns.len() == 3 && artifact.is_by_key());
+        assert_eq!(artifact.tests[1].columns(), ["low", "high"]);
+        let held: ArrayRef = Arc::new(BooleanArray::from(vec![Some(true), Some(false), None]));
+        let batch = RecordBatch::try_from_iter([("_expect_1", held)]).unwrap();
+        assert_eq!(artifact.tests[1].failures(&batch).unwrap(), 1, "null passes");
+    }
+
+    #[test]
+    fn what_is_no_condition_on_one_row_is_refused_at_its_line() {
+        for (expect, says) in [
+            ("lo <= high", "lo"),
+            ("low <=", "Expected"),
+            ("low + high", "of type Int64"),
+            ("low > 0), (high > 0", "closes nothing"),
+            ("low < max(high) over ()", "one row"),
+            ("low in (select cents from raw.events)", "one row"),
+            ("low < random()", "another result each time"),
+            ("1 < 2", "no output column"),
+        ] {
+            let found = expecting(expect);
+            let problem = found.problems().next().unwrap_or_else(|| panic!("{expect}"));
+            assert!(problem.line == 5 && problem.message.starts_with("tests: ordered: ") && problem.message.contains(says), "{problem}");
+        }
+    }
+}
