@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The version of the document; a runner refuses a newer one.
-pub const FORMAT: u32 = 3;
+pub const FORMAT: u32 = 4;
 
 /// A compiled definition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -3,6 +3,7 @@
 use crate::bounds::{Edge, Reach, Span, Step, TimeMap};
 use crate::definition::{Late, Need, OnChange};
 use crate::document::{Artifact, Input, Strategy};
+use crate::touched::{MAX_CHANGED, MAX_KEYS, MAX_TIMES};
 use crate::window::WindowSpec;
 use common::schema::{KeyPartSpec, PartRole, Table, TableKind};
 use serde_json::{Value, json};
@@ -31,6 +32,7 @@ pub fn explain(artifact: &Artifact) -> String {
     }
     for input in &artifact.inputs {
         line("reads", format!("{}: {}", input.name, reads(input)));
+        line("cost", format!("a change of {}: {}", input.name, cost(artifact, input)));
     }
     for test in &artifact.tests {
         line("test", test.to_string());
@@ -45,7 +47,8 @@ pub fn explain(artifact: &Artifact) -> String {
 /// The explanation for programs; `text` is that of [`explain`].
 #[must_use]
 pub fn explained(a: &Artifact) -> Value {
-    let input = |i: &Input| json!({ "name": i.name, "reads": i.reach, "why": i.why, "need": i.need, "on_change": i.on_change });
+    let input =
+        |i: &Input| json!({ "name": i.name, "reads": i.reach, "why": i.why, "need": i.need, "on_change": i.on_change, "cost": cost(a, i) });
     json!({
         "name": a.name, "strategy": a.strategy, "window": a.window, "inputs": a.inputs.iter().map(input).collect::<Vec<_>>(),
         "tests": a.tests, "warnings": a.warnings, "text": explain(a),
@@ -104,6 +107,24 @@ fn reads(input: &Input) -> String {
         OnChange::Ignore => "; its changes make nothing due",
     };
     format!("{}, as {}; {need}{changes}", reach(input), input.why)
+}
+
+/// The work that a change of an input makes.
+fn cost(artifact: &Artifact, input: &Input) -> String {
+    let many = format!("more than {MAX_CHANGED} changed rows (old and new images both count)");
+    match (&artifact.window, &input.reach) {
+        _ if artifact.driver.as_ref() == Some(&input.name) => "the SQL over its new rows alone".into(),
+        _ if artifact.driver.is_some() || input.on_change == OnChange::Ignore => "nothing".into(),
+        (Some(_), Reach::Window(_)) => "the windows that read the times of the changed rows".into(),
+        (Some(_), Reach::Keys) => {
+            format!("a query, then the windows that it finds; all windows after {many}, or if they lead to more than {MAX_TIMES} times")
+        }
+        (Some(_), Reach::All) => "all windows".into(),
+        (None, _) if artifact.is_by_key() => {
+            format!("a query, then the keys that it finds; the whole table after {many}, or if they lead to more than {MAX_KEYS} keys")
+        }
+        (None, _) => "the whole table".into(),
+    }
 }
 
 fn reach(input: &Input) -> String {

@@ -5,7 +5,7 @@
 //! A project is [loaded](project) and compiled into [`Artifact`]s, which are submitted to the master
 //! and read back by runners; [`due::decide`] says what to run now.
 //!
-//! Modules import one way: `yaml`, `problem`, `window`, `graph`, `sql`, `schedule` (on `window`) → `bounds`, `lineage`, `fold`, `row_test`, `unit_test` →
+//! Modules import one way: `yaml`, `problem`, `floats`, `window`, `graph`, `sql`, `schedule` (on `window`) → `bounds`, `lineage`, `fold`, `row_test`, `unit_test` →
 //! `touched` → `definition`, `template`, `layout` → `document` → `explain` → `compile` → `project` → `plan` (→ `sound`), `select`, `lint`;
 //! `explain` → `due`; `document` → `ancestry`.
 
@@ -18,6 +18,7 @@ pub mod document;
 pub mod due;
 pub mod earlier;
 pub mod explain;
+pub mod floats;
 pub mod fold;
 mod graph;
 pub mod layout;

@@ -26,6 +26,13 @@ use std::sync::Arc;
 
 pub(crate) use node::table_name;
 
+/// Changed rows of one input, both images, that are kept in memory at most: past it everything counts as touched.
+pub const MAX_CHANGED: usize = 100_000;
+/// Keys that one run computes by themselves; of more the whole is computed.
+pub const MAX_KEYS: usize = 10_000;
+/// Times of output rows that changed rows lead to, at most: past it all windows are due.
+pub const MAX_TIMES: usize = 1_000_000;
+
 /// The changed rows of inputs.
 pub trait Changes {
     /// Both images of the changed rows of a table; `None`: nothing of it changed. Its columns are at least those that the

@@ -63,7 +63,7 @@ fn a_lost_object_is_found_by_verify_although_its_rows_are_cached() {
 fn frozen_windows_are_reported_lost_and_dropped_only_with_consent() {
     let mut project = Project::served();
     project.write("sources/events.yaml", &format!("{EVENTS}families: {{data: {{gc: {{max_age_seconds: 3600}}}}}}\n"));
-    assert_eq!(project.derived(&["apply", project.dir.path().to_str().unwrap(), "--yes"]).code, Some(0));
+    assert_eq!(project.derived(&["apply", "--yes"]).code, Some(0));
     project.flushed().iter().for_each(|path| std::fs::remove_file(path).unwrap());
     project.serve_again();
     let lost = project.derived(&["verify", "app.daily", "--repair", "--json"]);

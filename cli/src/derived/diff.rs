@@ -43,6 +43,9 @@ pub struct Differences {
     only_second: u64,
     changed: u64,
     columns: BTreeMap<String, u64>,
+    /// Privacy tags of columns that differ.
+    #[serde(default)]
+    tags: BTreeMap<String, Vec<String>>,
     columns_only_first: Vec<String>,
     columns_only_second: Vec<String>,
     left_out: Value,
@@ -120,6 +123,7 @@ impl Differences {
 
     fn tell(&self, first: &str, second: &str) -> String {
         let mut out = format!("{}: {}\n", self.table, self.summary(first, second));
+        out.extend(self.tags.iter().map(|(column, tags)| format!("  {column} is tagged {}\n", tags.join(", "))));
         for example in &self.examples {
             let side = |name: &str, row: &Option<Value>| row.as_ref().map_or_else(String::new, |row| format!("\n    {name}: {row}"));
             // Writing to a string cannot fail.

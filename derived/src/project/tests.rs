@@ -406,6 +406,8 @@ fn explain_tells_what_is_read_and_why() {
     for part in [
         "raw.events: day(at) ≥ start and day(at) < end",
         "raw.users: all of it, as a query leads from its changed rows to the windows that they reach",
+        "a change of raw.events: the windows that read the times of the changed rows",
+        "a change of raw.users: a query, then the windows that it finds; all windows after more than 100000 changed rows",
         "takes its latest version",
         "every day in UTC by day",
         "unique by user_id, day",

@@ -14,6 +14,7 @@ use common::environment::split;
 use common::ids::FamilyId;
 use common::row::{ReadSpec, Row};
 use common::schema::{Column, Table};
+use common::value::{Value as Stored, ValueType};
 use common::version::{RangeSet, VersionMap};
 use common::{Error, Result};
 use derived::document::{Artifact, OutputWindow};
@@ -48,6 +49,9 @@ pub struct Differences {
     /// Columns that differ, with the number of those rows.
     #[schema(value_type = Object)]
     pub columns: BTreeMap<String, u64>,
+    /// The privacy tags, in either environment, of columns that differ or that only one has.
+    #[schema(value_type = Object)]
+    pub tags: BTreeMap<String, BTreeSet<String>>,
     /// Columns that only the first has, or that have another type there.
     pub columns_only_first: Vec<String>,
     /// Columns that only the second has, or that have another type there.
@@ -110,6 +114,7 @@ pub async fn diff(
     let windows = window(&first)?.zip(window(&second)?);
     let mut comparing = Comparing::new([&first, &second], windows.as_ref().map(|(a, b)| ([a, b], &alike.moved)), values);
     comparing.found.table = name.to_owned();
+    comparing.found.tags = tags(&alike.catalog, [&first, &second])?;
     comparing.found.left_out = windows_json(&alike.moved);
     let rows = |table: &Arc<Table>| {
         // A seed has no versions of its own: it is read as it is now.
@@ -136,6 +141,20 @@ pub async fn diff(
         comparing.add(left, right)?;
     }
     Ok(comparing.finish())
+}
+
+/// The privacy tags that columns have in one of two tables.
+fn tags(catalog: &Catalog, tables: [&Arc<Table>; 2]) -> Result<BTreeMap<String, BTreeSet<String>>> {
+    let mut found: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for table in tables {
+        let artifact = catalog.definition(&table.name).map(|d| Artifact::from_document(&d.document)).transpose()?;
+        let computed = artifact.into_iter().flat_map(|a| a.columns).map(|c| (c.name, c.tags));
+        let declared = table.spec.notes.iter().map(|(name, note)| (name.clone(), note.tags.clone()));
+        for (name, tags) in computed.chain(declared).filter(|(_, tags)| !tags.is_empty()) {
+            found.entry(name).or_default().extend(tags);
+        }
+    }
+    Ok(found)
 }
 
 /// The rows of a table, one by one.
@@ -169,7 +188,7 @@ type Place = (FamilyId, Bytes);
 struct Comparing<'a> {
     tables: [&'a Arc<Table>; 2],
     /// Columns that both have, and where.
-    columns: Vec<(String, Place, Place)>,
+    columns: Vec<(String, ValueType, Place, Place)>,
     /// How each table is cut, and the windows.
     left_out: Option<([&'a OutputWindow; 2], &'a RangeSet)>,
     values: Option<[JsonRows; 2]>,
@@ -185,7 +204,7 @@ impl<'a> Comparing<'a> {
         };
         let both = |c: &Column| {
             let other = second.column(&c.name).filter(|o| o.ty == c.ty)?;
-            Some((c.name.clone(), (c.family, c.stored()), (other.family, other.stored())))
+            Some((c.name.clone(), c.ty, (c.family, c.stored()), (other.family, other.stored())))
         };
         let found =
             Differences { columns_only_first: lacks(first, second), columns_only_second: lacks(second, first), ..Differences::default() };
@@ -205,7 +224,7 @@ impl<'a> Comparing<'a> {
             (None, Some(_)) => found.only_second += 1,
             (Some(a), Some(b)) => {
                 let mut alike = true;
-                for (name, ..) in self.columns.iter().filter(|(_, left, right)| value(a, left) != value(b, right)) {
+                for (name, ..) in self.columns.iter().filter(|(_, ty, left, right)| !same(*ty, value(a, left), value(b, right))) {
                     *found.columns.entry(name.clone()).or_default() += 1;
                     alike = false;
                 }
@@ -245,8 +264,19 @@ impl<'a> Comparing<'a> {
         let found = &mut self.found;
         let rows = found.only_first + found.only_second + found.changed;
         found.differs = rows > 0 || !found.columns_only_first.is_empty() || !found.columns_only_second.is_empty();
+        let apart = [&found.columns_only_first, &found.columns_only_second];
+        found.tags.retain(|name, _| found.columns.contains_key(name) || apart.iter().any(|names| names.contains(name)));
         self.found
     }
+}
+
+/// Whether two cells of a column count as the same.
+fn same(ty: ValueType, a: Option<&Bytes>, b: Option<&Bytes>) -> bool {
+    let float = |cell: Option<&Bytes>| match Stored::from_cell(ty, cell?) {
+        Ok(Stored::Float64(number)) => Some(number),
+        _ => None,
+    };
+    a == b || (ty == ValueType::Float64 && float(a).zip(float(b)).is_some_and(|(a, b)| derived::floats::alike(a, b)))
 }
 
 fn value<'a>(row: &'a Row, (family, qualifier): &Place) -> Option<&'a Bytes> {
@@ -277,7 +307,6 @@ mod tests {
     use common::row::Cell;
     use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, TableKind, TableSpec};
     use common::time::Micros;
-    use common::value::{Value as Stored, ValueType};
     use derived::window::Windows;
 
     fn table(id: u64, time: &str) -> Arc<Table> {
@@ -322,5 +351,27 @@ mod tests {
         }
         let found = comparing.finish();
         assert_eq!((found.only_first, found.only_second), (1, 1));
+    }
+
+    #[test]
+    fn floats_are_compared_with_a_tolerance_and_what_differs_has_its_tags() {
+        let mut spec = table(1, "x").spec.clone();
+        spec.columns[0].ty = ValueType::Float64;
+        spec.notes.entry("x".into()).or_default().tags.push("money".into());
+        let floats = Arc::new(Table::create(TableId(1), TableKind::Raw, spec).unwrap());
+        let compared = |a: f64, b: f64| {
+            let [a, b] = [a, b].map(|number| {
+                let mut row = row(&floats, 1, 0);
+                row.cells[0].value = Stored::Float64(number).to_cell();
+                row
+            });
+            let mut comparing = Comparing::new([&floats, &floats], None, false);
+            comparing.found.tags = tags(&Catalog::default(), [&floats, &floats]).unwrap();
+            comparing.add(Some(a), Some(b)).unwrap();
+            comparing.finish()
+        };
+        let (near, far) = (compared(0.1 + 0.2, 0.3), compared(0.4, 0.3));
+        assert!(!near.differs && near.tags.is_empty(), "{near:?}");
+        assert!(far.differs && far.tags["x"].contains("money"), "{far:?}");
     }
 }

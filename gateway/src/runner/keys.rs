@@ -3,7 +3,7 @@
 use super::appended::NewRows;
 use super::narrow::is_one_of;
 use super::query;
-use super::touched::{ChangedRows, MAX_CHANGED, Touched, changed_rows, values};
+use super::touched::{ChangedRows, Touched, changed_rows, values};
 use super::work::Work;
 use crate::cluster::Cluster;
 use crate::rows::arrow::TypedColumn;
@@ -15,11 +15,9 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::logical_plan::Filter;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use derived::definition::OnChange;
+use derived::touched::{MAX_CHANGED, MAX_KEYS};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
-
-/// Keys that one run computes by themselves; of more the whole is computed.
-pub const MAX_KEYS: usize = 10_000;
 
 /// The row keys that changed rows may touch.
 #[derive(Debug, Default)]

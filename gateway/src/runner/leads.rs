@@ -2,7 +2,7 @@
 
 use super::changes::{Changed, Followed, times_of};
 use super::query;
-use super::touched::{ChangedRows, MAX_CHANGED, Touched, changed_rows, values};
+use super::touched::{ChangedRows, Touched, changed_rows, values};
 use crate::cluster::Cluster;
 use crate::rows::arrow::{TypedColumn, instant, time_type};
 use crate::sql::Sql;
@@ -12,11 +12,9 @@ use common::{Error, Result};
 use datafusion::arrow::array::RecordBatch;
 use derived::bounds::Reach;
 use derived::document::{Artifact, Input, OutputWindow};
+use derived::touched::{MAX_CHANGED, MAX_TIMES};
 use std::collections::HashMap;
 use std::sync::Arc;
-
-/// Times of output rows that changed rows lead to, at most: past it all windows are due.
-const MAX_TIMES: usize = 1_000_000;
 
 /// Changed rows of one table's inputs that lead to windows.
 #[derive(Default)]

@@ -29,7 +29,8 @@ pub fn of_given(artifact: &Artifact, batches: &[RecordBatch]) -> Result<()> {
 /// As [`of_given`].
 pub fn of_folded(artifact: &Artifact, table: &Table, rows: &Output) -> Result<()> {
     for test in artifact.tests.iter().filter(|test| is_of_fold(artifact, test) && rows.rows().len() > 0) {
-        let names = table.key.iter().filter(|part| !part.hidden).map(|part| part.name.as_str()).chain([test.column()]);
+        let names =
+            table.key.iter().filter(|part| !part.hidden).map(|part| part.name.as_str()).chain(test.columns().iter().map(String::as_str));
         let columns = names.map(|name| Ok((name, array(table, name, rows)?))).collect::<Result<Vec<_>>>()?;
         let batch = RecordBatch::try_from_iter(columns).map_err(|e| Error::internal(format!("folded rows are no batch: {e}")))?;
         hold(artifact, test, &[batch])?;
@@ -40,7 +41,7 @@ pub fn of_folded(artifact: &Artifact, table: &Table, rows: &Output) -> Result<()
 fn is_of_fold(artifact: &Artifact, test: &RowTest) -> bool {
     let Strategy::Merge(rules) = &artifact.strategy else { return false };
     let is_of_value = matches!(test, RowTest::NotNull { .. } | RowTest::AcceptedValues { .. } | RowTest::Range { .. });
-    is_of_value && rules.columns.iter().any(|column| column.name == test.column())
+    is_of_value && rules.columns.iter().any(|column| test.columns().contains(&column.name))
 }
 
 fn hold(artifact: &Artifact, test: &RowTest, batches: &[RecordBatch]) -> Result<()> {

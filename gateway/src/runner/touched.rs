@@ -18,9 +18,6 @@ use futures::TryStreamExt;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Changed rows of one input, both images, that are kept in memory at most: past it everything counts as touched.
-pub const MAX_CHANGED: usize = 100_000;
-
 /// The changed rows of some inputs.
 #[derive(Default)]
 pub struct ChangedRows {

@@ -52,7 +52,8 @@ pub async fn check(base: &Base<'_>, artifact: &Artifact, found: &Difference) -> 
 /// Those that neither the row key sees to, nor the run by itself: it has all rows of a unique key unless these may lie in other windows.
 fn rules<'a>(table: &Table, artifact: &'a Artifact) -> Vec<Rule<'a>> {
     let tests = artifact.tests.iter().filter(|test| matches!(test, RowTest::Unique { .. }));
-    let mut rules: Vec<_> = tests.map(|test| Rule { columns: vec![test.column()], test: Some(test) }).collect();
+    let mut rules: Vec<_> =
+        tests.map(|test| Rule { columns: test.columns().iter().map(String::as_str).collect(), test: Some(test) }).collect();
     let spans_windows = artifact.window.as_ref().is_some_and(|window| !artifact.unique.contains(&window.time_column));
     if spans_windows && !artifact.unique.is_empty() && !matches!(artifact.strategy, Strategy::Merge(_)) {
         rules.push(Rule { columns: artifact.unique.iter().map(String::as_str).collect(), test: None });

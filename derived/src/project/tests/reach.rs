@@ -177,6 +177,7 @@ fn a_table_with_a_unique_key_and_no_window_is_incremental_by_key_or_says_why_not
     let counts = by_key("select user_id, count(*) as n, max(at) as last from raw.events group by user_id");
     assert!(counts.is_by_key() && is_keys(&counts, "raw.events"));
     assert!(crate::explain::explain(&counts).contains("computed by key"));
+    assert!(crate::explain::explain(&counts).contains(&format!("more than {} keys", crate::touched::MAX_KEYS)));
     let ranked = by_key("select user_id, rank() over (order by country) as r from raw.users");
     assert!(!ranked.is_by_key());
     let text = crate::explain::explain(&ranked);
