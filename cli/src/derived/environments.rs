@@ -25,7 +25,7 @@ pub enum EnvironmentCommand {
         #[command(flatten)]
         url: ChangeArgs,
     },
-    /// Take the last change of tables' form back, or the one that is kept under this name.
+    /// Take the last change of tables' rows or form back, or the one that is kept under this name.
     Rollback {
         /// As `stele derived env list` shows it, undo…
         kept: Option<String>,

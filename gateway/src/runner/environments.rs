@@ -47,7 +47,9 @@ pub fn list(catalog: &Catalog) -> Vec<EnvironmentView> {
     let mut found: BTreeMap<String, EnvironmentView> = BTreeMap::new();
     for definition in catalog.definitions.values().chain(catalog.retired.values()) {
         if let Some((view, table)) = placed(&mut found, &definition.name, definition.applied_at) {
-            view.tables.push(table);
+            // What was changed in its place has no table of its own.
+            let holder = catalog.table_by_id(definition.table).map_or(table.table, |t| t.name.clone());
+            view.tables.push(EnvironmentTable { table: holder, ..table });
         }
     }
     for (id, since) in &catalog.seeds {

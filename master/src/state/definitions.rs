@@ -149,10 +149,8 @@ fn put_one(state: &mut ClusterState, put: &PutDefinition, at: Micros) -> Result<
     let spec = TableSpec { name: name.clone(), ..put.spec.clone() };
     let old = state.definitions.get(&name).cloned();
     let table = match &old {
-        Some(d) if keep_table(state, d.table, &spec) => {
-            if d.fingerprint != put.fingerprint {
-                recompute(state, d.table, at);
-            }
+        Some(d) if state.tables.get(&d.table).is_some_and(|t| t.spec.fits(&spec)) => {
+            change_in_place(state, &name, &spec, &put.fingerprint, at);
             d.table
         }
         Some(d) => {
@@ -170,6 +168,7 @@ fn put_one(state: &mut ClusterState, put: &PutDefinition, at: Micros) -> Result<
         inputs,
         paused: old.as_ref().is_some_and(|d| d.paused),
         applied_at: old.as_ref().map_or(at, |d| d.applied_at),
+        in_place: None,
     };
     if old.as_ref() != Some(&new) {
         new.applied_at = at;
@@ -189,14 +188,22 @@ fn new_table(state: &mut ClusterState, put: &PutDefinition, spec: &TableSpec, at
     Ok(id)
 }
 
-/// Whether the table can stay as it is under `spec`; takes over what is said for people, and how long rows stay.
-fn keep_table(state: &mut ClusterState, id: TableId, spec: &TableSpec) -> bool {
-    let Some(table) = state.tables.get_mut(&id) else { return false };
-    let fits = table.spec.fits(spec);
-    if fits && table.spec != *spec {
-        *table = Arc::new(table.respecified(spec.clone()));
+/// Readies a table for the next definition, which it [fits](TableSpec::fits): it takes over what is said for people, and how long rows
+/// stay. With another fingerprint all of it is due, and production keeps the definition that it had for a rollback.
+pub(super) fn change_in_place(state: &mut ClusterState, name: &str, spec: &TableSpec, fingerprint: &str, at: Micros) {
+    let Some(old) = state.definitions.get(name).cloned() else { return };
+    let Some(table) = state.tables.get(&old.table).cloned() else { return };
+    if table.spec != *spec {
+        state.tables.insert(table.id, Arc::new(table.respecified(spec.clone())));
     }
-    fits
+    if old.fingerprint == fingerprint {
+        return;
+    }
+    recompute(state, table.id, at);
+    if environment::of(name).is_empty() {
+        let kept = Definition { applied_at: at, in_place: Some(Box::new(table.spec.clone())), ..old };
+        state.retired.insert(environment::name_in(&environments::undo(state), name), kept);
+    }
 }
 
 /// Marks everything ever published due; the table stays, its rows are served until they are replaced.

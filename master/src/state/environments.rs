@@ -3,9 +3,10 @@
 //! Environments are told apart by the names of their tables ([`common::environment`]), so that putting one in the place of
 //! production is renaming: readers keep reading a name, its rows are others from one version of the state to the next.
 
-use super::{ClusterState, alerts, claims, definitions, seeds, tables};
+use super::{ClusterState, Definition, alerts, claims, definitions, seeds, tables};
 use common::environment::{self, NEXT, UNDO, name_in, split};
 use common::rpc::master::{PutDefinition, UNDO_TTL};
+use common::schema::TableSpec;
 use common::time::Micros;
 use common::{Error, Result};
 
@@ -83,27 +84,43 @@ pub(super) fn promote(state: &mut ClusterState, environment: &str, expected: &[(
         return Err(Error::refused(format!("environment '{environment}' has other definitions than expected: look again")));
     }
     for name in &names {
-        let plain = split(name).1;
-        // Protection and pauses are of the name: somebody said so of what it serves.
-        let protected = state.definitions.get(&plain).is_some_and(|old| state.protected.remove(&old.table));
-        let paused = state.definitions.get(&plain).is_some_and(|old| old.paused);
-        leave(state, &plain, at);
-        let Some(mut definition) = state.definitions.remove(name).or_else(|| state.retired.remove(name)) else { continue };
-        if state.table_named(&plain).is_some() {
-            return Err(Error::already_exists(format!("table '{plain}' is there and not made by a definition: none can take its place")));
+        let Some(definition) = state.definitions.remove(name).or_else(|| state.retired.remove(name)) else { continue };
+        match definition.in_place.clone() {
+            Some(spec) => put_back(state, &split(name).1, definition, &spec, at)?,
+            None => take_place(state, &split(name).1, definition, at)?,
         }
-        tables::rename(state, definition.table, &plain);
-        if protected {
-            state.protected.insert(definition.table);
-        }
-        definition.applied_at = at;
-        definition.paused |= paused;
-        state.definitions.insert(plain, definition);
     }
     seeds::promote(state, environment, &undo(state), at)?;
     state.definitions_version += 1;
     definitions::check_graph(state, &[], &[])?;
     definitions::follow_inputs(state, at);
+    Ok(())
+}
+
+/// Puts a definition with its table in the place of production's.
+fn take_place(state: &mut ClusterState, name: &str, mut definition: Definition, at: Micros) -> Result<()> {
+    // Protection and pauses are of the name: somebody said so of what it serves.
+    let protected = state.definitions.get(name).is_some_and(|old| state.protected.remove(&old.table));
+    definition.paused |= state.definitions.get(name).is_some_and(|old| old.paused);
+    leave(state, name, at);
+    if state.table_named(name).is_some() {
+        return Err(Error::already_exists(format!("table '{name}' is there and not made by a definition: none can take its place")));
+    }
+    tables::rename(state, definition.table, name);
+    if protected {
+        state.protected.insert(definition.table);
+    }
+    state.definitions.insert(name.to_owned(), Definition { applied_at: at, ..definition });
+    Ok(())
+}
+
+/// Gives a table that was changed in its place the definition that it had.
+fn put_back(state: &mut ClusterState, name: &str, definition: Definition, spec: &TableSpec, at: Micros) -> Result<()> {
+    let Some(paused) = state.definitions.get(name).filter(|now| now.table == definition.table).map(|now| now.paused) else {
+        return Err(Error::refused(format!("table '{name}' was replaced, renamed or retired since: take that back first")));
+    };
+    definitions::change_in_place(state, name, spec, &definition.fingerprint, at);
+    state.definitions.insert(name.to_owned(), Definition { paused, applied_at: at, in_place: None, ..definition });
     Ok(())
 }
 
@@ -114,8 +131,10 @@ pub(super) fn promote(state: &mut ClusterState, environment: &str, expected: &[(
 pub(super) fn drop(state: &mut ClusterState, environment: &str, at: Micros) -> Result<()> {
     for name in members(state, environment)? {
         let Some(definition) = state.definitions.remove(&name).or_else(|| state.retired.remove(&name)) else { continue };
-        tables::check_unprotected(state, definition.table)?;
-        tables::remove(state, definition.table, at);
+        if definition.in_place.is_none() {
+            tables::check_unprotected(state, definition.table)?;
+            tables::remove(state, definition.table, at);
+        }
     }
     for seed in seeds::of(state, environment) {
         tables::check_unprotected(state, seed)?;
@@ -129,7 +148,7 @@ pub(super) fn drop(state: &mut ClusterState, environment: &str, at: Micros) -> R
 /// Drops what has been retired for longer than it can be undone.
 pub(super) fn forget_retired(state: &mut ClusterState, at: Micros) {
     for name in overdue(state, at) {
-        let table = state.retired.remove(&name).map(|d| d.table).or_else(|| seeds::named(state, &name));
+        let table = state.retired.remove(&name).filter(|d| d.in_place.is_none()).map(|d| d.table).or_else(|| seeds::named(state, &name));
         if let Some(table) = table {
             tables::remove(state, table, at);
         }
@@ -139,7 +158,7 @@ pub(super) fn forget_retired(state: &mut ClusterState, at: Micros) {
 /// Retired definitions, and seeds kept with them, whose time to be put back is over.
 #[must_use]
 pub fn overdue(state: &ClusterState, at: Micros) -> Vec<String> {
-    let is_over = |d: &&super::Definition| !state.protected.contains(&d.table) && d.applied_at <= at.before(UNDO_TTL);
+    let is_over = |d: &&Definition| (d.in_place.is_some() || !state.protected.contains(&d.table)) && d.applied_at <= at.before(UNDO_TTL);
     state.retired.iter().filter(|(_, d)| is_over(d)).map(|(name, _)| name.clone()).chain(seeds::overdue(state, at)).collect()
 }
 

@@ -53,7 +53,7 @@ fn tablets_cover(state: &ClusterState, table: TableId) -> Result<(), String> {
 }
 
 fn definitions_are_called_as_their_tables(state: &ClusterState) -> Result<(), String> {
-    let mut all = state.definitions.iter().chain(state.retired.iter());
+    let mut all = state.definitions.iter().chain(state.retired.iter()).filter(|(_, d)| d.in_place.is_none());
     match all.find(|(name, d)| state.tables.get(&d.table).is_none_or(|t| t.name != **name)) {
         Some((name, _)) => Err(format!("the definition '{name}' makes a table of another name")),
         None => Ok(()),

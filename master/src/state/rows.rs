@@ -2,6 +2,7 @@ use common::catalog::{Backfill, FollowedInput};
 use common::config::LogKind;
 use common::ids::{Epoch, Incarnation, ProcedureId, RunId, Seq, ServerId, TableId};
 use common::key::KeyRange;
+use common::schema::TableSpec;
 use common::time::Micros;
 use common::version::RangeSet;
 use serde::{Deserialize, Serialize};
@@ -91,6 +92,10 @@ pub struct Definition {
     pub paused: bool,
     /// When it was last changed; when it was retired.
     pub applied_at: Micros,
+    /// Of a retired one that was changed in its place: the spec that its table had. That table has gone on under the next definition,
+    /// and is not this one's to rename or drop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_place: Option<Box<TableSpec>>,
 }
 
 /// Where a derived table stands.

@@ -205,6 +205,7 @@ pub(super) fn remove(state: &mut ClusterState, id: TableId, at: Micros) {
     state.tables.remove(&id);
     super::retain(&mut state.claims, |_, c| c.table != id);
     state.derived.remove(&id);
+    super::retain(&mut state.retired, |_, d| d.table != id);
     alerts::forget(state, id);
     state.watermarks.remove(&id);
     state.ingesting.remove(&id);

@@ -178,3 +178,20 @@ async fn a_plan_says_what_changes_and_is_refused_once_definitions_are_others() {
     world.order(&alone).await;
     assert!(world.cluster.table("test.weeks").is_err());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_in_place_is_taken_back_too() {
+    let world = World::first_tables().await;
+    let id = world.cluster.table("test.counts").unwrap().id;
+    world.apply(&[("counts.yaml", &COUNTS.replace("count(*)", "count(*) * 10")), ("weeks.yaml", WEEKS)]).await;
+    // A rollback is a change like others.
+    for sum in ["200", "20", "200"] {
+        world.fresh().await;
+        assert_eq!(world.rows("select sum(events) from test.weeks").await, [sum]);
+        let kept = api::environments(&world.cluster.catalog());
+        assert!(kept.len() == 1 && kept[0].tables[0].table == "test.counts", "{kept:?}");
+        api::promote(&world.cluster, None, &kept[0].name).await.unwrap();
+    }
+    api::discard(&world.cluster, &api::environments(&world.cluster.catalog())[0].name).await.unwrap();
+    assert_eq!(world.cluster.table("test.counts").unwrap().id, id);
+}
