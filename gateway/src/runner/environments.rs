@@ -100,7 +100,7 @@ pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, envir
         }
     }
     let expected = members.iter().map(|d| (d.name.clone(), d.fingerprint.clone())).collect();
-    cluster.submit(Command::Promote { environment: environment.to_owned(), expected }).await.map(drop)
+    cluster.submit(Command::Promote { environment: environment.to_owned(), expected, base: None, handovers: Vec::new() }).await.map(drop)
 }
 
 /// Drops an environment with its tables.

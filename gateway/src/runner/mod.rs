@@ -3,7 +3,7 @@
 //! Everything durable about a derived table is in the catalog and in the table itself; a runner can be stopped at any
 //! moment and another one, or several at once, go on. Parts, one way: `query`, `stored`, `records`, `failures`, `failing`,
 //! `work` → `row_tests`, `difference`, `merge`, `narrow`, `sieve` → `parts`, `base` → `unique`, `changes`, `claims`, `touched` → `appended` → `keys`, `leads` →
-//! `compute` (`rehearsal`: without a cluster), `stages` → `make` → `worker` → `place` → `execute`, `compiled`, `earliest` → `looks` → `facts`, `alerts`,
+//! `compute` (`rehearsal`: without a cluster), `stages` → `make` → `worker` → `place` → `execute`, `compiled`, `earliest` → `handover`, `looks` → `facts`, `alerts`,
 //! `backfill` → `status`, `cursors`, `schedules`, `size`, `turn`, `waited` → `shared` → `pinning` → `scheduler`, `outbox` → `notify`,
 //! `seeds`, `estimate` → `apply` → `preview` → [`Runner`] → `orders`, `alike` → `audit`, `diff`, `told`, `review` (on `fixtures`), `verify` → `guard`, `api`.
 
@@ -31,6 +31,7 @@ mod failing;
 mod failures;
 pub mod fixtures;
 mod guard;
+mod handover;
 mod keys;
 mod leads;
 mod looks;

@@ -1,25 +1,40 @@
 //! When what was built beside production takes its place.
+//!
+//! Tables that read each other there go together; one that fails holds up these, and no others.
 
 use common::catalog::{Catalog, Definition};
 use common::environment::{NEXT, split};
-use common::rpc::master::Command;
 use common::time::Micros;
 use common::version::RangeSet;
 use derived::due::{Decider, Decision};
 
-/// The command that puts the changes under construction into production; `None` if there are none, or they have not caught up. Seeds
+/// The changes under construction that are to go into production now; `None` if there are none, or they have not caught up. Seeds
 /// among them are loaded, and wait for the definitions alone.
 #[must_use]
-pub fn ready(catalog: &Catalog, decisions: &Decider) -> Option<Command> {
+pub fn ready(catalog: &Catalog, decisions: &Decider) -> Option<Vec<Definition>> {
     ready_by(catalog, |table| decisions.of(table))
 }
 
-fn ready_by<'a>(catalog: &Catalog, decision: impl Fn(&str) -> Option<&'a Decision>) -> Option<Command> {
-    let built: Vec<_> = catalog.definitions.values().filter(|d| d.environment() == NEXT).collect();
-    let caught_up = built.iter().all(|d| has_caught_up(catalog, decision(&d.name), d));
-    let expected = built.iter().map(|d| (d.name.clone(), d.fingerprint.clone())).collect();
-    let is_any = !built.is_empty() || catalog.seeds_of(NEXT).next().is_some();
-    (is_any && caught_up).then(|| Command::Promote { environment: NEXT.to_owned(), expected })
+fn ready_by<'a>(catalog: &Catalog, decision: impl Fn(&str) -> Option<&'a Decision>) -> Option<Vec<Definition>> {
+    let built: Vec<&Definition> = catalog.definitions.values().filter(|d| d.environment() == NEXT).map(AsRef::as_ref).collect();
+    let behind: Vec<_> = built.iter().copied().filter(|d| !has_caught_up(catalog, decision(&d.name), d)).collect();
+    if catalog.seeds_of(NEXT).next().is_some() {
+        return behind.is_empty().then(|| built.into_iter().cloned().collect());
+    }
+    // What was applied together is taken back together, so it goes together too as long as all of it gets on.
+    let gets_on = |d: &Definition| {
+        decision(&d.name).is_none_or(|decision| !decision.runs.is_empty())
+            || catalog.published(d.table).is_some_and(|p| !p.claimed.is_empty())
+    };
+    let waited_for: Vec<_> = behind.iter().filter(|d| gets_on(d)).map(|d| d.applied_at).collect();
+    let (mut held, mut free): (Vec<_>, Vec<_>) = built.into_iter().partition(|d| behind.contains(d) || waited_for.contains(&d.applied_at));
+    let reads = |reader: &Definition, input: &Definition| {
+        catalog.published(reader.table).is_some_and(|p| p.inputs.iter().any(|f| f.input == input.table))
+    };
+    while let Some(one) = held.pop() {
+        held.extend(free.extract_if(.., |other| reads(one, other) || reads(other, one)));
+    }
+    (!free.is_empty()).then(|| free.into_iter().cloned().collect())
 }
 
 /// Whether one serves all that what it replaces does. What is newly due of it is due of the other too.
@@ -64,14 +79,7 @@ mod tests {
         let published = [Some(published(OLD, &[(0, 10)], &[])), new].into_iter().flatten().map(|p| (p.table, Arc::new(p))).collect();
         let catalog = Catalog { published, ..defining(&[("app.a", OLD), ("app__next.a", NEW)]) };
         let decision = Decision { table: "app__next.a".into(), start: start.map(Micros), ..Decision::default() };
-        match ready_by(&catalog, |_| Some(&decision)) {
-            None => false,
-            Some(Command::Promote { environment, expected }) => {
-                assert_eq!((environment.as_str(), expected), (NEXT, vec![("app__next.a".into(), "app__next.a".into())]));
-                true
-            }
-            Some(other) => panic!("{other:?}"),
-        }
+        ready_by(&catalog, |_| Some(&decision)).inspect(|ready| assert_eq!(ready[0].name, "app__next.a")).is_some()
     }
 
     #[test]

@@ -7,6 +7,7 @@ use super::cursors::Cursors;
 use super::execute::{Executor, Outcome};
 use super::facts::{Follower, Tick};
 use super::failures::{FailedRun, Held};
+use super::handover;
 use super::pinning::Pinning;
 use super::promotion;
 use super::schedules::Schedules;
@@ -16,9 +17,8 @@ use super::status::{Running, Seen, Sources};
 use super::turn::PLANNED_WINDOWS;
 use super::waited::Waited;
 use super::work::Work;
-use crate::cluster::noted;
 use crate::sql::Sql;
-use common::catalog::{Author, Catalog, Definition, RunRecord};
+use common::catalog::{Catalog, Definition, RunRecord};
 use common::ids::TableId;
 use common::rpc::master::Command;
 use common::time::Micros;
@@ -33,6 +33,7 @@ use std::thread::available_parallelism;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
+use tokio_util::task::AbortOnDropHandle;
 
 /// Runs under way in one gateway: two for each processor, from 4 to 8. Most of a small one is waiting for commits, which those under way
 /// together share; but 8 of them on two processors cost a tenth more than 4.
@@ -76,6 +77,8 @@ pub struct Scheduler {
     resting: HashMap<TableId, Duration>,
     cursors: Cursors,
     watch: Watch,
+    /// Lets changed definitions take their place; it may have tables to compare first.
+    promoting: Option<AbortOnDropHandle<()>>,
 }
 
 impl Scheduler {
@@ -104,6 +107,7 @@ impl Scheduler {
             resting: HashMap::new(),
             cursors: Cursors::default(),
             watch: Watch::default(),
+            promoting: None,
         }
     }
 
@@ -146,7 +150,7 @@ impl Scheduler {
         if all {
             self.note_due(&tick);
         }
-        self.seen.promoting = self.only.is_none() && self.follower.promoting() && self.promote(&tick.catalog).await;
+        self.seen.promoting = self.only.is_none() && self.follower.promoting() && self.promote(&tick.catalog);
         let started = self.start(&tick);
         if all {
             self.decided_all = clock;
@@ -235,13 +239,14 @@ impl Scheduler {
     }
 
     /// Lets changed definitions take their place if they have caught up; whether they have.
-    async fn promote(&self, catalog: &Catalog) -> bool {
-        let Some(command) = promotion::ready(catalog, &self.decider) else { return false };
-        let author =
-            Author { who: format!("runner {}", self.executor.name), why: "what was built has caught up".into(), ..Author::default() };
-        if let Err(e) = noted(author, self.executor.cluster.submit(command)).await {
-            tracing::warn!(error = %e, "changed definitions could not take their place; tried again");
+    fn promote(&mut self, catalog: &Arc<Catalog>) -> bool {
+        if self.promoting.as_ref().is_some_and(|task| !task.is_finished()) {
+            return true;
         }
+        let Some(ready) = promotion::ready(catalog, &self.decider) else { return false };
+        let readers = self.follower.artifacts().keys().filter_map(|name| self.follower.compiled(name)).cloned().collect();
+        let (cluster, runner) = (self.executor.cluster.clone(), self.executor.name.clone());
+        self.promoting = Some(AbortOnDropHandle::new(tokio::spawn(handover::promote(cluster, catalog.clone(), ready, readers, runner))));
         true
     }
 

@@ -5,7 +5,7 @@
 
 use super::{ClusterState, Definition, alerts, claims, definitions, seeds, tables};
 use common::environment::{self, NEXT, UNDO, name_in, split};
-use common::rpc::master::{PutDefinition, UNDO_TTL};
+use common::rpc::master::{Handover, PutDefinition, UNDO_TTL};
 use common::schema::TableSpec;
 use common::time::Micros;
 use common::{Error, Result};
@@ -73,8 +73,17 @@ pub(super) fn take_over(state: &mut ClusterState, old: &str, new: &str) {
 /// `InvalidArgument` for production, `NotFound` for an environment without tables, `FailedPrecondition` if its definitions are not those
 /// that are expected, or if the tables they read are not there any more, `AlreadyExists` where production has another kind of table
 /// under one of its names.
-pub(super) fn promote(state: &mut ClusterState, environment: &str, expected: &[(String, String)], at: Micros) -> Result<()> {
-    let names = members(state, environment)?;
+pub(super) fn promote(
+    state: &mut ClusterState,
+    environment: &str,
+    expected: &[(String, String)],
+    handovers: &[Handover],
+    at: Micros,
+) -> Result<()> {
+    let mut names = members(state, environment)?;
+    if environment == NEXT && !expected.is_empty() && seeds::of(state, NEXT).is_empty() {
+        names.retain(|name| expected.iter().any(|(wanted, _)| wanted == name));
+    }
     let found: Vec<_> = (names.iter())
         .filter_map(|name| state.definitions.get(name).or_else(|| state.retired.get(name)).map(|d| (name.clone(), d.fingerprint.clone())))
         .collect();
@@ -93,8 +102,15 @@ pub(super) fn promote(state: &mut ClusterState, environment: &str, expected: &[(
     seeds::promote(state, environment, &undo(state), at)?;
     state.definitions_version += 1;
     definitions::check_graph(state, &[], &[])?;
+    handovers.iter().for_each(|handover| hand_over(state, handover, at));
     definitions::follow_inputs(state, at);
     Ok(())
+}
+
+fn hand_over(state: &mut ClusterState, Handover { reader, was, is }: &Handover, at: Micros) {
+    let Some(followed) = state.derived.get_mut(reader).and_then(|d| d.inputs.iter_mut().find(|f| *f == was)) else { return };
+    *followed = is.clone();
+    claims::abort_all(state, *reader, at);
 }
 
 /// Puts a definition with its table in the place of production's.

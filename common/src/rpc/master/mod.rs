@@ -10,7 +10,7 @@ pub use admin::{Procedure, ProcedureView, ServerView, TabletView};
 pub use copies::{BackupContents, BackupPart, Schedule, SnapshotPartView, SnapshotStage, SnapshotView, TableSource};
 pub use heartbeat::{Desired, Load, Orders, Report, SplitBy, SplitPoint, TabletReport, TabletState};
 pub use reply::{MasterNode, Reply};
-pub use runs::{InputProgress, Publish, RunOrder};
+pub use runs::{Handover, InputProgress, Publish, RunOrder};
 
 use crate::catalog::{Alert, Author, RunRecord, Trouble};
 use crate::ids::{ClaimId, Epoch, ProcedureId, RunId, ServerId, TableId, TabletId};
@@ -71,8 +71,14 @@ pub enum Command {
     Promote {
         /// The environment, or that of retired definitions: then what they had made way for is retired.
         environment: String,
-        /// Its definitions by name with their fingerprints, as the sender knows them.
+        /// Its definitions by name with their fingerprints, as the sender knows them. Of `next` they may be some, which go alone.
         expected: Vec<(String, String)>,
+        /// Refused if definitions are of another version.
+        #[serde(default)]
+        base: Option<u64>,
+        /// Readers that go on with a new table where they were with the old one. All others are due as a whole.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        handovers: Vec<Handover>,
     },
     /// Drops an environment's definitions and tables, its lookup tables too, or retired ones.
     DropEnvironment {

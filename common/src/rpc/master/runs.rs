@@ -1,6 +1,6 @@
 //! What becomes of runs of derived tables.
 
-use crate::catalog::RunRecord;
+use crate::catalog::{FollowedInput, RunRecord};
 use crate::ids::{ClaimId, RunId, TableId};
 use crate::version::{RangeSet, VersionMap};
 use serde::{Deserialize, Serialize};
@@ -68,4 +68,15 @@ pub struct InputProgress {
     /// Rows since the cursor before that came for windows which no change makes due.
     #[serde(default)]
     pub late_rows: u64,
+}
+
+/// How a reader goes on when another table takes the place of one of its inputs.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Handover {
+    /// The derived table that reads.
+    pub reader: TableId,
+    /// How far it has followed the old input; if it has gone on since, this counts for nothing.
+    pub was: FollowedInput,
+    /// What that comes to for the new one.
+    pub is: FollowedInput,
 }

@@ -195,3 +195,34 @@ async fn a_change_in_place_is_taken_back_too() {
     api::discard(&world.cluster, &api::environments(&world.cluster.catalog())[0].name).await.unwrap();
     assert_eq!(world.cluster.table("test.counts").unwrap().id, id);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_added_column_rebuilds_no_descendant_and_other_rows_only_the_windows_that_they_reach() {
+    let world = World::first_tables().await;
+    let weeks = async || world.runs().await.into_iter().filter(|run| run.table == "test.weeks").collect::<Vec<_>>();
+    let before = weeks().await.len();
+    let more = COUNTS.replace("count(*) as events", "count(*) as events, max(n) as most");
+    world.apply(&[("counts.yaml", &more), ("weeks.yaml", WEEKS)]).await;
+    world.fresh().await;
+    assert!(world.cluster.table("test.counts").unwrap().column("most").is_some());
+    assert_eq!(weeks().await.len(), before);
+    let other = COUNTS.replace("count(*) as events", "count(*) filter (where id <> 5) as events");
+    world.apply(&[("counts.yaml", &other), ("weeks.yaml", WEEKS)]).await;
+    world.fresh().await;
+    let week = RangeSet::of(Micros(BEGIN + 4 * 24 * HOUR), Micros(BEGIN + 11 * 24 * HOUR));
+    assert_eq!(weeks().await[before..].iter().map(|run| &run.windows).collect::<Vec<_>>(), [&week]);
+    assert_eq!(world.rows("select sum(events) from test.weeks").await, ["19"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rebuild_that_fails_holds_up_no_other() {
+    let world = World::new().await;
+    world.put(&days(2)).await;
+    let other = COUNTS.replace("test.counts", "test.other");
+    world.apply(&[("counts.yaml", COUNTS), ("other.yaml", &other)]).await;
+    world.fresh().await;
+    let with = |yaml: &str, column: &str| format!("retries: 0{}", yaml.replace("as events", &format!("as events, {column} as more")));
+    world.apply(&[("counts.yaml", &with(COUNTS, "1 / min(n)")), ("other.yaml", &with(&other, "max(n)"))]).await;
+    world.settled().await;
+    assert_eq!(["test.counts", "test.other"].map(|name| world.cluster.table(name).unwrap().column("more").is_some()), [false, true]);
+}

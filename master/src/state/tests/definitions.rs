@@ -176,7 +176,12 @@ fn changes_are_noted_once_with_their_author() {
         by(Command::MarkDirty { name: "core.b".into(), windows: windows(&[(2, 3)]) });
     }
     by(apply("dev"));
-    by(Command::Promote { environment: "dev".into(), expected: vec![("core__dev.b".into(), "f1".into())] });
+    by(Command::Promote {
+        environment: "dev".into(),
+        expected: vec![("core__dev.b".into(), "f1".into())],
+        base: None,
+        handovers: Vec::new(),
+    });
     c.command(Command::DropEnvironment { environment: c.state.retired.keys().map(|n| environment::of(n).to_owned()).next().unwrap() })
         .unwrap();
     let noted: Vec<_> = c.state.changes.iter().map(|r| (r.kind.as_str(), r.environment.as_str(), r.tables.join(" "))).collect();

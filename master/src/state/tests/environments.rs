@@ -10,7 +10,7 @@ fn expected(of: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 fn promote(environment: &str, of: &[(&str, &str)]) -> Command {
-    Command::Promote { environment: environment.into(), expected: expected(of) }
+    Command::Promote { environment: environment.into(), expected: expected(of), base: None, handovers: Vec::new() }
 }
 
 fn inputs(c: &Cluster, name: &str) -> Vec<TableId> {
