@@ -176,6 +176,7 @@ impl Draft {
             fingerprint: String::new(),
             warnings,
             earlier: None,
+            trial: None,
         };
         artifact.fingerprint = fingerprint::of(&artifact, &plans.pruned).map_err(in_sql)?;
         Ok((artifact, tags))

@@ -1,6 +1,10 @@
 //! A compiled definition: all that a runner needs, with nothing left to look up in the project.
 //! It is kept in the catalog as JSON.
 
+mod trial;
+
+pub use trial::Trial;
+
 use crate::bounds::Reach;
 use crate::definition::{Late, Need, OnChange};
 use crate::earlier::Earlier;
@@ -77,6 +81,9 @@ pub struct Artifact {
     /// Windows that keep the rows of an earlier definition; a compiler knows of none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier: Option<Earlier>,
+    /// Where it was applied to an environment; a compiler knows of none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trial: Option<Trial>,
 }
 
 /// A column of the SQL's result.

@@ -7,7 +7,7 @@
 //!
 //! Modules import one way: `yaml`, `problem`, `floats`, `window`, `graph`, `sql`, `schedule` (on `window`) → `bounds`, `lineage`, `fold`, `row_test`, `unit_test` →
 //! `touched` → `definition`, `template`, `layout` → `document` → `explain` → `compile` → `project` → `plan` (→ `sound`), `select`, `lint`;
-//! `explain` → `due`; `document` → `ancestry`.
+//! `explain` → `due` → `trial`; `document` → `ancestry`.
 
 pub mod ancestry;
 pub mod bounds;
@@ -36,6 +36,7 @@ mod template;
 #[cfg(test)]
 mod testing;
 pub mod touched;
+pub mod trial;
 pub mod unit_test;
 pub mod window;
 mod yaml;

@@ -10,15 +10,17 @@ mod sources;
 
 pub use sources::SourceChange;
 
-use crate::document::Artifact;
+use crate::document::{Artifact, Trial};
 use crate::earlier::Frozen;
 use crate::graph;
 use crate::problem::Problem;
 use crate::project::{Compiled, NodeState};
 use common::catalog::{Catalog, Definition};
 use common::environment::{NEXT, name_in, split};
+use common::ids::TableId;
 use common::schema::{Table, TableSpec};
 use common::time::Micros;
+use common::version::VersionMap;
 use common::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,6 +111,8 @@ pub struct Wanted<'a> {
     /// Seeds that are loaded into tables of their own, and not into production's: for another environment those whose rows differ,
     /// for production those that get another form.
     pub seeds: &'a [String],
+    /// Versions of production's tables at which an environment stays; empty: it follows.
+    pub fixed: &'a [(TableId, VersionMap)],
 }
 
 impl<'a> Wanted<'a> {
@@ -170,7 +174,9 @@ pub fn plan(compiled: &Compiled, catalog: &Catalog, wanted: Wanted<'_>) -> Resul
     sources::place(compiled, catalog, wanted, &mut plan);
     let defined = compiled.nodes.iter().map(|node| node.name.as_str()).collect();
     let beside = seeds::apart(compiled, catalog, wanted, &mut plan.remove);
-    let mut placing = Placing { catalog, wanted, defined, beside };
+    let production = catalog.definitions.values().filter(|d| d.environment().is_empty());
+    let base = production.map(|d| d.applied_at).max().unwrap_or_default();
+    let mut placing = Placing { catalog, wanted, defined, beside, base };
     for node in &compiled.nodes {
         let mut entry = Entry::of(&node.name, &node.file);
         match &node.state {
@@ -214,6 +220,8 @@ struct Placing<'a> {
     defined: BTreeSet<&'a str>,
     /// Names of definitions that are not built in the place of what serves, and of seeds that differ there.
     beside: BTreeSet<String>,
+    /// See [`Trial::base`].
+    base: Micros,
 }
 
 impl Placing<'_> {
@@ -228,7 +236,7 @@ impl Placing<'_> {
         let stay = self.staying(artifact, (serving, built), entry, &mut plan.problems);
         let artifact = &Artifact { earlier: stay.earlier, ..artifact.clone() };
         let document = artifact.to_document()?;
-        if entry.change == Change::Unchanged && serving.is_some_and(|serving| serving.document != document) {
+        if entry.change == Change::Unchanged && serving.is_some_and(|serving| !says_the_same(serving, &document)) {
             entry.change = Change::Metadata;
         }
         entry.inputs = artifact.inputs.iter().map(|i| i.name.clone()).collect();
@@ -241,9 +249,9 @@ impl Placing<'_> {
             if entry.change == Change::Unchanged {
                 entry.change = Change::Affected;
             }
-            if built.is_none_or(|built| built.document != document) {
-                let (environment, cloned) = (aside.to_owned(), !self.wanted.environment.is_empty());
-                plan.put.push(Put { environment, artifact: artifact.clone(), renamed_from: None, cloned });
+            let artifact = Artifact { trial: self.trial(artifact), ..artifact.clone() };
+            if built.map(|built| &built.document) != Some(&artifact.to_document()?) {
+                plan.put.push(Put { environment: aside.to_owned(), cloned: artifact.trial.is_some(), artifact, renamed_from: None });
             }
             return Ok(());
         }
@@ -254,6 +262,14 @@ impl Placing<'_> {
             plan.put.push(Put { environment, artifact: artifact.clone(), renamed_from, cloned: false });
         }
         Ok(())
+    }
+
+    /// What it is to remember of production; `None` for production itself.
+    fn trial(&self, artifact: &Artifact) -> Option<Trial> {
+        let is_read = |id: TableId| self.catalog.table_by_id(id).is_some_and(|table| artifact.input(&table.name).is_some());
+        let fixed = self.wanted.fixed.iter().filter(|(id, _)| is_read(*id)).cloned().collect();
+        let drops_frozen = self.wanted.frozen == Some(Frozen::Drop);
+        (!self.wanted.environment.is_empty()).then_some(Trial { base: self.base, fixed, drops_frozen })
     }
 
     /// Whether a definition is built beside what serves.
@@ -318,6 +334,12 @@ impl Placing<'_> {
             plan.entries.push(Entry { change: Change::Removed, ..Entry::of(&split(&gone.name).1, "") });
         }
     }
+}
+
+/// Whether a definition that serves has this document, but for what it remembers of the environment that it has come from.
+fn says_the_same(serving: &Definition, document: &str) -> bool {
+    let plain = || Artifact { trial: None, ..Artifact::from_document(&serving.document).ok()? }.to_document().ok();
+    serving.document == document || plain().as_deref() == Some(document)
 }
 
 /// How a table of another form differs: it only gets more columns, or more than that.

@@ -9,6 +9,7 @@ use crate::exit::CHANGES;
 use crate::project::Project;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
+use derived::trial::Inputs;
 use reqwest::Method;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -57,6 +58,9 @@ pub struct Where {
     /// The environment; it has its own tables for what differs from production and for what reads that.
     #[arg(long, default_value = "prod")]
     env: String,
+    /// How the environment reads what it shares with production: follow, or clone (as it is now; it cannot be promoted so).
+    #[arg(long, default_value = "follow", value_parser = files::inputs)]
+    inputs: Inputs,
     /// Retire the definitions that the folder does not have.
     #[arg(long)]
     prune: bool,
@@ -76,6 +80,7 @@ impl Where {
     fn check_planned(&self, sent: &Sent) -> Result<()> {
         let old = Choice::from(&self.old);
         let is_planned = (self.environment().is_empty() || self.environment() == sent.environment)
+            && (self.inputs == Inputs::Follow || self.inputs == sent.inputs)
             && (!self.prune || sent.prune)
             && (self.select.is_none() || self.select == sent.select)
             && (old == Choice::default() || old == sent.old);
@@ -129,6 +134,7 @@ fn sent(dir: &Path, to: &Where) -> Result<Sent> {
         files: Project::folder(dir)?.definitions()?,
         environment: to.environment().to_owned(),
         variables_of: None,
+        inputs: to.inputs,
         prune: to.prune,
         select: to.select.clone(),
         old: Choice::from(&to.old),

@@ -17,6 +17,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use common::environment::{self, PRODUCTION};
 use derived::Problem;
+use derived::trial::Inputs;
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::fmt::Write;
@@ -33,6 +34,9 @@ pub struct CiArgs {
     /// The environment of the trial: made for it, and dropped afterwards [default: ci_ and a number, with production's variables].
     #[arg(long, value_parser = chosen)]
     env: Option<String>,
+    /// How the trial reads what it shares with production: clone (as it is when the trial begins), or follow.
+    #[arg(long, default_value = "clone", value_parser = files::inputs)]
+    inputs: Inputs,
     /// Write the report to this file, not to the screen.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -122,7 +126,7 @@ async fn trial(client: &Client, args: &CiArgs, sent: Sent, created: Vec<String>)
     let sent = Sent { variables_of: args.env.is_none().then(|| PRODUCTION.to_owned()), ..sent };
     let (patience, mut ends) = (Duration::from_secs(args.timeout), Ends::listen()?);
     let differences = tokio::select! {
-        found = tokio::time::timeout(patience, compared(client, &environment, sent)) => {
+        found = tokio::time::timeout(patience, compared(client, &environment, Sent { inputs: args.inputs, ..sent })) => {
             found.unwrap_or_else(|_| Err(anyhow!("the tables are not built after {} s", args.timeout)))
         }
         () = ends.told() => Err(anyhow!("interrupted")),

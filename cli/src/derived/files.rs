@@ -4,6 +4,7 @@ use super::old::Choice;
 use crate::client::Client;
 use crate::project::Definitions;
 use anyhow::{Result, bail};
+use derived::trial::Inputs;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 
@@ -66,6 +67,9 @@ pub struct Sent {
     /// What becomes of windows that were computed before.
     #[serde(flatten)]
     pub old: Choice,
+    /// How an environment reads what it shares with production.
+    #[serde(default)]
+    pub inputs: Inputs,
     /// Only these definitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub select: Option<String>,
@@ -102,4 +106,9 @@ pub fn report(found: &Findings) {
             println!("  warning: {warning}");
         }
     }
+}
+
+/// Reads the option `--inputs`.
+pub fn inputs(text: &str) -> Result<Inputs, String> {
+    serde_json::from_value(text.into()).map_err(|_| "write follow or clone".to_owned())
 }

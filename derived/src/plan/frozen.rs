@@ -33,11 +33,14 @@ impl Placing<'_> {
         if let Some(serving) = serving.filter(same) {
             return Stay { earlier: earlier_of(serving), dropped: false };
         }
-        if let Some(built) = built.filter(same) {
+        // An environment asks nobody before it is promoted, so it may be told later.
+        let is_trial = !self.wanted.environment.is_empty();
+        let keeps = self.wanted.frozen == Some(Frozen::Keep);
+        if let Some(built) = built.filter(same).filter(|_| !(is_trial && keeps)) {
             return Stay { earlier: earlier_of(built), dropped: true };
         }
         let is_other = matches!(entry.change, Change::Changed | Change::Additive | Change::Breaking);
-        let (Some(serving), true, true) = (serving, is_other, self.wanted.environment.is_empty()) else { return Stay::default() };
+        let (Some(serving), true, true) = (serving, is_other, !is_trial || keeps) else { return Stay::default() };
         let (frozen, later) = self.left(artifact, serving);
         entry.frozen = count(artifact, &frozen);
         let undecided = frozen.subtract(&later);
@@ -51,10 +54,11 @@ impl Placing<'_> {
                 "{n} windows cannot be computed anew, as an input no longer holds all that they read: choose --keep-frozen (their rows stay, new columns are null) or --drop-frozen"
             ));
         }
-        let kept = if self.wanted.frozen == Some(Frozen::Keep) { frozen.union(&later) } else { later };
+        let kept = if keeps { frozen.union(&later) } else { later };
         let dropped = self.wanted.frozen == Some(Frozen::Drop) && !undecided.is_empty();
         let table = self.catalog.table_by_id(serving.table).filter(|_| !kept.is_empty());
-        let beside = self.is_beside(artifact, entry, dropped);
+        // An environment's table of the same form begins as a clone, with all rows.
+        let beside = if is_trial { entry.change != Change::Changed } else { self.is_beside(artifact, entry, dropped) };
         match table.map(|old| Earlier::of(artifact, old, kept, beside)).transpose() {
             Ok(earlier) => Stay { earlier, dropped },
             Err(why) => refuse(format!("rows of earlier windows cannot stay: {why}")),

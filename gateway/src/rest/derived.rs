@@ -14,6 +14,7 @@ use common::time::{Micros, parse_duration};
 use common::{Error, Result};
 use datafusion::common::ScalarValue;
 use derived::earlier::Frozen;
+use derived::trial::Inputs;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -54,6 +55,10 @@ pub struct Files {
     #[serde(default, deserialize_with = "time")]
     #[schema(value_type = Option<String>)]
     forward_only: Option<Micros>,
+    /// How an environment reads what it shares with production: `follow` (the default), or `clone`, as it is now.
+    #[serde(default)]
+    #[schema(value_type = Option<String>)]
+    inputs: Inputs,
 }
 
 fn time<'de, D: Deserializer<'de>>(d: D) -> std::result::Result<Option<Micros>, D::Error> {
@@ -95,6 +100,7 @@ impl From<Files> for Order {
             base: f.base,
             frozen: f.frozen,
             forward_only: f.forward_only,
+            inputs: f.inputs,
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Whether two tables were computed from the same rows, and where they were not.
 //!
 //! Raw inputs go on changing while tables are compared. Both are fresh, so they have followed all changes up to a moment; what has
-//! changed since then, up to the versions that are compared, reaches windows that are left out.
+//! changed since then, up to the versions that are compared, reaches windows that are left out. Where an environment reads
+//! clones, that moment is when it was applied.
 
 use super::changes::{Followed, changed};
 use super::{Runner, Status};
@@ -34,20 +35,24 @@ pub struct Alike {
 /// `FailedPrecondition`, saying why they cannot be compared.
 pub async fn alike(cluster: &Arc<Cluster>, runner: &Arc<Runner>, tables: [&Arc<Table>; 2]) -> Result<Alike> {
     let family = Family::of(&cluster.catalog(), tables)?;
-    let mut before = BTreeMap::new();
-    for raw in &family.raw {
-        before.insert(raw.id, cluster.snapshot(raw).await?);
+    let mut before = Vec::new();
+    for table in family.raw.iter().chain(family.derived.iter().map(|(table, _)| table)) {
+        match family.derived.iter().find_map(|(_, artifact)| artifact.fixed(table.id)) {
+            Some(version) => before.push((table, version.clone())),
+            None if table.kind != TableKind::Derived => before.push((table, cluster.snapshot(table).await?)),
+            None => {}
+        }
     }
     let derived = family.derived.iter().map(|(table, _)| table.name.clone()).collect();
     let status = runner.caught_up(derived, PATIENCE).await;
     family.check_fresh(&status)?;
     let catalog = cluster.catalog();
     let (mut moved, mut names) = (RangeSet::empty(), Vec::new());
-    for raw in &family.raw {
-        let after = cluster.snapshot(raw).await?;
-        if before[&raw.id] != after {
-            names.push(raw.name.as_str());
-            let reached = family.reached(cluster, raw, (&before[&raw.id], &after)).await?;
+    for (table, before) in &before {
+        let after = cluster.snapshot(table).await?;
+        if *before != after {
+            names.push(table.name.as_str());
+            let reached = family.reached(cluster, table, (before, &after)).await?;
             let of_both = tables.iter().filter_map(|t| reached.get(t.name.as_str()));
             moved = of_both.fold(moved, |all, windows| all.union(windows));
         }
@@ -103,23 +108,23 @@ impl Family {
         Ok(())
     }
 
-    /// The windows of each definition that changes of a raw table reach.
+    /// The windows of each definition that changes of one table reach.
     async fn reached(
         &self,
         cluster: &Arc<Cluster>,
-        raw: &Arc<Table>,
+        origin: &Arc<Table>,
         (from, to): (&VersionMap, &VersionMap),
     ) -> Result<BTreeMap<&str, RangeSet>> {
-        let columns: Vec<String> = raw.arrow_schema().fields().iter().map(|f| f.name().clone()).collect();
+        let columns: Vec<String> = origin.arrow_schema().fields().iter().map(|f| f.name().clone()).collect();
         let mut reached: BTreeMap<&str, RangeSet> = BTreeMap::new();
         for (table, artifact) in &self.derived {
             let mut windows = RangeSet::empty();
             for input in &artifact.inputs {
                 let times = match reached.get(input.name.as_str()) {
-                    Some(windows) => input.changes(windows),
-                    None if input.name == raw.name => {
-                        changed(cluster, &Followed { table: raw, input, columns: &columns }, from, to).await?.times
+                    _ if input.name == origin.name => {
+                        changed(cluster, &Followed { table: origin, input, columns: &columns }, from, to).await?.times
                     }
+                    Some(windows) => input.changes(windows),
                     None => continue,
                 };
                 windows = windows.union(&artifact.dirty(input, &times));

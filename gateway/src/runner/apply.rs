@@ -6,9 +6,11 @@ use crate::cluster::Cluster;
 use crate::sql::Sql;
 use common::catalog::Catalog;
 use common::environment;
+use common::ids::TableId;
 use common::rpc::master::{Command, PutDefinition};
 use common::schema::{Table, TableKind, TableSpec};
 use common::time::Micros;
+use common::version::VersionMap;
 use common::{Error, Result};
 use derived::Project;
 use derived::chosen::only;
@@ -18,8 +20,9 @@ use derived::plan::{Change, Entry, Plan, Put, SourceChange, Wanted, plan};
 use derived::project::Compiled;
 use derived::select::Selection;
 use derived::sound::hold_back;
+use derived::trial::Inputs;
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use utoipa::ToSchema;
 
@@ -120,6 +123,8 @@ pub struct Order {
     pub frozen: Option<Frozen>,
     /// Windows before it keep the rows that they have.
     pub forward_only: Option<Micros>,
+    /// How an environment reads what it shares with production.
+    pub inputs: Inputs,
 }
 
 /// Compiles definitions against the tables of the cluster and says what applying them would do.
@@ -257,6 +262,7 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &Order) -> Resul
         "" => seeds::reshaped(&cluster.catalog(), &compiled.seeds)?,
         _ => seeds::apart(cluster, &compiled.seeds).await?,
     };
+    let fixed = fixed(cluster, order, &compiled).await?;
     let (catalog, order) = (cluster.catalog(), order.clone());
     let now = cluster.clock().now();
     // Planning is work for a thread of its own.
@@ -268,6 +274,7 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &Order) -> Resul
             frozen: order.frozen,
             forward_only: order.forward_only,
             seeds: &apart,
+            fixed: &fixed,
         };
         let compiled = match &order.select {
             None => compiled,
@@ -276,6 +283,22 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &Order) -> Resul
         Ok(Planned { plan: plan(&compiled, &catalog, wanted)?, seeds: compiled.seeds, apart })
     });
     planned.await.map_err(|e| Error::internal(format!("a planner ended: {e}")))?
+}
+
+/// See [`Wanted::fixed`].
+async fn fixed(cluster: &Cluster, order: &Order, compiled: &Compiled) -> Result<Vec<(TableId, VersionMap)>> {
+    if order.inputs == Inputs::Follow {
+        return Ok(Vec::new());
+    }
+    if order.environment.is_empty() {
+        return Err(Error::invalid("production follows its inputs: name an environment, or leave inputs out"));
+    }
+    let read: BTreeSet<_> = compiled.artifacts().flat_map(|a| &a.inputs).map(|input| &input.name).collect();
+    let (catalog, mut fixed) = (cluster.catalog(), Vec::new());
+    for table in read.into_iter().filter_map(|name| catalog.table(name)) {
+        fixed.push((table.id, cluster.snapshot(table).await?));
+    }
+    Ok(fixed)
 }
 
 fn selected(compiled: &Compiled, catalog: &Catalog, wanted: Wanted<'_>, select: &str) -> Result<Compiled> {

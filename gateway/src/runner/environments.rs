@@ -7,6 +7,7 @@ use common::environment::{UNDO, expires, split};
 use common::rpc::master::{Command, UNDO_TTL};
 use common::time::Micros;
 use common::{Error, Result};
+use derived::trial::check_promotion;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,7 +81,7 @@ fn placed<'a>(
 /// Puts an environment's tables in the place of production's, or takes back what a change has replaced.
 ///
 /// # Errors
-/// `NotFound`; `FailedPrecondition` if one of its tables is not fresh.
+/// `NotFound`; `FailedPrecondition` if one of its tables is not fresh, and as [`check_promotion`].
 pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, environment: &str) -> Result<()> {
     let catalog = cluster.catalog();
     let members: Vec<&Definition> = catalog
@@ -98,9 +99,11 @@ pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, envir
         if let Some(stale) = stale {
             return Err(Error::refused(format!("table '{}' is {}: wait until it is fresh", stale.table, stale.state)));
         }
+        check_promotion(&cluster.catalog(), &members, cluster.clock().now())?;
     }
     let expected = members.iter().map(|d| (d.name.clone(), d.fingerprint.clone())).collect();
-    cluster.submit(Command::Promote { environment: environment.to_owned(), expected, base: None, handovers: Vec::new() }).await.map(drop)
+    let base = Some(catalog.definitions_version);
+    cluster.submit(Command::Promote { environment: environment.to_owned(), expected, base, handovers: Vec::new() }).await.map(drop)
 }
 
 /// Drops an environment with its tables.

@@ -284,7 +284,7 @@ impl Follower {
         for input in &compiled.artifact.inputs {
             let Some(table) = catalog.table(&input.name) else { continue };
             let key = (own, table.id);
-            let Some(newest) = self.newest(table) else { continue };
+            let Some(newest) = compiled.artifact.fixed(table.id).cloned().or_else(|| self.newest(table)) else { continue };
             let cursor = cursor(&catalog, name, table.id);
             let to = match (cursor, self.scans.get(&key)) {
                 (Some(cursor), Some(scan)) if busy && scan.from == cursor.cursor => scan.to.clone(),
@@ -413,7 +413,7 @@ impl Follower {
 }
 
 fn is_older(version: &VersionMap, than: &VersionMap) -> bool {
-    version.single().zip(than.single()).is_some_and(|(version, than)| version < than)
+    version.entries().iter().any(|(range, seq)| *seq < than.lowest(range))
 }
 
 /// How far a derived table has followed an input; `None` if it has not begun to.

@@ -6,6 +6,8 @@ use super::world::{BEGIN, COUNTS, HOUR, World, days};
 use common::ErrorKind;
 use common::time::Micros;
 use common::version::RangeSet;
+use derived::earlier::Frozen;
+use derived::trial::Inputs;
 use std::collections::BTreeMap;
 
 /// Reads `test.counts`.
@@ -37,6 +39,12 @@ impl World {
     async fn order(&self, order: &Order) -> Vec<(String, &'static str)> {
         let found = api::apply(&self.cluster, &self.sql, order).await.unwrap();
         found.tables.into_iter().map(|f| (f.name, f.status)).collect()
+    }
+
+    /// Promotes `dev` once it is fresh; why that is refused.
+    async fn refusal(&self) -> Option<String> {
+        self.fresh().await;
+        api::promote(&self.cluster, self.runner.as_ref(), "dev").await.err().map(|e| e.message)
     }
 
     async fn first_tables() -> Self {
@@ -225,4 +233,49 @@ async fn a_rebuild_that_fails_holds_up_no_other() {
     world.apply(&[("counts.yaml", &with(COUNTS, "1 / min(n)")), ("other.yaml", &with(&other, "max(n)"))]).await;
     world.settled().await;
     assert_eq!(["test.counts", "test.other"].map(|name| world.cluster.table(name).unwrap().column("more").is_some()), [false, true]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn promote_is_refused_once_production_has_moved_in_touched_or_upstream_tables() {
+    let world = World::first_tables().await;
+    let times = |n: i64| WEEKS.replace("sum(events)", &format!("sum(events) * {n}"));
+    let counts = COUNTS.replace("count(*)", "count(*) * 3");
+    for (before, hotfix, moved) in [(COUNTS, (COUNTS, times(5)), "test.weeks"), (COUNTS, (counts.as_str(), times(5)), "test.counts")] {
+        world.order(&order("dev", &[("counts.yaml", before), ("weeks.yaml", &times(2))])).await;
+        world.apply(&[("counts.yaml", hotfix.0), ("weeks.yaml", &hotfix.1)]).await;
+        assert!(world.refusal().await.unwrap().contains(&format!("production has changed '{moved}'")));
+    }
+    let files = [("counts.yaml", counts.as_str()), ("weeks.yaml", &times(2))];
+    world.order(&order("dev", &files)).await;
+    world.apply(&[("other.yaml", &COUNTS.replace("test.counts", "test.other"))]).await;
+    assert_eq!(world.refusal().await, None);
+    assert_eq!(world.rows("select sum(events) from test.weeks").await, ["120"]);
+    assert!(!api::show_plan(&world.cluster, &world.sql, &order("", &files)).await.unwrap().changes);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_environment_on_clones_stays_at_their_versions_until_it_is_told_to_follow() {
+    let world = World::first_tables().await;
+    let dev = order("dev", &[("counts.yaml", &COUNTS.replace("count(*)", "count(*) * 1")), ("weeks.yaml", WEEKS)]);
+    world.order(&Order { inputs: Inputs::Clone, ..dev.clone() }).await;
+    world.put(&[("u9".into(), 24, 99, 7)]).await;
+    assert!(world.refusal().await.unwrap().contains("--inputs follow"));
+    assert_eq!(world.rows("select sum(events) from test__dev.weeks").await, ["20"]);
+    let found = api::diff(&world.cluster, world.runner.as_ref(), "test.counts", ["", "dev"], false).await.unwrap();
+    assert_eq!((found.differs, found.same), (false, 19), "the day of the new row is left out");
+    world.order(&dev).await;
+    assert_eq!(world.refusal().await, None);
+    assert_eq!(world.rows("select sum(events) from test.weeks").await, ["21"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_environment_takes_no_frozen_windows_away_unasked() {
+    let world = World::first_tables().await;
+    world.keep_events_from(BEGIN + (9 * 24 + 12) * HOUR).await;
+    let dev = order("dev", &[("counts.yaml", &COUNTS.replace("as events", "as events, max(n) as most"))]);
+    world.order(&dev).await;
+    assert!(world.refusal().await.unwrap().contains("--keep-frozen"));
+    world.order(&Order { frozen: Some(Frozen::Keep), ..dev }).await;
+    assert_eq!(world.refusal().await, None);
+    assert_eq!(world.rows("select sum(events), count(most) from test.counts").await, ["20 | 10"]);
 }

@@ -1,0 +1,28 @@
+//! What a definition in an environment of somebody's choice remembers of production.
+
+use super::Artifact;
+use common::ids::TableId;
+use common::time::Micros;
+use common::version::VersionMap;
+use serde::{Deserialize, Serialize};
+
+/// See the module's page.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trial {
+    /// When production had last changed, as it was planned.
+    pub base: Micros,
+    /// With [clones as inputs](crate::trial::Inputs::Clone): the versions of production's tables that it reads.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fixed: Vec<(TableId, VersionMap)>,
+    /// Its author knows that it lacks the frozen windows of production's table.
+    #[serde(default)]
+    pub drops_frozen: bool,
+}
+
+impl Artifact {
+    /// The version of an input at which it stays; `None`: it follows.
+    #[must_use]
+    pub fn fixed(&self, input: TableId) -> Option<&VersionMap> {
+        self.trial.as_ref()?.fixed.iter().find(|(table, _)| *table == input).map(|(_, version)| version)
+    }
+}
