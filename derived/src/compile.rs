@@ -1,10 +1,12 @@
 //! From a definition and the schemas of what it reads to an [`Artifact`].
 
+mod additive;
 mod append;
 mod check;
 mod columns;
 mod expectations;
 mod fingerprint;
+mod functions;
 mod inputs;
 mod itself;
 mod keys;
@@ -16,6 +18,7 @@ mod session;
 pub use output::TIE_PART;
 pub use session::NewSession;
 
+pub(crate) use additive::keeps_rows;
 pub(crate) use expectations::{check_text, expected};
 pub(crate) use privacy::{Tags, declared};
 pub(crate) use references::asked;
@@ -173,6 +176,7 @@ impl Draft {
             column_descriptions: descriptions(definition),
             untagged: definition.untag.iter().map(|u| (u.column.clone(), u.reason.clone())).collect(),
             conditions: lineage.conditions,
+            functions: functions::revised(&plans.pruned),
             fingerprint: String::new(),
             warnings,
             earlier: None,

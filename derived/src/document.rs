@@ -19,6 +19,7 @@ use common::value::ValueType;
 use common::version::RangeSet;
 use common::{Error, Result};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The version of the document; a runner refuses a newer one.
@@ -74,6 +75,9 @@ pub struct Artifact {
     pub untagged: Vec<(String, String)>,
     /// Columns of inputs that decide which rows there are; what the columns are made of is said of each.
     pub conditions: Vec<ColumnRef>,
+    /// The functions that it uses and that are of a version above 1, with that version.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub functions: BTreeMap<String, u32>,
     /// Of everything that decides its rows: the resolved plan, strategy, window and key.
     pub fingerprint: String,
     /// What its author should know.

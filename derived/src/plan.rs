@@ -31,7 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub enum Change {
     /// It is new: all of its windows are computed.
     Added,
-    /// Columns go, change their type, or the key is another one: it is built beside what serves.
+    /// Columns go or change their type, rows change while columns come, or the key is another one: it is built beside what serves.
     Breaking,
     /// It gets more columns: it is built beside what serves.
     Additive,
@@ -241,6 +241,7 @@ impl Placing<'_> {
         }
         entry.inputs = artifact.inputs.iter().map(|i| i.name.clone()).collect();
         entry.warnings = artifact.warnings.clone();
+        entry.warnings.extend(serving.into_iter().flat_map(|serving| revised(serving, artifact)));
         if entry.change == Change::Added {
             entry.warnings.extend(self.never_built(artifact));
         }
@@ -342,6 +343,13 @@ fn says_the_same(serving: &Definition, document: &str) -> bool {
     serving.document == document || plain().as_deref() == Some(document)
 }
 
+/// Functions that give other results than when the definition that serves was compiled, for people.
+fn revised(serving: &Definition, artifact: &Artifact) -> Vec<String> {
+    let old = (!artifact.functions.is_empty()).then(|| Artifact::from_document(&serving.document).ok()).flatten();
+    let is_other = |(name, version): &(&String, &u32)| old.as_ref().is_some_and(|old| old.functions.get(*name) != Some(version));
+    artifact.functions.iter().filter(is_other).map(|(name, _)| format!("{name}() gives other results since an upgrade")).collect()
+}
+
 /// How a table of another form differs: it only gets more columns, or more than that.
 fn form(old: Option<&Table>, new: &TableSpec, entry: &mut Entry) -> Change {
     let Some(old) = old.map(|t| &t.spec) else { return Change::Breaking };
@@ -381,6 +389,17 @@ fn tell_affected(plan: &mut Plan, catalog: &Catalog) {
 }
 
 impl Plan {
+    /// Calls breaking what gets more columns, if `keeps_rows` does not say of the old definition and the new one that all else stays.
+    pub fn doubt_additions(&mut self, compiled: &Compiled, catalog: &Catalog, keeps_rows: impl Fn(&Artifact, &Artifact) -> bool) {
+        for entry in self.entries.iter_mut().filter(|entry| entry.change == Change::Additive) {
+            let old = catalog.definition(&entry.name).and_then(|serving| Artifact::from_document(&serving.document).ok());
+            if !old.zip(compiled.artifacts().find(|new| new.name == entry.name)).is_some_and(|(old, new)| keeps_rows(&old, new)) {
+                entry.change = Change::Breaking;
+                entry.warnings.push("beside the new columns, its rows may be others".into());
+            }
+        }
+    }
+
     /// Nothing differs.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -7,6 +7,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::LogicalPlan;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 
 /// Rows of a VALUES list that the text of a plan shows.
 const SHOWN_VALUES: usize = 5;
@@ -20,6 +21,8 @@ struct Settings<'a> {
     unique: &'a [String],
     /// What is read decides the rows where the author has narrowed it.
     reaches: Vec<(&'a str, &'a crate::bounds::Reach)>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    functions: &'a BTreeMap<String, u32>,
 }
 
 /// The SHA-256 of the plan as it would run, with the types of all its columns, and of the settings.
@@ -31,6 +34,7 @@ pub(super) fn of(artifact: &Artifact, plan: &LogicalPlan) -> Result<String> {
         key: &artifact.spec.key,
         unique: &artifact.unique,
         reaches: artifact.inputs.iter().map(|i| (i.name.as_str(), &i.reach)).collect(),
+        functions: &artifact.functions,
     };
     let settings =
         serde_json::to_vec(&settings).map_err(|e| Error::internal(format!("settings of '{}' do not encode: {e}", artifact.name)))?;

@@ -7,7 +7,7 @@
 use super::files::Project;
 use super::graph::Graph;
 use super::nodes::{Compiled, Node, NodeState, sql_file};
-use crate::compile::{Draft, Known, NewSession, Planner};
+use crate::compile::{Draft, Known, NewSession, Planner, keeps_rows};
 use crate::document::Artifact;
 use crate::problem::Problem;
 use crate::template::{Renderer, Templates};
@@ -59,6 +59,12 @@ impl Compiler {
     #[must_use]
     pub fn resolved(&self) -> usize {
         self.resolved
+    }
+
+    /// Whether a definition of the last compilation, kept to the columns of an older one, gives that one's rows for certain.
+    #[must_use]
+    pub fn keeps_rows(&self, old: &Artifact, new: &Artifact) -> bool {
+        keeps_rows(&self.planner, old, new)
     }
 
     /// Compiles all definitions of a project. `cluster`: raw tables that exist; the project's own sources win over them.

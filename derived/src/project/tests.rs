@@ -365,7 +365,7 @@ fn a_document_leads_back_to_its_artifact() {
     .unwrap();
     let document = artifact.to_document().unwrap();
     assert_eq!(Artifact::from_document(&document).unwrap(), artifact);
-    let newer = document.replacen("\"format\":3", "\"format\":9", 1);
+    let newer = document.replacen(&format!("\"format\":{}", artifact.format), "\"format\":99", 1);
     assert!(Artifact::from_document(&newer).unwrap_err().message.contains("upgrade"));
 }
 

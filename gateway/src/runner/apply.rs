@@ -263,7 +263,7 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &Order) -> Resul
         _ => seeds::apart(cluster, &compiled.seeds).await?,
     };
     let fixed = fixed(cluster, order, &compiled).await?;
-    let (catalog, order) = (cluster.catalog(), order.clone());
+    let (catalog, order, sql) = (cluster.catalog(), order.clone(), sql.clone());
     let now = cluster.clock().now();
     // Planning is work for a thread of its own.
     let planned = tokio::task::spawn_blocking(move || {
@@ -280,7 +280,9 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &Order) -> Resul
             None => compiled,
             Some(select) => selected(&compiled, &catalog, wanted, select)?,
         };
-        Ok(Planned { plan: plan(&compiled, &catalog, wanted)?, seeds: compiled.seeds, apart })
+        let mut plan = plan(&compiled, &catalog, wanted)?;
+        plan.doubt_additions(&compiled, &catalog, |old, new| sql.keeps_rows(old, new));
+        Ok(Planned { plan, seeds: compiled.seeds, apart })
     });
     planned.await.map_err(|e| Error::internal(format!("a planner ended: {e}")))?
 }

@@ -39,8 +39,8 @@ use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::prelude::{DataFrame, SQLOptions, SessionConfig, SessionContext};
-use derived::Project;
 use derived::project::{Compiled, Compiler};
+use derived::{Artifact, Project};
 pub use error::from_datafusion;
 pub use exec::ROWS_SCANNED;
 pub use planner::plan_for_run;
@@ -180,6 +180,12 @@ impl Sql {
         let compiled = compiler.compile(project, tables);
         *kept = Some(compiler);
         Ok(compiled)
+    }
+
+    /// See [`Compiler::keeps_rows`]; as [`Self::compile`], not on a thread of the runtime.
+    #[must_use]
+    pub fn keeps_rows(&self, old: &Artifact, new: &Artifact) -> bool {
+        self.compiler.lock().unwrap_or_else(PoisonError::into_inner).as_ref().is_some_and(|compiler| compiler.keeps_rows(old, new))
     }
 
     /// Runs one statement that only reads: SELECT, EXPLAIN, SHOW or DESCRIBE. `params` are `$1`, `$2`, ….
