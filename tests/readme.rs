@@ -57,6 +57,6 @@ fn the_tour_leads_from_events_to_rows_of_a_derived_table() {
     let said = reader.types(&block("A derived table", "sh", 0));
     assert!(said.contains("app.daily_users: valid"), "{said}");
     assert!(said.lines().any(|line| line.contains("ann") && line.contains("2026-01-15")), "{said}");
-    let said = reader.types(&block("A derived table", "sh", 2));
+    let said = reader.types(&block("A derived table", "sh", 1));
     assert!(said.contains("\"events\":1"), "{said}");
 }
