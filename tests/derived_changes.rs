@@ -8,6 +8,8 @@ mod support;
 mod damage;
 #[path = "derived/faults.rs"]
 mod faults;
+#[path = "derived/salt.rs"]
+mod salt;
 
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

@@ -251,7 +251,8 @@ pub struct KeySpec {
 }
 
 impl KeySpec {
-    /// Its salt, and the words of all other parts. A hashed column that is not named again is the first of them.
+    /// Its salt, and the words of all other parts. A hashed column that is not named again is the partition if there is no
+    /// other, and else the last part: in front it would scatter the rows that the partition is to keep together.
     ///
     /// # Errors
     /// A sentence, for a salt that is none or not in front.
@@ -266,7 +267,8 @@ impl KeySpec {
         let pieces = if first.ends_with(')') { 1 } else { words.len().min(2) };
         let salt = Salt::parse(&words.drain(..pieces).collect::<Vec<_>>().join(", "))?;
         if !words.iter().any(|part| part.split_whitespace().next() == Some(&salt.column)) {
-            words.insert(0, salt.column.clone());
+            let place = if self.partition.len() <= pieces { 0 } else { words.len() };
+            words.insert(place, salt.column.clone());
         }
         Ok((Some(salt), words))
     }

@@ -148,6 +148,11 @@ fn the_row_key_has_a_tie_break_unless_it_holds_a_unique_key() {
         names(&with_key("{partition: ['salt(day, 2)', user_id], cluster: [day desc]}").unwrap()),
         ["_salt", "user_id", "day", "_tie"]
     );
+    assert_eq!(names(&with_key("{partition: [salt(user_id, 8)], cluster: [day]}").unwrap()), ["_salt", "user_id", "day", "_tie"]);
+    assert_eq!(
+        names(&with_key("{partition: [salt(event_id, 8), user_id], cluster: [day], unique: [event_id]}").unwrap()),
+        ["_salt", "user_id", "day", "event_id"]
+    );
     assert!(with_key("{partition: [user_id, salt(day, 8)]}").unwrap_err().contains("first part"));
     assert!(with_key("{partition: [nobody]}").unwrap_err().contains("there are user_id, day, event_id"));
 }
