@@ -39,8 +39,9 @@ pub struct Definition {
     /// For people: labels.
     #[serde(default)]
     pub tags: Vec<String>,
-    /// What is known of output columns.
-    #[serde(default)]
+    /// What is known of output columns: a type alone, or a map.
+    #[serde(default, deserialize_with = "words::typed")]
+    #[schemars(schema_with = "words::typed_schema::<ColumnRule>")]
     pub columns: BTreeMap<String, ColumnRule>,
     /// What must hold of every row, over several of its columns.
     #[serde(default)]
@@ -127,6 +128,12 @@ pub struct ColumnRule {
     /// What must hold of every row.
     #[serde(default)]
     pub tests: Vec<ColumnTest>,
+}
+
+impl From<ValueType> for ColumnRule {
+    fn from(ty: ValueType) -> Self {
+        Self { ty: Some(ty), ..Self::default() }
+    }
 }
 
 /// What must hold of a column in every row.

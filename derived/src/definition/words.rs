@@ -6,6 +6,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{self, DeserializeOwned, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 
@@ -84,30 +85,45 @@ impl ColumnBody {
     }
 }
 
-/// A type, or a map.
-struct TypeOrBody(ColumnBody);
+impl From<ValueType> for ColumnBody {
+    fn from(ty: ValueType) -> Self {
+        Self { ty: Some(ty), ..Self::default() }
+    }
+}
 
-impl<'de> Deserialize<'de> for TypeOrBody {
+/// A type, or a map that may have one.
+struct TypeOr<T>(T);
+
+impl<'de, T: Deserialize<'de> + From<ValueType>> Deserialize<'de> for TypeOr<T> {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
-        struct Body;
-        impl<'de> Visitor<'de> for Body {
-            type Value = TypeOrBody;
+        struct Body<T>(PhantomData<T>);
+        impl<'de, T: Deserialize<'de> + From<ValueType>> Visitor<'de> for Body<T> {
+            type Value = T;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a type, or a map of type, description, tags, family and qualifier")
+                f.write_str("a type, or a map as {type: date, description: …}")
             }
 
-            fn visit_str<E: de::Error>(self, text: &str) -> Result<TypeOrBody, E> {
-                let ty = ValueType::parse(text).map_err(|e| E::custom(e.message))?;
-                Ok(TypeOrBody(ColumnBody { ty: Some(ty), ..ColumnBody::default() }))
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<T, E> {
+                ValueType::parse(text).map(T::from).map_err(|e| E::custom(e.message))
             }
 
-            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<TypeOrBody, A::Error> {
-                ColumnBody::deserialize(MapAccessDeserializer::new(map)).map(TypeOrBody)
+            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<T, A::Error> {
+                T::deserialize(MapAccessDeserializer::new(map))
             }
         }
-        d.deserialize_any(Body)
+        d.deserialize_any(Body(PhantomData)).map(Self)
     }
+}
+
+/// A map of name to type or map.
+pub(super) fn typed<'de, D: Deserializer<'de>, T: Deserialize<'de> + From<ValueType>>(d: D) -> Result<BTreeMap<String, T>, D::Error> {
+    Ok(BTreeMap::<String, TypeOr<T>>::deserialize(d)?.into_iter().map(|(name, body)| (name, body.0)).collect())
+}
+
+pub(super) fn typed_schema<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
+    let (ty, body) = (generator.subschema_for::<ValueType>(), generator.subschema_for::<T>());
+    json_schema!({ "type": "object", "additionalProperties": { "oneOf": [ty, body] } })
 }
 
 /// A map of name to type or map, or a list of maps with names.
@@ -135,7 +151,7 @@ pub(super) fn columns<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<ColumnWords
         fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
             let mut out = Vec::new();
             while let Some(name) = map.next_key::<String>()? {
-                out.push(map.next_value::<TypeOrBody>()?.0.named(Some(name))?);
+                out.push(map.next_value::<TypeOr<ColumnBody>>()?.0.named(Some(name))?);
             }
             Ok(out)
         }
@@ -144,11 +160,6 @@ pub(super) fn columns<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<ColumnWords
 }
 
 pub(super) fn columns_schema(generator: &mut SchemaGenerator) -> Schema {
-    let (ty, body) = (generator.subschema_for::<ValueType>(), generator.subschema_for::<ColumnBody>());
-    json_schema!({
-        "oneOf": [
-            { "type": "object", "additionalProperties": { "oneOf": [ty, body] } },
-            { "type": "array", "items": body }
-        ]
-    })
+    let (map, body) = (typed_schema::<ColumnBody>(generator), generator.subschema_for::<ColumnBody>());
+    json_schema!({ "oneOf": [map, { "type": "array", "items": body }] })
 }

@@ -262,7 +262,7 @@ fn cycles_and_two_definitions_of_one_table_name_all_their_files() {
 #[test]
 fn a_table_may_read_itself_only_before_each_window() {
     let of = |sql: &str, more: &str| one(sql, &format!("{DAILY}\n{more}"));
-    let typed = "columns: {user_id: {type: string}, day: {type: date}, n: {type: int64}}";
+    let typed = "columns: {user_id: string, day: date, n: {type: int64}}";
     let fresh = "(select user_id, at::date as day, count(*) as n from raw.events group by 1, 2)";
     let before = |on: &str| {
         format!("select e.user_id, e.day, e.n + coalesce(b.n, 0) as n from {fresh} e left join a.x b on b.user_id = e.user_id and {on}")
