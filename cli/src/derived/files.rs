@@ -46,7 +46,7 @@ struct SeedFinding {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Finding {
     name: String,
-    /// `created`, `changed`, `rebuilt`, `updated`, `removed` or `unchanged`.
+    /// `created`, `changed`, `rebuilt`, `updated`, `removed`, `unchanged`, `wrong` or `blocked`.
     status: String,
     #[serde(default)]
     warnings: Vec<String>,

@@ -37,7 +37,8 @@ pub struct Finding {
     /// The definition's file.
     pub file: String,
     /// `created`, `changed` (its rows are computed anew, in their place), `rebuilt` (its rows are computed anew beside what serves
-    /// until they have caught up), `updated` (nothing is computed), `removed` or `unchanged`.
+    /// until they have caught up), `updated` (nothing is computed), `removed`, `unchanged`; or `wrong` and `blocked` (it reads a
+    /// wrong one), which stay as they were.
     pub status: &'static str,
     /// What it reads.
     pub inputs: Vec<String>,
@@ -346,7 +347,9 @@ fn findings(plan: &Plan) -> Vec<Finding> {
             Change::Changed => "changed",
             Change::Metadata => "updated",
             Change::Removed => "removed",
-            Change::Unchanged | Change::Failed | Change::Blocked => "unchanged",
+            Change::Unchanged => "unchanged",
+            Change::Failed => "wrong",
+            Change::Blocked => "blocked",
         },
         inputs: e.inputs.clone(),
         warnings: e.warnings.clone(),
