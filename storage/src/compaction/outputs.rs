@@ -1,6 +1,6 @@
 //! The SSTables that a flush or a compaction writes: one series of them for each slice that its rows lie in.
 
-use crate::format::{Slice, SliceKey, SstableName};
+use crate::format::{RowRef, Slice, SliceKey, SstableName};
 use crate::memtable::{Batch, Entry};
 use crate::range_delete::RangeDelete;
 use crate::raw::RawRow;
@@ -85,9 +85,8 @@ impl Outputs {
     /// Adds rows whose keys rise; they hold at most about `held` bytes in memory.
     pub(crate) async fn add_batch(&mut self, batch: Batch, held: usize) -> Result<()> {
         for (i, entry) in batch.entries.iter().enumerate() {
-            match entry.row().is_plain() {
-                true => self.add_plain(entry).await?,
-                false => self.add(entry.to_raw()).await?,
+            if !self.push_plain(entry)? {
+                self.add(entry.to_raw()).await?;
             }
             if i % CHECK_ROWS == CHECK_ROWS - 1 {
                 self.hold_at_most(held).await?;
@@ -97,16 +96,19 @@ impl Outputs {
         self.hold_at_most(held).await
     }
 
-    /// Adds a row of a memtable that is [plain](crate::format::RowRef::is_plain); keys must rise.
-    pub(crate) async fn add_plain(&mut self, entry: &Entry) -> Result<()> {
-        let row = entry.row();
-        let time = self.target.slicer.event_time(row.key());
-        let bytes = row.plain_bytes();
-        let small = self.target.layout.is_small(row.cell_count(), bytes);
-        match self.target.slicer.of_plain(&row, time).filter(|_| small) {
-            Some(key) => self.open(key).await?.add_plain(entry, bytes, time).await,
-            None => self.add(entry.to_raw()).await,
+    /// Adds a row of a memtable as it lies, if it is [plain](RowRef::is_plain) and nothing has to be written for it, as is so of most;
+    /// keys must rise. False: it is to be [added](Self::add).
+    pub(crate) fn push_plain(&mut self, entry: &Entry) -> Result<bool> {
+        let (row, slicer) = (entry.row(), &self.target.slicer);
+        if !row.is_plain() {
+            return Ok(false);
         }
+        let (time, bytes) = (slicer.event_time(row.key()), row.plain_bytes());
+        let open = slicer.of_plain(&row, time).and_then(|key| self.open.get_mut(&key));
+        let has_room = |writer: &Writer| writer.bytes() < self.target.file_bytes && writer.has_room(row.cell_count(), bytes);
+        let Some(open) = open.filter(|open| has_room(&open.writer)) else { return Ok(false) };
+        open.see_plain(&row, time);
+        open.writer.push_plain(entry, &row, bytes).map(|()| true)
     }
 
     async fn put(&mut self, key: SliceKey, row: &RawRow, time: Option<Micros>) -> Result<()> {
@@ -192,14 +194,12 @@ impl Open {
         self.writer.add(row).await
     }
 
-    async fn add_plain(&mut self, entry: &Entry, bytes: usize, time: Option<Micros>) -> Result<()> {
+    fn see_plain(&mut self, row: &RowRef<'_>, time: Option<Micros>) {
         self.see_time(time);
-        let row = entry.row();
         match row.family() {
             Some(family) => self.see_family(family),
             None => row.cells().filter_map(|c| row.column(c.column)).for_each(|(family, _)| self.see_family(*family)),
         }
-        self.writer.add_plain(entry, bytes).await
     }
 
     fn see_time(&mut self, time: Option<Micros>) {

@@ -61,7 +61,8 @@ async fn copy_table(table: &Arc<Memtable>, outputs: &mut Outputs) -> Result<()> 
     let (mut cursor, mut rows) = (MemtableCursor::flushing(table), 0usize);
     while let Some(row) = cursor.next_flushed() {
         match row {
-            Flushed::Plain(entry) => outputs.add_plain(&entry).await?,
+            Flushed::Plain(entry) if outputs.push_plain(&entry)? => {}
+            Flushed::Plain(entry) => outputs.add(entry.to_raw()).await?,
             Flushed::Raw(row) => outputs.add(row).await?,
         }
         rows += 1;

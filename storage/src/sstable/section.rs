@@ -103,6 +103,11 @@ impl SectionWriter {
         }
     }
 
+    /// Whether a block is begun.
+    pub(super) fn has_block(&self) -> bool {
+        self.open.is_some()
+    }
+
     pub(super) fn finish_block(&mut self) -> Option<FullBlock> {
         let Open { first_key, continues, first_ordinal, rows, bounds, columns, .. } = self.open.take()?;
         let page = page::encode(&self.builder.finish());

@@ -16,7 +16,7 @@ use super::section::{FullBlock, SectionWriter};
 use super::stripe::{Plan, Stripe};
 use super::upload::Upload;
 use super::warm::{Fresh, Warm, Warming};
-use crate::format::{SstableName, names};
+use crate::format::{RowRef, SstableName, names};
 use crate::memtable::Entry;
 use crate::range_delete::RangeDelete;
 use crate::raw::RawRow;
@@ -133,15 +133,18 @@ impl Writer {
         self.write_full_stripe().await
     }
 
-    /// Adds a [plain](crate::format::RowRef::is_plain) and [small](Layout::is_small) row of so many bytes; keys must rise.
-    pub(crate) async fn add_plain(&mut self, entry: &Entry, bytes: usize) -> Result<()> {
-        let row = entry.row();
+    /// Whether a row of so many cells and bytes goes into the stripe, and nothing has to be written before or after it.
+    pub(crate) fn has_room(&self, cells: usize, bytes: usize) -> bool {
+        self.layout.is_small(cells, bytes) && !self.cells.has_block() && self.stripe.bytes() + bytes < self.layout.stripe_bytes
+    }
+
+    /// Adds the [plain](RowRef::is_plain) row of an entry, for whose bytes it [has room](Self::has_room); keys must rise.
+    pub(crate) fn push_plain(&mut self, entry: &Entry, row: &RowRef<'_>, bytes: usize) -> Result<()> {
         self.count_cells(row.key(), row.cell_count())?;
         self.properties.bytes += bytes as u64;
-        self.end_cells().await?;
         self.places.turn(entry.columns());
-        self.stripe.add_plain(&row, entry.seq, (&mut self.names, &mut self.places), &self.layout);
-        self.write_full_stripe().await
+        self.stripe.add_plain(row, entry.seq, (&mut self.names, &mut self.places), &self.layout);
+        Ok(())
     }
 
     /// Writes what is left of rows too large for columnar blocks.

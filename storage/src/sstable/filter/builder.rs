@@ -50,7 +50,7 @@ impl FilterBuilder {
     fn add_prefix(&mut self, prefix: &[u8]) {
         if self.prefix.as_deref() != Some(prefix) {
             self.hashes.push(KeyHash::of_prefix(prefix));
-            self.prefix = Some(prefix.to_vec());
+            prefix.clone_into(self.prefix.get_or_insert_default());
             self.built.index.prefixes = true;
         }
     }
