@@ -118,7 +118,11 @@ fn numbers<T: ArrowPrimitiveType>(pieces: &[Piece<'_>], rows: usize) -> Result<A
     for piece in pieces {
         match &piece.column.form {
             Form::Eights { values: eights, .. } if size_of::<T::Native>() == size_of::<i64>() => {
-                values.extend_from_slice(&eights.typed_data()[piece.rows.clone()]);
+                match &eights.typed_data()[piece.rows.clone()] {
+                    // What a filter leaves is mostly single rows, for which a call costs more than the copy.
+                    [one] => values.push(*one),
+                    more => values.extend_from_slice(more),
+                }
             }
             Form::Plain(array) => {
                 let array = array.as_primitive_opt::<T>().ok_or_else(other_type)?;

@@ -21,11 +21,32 @@ pub(super) fn mask_column(check: &Check, column: &Column, rows: usize) -> Result
                 return Ok(nulls(*wanted, codes.nulls(), rows));
             }
             // Each entry once, then the rows by their codes.
-            let (passing, of_rows): (Vec<bool>, &[u32]) = (mask(check, entries)?.iter().collect(), codes.values());
-            let codes_pass = BooleanBuffer::collect_bool(of_rows.len(), |row| passing[of_rows[row] as usize]);
-            Ok(present(codes_pass, codes.nulls()))
+            Ok(present(by_code(&mask(check, entries)?, codes.values()), codes.nulls()))
         }
     }
+}
+
+/// Which codes are those of passing entries.
+fn by_code(passing: &BooleanBuffer, codes: &[u32]) -> BooleanBuffer {
+    let mut first = passing.set_indices_u32();
+    match (first.next(), first.next()) {
+        (None, _) => all(false, codes.len()),
+        (Some(one), None) => bits(codes, |code| code == one),
+        _ => {
+            let passing: Vec<bool> = passing.iter().collect();
+            bits(codes, |code| passing[code as usize])
+        }
+    }
+}
+
+/// A bit for each value. They are tested into bytes first, which is done several at a time; a multiplication gathers eight of those.
+fn bits(values: &[u32], test: impl Fn(u32) -> bool) -> BooleanBuffer {
+    const GATHER: u64 = 0x0102_0408_1020_4080;
+    let mut bytes: Vec<u8> = Vec::with_capacity(values.len().next_multiple_of(8));
+    bytes.extend(values.iter().map(|value| u8::from(test(*value))));
+    bytes.resize(values.len().next_multiple_of(8), 0);
+    let packed: Vec<u8> = bytes.as_chunks().0.iter().map(|eight| (u64::from_le_bytes(*eight).wrapping_mul(GATHER) >> 56) as u8).collect();
+    BooleanBuffer::new(packed.into(), 0, values.len())
 }
 
 /// Which values of an array pass.
@@ -96,4 +117,17 @@ fn nulls(wanted: bool, nulls: Option<&NullBuffer>, rows: usize) -> BooleanBuffer
 
 pub(super) fn all(value: bool, rows: usize) -> BooleanBuffer {
     if value { BooleanBuffer::new_set(rows) } else { BooleanBuffer::new_unset(rows) }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn a_code_passes_as_its_entry(passing: [bool; 4], codes in prop::collection::vec(0u32..4, 0..70)) {
+            let single = codes.iter().map(|code| passing[*code as usize]);
+            prop_assert!(super::by_code(&passing.as_slice().into(), &codes).iter().eq(single));
+        }
+    }
 }

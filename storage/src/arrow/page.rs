@@ -2,7 +2,7 @@
 
 use super::column::ColumnBuilder;
 use super::value::day;
-use crate::sstable::{ColumnPage, Values};
+use crate::sstable::{ColumnPage, Values, all_below};
 use arrow_array::cast::AsArray;
 use arrow_array::types::Int64Type;
 use arrow_array::{Array, ArrayRef, BinaryArray, BooleanArray, Date32Array, Int64Array, StringArray, UInt32Array};
@@ -176,7 +176,7 @@ impl Column {
             (Values::Var { offsets, data }, ValueType::Bytes) => binary(offsets, data, nulls).map(Form::Plain),
             (Values::Var { .. }, _) => None,
             (Values::Dict { codes, offsets, data }, ty) => entries(offsets, data, ty)
-                .filter(|entries| in_dictionary(codes, entries.len()))
+                .filter(|entries| all_below(codes, entries.len()))
                 .map(|entries| Form::Dict { entries, codes: UInt32Array::new(codes.clone(), nulls) }),
         };
         form.map_or_else(|| cell_by_cell(page, ty), Self::sound)
@@ -281,11 +281,6 @@ fn entries(offsets: &OffsetBuffer<i32>, data: &Bytes, ty: ValueType) -> Option<A
         ValueType::Bytes => binary(offsets, data, None),
         _ => None,
     }
-}
-
-fn in_dictionary(codes: &ScalarBuffer<u32>, entries: usize) -> bool {
-    // Without an early end, so that it is done several at a time.
-    codes.iter().fold(0, |highest, code| highest.max(*code)) < entries as u32
 }
 
 /// The way for values of another physical kind than their type's: what does not fit is named.

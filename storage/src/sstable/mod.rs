@@ -47,9 +47,9 @@ pub(crate) use block::overflow::{Overflow, OverflowCell, OverflowColumn};
 pub(crate) use cache::BlockCache;
 pub(crate) use cursor::{Beginning, BlockCursor, Partitions, Prefetch, Skip, Window};
 pub(crate) use disk_cache::DiskCache;
-pub(crate) use encode::KeyColumn;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use encode::fuzz as fuzz_encoding;
+pub(crate) use encode::{KeyColumn, all_below};
 pub(crate) use filter::KeyHash;
 pub(crate) use index::PREFIX_BYTES;
 pub use index::{BlockKind, Bounds, ColumnBounds, ColumnSpan, IndexEntry, ValueBounds};

@@ -8,6 +8,8 @@ const LEAST_PLACES: usize = 1 << 10;
 /// Places of a grid at most, and for each row so far: to clear it must not take longer than to hash these.
 const GRID: usize = 1 << 20;
 const GRID_A_ROW: usize = 4;
+/// Entries up to which a map grows eightfold.
+const QUICK_GROWTH: usize = 1 << 12;
 /// In a place of the grid that no row has asked for yet.
 const UNKNOWN: u32 = u32::MAX;
 
@@ -108,6 +110,10 @@ impl Pairs {
 /// Where a value is listed; a new one is added.
 #[inline(never)]
 fn find<T: Copy + Eq + std::hash::Hash>(all: &mut HashMap<T, u32>, listed: &mut Vec<T>, value: T) -> u32 {
+    // Many maps grow to some thousands and are dropped: by doubling, half of their time would go to that.
+    if all.len() == all.capacity() && all.len() < QUICK_GROWTH {
+        all.reserve(all.len() * 7);
+    }
     *all.entry(value).or_insert_with(|| {
         listed.push(value);
         listed.len() as u32 - 1

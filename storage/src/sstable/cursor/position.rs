@@ -44,7 +44,7 @@ impl Columnar {
             Some(Position::Columnar(before)) if before.number == number => before.wide,
             _ => WidePages::new(&block),
         };
-        let from = block.row_at_or_above(&range.start);
+        let from = if range.start.is_empty() { 0 } else { block.row_at_or_above(&range.start) };
         let to = from + block.count_before(&(from..block.rows()), range.end.as_deref(), false);
         let ends = if reverse { from > 0 } else { to < block.rows() };
         Self { number, rows: from..to, ends, wide, ready: 0..0, window: FIRST_WINDOW, block }

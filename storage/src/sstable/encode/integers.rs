@@ -237,9 +237,14 @@ pub(super) fn take_distinct(input: &mut Input<'_>, count: usize) -> Result<usize
 pub(super) fn decode_codes(input: &mut Input<'_>, count: usize, distinct: usize) -> Result<Vec<u32>> {
     let mut codes = vec![0; count];
     take_packed(input, &mut codes, |code| u32::try_from(code).unwrap_or(u32::MAX))?;
-    // Without an early end, so that it is done several at a time.
-    let above = codes.iter().fold(0, |max: u32, code| max.max(*code)) as usize >= distinct;
-    if above && count > 0 { Err(Damaged("a code above the dictionary")) } else { Ok(codes) }
+    if all_below(&codes, distinct) { Ok(codes) } else { Err(Damaged("a code above the dictionary")) }
+}
+
+/// Whether each code is below `end`, which is below 2^31.
+pub(crate) fn all_below(codes: &[u32], end: usize) -> bool {
+    // By the sign of a difference, and without an early end: every processor does that several at a time, few an unsigned maximum.
+    let last = (end as u32).wrapping_sub(1);
+    codes.iter().fold(0, |signs, code| signs | code | last.wrapping_sub(*code)).cast_signed() >= 0
 }
 
 fn take_packed<T: Copy>(input: &mut Input<'_>, out: &mut [T], map: impl Fn(u64) -> T + Copy) -> Result<()> {

@@ -23,6 +23,7 @@ mod tests;
 mod words;
 
 pub(super) use booleans::{decode_bools, encode_bools};
+pub(crate) use integers::all_below;
 pub(super) use integers::{decode_ints, encode_ints};
 pub(crate) use key_column::KeyColumn;
 pub(super) use keys::{FrontCoded, decode_keys, encode_keys, front_coded_bytes};
