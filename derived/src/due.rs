@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 pub use decider::Decider;
 pub use frozen::{frozen, frozen_until, why_frozen};
+pub use inputs::watermark;
 
 /// Everything a decision depends on.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +36,9 @@ pub struct Facts<'a> {
     /// The earliest event time of each table that has rows, as a value of its time column: of raw tables, and of
     /// derived ones without windows.
     pub earliest: &'a BTreeMap<TableId, Micros>,
+    /// The [`watermark`] that each raw table had before the version was fixed that runs read now. No more of it counts as complete:
+    /// that version may lack rows which came in time.
+    pub pinned_watermarks: &'a BTreeMap<TableId, Micros>,
     /// Windows that changes past the cursor reach, by (derived table, input); see [`Artifact::dirty`].
     pub pending: &'a BTreeMap<(TableId, TableId), RangeSet>,
     /// Failed windows of derived tables, until they succeed, their inputs or definition change, or somebody resumes them.

@@ -3,6 +3,7 @@
 use super::{Facts, State, stretch};
 use crate::definition::{Need, OnChange};
 use crate::document::{Artifact, Input, OutputWindow};
+use common::catalog::Catalog;
 use common::ids::TableId;
 use common::schema::Table;
 use common::time::{Micros, TimeRange};
@@ -184,10 +185,7 @@ impl Inputs<'_> {
                 time.windows.as_ref()?;
                 state.complete.ranges().first().filter(|r| r.0 == Micros::MIN).map_or(Micros::MIN, |r| r.1)
             }
-            None => {
-                let table = self.facts.catalog.table(&input.name)?;
-                self.facts.catalog.watermarks.get(&table.id).copied().unwrap_or_else(|| self.facts.now.before(table.lateness()))
-            }
+            None => pinned_watermark(self.facts, self.facts.catalog.table(&input.name)?),
         };
         Some(time.value(instant))
     }
@@ -211,13 +209,19 @@ impl Inputs<'_> {
     }
 }
 
-/// The time before which a raw table is complete: what its loader has set, else its lateness behind
-/// the clock; none while a bulk ingest is open.
+/// The time before which a raw table is complete: what its loader has set, else its lateness behind the clock.
+#[must_use]
+pub fn watermark(catalog: &Catalog, table: &Table, now: Micros) -> Micros {
+    catalog.watermarks.get(&table.id).copied().unwrap_or_else(|| now.before(table.lateness()))
+}
+
+/// The same at the version that runs read.
+fn pinned_watermark(facts: &Facts<'_>, table: &Table) -> Micros {
+    watermark(facts.catalog, table, facts.now).min(facts.pinned_watermarks.get(&table.id).copied().unwrap_or(Micros::MAX))
+}
+
+/// The same by name; none while a bulk ingest is open.
 fn raw_watermark(facts: &Facts<'_>, name: &str) -> Option<Micros> {
-    let table: &Table = facts.catalog.table(name)?;
-    if facts.catalog.ingesting.contains(&table.id) {
-        return None;
-    }
-    let set = facts.catalog.watermarks.get(&table.id).copied();
-    Some(set.unwrap_or_else(|| facts.now.before(table.lateness())))
+    let table = facts.catalog.table(name).filter(|table| !facts.catalog.ingesting.contains(&table.id))?;
+    Some(pinned_watermark(facts, table))
 }

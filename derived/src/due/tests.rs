@@ -16,6 +16,7 @@ struct World {
     catalog: Catalog,
     artifacts: BTreeMap<String, Arc<Artifact>>,
     earliest: BTreeMap<TableId, Micros>,
+    pinned_watermarks: BTreeMap<TableId, Micros>,
     pending: BTreeMap<(TableId, TableId), RangeSet>,
     failures: BTreeMap<TableId, Vec<Failure>>,
     last_run: BTreeMap<TableId, LastRun>,
@@ -52,6 +53,7 @@ fn world(tables: &[(&str, &str, &str)]) -> World {
         catalog,
         artifacts: found.artifacts().map(|a| (a.name.clone(), Arc::new(a.clone()))).collect(),
         earliest: BTreeMap::from([(EVENTS_ID, at("2026-01-01T05:00:00Z"))]),
+        pinned_watermarks: BTreeMap::new(),
         pending: BTreeMap::new(),
         failures: BTreeMap::new(),
         last_run: BTreeMap::new(),
@@ -67,6 +69,7 @@ impl World {
             catalog: &self.catalog,
             artifacts: &self.artifacts,
             earliest: &self.earliest,
+            pinned_watermarks: &self.pinned_watermarks,
             pending: &self.pending,
             failures: &self.failures,
             last_run: &self.last_run,
@@ -520,6 +523,14 @@ fn published_windows_freeze_too_where_no_time_bounds_what_they_read() {
     w.keep_events(3 * 86_400);
     w.change("a", EVENTS_ID, RangeSet::all());
     assert_eq!((w.decide("a").frozen, w.runs("a")), (days(1, 6), days(6, 8)));
+}
+
+#[test]
+fn a_window_is_complete_at_the_versions_that_its_run_reads() {
+    let mut w = world(&[("a", FROM_EVENTS, DAILY)]);
+    assert_eq!(w.runs("a"), days(1, 3));
+    w.pinned_watermarks.insert(EVENTS_ID, at("2026-01-02T23:59:59.95Z"));
+    assert_eq!(w.runs("a"), days(1, 2));
 }
 
 #[test]

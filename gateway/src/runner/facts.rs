@@ -150,6 +150,12 @@ impl Follower {
         &self.earliest
     }
 
+    /// See [`derived::due::Facts::pinned_watermarks`].
+    #[must_use]
+    pub fn watermarks(&self) -> &BTreeMap<TableId, Micros> {
+        self.looks.watermarks()
+    }
+
     /// See [`derived::due::Facts::pending`].
     #[must_use]
     pub fn pending(&self) -> &BTreeMap<(TableId, TableId), RangeSet> {
@@ -191,7 +197,9 @@ impl Follower {
             self.forget();
         }
         let mut follow = if renewed { self.definitions.compiled.keys().cloned().collect() } else { self.moved(&before) };
-        if inputs || renewed {
+        // What a loader calls complete is so only at a version that is fixed afterwards.
+        let marks = before.watermarks == catalog.watermarks && before.ingesting == catalog.ingesting;
+        if inputs || renewed || !marks {
             follow.extend(self.look(as_of).await);
         }
         follow.extend(self.again.iter().filter(|name| !self.is_busy(name, busy)).cloned());
@@ -203,7 +211,6 @@ impl Follower {
             self.artifacts = compiled.map(|(name, c)| (name.clone(), c.artifact.clone())).collect();
         }
         let earliest = std::mem::replace(&mut self.earliest, self.looks.earliest());
-        let marks = before.watermarks == catalog.watermarks && before.ingesting == catalog.ingesting;
         let same = same_artifacts && marks && earliest == self.earliest;
         Tick { now, catalog, touched: same.then_some(follow), news }
     }

@@ -28,12 +28,15 @@ struct Looked {
     rows: Option<u64>,
     /// Monotonic.
     at: Duration,
+    /// What its loader had said by then: the watermark, and whether a bulk ingest is open.
+    told: (Option<Micros>, bool),
 }
 
 /// What was seen of all of them.
 #[derive(Default)]
 pub struct Looks {
     seen: HashMap<TableId, Looked>,
+    watermarks: BTreeMap<TableId, Micros>,
 }
 
 impl Looks {
@@ -55,6 +58,12 @@ impl Looks {
         self.seen.iter().filter_map(|(id, looked)| Some((*id, looked.earliest??))).collect()
     }
 
+    /// See [`derived::due::Facts::pinned_watermarks`].
+    #[must_use]
+    pub fn watermarks(&self) -> &BTreeMap<TableId, Micros> {
+        &self.watermarks
+    }
+
     /// How many rows a table has at most; known while somebody has yet to begin with it.
     #[must_use]
     pub fn rows(&self, table: TableId) -> Option<u64> {
@@ -73,9 +82,11 @@ impl Looks {
     /// `Unavailable` and the like.
     pub async fn look(&mut self, cluster: &Arc<Cluster>, catalog: &Catalog, table: &Arc<Table>, first: bool) -> Result<bool> {
         let at = cluster.clock().monotonic();
+        let watermark = derived::due::watermark(catalog, table, cluster.clock().now());
+        let told = (catalog.watermarks.get(&table.id).copied(), catalog.ingesting.contains(&table.id));
         let known = self.seen.get(&table.id);
         let is_raw = table.kind != TableKind::Derived;
-        if is_raw && first && known.is_some_and(|l| l.earliest.is_some() && at < l.at + FIRST_LOOK) {
+        if is_raw && first && known.is_some_and(|l| l.earliest.is_some() && l.told == told && at < l.at + FIRST_LOOK) {
             return Ok(false);
         }
         let pin = match is_raw {
@@ -98,7 +109,8 @@ impl Looks {
             earliest = Some(earliest::earliest(stored.map(Micros), scan).await?);
         }
         let is_same = known.is_some_and(|l| l.pin == pin && l.earliest == earliest);
-        self.seen.insert(table.id, Looked { pin, earliest, rows, at });
+        self.seen.insert(table.id, Looked { pin, earliest, rows, at, told });
+        self.watermarks.extend(is_raw.then_some((table.id, watermark)));
         Ok(!is_same)
     }
 
@@ -115,5 +127,6 @@ impl Looks {
     /// Forgets tables that are no more.
     pub fn forget(&mut self, catalog: &Catalog) {
         self.seen.retain(|id, _| catalog.table_by_id(*id).is_some());
+        self.watermarks.retain(|id, _| self.seen.contains_key(id));
     }
 }

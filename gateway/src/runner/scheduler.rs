@@ -190,6 +190,7 @@ impl Scheduler {
             catalog: &tick.catalog,
             artifacts: self.follower.artifacts(),
             earliest: self.follower.earliest(),
+            pinned_watermarks: self.follower.watermarks(),
             pending: self.follower.pending(),
             failures,
             last_run: &self.last_run,
