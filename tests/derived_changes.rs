@@ -355,6 +355,8 @@ fn runs_are_told_ordered_and_ended() {
     project.fresh();
     let runs = project.derived(&["runs", "app.daily"]).ok();
     assert!(runs.contains("backfill") && runs.contains("2026-01-01 … 2026-01-03") && runs.contains("late data"), "{runs}");
+    let chosen = |terms: &str| project.derived(&["runs", "--select", terms]).ok();
+    assert!(chosen("app.daily+").contains("app.totals") && !chosen("+app.daily").contains("app.totals"));
     assert!(project.derived(&["runs", "--json"]).ok().contains(r#""under_way": []"#));
 
     // A test that fails names the rows by their keys.
@@ -453,6 +455,8 @@ fn a_pull_request_is_built_beside_production_compared_and_followed() {
     assert!(!project.derived(&["env", "list"]).ok().contains("ci_"), "it cleans up");
     project.derived(&["apply", "--env", "dev"]).ok();
     project.fresh();
+    let chosen = project.derived(&["diff", "prod", "dev", "--select", "+app.daily"]);
+    assert!(chosen.out.contains("app.daily") && !chosen.out.contains("app.totals"), "{chosen:?}");
     let differs = project.derived(&["diff", "prod", "dev", "app.daily", "--values"]);
     assert!(differs.code == Some(2) && differs.out.contains("user_id = 'u1'") && differs.out.contains("\"events\":11"), "{differs:?}");
     assert!(project.sql("select sum(events) as n from app.daily").contains("300"));

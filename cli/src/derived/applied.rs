@@ -54,6 +54,11 @@ impl TablesArgs {
         Ok(names)
     }
 
+    /// As [`Self::names`], but none if none is named or chosen.
+    pub async fn chosen(&self, client: &Client) -> Result<Vec<String>> {
+        if self.select.is_some() { self.names(client).await } else { Ok(self.tables.clone()) }
+    }
+
     /// As [`Self::names`], for what nobody does to all tables unasked.
     pub async fn some(&self, client: &Client) -> Result<Vec<String>> {
         if self.tables.is_empty() && self.select.is_none() {

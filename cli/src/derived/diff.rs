@@ -1,5 +1,6 @@
 //! `diff`: what two environments show differently.
 
+use super::applied::TablesArgs;
 use crate::client::{Client, UrlArgs};
 use crate::exit::CHANGES;
 use crate::print::count;
@@ -19,8 +20,8 @@ pub struct DiffArgs {
     first: String,
     /// Another one.
     second: String,
-    /// Only this table: dataset.name, as in production.
-    table: Option<String>,
+    #[command(flatten)]
+    tables: TablesArgs,
     /// Show the values of some rows that differ, not only their keys.
     #[arg(long)]
     values: bool,
@@ -79,7 +80,11 @@ pub async fn diff(client: &Client, first: &str, second: &str, table: Option<&str
 
 /// Does it: 2 if something differs, 1 if something cannot be compared.
 pub async fn run(args: DiffArgs) -> Result<ExitCode> {
-    let found = diff(&Client::new(&args.url.url)?, &args.first, &args.second, args.table.as_deref(), args.values).await?;
+    let client = Client::new(&args.url.url)?;
+    let chosen = args.tables.chosen(&client).await?;
+    let only = chosen.first().filter(|_| chosen.len() == 1 && args.tables.select.is_none());
+    let mut found = diff(&client, &args.first, &args.second, only.map(String::as_str), args.values).await?;
+    found.retain(|d| chosen.is_empty() || chosen.contains(&d.table));
     if args.json {
         println!("{}", serde_json::to_string_pretty(&found)?);
     } else {

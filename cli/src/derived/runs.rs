@@ -1,5 +1,6 @@
 //! What runs did, and do.
 
+use super::applied::TablesArgs;
 use crate::client::{Client, UrlArgs};
 use crate::exit::CHANGES;
 use crate::print::{self, Grid, windows};
@@ -15,8 +16,8 @@ use std::time::Duration;
 pub enum RunsCommand {
     /// Show the runs under way, and the newest that have ended.
     Runs {
-        /// dataset.name
-        table: Option<String>,
+        #[command(flatten)]
+        tables: TablesArgs,
         /// Only those that ended so.
         #[arg(long, value_parser = ["published", "unchanged", "failed", "abandoned", "cancelled"])]
         status: Option<String>,
@@ -44,11 +45,10 @@ pub enum RunsCommand {
 /// Does it.
 pub async fn run(command: RunsCommand) -> Result<ExitCode> {
     match command {
-        RunsCommand::Runs { table, status, limit, json, url } => {
-            let mut query = vec![("limit", limit.to_string())];
-            query.extend(table.map(|t| ("table", t)));
+        RunsCommand::Runs { tables, status, limit, json, url } => {
+            let (client, mut query) = (Client::new(&url.url)?, vec![("limit", limit.to_string())]);
+            query.extend(tables.chosen(&client).await?.into_iter().map(|t| ("table", t)));
             query.extend(status.map(|s| ("status", s)));
-            let client = Client::new(&url.url)?;
             let found: Value = client.json(client.request(Method::GET, &["runs"]).query(&query)).await?;
             match json {
                 true => println!("{}", serde_json::to_string_pretty(&found)?),

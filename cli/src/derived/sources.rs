@@ -30,16 +30,19 @@ pub struct PullArgs {
     /// Only these tables: names, as `raw.*`.
     #[arg(long, value_name = "TERMS", value_parser = terms)]
     select: Option<String>,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     url: UrlArgs,
 }
 
 /// Does it.
 pub async fn run(command: SourcesCommand) -> Result<ExitCode> {
-    let SourcesCommand::Pull(PullArgs { dir, select, url }) = command;
+    let SourcesCommand::Pull(PullArgs { dir, select, json, url }) = command;
     let client = Client::new(&url.url)?;
     let declared = declared(&dir)?;
-    let mut written = 0;
+    let mut written = Vec::new();
     for name in raw_tables(&client, select.as_deref()).await?.into_iter().filter(|name| !declared.contains(name)) {
         // In a list, long specs are cut.
         let table: Value = client.get(&["tables", &name]).await?;
@@ -51,10 +54,17 @@ pub async fn run(command: SourcesCommand) -> Result<ExitCode> {
         }
         std::fs::create_dir_all(dir.join("sources")).with_context(|| format!("cannot make '{}'", dir.join("sources").display()))?;
         std::fs::write(&path, text).with_context(|| format!("cannot write '{}'", path.display()))?;
-        println!("{}", path.display());
-        written += 1;
+        if !json {
+            println!("{}", path.display());
+        }
+        written.push(path.display().to_string());
     }
-    Ok(if written > 0 { ExitCode::from(CHANGES) } else { ExitCode::SUCCESS })
+    if json {
+        println!("{:#}", serde_json::json!({ "written": written }));
+    } else if written.is_empty() {
+        println!("the project declares all of these tables");
+    }
+    Ok(if written.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(CHANGES) })
 }
 
 /// Tables whose files the project has. It may be one that only begins.

@@ -145,7 +145,7 @@ impl TableStatus {
 pub async fn run(command: StatusCommand) -> Result<ExitCode> {
     let StatusCommand::Status { tables, wait, json, url } = command;
     let client = Client::new(&url.url)?;
-    let tables = if tables.select.is_some() { tables.names(&client).await? } else { tables.tables };
+    let tables = tables.chosen(&client).await?;
     show_status(&client, &tables, wait, json).await
 }
 

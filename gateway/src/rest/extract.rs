@@ -55,6 +55,11 @@ impl Params {
         self.0.iter().rev().find(|(n, _)| n == name).map(|(_, v)| v.as_str())
     }
 
+    /// The values of a parameter that may be repeated.
+    pub fn all(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(move |(n, _)| n == name).map(|(_, v)| v.as_str())
+    }
+
     /// Whether a parameter is there and not `false`.
     pub fn flag(&self, name: &str) -> Result<bool> {
         match self.get(name) {

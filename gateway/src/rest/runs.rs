@@ -110,7 +110,7 @@ fn body<T: DeserializeOwned + Default>(body: &Bytes) -> Result<T> {
 
 /// List runs: those under way, and the newest that have ended.
 #[utoipa::path(get, path = "/v1/runs", tag = "derived",
-    params(("table" = Option<String>, Query, description = "only of this table"), ("status" = Option<String>, Query, description = "only these: `published`, `unchanged`, `failed`, `abandoned`, `cancelled`"),
+    params(("table" = Option<String>, Query, description = "only of this table; may be repeated"), ("status" = Option<String>, Query, description = "only these: `published`, `unchanged`, `failed`, `abandoned`, `cancelled`"),
         ("limit" = Option<usize>, Query, description = "runs at most; default 50")),
     responses((status = 200, body = Runs)))]
 pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::Json<Runs>, Refused> {
@@ -119,14 +119,14 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::J
     let limit: usize = params.get("limit").map_or(Ok(RUNS), str::parse).map_err(|e| Error::invalid(format!("limit: {e}")))?;
     let (mut wanted, mut values) = (Vec::new(), Vec::new());
     for (name, column) in [("table", "table_name"), ("status", "status")] {
-        if let Some(value) = params.get(name) {
-            values.push(ScalarValue::from(value));
-            wanted.push(format!("{column} = ${}", values.len()));
-        }
+        let before = values.len();
+        values.extend(params.all(name).map(ScalarValue::from));
+        let places: Vec<_> = (before..values.len()).map(|at| format!("${}", at + 1)).collect();
+        wanted.extend((!places.is_empty()).then(|| format!("{column} in ({})", places.join(", "))));
     }
-    if let Some(table) = params.get("table") {
-        api::get(&app.cluster, table)?;
-        under_way.retain(|u| u.table == table);
+    params.all("table").try_for_each(|table| api::get(&app.cluster, table).map(drop))?;
+    if params.get("table").is_some() {
+        under_way.retain(|u| params.all("table").any(|table| u.table == table));
     }
     if params.get("status").is_some() {
         under_way.clear();
