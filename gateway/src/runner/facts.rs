@@ -82,6 +82,7 @@ pub struct Tick {
 pub struct Follower {
     cluster: Arc<Cluster>,
     sql: Arc<Sql>,
+    sifts: bool,
     /// As of the last tick.
     catalog: Arc<Catalog>,
     definitions: Definitions,
@@ -100,12 +101,13 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// A follower that knows nothing yet.
+    /// A follower that knows nothing yet. Unless it `sifts`, changed rows count also where the SQL of their reader filters them out.
     #[must_use]
-    pub fn new(cluster: Arc<Cluster>, sql: Arc<Sql>) -> Self {
+    pub fn new(cluster: Arc<Cluster>, sql: Arc<Sql>, sifts: bool) -> Self {
         Self {
             cluster,
             sql,
+            sifts,
             catalog: Arc::default(),
             definitions: Definitions::default(),
             looks: Looks::default(),
@@ -382,7 +384,10 @@ impl Follower {
         let Follows { key: (reader, _), compiled, input, .. } = *follows;
         let reached = compiled.artifact.dirty(input, &changed.times);
         let is_computed = self.catalog.published(reader).is_some_and(|p| !p.windows.intersect(&reached).is_empty());
-        if is_computed && let Some(sieve) = compiled.sieve(&self.sql, &input.name).await {
+        if self.sifts
+            && is_computed
+            && let Some(sieve) = compiled.sieve(&self.sql, &input.name).await
+        {
             return sifted(&self.cluster, followed, Some(sieve), between).await;
         }
         Ok(changed)

@@ -85,7 +85,8 @@ impl Scheduler {
     /// A loop that has not begun.
     #[must_use]
     pub fn new(executor: Arc<Executor>, sql: Arc<Sql>, shared: Arc<Shared>, only: Option<String>) -> Self {
-        let follower = Follower::new(executor.cluster.clone(), sql);
+        // A process for one table would plan SQL only to sift, which delays each run by more than it spares some.
+        let follower = Follower::new(executor.cluster.clone(), sql, only.is_none());
         Self {
             executor,
             shared,
