@@ -13,7 +13,7 @@ const MEMTABLE_BYTES: usize = 64 << 20;
 const CACHE_BYTES: u64 = 256 << 20;
 /// Bytes of rows on their way to the tablet server.
 const WRITE_BUFFER_BYTES: usize = 64 << 20;
-/// Processes that compute runs: as many as are under way at once.
+/// Processes that compute runs: as many as are made at once.
 const WORKERS: usize = 8;
 /// Bytes of memory of each, unless a definition says otherwise.
 const RUN_MEMORY_BYTES: u64 = 2 << 30;

@@ -5,6 +5,7 @@
 //! decision is void; everything is staged before the publish; a publish that is refused leaves nothing behind.
 
 use super::claims::{Claim, Claims};
+use super::pace::{Turns, is_batched, until_beat};
 use super::place::Place;
 use super::work::{PinnedInput, Work};
 use crate::cluster::Cluster;
@@ -26,6 +27,8 @@ pub struct Executor {
     pub cluster: Arc<Cluster>,
     /// Where runs are made.
     pub place: Place,
+    /// When they are made.
+    pub turns: Turns,
     /// The claims of this gateway.
     pub claims: Arc<Claims>,
     /// The runner's name in run records.
@@ -104,7 +107,10 @@ impl Executor {
     async fn make_and_publish(&self, work: &Work, claim: &Claim, record: &mut RunRecord) -> Result<()> {
         // A worker's reads are not this gateway's, and its error does not say of which table they were.
         let suspect = |e: &Error| work.tables().for_each(|table| self.cluster.suspect(table, e));
-        let changed = self.place.make(work, claim.base, record).await.inspect_err(suspect)?;
+        let changed = self.turns.take(is_batched(work), self.place.make(work, claim.base, record)).await.inspect_err(suspect)?;
+        if let Some(wait) = until_beat(self.cluster.clock().monotonic(), self.claims.live().len()).filter(|_| is_batched(work)) {
+            tokio::time::sleep(wait).await;
+        }
         self.publish(work, claim, changed, record).await
     }
 

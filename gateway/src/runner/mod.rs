@@ -3,7 +3,7 @@
 //! Everything durable about a derived table is in the catalog and in the table itself; a runner can be stopped at any
 //! moment and another one, or several at once, go on. Parts, one way: `query`, `stored`, `records`, `failures`, `failing`,
 //! `work` → `row_tests`, `difference`, `merge`, `narrow`, `sieve` → `parts`, `base` → `unique`, `changes`, `claims`, `touched` → `appended` → `keys`, `leads` →
-//! `compute` (`rehearsal`: without a cluster), `stages` → `make` → `worker` → `place` → `execute`, `compiled`, `earliest` → `handover`, `looks` → `facts`, `alerts`,
+//! `compute` (`rehearsal`: without a cluster), `stages` → `make` → `worker` → `pace`, `place` → `execute`, `compiled`, `earliest` → `handover`, `looks` → `facts`, `alerts`,
 //! `backfill` → `status`, `cursors`, `schedules`, `size`, `turn`, `waited` → `shared` → `pinning` → `scheduler`, `outbox` → `notify`,
 //! `seeds`, `estimate` → `apply` → `preview` → [`Runner`] → `orders`, `alike` → `audit`, `diff`, `told`, `review` (on `fixtures`), `verify` → `guard`, `api`.
 
@@ -41,6 +41,7 @@ mod narrow;
 mod notify;
 mod orders;
 mod outbox;
+mod pace;
 mod parts;
 mod pinning;
 mod place;
@@ -82,6 +83,7 @@ use claims::Claims;
 use common::ids::TableId;
 use execute::Executor;
 use make::Maker;
+use pace::Turns;
 use place::Place;
 use scheduler::Scheduler;
 use shared::Shared;
@@ -128,7 +130,7 @@ impl Runner {
 
     fn start_at(place: Place, cluster: Arc<Cluster>, sql: Arc<Sql>, name: String, only: Option<String>) -> Arc<Self> {
         let (shared, claims) = (Shared::new(), Claims::new(cluster.clone()));
-        let executor = Arc::new(Executor { cluster: cluster.clone(), place, claims: claims.clone(), name });
+        let executor = Arc::new(Executor { cluster: cluster.clone(), place, turns: Turns::default(), claims: claims.clone(), name });
         let scheduler = Scheduler::new(executor, sql, shared.clone(), only);
         let tasks = vec![
             AbortOnDropHandle::new(tokio::spawn(scheduler.run())),

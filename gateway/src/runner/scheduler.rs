@@ -1,4 +1,4 @@
-//! The loop: look, decide, start what is due, at most [`AT_ONCE`] runs at a time, of them [`LARGE_AT_ONCE`] large ones, and one of
+//! The loop: look, decide, start what is due, as many runs at a time as `pace` says, of them [`LARGE_AT_ONCE`] large ones, and one of
 //! each table.
 
 use super::alerts::{self, Watch};
@@ -8,6 +8,7 @@ use super::execute::{Executor, Outcome};
 use super::facts::{Follower, Tick};
 use super::failures::{FailedRun, Held};
 use super::handover;
+use super::pace::{AT_ONCE, IN_BATCHES, is_batched};
 use super::pinning::Pinning;
 use super::promotion;
 use super::schedules::Schedules;
@@ -27,17 +28,12 @@ use derived::Artifact;
 use derived::due::{Decider, Facts, LastRun};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap};
-use std::num::NonZero;
-use std::sync::{Arc, LazyLock};
-use std::thread::available_parallelism;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Runs under way in one gateway: two for each processor, from 4 to 8. Most of a small one is waiting for commits, which those under way
-/// together share; but 8 of them on two processors cost a tenth more than 4.
-static AT_ONCE: LazyLock<usize> = LazyLock::new(|| (2 * available_parallelism().map_or(1, NonZero::get)).clamp(4, 8));
 /// With so many under way there is always one that ends, and with each the catalog moves: what comes within a moment is looked at together.
 const MANY: usize = 4;
 const TOGETHER: Duration = Duration::from_millis(8);
@@ -127,7 +123,7 @@ impl Scheduler {
                 () = self.shared.wake.notified() => true,
             };
             if self.tasks.len() >= MANY {
-                tokio::time::sleep(TOGETHER).await;
+                tokio::time::sleep(TOGETHER * (self.tasks.len() / MANY) as u32).await;
             }
             while let Some(done) = self.tasks.try_join_next() {
                 self.finished(done);
@@ -295,20 +291,21 @@ impl Scheduler {
 
     /// Starts runs of tables that have waited longest; the names of those tables.
     fn start(&mut self, tick: &Tick) -> Vec<String> {
-        let mut started = Vec::new();
-        if self.tasks.len() >= *AT_ONCE {
-            return started;
-        }
+        let (mut started, is_full) = (Vec::new(), self.tasks.len() >= *AT_ONCE);
         let now = self.executor.cluster.clock().monotonic();
-        let waiting = self.ready.iter().filter(|name| self.may_start(name));
+        let waiting = self.ready.iter().filter(|name| !(is_full && self.last.contains_key(*name)) && self.may_start(name));
         // Mostly one begins where hundreds wait, so they are not sorted.
         let mut waiting: BinaryHeap<_> = waiting.map(|name| Reverse((self.last.get(name).map(|run| run.ended_at), name.clone()))).collect();
-        while self.tasks.len() < *AT_ONCE
-            && let Some(Reverse((_, name))) = waiting.pop()
+        while self.tasks.len() < IN_BATCHES
+            && let Some(Reverse((ran, name))) = waiting.pop()
+            && (self.tasks.len() < *AT_ONCE || ran.is_none())
         {
             let Some(work) = self.work(tick, &name) else { continue };
             if self.resting.get(&work.table.id).is_some_and(|until| now < *until) {
                 continue;
+            }
+            if self.tasks.len() >= *AT_ONCE && !is_batched(&work) {
+                break;
             }
             self.spawn(tick, work);
             started.push(name);
