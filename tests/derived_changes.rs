@@ -345,6 +345,20 @@ fn a_test_of_rows_is_held_before_publish_and_by_audit() {
 }
 
 #[test]
+fn to_wait_for_a_table_is_to_wait_for_what_it_reads() {
+    let project = Project::served();
+    project.write("derived/daily.yaml", &format!("{DAILY}repair_interval: 3s\n"));
+    project.derived(&["apply"]).ok();
+    // The second one has to wait for the interval, however long the first took.
+    for (hour, events) in [(12, "301"), (13, "302")] {
+        let late = json!({ "user_id": "u2", "at": format!("2026-01-02T{hour}:00:00Z") });
+        project.cluster.http().ingest("raw.events", &late.to_string()).unwrap();
+        project.derived(&["status", "--wait", "app.totals"]).ok();
+        assert!(project.sql("select sum(events) as n from app.totals").contains(events));
+    }
+}
+
+#[test]
 fn runs_are_told_ordered_and_ended() {
     let project = Project::served();
     let told = project.derived(&["logs", "app.daily"]).ok();

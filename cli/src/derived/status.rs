@@ -175,6 +175,17 @@ pub async fn wait_fresh(client: &Client, tables: &[String]) -> Result<Option<Str
     }
 }
 
+/// Waits until nothing more becomes of what these tables read: until then they may be fresh only as its change has yet to reach them.
+async fn wait_for_ancestors(client: &Client, tables: &[String]) -> Result<()> {
+    // Refuses names that are none.
+    status(client, tables, None).await?;
+    let select = Some(tables.iter().map(|name| format!("+{name}")).collect::<Vec<_>>().join(","));
+    let mut ancestors = TablesArgs { tables: Vec::new(), select }.names(client).await?;
+    ancestors.retain(|name| !tables.contains(name));
+    while !ancestors.is_empty() && !status(client, &ancestors, Some(STATUS_WAIT)).await?.tables.iter().all(|t| t.settled) {}
+    Ok(())
+}
+
 /// Why nothing becomes of these tables by itself any more, if so.
 pub async fn failed_for_good(client: &Client, tables: &[String]) -> Result<Option<String>> {
     Ok(status(client, tables, Some(STATUS_WAIT)).await?.stuck().map(explain))
@@ -219,6 +230,9 @@ async fn status(client: &Client, tables: &[String], wait: Option<Duration>) -> R
 
 async fn show_status(client: &Client, tables: &[String], wait: bool, json: bool) -> Result<ExitCode> {
     let began = Instant::now();
+    if wait && !tables.is_empty() {
+        wait_for_ancestors(client, tables).await?;
+    }
     let failed = if wait { wait_fresh(client, tables).await? } else { None };
     if json {
         // Refuses names that are none.
