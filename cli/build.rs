@@ -1,4 +1,4 @@
-//! Embeds the example projects, so that `stele demo` works wherever the binary is.
+//! Embeds the example projects, so that `stele demo` works wherever the binary is, and has the binary linked for a quick start.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,18 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     code.push_str("];\n");
     fs::write(PathBuf::from(env::var("OUT_DIR")?).join("examples.rs"), code)?;
+    link_at_fixed_address();
     Ok(())
+}
+
+/// A binary that may be loaded anywhere has 300,000 addresses corrected whenever it starts, which was most of what a command, a worker or
+/// an updater took to begin. Who wants its address to be random all the same builds with `STELE_PIE=1`.
+fn link_at_fixed_address() {
+    println!("cargo:rerun-if-env-changed=STELE_PIE");
+    let is = |variable: &str, value: &str| env::var(variable).is_ok_and(|found| found == value);
+    if is("CARGO_CFG_TARGET_OS", "linux") && is("CARGO_CFG_TARGET_ENV", "gnu") && !is("STELE_PIE", "1") {
+        println!("cargo:rustc-link-arg-bins=-no-pie");
+    }
 }
 
 /// The YAML, SQL, macro and CSV files under `folder`; a folder that changes runs this build script again.
