@@ -42,13 +42,22 @@ impl Host {
     /// # Errors
     /// `Unavailable` if a version between the applied one and the last of `runs` is missing, else as the engine.
     pub async fn publish(&self, tablet: &Tablet, runs: &[(RunId, Seq)]) -> Result<()> {
-        if runs.iter().all(|(_, version)| *version <= tablet.visible()) {
+        if runs.iter().all(|(_, version)| *version <= tablet.durable()) {
             return Ok(());
         }
         no_gap(tablet.visible(), runs).map_err(|e| e.context(format!("tablet {}", tablet.id())))?;
         tablet.apply(runs).await.map_err(|e| self.refuse(tablet, e))?;
         self.registry.note(tablet.id());
         Ok(())
+    }
+
+    /// The same for a reader, who does not wait for the log.
+    ///
+    /// # Errors
+    /// As [`Self::publish`].
+    pub async fn show(&self, tablet: &Tablet, runs: &[(RunId, Seq)]) -> Result<()> {
+        no_gap(tablet.visible(), runs).map_err(|e| e.context(format!("tablet {}", tablet.id())))?;
+        tablet.show(runs).await.map_err(|e| self.refuse(tablet, e))
     }
 
     /// The answer to a client whose request failed so: a tablet that was fenced off is dropped at once

@@ -211,7 +211,7 @@ impl Registry {
     /// It is closed.
     pub fn closed(&self, tablet: &Tablet, now: Duration) {
         self.change(tablet.id(), |slot| {
-            slot.succeed(Phase::Closed { visible: tablet.visible(), floor: tablet.floor() });
+            slot.succeed(Phase::Closed { visible: tablet.durable(), floor: tablet.floor() });
             slot.retry_at = now + REPORT_CLOSED;
         });
     }
@@ -326,7 +326,7 @@ impl Slot {
         self.pin != desired.pin
             || self.asked != desired.split
             || self.has_to_flush(wanted)
-            || desired.runs.last().is_some_and(|(_, version)| *version > tablet.visible())
+            || desired.runs.last().is_some_and(|(_, version)| *version > tablet.durable())
             || desired.aborted.iter().any(|run| !self.dropped.contains(run))
             || wanted.table != tablet.table()
     }
@@ -345,7 +345,7 @@ impl Slot {
         };
         let (visible_seq, floor) = match (&self.phase, open) {
             (Phase::Closed { visible, floor }, _) => (*visible, *floor),
-            (_, Some(tablet)) => (tablet.visible(), tablet.floor()),
+            (_, Some(tablet)) => (tablet.durable(), tablet.floor()),
             _ => (Seq::ZERO, Seq::ZERO),
         };
         let bytes = open.map(Tablet::stats).map_or(0, |s| s.stored_bytes + s.memtable_bytes);

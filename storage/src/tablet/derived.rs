@@ -1,7 +1,7 @@
 //! A derived table's writes: staged by runs, applied at the versions that the publishing command gave.
 
 use super::inner::Inner;
-use super::queue::{Effect, Queue};
+use super::queue::{Effect, Queue, Version};
 use super::staging::Part;
 use super::validate::check_row;
 use crate::format::{LogBody, StoredRow};
@@ -9,12 +9,10 @@ use crate::log::{Durable, EncodedRecords};
 use crate::sync::lock;
 use common::ids::{RunId, Seq};
 use common::row::RowMutation;
+use common::schema::TableKind;
 use common::time::Micros;
 use common::{Error, Result};
 use std::sync::Arc;
-
-/// Runs published together, and their version.
-type Version = (Vec<RunId>, Seq);
 
 impl Inner {
     pub(super) async fn stage(self: &Arc<Self>, run: RunId, part: u32, rows: Vec<RowMutation>) -> Result<()> {
@@ -51,25 +49,54 @@ impl Inner {
     }
 
     pub(super) async fn apply(self: &Arc<Self>, runs: &[(RunId, Seq)]) -> Result<()> {
+        let highest = self.begin_apply(runs)?;
+        self.wait_until(|| self.durable() >= highest).await
+    }
+
+    pub(super) async fn show_published(self: &Arc<Self>, runs: &[(RunId, Seq)]) -> Result<()> {
+        let highest = self.begin_apply(runs)?;
+        self.wait_visible(highest).await
+    }
+
+    /// Hands the versions that are new to the log; the highest of all.
+    fn begin_apply(self: &Arc<Self>, runs: &[(RunId, Seq)]) -> Result<Seq> {
         self.check_open()?;
         self.check_kind(true)?;
-        let Some(highest) = runs.iter().map(|(_, version)| *version).max() else { return Ok(()) };
-        match self.submit_apply(runs)? {
-            Some((ticket, durable)) => self.settled(ticket, durable).await,
-            None => self.wait_visible(highest).await,
+        if let Some((ticket, durable)) = self.submit_apply(runs)? {
+            let this = self.clone();
+            // Who waits learns of a failure from the numbering.
+            tokio::spawn(async move { this.settle(ticket, durable).await });
         }
+        Ok(runs.iter().map(|(_, version)| *version).max().unwrap_or_default())
     }
 
     fn submit_apply(&self, runs: &[(RunId, Seq)]) -> Result<Option<(u64, Durable)>> {
         let mut numbering = self.begin_numbering()?;
-        let versions = due(&lock(&self.queue), Seq(numbering.next.0 - 1), runs)?;
+        let numbered = Seq(numbering.next.0 - 1);
+        let versions = due(&lock(&self.queue), numbered, runs)?;
         let Some((_, last)) = versions.last() else { return Ok(None) };
         numbering.next = last.next();
         let mut encoded = EncodedRecords::default();
         for (runs, version) in &versions {
             encoded.push(&self.record(*version, *version, LogBody::Apply { runs: runs.clone() }))?;
         }
+        self.show_early(&versions, numbered);
         Ok(Some(self.submit(&mut numbering, encoded, Effect::Apply { versions }, 0)))
+    }
+
+    /// Readers need not wait for the log: the rows are durable since they were staged, and the master repeats their versions until these
+    /// are [durable](Self::durable) too. Not while earlier versions, or repeated parts of these runs, have yet to take effect.
+    fn show_early(&self, versions: &[Version], after: Seq) {
+        let mut queue = lock(&self.queue);
+        let is_staging = versions.iter().flat_map(|(runs, _)| runs).any(|run| queue.is_staging(*run));
+        if self.visible() == after && !is_staging && self.check_serving().is_ok() {
+            self.show_versions(&mut queue, versions, self.shared.log.newest());
+        }
+    }
+
+    /// The newest seq that the next owner has without being told.
+    pub(super) fn durable(&self) -> Seq {
+        if self.table().kind == TableKind::Derived { lock(&self.queue).logged } else { self.visible() }
     }
 
     pub(super) async fn drop_staged(self: &Arc<Self>, run: RunId) -> Result<()> {
@@ -96,9 +123,14 @@ impl Inner {
     }
 
     pub(super) async fn wait_visible(&self, version: Seq) -> Result<()> {
+        self.wait_until(|| self.visible() >= version).await
+    }
+
+    /// Waits for what appends bring about when they take effect.
+    async fn wait_until(&self, holds: impl Fn() -> bool) -> Result<()> {
         let mut visible = self.visible.subscribe();
         loop {
-            if *visible.borrow_and_update() >= version {
+            if holds() {
                 return Ok(());
             }
             self.check_serving()?;

@@ -203,6 +203,13 @@ impl Tablet {
         self.inner.visible()
     }
 
+    /// The newest seq that outlasts a crash. It is [`Self::visible`], but for a derived table while the log is written: the runs of later
+    /// versions are staged again after a crash, and somebody must remember to apply them.
+    #[must_use]
+    pub fn durable(&self) -> Seq {
+        self.inner.durable()
+    }
+
     /// Every seq from here up to [`Self::visible`] can be read; below it only the [pins](Self::set_pins) that were kept.
     #[must_use]
     pub fn floor(&self) -> Seq {
@@ -287,6 +294,14 @@ impl Tablet {
     /// `FailedPrecondition` if a version is out of order, and as for [`Self::write`].
     pub async fn apply(&self, runs: &[(RunId, Seq)]) -> Result<()> {
         self.inner.apply(runs).await
+    }
+
+    /// As [`Self::apply`], but answered as soon as the versions can be read, which is mostly before they are [durable](Self::durable).
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn show(&self, runs: &[(RunId, Seq)]) -> Result<()> {
+        self.inner.show_published(runs).await
     }
 
     /// Forgets a run's staged rows: only once the run is recorded as aborted.

@@ -224,7 +224,7 @@ fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, repla
         ended: AtomicBool::new(false),
         numbering: Mutex::new(Numbering { next: visible.next(), highest, requests, broken: None }),
         appending: tokio::sync::Mutex::default(),
-        queue: Mutex::new(Queue::new(staged, staged_bytes)),
+        queue: Mutex::new(Queue::new(staged, staged_bytes, visible)),
         state: ArcSwap::from_pointee(state),
         changing: Mutex::default(),
         visible: Visible::new(visible),

@@ -8,6 +8,9 @@ use bytes::Bytes;
 use common::ids::{RunId, Seq};
 use std::collections::{HashMap, VecDeque, hash_map};
 
+/// Runs published together, and their version.
+pub(super) type Version = (Vec<RunId>, Seq);
+
 /// What a durable append does.
 #[derive(Debug)]
 pub(super) enum Effect {
@@ -18,7 +21,7 @@ pub(super) enum Effect {
         content: Part,
     },
     Apply {
-        versions: Vec<(Vec<RunId>, Seq)>,
+        versions: Vec<Version>,
     },
     Drop {
         run: RunId,
@@ -59,11 +62,13 @@ pub(super) struct Queue {
     pub(super) staged: Staged,
     /// Bytes of `staged` in the budget.
     pub(super) staged_bytes: usize,
+    /// Of a derived table: the newest version that log or manifest has. Later ones may be visible already.
+    pub(super) logged: Seq,
 }
 
 impl Queue {
-    pub(super) fn new(staged: Staged, staged_bytes: usize) -> Self {
-        Self { next_ticket: 0, pending: VecDeque::new(), by_key: None, ranges: 0, ingests: 0, staged, staged_bytes }
+    pub(super) fn new(staged: Staged, staged_bytes: usize, logged: Seq) -> Self {
+        Self { next_ticket: 0, pending: VecDeque::new(), by_key: None, ranges: 0, ingests: 0, staged, staged_bytes, logged }
     }
 
     /// Bytes of staged rows in the budget.
@@ -139,6 +144,11 @@ impl Queue {
     /// Whether this part of a run was staged before.
     pub(super) fn knows(&self, run: RunId, part: u32) -> bool {
         self.staged.is_applied(run) || self.staged.has_part(run, part) || self.is_applying(run)
+    }
+
+    /// Whether a part of this run, or its drop, is on its way.
+    pub(super) fn is_staging(&self, run: RunId) -> bool {
+        self.pending.iter().any(|p| matches!(p.effect, Effect::Stage { run: of, .. } | Effect::Drop { run: of } if of == run))
     }
 
     /// Whether an apply of this run is on its way.

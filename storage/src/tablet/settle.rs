@@ -2,7 +2,7 @@
 
 use super::inner::{Inner, Status};
 use super::numbering::Numbering;
-use super::queue::{Effect, Pending, Queue};
+use super::queue::{Effect, Pending, Queue, Version};
 use super::requests::{Answer, Told};
 use super::sst::Warmth;
 use super::staging::Taken;
@@ -157,7 +157,17 @@ impl Inner {
                 }
             }
             Effect::Drop { run } => self.bury(self.unstage(queue, &[run]).sstables.iter().map(|s| s.name)),
-            Effect::Apply { versions } => versions.iter().for_each(|(runs, version)| self.show_runs(queue, runs, *version, log_from)),
+            Effect::Apply { versions } => {
+                self.show_versions(queue, &versions, log_from);
+                queue.logged = versions.last().map_or(queue.logged, |(_, version)| *version);
+            }
+        }
+    }
+
+    /// Makes those of these versions visible that are not yet.
+    pub(super) fn show_versions(&self, queue: &mut Queue, versions: &[Version], log_from: u64) {
+        for (runs, version) in versions.iter().filter(|(_, version)| *version > self.visible()) {
+            self.show_runs(queue, runs, *version, log_from);
         }
     }
 

@@ -1,8 +1,10 @@
-use super::harness::{World, delete_row, set, values, write};
+use super::harness::{World, delete_row, object_log, set, values, write};
 use crate::Tablet;
 use common::ErrorKind;
 use common::ids::{RunId, Seq};
 use common::schema::TableKind;
+use common::store::{Faults, FaultyStore};
+use futures::FutureExt;
 
 async fn stage(tablet: &Tablet, run: u64, part: u32, key: &str, value: &str) {
     tablet.stage(RunId(run), part, vec![delete_row(key), set(key, value)]).await.unwrap();
@@ -136,5 +138,49 @@ async fn closing_waits_for_what_is_in_flight_also_if_it_only_stages() {
             engine.close_tablet(t.id()).await.unwrap();
         }
         let _ = staged.await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_version_is_read_before_the_log_has_it_and_called_durable_after() {
+    let mut world = World::of(TableKind::Derived);
+    world.tune = object_log;
+    let (_engine, t) = world.start().await;
+    stage(&t, 1, 0, "a", "1").await;
+    // Nothing else runs meanwhile, so the log is not written.
+    t.show(&[(RunId(1), Seq(1))]).now_or_never().expect("a reader waits").unwrap();
+    assert_eq!((t.visible(), t.durable()), (Seq(1), Seq::ZERO));
+    assert_eq!(values(&t, Seq(1)).await, ["a=1"]);
+    apply(&t, &[(1, 1)]).await.unwrap();
+    assert_eq!(t.durable(), Seq(1));
+}
+
+#[tokio::test]
+async fn a_version_that_the_log_never_got_is_the_same_when_it_is_applied_again() {
+    for flushed in [false, true] {
+        let mut world = World::of(TableKind::Derived);
+        let log = FaultyStore::new(world.store.clone(), Faults::default(), 1);
+        let store = std::mem::replace(&mut world.store, log.clone());
+        world.tune = object_log;
+        let (_engine, t) = world.start().await;
+        stage(&t, 1, 0, "a", "1").await;
+        log.set(Faults { before: 1.0, ..Faults::default() });
+        t.show(&[(RunId(1), Seq(1))]).await.unwrap();
+        while log.injected() == 0 {
+            tokio::task::yield_now().await;
+        }
+        if flushed {
+            // The log tries again only later.
+            log.enable(false);
+            t.flush().await.unwrap();
+            log.enable(true);
+        }
+        world.store = store;
+        let (_engine, t) = world.start().await;
+        assert_eq!(t.visible(), Seq(u64::from(flushed)));
+        stage(&t, 2, 0, "b", "2").await;
+        apply(&t, &[(1, 1), (2, 2)]).await.unwrap();
+        assert_eq!(values(&t, Seq(1)).await, ["a=1"]);
+        assert_eq!(values(&t, Seq(2)).await, ["a=1", "b=2"]);
     }
 }

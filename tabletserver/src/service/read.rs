@@ -62,7 +62,7 @@ pub(super) async fn version(host: &Host, tablet: &Tablet, at: Option<ReadAt>) ->
     }
     if tablet.table().kind == TableKind::Derived {
         let runs: Vec<_> = at.runs.iter().filter(|r| r.version <= at.seq).map(|r| (RunId(r.run), Seq(r.version))).collect();
-        host.publish(tablet, &runs).await?;
+        host.show(tablet, &runs).await?;
     }
     if wanted <= tablet.visible() {
         return Ok(wanted);

@@ -47,7 +47,7 @@ pub struct TabletReport {
     pub epoch: Epoch,
     /// What it does.
     pub state: TabletState,
-    /// The newest readable seq; a derived table's applied version.
+    /// The newest seq that is readable and durable; a derived table's applied version.
     pub visible_seq: Seq,
     /// The oldest readable seq.
     pub floor: Seq,
