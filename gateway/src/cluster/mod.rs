@@ -43,6 +43,7 @@ use hedge::Hedge;
 use master::MasterClient;
 pub use router::fit_one_request;
 pub use scan::TabletScan;
+pub use stage::WriteToken;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -334,8 +335,8 @@ impl Cluster {
     ///
     /// # Errors
     /// `Unavailable` if a tablet stays unreachable, and the tablets' own refusals.
-    pub async fn stage(&self, table: &Table, run: RunId, edits: bytes::Bytes) -> Result<()> {
-        stage::stage(self, table, run, edits).await
+    pub async fn stage(&self, table: &Table, token: WriteToken<'_>, edits: bytes::Bytes) -> Result<()> {
+        stage::stage(self, table, token, edits).await
     }
 
     /// Tells all tablets of a derived table that these runs were published, oldest first. The master sees to it as

@@ -17,14 +17,24 @@ pub(super) const PART_BYTES: usize = 24 << 20;
 /// Parts of a run that are on their way at a time.
 const PARTS_AT_ONCE: usize = 4;
 
-pub(super) async fn stage(cluster: &Cluster, table: &Table, run: RunId, mut rest: Bytes) -> Result<()> {
+/// Who stages rows. Tablet servers take them only for tables that its environment owns.
+#[derive(Clone, Copy, Debug)]
+pub struct WriteToken<'a> {
+    /// The run.
+    pub run: RunId,
+    /// That of the definition which it computes; `""` is production.
+    pub environment: &'a str,
+}
+
+pub(super) async fn stage(cluster: &Cluster, table: &Table, token: WriteToken<'_>, mut rest: Bytes) -> Result<()> {
     let view = cluster.view();
     let mut calls = FuturesUnordered::new();
     for part in 0.. {
         let Some(first) = RowEdit::unpack(&rest).next().transpose()? else { break };
         let tablet = view.tablet_at(table, first.key)?;
         let edits = rest.split_to(length_while(&rest, |before, edit| before < PART_BYTES && tablet.range.contains(edit.key))?);
-        calls.push(stage_at(cluster, table, tablet.id, StageRequest { target: None, run: run.0, part, edits }));
+        let request = StageRequest { target: None, run: token.run.0, part, edits, environment: token.environment.to_owned() };
+        calls.push(stage_at(cluster, table, tablet.id, request));
         if calls.len() >= PARTS_AT_ONCE {
             calls.try_next().await?;
         }

@@ -458,7 +458,7 @@ async fn each_tablet_is_sent_its_edits_in_numbered_parts() {
     for (key, sets) in [("a", &[][..]), ("b", &large), ("c", &[]), ("z", &[])] {
         RowEdit { sets, ..RowEdit::delete(key.as_bytes()) }.pack(&mut edits);
     }
-    setup.cluster.stage(&setup.table, 4.into(), edits.into()).await.unwrap();
+    setup.cluster.stage(&setup.table, super::WriteToken { run: 4.into(), environment: "" }, edits.into()).await.unwrap();
     let mut calls: Vec<_> =
         setup.fake.state.lock().unwrap().seen.iter().map(|(part, keys)| format!("{part} {}", keys.escape_ascii())).collect();
     calls.sort();

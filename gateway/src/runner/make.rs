@@ -14,14 +14,14 @@ use super::size::LARGE_AT_ONCE;
 use super::stages::Stages;
 use super::unique;
 use super::work::Work;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, WriteToken};
 use crate::rows::arrow::key_text;
 use crate::sql::{Sql, plan_briefly, plan_for_run};
 use common::catalog::RunRecord;
 use common::ids::Seq;
 use common::row::Row;
 use common::time::Micros;
-use common::{Error, Result};
+use common::{Error, Result, environment};
 use derived::document::Strategy;
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
@@ -120,7 +120,8 @@ async fn stage(base: &Base<'_>, work: &Work, found: Difference, partial: bool, r
     let mut edits = found.edits;
     // Hidden rows lie before all others.
     edits.splice(..0, records::edits(&work.table, changed, at)?);
-    base.cluster.stage(&work.table, run, edits.into()).await
+    let token = WriteToken { run, environment: environment::of(&work.artifact.name) };
+    base.cluster.stage(&work.table, token, edits.into()).await
 }
 
 fn appended_before(work: &Work, key: &[u8]) -> Error {

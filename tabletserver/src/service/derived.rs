@@ -1,15 +1,28 @@
 //! Staging and publishing runs of derived tables.
 
 use crate::host::Host;
-use common::Result;
 use common::ids::{RunId, Seq};
 use common::rpc::tablet::{ApplyRequest, Done, DropStagedRequest, StageRequest};
+use common::schema::Table;
+use common::{Error, Result, environment};
 
 /// Keeps rows of a run, all or none.
 pub async fn stage(host: &Host, request: StageRequest) -> Result<Done> {
     let tablet = host.tablet(request.target)?;
+    check_owner(&tablet.table(), &request.environment)?;
     tablet.stage_edits(RunId(request.run), request.part, request.edits).await.map_err(|e| host.refuse(&tablet, e))?;
     Ok(Done {})
+}
+
+/// Whatever a runner believes, a run of one environment changes no table of another.
+fn check_owner(table: &Table, writer: &str) -> Result<()> {
+    let (name, owner) = (&table.name, environment::of(&table.name));
+    match writer {
+        _ if writer == owner => Ok(()),
+        // It may have been promoted a moment ago, and this server is about to hear of it.
+        "" => Err(Error::not_mine(format!("table '{name}' is not production's, as far as this server knows"))),
+        _ => Err(Error::refused(format!("table '{name}' does not belong to environment '{writer}': its runs cannot write there"))),
+    }
 }
 
 /// Publishes staged runs.

@@ -14,7 +14,7 @@ async fn stage(client: &mut Client, table: &Table, run: u64, rows: Vec<RowMutati
         EditCell { family: *family, qualifier, value }.pack(&mut sets);
         RowEdit { sets: &sets, ..RowEdit::delete(&row.key) }.pack(&mut edits);
     }
-    client.stage(StageRequest { target: target(table), run, part: 0, edits: edits.into() }).await.unwrap();
+    client.stage(StageRequest { target: target(table), run, edits: edits.into(), ..StageRequest::default() }).await.unwrap();
 }
 
 fn at(version: u64, runs: &[(u64, u64)]) -> ReadAt {
@@ -60,5 +60,19 @@ async fn runs_are_applied_and_dropped_by_request_and_by_order() {
     assert_eq!(scan(&mut c, &t, &["k"], at(3, &[(13, 3)])).await.unwrap(), ["11", "12"], "what was dropped does not come back");
     let taken = world.order(|said| said.desired[0].aborted = vec![RunId(14)]);
     world.until_taken(taken).await;
+    server.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_table_takes_runs_of_the_environment_that_owns_it_and_of_no_other() {
+    let world = World::new().await;
+    let (serving, tried) = (table(7, "d.t", TableKind::Derived), table(8, "d__dev.t", TableKind::Derived));
+    let (server, mut c) = world.serve(&[&serving, &tried], 1).await;
+    let refused = Some(ErrorKind::FailedPrecondition);
+    let cases = [(&serving, "", None), (&serving, "dev", refused), (&tried, "dev", None), (&tried, "ci", refused)];
+    for (table, environment, refusal) in cases.into_iter().chain([(&tried, "", Some(ErrorKind::NotMine))]) {
+        let request = StageRequest { target: target(table), run: 1, environment: environment.into(), ..StageRequest::default() };
+        assert_eq!(c.stage(request).await.err().map(|e| common::Error::from(e).kind), refusal, "'{environment}' at {}", table.name);
+    }
     server.shutdown().await.unwrap();
 }

@@ -19,6 +19,9 @@ pub struct StageRequest {
     /// What the run writes and deletes: [packed](crate::edit::RowEdit::pack), in key order.
     #[prost(bytes = "bytes", tag = "4")]
     pub edits: Bytes,
+    /// The environment of the definition that the run computes; `""` is production. Only tables that it owns take the run's rows.
+    #[prost(string, tag = "5")]
+    pub environment: String,
 }
 
 /// Tells a tablet that runs were published, in version order.
