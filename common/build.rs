@@ -60,6 +60,7 @@ fn main() {
             Rpc("read", "Read", "tablet::ReadRequest", "tablet::ReadResponse", Server),
             Rpc("scan", "Scan", "tablet::ScanRequest", "tablet::ArrowChunk", Server),
             Rpc("changes", "Changes", "tablet::ChangesRequest", "tablet::ArrowChunk", Server),
+            Rpc("changed_times", "ChangedTimes", "tablet::ChangesRequest", "tablet::ChangedTimes", Neither),
             Rpc("stage", "Stage", "tablet::StageRequest", "tablet::Done", Neither),
             Rpc("apply", "Apply", "tablet::ApplyRequest", "tablet::Done", Neither),
             Rpc("drop_staged", "DropStaged", "tablet::DropStagedRequest", "tablet::Done", Neither),

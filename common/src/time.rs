@@ -8,6 +8,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// µs of a day.
 pub const DAY_MICROS: i64 = 86_400_000_000;
+/// µs of a minute.
+pub const MINUTE_MICROS: i64 = 60_000_000;
 
 /// Microseconds since the Unix epoch (UTC). Cell timestamps and event times are `Micros`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

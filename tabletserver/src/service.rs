@@ -11,8 +11,9 @@ use crate::host::Host;
 use crate::pool::ScanPool;
 use common::Result;
 use common::rpc::tablet::{
-    ApplyRequest, ArrowChunk, ChangesRequest, ConditionalRequest, ConditionalResponse, DeleteRangeRequest, DeleteRangeResponse, Done,
-    DropStagedRequest, ReadRequest, ReadResponse, ScanRequest, StageRequest, StatusRequest, StatusResponse, WriteRequest, WriteResponse,
+    ApplyRequest, ArrowChunk, ChangedTimes, ChangesRequest, ConditionalRequest, ConditionalResponse, DeleteRangeRequest,
+    DeleteRangeResponse, Done, DropStagedRequest, ReadRequest, ReadResponse, ScanRequest, StageRequest, StatusRequest, StatusResponse,
+    WriteRequest, WriteResponse,
 };
 use common::rpc::tablets_service::tablets_server::Tablets;
 use common::threads::Threads;
@@ -68,6 +69,10 @@ impl Tablets for TabletsService {
 
     async fn changes(&self, request: Request<ChangesRequest>) -> Answer<Self::ChangesStream> {
         Ok(Response::new(scan::changes(&self.host, &self.pool, request.into_inner()).await?))
+    }
+
+    async fn changed_times(&self, request: Request<ChangesRequest>) -> Answer<ChangedTimes> {
+        Ok(Response::new(read::changed_times(&self.host, request.into_inner()).await?))
     }
 
     async fn stage(&self, request: Request<StageRequest>) -> Answer<Done> {

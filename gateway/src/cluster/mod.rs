@@ -6,6 +6,7 @@
 
 mod author;
 mod call;
+mod changes;
 mod channels;
 mod conditional;
 mod damage;
@@ -35,7 +36,8 @@ use common::rpc::tablet::{Conditional, ConditionalResponse, StatusResponse};
 use common::schema::{Table, TableKind};
 use common::surroundings::Surroundings;
 use common::time::SharedClock;
-use common::version::VersionMap;
+use common::time::TimeRange;
+use common::version::{RangeSet, VersionMap};
 use common::{Error, Result};
 pub use damage::is_damage;
 use futures::stream::BoxStream;
@@ -328,7 +330,27 @@ impl Cluster {
         from: &VersionMap,
         to: &VersionMap,
     ) -> BoxStream<'static, Result<RecordBatch>> {
-        scan::changes(self.clone(), table.clone(), columns, from, to)
+        self.changes_at(table, columns, None, from, to)
+    }
+
+    /// As [`Self::changes`], without the rows whose key has an event time outside `times`.
+    pub fn changes_at(
+        self: &Arc<Self>,
+        table: &Arc<Table>,
+        columns: Vec<String>,
+        times: Option<TimeRange>,
+        from: &VersionMap,
+        to: &VersionMap,
+    ) -> BoxStream<'static, Result<RecordBatch>> {
+        changes::rows(self.clone(), table.clone(), (columns, times), from, to)
+    }
+
+    /// Event times among which are those in the keys of all these rows; `None`: some tablet cannot tell without reading them.
+    ///
+    /// # Errors
+    /// `Unavailable` and the like.
+    pub async fn changed_times(&self, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Option<RangeSet>> {
+        changes::times(self, table, from, to).await
     }
 
     /// Stages all edits of a run, [packed](common::edit::RowEdit::pack) in key order, at their tablets: durable, invisible.

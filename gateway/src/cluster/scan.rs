@@ -1,4 +1,4 @@
-//! Scans and change scans: Arrow from one tablet after the other.
+//! Scans: Arrow from one tablet after the other.
 
 use super::Cluster;
 use super::call::answered;
@@ -9,11 +9,11 @@ use arrow::ipc::reader::StreamDecoder;
 use arrow::record_batch::RecordBatch;
 use common::catalog::Tablet;
 use common::grouping::Grouping;
-use common::ids::{Seq, TabletId};
+use common::ids::TabletId;
 use common::key::KeyRange;
 use common::predicate::Predicate;
 use common::row::ReadSpec;
-use common::rpc::tablet::{ArrowChunk, ChangesRequest, ScanRequest};
+use common::rpc::tablet::{ArrowChunk, ScanRequest};
 use common::schema::{Table, TableKind};
 use common::version::VersionMap;
 use common::{Error, Result};
@@ -21,7 +21,7 @@ use futures::stream::{self, BoxStream, StreamExt, TryStreamExt, try_unfold};
 use std::sync::Arc;
 use tonic::Streaming;
 
-type Batches = BoxStream<'static, Result<RecordBatch>>;
+pub(super) type Batches = BoxStream<'static, Result<RecordBatch>>;
 
 /// What of a tablet is scanned.
 #[derive(Clone, Debug, Default)]
@@ -108,37 +108,6 @@ pub(super) fn scan_tablet(cluster: Arc<Cluster>, table: Arc<Table>, tablet: Tabl
     stream::once(start).try_flatten().boxed()
 }
 
-pub(super) fn changes(cluster: Arc<Cluster>, table: Arc<Table>, columns: Vec<String>, from: &VersionMap, to: &VersionMap) -> Batches {
-    let (from, to) = (from.clone(), to.clone());
-    let start = async move {
-        let tablets = cluster.view().tablets(&table)?.to_vec();
-        let each = move |t: Tablet| {
-            let (from, to) = (from.lowest(&t.range), to.lowest(&t.range));
-            if from >= to { stream::empty().boxed() } else { changes_of(cluster.clone(), table.clone(), t, columns.clone(), from, to) }
-        };
-        Ok::<_, Error>(stream::iter(tablets).flat_map(each))
-    };
-    stream::once(start).try_flatten().boxed()
-}
-
-/// The changes of one tablet in `(from, to]`.
-fn changes_of(cluster: Arc<Cluster>, table: Arc<Table>, tablet: Tablet, columns: Vec<String>, from: Seq, to: Seq) -> Batches {
-    let start = async move {
-        let Some(range) = table.key_schema().data_range().intersect(&tablet.range) else {
-            return Ok(stream::empty().boxed());
-        };
-        let to = version::read_at(&cluster, &table, Some(&VersionMap::whole(to)), &tablet.range).await?;
-        let request = ChangesRequest { target: None, from: from.0, to: Some(to), columns, range: Some(range.into()) };
-        let send = |mut client: super::call::Client, target| {
-            let request = ChangesRequest { target: Some(target), ..request.clone() };
-            async move { client.changes(request).await }
-        };
-        let chunks = cluster.call(table.id, tablet.id, send).await?;
-        Ok::<_, Error>(decoded(cluster, table, tablet.id, chunks))
-    };
-    stream::once(start).try_flatten().boxed()
-}
-
 /// What of an Arrow IPC stream has come in and is not decoded.
 struct Decoding {
     cluster: Arc<Cluster>,
@@ -149,7 +118,7 @@ struct Decoding {
     buffer: Buffer,
 }
 
-fn decoded(cluster: Arc<Cluster>, table: Arc<Table>, tablet: TabletId, chunks: Streaming<ArrowChunk>) -> Batches {
+pub(super) fn decoded(cluster: Arc<Cluster>, table: Arc<Table>, tablet: TabletId, chunks: Streaming<ArrowChunk>) -> Batches {
     let decoding = Decoding { cluster, table, tablet, chunks, decoder: StreamDecoder::new(), buffer: Buffer::from(Vec::<u8>::new()) };
     try_unfold(decoding, |mut d| async { Ok(d.next().await?.map(|batch| (batch, d))) }).boxed()
 }

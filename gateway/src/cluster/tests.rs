@@ -220,6 +220,10 @@ impl Tablets for Fake {
         Err(Status::unimplemented("scan"))
     }
 
+    async fn changed_times(&self, _: Request<ChangesRequest>) -> Answer<common::rpc::tablet::ChangedTimes> {
+        Err(Status::unimplemented("no changes"))
+    }
+
     async fn changes(&self, _: Request<ChangesRequest>) -> Answer<Self::ChangesStream> {
         Err(Status::unimplemented("changes"))
     }

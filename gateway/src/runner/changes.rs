@@ -1,5 +1,6 @@
 //! Which event times of an input changed between two of its versions.
 
+use super::doubt::Doubt;
 use super::query::columns_read;
 use super::sieve::Sieve;
 use crate::cluster::Cluster;
@@ -8,7 +9,7 @@ use common::catalog::Catalog;
 use common::ids::TableId;
 use common::rpc::tablet::{IMAGE_COLUMN, OLD_IMAGE};
 use common::schema::Table;
-use common::time::{DAY_MICROS, Micros};
+use common::time::{DAY_MICROS, MINUTE_MICROS, Micros};
 use common::value::{Value, ValueType};
 use common::version::{RangeSet, VersionMap};
 use common::{ErrorKind, Result};
@@ -24,7 +25,7 @@ use std::sync::Arc;
 
 /// µs: changes of one minute count as one range, from its first to its last. Keeps sets small, and crosses no window of
 /// whole minutes.
-const GRAIN: i64 = 60_000_000;
+const GRAIN: i64 = MINUTE_MICROS;
 
 /// The columns of each input whose changes count, by input name: those that the query reads, and the event time.
 ///
@@ -50,8 +51,16 @@ pub struct Followed<'a> {
     pub columns: &'a [String],
 }
 
+impl Followed<'_> {
+    /// Whether the times that its reader goes by are those in the row keys, of which tablets keep notes.
+    fn has_time_in_key(&self) -> bool {
+        let time = self.input.time.as_ref().map(|time| &time.column);
+        time.is_some_and(|time| self.table.time_column.as_ref() == Some(time) && self.table.key_part(time).is_some())
+    }
+}
+
 /// What changed of an input.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changed {
     /// The event times, old and new, that a reader must take for changed: everything, if it reads the input without time
     /// bound, a changed row is without a time, or the changes are lost.
@@ -67,6 +76,14 @@ impl Changed {
     #[must_use]
     pub fn unknown() -> Self {
         Self { times: RangeSet::all(), earliest: Some(Micros::MIN), written: Vec::new() }
+    }
+
+    /// With rows of an input at these times, which nobody has looked at.
+    #[must_use]
+    pub fn and(self, input: &Input, times: &RangeSet) -> Self {
+        let Some(&(first, _)) = times.ranges().first() else { return self };
+        let times = if input.reach.is_bounded() { self.times.union(times) } else { RangeSet::all() };
+        Self { times, earliest: Some(self.earliest.map_or(first, |known| known.min(first))), ..self }
     }
 
     /// How many of the written rows of an input came for some of these windows of its reader.
@@ -86,10 +103,10 @@ impl Changed {
 /// # Errors
 /// `Unavailable` and the like.
 pub async fn changed(cluster: &Arc<Cluster>, followed: &Followed<'_>, from: &VersionMap, to: &VersionMap) -> Result<Changed> {
-    sifted(cluster, followed, None, (from, to)).await
+    sifted(cluster, followed, None, None, (from, to)).await
 }
 
-/// The same of the rows that pass a sieve.
+/// The same of the rows that pass a sieve, as far as it takes to clear up a doubt.
 ///
 /// # Errors
 /// As [`changed`].
@@ -97,12 +114,16 @@ pub async fn sifted(
     cluster: &Arc<Cluster>,
     followed: &Followed<'_>,
     sieve: Option<&Sieve>,
+    doubt: Option<&Doubt>,
     (from, to): (&VersionMap, &VersionMap),
 ) -> Result<Changed> {
-    let mut batches = cluster.changes(followed.table, followed.columns.to_vec(), from, to);
+    let mut batches = cluster.changes_at(followed.table, followed.columns.to_vec(), doubt.and_then(Doubt::span), from, to);
     let mut times = Times::default();
     // Once nothing is known of some rows, nothing more can be learnt.
     while !times.unknown {
+        if let Some(doubt) = doubt.filter(|doubt| doubt.ends_after(times.rows)) {
+            return Ok(times.changed(followed.input).and(followed.input, &doubt.times));
+        }
         match batches.try_next().await {
             Ok(Some(batch)) => times.add(followed.input, &sieve.into_iter().fold(batch, |batch, sieve| sieve.sift(batch)))?,
             Ok(None) => break,
@@ -132,7 +153,10 @@ pub fn computed_since(catalog: &Catalog, table: TableId, from: &VersionMap, to: 
 
 /// What changed, asked once for all readers that ask the same.
 #[derive(Default)]
-pub struct SharedScans(Vec<(Asked, Changed)>);
+pub struct SharedScans {
+    rows: Vec<(Asked, Changed)>,
+    times: Vec<((TableId, VersionMap, VersionMap), Option<RangeSet>)>,
+}
 
 #[derive(PartialEq)]
 struct Asked {
@@ -142,10 +166,33 @@ struct Asked {
     columns: Vec<String>,
     time: Option<(String, bool)>,
     is_bounded: bool,
+    doubt: Option<Doubt>,
 }
 
 impl SharedScans {
-    /// As [`changed`].
+    /// Event times among which are those of all changes; `None`: it takes a look at the rows to tell.
+    ///
+    /// # Errors
+    /// `Unavailable` and the like.
+    pub async fn times(
+        &mut self,
+        cluster: &Cluster,
+        followed: &Followed<'_>,
+        (from, to): (&VersionMap, &VersionMap),
+    ) -> Result<Option<RangeSet>> {
+        if !followed.has_time_in_key() {
+            return Ok(None);
+        }
+        let asked = (followed.table.id, from.clone(), to.clone());
+        if let Some((_, found)) = self.times.iter().find(|(known, _)| *known == asked) {
+            return Ok(found.clone());
+        }
+        let found = cluster.changed_times(followed.table, from, to).await?;
+        self.times.push((asked, found.clone()));
+        Ok(found)
+    }
+
+    /// As [`sifted`], without a sieve.
     ///
     /// # Errors
     /// `Unavailable` and the like.
@@ -153,8 +200,8 @@ impl SharedScans {
         &mut self,
         cluster: &Arc<Cluster>,
         followed: &Followed<'_>,
-        from: &VersionMap,
-        to: &VersionMap,
+        doubt: Option<&Doubt>,
+        (from, to): (&VersionMap, &VersionMap),
     ) -> Result<Changed> {
         let asked = Asked {
             table: followed.table.id,
@@ -163,12 +210,13 @@ impl SharedScans {
             columns: followed.columns.to_vec(),
             time: followed.input.time.as_ref().map(|t| (t.column.clone(), t.date)),
             is_bounded: followed.input.reach.is_bounded(),
+            doubt: doubt.cloned(),
         };
-        if let Some((_, found)) = self.0.iter().find(|(known, _)| *known == asked) {
+        if let Some((_, found)) = self.rows.iter().find(|(known, _)| *known == asked) {
             return Ok(found.clone());
         }
-        let found = changed(cluster, followed, from, to).await?;
-        self.0.push((asked, found.clone()));
+        let found = sifted(cluster, followed, None, doubt, (from, to)).await?;
+        self.rows.push((asked, found.clone()));
         Ok(found)
     }
 }
@@ -188,6 +236,8 @@ pub fn times_of(input: &Input, batches: &[RecordBatch]) -> Result<Changed> {
 struct Times {
     /// Some changed row may lie anywhere.
     unknown: bool,
+    /// Images that were seen.
+    rows: usize,
     /// By [`GRAIN`]: the first, the last, and how many are of new images.
     grains: BTreeMap<i64, (i64, i64, u64)>,
 }
@@ -197,6 +247,7 @@ impl Times {
         if batch.num_rows() == 0 {
             return Ok(());
         }
+        self.rows += batch.num_rows();
         let Some(time) = &input.time else {
             self.unknown = true;
             return Ok(());

@@ -6,6 +6,7 @@
 
 use super::changes::{Changed, Followed, SharedScans, computed_since, sifted};
 use super::compiled::{Compiled, Definitions};
+use super::doubt::Doubt;
 use super::leads::Leads;
 use super::looks::Looks;
 use crate::cluster::Cluster;
@@ -352,17 +353,14 @@ impl Follower {
         }
         if input.on_change == OnChange::Exact {
             let followed = Followed { table, input, columns: compiled.columns(&input.name) };
+            let between = (&scanned.scan.to, &to);
             let (changed, leading) = match Leads::are_wanted(&compiled.artifact, input) {
-                true => leads.changed(&self.cluster, &compiled.artifact, &followed, (&scanned.scan.to, &to)).await?,
-                false => match self.changed_ahead(follows, &scanned.scan.to, &to) {
-                    Some(changed) => (changed, false),
-                    None => (scans.changed(&self.cluster, &followed, &scanned.scan.to, &to).await?, false),
-                },
+                true => leads.changed(&self.cluster, &compiled.artifact, &followed, between).await?,
+                false => (self.changed(follows, &followed, &scanned.scan.windows, between, scans).await?, false),
             };
             self.looks.lower_earliest(table.id, changed.earliest);
             scanned.leads = leading;
             if !leading {
-                let changed = self.sift(follows, &followed, changed, (&scanned.scan.to, &to)).await?;
                 scanned.scan.late_rows += closed.map_or(0, |closed| changed.rows_for(&compiled.artifact, input, closed));
                 scanned.new = due::pending(&compiled.artifact, input, &changed.times, read_until, &cursor.dirty);
                 scanned.scan.windows = scanned.scan.windows.union(&scanned.new);
@@ -372,23 +370,49 @@ impl Follower {
         Ok(scanned)
     }
 
-    /// The same changes without the rows that its SQL filters out, where that may spare a table a run. Readers share their first look
-    /// at changes, and most of these reach only windows that are due anyway.
-    async fn sift(
+    /// What changed of an input, as exactly as it matters to a reader of which the `pending` windows are due already.
+    async fn changed(
         &self,
         follows: &Follows<'_>,
         followed: &Followed<'_>,
-        changed: Changed,
+        pending: &RangeSet,
         between: (&VersionMap, &VersionMap),
+        scans: &mut SharedScans,
+    ) -> Result<Changed> {
+        let Follows { key: (reader, _), compiled, input, closed, .. } = *follows;
+        if let Some(changed) = self.changed_ahead(follows, between.0, between.1) {
+            return Ok(changed);
+        }
+        let Some(told) = scans.times(&self.cluster, followed, between).await? else {
+            return self.sifted(follows, followed, None, between, scans).await;
+        };
+        let computed = self.catalog.published(reader).map(|p| p.windows.subtract(pending)).unwrap_or_default();
+        let Some(doubt) = Doubt::of(&compiled.artifact, input, &told, &computed, closed.unwrap_or(&RangeSet::empty())) else {
+            return Ok(Changed::default().and(input, &told));
+        };
+        Ok(self.sifted(follows, followed, Some(&doubt), between, scans).await?.and(input, &told.subtract(&doubt.times)))
+    }
+
+    /// The changes without the rows that its SQL filters out, where that may spare a table a run. Readers share their first look
+    /// at changes, and most of these reach only windows that are due anyway.
+    async fn sifted(
+        &self,
+        follows: &Follows<'_>,
+        followed: &Followed<'_>,
+        doubt: Option<&Doubt>,
+        between: (&VersionMap, &VersionMap),
+        scans: &mut SharedScans,
     ) -> Result<Changed> {
         let Follows { key: (reader, _), compiled, input, .. } = *follows;
+        let changed = scans.changed(&self.cluster, followed, doubt, between).await?;
         let reached = compiled.artifact.dirty(input, &changed.times);
         let is_computed = self.catalog.published(reader).is_some_and(|p| !p.windows.intersect(&reached).is_empty());
         if self.sifts
             && is_computed
             && let Some(sieve) = compiled.sieve(&self.sql, &input.name).await
         {
-            return sifted(&self.cluster, followed, Some(sieve), between).await;
+            // Where the reader begins does not depend on its conditions.
+            return Ok(Changed { earliest: changed.earliest, ..sifted(&self.cluster, followed, Some(sieve), doubt, between).await? });
         }
         Ok(changed)
     }

@@ -4,14 +4,16 @@
 mod cursor;
 mod entry;
 mod key;
+mod times;
 mod versions;
 
 pub(crate) use cursor::{Flushed, MemtableCursor};
 pub(crate) use entry::{Batch, Entry};
+pub(crate) use times::WrittenTimes;
 pub(crate) use versions::{Newest, Versions};
 
 use crate::range_delete::RangeDelete;
-use crate::sync::{read, write};
+use crate::sync::{lock, read, write};
 use bytes::Bytes;
 use common::ids::Seq;
 use key::{Key, Keyed, Probe};
@@ -19,7 +21,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 type Rows = BTreeMap<Key, Versions>;
 
@@ -32,6 +34,8 @@ pub(crate) struct Memtable {
     range_deletes: RwLock<Vec<RangeDelete>>,
     /// How many these are: most have none.
     ranges: AtomicUsize,
+    /// Held while a batch is noted, or the minutes are looked through.
+    times: Mutex<WrittenTimes>,
     bytes: AtomicUsize,
     count: AtomicUsize,
     first: AtomicU64,
@@ -45,6 +49,7 @@ impl Memtable {
             rows: RwLock::default(),
             range_deletes: RwLock::default(),
             ranges: AtomicUsize::new(0),
+            times: Mutex::default(),
             bytes: AtomicUsize::new(0),
             count: AtomicUsize::new(0),
             first: AtomicU64::new(u64::MAX),
@@ -87,6 +92,11 @@ impl Memtable {
         self.last.fetch_max(last.0, Ordering::Relaxed);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         self.log_from.fetch_min(log_from, Ordering::Relaxed);
+    }
+
+    /// As far as its tablet has noted them, before it made the rows visible.
+    pub(crate) fn times(&self) -> MutexGuard<'_, WrittenTimes> {
+        lock(&self.times)
     }
 
     pub(crate) fn has_range_deletes(&self) -> bool {

@@ -14,7 +14,7 @@ use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::row::RowChange;
-use common::time::Micros;
+use common::time::{Micros, TimeRange};
 use futures::StreamExt;
 use futures::stream::{BoxStream, try_unfold};
 use std::collections::VecDeque;
@@ -40,6 +40,14 @@ pub(crate) struct KeyTimes<R> {
     pub(crate) of: TimeOfKey,
     /// Lowest and highest event time of an SSTable, if each of its rows has one.
     pub(crate) within: fn(&R) -> Option<(Micros, Micros)>,
+    /// Rows with other times are left out.
+    pub(crate) wanted: Option<TimeRange>,
+}
+
+impl<R> KeyTimes<R> {
+    fn is_wanted(&self, key: &[u8]) -> bool {
+        self.wanted.is_none_or(|wanted| (self.of)(key).is_none_or(|at| wanted.contains(at)))
+    }
 }
 
 struct State<R, G> {
@@ -114,7 +122,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
             if let Some(images) = &mut self.images
                 && let Some(row) = images.next().await?
             {
-                if row.touched(from, to) {
+                if row.touched(from, to) && self.times.is_wanted(&row.key) {
                     return Ok(Some(row));
                 }
                 continue;
@@ -152,7 +160,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
         let Some(touched) = &mut self.touched else { return Ok(keys) };
         while keys.len() < BATCH_ROWS {
             let Some(row) = touched.next().await? else { break };
-            if row.touched(self.between.0, self.between.1) {
+            if row.touched(self.between.0, self.between.1) && self.times.is_wanted(&row.key) {
                 keys.push(KeyRange::single(&row.key));
             }
         }

@@ -2,6 +2,7 @@
 
 mod appended;
 mod backlog;
+mod changed_times;
 mod close;
 mod commit;
 mod compact;
@@ -49,7 +50,8 @@ use common::ids::{Epoch, RunId, Seq, TabletId};
 use common::key::KeyRange;
 use common::row::{Committed, ReadSpec, Row, RowChange, RowMutation};
 use common::schema::Table;
-use common::time::Micros;
+use common::time::{Micros, TimeRange};
+use common::version::RangeSet;
 use futures::stream::BoxStream;
 use std::sync::Arc;
 use std::time::Duration;
@@ -264,7 +266,25 @@ impl Tablet {
     /// # Errors
     /// `ChangesLost` if `from` is below the floor and no point that is kept; else as for [`Self::read`].
     pub fn changes(&self, from: Seq, to: Seq, range: KeyRange) -> Result<ChangeBatches> {
-        self.inner.changes(from, to, &range)
+        self.changes_at(from, to, range, None)
+    }
+
+    /// As [`Self::changes`], without the rows whose key has an event time outside `times`.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn changes_at(&self, from: Seq, to: Seq, range: KeyRange, times: Option<TimeRange>) -> Result<ChangeBatches> {
+        self.inner.changes(from, to, &range, times)
+    }
+
+    /// Event times among which are those of all [changes](Self::changes) in `(from, to]`, hidden rows aside. Nothing is read for it: they
+    /// are whole minutes, or slices, at worst. `None`: that cannot be told, as keys have no time, a range of rows was deleted, nobody had
+    /// a [pin](Self::set_pin) when they were written, or the changes are lost.
+    ///
+    /// # Errors
+    /// As for [`Self::read`].
+    pub fn changed_times(&self, from: Seq, to: Seq) -> Result<Option<RangeSet>> {
+        self.inner.changed_times(from, to)
     }
 
     /// Keeps rows of a run, durable and invisible, until it is applied or dropped. A part staged twice counts once; all changes of

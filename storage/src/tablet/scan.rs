@@ -16,6 +16,7 @@ use common::grouping::Grouping;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::row::ReadSpec;
+use common::time::TimeRange;
 use common::{Error, Result};
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
@@ -45,7 +46,7 @@ impl Inner {
         }
     }
 
-    pub(super) fn changes(&self, from: Seq, to: Seq, range: &KeyRange) -> Result<ChangeBatches> {
+    pub(super) fn changes(&self, from: Seq, to: Seq, range: &KeyRange, wanted: Option<TimeRange>) -> Result<ChangeBatches> {
         let (to, guard, state) = self.snapshot(to)?;
         if from >= to {
             return Ok(stream::empty().boxed());
@@ -57,14 +58,18 @@ impl Inner {
         }
         let view = View::whole(self.rules(), self.shared.config.clock.now());
         let ranges = normalize(std::slice::from_ref(range), &self.range);
-        let times = EventTimes::of(&self.table(), &ranges, None);
-        Ok(changes(state.sources_of(times.as_ref()), (from, to), ranges, (self.key_times(), view), guard))
+        let times = EventTimes::of(&self.table(), &ranges, wanted);
+        Ok(changes(state.sources_of(times.as_ref()), (from, to), ranges, (self.key_times(wanted), view), guard))
     }
 
-    fn key_times(&self) -> KeyTimes<SstHandle> {
+    fn key_times(&self, wanted: Option<TimeRange>) -> KeyTimes<SstHandle> {
         let slicer = self.slicer();
         let by_key = slicer.is_by_key();
-        KeyTimes { of: Box::new(move |key| if by_key { slicer.event_time(key) } else { None }), within: |sst| sst.0.entry.event_times }
+        KeyTimes {
+            of: Box::new(move |key| if by_key { slicer.event_time(key) } else { None }),
+            within: |sst| sst.0.entry.event_times,
+            wanted,
+        }
     }
 
     /// [`Self::state_at`], held readable for other reads too.

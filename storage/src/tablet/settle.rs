@@ -136,14 +136,15 @@ impl Inner {
                 let (last, bytes) = (batch.last().unwrap_or_default(), batch.bytes);
                 // What was reserved goes over to the memtable.
                 self.shared.memory.take(bytes.saturating_sub(reserved));
-                self.state().active.insert(batch, log_from);
+                self.insert(batch, log_from);
                 self.shared.memory.release(reserved.saturating_sub(bytes));
                 self.visible.set(last);
             }
             Effect::DeleteRange(delete) => {
                 // What was reserved is what the memtable counts.
-                let seq = delete.seq;
-                self.state().active.insert_range_delete(delete, log_from);
+                let (seq, active) = (delete.seq, self.state().active.clone());
+                active.times().add_untold((seq, seq));
+                active.insert_range_delete(delete, log_from);
                 self.visible.set(seq);
             }
             Effect::Ingest { seq, files } => self.show(seq, files, &Warmth::new(), log_from),
@@ -175,7 +176,11 @@ impl Inner {
     fn show_runs(&self, queue: &mut Queue, runs: &[RunId], version: Seq, log_from: u64) {
         let taken = self.unstage(queue, runs);
         let log_from = taken.log_from.min(log_from);
-        self.insert(Batch::at(version, &taken.rows), log_from);
+        let batch = Batch::at(version, &taken.rows);
+        if !batch.entries.is_empty() {
+            self.shared.memory.take(batch.bytes);
+            self.insert(batch, log_from);
+        }
         queue.staged.remember(runs, version);
         if taken.sstables.is_empty() {
             self.visible.set(version);
@@ -193,10 +198,9 @@ impl Inner {
 
     /// Inserts into the active memtable. Under the queue's lock, so that it is not frozen meanwhile.
     fn insert(&self, batch: Batch, log_from: u64) {
-        if !batch.entries.is_empty() {
-            self.shared.memory.take(batch.bytes);
-            self.state().active.insert(batch, log_from);
-        }
+        let state = self.state();
+        self.note_times(&state.active, &batch);
+        state.active.insert(batch, log_from);
     }
 
     fn give_back(&self, pending: &Pending) {

@@ -46,6 +46,12 @@ impl Snapshots {
         inner.tail = tail.map(|seq| (seq, since(seq)));
     }
 
+    /// Whether some change reader has a cursor here.
+    pub(crate) fn is_followed(&self) -> bool {
+        let inner = lock(&self.inner);
+        inner.tail.is_some() || !inner.pins.is_empty()
+    }
+
     /// Holds the newest state at each of these. One that was there keeps its time: only who advances is waited for.
     pub(crate) fn set_pins(&self, now: Duration, pins: &[Seq]) {
         let inner = &mut lock(&self.inner);

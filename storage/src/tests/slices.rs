@@ -9,6 +9,8 @@ use common::row::{Mutation, ReadSpec, RowMutation};
 use common::schema::{GcRule, Table, TableKind, TableSpec};
 use common::time::{Clock, Micros, TimeRange};
 use common::value::Value;
+use common::version::RangeSet;
+use futures::TryStreamExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -145,4 +147,31 @@ async fn an_expired_sstable_is_dropped_whole_once_nobody_needs_its_deletes() {
     t.inner_for_tests().compact_as_chosen_for_tests().await.unwrap();
     assert_eq!(t.stats().sstables, 0);
     assert!(values(&t, Seq::MAX).await.is_empty());
+}
+
+#[tokio::test]
+async fn changed_times_hold_all_changes_and_no_other_slice_wherever_the_rows_lie() {
+    let (_world, _engine, t) = world(None).await;
+    let day = |n: i64| midnight(TODAY - n).after(HOUR);
+    let times = |days: &[i64]| Some(days.iter().map(|n| (day(*n), Micros(day(*n).0 + 1))).collect::<RangeSet>());
+    write_events(&t, [day(9)].into_iter()).await;
+    assert_eq!(t.changed_times(Seq::ZERO, Seq::MAX).unwrap(), None, "nobody followed");
+    t.set_pin(Some(t.visible()));
+    write_events(&t, [day(8), day(7)].into_iter()).await;
+    let from = t.visible();
+    write_events(&t, [day(5)].into_iter()).await;
+    write(&t, RowMutation { key: key(3, day(8)), mutations: vec![Mutation::DeleteRow] }).await;
+    let to = t.visible();
+    write_events(&t, [day(4)].into_iter()).await;
+    for place in ["memtable", "flushed", "compacted"] {
+        assert_eq!(t.changed_times(from, to).unwrap(), times(&[8, 5]), "{place}");
+        let old = Some(TimeRange { start: day(9), end: day(6) });
+        let found: Vec<_> = t.changes_at(from, to, KeyRange::ALL, old).unwrap().try_concat().await.unwrap();
+        assert_eq!(found.iter().map(|c| (c.key.clone(), c.new.is_some())).collect::<Vec<_>>(), [(key(3, day(8)), false)], "{place}");
+        if place == "memtable" { t.flush().await } else { t.compact().await }.unwrap();
+    }
+    t.delete_range(KeyRange::new(key(1, day(1)), Some(key(2, day(1)))), None).await.unwrap();
+    assert_eq!(t.changed_times(to, Seq::MAX).unwrap(), None);
+    t.flush().await.unwrap();
+    assert_eq!(t.changed_times(to, Seq::MAX).unwrap(), None);
 }

@@ -3,8 +3,11 @@
 use crate::host::Host;
 use common::ids::{RunId, Seq};
 use common::row::{ReadSpec, Row};
-use common::rpc::tablet::{ReadAt, ReadRequest, ReadResponse, StatusRequest, StatusResponse, WireReadSpec, required};
+use common::rpc::tablet::{
+    ChangedTimes, ChangesRequest, ReadAt, ReadRequest, ReadResponse, StatusRequest, StatusResponse, WireReadSpec, required,
+};
 use common::schema::TableKind;
+use common::time::TimeRange;
 use common::{Error, Result, limits};
 use futures::StreamExt;
 use futures::stream::{BoxStream, unfold};
@@ -51,6 +54,16 @@ pub fn status(host: &Host, request: StatusRequest) -> Result<StatusResponse> {
     };
     host.lease.check()?;
     Ok(status)
+}
+
+/// At which event times rows have changed, if that is known without reading them.
+pub async fn changed_times(host: &Host, request: ChangesRequest) -> Result<ChangedTimes> {
+    let tablet = host.tablet(request.target)?;
+    let to = version(host, &tablet, request.to).await?;
+    let times = tablet.changed_times(Seq(request.from), to).map_err(|e| host.refuse(&tablet, e))?;
+    host.lease.check()?;
+    let Some(times) = times.map(|times| times.joined(ChangedTimes::MOST)) else { return Ok(ChangedTimes::default()) };
+    Ok(ChangedTimes { known: true, times: times.ranges().iter().map(|&(start, end)| TimeRange { start, end }.into()).collect() })
 }
 
 /// The seq to read at. A derived table's tablet first applies the published runs that lead there.

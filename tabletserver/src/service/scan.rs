@@ -63,8 +63,11 @@ pub async fn changes(host: &Arc<Host>, pool: &ScanPool, request: ChangesRequest)
     let data = projection.table().key_schema().data_range();
     let asked = request.range.map_or(KeyRange::ALL, Into::into);
     let range = asked.intersect(tablet.range()).and_then(|r| r.intersect(&data));
+    let times = request.times.map(Into::into);
     let rows = match range {
-        Some(range) if request.from < to.0 => tablet.changes(Seq(request.from), to, range).map_err(|e| host.refuse(&tablet, e))?,
+        Some(range) if request.from < to.0 => {
+            tablet.changes_at(Seq(request.from), to, range, times).map_err(|e| host.refuse(&tablet, e))?
+        }
         _ => futures::stream::empty().boxed(),
     };
     let images = Images {

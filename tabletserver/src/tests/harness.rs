@@ -291,7 +291,8 @@ pub(super) async fn scan(client: &mut Client, table: &Table, columns: &[&str], a
 
 /// The changed rows as text, one line an image.
 pub(super) async fn changes(client: &mut Client, table: &Table, columns: &[&str], from: Seq, to: ReadAt) -> Result<Vec<String>> {
-    let request = ChangesRequest { target: target(table), from: from.0, to: Some(to), columns: names(columns), range: None };
+    let request =
+        ChangesRequest { target: target(table), from: from.0, to: Some(to), columns: names(columns), ..ChangesRequest::default() };
     Ok(lines(&collect(client.changes(request).await?.into_inner()).await?))
 }
 

@@ -303,6 +303,25 @@ pub struct ChangesRequest {
     /// Only keys within this range; absent: all.
     #[prost(message, optional, tag = "5")]
     pub range: Option<WireRange>,
+    /// Rows whose key has another event time are left out; absent: none are.
+    #[prost(message, optional, tag = "6")]
+    pub times: Option<WireTimes>,
+}
+
+/// Event times among which are those of all rows that a [`ChangesRequest`] would give, whatever its columns, range and times.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ChangedTimes {
+    /// Whether the tablet can tell without reading rows.
+    #[prost(bool, tag = "1")]
+    pub known: bool,
+    /// In order; at most [`Self::MOST`].
+    #[prost(message, repeated, tag = "2")]
+    pub times: Vec<WireTimes>,
+}
+
+impl ChangedTimes {
+    /// Of more ranges the nearest are joined.
+    pub const MOST: usize = 4_096;
 }
 
 /// Name of the column that tells a change's images apart.

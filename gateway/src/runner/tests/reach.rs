@@ -1,6 +1,11 @@
 //! Changes that cause no run.
 
-use super::world::{COUNTS, World, days};
+use super::super::facts::Follower;
+use super::world::{BEGIN, COUNTS, Event, HOUR, World, days};
+use common::time::Micros;
+use common::version::RangeSet;
+use derived::due::Decider;
+use std::collections::BTreeSet;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_row_counts_only_if_one_of_its_images_passes_the_constant_conditions() {
@@ -33,4 +38,36 @@ async fn rows_that_come_too_late_are_counted_once() {
     world.complete_until(4 * 24).await;
     assert_eq!(world.settled().await.tables[0].late_rows, 2);
     assert_eq!(world.cluster.catalog().published.values().next().unwrap().late_rows, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changed_windows_are_told_without_reading_rows_unless_one_would_be_computed_again() {
+    let mut world = World::new().await;
+    world.put(&days(3)).await;
+    world.complete_until(3 * 24).await;
+    world.apply(&[("counts.yaml", COUNTS)]).await;
+    world.fresh().await;
+    if let Some(runner) = world.runner.take() {
+        runner.stop().await;
+    }
+    let of_day = |day: i64, rows: i64| (0..rows).map(|n| (format!("u{n}"), day * 24 + n % 24, n, 0)).collect::<Vec<_>>();
+    let mut follower = Follower::new(world.cluster.clone(), world.sql.clone(), true);
+    // The windows that are pending after these rows, and the bytes that it took to find them.
+    let mut follow = async |rows: Vec<Event>| {
+        world.put(&rows).await;
+        let before = world.cluster.cost().bytes_read;
+        follower.collect(&BTreeSet::new(), true, &Decider::default()).await;
+        (follower.pending().values().next().cloned().unwrap_or_default(), world.cluster.cost().bytes_read - before)
+    };
+    let day = |n: i64| RangeSet::of(Micros(BEGIN + n * 24 * HOUR), Micros(BEGIN + (n + 1) * 24 * HOUR));
+    // The tablet hears with its next orders that it is followed.
+    while follow(of_day(3, 1)).await.1 > 0 {}
+    assert_eq!(follow(of_day(4, 2_000)).await, (day(3).union(&day(4)), 0), "no run has computed them");
+    let (pending, late) = follow([of_day(1, 2), of_day(5, 2_000)].concat()).await;
+    assert_eq!(pending.intersect(&RangeSet::of(Micros::MIN, Micros(BEGIN + 72 * HOUR))), day(1));
+    assert!((1..4_000).contains(&late), "only the late rows are read: {late} bytes");
+    assert_eq!(follow(of_day(1, 2_000)).await.1, 0, "it is due already");
+    let (pending, many) = follow(of_day(0, 60_000)).await;
+    assert!(!pending.intersect(&day(0)).is_empty() && pending.intersect(&day(2)).is_empty());
+    assert!(many < 30_000 * 8, "of many only some: {many} bytes");
 }

@@ -1,0 +1,43 @@
+//! At which event times, and between which seqs, the rows of a memtable were written: who follows changes asks that far more often than
+//! for the rows.
+
+use common::ids::Seq;
+use common::time::{MINUTE_MICROS, Micros};
+use std::collections::BTreeMap;
+
+/// The lowest and the highest of some values.
+type Span<T> = (T, T);
+
+/// See the module's page.
+#[derive(Debug, Default)]
+pub(crate) struct WrittenTimes {
+    /// By minutes since 1970.
+    minutes: BTreeMap<i64, (Span<Micros>, Span<Seq>)>,
+    /// Seqs of what has no time, or none that was looked at.
+    untold: Option<Span<Seq>>,
+}
+
+fn joined<T: Ord + Copy>(a: Span<T>, b: Span<T>) -> Span<T> {
+    (a.0.min(b.0), a.1.max(b.1))
+}
+
+impl WrittenTimes {
+    /// A row with this event time in its key was written or deleted.
+    pub(crate) fn add(&mut self, seq: Seq, time: Option<Micros>) {
+        let Some(time) = time else { return self.add_untold((seq, seq)) };
+        let minute = self.minutes.entry(time.0.div_euclid(MINUTE_MICROS)).or_insert(((time, time), (seq, seq)));
+        *minute = (joined(minute.0, (time, time)), joined(minute.1, (seq, seq)));
+    }
+
+    /// What has these seqs may have changed rows of any time.
+    pub(crate) fn add_untold(&mut self, seqs: Span<Seq>) {
+        self.untold = Some(self.untold.map_or(seqs, |known| joined(known, seqs)));
+    }
+
+    /// The first and the last time of each minute that may have been written in `(from, to]`; `None`: any may have been.
+    pub(crate) fn between(&self, from: Seq, to: Seq) -> Option<Vec<Span<Micros>>> {
+        let meets = |(first, last): Span<Seq>| from < last && first <= to;
+        let minutes = || self.minutes.values().filter(|(_, seqs)| meets(*seqs)).map(|(times, _)| *times).collect();
+        (!self.untold.is_some_and(meets)).then(minutes)
+    }
+}
