@@ -137,6 +137,7 @@ async fn promote(client: &Client, environment: &str, json: bool) -> Result<()> {
     client.done(client.request(Method::POST, &["environments", environment, "promote"])).await?;
     match json {
         true => println!("{:#}", serde_json::json!({ "promoted": environment })),
+        false if environment.starts_with(UNDO) => println!("what {environment} had kept serves again; another rollback takes that back"),
         false => println!("{environment} serves now; `stele derived rollback` takes that back"),
     }
     Ok(())
