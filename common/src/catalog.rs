@@ -16,7 +16,7 @@ pub use cost::{Cost, RunStage};
 pub use notices::{Alert, Notice, Trouble};
 pub use published::{Backfill, FollowedInput, Published, UnderWay};
 pub use runs::RunRecord;
-pub use system::{RUNS_TABLE, STAGES_TABLE, system_tables};
+pub use system::{RUNS_TABLE, STAGES_TABLE, system_tables, system_tables_of};
 pub use tables::Tables;
 pub use tablets::Tablets;
 pub use wire::CatalogChanges;

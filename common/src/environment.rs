@@ -55,6 +55,18 @@ pub fn expires(environment: &str) -> bool {
     environment.starts_with(UNDO) || environment.starts_with(LOADING)
 }
 
+/// Whether it is one that somebody has chosen: not production, nor one in which production builds or keeps something.
+#[must_use]
+pub fn is_chosen(environment: &str) -> bool {
+    !environment.is_empty() && environment != NEXT && !expires(environment)
+}
+
+/// The system table of this name that tells of a table: each chosen environment has its own.
+#[must_use]
+pub fn system_for(table: &str, system: &str) -> String {
+    name_in(Some(of(table)).filter(|environment| is_chosen(environment)).unwrap_or_default(), system)
+}
+
 /// Checks the name of an environment that somebody chooses.
 ///
 /// # Errors

@@ -6,6 +6,8 @@ use crate::print::{self, Grid};
 use crate::sql;
 use anyhow::{Result, bail};
 use clap::Subcommand;
+use common::catalog::RUNS_TABLE;
+use common::environment::system_for;
 use indicatif::{ProgressBar, ProgressStyle};
 use reqwest::Method;
 use serde::Deserialize;
@@ -205,7 +207,8 @@ async fn wait_logged(client: &Client, status: &Status) -> Result<()> {
     let newest = status.tables.iter().filter_map(|t| Some((t.last_run.as_ref()?.run, &t.table))).max();
     let Some((run, table)) = newest else { return Ok(()) };
     // Runs lie by their tables: of all others nothing is read.
-    let (began, logged) = (Instant::now(), format!("select run from system.runs where table_name = '{table}' and run = {run}"));
+    let logged = format!("select run from {} where table_name = '{table}' and run = {run}", system_for(table, RUNS_TABLE));
+    let began = Instant::now();
     while began.elapsed() < LOG_PATIENCE && sql::grid(client, &logged).await?.rows.is_empty() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

@@ -1,6 +1,7 @@
 //! Tables that every cluster has, and only Stele writes.
 
 use super::changes::CHANGES_TABLE;
+use crate::environment::name_in;
 use crate::schema::{ColumnSpec, DATA_FAMILY, FamilySpec, GcRule, KeyPartSpec, PartRole, TableSpec};
 use crate::value::ValueType::{self, Float64, Int64, Json, String as Text, Timestamp};
 use std::collections::BTreeMap;
@@ -35,6 +36,13 @@ fn retained(days: u64) -> BTreeMap<String, FamilySpec> {
 #[must_use]
 pub fn system_tables() -> Vec<TableSpec> {
     vec![runs(), stages(), changes()]
+}
+
+/// Those that an environment has for itself, so that its runs write nothing of production's. They go with it; what was changed there is
+/// in production's table of changes, and stays.
+#[must_use]
+pub fn system_tables_of(environment: &str) -> Vec<TableSpec> {
+    [runs(), stages()].map(|spec| TableSpec { name: name_in(environment, &spec.name), ..spec }).into()
 }
 
 fn runs() -> TableSpec {

@@ -11,8 +11,10 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use common::catalog::{RUNS_TABLE, STAGES_TABLE};
+use common::environment::{split, system_for};
 use common::ids::RunId;
 use common::row::ReadSpec;
+use common::schema::TableKind;
 use common::time::Micros;
 use common::{Error, Result};
 use datafusion::common::ScalarValue;
@@ -132,7 +134,7 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::J
         under_way.clear();
     }
     let wanted = if wanted.is_empty() { String::new() } else { format!("where {}", wanted.join(" and ")) };
-    let query = format!("select * from {RUNS_TABLE} {wanted} order by started_at desc, run desc limit {limit}");
+    let query = format!("select * from {} {wanted} order by started_at desc, run desc limit {limit}", all_runs(&app));
     Ok(axum::Json(Runs { under_way, runs: logged(&app, &query, values).await? }))
 }
 
@@ -144,19 +146,26 @@ pub async fn get(State(app): State<Arc<App>>, Path(run): Path<u64>) -> Result<ax
     let number = i64::try_from(run).map_err(|_| Error::not_found(format!("there is no run {run}")))?;
     // Runs lie by their tables: once it is known, nothing is read of others.
     let place =
-        logged(&app, &format!("select table_name from {RUNS_TABLE} where run = $1 limit 1"), vec![ScalarValue::from(number)]).await?;
+        logged(&app, &format!("select table_name from {} where run = $1 limit 1", all_runs(&app)), vec![ScalarValue::from(number)]).await?;
     let (mut run, mut stages) = (None, Vec::new());
     if let Some(table) = place.first().and_then(|r| r["table_name"].as_str()) {
+        let [runs, parts] = [RUNS_TABLE, STAGES_TABLE].map(|system| system_for(table, system));
         let of_run = || vec![ScalarValue::from(table), ScalarValue::from(number)];
-        run = logged(&app, &format!("select * from {RUNS_TABLE} where table_name = $1 and run = $2"), of_run()).await?.into_iter().next();
-        stages =
-            logged(&app, &format!("select * from {STAGES_TABLE} where table_name = $1 and run = $2 order by position"), of_run()).await?;
+        run = logged(&app, &format!("select * from {runs} where table_name = $1 and run = $2"), of_run()).await?.into_iter().next();
+        stages = logged(&app, &format!("select * from {parts} where table_name = $1 and run = $2 order by position"), of_run()).await?;
     }
     let found = Run { under_way, run, stages };
     match (&found.under_way, &found.run) {
         (None, None) => Err(Error::not_found(format!("there is no run {number}, or none that is still in the log")).into()),
         _ => Ok(axum::Json(found)),
     }
+}
+
+/// The runs of all environments, as SQL can name them after `from`.
+fn all_runs(app: &App) -> String {
+    let catalog = app.cluster.catalog();
+    let logs = catalog.tables.iter().filter(|table| table.kind == TableKind::System && split(&table.name).1 == RUNS_TABLE);
+    format!("({}) as runs", logs.map(|log| format!("select * from {}", log.name)).collect::<Vec<_>>().join(" union all by name "))
 }
 
 /// Rows of a query as objects.
@@ -191,14 +200,14 @@ pub async fn cancel_all(State(app): State<Arc<App>>, Path(name): Path<String>, b
 
 /// The runs of one table, newest first.
 ///
-/// All runs are in the table `system.runs`.
+/// All runs are in the table `system.runs`; those of an environment in its own, such as `system__dev.runs`.
 #[utoipa::path(get, path = "/v1/derived/{table}/runs", tag = "derived",
     params(("table", Path, description = "`dataset.name`"), ("limit" = Option<usize>, Query, description = "runs at most; default 50")),
     responses((status = 200, body = serde_json::Value, description = "`{runs: […]}`"), (status = 404, body = Problem)))]
 pub async fn of_table(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<Response, Refused> {
     params.only(&["limit"])?;
     api::get(&app.cluster, &name)?;
-    let rows = JsonRows::new(app.cluster.table(RUNS_TABLE)?);
+    let rows = JsonRows::new(app.cluster.table(&system_for(&name, RUNS_TABLE))?);
     let key = params.0.into_iter().chain([("table_name".to_owned(), name)]).collect::<Vec<_>>();
     let query = RowQuery::parse(&rows, &key)?;
     let spec = ReadSpec { row_limit: query.limit.unwrap_or(RUNS) as u64, ..query.spec };

@@ -5,6 +5,7 @@ mod stages;
 
 use crate::cluster::Cluster;
 use common::catalog::{CHANGES_TABLE, Cost, RUNS_TABLE, RunRecord, STAGES_TABLE};
+use common::environment::{self, name_in, system_for};
 use common::row::{Mutation, RowMutation};
 use common::rpc::master::Command;
 use common::schema::Table;
@@ -12,6 +13,7 @@ use common::time::Micros;
 use common::value::Value;
 use common::version::RangeSet;
 use common::{Error, Result};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Records moved at once.
@@ -23,12 +25,21 @@ const BATCH: usize = 500;
 /// `Unavailable` and the like: the records stay where they are.
 pub async fn drain(cluster: &Arc<Cluster>) -> Result<()> {
     let catalog = cluster.catalog();
-    let runs: Vec<_> = catalog.run_records.values().take(BATCH).cloned().collect();
-    if !runs.is_empty() {
-        // Who finds a run finds its stages.
-        let stages: Vec<_> = runs.iter().flat_map(|run| stages::of(run)).collect();
-        write(cluster, STAGES_TABLE, &stages, stages::row_of).await?;
-        write(cluster, RUNS_TABLE, &runs, |table, run| row_of(table, run)).await?;
+    let mut logs: BTreeMap<String, Vec<Arc<RunRecord>>> = BTreeMap::new();
+    for run in catalog.run_records.values().take(BATCH) {
+        logs.entry(system_for(&run.table, RUNS_TABLE)).or_default().push(run.clone());
+    }
+    for (log, runs) in logs {
+        let environment = environment::of(&log);
+        if catalog.table(&log).is_some() {
+            // Who finds a run finds its stages.
+            let stages: Vec<_> = runs.iter().flat_map(|run| stages::of(run)).collect();
+            write(cluster, &name_in(environment, STAGES_TABLE), &stages, stages::row_of).await?;
+            write(cluster, &log, &runs, |table, run| row_of(table, run)).await?;
+        } else if environment.is_empty() || catalog.definitions.values().any(|d| d.environment() == environment) {
+            // The leader is about to create it. That of an environment which is no more has gone with all records.
+            continue;
+        }
         cluster.submit(Command::ClearRunRecords { runs: runs.iter().map(|r| r.run).collect() }).await?;
     }
     let changed = &catalog.change_records[..catalog.change_records.len().min(BATCH)];

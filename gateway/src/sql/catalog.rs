@@ -3,11 +3,11 @@ use super::system;
 use super::table::TabletTable;
 use crate::cluster::{Cluster, near};
 use async_trait::async_trait;
-use common::Error;
-use common::catalog::Catalog;
+use common::catalog::{CHANGES_TABLE, Catalog};
 use common::ids::TableId;
-use common::schema::Table;
+use common::schema::{Table, TableKind};
 use common::version::VersionMap;
+use common::{Error, environment};
 use datafusion::catalog::{CatalogProvider, SchemaProvider, TableProvider};
 use datafusion::error::DataFusionError;
 use std::collections::{BTreeSet, HashMap};
@@ -78,24 +78,42 @@ impl Dataset {
     fn find(&self, name: &str) -> Option<&Arc<Table>> {
         self.catalog.table(&format!("{}.{name}", self.name))
     }
+
+    /// The environment whose system tables lie here; `""` is production, whose tables tell of all.
+    fn system_of(&self) -> Option<&str> {
+        self.find("runs").filter(|runs| runs.kind == TableKind::System).map(|runs| environment::of(&runs.name))
+    }
+
+    /// Names of its tables that are not stored.
+    fn made(&self) -> impl Iterator<Item = &'static str> + use<> {
+        let changes = self.system_of().filter(|environment| !environment.is_empty()).map(|_| system::CHANGES);
+        self.system_of().map(|_| system::NAMES).into_iter().flatten().chain(changes)
+    }
+
+    fn make(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, DataFusionError> {
+        let (Some(environment), Some(changes)) = (self.system_of(), self.catalog.table(CHANGES_TABLE)) else { return Ok(None) };
+        Ok(Some(match system::Made::named(name, environment, self.versions.cluster()).map_err(into_datafusion)? {
+            Some(made) => Arc::new(made),
+            None => Arc::new(system::changes_in(environment, Arc::new(TabletTable::new(changes.clone(), self.versions.clone())))?),
+        }))
+    }
 }
 
 #[async_trait]
 impl SchemaProvider for Dataset {
     fn table_names(&self) -> Vec<String> {
         let mine = self.catalog.tables.by_name().filter_map(|t| t.name.split_once('.')).filter(|(dataset, _)| *dataset == self.name);
-        let made = system::NAMES.into_iter().filter(|_| self.name == system::DATASET);
-        mine.map(|(_, name)| name).chain(made).map(str::to_owned).collect()
+        mine.map(|(_, name)| name.to_owned()).chain(self.made().map(str::to_owned)).collect()
     }
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, DataFusionError> {
         if let Some(table) = self.find(name) {
             return Ok(Some(Arc::new(TabletTable::new(table.clone(), self.versions.clone()))));
         }
-        if self.name == system::DATASET
-            && let Some(made) = system::Made::named(name, self.versions.cluster()).map_err(into_datafusion)?
+        if self.made().any(|made| made == name)
+            && let Some(made) = self.make(name)?
         {
-            return Ok(Some(Arc::new(made)));
+            return Ok(Some(made));
         }
         let full = if self.name == super::NO_DATASET { name.to_owned() } else { format!("{}.{name}", self.name) };
         let near = near(&full, self.catalog.tables.by_name().map(|t| t.name.as_str()));
@@ -104,6 +122,6 @@ impl SchemaProvider for Dataset {
     }
 
     fn table_exist(&self, name: &str) -> bool {
-        self.find(name).is_some() || (self.name == system::DATASET && system::NAMES.contains(&name))
+        self.find(name).is_some() || self.made().any(|made| made == name)
     }
 }

@@ -8,34 +8,38 @@ mod tables;
 use super::error::into_datafusion;
 use crate::cluster::Cluster;
 use async_trait::async_trait;
-use common::catalog::{Catalog, Definition};
+use common::catalog::{CHANGES_TABLE, Catalog, Definition};
 use common::time::Micros;
 use common::{Error, Result, environment};
-use datafusion::arrow::array::{ArrayRef, BooleanArray, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
+use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
+use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{MemTable, Session, TableProvider};
+use datafusion::datasource::{ViewTable, provider_as_source};
 use datafusion::error::Result as Answer;
-use datafusion::logical_expr::{Expr, TableType};
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder, TableType, col, lit};
 use datafusion::physical_plan::ExecutionPlan;
 use derived::Artifact;
 use std::sync::Arc;
 
-/// Their dataset, which they share with tables that runs write.
-pub(super) const DATASET: &str = "system";
-/// Their names in it.
+/// In the system dataset of an environment: its part of production's table of this name.
+pub(super) const CHANGES: &str = "changes";
+/// Their names, in the datasets of those that runs write.
 pub(super) const NAMES: [&str; 4] = ["tables", "columns", "lineage", "tests"];
 
 /// One of them.
 #[derive(Debug)]
 pub(super) struct Made {
     name: &'static str,
+    /// Whose tables it tells of; `""`: of all.
+    environment: String,
     schema: SchemaRef,
     cluster: Arc<Cluster>,
 }
 
 impl Made {
     /// The one of this name, if it is one.
-    pub(super) fn named(name: &str, cluster: &Arc<Cluster>) -> Result<Option<Self>> {
+    pub(super) fn named(name: &str, environment: &str, cluster: &Arc<Cluster>) -> Result<Option<Self>> {
         let Some(name) = NAMES.into_iter().find(|n| *n == name) else { return Ok(None) };
         let nothing = match name {
             "tables" => tables::batch(&[]),
@@ -43,10 +47,18 @@ impl Made {
             "lineage" => lineage::batch(&[]),
             _ => constraints::batch(&[]),
         };
-        Ok(Some(Self { name, schema: nothing?.schema(), cluster: cluster.clone() }))
+        Ok(Some(Self { name, environment: environment.to_owned(), schema: nothing?.schema(), cluster: cluster.clone() }))
     }
 
     async fn rows(&self) -> Result<RecordBatch> {
+        let all = self.all_rows().await?;
+        let is_own = |name: Option<&str>| Some(self.environment.is_empty() || name.map(environment::of) == Some(&self.environment));
+        // Each begins with the name of a table.
+        let own: BooleanArray = all.column(0).as_string::<i32>().iter().map(is_own).collect();
+        filter_record_batch(&all, &own).map_err(|e| Error::internal(format!("a system table cannot be made: {e}")))
+    }
+
+    async fn all_rows(&self) -> Result<RecordBatch> {
         let catalog = self.cluster.catalog();
         match self.name {
             "tables" => tables::batch(&tables::rows(&catalog)),
@@ -77,6 +89,12 @@ impl TableProvider for Made {
         let rows = self.rows().await.map_err(into_datafusion)?;
         MemTable::try_new(self.schema.clone(), vec![vec![rows]])?.scan(session, projection, filters, limit).await
     }
+}
+
+/// Those of all changes that were made in an environment.
+pub(super) fn changes_in(environment: &str, all: Arc<dyn TableProvider>) -> Answer<ViewTable> {
+    let all = LogicalPlanBuilder::scan(CHANGES_TABLE, provider_as_source(all), None)?;
+    Ok(ViewTable::new(all.filter(col("environment").eq(lit(environment)))?.build()?, None))
 }
 
 /// A definition with what its compiler made of it, and the name of its table; those that do not decode are left out.

@@ -1,4 +1,4 @@
-use crate::state::{ClusterState, Derived, Tablet, differences};
+use crate::state::{ClusterState, Derived, Tablet, chosen_environments, differences};
 use common::ids::{Incarnation, ServerId, TableId, TabletId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +16,8 @@ pub struct Index {
     by_table: BTreeMap<TableId, BTreeSet<TabletId>>,
     /// Derived tables of whose runs their tablets have something to say.
     awaited: BTreeSet<TableId>,
+    /// See [`chosen_environments`].
+    environments: BTreeSet<String>,
 }
 
 /// Whether the tablets of a derived table have something to say of its runs: that they show them, or hold nothing of them any more.
@@ -26,6 +28,9 @@ fn is_awaited(derived: &Derived) -> bool {
 impl Index {
     /// Goes on to a state, whatever it followed before.
     pub(crate) fn follow(&mut self, state: &ClusterState) {
+        if !self.at.definitions.ptr_eq(&state.definitions) {
+            (self.environments, self.at.definitions) = (chosen_environments(state), state.definitions.clone());
+        }
         if self.at.tablets.ptr_eq(&state.tablets) && self.at.derived.ptr_eq(&state.derived) {
             return;
         }
@@ -75,6 +80,11 @@ impl Index {
             self.opening.insert(id);
         }
         self.by_table.entry(now.table).or_default().insert(id);
+    }
+
+    /// See [`chosen_environments`].
+    pub(crate) fn environments(&self) -> &BTreeSet<String> {
+        &self.environments
     }
 
     /// Tablets without an owner.

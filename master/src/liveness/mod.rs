@@ -73,7 +73,7 @@ fn tablets_of(procedure: &Procedure) -> Vec<TabletId> {
 #[must_use]
 pub fn decide(state: &ClusterState, memory: &Memory, policy: &MasterConfig, now: Now) -> Vec<Change> {
     let mut changes = Vec::new();
-    let system = lacking_system(state);
+    let system = lacking_system(state, memory.index.environments());
     if !system.is_empty() {
         changes.push(Change::SystemTables(AsJson(system)));
     }

@@ -2,7 +2,7 @@
 
 use super::{ClusterState, Definition, differences};
 use common::catalog::{Author, ChangeRecord};
-use common::environment::{self, NEXT, UNDO};
+use common::environment::{self, UNDO};
 use common::ids::TableId;
 use common::rpc::master::{Command, RunOrder};
 use common::schema::TableSpec;
@@ -105,9 +105,6 @@ fn seeds<'a>(before: &'a ClusterState, after: &'a ClusterState) -> impl Iterator
 fn environment_of(command: &Command, tables: &BTreeSet<String>) -> String {
     match command {
         Command::Promote { environment, .. } | Command::DropEnvironment { environment } => environment.clone(),
-        _ => {
-            let is_chosen = |e: &&str| !e.is_empty() && *e != NEXT && !environment::expires(e);
-            tables.iter().map(|name| environment::of(name)).find(is_chosen).unwrap_or_default().to_owned()
-        }
+        _ => tables.iter().map(|name| environment::of(name)).find(|e| environment::is_chosen(e)).unwrap_or_default().to_owned(),
     }
 }

@@ -1,5 +1,5 @@
 use super::graph::{Graph, check_acyclic};
-use super::{ClusterState, Definition, Derived, claims, clones, environments, names, seeds, tables};
+use super::{ClusterState, Definition, Derived, claims, clones, environments, names, seeds, system, tables};
 use common::catalog::FollowedInput;
 use common::environment::{self, NEXT};
 use common::ids::TableId;
@@ -82,6 +82,7 @@ fn apply(state: &mut ClusterState, put: &[PutDefinition], remove: &[String], at:
         put_one(state, one, at)?;
     }
     follow_inputs(state, at);
+    system::forget_system(state, at);
     if state.definitions != before {
         state.definitions_version += 1;
     }

@@ -3,7 +3,7 @@
 //! Environments are told apart by the names of their tables ([`common::environment`]), so that putting one in the place of
 //! production is renaming: readers keep reading a name, its rows are others from one version of the state to the next.
 
-use super::{ClusterState, Definition, alerts, claims, definitions, seeds, tables};
+use super::{ClusterState, Definition, alerts, claims, definitions, seeds, system, tables};
 use common::environment::{self, NEXT, UNDO, name_in, split};
 use common::rpc::master::{Handover, PutDefinition, UNDO_TTL};
 use common::schema::TableSpec;
@@ -104,6 +104,7 @@ pub(super) fn promote(
     definitions::check_graph(state, &[], &[])?;
     handovers.iter().for_each(|handover| hand_over(state, handover, at));
     definitions::follow_inputs(state, at);
+    system::forget_system(state, at);
     Ok(())
 }
 
@@ -158,6 +159,7 @@ pub(super) fn drop(state: &mut ClusterState, environment: &str, at: Micros) -> R
     }
     state.definitions_version += 1;
     definitions::follow_inputs(state, at);
+    system::forget_system(state, at);
     Ok(())
 }
 

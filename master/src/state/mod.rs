@@ -2,7 +2,7 @@
 //!
 //! An entry is run on a copy that replaces the state only if all of it succeeded, so a command that
 //! fails changes nothing, by construction; copies share what is the same ([`ClusterState`]). Modules: `ids`, `rows` and `copying` hold the data; `tables`,
-//! `tablets`, `servers`, `fences`, `procedures`, `endings`, `pins`, `snapshots`, `copies`, `clones`, `seeds`, `definitions`, `claims`, `publishing`, `orders`, `alerts` and `watermarks`
+//! `system`, `tablets`, `servers`, `fences`, `procedures`, `endings`, `pins`, `snapshots`, `copies`, `clones`, `seeds`, `definitions`, `claims`, `publishing`, `orders`, `alerts` and `watermarks`
 //! change one concern each; `changes` notes who has changed what; `restored` brings a copy up to date; `view`
 //! derives what gateways and tablet servers see, `part` what one derived table depends on; `by_table` finds tablets and followers; `invariants`
 //! says what always holds.
@@ -34,6 +34,7 @@ mod seeds;
 mod servers;
 mod snapshots;
 mod splits;
+mod system;
 mod tables;
 mod tablets;
 mod view;
@@ -52,7 +53,7 @@ pub use procedures::{Past, Step, UnderWay, parts};
 pub use restored::{FAR, Found, FoundManifest, Restored, restore};
 pub use rows::{Aborted, Claim, Definition, Derived, Fence, Life, Server, Tablet};
 pub use snapshots::{TableSnapshot, WHY_SCHEDULE, object_name};
-pub use tables::lacking_system;
+pub use system::{chosen_environments, lacking_system};
 pub use view::{catalog, catalog_changes, desired, desired_tablet, touched};
 
 use crate::entry::{Change, Entry, What};
@@ -319,8 +320,8 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
 
 fn run_change(state: &mut ClusterState, change: &Change, at: Micros) -> Result<()> {
     match change {
-        Change::CreateSystemTables => tables::create_first_system(state)?,
-        Change::SystemTables(specs) => tables::follow_system(state, &specs.0)?,
+        Change::CreateSystemTables => system::create_first_system(state)?,
+        Change::SystemTables(specs) => system::follow_system(state, &specs.0)?,
         Change::ServerStarted { server, incarnation, address, log } => servers::started(state, (*server, *incarnation), address, *log, at)?,
         Change::ServerDead { server, incarnation } => servers::dead(state, *server, *incarnation, at),
         Change::Assign(assignments) => assignments.iter().for_each(|a| tablets::assign(state, a, at)),

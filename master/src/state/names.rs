@@ -1,4 +1,4 @@
-use common::{Error, Result};
+use common::{Error, Result, environment};
 
 /// The dataset of Stele's own tables.
 const SYSTEM: &str = "system.";
@@ -8,7 +8,7 @@ const SYSTEM: &str = "system.";
 /// # Errors
 /// `InvalidArgument`.
 pub(super) fn check_dataset(name: &str) -> Result<()> {
-    if name.starts_with(SYSTEM) {
+    if environment::split(name).1.starts_with(SYSTEM) {
         return Err(Error::invalid(format!("table '{name}': the dataset 'system' belongs to Stele; choose another")));
     }
     Ok(())

@@ -1,7 +1,6 @@
 use super::{ClusterState, alerts, copies, endings, names, procedures, snapshots, splits, tablets};
-use common::catalog::system_tables;
 use common::ids::TableId;
-use common::schema::{ColumnSpec, Table, TableKind, TableSpec};
+use common::schema::{Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::{Error, Result};
 use std::sync::Arc;
@@ -52,55 +51,6 @@ pub(super) fn change_raw(state: &mut ClusterState, spec: &TableSpec) -> Result<A
 pub(super) fn declare_raw(state: &mut ClusterState, spec: &TableSpec) -> Result<()> {
     let is_there = state.table_named(&spec.name).is_some_and(|t| t.kind == TableKind::Raw);
     if is_there { change_raw(state, spec) } else { create_raw(state, spec) }.map(drop)
-}
-
-/// Creates the first system tables, as they were when entries did not say how they are: a log gives the same state whatever build
-/// reads it.
-///
-/// # Errors
-/// As [`create`].
-pub(super) fn create_first_system(state: &mut ClusterState) -> Result<()> {
-    let columns = [19, 7, 7];
-    for (mut spec, columns) in system_tables().into_iter().zip(columns) {
-        if state.table_named(&spec.name).is_none() {
-            spec.columns.truncate(columns);
-            create(state, &spec, TableKind::System)?;
-        }
-    }
-    Ok(())
-}
-
-/// The system tables of this build that the state does not have, or not with all of their columns.
-#[must_use]
-pub fn lacking_system(state: &ClusterState) -> Vec<TableSpec> {
-    let lacks = |spec: &TableSpec| state.table_named(&spec.name).is_none_or(|table| !lacking_columns(table, spec).is_empty());
-    system_tables().into_iter().filter(lacks).collect()
-}
-
-fn lacking_columns(table: &Table, spec: &TableSpec) -> Vec<ColumnSpec> {
-    spec.columns.iter().filter(|c| table.column(&c.name).is_none()).cloned().collect()
-}
-
-/// Creates those of these system tables that are missing, and gives the others the columns that they lack. What a table has beyond
-/// them, a newer build has given it.
-///
-/// # Errors
-/// As [`create`] and [`Table::redeclared`].
-pub(super) fn follow_system(state: &mut ClusterState, specs: &[TableSpec]) -> Result<()> {
-    for spec in specs {
-        let Some(table) = state.table_named(&spec.name) else {
-            create(state, spec, TableKind::System)?;
-            continue;
-        };
-        let lacking = lacking_columns(table, spec);
-        if !lacking.is_empty() {
-            let mut wanted = table.spec.clone();
-            wanted.columns.extend(lacking);
-            let table = Arc::new(table.redeclared(&wanted)?);
-            state.tables.insert(table.id, table);
-        }
-    }
-    Ok(())
 }
 
 /// Creates a table and its tablets.

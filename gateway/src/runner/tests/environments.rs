@@ -279,3 +279,26 @@ async fn an_environment_takes_no_frozen_windows_away_unasked() {
     assert_eq!(world.refusal().await, None);
     assert_eq!(world.rows("select sum(events), count(most) from test.counts").await, ["20 | 10"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_environment_has_its_own_system_tables_while_it_is_there() {
+    let world = World::first_tables().await;
+    let dev = order("dev", &[("counts.yaml", &COUNTS.replace("count(*)", "count(*) * 10")), ("weeks.yaml", WEEKS)]);
+    for promoted in [false, true] {
+        let before = world.runs().await;
+        world.order(&dev).await;
+        world.fresh().await;
+        assert_eq!(world.runs().await, before, "production's log has nothing of it");
+        for table in ["runs", "run_stages", "tables where kind = 'derived'", "lineage"] {
+            let told = world.rows(&format!("select distinct table_name from system__dev.{table} order by 1")).await;
+            assert_eq!(told, ["test__dev.counts", "test__dev.weeks"], "{table}");
+        }
+        assert_eq!(world.rows("select kind, environment from system__dev.changes order by at desc limit 1").await, ["apply | dev"]);
+        assert_eq!(world.rows("select distinct environment from system__dev.changes").await, ["dev"]);
+        match promoted {
+            true => assert_eq!(world.refusal().await, None),
+            false => api::discard(&world.cluster, "dev").await.unwrap(),
+        }
+        assert!(world.cluster.catalog().tables.iter().all(|table| !table.name.contains("__dev")));
+    }
+}

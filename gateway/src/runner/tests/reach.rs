@@ -55,9 +55,9 @@ async fn changed_windows_are_told_without_reading_rows_unless_one_would_be_compu
     // The windows that are pending after these rows, and the bytes that it took to find them.
     let mut follow = async |rows: Vec<Event>| {
         world.put(&rows).await;
-        let before = world.cluster.cost().bytes_read;
+        let before = world.cluster.received().bytes_read;
         follower.collect(&BTreeSet::new(), true, &Decider::default()).await;
-        (follower.pending().values().next().cloned().unwrap_or_default(), world.cluster.cost().bytes_read - before)
+        (follower.pending().values().next().cloned().unwrap_or_default(), world.cluster.received().bytes_read - before)
     };
     let day = |n: i64| RangeSet::of(Micros(BEGIN + n * 24 * HOUR), Micros(BEGIN + (n + 1) * 24 * HOUR));
     // The tablet hears with its next orders that it is followed.

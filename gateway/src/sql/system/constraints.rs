@@ -4,6 +4,7 @@
 use super::{definitions, numbers, sheet, texts, times};
 use crate::cluster::Cluster;
 use common::catalog::{Catalog, RUNS_TABLE};
+use common::environment::system_for;
 use common::key::KeyRange;
 use common::row::ReadSpec;
 use common::schema::Table;
@@ -42,13 +43,13 @@ pub(super) struct Row {
 }
 
 pub(super) async fn rows(cluster: &Arc<Cluster>, catalog: &Catalog) -> Result<Vec<Row>> {
-    let log = cluster.table(RUNS_TABLE)?;
     let tested =
         definitions(catalog).filter(|(_, artifact)| !artifact.tests.is_empty()).map(|(d, artifact)| (d.name.clone(), artifact.tests));
     let of_table = |(table, tests): (String, Vec<RowTest>)| {
-        let log = &log;
+        // That of a new environment is there a moment later.
+        let log = catalog.table(&system_for(&table, RUNS_TABLE));
         async move {
-            let runs = newest(cluster, log, &table).await?;
+            let runs = if let Some(log) = log { newest(cluster, log, &table).await? } else { Vec::new() };
             let row = |test: &RowTest| {
                 let text = test.to_string();
                 let column = test.columns().first().filter(|_| test.columns().len() == 1).cloned();

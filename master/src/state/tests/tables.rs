@@ -61,10 +61,10 @@ fn system_tables_get_what_a_newer_build_has_and_keep_what_they_have() {
         (c.state.version, Table::clone(c.state.table_named("system.runs").unwrap()))
     };
     let (first, before) = follow(&mut c, &older);
-    let lacking = lacking_system(&c.state);
+    let lacking = lacking_system(&c.state, &Default::default());
     assert_eq!(lacking.iter().map(|s| s.name.as_str()).collect::<Vec<_>>(), ["system.runs", "system.changes"]);
     let (second, after) = follow(&mut c, &lacking);
-    assert!(second > first && lacking_system(&c.state).is_empty());
+    assert!(second > first && lacking_system(&c.state, &Default::default()).is_empty());
     let (added, kept) = after.columns.split_last().unwrap();
     assert_eq!((after.id, kept), (before.id, before.columns.as_slice()), "files hold the ids of columns");
     assert!(added.name == new.name && kept.iter().all(|c| c.id < added.id));
