@@ -126,12 +126,12 @@ pub fn run(dir: &Path, means: &Means) -> Result<()> {
     }
     let (peak, most) = (server.peak_mib(), floor.of(2)?.peak_rss_mb);
     println!("peak memory: {peak:.0} MiB; DuckDB {most:.0} MB");
-    let idle = idle(&server, Duration::from_secs(means.idle));
-    println!("idle: {:.2} % of a core (bar ≤ {:.0})", idle * 100.0, IDLE_BAR * 100.0);
+    let (idle, requests) = idle(&server, Duration::from_secs(means.idle))?;
+    println!("idle: {:.2} % of a core (bar ≤ {:.0}), {requests} object requests (bar: none)", idle * 100.0, IDLE_BAR * 100.0);
     compare(&server, &floor_dir)?;
     let plan = plans(&server, &project, &dag)?;
     println!("plan after one change: {plan:.2} CPU-s (bar ≤ {PLAN_BAR})");
-    ensure!(!missed && plan <= PLAN_BAR * 1.1 && idle <= IDLE_BAR * 1.1, "a bar is missed");
+    ensure!(!missed && plan <= PLAN_BAR * 1.1 && idle <= IDLE_BAR * 1.1 && requests == 0, "a bar is missed");
     Ok(())
 }
 
@@ -143,12 +143,12 @@ fn build_day(server: &Server, file: &Path, day: u32) -> Result<(f64, Duration)> 
     Ok((server.cpu() - cpu, begun.elapsed()))
 }
 
-/// The part of a core that it uses with nothing to do.
-fn idle(server: &Server, time: Duration) -> f64 {
+/// The part of a core that it uses with nothing to do, and its requests to the object store meanwhile.
+fn idle(server: &Server, time: Duration) -> Result<(f64, u64)> {
     std::thread::sleep(SETTLING);
-    let before = server.cpu();
+    let (requests, cpu) = (server.object_requests()?, server.cpu());
     std::thread::sleep(time);
-    (server.cpu() - before) / time.as_secs_f64()
+    Ok(((server.cpu() - cpu) / time.as_secs_f64(), server.object_requests()? - requests))
 }
 
 /// CPU-seconds of command and server together for a plan after an edit of a table of the first layer: the median.

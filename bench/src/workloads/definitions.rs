@@ -16,7 +16,7 @@ const EDITS: usize = 10;
 /// CPU-seconds and MiB of a cold validation a 1,000 tables.
 const COLD_CPU: f64 = 1.5;
 const COLD_MIB: f64 = 200.0;
-/// CPU-seconds after one edit that keeps the output schema.
+/// CPU-seconds after one edit that keeps the output schema, a 1,000 tables: all files are read again.
 const EDIT_CPU: f64 = 0.1;
 
 /// Writes the project, measures and reports.
@@ -31,8 +31,8 @@ pub fn run(dir: &Path, args: &WithDag) -> Result<()> {
     let cold = cold(dir, stele)?;
     println!("validate, cold: {:.2} CPU-s (bar ≤ {:.1}), {:.0} MiB", cold.0, COLD_CPU * scale, cold.1);
     let edit = edits(dir, stele, &dag)?;
-    println!("after an edit that keeps the schema: {edit:.3} CPU-s (bar ≤ {EDIT_CPU})");
-    ensure!(cold.0 <= COLD_CPU * scale * 1.1 && edit <= EDIT_CPU * 1.1, "a bar is missed");
+    println!("after an edit that keeps the schema: {edit:.3} CPU-s (bar ≤ {EDIT_CPU} among 1,000 tables)");
+    ensure!(cold.0 <= COLD_CPU * scale * 1.1 && edit <= EDIT_CPU * scale * 1.1, "a bar is missed");
     ensure!(scale > 1.0 || cold.1 <= COLD_MIB * 1.1, "the bar of memory is missed: {COLD_MIB} MiB");
     Ok(())
 }

@@ -176,6 +176,16 @@ impl Server {
         self.roles.iter().map(|r| machine::ticks_of(r.process.id())).sum::<u64>() as f64 / 100.0
     }
 
+    /// Requests that its tablet servers have made to the object store.
+    ///
+    /// # Errors
+    /// If the master does not tell.
+    pub fn object_requests(&self) -> Result<u64> {
+        let told: Value = serde_json::from_str(&self.run(&["admin", "servers", "--json"])?)?;
+        let servers = told["servers"].as_array().or(told.as_array()).context("no servers are told of")?;
+        servers.iter().map(|server| server["requests"].as_u64().context("a server without its requests")).sum()
+    }
+
     /// The most memory that it has held at a time, MiB, with all processes that it has started.
     #[must_use]
     pub fn peak_mib(&self) -> f64 {

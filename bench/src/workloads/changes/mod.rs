@@ -1,9 +1,10 @@
 //! What a small change costs the tables that are derived from it, however much there is beside it.
 //!
-//! Parts, one way: `bars`, `events`, `runs` → `grown`, `million` → this.
+//! Parts, one way: `bars`, `events`, `runs` → `followed`, `grown`, `million` → this.
 
 mod bars;
 mod events;
+mod followed;
 mod grown;
 mod million;
 mod runs;
@@ -24,7 +25,7 @@ pub struct Sizes {
     /// Users of that history, each with one event a day.
     #[arg(long, default_value_t = 2_000)]
     users: u32,
-    /// Windows that are built at once, each with one row.
+    /// Windows that are built at once, each with one row; and rows that are loaded under definitions.
     #[arg(long, default_value_t = 1_000_000)]
     windows: u32,
 }
@@ -40,5 +41,7 @@ pub fn run(dir: &Path, stele: &Path, sizes: &Sizes) -> Result<()> {
     bars.done("a growing history", grown);
     let million = million::run(&dir.join("million"), stele, sizes.windows, &mut bars);
     bars.done("many windows", million);
+    let followed = followed::run(&dir.join("followed"), stele, sizes.windows);
+    bars.done("new rows that are followed", followed);
     bars.end()
 }

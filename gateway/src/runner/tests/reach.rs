@@ -6,6 +6,7 @@ use common::time::Micros;
 use common::version::RangeSet;
 use derived::due::Decider;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_row_counts_only_if_one_of_its_images_passes_the_constant_conditions() {
@@ -70,4 +71,21 @@ async fn changed_windows_are_told_without_reading_rows_unless_one_would_be_compu
     let (pending, many) = follow(of_day(0, 60_000)).await;
     assert!(!pending.intersect(&day(0)).is_empty() && pending.intersect(&day(2)).is_empty());
     assert!(many < 30_000 * 8, "of many only some: {many} bytes");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_window_dates_compile_nothing() {
+    let world = World::new().await;
+    world.put(&days(1)).await;
+    world.apply(&[("counts.yaml", COUNTS)]).await;
+    let mut follower = Follower::new(world.cluster.clone(), world.sql.clone(), true);
+    let mut compiled_for = async |n: i64| {
+        world.put(&days(n)).await;
+        world.fresh().await;
+        assert_eq!(world.rows("select count(*) from test.counts").await, [n.to_string()]);
+        follower.collect(&BTreeSet::new(), true, &Decider::default()).await;
+        (follower.compiled("test.counts").unwrap().clone(), world.cluster.catalog().definitions_version)
+    };
+    let (first, later) = (compiled_for(1).await, compiled_for(30).await);
+    assert!(Arc::ptr_eq(&first.0, &later.0) && first.1 == later.1);
 }
