@@ -1,6 +1,6 @@
 use super::claims::{check_fingerprint, end, log_run};
 use super::{Claim, ClusterState, Derived, clones};
-use common::catalog::{FollowedInput, RunRecord};
+use common::catalog::RunRecord;
 use common::ids::{RunId, Seq, TableId};
 use common::rpc::master::{InputProgress, Publish};
 use common::time::Micros;
@@ -16,8 +16,8 @@ pub(super) fn publish(state: &mut ClusterState, publish: &Publish, at: Micros) -
     let claim = state.claims.get(&publish.claim).cloned();
     let claim = claim.ok_or_else(|| Error::refused(format!("claim {} has ended: the run was aborted", publish.claim)))?;
     check_fingerprint(state, claim.table, &publish.fingerprint)?;
-    check_inputs(state, &publish.inputs)?;
     let derived = derived_mut(state, claim.table)?;
+    check_inputs(derived, &publish.inputs)?;
     check_windows(derived, &claim, &publish.windows)?;
     let version = if publish.changed { derived.version.next() } else { derived.version };
     if publish.changed {
@@ -45,8 +45,9 @@ pub(super) fn publish(state: &mut ClusterState, publish: &Publish, at: Micros) -
 /// As [`publish`], for the definition and its inputs.
 pub(super) fn move_cursors(state: &mut ClusterState, table: TableId, fingerprint: &str, inputs: &[InputProgress]) -> Result<()> {
     check_fingerprint(state, table, fingerprint)?;
-    check_inputs(state, inputs)?;
-    progress(derived_mut(state, table)?, inputs, &RangeSet::empty());
+    let derived = derived_mut(state, table)?;
+    check_inputs(derived, inputs)?;
+    progress(derived, inputs, &RangeSet::empty());
     Ok(())
 }
 
@@ -63,8 +64,9 @@ fn derived_mut(state: &mut ClusterState, table: TableId) -> Result<&mut Derived>
     state.derived.get_mut(&table).ok_or_else(|| Error::internal(format!("derived table {table} has no books")))
 }
 
-fn check_inputs(state: &ClusterState, inputs: &[InputProgress]) -> Result<()> {
-    match inputs.iter().find(|i| !state.tables.contains_key(&i.input)) {
+/// A run may have been planned before an input was replaced, and claimed after. What it has read is still there then, retired.
+fn check_inputs(derived: &Derived, inputs: &[InputProgress]) -> Result<()> {
+    match inputs.iter().find(|i| derived.inputs.iter().all(|f| f.input != i.input)) {
         Some(gone) => Err(Error::refused(format!("input table {} was replaced or dropped: run again", gone.input))),
         None => Ok(()),
     }
@@ -101,22 +103,12 @@ pub(super) fn end_backfill(derived: &mut Derived) {
 /// *its* cursor, and what came after it must be looked at again for them.
 fn progress(derived: &mut Derived, inputs: &[InputProgress], cleaned: &RangeSet) {
     for progress in inputs {
-        let dirty_of = |old: &RangeSet| old.subtract(cleaned).union(&progress.newly_dirty);
-        match derived.inputs.iter_mut().find(|f| f.input == progress.input) {
-            Some(followed) => {
-                // The same may be said twice.
-                derived.late_rows += if followed.cursor == progress.cursor { 0 } else { progress.late_rows };
-                followed.dirty = dirty_of(&followed.dirty);
-                followed.cursor = progress.cursor.clone();
-            }
-            None => derived.inputs.push(FollowedInput {
-                input: progress.input,
-                cursor: progress.cursor.clone(),
-                dirty: dirty_of(&RangeSet::empty()),
-            }),
-        }
+        let Some(followed) = derived.inputs.iter_mut().find(|f| f.input == progress.input) else { continue };
+        // The same may be said twice.
+        derived.late_rows += if followed.cursor == progress.cursor { 0 } else { progress.late_rows };
+        followed.dirty = followed.dirty.subtract(cleaned).union(&progress.newly_dirty);
+        followed.cursor = progress.cursor.clone();
     }
-    derived.inputs.sort_by_key(|f| f.input);
 }
 
 /// Forgets runs that all tablets have applied or dropped.

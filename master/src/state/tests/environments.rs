@@ -1,5 +1,6 @@
 use super::*;
-use common::rpc::master::RunOrder;
+use common::rpc::master::{InputProgress, RunOrder};
+use common::version::VersionMap;
 
 fn in_environment(environment: &str, name: &str, fingerprint: &str, inputs: &[&str]) -> PutDefinition {
     PutDefinition { environment: environment.into(), ..put(name, fingerprint, inputs) }
@@ -142,4 +143,15 @@ fn a_change_that_comes_again_as_its_answer_was_lost_is_made_once() {
     let promoted = c.state.clone();
     c.command(change("f1", base)).unwrap();
     assert_eq!(c.state, promoted, "its table has taken its place meanwhile");
+}
+
+#[test]
+fn a_run_that_was_planned_before_its_input_was_replaced_is_refused() {
+    let mut c = with_dev();
+    let (old, reader) = (c.id("core.b"), c.id("core.c"));
+    c.command(promote("dev", &[("core__dev.b", "f2")])).unwrap();
+    let (claim, _, _) = c.claim(reader, windows(&[(0, 10)])).unwrap();
+    let inputs = vec![InputProgress { input: old, cursor: VersionMap::whole(Seq(1)), newly_dirty: RangeSet::empty(), late_rows: 0 }];
+    assert_eq!(kind(c.publish(Publish { inputs: inputs.clone(), ..publish(claim, &[(0, 10)]) })), ErrorKind::FailedPrecondition);
+    assert_eq!(kind(c.command(Command::MoveCursors { table: reader, fingerprint: "f1".into(), inputs })), ErrorKind::FailedPrecondition);
 }
