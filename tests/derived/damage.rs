@@ -1,7 +1,7 @@
 //! Objects of derived tables that are lost or altered: never served, never called sound, and made anew.
 
 use super::support::{Role, wait_for};
-use super::{EVENTS, Project};
+use super::{DAILY, EVENTS, Project};
 use std::path::{Path, PathBuf};
 
 impl Project {
@@ -70,4 +70,33 @@ fn frozen_windows_are_reported_lost_and_dropped_only_with_consent() {
     assert!(lost.code == Some(2) && lost.out.contains("2026-01-01") && lost.out.contains("--drop-frozen"), "{lost:?}");
     assert!(!project.derived(&["env", "list"]).out.contains("next"));
     assert!(project.derived(&["verify", "app.daily", "--repair", "--drop-frozen", "--json"]).out.contains("it is built anew"));
+}
+
+#[test]
+fn a_table_by_key_over_rows_that_age_is_built_anew_only_with_consent() {
+    let mut project = Project::served();
+    let daily = "name: app.daily\nkey: {partition: [user_id], cluster: [day], unique: [user_id, day]}\n\
+                 sql: select user_id, at::date as day, count(*) as events from raw.events group by 1, 2\n";
+    project.write("derived/daily.yaml", daily);
+    project.derived(&["apply", "--yes"]).ok();
+    project.fresh();
+    project.write("sources/events.yaml", &format!("{EVENTS}families: {{data: {{gc: {{max_age_seconds: 3600}}}}}}\n"));
+    project.derived(&["apply", "--yes"]).ok();
+    project.flushed().iter().for_each(|path| std::fs::remove_file(path).unwrap());
+    project.serve_again();
+    let lost = project.derived(&["verify", "app.daily", "--repair", "--json"]);
+    assert!(lost.code == Some(2) && lost.out.contains("--drop-frozen"), "{lost:?}");
+}
+
+#[test]
+fn rows_of_an_earlier_definition_are_not_taken_over_from_a_damaged_table() {
+    let mut project = Project::served();
+    project.write("derived/daily.yaml", &DAILY.replace("count(*)", "count(*) * 1"));
+    project.derived(&["apply", "--yes", "--forward-only", "2026-01-02"]).ok();
+    project.fresh();
+    project.flushed().iter().for_each(|path| std::fs::remove_file(path).unwrap());
+    project.serve_again();
+    assert!(project.derived(&["verify", "app.daily", "--repair", "--json"]).out.contains("--drop-frozen"));
+    assert!(project.derived(&["verify", "app.daily", "--repair", "--drop-frozen", "--json"]).out.contains("it is built anew"));
+    project.is_whole_again();
 }

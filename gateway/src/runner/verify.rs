@@ -10,7 +10,7 @@ use super::records::WindowRecord;
 use super::stored::{StoredRow, checksum};
 use crate::cluster::{Cluster, is_damage};
 use crate::rows::arrow::OutputCell;
-use common::catalog::Definition;
+use common::catalog::{Catalog, Definition};
 use common::environment::{NEXT, name_in};
 use common::ids::FamilyId;
 use common::key::KeyRange;
@@ -20,7 +20,7 @@ use common::schema::Table;
 use common::time::Micros;
 use common::version::RangeSet;
 use common::{Error, Result};
-use derived::document::{Artifact, OutputWindow, Strategy};
+use derived::document::{Artifact, Input, OutputWindow, Strategy};
 use derived::due::{frozen, frozen_until};
 use derived::fold::Part;
 use futures::TryStreamExt;
@@ -73,7 +73,7 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Rep
     let artifact = Artifact::from_document(&definition.document)?.placed(&definition.name, str::to_owned)?;
     let (table, catalog, now) = (cluster.table(&definition.name)?, cluster.catalog(), cluster.clock().now());
     let published = catalog.published(definition.table).cloned().unwrap_or_default();
-    let frozen = frozen(&artifact, &catalog, now).intersect(&published.windows);
+    let frozen = irreplaceable(&artifact, &catalog, now).intersect(&published.windows);
     let mut found = Verified::sound(&definition.name, published.version.0);
     match add_up(&Base { cluster, table: &table, version: published.version }, &artifact).await {
         Ok(sums) => {
@@ -81,6 +81,8 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Rep
             // Not all that was published is there of what has begun to go by its age, nor of parts that were folded.
             let kept = artifact.window.as_ref().and_then(|w| w.kept_from(now));
             let folded = matches!(artifact.strategy, Strategy::Merge(_)).then(|| frozen_until(&artifact, &catalog, now));
+            // Without windows all is computed anew or nothing, so consent decides.
+            let frozen = if repair == Repair::DropFrozen && artifact.window.is_none() { RangeSet::empty() } else { frozen };
             found.altered(cluster, &sums.altered(kept.max(folded).unwrap_or(Micros::MIN)), &frozen, repair).await?;
         }
         Err(e) if is_damage(&e) => {
@@ -94,6 +96,16 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Rep
         Err(e) => return Err(e),
     }
     Ok(found)
+}
+
+/// Windows with rows that no run would give again: frozen ones, and those of an earlier definition. A table without windows that follows
+/// the rows of an input has kept what came of those that have gone by their age.
+fn irreplaceable(artifact: &Artifact, catalog: &Catalog, now: Micros) -> RangeSet {
+    let ages = |input: &Input| catalog.table(&input.name).is_some_and(|table| table.max_age().is_some());
+    if artifact.follows_rows() && artifact.inputs.iter().any(ages) {
+        return RangeSet::all();
+    }
+    frozen(artifact, catalog, now).union(&artifact.kept(&RangeSet::all()))
 }
 
 impl Verified {
@@ -151,7 +163,7 @@ async fn rebuild(cluster: &Arc<Cluster>, definition: &Definition, artifact: &Art
         cloned: false,
         environment: NEXT.into(),
         spec: artifact.spec.clone(),
-        document: definition.document.clone(),
+        document: Artifact { earlier: None, ..Artifact::from_document(&definition.document)? }.to_document()?,
         fingerprint: definition.fingerprint.clone(),
         inputs: artifact.inputs.iter().map(|i| i.name.clone()).collect(),
     };
