@@ -67,5 +67,27 @@ fn lost(catalog: &Catalog, member: &Definition, artifact: &Artifact, now: Micros
     let windows = |table| catalog.published(table).map(|published| published.windows.clone()).unwrap_or_default();
     let (Some(serving), Some(window)) = (catalog.definition(&artifact.name), &artifact.window) else { return RangeSet::empty() };
     let meant = RangeSet::of(window.start.max(window.kept_from(now)).unwrap_or(Micros::MIN), Micros::MAX);
-    windows(serving.table).subtract(&windows(member.table)).intersect(&frozen(artifact, catalog, now)).intersect(&meant)
+    let is_clone = catalog.table_by_id(serving.table).is_some_and(|table| table.spec.fits(&artifact.spec));
+    // Where no time bounds what is read, a new table publishes such windows too, from what is left.
+    let hollow = if is_clone { RangeSet::empty() } else { frozen(artifact, catalog, member.applied_at) };
+    let has = windows(member.table).subtract(&hollow.subtract(&artifact.kept(&RangeSet::all())));
+    windows(serving.table).subtract(&has).intersect(&frozen(artifact, catalog, now)).intersect(&meant)
+}
+
+/// Whether definitions that a change has replaced may be put back.
+///
+/// # Errors
+/// `FailedPrecondition`, with what to do: one counts on rows of a still earlier definition, which the change has overwritten.
+pub fn check_rollback(catalog: &Catalog, members: &[&Definition]) -> Result<()> {
+    let kept = |definition: &Definition| Ok::<_, Error>(Artifact::from_document(&definition.document)?.kept(&RangeSet::all()));
+    for member in members {
+        let name = split(&member.name).1;
+        let Some(serving) = catalog.definition(&name).filter(|serving| serving.table == member.table) else { continue };
+        if let Some((_, until)) = kept(member)?.subtract(&kept(serving)?).ranges().last() {
+            return Err(Error::refused(format!(
+                "'{name}' had rows of an earlier definition before {until}, which were computed anew since: apply its old files instead"
+            )));
+        }
+    }
+    Ok(())
 }

@@ -7,7 +7,7 @@ use common::environment::{UNDO, expires, split};
 use common::rpc::master::{Command, UNDO_TTL};
 use common::time::Micros;
 use common::{Error, Result};
-use derived::trial::check_promotion;
+use derived::trial::{check_promotion, check_rollback};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -81,7 +81,7 @@ fn placed<'a>(
 /// Puts an environment's tables in the place of production's, or takes back what a change has replaced.
 ///
 /// # Errors
-/// `NotFound`; `FailedPrecondition` if one of its tables is not fresh, and as [`check_promotion`].
+/// `NotFound`; `FailedPrecondition` if one of its tables is not fresh, and as [`check_promotion`] and [`check_rollback`].
 pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, environment: &str) -> Result<()> {
     let catalog = cluster.catalog();
     let members: Vec<&Definition> = catalog
@@ -91,7 +91,9 @@ pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, envir
         .filter(|d| d.environment() == environment && !environment.is_empty())
         .map(AsRef::as_ref)
         .collect();
-    if !environment.starts_with(UNDO) {
+    if environment.starts_with(UNDO) {
+        check_rollback(&catalog, &members)?;
+    } else {
         let runner = runner.ok_or_else(|| Error::unavailable("this gateway runs no derived tables: ask one that does"))?;
         // What was applied a moment ago is in no status yet, or there as it was before: nobody has computed it.
         let status = runner.current(PATIENCE).await;

@@ -302,3 +302,38 @@ async fn each_environment_has_its_own_system_tables_while_it_is_there() {
         assert!(world.cluster.catalog().tables.iter().all(|table| !table.name.contains("__dev")));
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nor_does_it_take_them_away_where_no_time_bounds_what_they_read() {
+    let world = World::new().await;
+    let lagged = |more: &str| {
+        let sql = format!("select day, lag(n) over (order by day) as before{more} from (select at::date as day, count(*) as n");
+        format!(
+            "start: 2026-01-01{}",
+            COUNTS.replace("select at::date as day, count(*) as events", &sql).replace("group by 1", "group by 1)")
+        )
+    };
+    world.put(&days(20)).await;
+    world.apply(&[("counts.yaml", &lagged(""))]).await;
+    world.fresh().await;
+    world.keep_events_from(BEGIN + (9 * 24 + 12) * HOUR).await;
+    let dev = order("dev", &[("counts.yaml", &lagged(", n"))]);
+    world.order(&dev).await;
+    assert!(world.refusal().await.unwrap().contains("--keep-frozen"));
+    world.order(&Order { frozen: Some(Frozen::Keep), ..dev }).await;
+    assert_eq!(world.refusal().await, None);
+    assert_eq!(world.rows("select count(*), count(n) from test.counts").await, ["20 | 10"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_definition_is_not_put_back_over_rows_that_it_would_never_compute() {
+    let world = World::first_tables().await;
+    for (times, forward_only) in [(2, Some(Micros(BEGIN + 5 * 24 * HOUR))), (3, None)] {
+        let counts = COUNTS.replace("count(*)", &format!("count(*) * {times}"));
+        world.order(&Order { forward_only, ..order("", &[("counts.yaml", &counts)]) }).await;
+        world.fresh().await;
+    }
+    let newest = format!("undo{}", world.cluster.catalog().definitions_version);
+    let refused = api::promote(&world.cluster, None, &newest).await.unwrap_err();
+    assert!(refused.message.contains("before 2026-01-06"), "{refused}");
+}
