@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// Windows that read what an input no longer holds, by its GC rule.
 ///
-/// Where no time says from when on a window reads an input, every window might, and none would ever run. There the published ones are
+/// Where no time says from when on a window reads an input, every window might, and none would ever run. There the complete ones are
 /// frozen that begin before the input's oldest row: computed anew, they would lose the rows of their own time.
 #[must_use]
 pub fn frozen(artifact: &Artifact, catalog: &Catalog, now: Micros) -> RangeSet {
@@ -52,7 +52,7 @@ fn by_input<'a>(artifact: &'a Artifact, catalog: &'a Catalog, now: Micros) -> im
             return Some((table, windows));
         }
         let published = catalog.published(catalog.table(&artifact.name)?.id).filter(|_| input.on_change == OnChange::Exact)?;
-        Some((table, published.windows.intersect(&RangeSet::of(Micros::MIN, window.windows.ceil(oldest)))))
+        Some((table, published.complete.intersect(&RangeSet::of(Micros::MIN, window.windows.ceil(oldest)))))
     };
     artifact.inputs.iter().filter_map(of_input)
 }

@@ -523,6 +523,8 @@ fn published_windows_freeze_too_where_no_time_bounds_what_they_read() {
     w.keep_events(3 * 86_400);
     w.change("a", EVENTS_ID, RangeSet::all());
     assert_eq!((w.decide("a").frozen, w.runs("a")), (days(1, 6), days(6, 8)));
+    w.publish("a", days(1, 9), days(1, 5));
+    assert_eq!(w.decide("a").frozen, days(1, 5), "one that was computed early is finished first");
 }
 
 #[test]
