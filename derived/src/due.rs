@@ -101,6 +101,10 @@ pub struct Decision {
     pub blocked: RangeSet,
     /// Of a table with a schedule: windows that ancestors are about to make due, if their runs change anything.
     pub coming: RangeSet,
+    /// Windows that ancestors will reach by themselves, at once or after a rest, and that could be computed then.
+    pub awaited: RangeSet,
+    /// Windows whose last run has failed.
+    pub failed: RangeSet,
     /// What to run, the most urgent first. Runs of one table that are `whole` must not overlap.
     pub runs: Vec<PlannedRun>,
     /// What waits, and for what.
@@ -171,6 +175,8 @@ pub fn pending(artifact: &Artifact, input: &Input, changed: &RangeSet, read_unti
 struct State {
     /// Due windows that run now or soon: descendants wait for them.
     unsettled: RangeSet,
+    /// Windows that will be computed without anybody's doing: who wants to see a descendant fresh waits for them.
+    expected: RangeSet,
     /// Windows that hold stale rows which nobody waits for, by the ancestor (or this table) that is stuck.
     mixed: BTreeMap<String, RangeSet>,
     /// Windows that readers wait for until a backfill is published, by the table (an ancestor or this one) whose it is.

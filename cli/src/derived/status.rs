@@ -58,6 +58,9 @@ struct TableStatus {
     version: u64,
     #[serde(default)]
     watermark: Option<String>,
+    /// Windows that work on what it reads is about to reach.
+    #[serde(default)]
+    awaited: Vec<Value>,
     #[serde(default)]
     waits: Vec<Wait>,
     #[serde(default)]
@@ -109,7 +112,7 @@ impl Status {
             return stale.first().copied();
         }
         // Other tables of the cluster may go on for ever.
-        let rest = stale.iter().all(|t| t.settled);
+        let rest = stale.iter().all(|t| t.settled && t.awaited.is_empty());
         stale.into_iter().find(|t| rest && matches!(t.state.as_str(), "failed" | "paused"))
     }
 }
@@ -158,7 +161,7 @@ pub async fn wait_fresh(client: &Client, tables: &[String]) -> Result<Option<Str
     bar.enable_steady_tick(Duration::from_millis(120));
     loop {
         let status = status(client, tables, Some(STATUS_WAIT)).await?;
-        let not_fresh: Vec<_> = status.tables.iter().filter(|t| t.state != "fresh").collect();
+        let not_fresh: Vec<_> = status.tables.iter().filter(|t| t.state != "fresh" || !t.awaited.is_empty()).collect();
         let Some(first) = not_fresh.first() else {
             bar.finish_and_clear();
             return wait_logged(client, &status).await.map(|()| None);
@@ -172,20 +175,9 @@ pub async fn wait_fresh(client: &Client, tables: &[String]) -> Result<Option<Str
             status.tables.len() - not_fresh.len(),
             status.tables.len(),
             first.table,
-            first.state
+            if first.state == "fresh" { "what it reads comes first" } else { &first.state }
         ));
     }
-}
-
-/// Waits until nothing more becomes of what these tables read: until then they may be fresh only as its change has yet to reach them.
-async fn wait_for_ancestors(client: &Client, tables: &[String]) -> Result<()> {
-    // Refuses names that are none.
-    status(client, tables, None).await?;
-    let select = Some(tables.iter().map(|name| format!("+{name}")).collect::<Vec<_>>().join(","));
-    let mut ancestors = TablesArgs { tables: Vec::new(), select }.names(client).await?;
-    ancestors.retain(|name| !tables.contains(name));
-    while !ancestors.is_empty() && !status(client, &ancestors, Some(STATUS_WAIT)).await?.tables.iter().all(|t| t.settled) {}
-    Ok(())
 }
 
 /// Why nothing becomes of these tables by itself any more, if so.
@@ -233,9 +225,6 @@ async fn status(client: &Client, tables: &[String], wait: Option<Duration>) -> R
 
 async fn show_status(client: &Client, tables: &[String], wait: bool, json: bool) -> Result<ExitCode> {
     let began = Instant::now();
-    if wait && !tables.is_empty() {
-        wait_for_ancestors(client, tables).await?;
-    }
     let failed = if wait { wait_fresh(client, tables).await? } else { None };
     if json {
         // Refuses names that are none.

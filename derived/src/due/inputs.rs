@@ -60,6 +60,12 @@ impl Inputs<'_> {
         })
     }
 
+    /// Windows that what is [expected](State::expected) of ancestors reaches.
+    pub fn expected(&self) -> RangeSet {
+        let reached = self.artifact.inputs.iter().filter_map(|input| Some(self.reached(input, &self.state(&input.name)?.expected)));
+        reached.fold(RangeSet::empty(), |all, windows| all.union(&windows))
+    }
+
     /// Windows that stale rows of ancestors reach, by the ancestor.
     pub fn mixed(&self) -> BTreeMap<String, RangeSet> {
         self.by_ancestor(|state| &state.mixed)

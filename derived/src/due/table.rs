@@ -99,12 +99,17 @@ impl Deciding<'_> {
         }
         // What an ancestor is about to change here is not settled either, due or not yet.
         let coming = reached.iter().fold(RangeSet::empty(), |all, (_, w)| all.union(w)).intersect(&self.published.windows);
+        let computable = self.computable(window).subtract(&frozen);
+        let awaited = self.inputs.expected().intersect(&computable);
+        let expected = walked.soon.union(&walked.resting).union(&awaited);
         let whole = matches!(self.artifact.strategy, Strategy::Merge(_));
         let decision = Decision {
             table: self.artifact.name.clone(),
             due: walked.due(),
             blocked: walked.blocked,
-            coming: self.coming(&reached),
+            coming: self.coming(&reached).intersect(&computable),
+            awaited,
+            failed: self.failed(),
             runs: group::runs(&window.windows, walked.marks, self.facts.max_windows, whole),
             waits: walked.waits.into_iter().map(|(why, windows)| Wait { windows, why }).collect(),
             rests: !walked.resting.is_empty(),
@@ -120,7 +125,7 @@ impl Deciding<'_> {
             Some(&(first, _)) if self.artifact.reads_itself() => RangeSet::of(first, Micros::MAX),
             _ => walked.soon,
         };
-        (decision, State { unsettled: soon.union(&coming).union(&own), mixed, held, complete, published, start })
+        (decision, State { unsettled: soon.union(&coming).union(&own), expected, mixed, held, complete, published, start })
     }
 
     /// The windows of a backfill whose readers wait until all of it is published; none once it is, or what is left of it does not run
@@ -182,6 +187,17 @@ impl Deciding<'_> {
             .chain(failures.map(|f| &f.windows));
         let limit = stretch::beside(&window.windows, (s, e), limit, all);
         self.inputs.alike(window, (s, e), limit)
+    }
+
+    /// Windows that could run now if they were due. Ancestors may be busy for ever with later ones.
+    fn computable(&self, window: &OutputWindow) -> RangeSet {
+        let end = if self.artifact.timing.eager { window.windows.next(self.facts.now) } else { window.windows.floor(self.facts.now) };
+        self.published.windows.union(&RangeSet::of(Micros::MIN, end))
+    }
+
+    /// See [`Decision::failed`].
+    fn failed(&self) -> RangeSet {
+        self.failures().iter().fold(RangeSet::empty(), |all, failure| all.union(&failure.windows))
     }
 
     /// See [`Decision::coming`].

@@ -562,6 +562,17 @@ fn a_scheduled_table_knows_what_its_ancestors_are_about_to_make_due() {
 }
 
 #[test]
+fn ancestors_are_awaited_through_others_but_not_for_a_window_that_cannot_run_yet() {
+    let (eager, scheduled) = (format!("{DAILY}\neager: true"), format!("{DAILY}\nschedule: every 1h"));
+    let mut w = world(&[("a", FROM_EVENTS, &eager), ("b", FROM_A, &scheduled), ("c", &FROM_A.replace("g.a", "g.b"), DAILY)]);
+    for name in ["a", "b", "c"] {
+        w.publish(name, days(1, 2), days(1, 2));
+    }
+    assert_eq!(w.runs("a"), days(2, 4));
+    assert_eq!((w.decide("b").coming, w.decide("c").awaited), (days(2, 3), days(2, 3)), "today is not over");
+}
+
+#[test]
 fn a_table_that_uses_now_is_due_at_each_scheduled_time() {
     let mut w = world(&[("a", "select now()::date as day, count(*) as n from raw.events", &format!("{WHOLE}\nschedule: every 1h"))]);
     let run = w.decide("a").runs.remove(0);

@@ -50,6 +50,9 @@ pub struct TableStatus {
     /// Windows that are due, or would be if what they read were complete there, as pairs of times; an open end is null.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
     pub due: serde_json::Value,
+    /// Windows that work on what it reads is about to reach: until there are none, it may be fresh only as changes are still on their way.
+    #[schema(value_type = Vec<Vec<Option<String>>>)]
+    pub awaited: serde_json::Value,
     /// What windows wait for.
     pub waits: Vec<WaitStatus>,
     /// Rows that have come for frozen windows, or were left out by `late: ignore`.
@@ -183,6 +186,7 @@ impl TableStatus {
             watermark: None,
             start: None,
             due: serde_json::Value::Array(Vec::new()),
+            awaited: serde_json::Value::Array(Vec::new()),
             waits: vec![looking()],
             late_rows: 0,
             running: None,
@@ -349,6 +353,7 @@ impl Sources<'_> {
             watermark: decision.and_then(|d| d.watermark).map(Micros::to_rfc3339),
             start: decision.and_then(|d| d.start).map(Micros::to_rfc3339),
             due: windows_json(&decision.map_or_else(RangeSet::empty, |d| d.due.union(&d.blocked))),
+            awaited: windows_json(decision.map_or(&RangeSet::empty(), |d| &d.awaited)),
             waits: decision
                 .into_iter()
                 .flat_map(|d| &d.waits)

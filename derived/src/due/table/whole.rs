@@ -45,11 +45,15 @@ impl Deciding<'_> {
         if coming || (is_due && state.mixed.is_empty()) {
             state.unsettled = RangeSet::all();
         }
+        let awaited = self.inputs.expected();
+        state.expected = if rests { RangeSet::all() } else { state.unsettled.union(&awaited) };
         state.mixed.extend(mixed);
         let decision = Decision {
             table: self.artifact.name.clone(),
             due: if is_due { RangeSet::all() } else { RangeSet::empty() },
             coming: self.coming(&reached),
+            awaited,
+            failed: self.failed(),
             runs,
             waits,
             rests,
