@@ -471,6 +471,8 @@ fn a_pull_request_is_built_beside_production_compared_and_followed() {
     project.fresh();
     let chosen = project.derived(&["diff", "prod", "dev", "--select", "+app.daily"]);
     assert!(chosen.out.contains("app.daily") && !chosen.out.contains("app.totals"), "{chosen:?}");
+    project.derived(&["diff", "prod", "dev", "app.daily", "app.typo"]).fails_with(&["app.typo"]);
+    assert_eq!(project.derived(&["diff", "prod", "dev", "--select", "app__dev.daily"]).code, Some(2));
     let differs = project.derived(&["diff", "prod", "dev", "app.daily", "--values"]);
     assert!(differs.code == Some(2) && differs.out.contains("user_id = 'u1'") && differs.out.contains("\"events\":11"), "{differs:?}");
     assert!(project.sql("select sum(events) as n from app.daily").contains("300"));

@@ -6,6 +6,7 @@ use crate::exit::CHANGES;
 use crate::print::count;
 use anyhow::{Result, bail};
 use clap::Args;
+use common::environment::split;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -82,9 +83,15 @@ pub async fn diff(client: &Client, first: &str, second: &str, table: Option<&str
 pub async fn run(args: DiffArgs) -> Result<ExitCode> {
     let client = Client::new(&args.url.url)?;
     let chosen = args.tables.chosen(&client).await?;
-    let only = chosen.first().filter(|_| chosen.len() == 1 && args.tables.select.is_none());
-    let mut found = diff(&client, &args.first, &args.second, only.map(String::as_str), args.values).await?;
-    found.retain(|d| chosen.is_empty() || chosen.contains(&d.table));
+    let mut found = Vec::new();
+    for table in &args.tables.tables {
+        found.extend(diff(&client, &args.first, &args.second, Some(table), args.values).await?);
+    }
+    if args.tables.tables.is_empty() {
+        found = diff(&client, &args.first, &args.second, None, args.values).await?;
+        // One that only an environment has is chosen under its name there.
+        found.retain(|d| chosen.is_empty() || chosen.iter().any(|name| split(name).1 == d.table));
+    }
     if args.json {
         println!("{}", serde_json::to_string_pretty(&found)?);
     } else {
