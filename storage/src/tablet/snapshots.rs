@@ -10,6 +10,9 @@ use std::time::Duration;
 /// Time between two notes of what was visible when.
 const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 
+/// Into so many steps the time is cut for which changes are kept: hours of a week.
+const RETENTION_STEPS: u32 = 168;
+
 /// See the module's page.
 #[derive(Debug)]
 pub(crate) struct Snapshots {
@@ -31,6 +34,8 @@ struct Inner {
     open: BTreeMap<Seq, usize>,
     /// What was visible from when on.
     samples: VecDeque<(Duration, Seq)>,
+    /// The last of these in each [step](RETENTION_STEPS), back to where changes are no longer kept.
+    steps: VecDeque<(Duration, Seq)>,
 }
 
 impl Snapshots {
@@ -60,7 +65,13 @@ impl Snapshots {
 
     /// Notes that `visible` is visible from `now` on.
     pub(crate) fn note(&self, now: Duration, visible: Seq) {
-        let samples = &mut lock(&self.inner).samples;
+        let Inner { samples, steps, .. } = &mut *lock(&self.inner);
+        let step = |at: Duration| at.as_nanos().checked_div((self.change_retention / RETENTION_STEPS).as_nanos());
+        steps.pop_back_if(|(at, _)| step(*at) == step(now));
+        steps.push_back((now, visible));
+        while steps.get(1).is_some_and(|(at, _)| now.saturating_sub(*at) > self.change_retention) {
+            steps.pop_front();
+        }
         if samples.back().is_none_or(|(at, _)| now.saturating_sub(*at) >= SAMPLE_EVERY) {
             samples.push_back((now, visible));
         }
@@ -86,7 +97,9 @@ impl Snapshots {
             inner.samples.iter().rev().find(|(at, _)| Some(*at) <= old).map_or(readable.floor(), |(_, seq)| *seq)
         };
         let holds = |since: &Duration| now.saturating_sub(*since) <= self.change_retention;
-        let tail = inner.tail.filter(|(_, since)| holds(since)).map_or(Seq::MAX, |(seq, _)| seq);
+        // The tail is the slowest of many readers: when it is given up, the others still have all the changes of their time.
+        let too_old = inner.steps.iter().rev().find(|(at, _)| !holds(at)).map_or(Seq::ZERO, |(_, seq)| *seq);
+        let tail = inner.tail.map_or(Seq::MAX, |(seq, since)| if holds(&since) { seq } else { seq.max(too_old) });
         let pins = inner.pins.iter().filter(|(_, since)| holds(since)).map(|(pin, _)| *pin);
         // The tail itself is a state that its reader goes on from.
         let wanted = pins.chain(inner.open.keys().copied()).chain([tail]);
@@ -147,6 +160,15 @@ mod tests {
         assert_eq!(floor(101 + WEEK.as_secs()), 9, "who does not advance is waited for a week, not for ever");
         s.set_tail(at(300), None);
         assert_eq!(floor(300), 9);
+    }
+
+    #[test]
+    fn a_reader_that_never_advances_takes_no_changes_of_the_last_week_from_others() {
+        let s = Snapshots::new(Duration::ZERO, WEEK);
+        let day = |n: u64| Duration::from_secs(n * 86_400);
+        s.set_tail(day(0), Some(Seq(1)));
+        (1..=10).for_each(|n| s.note(day(n), Seq(n * 10)));
+        assert_eq!(s.retained(day(10), Seq(100), &points(&[], 1)).floor(), Seq(20));
     }
 
     #[test]
