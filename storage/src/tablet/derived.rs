@@ -2,7 +2,7 @@
 
 use super::inner::Inner;
 use super::queue::{Effect, Queue, Version};
-use super::staging::Part;
+use super::staging::{Part, REMEMBER_RUNS};
 use super::validate::check_row;
 use crate::format::{LogBody, StoredRow};
 use crate::log::{Durable, EncodedRecords};
@@ -88,8 +88,10 @@ impl Inner {
     /// are [durable](Self::durable) too. Not while earlier versions, or repeated parts of these runs, have yet to take effect.
     fn show_early(&self, versions: &[Version], after: Seq) {
         let mut queue = lock(&self.queue);
-        let is_staging = versions.iter().flat_map(|(runs, _)| runs).any(|run| queue.is_staging(*run));
-        if self.visible() == after && !is_staging && self.check_serving().is_ok() {
+        let runs = || versions.iter().flat_map(|(runs, _)| runs);
+        // Of runs that are flushed without their record, only the manifest's memory keeps a recovery from staging them again.
+        let is_remembered = queue.applying() + runs().count() <= REMEMBER_RUNS;
+        if self.visible() == after && !runs().any(|run| queue.is_staging(*run)) && is_remembered && self.check_serving().is_ok() {
             self.show_versions(&mut queue, versions, self.shared.log.newest());
         }
     }

@@ -151,6 +151,13 @@ impl Queue {
         self.pending.iter().any(|p| matches!(p.effect, Effect::Stage { run: of, .. } | Effect::Drop { run: of } if of == run))
     }
 
+    /// How many runs are on their way to being applied.
+    pub(super) fn applying(&self) -> usize {
+        let runs =
+            |p: &Pending| if let Effect::Apply { versions } = &p.effect { versions.iter().map(|(runs, _)| runs.len()).sum() } else { 0 };
+        self.pending.iter().map(runs).sum()
+    }
+
     /// Whether an apply of this run is on its way.
     pub(super) fn is_applying(&self, run: RunId) -> bool {
         self.pending.iter().any(|p| match &p.effect {

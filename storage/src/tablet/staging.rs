@@ -7,7 +7,7 @@ use common::time::Micros;
 use std::collections::{BTreeMap, VecDeque};
 
 /// Applied runs that are remembered, so that a stage or apply that comes twice is known.
-const REMEMBER_RUNS: usize = 64;
+pub(super) const REMEMBER_RUNS: usize = 64;
 
 /// The number of the one part that a run has once it is [sealed](Staged::seal).
 const SEALED: u32 = u32::MAX;

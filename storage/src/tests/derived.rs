@@ -153,6 +153,8 @@ async fn a_version_is_read_before_the_log_has_it_and_called_durable_after() {
     assert_eq!(values(&t, Seq(1)).await, ["a=1"]);
     apply(&t, &[(1, 1)]).await.unwrap();
     assert_eq!(t.durable(), Seq(1));
+    let ahead = (2..200).take_while(|n| t.show(&[(RunId(*n), Seq(*n))]).now_or_never().is_some()).count();
+    assert_eq!(ahead, 64, "no more than a manifest remembers");
 }
 
 #[tokio::test]
