@@ -10,6 +10,17 @@ use derived::document::{Artifact, Input};
 /// Changed rows after which all that is in doubt counts as changed: to look further would cost more than a run that finds no difference.
 const ENOUGH: usize = 16_384;
 
+/// What must not be moved by a write that has changed nothing.
+#[derive(Debug)]
+pub struct Stakes {
+    /// Windows that are computed and not due, or have failed.
+    pub at_rest: RangeSet,
+    /// See [`derived::due::Decision::closed`].
+    pub closed: RangeSet,
+    /// Readers of the input begin earlier if it gets a row before this.
+    pub earliest: Micros,
+}
+
 /// Event times at which only the rows themselves tell whether a window is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Doubt {
@@ -20,19 +31,18 @@ pub struct Doubt {
 }
 
 impl Doubt {
-    /// Those of the times that tablets have `told` which reach windows of a reader that are `computed` and not due, or
-    /// [closed](derived::due::Decision::closed); `None`: there are none.
+    /// Those of the times that tablets have `told` by which something is at stake for a reader; `None`: there are none.
     #[must_use]
-    pub fn of(artifact: &Artifact, input: &Input, told: &RangeSet, computed: &RangeSet, closed: &RangeSet) -> Option<Self> {
+    pub fn of(artifact: &Artifact, input: &Input, told: &RangeSet, stakes: &Stakes) -> Option<Self> {
         let reached = artifact.dirty(input, told);
         let read = |&(start, end): &(Micros, Micros)| {
             let ends = Some((start, end)).filter(|_| start != Micros::MIN && end != Micros::MAX);
             artifact.reads(input, ends).map_or((Micros::MIN, Micros::MAX), |times| (times.start, times.end))
         };
-        let at_stake = reached.intersect(&computed.union(closed));
+        let at_stake = reached.intersect(&stakes.at_rest.union(&stakes.closed));
         let at_stake = artifact.window.as_ref().map_or(at_stake.clone(), |window| window.windows.align_out(&at_stake));
-        let times = told.intersect(&at_stake.ranges().iter().map(read).collect());
-        (!times.is_empty()).then(|| Self { times, counts: !reached.intersect(closed).is_empty() })
+        let times = told.intersect(&at_stake.ranges().iter().map(read).chain([(Micros::MIN, stakes.earliest)]).collect());
+        (!times.is_empty()).then(|| Self { times, counts: !reached.intersect(&stakes.closed).is_empty() })
     }
 
     /// From the first of them to the last.

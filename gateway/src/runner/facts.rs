@@ -6,7 +6,7 @@
 
 use super::changes::{Changed, Followed, SharedScans, computed_since, sifted};
 use super::compiled::{Compiled, Definitions};
-use super::doubt::Doubt;
+use super::doubt::{Doubt, Stakes};
 use super::leads::Leads;
 use super::looks::Looks;
 use crate::cluster::Cluster;
@@ -42,10 +42,8 @@ struct Follows<'a> {
     input: &'a Input,
     table: &'a Arc<Table>,
     cursor: &'a FollowedInput,
-    /// See [`derived::due::Decision::read_until`].
-    read_until: Option<Micros>,
-    /// See [`Decision::closed`].
-    closed: Option<&'a RangeSet>,
+    /// Of the tick before.
+    decision: &'a Decision,
 }
 
 /// A scan that was brought up to a pin.
@@ -260,12 +258,12 @@ impl Follower {
     }
 
     async fn follow_all(&mut self, names: &BTreeSet<String>, busy: &BTreeSet<TableId>, decisions: &Decider) -> Vec<News> {
-        let (mut news, mut scans) = (Vec::new(), SharedScans::default());
+        let (mut news, mut scans, undecided) = (Vec::new(), SharedScans::default(), Decision::default());
         for name in names {
             self.again.remove(name);
             let Some(compiled) = self.definitions.compiled.get(name).cloned() else { continue };
             let is_busy = self.is_busy(name, busy);
-            match self.follow(&compiled, is_busy, decisions.of(name), &mut scans).await {
+            match self.follow(&compiled, is_busy, decisions.of(name).unwrap_or(&undecided), &mut scans).await {
                 Ok(found) => {
                     self.lost.remove(name);
                     news.extend(found);
@@ -287,7 +285,7 @@ impl Follower {
     }
 
     /// Turns what changed of a definition's inputs since its cursors into windows.
-    async fn follow(&mut self, compiled: &Compiled, busy: bool, decision: Option<&Decision>, scans: &mut SharedScans) -> Result<Vec<News>> {
+    async fn follow(&mut self, compiled: &Compiled, busy: bool, decision: &Decision, scans: &mut SharedScans) -> Result<Vec<News>> {
         let (catalog, name) = (self.catalog.clone(), &compiled.artifact.name);
         let Some(own) = catalog.table(name).map(|t| t.id) else { return Ok(Vec::new()) };
         let (mut leads, mut found, mut pins) = (Leads::default(), Vec::new(), HashMap::new());
@@ -312,8 +310,7 @@ impl Follower {
                 self.pending.remove(&key);
                 continue;
             };
-            let read_until = decision.and_then(|d| d.read_until.get(&input.name).copied());
-            let follows = Follows { key, compiled, input, table, cursor, read_until, closed: decision.map(|d| &d.closed) };
+            let follows = Follows { key, compiled, input, table, cursor, decision };
             found.push((key, self.scan(&follows, to, &mut leads, scans).await?));
         }
         let reached = match found.iter().any(|(_, s)| s.leads) {
@@ -344,7 +341,7 @@ impl Follower {
     }
 
     async fn scan(&mut self, follows: &Follows<'_>, to: VersionMap, leads: &mut Leads, scans: &mut SharedScans) -> Result<Scanned> {
-        let Follows { key, compiled, input, table, cursor, read_until, closed } = *follows;
+        let Follows { key, compiled, input, table, cursor, decision } = *follows;
         let known = self.scans.get(&key).filter(|scan| scan.from == cursor.cursor).cloned();
         let blank = || Scan { from: cursor.cursor.clone(), to: cursor.cursor.clone(), windows: RangeSet::empty(), late_rows: 0 };
         let mut scanned = Scanned { scan: known.unwrap_or_else(blank), new: RangeSet::empty(), leads: false };
@@ -361,7 +358,8 @@ impl Follower {
             self.looks.lower_earliest(table.id, changed.earliest);
             scanned.leads = leading;
             if !leading {
-                scanned.scan.late_rows += closed.map_or(0, |closed| changed.rows_for(&compiled.artifact, input, closed));
+                scanned.scan.late_rows += changed.rows_for(&compiled.artifact, input, &decision.closed);
+                let read_until = decision.read_until.get(&input.name).copied();
                 scanned.new = due::pending(&compiled.artifact, input, &changed.times, read_until, &cursor.dirty);
                 scanned.scan.windows = scanned.scan.windows.union(&scanned.new);
             }
@@ -379,7 +377,7 @@ impl Follower {
         between: (&VersionMap, &VersionMap),
         scans: &mut SharedScans,
     ) -> Result<Changed> {
-        let Follows { key: (reader, _), compiled, input, closed, .. } = *follows;
+        let Follows { key: (reader, _), compiled, input, table, decision, .. } = *follows;
         if let Some(changed) = self.changed_ahead(follows, between.0, between.1) {
             return Ok(changed);
         }
@@ -387,7 +385,9 @@ impl Follower {
             return self.sifted(follows, followed, None, between, scans).await;
         };
         let computed = self.catalog.published(reader).map(|p| p.windows.subtract(pending)).unwrap_or_default();
-        let Some(doubt) = Doubt::of(&compiled.artifact, input, &told, &computed, closed.unwrap_or(&RangeSet::empty())) else {
+        let stakes =
+            Stakes { at_rest: computed.union(&decision.failed), closed: decision.closed.clone(), earliest: self.looks.begin(table.id) };
+        let Some(doubt) = Doubt::of(&compiled.artifact, input, &told, &stakes) else {
             return Ok(Changed::default().and(input, &told));
         };
         Ok(self.sifted(follows, followed, Some(&doubt), between, scans).await?.and(input, &told.subtract(&doubt.times)))

@@ -70,6 +70,12 @@ impl Looks {
         self.seen.get(&table).and_then(|l| l.rows)
     }
 
+    /// The time before which a new row changes where readers of a table begin.
+    #[must_use]
+    pub fn begin(&self, table: TableId) -> Micros {
+        self.seen.get(&table).and_then(|l| l.earliest).map_or(Micros::MIN, |earliest| earliest.unwrap_or(Micros::MAX))
+    }
+
     /// Whether it is known where readers of a table begin.
     #[must_use]
     pub fn knows_earliest(&self, table: TableId) -> bool {

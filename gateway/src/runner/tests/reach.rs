@@ -89,3 +89,16 @@ async fn new_window_dates_compile_nothing() {
     let (first, later) = (compiled_for(1).await, compiled_for(30).await);
     assert!(Arc::ptr_eq(&first.0, &later.0) && first.1 == later.1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_that_change_nothing_move_no_start_and_restart_no_failed_window() {
+    let world = World::new().await;
+    world.put(&days(3)).await;
+    world.apply(&[("counts.yaml", &format!("retries: 0{}", COUNTS.replace("count(*)", "1 / min(n)")))]).await;
+    let before = world.settled().await.tables[0].clone();
+    let runs = world.runs().await.len();
+    world.delete(&[("nobody".into(), -100 * 24, 0, 0)]).await;
+    world.put(&days(1)).await;
+    let after = world.settled().await.tables[0].clone();
+    assert_eq!((after.state, &after.start, world.runs().await.len()), ("failed", &before.start, runs));
+}
