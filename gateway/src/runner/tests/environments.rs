@@ -136,7 +136,8 @@ async fn an_environment_begins_as_production_and_computes_what_differs() {
     world.fresh().await;
     assert_eq!(world.rows("select sum(events) from test__dev.weeks").await, ["21"]);
     assert_eq!(world.rows("select sum(events) from test.weeks").await, ["20"]);
-    let weeks: Vec<_> = world.runs().await.into_iter().filter(|r| r.table == "test__dev.weeks").map(|r| r.windows).collect();
+    let weeks: Vec<_> =
+        world.runs_in("system__dev.runs").await.into_iter().filter(|r| r.table == "test__dev.weeks").map(|r| r.windows).collect();
     let first = RangeSet::of(Micros(BEGIN - 3 * 24 * HOUR), Micros(BEGIN + 4 * 24 * HOUR));
     assert!(!weeks.is_empty() && weeks.iter().all(|windows| *windows == first), "other weeks are production's: {weeks:?}");
 }

@@ -157,6 +157,11 @@ impl World {
 
     /// All runs that have ended, from `system.runs`.
     pub(super) async fn runs(&self) -> Vec<RunRecord> {
+        self.runs_in("system.runs").await
+    }
+
+    /// The same from the log of an environment.
+    pub(super) async fn runs_in(&self, log: &str) -> Vec<RunRecord> {
         let moved = async {
             loop {
                 let catalog = self.cluster.catalog();
@@ -169,7 +174,7 @@ impl World {
         tokio::time::timeout(DEADLINE, moved).await.unwrap();
         let columns = ["run", "table_name", "status", "reason", "path", "version", "fingerprint", "windows", "inputs"];
         let context = self.sql.context(HashMap::new()).unwrap();
-        let sql = format!("select {} from system.runs order by run", columns.join(", "));
+        let sql = format!("select {} from {log} order by run", columns.join(", "));
         let batches = context.sql(&sql).await.unwrap().collect().await.unwrap();
         let one = |b: &arrow::array::RecordBatch, row: usize| {
             let text = |at: usize| array_value_to_string(b.column(at), row).unwrap();
