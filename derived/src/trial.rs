@@ -67,11 +67,7 @@ fn lost(catalog: &Catalog, member: &Definition, artifact: &Artifact, now: Micros
     let windows = |table| catalog.published(table).map(|published| published.windows.clone()).unwrap_or_default();
     let (Some(serving), Some(window)) = (catalog.definition(&artifact.name), &artifact.window) else { return RangeSet::empty() };
     let meant = RangeSet::of(window.start.max(window.kept_from(now)).unwrap_or(Micros::MIN), Micros::MAX);
-    let is_clone = catalog.table_by_id(serving.table).is_some_and(|table| table.spec.fits(&artifact.spec));
-    // Where no time bounds what is read, a new table publishes such windows too, from what is left.
-    let hollow = if is_clone { RangeSet::empty() } else { frozen(artifact, catalog, member.applied_at) };
-    let has = windows(member.table).subtract(&hollow.subtract(&artifact.kept(&RangeSet::all())));
-    windows(serving.table).subtract(&has).intersect(&frozen(artifact, catalog, now)).intersect(&meant)
+    windows(serving.table).subtract(&windows(member.table)).intersect(&frozen(artifact, catalog, now)).intersect(&meant)
 }
 
 /// Whether definitions that a change has replaced may be put back.

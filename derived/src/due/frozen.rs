@@ -4,6 +4,7 @@ use crate::definition::OnChange;
 use crate::document::{Artifact, Input};
 use crate::explain::retention;
 use common::catalog::Catalog;
+use common::environment::{is_chosen, split};
 use common::schema::Table;
 use common::time::Micros;
 use common::version::RangeSet;
@@ -51,8 +52,16 @@ fn by_input<'a>(artifact: &'a Artifact, catalog: &'a Catalog, now: Micros) -> im
         if windows.ranges().last().is_none_or(|r| r.1 != Micros::MAX) {
             return Some((table, windows));
         }
-        let published = catalog.published(catalog.table(&artifact.name)?.id).filter(|_| input.on_change == OnChange::Exact)?;
-        Some((table, published.complete.intersect(&RangeSet::of(Micros::MIN, window.windows.ceil(oldest)))))
+        let complete = (input.on_change == OnChange::Exact).then(|| complete(artifact, catalog))?;
+        Some((table, complete.intersect(&RangeSet::of(Micros::MIN, window.windows.ceil(oldest)))))
     };
     artifact.inputs.iter().filter_map(of_input)
+}
+
+/// The complete windows of a table. On trial in an environment it counts production's too: it could only publish them empty.
+fn complete(artifact: &Artifact, catalog: &Catalog) -> RangeSet {
+    let (environment, serving) = split(&artifact.name);
+    let names = [&artifact.name].into_iter().chain(is_chosen(environment).then_some(&serving));
+    let books = names.filter_map(|name| catalog.published(catalog.table(name)?.id));
+    books.fold(RangeSet::empty(), |all, published| all.union(&published.complete))
 }
