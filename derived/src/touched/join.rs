@@ -174,7 +174,8 @@ impl Walk<'_> {
         let (left, right) = lonely(join);
         for (may_be_lonely, own, other) in [(left, &join.left, &join.right), (right, &join.right, &join.left)] {
             let null = of_node(other, asked);
-            if may_be_lonely && !null.is_empty() {
+            // Pairs are told by the left side alone wherever it can, so its lonely rows are among them; those of the right one are not.
+            if may_be_lonely && (!null.is_empty() || std::ptr::eq(own, &join.right)) {
                 let rows = self.present(own, &of_node(own, asked))?;
                 all.push(with_nulls(rows, asked, &null, plan)?);
             }

@@ -21,7 +21,7 @@ type Tables = [Table; 3];
 const NAMES: [&str; 3] = ["raw.a", "raw.b", "raw.c"];
 
 /// Queries, and how many of their first columns are asked for.
-const TOLD: [(&str, usize); 31] = [
+const TOLD: [(&str, usize); 34] = [
     ("select k, x, s from raw.a where x > 1", 1),
     ("select s, count(*) as n, sum(x) as x from raw.a group by s", 1),
     ("select s, x, count(*) as n from raw.a where y < 3 group by s, x having count(*) > 1", 2),
@@ -56,7 +56,14 @@ const TOLD: [(&str, usize); 31] = [
     ("select 'all' as one, k, s from raw.a intersect select 'all', k, s from raw.b", 2),
     ("select k, s from raw.a except select k, s from raw.b", 2),
     ("select a.s, b.k from raw.a a, raw.b b where a.y between b.y and b.y + 1 and a.x = 1", 2),
+    ("select b.k, a.s from raw.a a right join raw.b b on a.x = b.k", 1),
+    ("select b.k, c.k as ck from raw.a a right join raw.b b on a.x = b.k join raw.c c on b.k between c.y and c.y + 1", 1),
+    (RUNNING_SUM, 1),
 ];
+
+/// Over rows that may have no match.
+const RUNNING_SUM: &str =
+    "select b.k, sum(sum(a.y)) over (partition by b.k / 10 order by b.k) as y from raw.a a right join raw.b b on a.x = b.k group by b.k";
 
 /// Queries of which it cannot be told, with what is said.
 const UNKNOWN: [(&str, &str); 9] = [
@@ -244,5 +251,14 @@ async fn without_changes_nothing_is_touched() {
     let session = context(&tables);
     for (sql, _) in TOLD {
         assert_eq!(touched(&plan(&session, sql).await, &[0], &Differing::of(&tables, &tables)), Ok(None), "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn rows_without_a_match_are_touched_too_whichever_side_a_join_keeps() {
+    let table = |rows: &[(i64, i64)]| rows.iter().map(|&(k, y)| (k, (k, Some(k), y, String::new()))).collect::<Table>();
+    let with = |y| [table(&[(1, y)]), table(&[(1, 0), (2, 0)]), Table::new()];
+    for join in ["raw.a a right join raw.b b", "raw.a a full join raw.b b", "raw.b b left join raw.a a"] {
+        check(&RUNNING_SUM.replace("raw.a a right join raw.b b", join), 1, &with(10), &with(15)).await;
     }
 }
