@@ -127,14 +127,19 @@ pub async fn values(
     match touched(&optimized, positions, changes) {
         Err(why) => Ok(Touched::Unknown(why.0)),
         Ok(None) => Ok(Touched::Rows(Vec::new())),
-        Ok(Some(found)) => {
-            let narrowed =
-                LogicalPlanBuilder::from(narrow(session, found).await?).limit(0, Some(most + 1)).and_then(LogicalPlanBuilder::build);
-            let batches = query::run(session, narrowed.map_err(|e| crate::sql::from_datafusion(&e))?).await?.batches;
-            match batches.iter().map(RecordBatch::num_rows).sum::<usize>() {
-                many if many > most => Ok(Touched::Unknown(format!("the changed rows touch more than {most} keys"))),
-                _ => Ok(Touched::Rows(batches)),
+        Ok(Some(found)) => match first_rows(session, found, most + 1).await {
+            Ok(batches) if batches.iter().map(RecordBatch::num_rows).sum::<usize>() > most => {
+                Ok(Touched::Unknown(format!("the changed rows touch more than {most} keys")))
             }
-        }
+            Ok(batches) => Ok(Touched::Rows(batches)),
+            // It computes keys also of rows that the definition's own joins would leave out, and may fail on those.
+            Err(e) if e.kind == ErrorKind::InvalidArgument => Ok(Touched::Unknown(format!("the changed rows give no keys: {e}"))),
+            Err(e) => Err(e),
+        },
     }
+}
+
+async fn first_rows(session: &SessionState, plan: LogicalPlan, rows: usize) -> Result<Vec<RecordBatch>> {
+    let limited = LogicalPlanBuilder::from(narrow(session, plan).await?).limit(0, Some(rows)).and_then(LogicalPlanBuilder::build);
+    Ok(query::run(session, limited.map_err(|e| crate::sql::from_datafusion(&e))?).await?.batches)
 }

@@ -198,3 +198,16 @@ async fn a_changed_lookup_makes_only_the_windows_due_that_hold_its_keys() {
         assert_eq!(kept, world.rows(COUNTRIES_SQL).await);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_row_that_a_join_leaves_out_need_not_have_a_key() {
+    let world = World::new().await;
+    world.put_users(&[("7".into(), Some("de".into())), ("8".into(), Some("de".into()))]).await;
+    world.put(&[("7".into(), 0, 1, 0)]).await;
+    let sql = r#"select e."user"::bigint as id, count(*) as n from raw.events e join raw.users u on u."user" = e."user" group by 1"#;
+    world.apply(&[("ids.yaml", &format!("name: test.ids\nkey: {{partition: [id], unique: [id]}}\nsql: {sql}\n"))]).await;
+    world.fresh().await;
+    world.put(&[("guest".into(), 0, 2, 0), ("8".into(), 0, 3, 0)]).await;
+    world.fresh().await;
+    assert_eq!(world.rows("select id from test.ids order by 1").await, ["7", "8"]);
+}
