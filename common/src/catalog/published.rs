@@ -40,7 +40,7 @@ pub struct Published {
     /// Rows that have come for frozen windows, or were left out by `late: ignore`, up to its cursors.
     #[serde(default)]
     pub late_rows: u64,
-    /// How often it was resumed: each time all runners forget what has failed.
+    /// How often it was resumed, or had windows ordered anew: each time all runners forget what has failed.
     #[serde(default)]
     pub resumed: u64,
     /// Published runs that some tablet has not yet reported as applied, oldest first.

@@ -47,7 +47,8 @@ impl Cursors {
             if inputs.is_empty() {
                 continue;
             }
-            commands.push(Command::MoveCursors { table: definition.table, fingerprint: definition.fingerprint.clone(), inputs });
+            let version = catalog.published(definition.table).map(|published| published.version);
+            commands.push(Command::MoveCursors { table: definition.table, fingerprint: definition.fingerprint.clone(), inputs, version });
         }
         commands
     }

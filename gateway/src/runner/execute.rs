@@ -169,6 +169,7 @@ impl Executor {
             },
             inputs: work.inputs.iter().map(progress).collect(),
             windows: windows.clone(),
+            resumed: Some(work.resumed),
             record: Box::new(record.clone()),
         };
         self.pass(Step::Staged).await;

@@ -55,6 +55,7 @@ impl Pinning<'_> {
             artifact: artifact.clone(),
             fingerprint: fingerprint.clone(),
             seen: self.catalog.published(table.id).map(|p| p.version).unwrap_or_default(),
+            resumed: self.catalog.published(table.id).map_or(0, |p| p.resumed),
             waited_for: self.waited.of(&decision.table, &ranges.clone().unwrap_or_else(RangeSet::all)),
             first: self.is_first(table.id, ranges.as_ref()),
             frozen_until: frozen_until(artifact, self.catalog, self.now),

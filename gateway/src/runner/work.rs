@@ -19,6 +19,8 @@ pub struct Work {
     pub table: Arc<Table>,
     /// The version that the decision saw.
     pub seen: Seq,
+    /// See [`common::rpc::master::Publish::resumed`].
+    pub resumed: u64,
     /// What to compute; `None`: the table has no windows.
     pub ranges: Option<RangeSet>,
     /// No run has computed any of its windows before, so the table has no rows in them.

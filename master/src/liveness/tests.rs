@@ -298,6 +298,7 @@ fn runs_are_forgotten_once_all_tablets_have_applied_or_dropped_them() {
         windows: RangeSet::all(),
         complete: RangeSet::empty(),
         inputs: Vec::new(),
+        resumed: None,
         record: Box::default(),
     };
     leader.command(Command::Publish(Box::new(publish)));

@@ -1,5 +1,5 @@
 use super::graph::{Graph, check_acyclic};
-use super::{ClusterState, Definition, Derived, claims, clones, environments, names, seeds, system, tables};
+use super::{ClusterState, Definition, Derived, claims, clones, environments, names, orders, seeds, system, tables};
 use common::catalog::FollowedInput;
 use common::environment::{self, NEXT};
 use common::ids::TableId;
@@ -267,7 +267,7 @@ pub(super) fn pause(state: &mut ClusterState, name: &str, paused: bool) -> Resul
 pub(super) fn mark_dirty(state: &mut ClusterState, name: &str, windows: &RangeSet) -> Result<()> {
     let table = of_name(state, name)?.table;
     if let Some(d) = state.derived.get_mut(&table) {
-        d.forced = d.forced.union(windows);
+        orders::force(d, windows);
     }
     Ok(())
 }

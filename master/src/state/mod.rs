@@ -239,8 +239,8 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         }
         Command::Publish(publish) => publishing::publish(state, publish, at).map(|version| Reply::Published { version, catalog: 0 }),
         Command::Abandon { claim, record } => claims::abandon(state, *claim, record.as_deref(), at).map(|()| done()),
-        Command::MoveCursors { table, fingerprint, inputs } => {
-            publishing::move_cursors(state, *table, fingerprint, inputs).map(|()| done())
+        Command::MoveCursors { table, fingerprint, inputs, version } => {
+            publishing::move_cursors(state, *table, fingerprint, inputs, *version).map(|()| done())
         }
         Command::CatchUp { tables } => {
             publishing::catch_up(state, tables);

@@ -39,9 +39,15 @@ pub(super) fn order(state: &mut ClusterState, name: &str, order: &RunOrder, at: 
     Ok(())
 }
 
+/// Makes windows due by force. Runs that are planned by now do not count for that; the same order again changes nothing.
+pub(super) fn force(derived: &mut Derived, windows: &RangeSet) {
+    derived.resumed += u64::from(!windows.subtract(&derived.forced).is_empty());
+    derived.forced = derived.forced.union(windows);
+}
+
 /// What was never published is due by itself and no part of the backfill.
 fn backfill(derived: &mut Derived, windows: &RangeSet, hold: bool, at: Micros) {
-    derived.forced = derived.forced.union(windows);
+    force(derived, windows);
     let begun = derived.backfill.take();
     let hold = hold || begun.as_ref().is_some_and(|b| b.hold);
     let since = begun.as_ref().map_or(at, |b| b.since);
@@ -52,8 +58,9 @@ fn backfill(derived: &mut Derived, windows: &RangeSet, hold: bool, at: Micros) {
 /// As if all inputs had changed: changes of one that is read only as far as it is complete wait until more of it is.
 fn invalidate(derived: &mut Derived, windows: &RangeSet) {
     if derived.inputs.is_empty() {
-        derived.forced = derived.forced.union(windows);
+        force(derived, windows);
     }
+    derived.resumed += u64::from(derived.inputs.iter().any(|input| !windows.subtract(&input.dirty).is_empty()));
     derived.inputs.iter_mut().for_each(|input| input.dirty = input.dirty.union(windows));
 }
 

@@ -1,6 +1,6 @@
 use super::claims::{check_fingerprint, end, log_run};
 use super::{Claim, ClusterState, Derived, clones};
-use common::catalog::RunRecord;
+use common::catalog::{FollowedInput, RunRecord};
 use common::ids::{RunId, Seq, TableId};
 use common::rpc::master::{InputProgress, Publish};
 use common::time::Micros;
@@ -19,6 +19,7 @@ pub(super) fn publish(state: &mut ClusterState, publish: &Publish, at: Micros) -
     let derived = derived_mut(state, claim.table)?;
     check_inputs(derived, &publish.inputs)?;
     check_windows(derived, &claim, &publish.windows)?;
+    doubt_others(derived, &claim, &publish.inputs);
     let version = if publish.changed { derived.version.next() } else { derived.version };
     if publish.changed {
         derived.version = version;
@@ -26,8 +27,9 @@ pub(super) fn publish(state: &mut ClusterState, publish: &Publish, at: Micros) -
         derived.runs.push((claim.run, version));
         derived.since_base.push((publish.windows.clone(), version));
     }
-    note_windows(derived, publish);
-    progress(derived, &publish.inputs, &publish.windows);
+    let cleaned = if publish.resumed.is_none_or(|then| then == derived.resumed) { publish.windows.clone() } else { RangeSet::empty() };
+    note_windows(derived, publish, &cleaned);
+    progress(derived, &publish.inputs, &cleaned);
     if publish.changed {
         clones::published(state, claim.table, &publish.windows);
     }
@@ -39,15 +41,23 @@ pub(super) fn publish(state: &mut ClusterState, publish: &Publish, at: Micros) -
     Ok(version)
 }
 
-/// Moves cursors and dirty sets of a table where no run is due.
+/// Moves cursors and dirty sets of a table where no run is due, unless one was published since the version that was `seen`.
 ///
 /// # Errors
 /// As [`publish`], for the definition and its inputs.
-pub(super) fn move_cursors(state: &mut ClusterState, table: TableId, fingerprint: &str, inputs: &[InputProgress]) -> Result<()> {
+pub(super) fn move_cursors(
+    state: &mut ClusterState,
+    table: TableId,
+    fingerprint: &str,
+    inputs: &[InputProgress],
+    seen: Option<Seq>,
+) -> Result<()> {
     check_fingerprint(state, table, fingerprint)?;
     let derived = derived_mut(state, table)?;
     check_inputs(derived, inputs)?;
-    progress(derived, inputs, &RangeSet::empty());
+    if seen.is_none_or(|seen| seen == derived.version) {
+        progress(derived, inputs, &RangeSet::empty());
+    }
     Ok(())
 }
 
@@ -86,10 +96,19 @@ fn check_windows(derived: &Derived, claim: &Claim, windows: &RangeSet) -> Result
     }
 }
 
-fn note_windows(derived: &mut Derived, publish: &Publish) {
+/// Windows that another runner has published meanwhile, from other versions of an input, are dirty: they may hold a row that came and
+/// went, which the changes between two cursors do not show.
+fn doubt_others(derived: &mut Derived, claim: &Claim, inputs: &[InputProgress]) {
+    let later = derived.since_base.iter().filter(|(_, version)| *version > claim.base);
+    let others = later.fold(RangeSet::empty(), |all, (windows, _)| all.union(windows));
+    let moves = |followed: &&mut FollowedInput| inputs.iter().any(|i| i.input == followed.input && i.cursor != followed.cursor);
+    derived.inputs.iter_mut().filter(moves).for_each(|followed| followed.dirty = followed.dirty.union(&others));
+}
+
+fn note_windows(derived: &mut Derived, publish: &Publish, cleaned: &RangeSet) {
     derived.windows = derived.windows.union(&publish.windows);
     derived.complete = derived.complete.subtract(&publish.windows).union(&publish.complete.intersect(&publish.windows));
-    derived.forced = derived.forced.subtract(&publish.windows);
+    derived.forced = derived.forced.subtract(cleaned);
     end_backfill(derived);
 }
 

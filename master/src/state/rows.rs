@@ -121,7 +121,7 @@ pub struct Derived {
     /// Rows that have come for windows which no change makes due.
     #[serde(default)]
     pub late_rows: u64,
-    /// How often it was resumed.
+    /// How often it was resumed, or had windows ordered anew.
     #[serde(default)]
     pub resumed: u64,
     /// How far it has followed each input, by input.

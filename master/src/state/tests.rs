@@ -132,6 +132,7 @@ fn publish(claim: ClaimId, over: &[(i64, i64)]) -> Publish {
         windows: windows(over),
         complete: windows(over),
         inputs: Vec::new(),
+        resumed: None,
         record: Box::new(RunRecord::default()),
     }
 }

@@ -13,7 +13,7 @@ pub use reply::{MasterNode, Reply};
 pub use runs::{Handover, InputProgress, Publish, RunOrder};
 
 use crate::catalog::{Alert, Author, RunRecord, Trouble};
-use crate::ids::{ClaimId, Epoch, ProcedureId, RunId, ServerId, TableId, TabletId};
+use crate::ids::{ClaimId, Epoch, ProcedureId, RunId, Seq, ServerId, TableId, TabletId};
 use crate::objects::{Referrer, SstableName};
 use crate::schema::TableSpec;
 use crate::time::Micros;
@@ -141,6 +141,9 @@ pub enum Command {
         fingerprint: String,
         /// See [`Publish::inputs`].
         inputs: Vec<InputProgress>,
+        /// The table's version when they were followed; with another one, nothing is moved.
+        #[serde(default)]
+        version: Option<Seq>,
     },
     /// Says up to when tables have computed all that their schedules let them, for the runner that comes next.
     CatchUp {

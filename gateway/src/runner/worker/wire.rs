@@ -143,6 +143,7 @@ mod tests {
             reason: String::new(),
             mixed_with: Vec::new(),
             waited_for: Vec::new(),
+            resumed: 0,
             run_time: None,
             small: true,
             inputs: Vec::new(),

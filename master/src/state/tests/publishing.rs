@@ -94,7 +94,7 @@ fn an_unchanged_run_gives_no_version_but_moves_the_books() {
 #[test]
 fn dirty_loses_the_windows_computed_and_gains_the_newly_dirty() {
     let (mut c, id) = one();
-    let mark = Command::MoveCursors { table: id, fingerprint: "f1".into(), inputs: progress(&c, 3, &[(0, 30)]) };
+    let mark = Command::MoveCursors { table: id, version: None, fingerprint: "f1".into(), inputs: progress(&c, 3, &[(0, 30)]) };
     c.command(mark.clone()).unwrap();
     assert_eq!(c.state.derived[&id].inputs[0].dirty, windows(&[(0, 30)]));
     c.command(Command::MarkDirty { name: "core.b".into(), windows: windows(&[(5, 15)]) }).unwrap();
@@ -104,7 +104,7 @@ fn dirty_loses_the_windows_computed_and_gains_the_newly_dirty() {
     let d = &c.state.derived[&id];
     assert_eq!(d.inputs[0].dirty, windows(&[(8, 9), (10, 30), (40, 50)]));
     assert_eq!((&d.windows, &d.complete, &d.forced), (&windows(&[(0, 10)]), &windows(&[(0, 5)]), &windows(&[(10, 15)])));
-    let stale = Command::MoveCursors { table: id, fingerprint: "f0".into(), inputs: Vec::new() };
+    let stale = Command::MoveCursors { table: id, version: None, fingerprint: "f0".into(), inputs: Vec::new() };
     assert_eq!(kind(c.command(stale)), ErrorKind::FailedPrecondition);
 }
 
@@ -112,7 +112,7 @@ fn dirty_loses_the_windows_computed_and_gains_the_newly_dirty() {
 fn a_cursor_is_taken_as_given_so_that_what_its_run_has_not_seen_is_looked_at_again() {
     let (mut c, id) = one();
     let (slow, _, _) = c.claim(id, windows(&[(0, 10)])).unwrap();
-    let move_on = Command::MoveCursors { table: id, fingerprint: "f1".into(), inputs: progress(&c, 9, &[(0, 10)]) };
+    let move_on = Command::MoveCursors { table: id, version: None, fingerprint: "f1".into(), inputs: progress(&c, 9, &[(0, 10)]) };
     c.command(move_on).unwrap();
     let inputs = progress(&c, 5, &[]);
     c.publish(Publish { inputs, ..publish(slow, &[(0, 10)]) }).unwrap();
@@ -235,4 +235,32 @@ fn invalid_windows_are_dirty_whichever_input_is_looked_at() {
     c.command(Command::OrderRuns { name: "core.b".into(), order }).unwrap();
     let inputs = &c.state.derived[&c.id("core.b")].inputs;
     assert!(inputs.len() == 2 && inputs.iter().all(|i| i.dirty == windows(&[(1, 2)])), "{inputs:?}");
+}
+
+#[test]
+fn a_run_that_was_planned_before_an_order_does_not_carry_it_out() {
+    let all = RangeSet::all;
+    for order in [RunOrder::Backfill { windows: all(), hold: false }, RunOrder::Invalidate { windows: all() }] {
+        let (mut c, id) = one();
+        let planned = c.state.derived[&id].resumed;
+        c.command(Command::OrderRuns { name: "core.b".into(), order }).unwrap();
+        for (resumed, is_due) in [(planned, true), (c.state.derived[&id].resumed, false)] {
+            let (claim, _, _) = c.claim(id, all()).unwrap();
+            c.publish(Publish { resumed: Some(resumed), windows: all(), inputs: progress(&c, 1, &[]), ..publish(claim, &[]) }).unwrap();
+            let books = &c.state.derived[&id];
+            assert_eq!(books.forced.union(&books.inputs[0].dirty) == all(), is_due);
+        }
+    }
+}
+
+#[test]
+fn what_another_runner_has_published_from_other_versions_is_looked_at_again() {
+    let (mut c, id) = one();
+    let ((slow, _, _), (quick, _, _)) = (c.claim(id, windows(&[(0, 10)])).unwrap(), c.claim(id, windows(&[(10, 20)])).unwrap());
+    c.publish(Publish { inputs: progress(&c, 9, &[]), ..publish(quick, &[(10, 20)]) }).unwrap();
+    let late = Command::MoveCursors { table: id, version: Some(Seq::ZERO), fingerprint: "f1".into(), inputs: progress(&c, 12, &[]) };
+    c.command(late).unwrap();
+    assert_eq!(c.state.derived[&id].inputs[0].cursor.single(), Some(Seq(9)));
+    c.publish(Publish { inputs: progress(&c, 5, &[]), ..publish(slow, &[(0, 10)]) }).unwrap();
+    assert_eq!(c.state.derived[&id].inputs[0].dirty, windows(&[(10, 20)]));
 }
