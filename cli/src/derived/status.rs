@@ -161,7 +161,7 @@ pub async fn wait_fresh(client: &Client, tables: &[String]) -> Result<Option<Str
     bar.enable_steady_tick(Duration::from_millis(120));
     loop {
         let status = status(client, tables, Some(STATUS_WAIT)).await?;
-        let not_fresh: Vec<_> = status.tables.iter().filter(|t| t.state != "fresh" || !t.awaited.is_empty()).collect();
+        let not_fresh: Vec<_> = status.tables.iter().filter(|t| t.state != "fresh" || !(t.awaited.is_empty() || status.settled)).collect();
         let Some(first) = not_fresh.first() else {
             bar.finish_and_clear();
             return wait_logged(client, &status).await.map(|()| None);

@@ -62,7 +62,9 @@ impl Inputs<'_> {
 
     /// Windows that what is [expected](State::expected) of ancestors reaches.
     pub fn expected(&self) -> RangeSet {
-        let reached = self.artifact.inputs.iter().filter_map(|input| Some(self.reached(input, &self.state(&input.name)?.expected)));
+        let follows = |input: &&Input| self.facts.catalog.table(&input.name).is_none_or(|table| self.artifact.fixed(table.id).is_none());
+        let inputs = self.artifact.inputs.iter().filter(follows);
+        let reached = inputs.filter_map(|input| Some(self.reached(input, &self.state(&input.name)?.expected)));
         reached.fold(RangeSet::empty(), |all, windows| all.union(&windows))
     }
 

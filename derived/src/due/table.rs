@@ -100,7 +100,7 @@ impl Deciding<'_> {
         // What an ancestor is about to change here is not settled either, due or not yet.
         let coming = reached.iter().fold(RangeSet::empty(), |all, (_, w)| all.union(w)).intersect(&self.published.windows);
         let computable = self.computable(window).subtract(&frozen);
-        let awaited = self.inputs.expected().intersect(&computable);
+        let awaited = self.awaited().intersect(&computable);
         let expected = walked.soon.union(&walked.resting).union(&awaited);
         let whole = matches!(self.artifact.strategy, Strategy::Merge(_));
         let decision = Decision {
@@ -193,6 +193,11 @@ impl Deciding<'_> {
     fn computable(&self, window: &OutputWindow) -> RangeSet {
         let end = if self.artifact.timing.eager { window.windows.next(self.facts.now) } else { window.windows.floor(self.facts.now) };
         self.published.windows.union(&RangeSet::of(Micros::MIN, end))
+    }
+
+    /// See [`Decision::awaited`]; nothing gets through a table that rests.
+    fn awaited(&self) -> RangeSet {
+        if self.is_paused() { RangeSet::empty() } else { self.inputs.expected() }
     }
 
     /// See [`Decision::failed`].

@@ -570,6 +570,8 @@ fn ancestors_are_awaited_through_others_but_not_for_a_window_that_cannot_run_yet
     }
     assert_eq!(w.runs("a"), days(2, 4));
     assert_eq!((w.decide("b").coming, w.decide("c").awaited), (days(2, 3), days(2, 3)), "today is not over");
+    w.pause("b");
+    assert!(w.decide("c").awaited.is_empty());
 }
 
 #[test]
@@ -696,4 +698,12 @@ fn a_table_whose_lookup_has_no_version_waits_and_says_so() {
     assert!(b.waits.iter().any(|wait| wait.why == "g.a has no version yet"), "{:?}", b.waits);
     w.publish("a", RangeSet::all(), RangeSet::all());
     assert_eq!((w.runs("b"), w.decide("b").blocked), (days(1, 3), RangeSet::empty()));
+}
+
+#[test]
+fn nothing_is_awaited_of_a_table_whose_input_never_comes() {
+    let mut w = world(&[("a", FROM_EVENTS, WHOLE), ("b", FROM_A, WHOLE), ("c", &FROM_A.replace("g.a", "g.b"), WHOLE)]);
+    assert_eq!(w.decide("c").awaited, RangeSet::all());
+    w.pause("a");
+    assert!(w.decide("c").awaited.is_empty());
 }

@@ -45,8 +45,10 @@ impl Deciding<'_> {
         if coming || (is_due && state.mixed.is_empty()) {
             state.unsettled = RangeSet::all();
         }
-        let awaited = self.inputs.expected();
-        state.expected = if rests { RangeSet::all() } else { state.unsettled.union(&awaited) };
+        let awaited = self.awaited();
+        // What waits for an input is expected only as far as that is.
+        let goes_on = is_due && state.mixed.is_empty() && !coming && self.inputs.missing().is_none();
+        state.expected = if rests || goes_on { RangeSet::all() } else { awaited.clone() };
         state.mixed.extend(mixed);
         let decision = Decision {
             table: self.artifact.name.clone(),
