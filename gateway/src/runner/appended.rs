@@ -4,7 +4,7 @@ use super::touched::changed_rows;
 use super::work::{PinnedInput, Work};
 use crate::cluster::Cluster;
 use common::rpc::tablet::{IMAGE_COLUMN, OLD_IMAGE};
-use common::schema::Table;
+use common::schema::{Table, TableKind};
 use common::{Error, Result};
 use datafusion::arrow::array::{AsArray, BooleanArray, RecordBatch};
 use datafusion::arrow::compute::filter_record_batch;
@@ -27,11 +27,17 @@ pub struct NewRows {
 }
 
 impl NewRows {
-    /// Reads the rows that `driver` got since the last run. A row that was there before, in whatever form, is none.
+    /// Reads the rows that `driver` got since the last run. A row that was there before, in whatever form, is none. `None`: it is a
+    /// derived table that was computed anew, whose rows may have other keys now.
     ///
     /// # Errors
     /// `Unavailable` and the like; `FailedPrecondition` if it cannot be told any more which rows are new.
-    pub async fn since(cluster: &Arc<Cluster>, work: &Work, driver: &PinnedInput, since: &common::version::VersionMap) -> Result<Self> {
+    pub async fn since(
+        cluster: &Arc<Cluster>,
+        work: &Work,
+        driver: &PinnedInput,
+        since: &common::version::VersionMap,
+    ) -> Result<Option<Self>> {
         let (table, schema) = (&driver.table, driver.table.arrow_schema());
         let columns: Vec<_> = schema.fields().iter().map(|f| f.name().clone()).collect();
         let batches = changed_rows(cluster, table, &columns, since, &driver.version, usize::MAX).await?;
@@ -42,6 +48,9 @@ impl NewRows {
             ))
         })?;
         let before = old_keys(table, &batches)?;
+        if table.kind == TableKind::Derived && !before.is_empty() {
+            return Ok(None);
+        }
         let mut new = Vec::with_capacity(batches.len());
         for batch in &batches {
             let image = image(batch)?;
@@ -56,7 +65,7 @@ impl NewRows {
         }
         let count = new.iter().map(RecordBatch::num_rows).sum();
         let rows = MemTable::try_new(schema, vec![new]).map_err(|e| crate::sql::from_datafusion(&e))?;
-        Ok(Self { driver: table.name.clone(), source: provider_as_source(Arc::new(rows)), count })
+        Ok(Some(Self { driver: table.name.clone(), source: provider_as_source(Arc::new(rows)), count }))
     }
 
     /// A plan that reads these rows in place of their table.

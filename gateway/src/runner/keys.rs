@@ -76,7 +76,10 @@ pub async fn path(cluster: &Arc<Cluster>, session: &SessionState, work: &Work) -
     }
     if let Some(driver) = work.inputs.iter().find(|i| Some(&i.table.name) == work.artifact.driver.as_ref()) {
         return Ok(Some(match &driver.since {
-            Some(since) => Path::Appended(NewRows::since(cluster, work, driver, since).await?),
+            Some(since) => match NewRows::since(cluster, work, driver, since).await? {
+                Some(rows) => Path::Appended(rows),
+                None => Path::Whole(format!("{} was computed anew", driver.table.name)),
+            },
             None => Path::Whole(work.reason.clone()),
         }));
     }

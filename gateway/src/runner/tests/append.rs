@@ -1,6 +1,7 @@
 //! Tables without windows that are appended to.
 
 use super::world::World;
+use crate::runner::api;
 
 const FIRST: &str = r#"
 name: test.first
@@ -57,4 +58,20 @@ async fn a_unique_key_that_was_appended_before_fails_the_run() {
     let failure = &status.tables[0].failures[0];
     assert!(failure.error.contains("was appended before") && failure.error.contains("user = 'u0'"), "{}", failure.error);
     assert_eq!(world.rows("select n from test.second").await, ["5"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_row_is_lost_or_doubled_downstream_of_a_backfill() {
+    let world = World::new().await;
+    let second = SECOND.replace(", unique: [user, at]", "") + "sql: select \"user\", n from test.first\n";
+    world.apply(&[("first.yaml", FIRST), ("second.yaml", &second)]).await;
+    world.fresh().await;
+    world.put_into("raw.log", &[("u0".into(), 0, 1, 1)]).await;
+    world.fresh().await;
+    api::pause(&world.cluster, None, "test.first", true).await.unwrap();
+    world.put_into("raw.log", &[("u0".into(), 0, 2, 2)]).await;
+    api::backfill(&world.cluster, None, "test.first", None, false).await.unwrap();
+    api::pause(&world.cluster, None, "test.first", false).await.unwrap();
+    world.fresh().await;
+    assert_eq!(world.rows("select n from test.second order by 1").await, ["1", "2"]);
 }
