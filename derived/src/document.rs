@@ -259,6 +259,13 @@ impl Artifact {
             && self.inputs.iter().all(told)
     }
 
+    /// Whether a row may move from one window into another: its time is no part of its unique key.
+    #[must_use]
+    pub fn rows_move(&self) -> bool {
+        let spans_windows = self.window.as_ref().is_some_and(|window| !self.unique.contains(&window.time_column));
+        spans_windows && !self.unique.is_empty() && !matches!(self.strategy, Strategy::Merge(_))
+    }
+
     /// Where the columns of the row key are in the SQL's result; `None`: a hidden part tells rows apart.
     #[must_use]
     pub fn key_positions(&self) -> Option<Vec<usize>> {

@@ -164,8 +164,7 @@ impl Executor {
             complete: match work.run_time {
                 // Up to there it is not due by its schedule.
                 Some(at) => RangeSet::of(Micros::MIN, at),
-                None if work.complete => windows.clone(),
-                None => RangeSet::empty(),
+                None => work.complete.intersect(&windows),
             },
             inputs: work.inputs.iter().map(progress).collect(),
             windows: windows.clone(),

@@ -13,7 +13,7 @@ use common::schema::Table;
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
 use derived::due::{Decision, frozen_until};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// What a tick knows of all tables.
@@ -42,7 +42,8 @@ impl Pinning<'_> {
         let Compiled { artifact, fingerprint, .. } = compiled.as_ref();
         let table = self.catalog.table(&decision.table)?.clone();
         let window = planned.range.and(artifact.window.as_ref());
-        let ranges = window.map(|w| turn::alike(decision, planned, &w.windows, turn::room(w, self.last.get(&decision.table))));
+        let room = |window| turn::room(window, self.last.get(&decision.table));
+        let ranges = window.map(|w| turn::alike(decision, planned, &w.windows, room(w), artifact.rows_move()));
         let ranges = ranges.map(|ranges| self.shared.failures(|f| f.narrow(table.id, &ranges)));
         let rows = |input: &str| self.follower.rows(self.catalog.table(input)?.id);
         let small = is_small(artifact, ranges.as_ref(), self.last, rows);
@@ -50,21 +51,23 @@ impl Pinning<'_> {
             return None;
         }
         let inputs = artifact.inputs.iter().map(|i| self.input(decision, compiled, &table, self.catalog.table(&i.name)?));
+        let windows = ranges.clone().unwrap_or_else(RangeSet::all);
+        let taken = || decision.runs.iter().filter(|run| run.range.is_none_or(|(start, end)| windows.meets(start, end)));
         Some(Work {
             inputs: inputs.collect::<Option<_>>()?,
             artifact: artifact.clone(),
             fingerprint: fingerprint.clone(),
             seen: self.catalog.published(table.id).map(|p| p.version).unwrap_or_default(),
             resumed: self.catalog.published(table.id).map_or(0, |p| p.resumed),
-            waited_for: self.waited.of(&decision.table, &ranges.clone().unwrap_or_else(RangeSet::all)),
+            waited_for: self.waited.of(&decision.table, &windows),
             first: self.is_first(table.id, ranges.as_ref()),
             frozen_until: frozen_until(artifact, self.catalog, self.now),
             table,
             ranges,
             whole: planned.whole,
-            complete: planned.complete,
+            complete: taken().filter(|run| run.complete).map(|run| run.range.unwrap_or((Micros::MIN, Micros::MAX))).collect(),
             reason: planned.reason.into(),
-            mixed_with: planned.mixed_with.clone(),
+            mixed_with: taken().flat_map(|run| &run.mixed_with).collect::<BTreeSet<_>>().into_iter().cloned().collect(),
             run_time: planned.run_time,
             small,
         })

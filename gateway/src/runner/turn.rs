@@ -40,9 +40,10 @@ fn count(windows: &Windows, (start, end): (Micros, Micros)) -> u64 {
 }
 
 /// The newest windows of a planned run, and those of runs that are like it, as far as there is `room`: scattered windows are one run, for
-/// one claim, one look at the table and one publish.
+/// one claim, one look at the table and one publish. Where `rows_move`, all are alike: a row could not come to one window while it is
+/// still in another.
 #[must_use]
-pub fn alike(decision: &Decision, planned: &PlannedRun, windows: &Windows, room: u64) -> RangeSet {
+pub fn alike(decision: &Decision, planned: &PlannedRun, windows: &Windows, room: u64, rows_move: bool) -> RangeSet {
     let Some((start, end)) = planned.range else { return RangeSet::empty() };
     let Some(mut room) = room.checked_sub(count(windows, (start, end))) else {
         let first = (0..room).fold(end, |at, _| windows.floor(Micros(at.0 - 1)));
@@ -50,7 +51,8 @@ pub fn alike(decision: &Decision, planned: &PlannedRun, windows: &Windows, room:
     };
     let is_like = |other: &&PlannedRun| {
         let (a, b) = (planned, *other);
-        (a.whole, a.complete, a.reason, &a.mixed_with) == (b.whole, b.complete, b.reason, &b.mixed_with) && a.range != b.range
+        (rows_move || (a.whole, a.complete, a.reason, &a.mixed_with) == (b.whole, b.complete, b.reason, &b.mixed_with))
+            && a.range != b.range
     };
     let others = decision.runs.iter().filter(is_like).filter_map(|r| r.range).take(MAX_RANGES - 1).filter(|range| {
         let more = count(windows, *range);
@@ -109,7 +111,7 @@ mod tests {
         assert_eq!([0, RUN_ROWS / 2, RUN_ROWS * 50].map(|rows| room(&daily, Some(&ran(rows)))), [RUN_ROWS, 20, 1]);
         assert_eq!(room(&daily, None), PLANNED_WINDOWS as u64);
         let due = decision(&[(10, 100, "backfill"), (0, 1, "backfill")]);
-        assert_eq!(alike(&due, &due.runs[0], &daily.windows, 20), [days(80, 100)].into_iter().collect());
+        assert_eq!(alike(&due, &due.runs[0], &daily.windows, 20, false), [days(80, 100)].into_iter().collect());
         assert_eq!(room(&OutputWindow { per_window: true, ..daily }, Some(&ran(0))), PLANNED_WINDOWS as u64);
     }
 
@@ -118,7 +120,7 @@ mod tests {
         let most = PLANNED_WINDOWS as i64;
         let runs = [(most, most + 50, "backfill"), (0, 1, "backfill"), (3, 4, "new data"), (7, 9, "backfill"), (10, most, "backfill")];
         let due = decision(&runs);
-        let taken = |run: usize| alike(&due, &due.runs[run], &Windows::daily_utc(), most as u64);
+        let taken = |run: usize| alike(&due, &due.runs[run], &Windows::daily_utc(), most as u64, false);
         assert_eq!(taken(0), [days(0, 1), days(7, 9), days(most, most + 50)].into_iter().collect());
         assert_eq!(taken(2), [days(3, 4)].into_iter().collect());
         assert_eq!(taken(4), [days(0, 1), days(7, 9), days(10, most)].into_iter().collect());

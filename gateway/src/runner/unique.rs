@@ -16,7 +16,7 @@ use common::value::{Value, ValueType};
 use common::version::VersionMap;
 use common::{Error, Result};
 use datafusion::arrow::array::RecordBatch;
-use derived::document::{Artifact, Strategy};
+use derived::document::Artifact;
 use derived::row_test::RowTest;
 use futures::TryStreamExt;
 use std::collections::{HashMap, HashSet};
@@ -54,8 +54,7 @@ fn rules<'a>(table: &Table, artifact: &'a Artifact) -> Vec<Rule<'a>> {
     let tests = artifact.tests.iter().filter(|test| matches!(test, RowTest::Unique { .. }));
     let mut rules: Vec<_> =
         tests.map(|test| Rule { columns: test.columns().iter().map(String::as_str).collect(), test: Some(test) }).collect();
-    let spans_windows = artifact.window.as_ref().is_some_and(|window| !artifact.unique.contains(&window.time_column));
-    if spans_windows && !artifact.unique.is_empty() && !matches!(artifact.strategy, Strategy::Merge(_)) {
+    if artifact.rows_move() {
         rules.push(Rule { columns: artifact.unique.iter().map(String::as_str).collect(), test: None });
     }
     rules.retain(|rule| !table.key_schema().unsalted().iter().all(|part| rule.columns.contains(&part.name.as_str())));

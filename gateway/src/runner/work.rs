@@ -29,8 +29,8 @@ pub struct Work {
     pub frozen_until: Micros,
     /// It may write any row: it must claim the whole table.
     pub whole: bool,
-    /// All inputs are complete and settled for these windows.
-    pub complete: bool,
+    /// Windows for which all inputs are complete and settled; others than its own may be among them.
+    pub complete: RangeSet,
     /// Why it runs, as the run log calls it.
     pub reason: String,
     /// Ancestors with due windows that it does not wait for.

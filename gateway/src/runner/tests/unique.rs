@@ -67,3 +67,17 @@ async fn a_unique_key_is_held_against_the_rows_of_other_windows() {
     assert!(status.tables[0].failures[0].error.contains("have the same unique key: id = 2"), "{:?}", status.tables[0].failures);
     assert_eq!(world.rows("select \"user\", id from a.orders").await, ["u1 | 1", "u1 | 2"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_may_change_places_between_a_complete_window_and_an_open_one() {
+    let world = World::new().await;
+    let yaml = "name: test.latest\nwindow: {every: day}\neager: true\nretries: 0\ntime_column: at\n\
+                key: {partition: [n], unique: [n]}\nsql: select n, at from raw.events\n";
+    world.complete_until(24).await;
+    world.put(&[("u".into(), 1, 1, 1), ("u".into(), 25, 2, 2)]).await;
+    world.apply(&[("latest.yaml", yaml)]).await;
+    world.fresh().await;
+    world.put(&[("u".into(), 1, 1, 2), ("u".into(), 25, 2, 1)]).await;
+    assert_eq!(world.settled().await.tables[0].watermark.as_deref(), Some("2026-01-02T00:00:00Z"));
+    assert_eq!(world.rows("select n from test.latest order by at").await, ["2", "1"]);
+}

@@ -139,7 +139,7 @@ mod tests {
             first: false,
             frozen_until: common::time::Micros::MIN,
             whole: false,
-            complete: true,
+            complete: RangeSet::all(),
             reason: String::new(),
             mixed_with: Vec::new(),
             waited_for: Vec::new(),
