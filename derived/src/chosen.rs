@@ -1,7 +1,7 @@
 //! A compiled project, cut down to what somebody has chosen of it.
 
 use crate::document::Artifact;
-use crate::plan::{Change, Entry, Wanted, plan};
+use crate::plan::{Change, Entry, Plan, Wanted, loses_tag, plan};
 use crate::problem::Problem;
 use crate::project::Compiled;
 use crate::select::Selection;
@@ -10,22 +10,27 @@ use common::schema::TableSpec;
 use common::{Error, Result};
 use std::collections::BTreeSet;
 
-/// What a selection chooses of a project; `changed` stands for what differs from the cluster. Sources and seeds that chosen
+/// What a selection chooses of a project; `changed` stands for what differs from the cluster, these `seeds` included. Sources and seeds that chosen
 /// definitions read are there where the cluster does not have them, seeds also where it has them with other columns.
 ///
 /// A chosen definition that needs what is new in one that is not chosen is a problem of the result.
 ///
 /// # Errors
 /// `InvalidArgument`, quoting the term that chooses nothing; as [`plan`].
-pub fn only(compiled: &Compiled, catalog: &Catalog, wanted: Wanted<'_>, select: &Selection) -> Result<Compiled> {
-    let entries = plan(compiled, catalog, wanted)?.entries;
+pub fn only(compiled: &Compiled, catalog: &Catalog, wanted: Wanted<'_>, select: &Selection, seeds: &[String]) -> Result<Compiled> {
+    let Plan { entries, create, change, .. } = plan(compiled, catalog, wanted)?;
     let differs = |e: &&Entry| !matches!(e.change, Change::Unchanged | Change::Affected);
-    let changed = entries.iter().filter(differs).map(|e| &e.name).chain(wanted.seeds).cloned().collect();
+    let sources = create.iter().chain(change.iter().map(|change| &change.spec)).map(|spec| &spec.name);
+    let changed = entries.iter().filter(differs).map(|e| &e.name).chain(seeds).chain(sources).cloned().collect();
     let chosen = select.choose(&compiled.items(), Some(&changed)).map_err(|e| Error::invalid(format!("select: {e}")))?;
     let mut out = compiled.clone();
     out.nodes.retain(|n| chosen.contains(&n.name));
     let missing: Vec<_> = out.artifacts().filter_map(|a| lacks(a, &entries, &chosen)).collect();
     out.problems.extend(missing);
+    let declared = compiled.sources.iter().map(|s| &s.spec).chain(compiled.seeds.iter().map(|s| &s.spec));
+    let left: Vec<_> = declared.filter(|spec| !chosen.contains(&spec.name)).collect();
+    let outdated: Vec<_> = out.artifacts().filter_map(|a| left.iter().find_map(|spec| counts_on(a, spec, catalog, compiled))).collect();
+    out.problems.extend(outdated);
     let read: BTreeSet<String> = out.artifacts().flat_map(|a| &a.inputs).map(|i| i.name.clone()).collect();
     let needed = |name: &str, is_there: bool| chosen.contains(name) || (read.contains(name) && !is_there);
     out.sources.retain(|s| needed(&s.spec.name, catalog.table(&s.spec.name).is_some()));
@@ -45,6 +50,23 @@ fn lacks(artifact: &Artifact, entries: &[Entry], chosen: &BTreeSet<String>) -> O
     let other = others.filter_map(|i| entries.iter().find(|e| e.name == i.name)).find(needs)?;
     let message = format!("'{}' reads '{}', which has changed and is not selected: select '+{}'", artifact.name, other.name, artifact.name);
     Some(Problem { message, ..Problem::in_file(&artifact.file, "") })
+}
+
+/// What a chosen definition takes from the file of a raw table that is not chosen, and that its table does not have: a column, or that
+/// one has lost a privacy tag.
+fn counts_on(artifact: &Artifact, spec: &TableSpec, catalog: &Catalog, compiled: &Compiled) -> Option<Problem> {
+    let table = catalog.table(&spec.name).filter(|_| artifact.input(&spec.name).is_some())?;
+    let mut read = artifact.columns.iter().flat_map(|c| &c.from).chain(&artifact.conditions).filter(|c| c.table == spec.name);
+    let is_new = |column: &str| spec.columns.iter().any(|c| c.name == column) && table.column(column).is_none();
+    // A seed with other columns comes along.
+    let is_source = compiled.sources.iter().any(|source| source.spec.name == spec.name);
+    let what = match () {
+        () if loses_tag(&table.spec, spec) => "loses a privacy tag",
+        () if is_source && read.any(|c| is_new(&c.column)) => "has changed",
+        () => return None,
+    };
+    let message = format!("'{}' reads '{}', which {what} and is not selected: select '+{}'", artifact.name, spec.name, artifact.name);
+    Some(Problem::in_file(&artifact.file, message))
 }
 
 /// Whether a definition reads a column that comes, goes or changes.
@@ -68,7 +90,7 @@ mod tests {
     }
 
     fn chosen(project: &Compiled, catalog: &Catalog, select: &str) -> Compiled {
-        only(project, catalog, Wanted::default(), &Selection::parse(select).unwrap()).unwrap()
+        only(project, catalog, Wanted::default(), &Selection::parse(select).unwrap(), &[]).unwrap()
     }
 
     #[test]

@@ -9,6 +9,7 @@ mod seeds;
 mod sources;
 
 pub use sources::SourceChange;
+pub(crate) use sources::loses_tag;
 
 use crate::document::{Artifact, Trial};
 use crate::earlier::Frozen;

@@ -150,7 +150,7 @@ pub fn describe_all(loaded: &Loaded) -> Vec<Value> {
     let seeds = loaded.compiled.seeds.iter().map(|s| {
         json!({
             "name": s.spec.name, "kind": "seed", "file": s.file, "description": s.spec.description, "owner": s.owner, "tags": s.tags,
-            "columns": spec_columns(&s.spec, &s.notes), "rows": s.rows.len(), "inputs": [],
+            "columns": spec_columns(&s.spec, &s.spec.notes), "rows": s.rows.len(), "inputs": [],
         })
     });
     let nodes = loaded.compiled.nodes.iter().map(|n| match &n.state {

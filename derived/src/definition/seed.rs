@@ -4,13 +4,13 @@ use super::source::notes;
 use super::words::{self, ColumnWords};
 use crate::problem::Problem;
 use crate::yaml;
-use common::schema::{ColumnNote, ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, TableSpec};
+use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, TableSpec};
 use common::time::Micros;
 use common::value::ValueType;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 
 /// The dataset of seeds whose files do not name one.
 const DATASET: &str = "seeds";
@@ -49,8 +49,6 @@ pub struct Seed {
     pub owner: Option<String>,
     /// For people: labels.
     pub tags: Vec<String>,
-    /// What is said of columns.
-    pub notes: BTreeMap<String, ColumnNote>,
     /// Its rows as JSON objects, as they are written to the table; an empty cell is left out.
     pub rows: Vec<serde_json::Map<String, Value>>,
 }
@@ -79,7 +77,7 @@ impl Seed {
         let spec = spec(name, &words, &sheet.columns, &key, &types);
         spec.check().map_err(|e| said("name", e.message))?;
         let rows = sheet.rows(file, &types, &key)?;
-        Ok(Self { file: file.into(), spec, owner: words.owner, tags: words.tags, notes: notes(&words.columns), rows })
+        Ok(Self { file: file.into(), spec, owner: words.owner, tags: words.tags, rows })
     }
 }
 
@@ -105,6 +103,7 @@ fn spec(name: String, words: &SeedWords, columns: &[String], key: &[String], typ
         description: words.description.clone(),
         key: key.iter().map(part).collect(),
         columns: columns.iter().filter(|c| !key.contains(c)).map(column).collect(),
+        notes: notes(&words.columns),
         undeclared: Some("none".into()),
         ..TableSpec::named(name)
     }
@@ -254,7 +253,7 @@ mod tests {
             "name: core.countries\nowner: geo\nkey: [code, since]\ncolumns: {population: float64, name: {type: string, tags: [public]}}\n";
         let seed = Seed::parse("seeds/c.csv", CSV, Some(("seeds/c.yaml", yaml))).unwrap();
         assert_eq!((seed.spec.name.as_str(), seed.spec.key.len(), seed.owner.as_deref()), ("core.countries", 2, Some("geo")));
-        assert_eq!(seed.notes["name"].tags, ["public"]);
+        assert_eq!(seed.spec.notes["name"].tags, ["public"]);
         assert_eq!(seed.rows[0]["population"], 83_000_000.0);
         assert_eq!(Seed::parse("seeds/core.x.csv", CSV, None).unwrap().spec.name, "core.x");
     }

@@ -35,6 +35,16 @@ pub(super) fn place(compiled: &Compiled, catalog: &Catalog, wanted: Wanted<'_>, 
             Err(e) => plan.problems.push(Problem::in_file(&source.file, e.message)),
         }
     }
+    let seeds = compiled.seeds.iter().filter(|_| wanted.environment.is_empty());
+    plan.change.extend(seeds.filter_map(|seed| noted(&seed.spec, catalog.table(&seed.spec.name)?)));
+}
+
+/// How the table of a seed changes if other things are said of its columns; one of another form is replaced.
+fn noted(seed: &TableSpec, table: &Table) -> Option<SourceChange> {
+    let old = &table.spec;
+    let differs = table.kind == TableKind::Raw && old.key == seed.key && old.columns == seed.columns && old.notes != seed.notes;
+    let change = if loses_tag(old, seed) { Change::Changed } else { Change::Metadata };
+    differs.then(|| SourceChange { spec: TableSpec { notes: seed.notes.clone(), ..old.clone() }, keys: vec!["notes".into()], change })
 }
 
 /// How a table that is there changes. One that an environment shares with production has to hold what is declared, and stays.
@@ -48,6 +58,12 @@ fn changed(source: &Source, table: &Table, wanted: Wanted<'_>) -> Result<Option<
     }
     let new = table.redeclared(spec)?;
     if !wanted.environment.is_empty() {
+        // One on clones is never promoted.
+        if loses_tag(&table.spec, spec) && wanted.fixed.is_empty() {
+            return Err(Error::refused(format!(
+                "table '{name}' has privacy tags that this file lacks: `stele derived sources pull`, or apply it to production first"
+            )));
+        }
         let lacking: Vec<_> = new.columns.iter().map(|c| c.name.as_str()).filter(|name| table.column(name).is_none()).collect();
         return match lacking.join(", ") {
             none if none.is_empty() => Ok(None),
@@ -68,7 +84,7 @@ fn changed(source: &Source, table: &Table, wanted: Wanted<'_>) -> Result<Option<
 }
 
 /// Whether a column loses a privacy tag. That frees all who read it from the tag rule, so it should not pass for harmless.
-fn loses_tag(old: &TableSpec, new: &TableSpec) -> bool {
+pub(crate) fn loses_tag(old: &TableSpec, new: &TableSpec) -> bool {
     let stays = |column: &String, tag: &String| new.notes.get(column).is_some_and(|note| note.tags.contains(tag));
     old.notes.iter().any(|(column, note)| note.tags.iter().any(|tag| !stays(column, tag)))
 }

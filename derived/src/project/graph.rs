@@ -29,7 +29,7 @@ pub(super) struct Graph {
 impl Graph {
     /// Adds a raw table of the project; a problem if its name is taken.
     pub fn add_source(&mut self, source: Source) -> Option<Problem> {
-        let problem = self.add_table(&source.file, &source.spec, &source.spec.notes, source.freshness);
+        let problem = self.add_table(&source.file, &source.spec, source.freshness);
         if problem.is_none() {
             self.sources.push(source);
         }
@@ -38,27 +38,21 @@ impl Graph {
 
     /// Adds a lookup table of the project; a problem if its name is taken.
     pub fn add_seed(&mut self, seed: Seed) -> Option<Problem> {
-        let problem = self.add_table(&seed.file, &seed.spec, &seed.notes, None);
+        let problem = self.add_table(&seed.file, &seed.spec, None);
         if problem.is_none() {
             self.seeds.push(seed);
         }
         problem
     }
 
-    fn add_table(
-        &mut self,
-        file: &str,
-        spec: &TableSpec,
-        notes: &BTreeMap<String, ColumnNote>,
-        freshness: Option<Duration>,
-    ) -> Option<Problem> {
+    fn add_table(&mut self, file: &str, spec: &TableSpec, freshness: Option<Duration>) -> Option<Problem> {
         if let Some(other) = self.files.get(&spec.name) {
             return Some(Problem::in_file(file, format!("table '{}' is declared in {other} too: remove one", spec.name)));
         }
         self.files.insert(spec.name.clone(), file.to_owned());
         match Table::create(TableId(0), TableKind::Raw, spec.clone()) {
             Ok(table) => {
-                let tags = tags_of(&spec.name, notes);
+                let tags = tags_of(&spec.name, &spec.notes);
                 self.known
                     .insert(spec.name.clone(), Arc::new(Known { table, derived: false, windows: None, appended: false, tags, freshness }));
                 None

@@ -263,6 +263,11 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &Order) -> Resul
         "" => seeds::reshaped(&cluster.catalog(), &compiled.seeds)?,
         _ => seeds::apart(cluster, &compiled.seeds).await?,
     };
+    let select = order.select.as_deref().map(Selection::parse).transpose().map_err(|e| Error::invalid(format!("select: {e}")))?;
+    let differing = match select.as_ref().is_some_and(Selection::asks_for_changes) {
+        true => seeds::apart(cluster, &compiled.seeds).await?,
+        false => Vec::new(),
+    };
     let fixed = fixed(cluster, order, &compiled).await?;
     let (catalog, order, sql) = (cluster.catalog(), order.clone(), sql.clone());
     let now = cluster.clock().now();
@@ -277,9 +282,9 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &Order) -> Resul
             seeds: &apart,
             fixed: &fixed,
         };
-        let compiled = match &order.select {
+        let compiled = match &select {
             None => compiled,
-            Some(select) => selected(&compiled, &catalog, wanted, select)?,
+            Some(select) => selected(&compiled, &catalog, wanted, select, &differing)?,
         };
         let mut plan = plan(&compiled, &catalog, wanted)?;
         plan.doubt_additions(&compiled, &catalog, |old, new| sql.keeps_rows(old, new));
@@ -304,12 +309,11 @@ async fn fixed(cluster: &Cluster, order: &Order, compiled: &Compiled) -> Result<
     Ok(fixed)
 }
 
-fn selected(compiled: &Compiled, catalog: &Catalog, wanted: Wanted<'_>, select: &str) -> Result<Compiled> {
+fn selected(compiled: &Compiled, catalog: &Catalog, wanted: Wanted<'_>, select: &Selection, seeds: &[String]) -> Result<Compiled> {
     if wanted.prune {
         return Err(Error::invalid("what a project does not have cannot be selected: retire it without a selection"));
     }
-    let select = Selection::parse(select).map_err(|e| Error::invalid(format!("select: {e}")))?;
-    only(compiled, catalog, wanted, &select)
+    only(compiled, catalog, wanted, select, seeds)
 }
 
 /// The project of files that were sent, with the variables of an environment.

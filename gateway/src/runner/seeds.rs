@@ -70,8 +70,8 @@ pub fn reshaped(catalog: &Catalog, seeds: &[Seed]) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for seed in seeds {
         let Some(table) = catalog.table(&seed.spec.name).filter(|table| !is_alike(table, seed)) else { continue };
-        let TableSpec { description, key, columns, .. } = seed.spec.clone();
-        if table.kind != TableKind::Raw || (TableSpec { description, key, columns, ..table.spec.clone() }) != seed.spec {
+        let TableSpec { description, key, columns, notes, .. } = seed.spec.clone();
+        if table.kind != TableKind::Raw || (TableSpec { description, key, columns, notes, ..table.spec.clone() }) != seed.spec {
             return Err(Error::refused(format!(
                 "{}: table '{}' is there and was not made for a seed: give the seed another name",
                 seed.file, seed.spec.name

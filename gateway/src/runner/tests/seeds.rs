@@ -173,3 +173,29 @@ async fn seeds_of_an_environment_are_promoted_and_put_back_with_its_tables() {
     world.fresh().await;
     assert_eq!(world.rows(NAMED).await, ["ann | u1 | 1", "bob | u2 | 1"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tags_of_a_seed_hold_for_other_projects_and_are_not_lost_beside_production() {
+    let world = World::new().await;
+    let csv = ("seeds/names.csv", "user,name\nu1,ann\n");
+    let reader = ("derived/all.yaml", "name: a.all\nkey: {partition: [user]}\nsql: select \"user\", name from seeds.names\n");
+    world.apply(&[csv]).await;
+    world.apply(&[csv, ("seeds/names.yaml", "columns: {name: {tags: [personal]}}\n")]).await;
+    let source = ("sources/names.yaml", "name: seeds.names\nkey: [user: string]\ncolumns: {name: string}\nundeclared: none\n");
+    let cases = [(vec![reader], "", None), (vec![reader, source], "dev", None), (vec![reader, source], "", Some("a.all".to_owned()))];
+    for (files, environment, select) in cases {
+        let files = files.into_iter().map(|(p, t)| (p.to_owned(), t.to_owned())).collect();
+        let order = api::Order { files, environment: environment.into(), select, ..api::Order::default() };
+        let refused = api::validate(&world.cluster, &world.sql, &order).await.unwrap_err();
+        assert!(refused.message.contains("tag"), "{refused}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_seed_with_other_rows_is_among_what_has_changed() {
+    let world = World::new().await;
+    apply(&world, "user,name\nu1,ann\n").await;
+    let changed = api::Order { select: Some("changed+".into()), ..order("user,name\nu1,anna\n") };
+    let plan = api::show_plan(&world.cluster, &world.sql, &changed).await.unwrap();
+    assert_eq!((plan.changes, plan.tables.iter().map(|t| t.name.as_str()).collect::<Vec<_>>()), (true, vec!["a.names"]));
+}
