@@ -126,4 +126,14 @@ mod tests {
         };
         assert_eq!((seeds(1), seeds(0)), (0, 1));
     }
+
+    #[test]
+    fn a_wrong_definition_is_chosen_as_if_it_were_right() {
+        for wrong in ["user_id, nothing", "user_id,,"] {
+            let b = format!("tags: [money]\n{}", B.1.replace("user_id, n", wrong));
+            for select in ["tag:money", "g.a+"] {
+                assert_eq!(chosen(&compiled(&[A, (B.0, &b)]), &Catalog::default(), select).problems().filter(|p| p.file == B.0).count(), 1);
+            }
+        }
+    }
 }

@@ -18,7 +18,7 @@ mod nodes;
 
 pub use compiler::Compiler;
 pub use files::{FOLDERS, Project, SETTINGS};
-pub use nodes::{Compiled, Node, NodeState};
+pub use nodes::{Compiled, Node, NodeState, Outline};
 
 #[cfg(test)]
 mod soundness;

@@ -5,7 +5,7 @@
 //! commas; what any of them chooses is chosen.
 
 use crate::graph;
-use crate::project::{Compiled, NodeState};
+use crate::project::{Compiled, NodeState, Outline};
 use crate::yaml::nearest;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +22,8 @@ pub struct Item {
     pub tags: Vec<String>,
     /// What it reads.
     pub inputs: Vec<String>,
+    /// Its file cannot be read, so it may have any owner, tag and input: what asks for these chooses it, and is told what is wrong.
+    pub unread: bool,
 }
 
 /// A parsed `--select`.
@@ -79,6 +81,7 @@ impl Selection {
             }
             if term.down {
                 out.extend(graph::reached(&chosen, &readers).into_iter().map(str::to_owned));
+                out.extend(items.iter().filter(|item| item.unread).map(|item| item.name.clone()));
             }
             out.extend(chosen.into_iter().map(str::to_owned));
         }
@@ -108,13 +111,13 @@ impl Term {
     fn chosen<'a>(&self, items: &'a [Item], changed: Option<&BTreeSet<String>>) -> Result<Vec<&'a str>, String> {
         let is = |item: &&Item| match &self.what {
             What::Name(pattern) => fits(pattern, &item.name),
-            What::Tag(tag) => item.tags.contains(tag),
-            What::Owner(owner) => item.owner.as_ref() == Some(owner),
+            What::Tag(tag) => item.unread || item.tags.contains(tag),
+            What::Owner(owner) => item.unread || item.owner.as_ref() == Some(owner),
             What::Path(path) => fits(path, &item.file) || item.file.strip_prefix(path.as_str()).is_some_and(|rest| rest.starts_with('/')),
             What::Changed => changed.is_some_and(|c| c.contains(&item.name)),
         };
         if self.what == What::Changed && changed.is_none() {
-            return Err("selection 'changed': what has changed is known only against a cluster: use it with plan".into());
+            return Err("selection 'changed': what has changed is known only against a cluster: plan a project's folder with it".into());
         }
         let chosen: Vec<_> = items.iter().filter(is).map(|i| i.name.as_str()).collect();
         if chosen.is_empty() && self.what != What::Changed {
@@ -155,14 +158,14 @@ impl Compiled {
             file: s.file.clone(),
             owner: s.owner.clone(),
             tags: s.tags.clone(),
-            inputs: Vec::new(),
+            ..Item::default()
         });
         let seed = self.seeds.iter().map(|s| Item {
             name: s.spec.name.clone(),
             file: s.file.clone(),
             owner: s.owner.clone(),
             tags: s.tags.clone(),
-            inputs: Vec::new(),
+            ..Item::default()
         });
         let node = self.nodes.iter().map(|n| {
             let plain = Item { name: n.name.clone(), file: n.file.clone(), ..Item::default() };
@@ -173,8 +176,10 @@ impl Compiled {
                     inputs: a.inputs.iter().map(|i| i.name.clone()).collect(),
                     ..plain
                 },
-                NodeState::Blocked(by) => Item { inputs: by.clone(), ..plain },
-                NodeState::Failed(_) => plain,
+                NodeState::Blocked(_) | NodeState::Failed(_) => match self.outlines.get(&n.file).cloned() {
+                    Some(Outline { owner, tags, inputs }) => Item { owner, tags, inputs, ..plain },
+                    None => Item { unread: true, ..plain },
+                },
             }
         });
         source.chain(seed).chain(node).collect()

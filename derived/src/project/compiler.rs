@@ -6,7 +6,7 @@
 
 use super::files::Project;
 use super::graph::Graph;
-use super::nodes::{Compiled, Node, NodeState, sql_file};
+use super::nodes::{Compiled, Node, NodeState, Outline, sql_file};
 use crate::compile::{Draft, Known, NewSession, Planner, keeps_rows};
 use crate::document::Artifact;
 use crate::problem::Problem;
@@ -105,7 +105,14 @@ impl Compiler {
             self.drafts.insert(path.to_owned(), drafted);
         }
         let nodes = self.nodes(&mut graph);
-        Compiled { sources: graph.sources, seeds: graph.seeds, nodes, problems, unknown: graph.unknown }
+        let wrong = nodes.iter().filter(|node| !matches!(node.state, NodeState::Compiled(_)));
+        let outlines = wrong.filter_map(|node| Some((node.file.clone(), self.outline(&node.file)?))).collect();
+        Compiled { sources: graph.sources, seeds: graph.seeds, nodes, problems, unknown: graph.unknown, outlines }
+    }
+
+    fn outline(&self, file: &str) -> Option<Outline> {
+        let Draft { definition, parsed, .. } = self.drafts.get(file)?.draft.as_deref().ok()?;
+        Some(Outline { owner: definition.owner.clone(), tags: definition.tags.clone(), inputs: parsed.reads.iter().cloned().collect() })
     }
 
     fn drafted(&self, project: &Project, path: &str, yaml: &str, before: Option<Drafted>) -> Drafted {

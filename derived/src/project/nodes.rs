@@ -7,7 +7,7 @@ use crate::problem::Problem;
 use crate::template::{Origin, Renderer};
 use common::ids::TableId;
 use common::schema::{Table, TableKind, TableSpec};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A compiled project.
@@ -23,6 +23,19 @@ pub struct Compiled {
     pub problems: Vec<Problem>,
     /// Tables that definitions read and nobody knows.
     pub unknown: BTreeSet<String>,
+    /// What could be read of definitions that do not compile, by file.
+    pub outlines: BTreeMap<String, Outline>,
+}
+
+/// What a definition says of itself before it is resolved.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Outline {
+    /// Who answers for it.
+    pub owner: Option<String>,
+    /// Labels.
+    pub tags: Vec<String>,
+    /// What it reads.
+    pub inputs: Vec<String>,
 }
 
 /// One definition.

@@ -141,6 +141,7 @@ pub fn choose(cluster: &Cluster, select: &str) -> Result<BTreeSet<String>> {
             file: artifact.file,
             owner: artifact.owner,
             tags: artifact.tags,
+            unread: false,
         });
     }
     let wrong = |e: String| Error::invalid(format!("select: {e}"));
