@@ -424,6 +424,8 @@ fn what_is_not_applied_is_looked_at_over_the_clusters_rows() {
     project.derived(&["preview", "app.daily", "--window", "2026-01-02T05:00:00Z"]).fails_with(&["no window begins"]);
     assert!(project.sql("select sum(events) as n from app.daily").contains("300"));
     let plan = |select: &str| project.derived(&["plan", "--select", select]);
+    let changed = project.derived(&["validate", "--select", "changed"]).ok();
+    assert!(changed.contains("app.daily: valid") && !changed.contains("app.totals"), "{changed}");
     assert!(plan("changed").out.contains("app.daily") && plan("changed").out.contains("30 rows now"), "{}", plan("changed").out);
     plan("app.all").fails_with(&["select '+app.all'"]);
     project.derived(&["apply", "--select", "app.new"]).ok();
@@ -511,4 +513,12 @@ fn a_pull_request_is_built_beside_production_compared_and_followed() {
     std::fs::remove_dir_all(project.dir.path().join("sources")).unwrap();
     assert_eq!(project.derived(&["sources", "pull"]).code, Some(2));
     assert_eq!(project.derived(&["plan"]).code, Some(0), "as they were");
+}
+
+#[test]
+fn ci_tells_of_a_removed_file_where_such_are_retired() {
+    let project = Project::served();
+    std::fs::remove_file(project.dir.path().join("derived/totals.yaml")).unwrap();
+    let report = project.derived(&["ci", "--prune"]);
+    assert!(report.code == Some(2) && report.out.contains("| removed | `app.totals` |"), "{report:?}");
 }

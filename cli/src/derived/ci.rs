@@ -37,6 +37,9 @@ pub struct CiArgs {
     /// How the trial reads what it shares with production: clone (as it is when the trial begins), or follow.
     #[arg(long, default_value = "clone", value_parser = files::inputs)]
     inputs: Inputs,
+    /// Report the definitions that the folder does not have as retired.
+    #[arg(long)]
+    prune: bool,
     /// Write the report to this file, not to the screen.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -100,7 +103,8 @@ async fn examine(client: &Client, args: &CiArgs, loaded: &Loaded) -> Result<Repo
         return Ok(report);
     }
     report.tests = outcomes(loaded, None).await?;
-    let sent = Sent { files: Project::folder(&args.dir)?.definitions()?, old: Choice::from(&args.old), ..Sent::default() };
+    let sent =
+        Sent { files: Project::folder(&args.dir)?.definitions()?, prune: args.prune, old: Choice::from(&args.old), ..Sent::default() };
     report.chosen = sent.old != Choice::default();
     let plan: Plan = client.put_json(Method::POST, &["derived", "plan"], &sent).await?;
     if let Err(e) = plan.check() {

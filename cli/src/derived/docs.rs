@@ -26,7 +26,7 @@ const STYLE: &str = include_str!("docs/site.css");
 /// Does it: 2 if the site differs from what was there.
 pub async fn run(args: DocsArgs) -> Result<ExitCode> {
     let loaded = load(&args.project.dir, &args.project.more.env, &args.project.more.url).await?;
-    let chosen = loaded.chosen(args.project.more.select.as_ref())?;
+    let chosen = loaded.chosen(&args.project.more).await?;
     let mut tables = describe_all(&loaded);
     if let Some(chosen) = &chosen {
         tables.retain(|t| chosen.contains(t["name"].as_str().unwrap_or_default()));

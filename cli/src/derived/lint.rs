@@ -10,7 +10,7 @@ use std::process::ExitCode;
 pub async fn run(args: ProjectArgs) -> Result<ExitCode> {
     let loaded = load(&args.dir, &args.more.env, &args.more.url).await?;
     check_off(&loaded.project).map_err(|e| anyhow!("{e}"))?;
-    let chosen = loaded.chosen(args.more.select.as_ref())?;
+    let chosen = loaded.chosen(&args.more).await?;
     let is_chosen = |table: &Option<String>| chosen.as_ref().is_none_or(|c| table.as_ref().is_some_and(|t| c.contains(t)));
     let found: Vec<_> = lint(&loaded.project, &loaded.compiled).into_iter().filter(|f| is_chosen(&f.table)).collect();
     match args.more.json {

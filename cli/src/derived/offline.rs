@@ -1,8 +1,10 @@
 //! A project on this machine, compiled here: what commands without a cluster work on.
 
+use super::files::Sent;
+use super::planned::Plan;
 use crate::client::{Client, Unreachable, UrlArgs};
 use crate::project::Project;
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use common::environment::PRODUCTION;
 use common::ids::TableId;
@@ -10,6 +12,7 @@ use common::schema::{Table, TableKind, TableSpec};
 use derived::project::{Compiled, Compiler, NodeState};
 use derived::select::Selection;
 use derived::{Artifact, Problem};
+use reqwest::Method;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -27,7 +30,7 @@ pub struct ProjectArgs {
 /// What all commands on projects take.
 #[derive(Clone, Debug, Args)]
 pub struct MoreArgs {
-    /// Only these tables: names (`app.*`), `tag:`, `owner:`, `path:`; `+t` with all it reads, `t+` with all that reads it.
+    /// Only these tables: names (`app.*`), `tag:`, `owner:`, `path:`, `changed` (against production); `+t` with all it reads, `t+` with all that reads it.
     #[arg(long, value_name = "TERMS", value_parser = Selection::parse)]
     pub select: Option<Selection>,
     /// The environment whose variables of `stele.yaml` count.
@@ -43,6 +46,8 @@ pub struct MoreArgs {
 /// A compiled project.
 #[derive(Debug)]
 pub struct Loaded {
+    /// Where it lies.
+    dir: PathBuf,
     /// Its files.
     pub project: derived::Project,
     /// What they mean.
@@ -69,7 +74,7 @@ pub async fn load_with(mut compiler: Compiler, dir: &Path, environment: &str, ur
     let project = files.all().in_environment(environment);
     let compiled = compiler.compile(&project, &[]);
     if compiled.unknown.is_empty() {
-        return Ok((Loaded { project, compiled, cluster: Vec::new() }, compiler));
+        return Ok((Loaded { dir: dir.to_owned(), project, compiled, cluster: Vec::new() }, compiler));
     }
     let cluster = match raw_tables(&Client::new(&url.url)?).await {
         Ok(tables) => tables,
@@ -77,7 +82,7 @@ pub async fn load_with(mut compiler: Compiler, dir: &Path, environment: &str, ur
         Err(e) => return Err(e),
     };
     let compiled = compiler.compile(&project, &cluster);
-    Ok((Loaded { project, compiled, cluster }, compiler))
+    Ok((Loaded { dir: dir.to_owned(), project, compiled, cluster }, compiler))
 }
 
 async fn raw_tables(client: &Client) -> Result<Vec<Table>> {
@@ -92,8 +97,17 @@ async fn raw_tables(client: &Client) -> Result<Vec<Table>> {
 
 impl Loaded {
     /// The names that a selection chooses; `None`: all.
-    pub fn chosen(&self, select: Option<&Selection>) -> Result<Option<BTreeSet<String>>> {
-        select.map(|s| s.choose(&self.compiled.items(), None).map_err(|e| anyhow!("--select: {e}"))).transpose()
+    pub async fn chosen(&self, more: &MoreArgs) -> Result<Option<BTreeSet<String>>> {
+        let Some(select) = &more.select else { return Ok(None) };
+        let changed = if select.asks_for_changes() { Some(self.changed(more).await.context("--select changed")?) } else { None };
+        select.choose(&self.compiled.items(), changed.as_ref()).map(Some).map_err(|e| anyhow!("--select: {e}"))
+    }
+
+    /// The names of what differs from production.
+    async fn changed(&self, more: &MoreArgs) -> Result<BTreeSet<String>> {
+        let sent = Sent { files: Project::folder(&self.dir)?.definitions()?, variables_of: Some(more.env.clone()), ..Sent::default() };
+        let plan: Plan = Client::new(&more.url.url)?.put_json(Method::POST, &["derived", "plan"], &sent).await?;
+        Ok(plan.changes().filter(|(how, _)| *how != "unchanged").map(|(_, name)| name.to_owned()).collect())
     }
 
     /// What is wrong with the files of chosen tables, and with what is no table.

@@ -88,7 +88,7 @@ pub fn schema(kind: Kind) -> Value {
 /// Does it.
 pub async fn run(command: ShowCommand) -> Result<ExitCode> {
     match command {
-        ShowCommand::List(ProjectArgs { dir, more }) => list(&load(&dir, &more.env, &more.url).await?, &more)?,
+        ShowCommand::List(ProjectArgs { dir, more }) => list(&load(&dir, &more.env, &more.url).await?, &more).await?,
         ShowCommand::Show(args) => match (load(&args.dir, &args.env, &args.url).await, deployed(&args.url, &args.table, &args.dir).await) {
             (Ok(loaded), deployed) if loaded.compiled.items().iter().any(|i| i.name == args.table) => {
                 // What the project says can be shown whatever answers there.
@@ -119,8 +119,8 @@ pub async fn run(command: ShowCommand) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn list(loaded: &Loaded, more: &MoreArgs) -> Result<()> {
-    let chosen = loaded.chosen(more.select.as_ref())?;
+async fn list(loaded: &Loaded, more: &MoreArgs) -> Result<()> {
+    let chosen = loaded.chosen(more).await?;
     let all = describe_all(loaded);
     let tables: Vec<_> =
         all.into_iter().filter(|t| chosen.as_ref().is_none_or(|c| c.contains(t["name"].as_str().unwrap_or_default()))).collect();

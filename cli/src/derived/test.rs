@@ -60,7 +60,7 @@ pub async fn run(args: TestArgs) -> Result<ExitCode> {
     if let Some(table) = &args.create {
         return create::run(&loaded, &args.project, table, args.window.as_deref()).await;
     }
-    let chosen = loaded.chosen(args.project.more.select.as_ref())?;
+    let chosen = loaded.chosen(&args.project.more).await?;
     let tests = tests(&loaded, chosen.as_ref())?;
     if tests.is_empty() && !args.project.more.json {
         let whose = if chosen.is_some() { " of these tables" } else { "" };

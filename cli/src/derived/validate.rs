@@ -73,7 +73,7 @@ fn stamps(dir: &Path) -> Result<BTreeMap<PathBuf, (Option<SystemTime>, u64)>> {
 
 async fn once(args: &ValidateArgs, compiler: Compiler) -> Result<(ExitCode, Compiler)> {
     let (loaded, compiler) = load_with(compiler, &args.project.dir, &args.project.more.env, &args.project.more.url).await?;
-    let chosen = loaded.chosen(args.project.more.select.as_ref())?;
+    let chosen = loaded.chosen(&args.project.more).await?;
     let problems = loaded.problems(chosen.as_ref());
     // A unit test that cannot be read is wrong like any other file; whether it holds is for `test` to say.
     let tests: Vec<_> = loaded.project.tests().filter_map(Result::err).collect();
