@@ -79,5 +79,5 @@ async fn rows_may_change_places_between_a_complete_window_and_an_open_one() {
     world.fresh().await;
     world.put(&[("u".into(), 1, 1, 2), ("u".into(), 25, 2, 1)]).await;
     assert_eq!(world.settled().await.tables[0].watermark.as_deref(), Some("2026-01-02T00:00:00Z"));
-    assert_eq!(world.rows("select n from test.latest order by at").await, ["2", "1"]);
+    assert_eq!(world.rows("select n, at::date from test.latest").await, ["1 | 2026-01-02", "2 | 2026-01-01"]);
 }
