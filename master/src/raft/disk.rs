@@ -7,6 +7,11 @@ use std::sync::Arc;
 
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
+/// Holds [`SNAPSHOT`] alone. A write copies the page of what it sets, and a page is as large as its values: beside the others, each
+/// entry of the log would write the whole snapshot anew.
+const LARGE: TableDefinition<&str, &[u8]> = TableDefinition::new("large");
+/// The key of the state machine's newest snapshot.
+pub(super) const SNAPSHOT: &str = "snapshot";
 const FILE: &str = "raft.redb";
 const LOCK: &str = "lock";
 
@@ -64,10 +69,14 @@ impl Disk {
 
     fn of(db: Database, lock: Option<File>) -> Result<Self> {
         let disk = Self { open: Arc::new(Open { db, lock }) };
-        // From then on both tables are there.
+        // From then on all tables are there.
         disk.write(Durability::Immediate, |txn| {
-            txn.open_table(META)?;
             txn.open_table(LOG)?;
+            let (mut meta, mut large) = (txn.open_table(META)?, txn.open_table(LARGE)?);
+            // Where earlier releases kept it.
+            if let Some(snapshot) = meta.remove(SNAPSHOT)? {
+                large.insert(SNAPSHOT, snapshot.value())?;
+            }
             Ok(())
         })?;
         Ok(disk)
@@ -91,7 +100,7 @@ impl Disk {
     /// `Corrupt`, if the file cannot be read.
     pub fn get(&self, key: &str) -> Result<Option<Vec<u8>>> {
         let read = self.open.db.begin_read().map_err(broken)?;
-        let table = read.open_table(META).map_err(broken)?;
+        let table = read.open_table(table_of(key)).map_err(broken)?;
         Ok(table.get(key).map_err(broken)?.map(|v| v.value().to_vec()))
     }
 
@@ -155,13 +164,75 @@ impl Disk {
 }
 
 fn set(txn: &WriteTransaction, values: &[(&str, &[u8])]) -> Result<(), redb::Error> {
-    let mut meta = txn.open_table(META)?;
     for (key, value) in values {
-        meta.insert(*key, *value)?;
+        txn.open_table(table_of(key))?.insert(*key, *value)?;
     }
     Ok(())
 }
 
+fn table_of(key: &str) -> TableDefinition<'static, &'static str, &'static [u8]> {
+    if key == SNAPSHOT { LARGE } else { META }
+}
+
 fn broken(e: impl Into<redb::Error>) -> Error {
     Error::corrupt(format!("cannot read the Raft file: {}", e.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redb::backends::InMemoryBackend;
+    use std::io;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    /// A file in memory that counts the bytes written to it.
+    #[derive(Debug)]
+    struct Counted(InMemoryBackend, Arc<AtomicUsize>);
+
+    impl StorageBackend for Counted {
+        fn len(&self) -> io::Result<u64> {
+            self.0.len()
+        }
+
+        fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+            self.0.read(offset, out)
+        }
+
+        fn set_len(&self, len: u64) -> io::Result<()> {
+            self.0.set_len(len)
+        }
+
+        fn sync_data(&self) -> io::Result<()> {
+            self.0.sync_data()
+        }
+
+        fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+            self.1.fetch_add(data.len(), Ordering::Relaxed);
+            self.0.write(offset, data)
+        }
+    }
+
+    #[test]
+    fn an_entry_does_not_write_the_snapshot_anew() {
+        let (written, snapshot) = (Arc::new(AtomicUsize::new(0)), vec![7; 4 << 20]);
+        let disk = Disk::in_memory(Counted(InMemoryBackend::new(), written.clone())).unwrap();
+        disk.put(&[("committed", b"0"), ("vote", b"1")]).unwrap();
+        disk.put(&[(SNAPSHOT, &snapshot)]).unwrap();
+        written.store(0, Ordering::Relaxed);
+        for index in 1..=10 {
+            disk.change_log(&LogChange::Append(&[(index, vec![1])]), &[("committed", &index.to_be_bytes())]).unwrap();
+        }
+        assert!(written.load(Ordering::Relaxed) < snapshot.len(), "{written:?} bytes for ten entries");
+        assert_eq!(disk.get(SNAPSHOT).unwrap(), Some(snapshot));
+    }
+
+    #[test]
+    fn the_snapshot_of_an_earlier_release_is_found() {
+        let folder = tempfile::tempdir().unwrap();
+        let earlier = |txn: &WriteTransaction| Ok(txn.open_table(META)?.insert(SNAPSHOT, &b"old"[..]).map(drop)?);
+        Disk::open(folder.path()).unwrap().write(Durability::Immediate, earlier).unwrap();
+        for _ in 0..2 {
+            assert_eq!(Disk::open(folder.path()).unwrap().get(SNAPSHOT).unwrap().as_deref(), Some(&b"old"[..]));
+        }
+    }
 }

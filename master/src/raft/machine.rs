@@ -1,4 +1,4 @@
-use super::disk::Disk;
+use super::disk::{self, Disk};
 use super::{StorageResult, TypeConfig};
 use crate::entry::Outcome;
 use crate::state::{self, ClusterState};
@@ -18,7 +18,6 @@ use tokio::sync::watch;
 
 const SNAPSHOT: envelope::Magic = *b"STRS";
 const FORMAT: u16 = 2;
-pub(super) const KEY: &str = "snapshot";
 
 /// The state with the entry that made it.
 #[derive(Clone, Debug, Default)]
@@ -95,7 +94,7 @@ impl Machine {
     /// # Errors
     /// `Corrupt`.
     pub fn open(disk: Disk) -> Result<Self> {
-        let applied = disk.get(KEY)?.map(|bytes| Applied::decode(&bytes)).transpose()?.unwrap_or_default();
+        let applied = disk.get(disk::SNAPSHOT)?.map(|bytes| Applied::decode(&bytes)).transpose()?.unwrap_or_default();
         Ok(Self { disk, applied: watch::Sender::new(Arc::new(applied)) })
     }
 
@@ -136,7 +135,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Machine {
         // Frozen: entries applied meanwhile make a new `Applied`.
         let frozen = self.current();
         let bytes = frozen.encode().map_err(writing)?;
-        self.disk.put(&[(KEY, &bytes)]).map_err(writing)?;
+        self.disk.put(&[(disk::SNAPSHOT, &bytes)]).map_err(writing)?;
         Ok(Snapshot { meta: frozen.meta(), snapshot: Box::new(Cursor::new(bytes)) })
     }
 }
@@ -172,13 +171,13 @@ impl RaftStateMachine<TypeConfig> for Machine {
     async fn install_snapshot(&mut self, _: &SnapshotMeta<u64, BasicNode>, snapshot: Box<Cursor<Vec<u8>>>) -> StorageResult<()> {
         let bytes = snapshot.into_inner();
         let applied = Applied::decode(&bytes).map_err(reading)?;
-        self.disk.put(&[(KEY, &bytes)]).map_err(writing)?;
+        self.disk.put(&[(disk::SNAPSHOT, &bytes)]).map_err(writing)?;
         self.applied.send_replace(Arc::new(applied));
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> StorageResult<Option<Snapshot<TypeConfig>>> {
-        let Some(bytes) = self.disk.get(KEY).map_err(reading)? else { return Ok(None) };
+        let Some(bytes) = self.disk.get(disk::SNAPSHOT).map_err(reading)? else { return Ok(None) };
         let meta = Applied::decode(&bytes).map_err(reading)?.meta();
         Ok(Some(Snapshot { meta, snapshot: Box::new(Cursor::new(bytes)) }))
     }

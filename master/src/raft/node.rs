@@ -1,5 +1,5 @@
 use super::network::Peers;
-use super::{Applied, Disk, LogStore, Machine, Raft, log, machine};
+use super::{Applied, Disk, LogStore, Machine, Raft, disk, log};
 use common::rpc::net::SharedNet;
 use common::{Error, Result};
 use openraft::{BasicNode, Config, SnapshotPolicy};
@@ -46,7 +46,7 @@ pub(crate) fn begin_with(disk: &Disk, state: &Applied, values: &[(&str, &[u8])])
     let last = state.last.ok_or_else(|| Error::internal("a state to begin with has an entry"))?;
     let (snapshot, log) = (state.encode()?, log::beginning(&last)?);
     let log = log.iter().map(|(key, value)| (*key, value.as_slice()));
-    let all: Vec<_> = [(machine::KEY, snapshot.as_slice())].into_iter().chain(log).chain(values.iter().copied()).collect();
+    let all: Vec<_> = [(disk::SNAPSHOT, snapshot.as_slice())].into_iter().chain(log).chain(values.iter().copied()).collect();
     disk.put(&all)
 }
 
