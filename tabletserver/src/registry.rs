@@ -6,6 +6,7 @@ use common::changes::Ledger;
 use common::ids::{Epoch, ProcedureId, RunId, Seq, TabletId};
 use common::rpc::master::{SplitBy, SplitPoint, TabletReport, TabletState};
 use common::rpc::tablet::Target;
+use common::schema::Table;
 use common::{Error, ErrorKind, Result};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -51,6 +52,8 @@ struct Slot {
     /// Pin and dropped runs as they were last told to the tablet.
     pin: Option<Seq>,
     dropped: HashSet<RunId>,
+    /// The same of its table, if it was told since it was opened.
+    table: Option<Arc<Table>>,
     /// How a key to split at was asked for, and which one was found.
     asked: Option<SplitBy>,
     found: Option<SplitPoint>,
@@ -262,11 +265,14 @@ impl Registry {
                     (slot.failures, slot.retry_at) = (0, Duration::ZERO);
                     (slot.asked, slot.found) = (wanted.desired.split, found.clone());
                     slot.flushed = slot.flushed.max(wanted.desired.flush);
-                    slot.pin = wanted.desired.pin;
+                    (slot.pin, slot.table) = (wanted.desired.pin, Some(wanted.table.clone()));
                     slot.dropped = wanted.desired.aborted.iter().copied().collect();
                 }
                 Err(e) if e.kind == ErrorKind::Fenced => slot.succeed(Phase::Closing { tablet: tablet.clone(), busy: false }),
-                Err(_) => slot.back_off(now),
+                Err(_) => {
+                    slot.table = None;
+                    slot.back_off(now);
+                }
             }
         });
     }
@@ -299,6 +305,7 @@ impl Slot {
             retry_at: Duration::ZERO,
             pin: None,
             dropped: HashSet::new(),
+            table: None,
             asked: None,
             found: None,
             flushed: None,
@@ -328,7 +335,12 @@ impl Slot {
             || self.has_to_flush(wanted)
             || desired.runs.last().is_some_and(|(_, version)| *version > tablet.durable())
             || desired.aborted.iter().any(|run| !self.dropped.contains(run))
-            || wanted.table != tablet.table()
+            || !self.knows_table(tablet, &wanted.table)
+    }
+
+    /// Each look asks it of all tablets, and to ask the tablet itself takes its lock.
+    fn knows_table(&self, tablet: &Tablet, table: &Arc<Table>) -> bool {
+        self.table.as_ref().is_some_and(|told| Arc::ptr_eq(told, table)) || *table == tablet.table()
     }
 
     /// Whether it is asked for a flush that was not done yet.
