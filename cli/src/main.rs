@@ -93,7 +93,7 @@ fn main() -> ExitCode {
         // Before there are other threads: they do as this one.
         Command::Worker => step_back(Standing::Last),
         // Requests, the log and the master have threads of their own.
-        Command::Up(_) | Command::Demo(_) => {
+        Command::Up(_) | Command::Demo(_) | Command::Gateway(_) => {
             runtime.on_thread_start(|| step_back(Standing::Behind));
         }
         _ => {}

@@ -6,15 +6,24 @@ use common::rpc::tablets_service::tablets_client::TabletsClient;
 use common::{Result, limits};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
+use tokio::runtime::{self, Handle};
 use tonic::transport::Channel;
 
-/// One connection to each peer that is not of this process, made when first needed and kept; it reconnects by itself.
+/// Connections to the peers that are not of this process, made when first needed and kept; they reconnect by themselves.
 #[derive(Clone, Debug)]
 pub(super) struct Channels {
     net: SharedNet,
-    /// By `host:port`, and a spare one that does not wait behind the first. A plain lock, as it is held for a look-up only
-    /// and never across an await.
-    open: Arc<Mutex<[HashMap<String, Channel>; 2]>>,
+    /// By line and `host:port`. A plain lock, as it is held for a look-up only and never across an await.
+    open: Arc<Mutex<HashMap<Line, HashMap<String, Channel>>>>,
+}
+
+/// Who shares a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Line {
+    /// The threads that have made a connection carry all that goes over it: requests must not wait for those of the runner.
+    threads: runtime::Id,
+    /// A second one, which does not wait behind the first.
+    spare: bool,
 }
 
 impl Channels {
@@ -24,7 +33,7 @@ impl Channels {
 
     fn get(&self, address: &str, spare: bool) -> Result<Channel> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        let open = &mut open[usize::from(spare)];
+        let open = open.entry(Line { threads: Handle::current().id(), spare }).or_default();
         if let Some(channel) = open.get(address) {
             return Ok(channel.clone());
         }
