@@ -14,7 +14,7 @@ mod wire;
 pub use changes::{Author, CHANGES_TABLE, ChangeRecord};
 pub use cost::{Cost, RunStage};
 pub use notices::{Alert, Notice, Trouble};
-pub use published::{Backfill, FollowedInput, Published, UnderWay};
+pub use published::{Backfill, FollowedInput, Lacking, Published, UnderWay};
 pub use runs::RunRecord;
 pub use system::{RUNS_TABLE, STAGES_TABLE, system_tables, system_tables_of};
 pub use tables::Tables;

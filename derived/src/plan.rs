@@ -7,6 +7,7 @@
 mod frozen;
 mod seeds;
 mod sources;
+mod widening;
 
 pub use sources::SourceChange;
 pub(crate) use sources::loses_tag;
@@ -134,6 +135,8 @@ pub struct Put {
     pub renamed_from: Option<String>,
     /// Its table may begin as a clone of production's, so that only what differs is computed.
     pub cloned: bool,
+    /// So it may although it has more columns, and only these are computed. Not to be trusted before [`Plan::doubt_additions`].
+    pub widens: bool,
 }
 
 /// The difference between a project and an environment.
@@ -247,13 +250,15 @@ impl Placing<'_> {
             entry.warnings.extend(self.never_built(artifact));
         }
         if self.is_beside(artifact, entry, stay.dropped) {
+            let widens = entry.change == Change::Additive && serving.is_some_and(|serving| self.may_widen(artifact, serving));
             self.beside.insert(artifact.name.clone());
             if entry.change == Change::Unchanged {
                 entry.change = Change::Affected;
             }
             let artifact = Artifact { trial: self.trial(artifact), ..artifact.clone() };
             if built.map(|built| &built.document) != Some(&artifact.to_document()?) {
-                plan.put.push(Put { environment: aside.to_owned(), cloned: artifact.trial.is_some(), artifact, renamed_from: None });
+                let cloned = artifact.trial.is_some();
+                plan.put.push(Put { environment: aside.to_owned(), cloned, widens, artifact, renamed_from: None });
             }
             return Ok(());
         }
@@ -261,7 +266,7 @@ impl Placing<'_> {
         plan.remove.extend(built.map(|_| name_aside));
         if entry.change != Change::Unchanged {
             let (environment, renamed_from) = (String::new(), entry.renamed_from.clone());
-            plan.put.push(Put { environment, artifact: artifact.clone(), renamed_from, cloned: false });
+            plan.put.push(Put { environment, artifact: artifact.clone(), renamed_from, cloned: false, widens: false });
         }
         Ok(())
     }
@@ -396,6 +401,7 @@ impl Plan {
             let old = catalog.definition(&entry.name).and_then(|serving| Artifact::from_document(&serving.document).ok());
             if !old.zip(compiled.artifacts().find(|new| new.name == entry.name)).is_some_and(|(old, new)| keeps_rows(&old, new)) {
                 entry.change = Change::Breaking;
+                self.put.iter_mut().filter(|put| put.artifact.name == entry.name).for_each(|put| put.widens = false);
                 entry.warnings.push("beside the new columns, its rows may be others".into());
             }
         }

@@ -94,6 +94,15 @@ impl RowTest {
         }
     }
 
+    /// The column of the result that says whether it holds, if the SQL is asked.
+    #[must_use]
+    pub fn answer(&self) -> Option<&String> {
+        match self {
+            Self::References { found: answer, .. } | Self::Expect { held: answer, .. } => Some(answer),
+            _ => None,
+        }
+    }
+
     /// How many rows of a batch fail it by themselves.
     ///
     /// # Errors

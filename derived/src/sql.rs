@@ -17,7 +17,7 @@ use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::optimizer::Optimizer;
 pub use statement::{parse, refusal};
 use std::sync::Arc;
-pub use text::{RUN_TIME, WINDOW_END, WINDOW_START, at_run_time, bind};
+pub use text::{RUN_TIME, WINDOW_END, WINDOW_START, at_run_time, bind, only};
 pub(crate) use text::{placeholders, rename_tables, replace, within, without_clocks};
 
 /// The rule before which [`predicates`] are looked at: it knows them in conditions alone.

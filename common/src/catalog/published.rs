@@ -21,6 +21,9 @@ pub struct Published {
     pub complete: RangeSet,
     /// Output times due by force (backfill, changed definition).
     pub forced: RangeSet,
+    /// Those of them that are due for nothing but added columns, unless an input has changed there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lacking: Option<Lacking>,
     /// How far it has followed each input.
     pub inputs: Vec<FollowedInput>,
     /// Live claims: the windows no other run may compute (everything for a claim of the whole table).
@@ -45,6 +48,24 @@ pub struct Published {
     pub resumed: u64,
     /// Published runs that some tablet has not yet reported as applied, oldest first.
     pub runs: Vec<(RunId, Seq)>,
+}
+
+/// Windows whose rows are those of a table with fewer columns, and right in these.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lacking {
+    /// The columns that they do not have yet; one at least.
+    pub columns: Vec<String>,
+    /// Output times; everything for a table without windows.
+    pub windows: RangeSet,
+}
+
+impl Lacking {
+    /// What is left without some windows; `None` if nothing is.
+    #[must_use]
+    pub fn without(&self, windows: &RangeSet) -> Option<Self> {
+        let windows = self.windows.subtract(windows);
+        (!windows.is_empty()).then(|| Self { columns: self.columns.clone(), windows })
+    }
 }
 
 /// A run that has its windows claimed.

@@ -15,7 +15,7 @@ pub struct RunRecord {
     pub table: String,
     /// `published`, `unchanged`, `failed`, `abandoned` or `cancelled`.
     pub status: String,
-    /// Why it ran: `first build`, `new data`, `late data`, `backfill`, `changed definition`.
+    /// Why it ran: `first build`, `new data`, `late data`, `backfill`, `changed definition`, `added column`.
     pub reason: String,
     /// For a table without windows: whether it computed only changed keys, and why not; else empty.
     #[serde(default)]

@@ -5,9 +5,8 @@ use crate::document::{Artifact, Strategy};
 
 /// Whether `new`, kept to the columns of `old`, is the same plan over the tables that the planner knows. False where that cannot be shown.
 pub(crate) fn keeps_rows(planner: &Planner, old: &Artifact, new: &Artifact) -> bool {
-    let columns: Vec<_> = old.columns.iter().map(|c| format!("\"{}\"", c.name)).collect();
     let plan = |artifact: &Artifact| {
-        let sql = format!("SELECT {} FROM (\n{}\n) AS kept", columns.join(", "), artifact.sql);
+        let sql = crate::sql::only(&artifact.sql, old.columns.iter().map(|c| c.name.as_str()));
         fingerprint::text(&planner.plan(&planner.read(&sql, artifact.window.is_some()).ok()?).ok()?.pruned).ok()
     };
     let same_strategy = match (&old.strategy, &new.strategy) {

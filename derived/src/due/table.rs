@@ -176,7 +176,7 @@ impl Deciding<'_> {
         limit: Micros,
     ) -> Micros {
         let (published, failures) = (self.published, self.failures().iter());
-        let own = [&sets.forced, &sets.dirty, &published.windows, &published.complete, &published.claimed];
+        let own = [&sets.forced, &sets.lacking, &sets.dirty, &published.windows, &published.complete, &published.claimed];
         let backfill = published.backfill.iter().map(|b| &b.windows);
         let all = own
             .into_iter()
@@ -234,6 +234,11 @@ impl Deciding<'_> {
         let pending = self.facts.pending.range((table, TableId(0))..=(table, TableId(u64::MAX))).map(|(_, w)| w);
         let all = pending.fold(RangeSet::empty(), |all, w| all.union(w));
         self.published.inputs.iter().fold(all, |all, i| all.union(&i.dirty.subtract(&self.inputs.unread(i.input))))
+    }
+
+    /// Windows that are due for added columns and nothing else.
+    fn lacking(&self) -> RangeSet {
+        self.published.lacking.as_ref().map_or_else(RangeSet::empty, |lacking| lacking.windows.subtract(&self.dirty()))
     }
 
     fn is_paused(&self) -> bool {

@@ -74,7 +74,7 @@ impl Placing<'_> {
     }
 
     /// Published windows that cannot be computed anew, and those that nobody wants anew; whole ones.
-    fn left(&self, artifact: &Artifact, serving: &Definition) -> (RangeSet, RangeSet) {
+    pub(super) fn left(&self, artifact: &Artifact, serving: &Definition) -> (RangeSet, RangeSet) {
         let (Some(window), Some(published)) = (&artifact.window, self.catalog.published(serving.table)) else { return Default::default() };
         let whole = |set: RangeSet| RangeSet::all().subtract(&window.windows.align_out(&RangeSet::all().subtract(&set)));
         let before = |at: Micros| RangeSet::of(Micros::MIN, window.windows.floor(at));

@@ -155,6 +155,13 @@ fn date_literal(t: Micros) -> String {
     format!("arrow_cast('{}', 'Date32')", text.split('T').next().unwrap_or_default())
 }
 
+/// A query kept to some of its columns.
+#[must_use]
+pub fn only<'a>(sql: &str, columns: impl IntoIterator<Item = &'a str>) -> String {
+    let columns: Vec<_> = columns.into_iter().map(|name| format!("\"{}\"", name.replace('"', "\"\""))).collect();
+    format!("SELECT {} FROM (\n{sql}\n) AS kept", columns.join(", "))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

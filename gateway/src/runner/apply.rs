@@ -371,5 +371,6 @@ fn definition(put: &Put) -> Result<PutDefinition> {
         inputs: artifact.inputs.iter().map(|i| i.name.clone()).collect(),
         renamed_from: put.renamed_from.clone(),
         cloned: put.cloned,
+        widens: put.widens,
     })
 }

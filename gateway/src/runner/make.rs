@@ -2,6 +2,7 @@
 //!
 //! It needs no master, so a process that does nothing else can do it.
 
+use super::added::{self, Widening};
 use super::base::{Base, MAX_KEYS};
 use super::compute::{Computed, Rows, compute};
 use super::difference::{Comparison, Difference, Scope};
@@ -22,6 +23,7 @@ use common::ids::Seq;
 use common::row::Row;
 use common::time::Micros;
 use common::{Error, Result, environment};
+use datafusion::execution::session_state::SessionState;
 use derived::document::Strategy;
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
@@ -63,10 +65,13 @@ impl Maker {
             plan_briefly(&mut session);
         }
         let base = Base { cluster: &self.cluster, table: &work.table, version: base };
-        let computed = compute(&session, work, record.run, path).await?;
-        (record.rows_in, record.rows_out) = (computed.rows_read, computed.rows_given);
-        stages.next(record.rows_out, "compare");
-        let found = difference(&base, work, computed, path, record.started_at).await?;
+        let found = match widened(&session, &base, work, record, stages).await? {
+            Some(found) => found,
+            None => {
+                let computed = counted(compute(&session, work, record.run, path).await?, record, stages);
+                difference(&base, work, computed, path, record.started_at).await?
+            }
+        };
         record.rows_changed = found.changed;
         row_tests::of_folded(&work.artifact, &work.table, &found.folded)?;
         unique::check(&base, &work.artifact, &found).await?;
@@ -78,6 +83,35 @@ impl Maker {
         }
         Ok(changed)
     }
+}
+
+/// Ends the stage that has computed this.
+fn counted(computed: Computed, record: &mut RunRecord, stages: &mut Stages) -> Computed {
+    (record.rows_in, record.rows_out) = (computed.rows_read, computed.rows_given);
+    stages.next(record.rows_out, "compare");
+    computed
+}
+
+/// The difference of a work that needs only its added columns computed; `None` if it needs more.
+async fn widened(
+    session: &SessionState,
+    base: &Base<'_>,
+    work: &Work,
+    record: &mut RunRecord,
+    stages: &mut Stages,
+) -> Result<Option<Difference>> {
+    let Some(alone) = added::alone(work) else { return Ok(None) };
+    let Rows::Plain(rows) = counted(compute(session, &alone, record.run, None).await?, record, stages).rows else {
+        return Err(Error::internal(format!("table '{}': columns are added to parts", work.table.name)));
+    };
+    let (windows, mut widening) = (work.windows(), Widening::new(work, &rows, record.started_at));
+    each(base.rows(work.artifact.window.as_ref().map(|w| (w, &windows))), |row| widening.stored(row)).await?;
+    let found = widening.finish();
+    match found {
+        Some(_) => record.path = format!("only {}", work.added.join(", ")),
+        None => stages.next(0, "compute"),
+    }
+    Ok(found)
 }
 
 async fn difference(base: &Base<'_>, work: &Work, computed: Computed, path: Option<&Path>, at: Micros) -> Result<Difference> {

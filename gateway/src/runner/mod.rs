@@ -2,11 +2,12 @@
 //!
 //! Everything durable about a derived table is in the catalog and in the table itself; a runner can be stopped at any
 //! moment and another one, or several at once, go on. Parts, one way: `query`, `stored`, `records`, `failures`, `failing`,
-//! `work` → `row_tests`, `difference`, `merge`, `narrow`, `sieve`, `doubt` → `parts`, `base` → `unique`, `changes`, `claims`, `touched` → `appended` → `keys`, `leads` →
+//! `work` → `row_tests`, `difference`, `merge`, `narrow`, `sieve`, `doubt` → `added`, `parts`, `base` → `unique`, `changes`, `claims`, `touched` → `appended` → `keys`, `leads` →
 //! `compute` (`rehearsal`: without a cluster), `stages` → `make` → `worker` → `pace`, `place` → `execute`, `compiled`, `earliest` → `handover`, `looks` → `facts`, `alerts`,
 //! `backfill` → `status`, `cursors`, `schedules`, `size`, `turn`, `waited` → `shared` → `pinning` → `scheduler`, `outbox` → `notify`,
 //! `seeds`, `estimate` → `apply` → `preview` → [`Runner`] → `orders`, `alike` → `audit`, `diff`, `told`, `review` (on `fixtures`), `verify` → `guard`, `api`.
 
+mod added;
 mod alerts;
 mod alike;
 pub mod api;

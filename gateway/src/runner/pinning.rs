@@ -7,7 +7,7 @@ use super::size::is_small;
 use super::turn;
 use super::waited::Waited;
 use super::work::{PinnedInput, Work};
-use common::catalog::{Catalog, RunRecord};
+use common::catalog::{Catalog, Published, RunRecord};
 use common::ids::{Seq, TableId};
 use common::schema::Table;
 use common::time::Micros;
@@ -53,8 +53,10 @@ impl Pinning<'_> {
         let inputs = artifact.inputs.iter().map(|i| self.input(decision, compiled, &table, self.catalog.table(&i.name)?));
         let windows = ranges.clone().unwrap_or_else(RangeSet::all);
         let taken = || decision.runs.iter().filter(|run| run.range.is_none_or(|(start, end)| windows.meets(start, end)));
+        let inputs: Vec<_> = inputs.collect::<Option<_>>()?;
         Some(Work {
-            inputs: inputs.collect::<Option<_>>()?,
+            added: self.added(table.id, &windows, &inputs),
+            inputs,
             artifact: artifact.clone(),
             fingerprint: fingerprint.clone(),
             seen: self.catalog.published(table.id).map(|p| p.version).unwrap_or_default(),
@@ -78,6 +80,14 @@ impl Pinning<'_> {
     fn is_first(&self, table: TableId, windows: Option<&RangeSet>) -> bool {
         let published = self.catalog.published(table).filter(|p| p.forced.is_empty());
         published.zip(windows).is_some_and(|(published, windows)| published.windows.intersect(windows).is_empty())
+    }
+
+    /// See [`Work::added`].
+    fn added(&self, table: TableId, windows: &RangeSet, inputs: &[PinnedInput]) -> Vec<String> {
+        let Some(Published { lacking: Some(lacking), inputs: followed, .. }) = self.catalog.published(table) else { return Vec::new() };
+        let mut changed = followed.iter().map(|f| &f.dirty).chain(inputs.iter().map(|i| &i.pending));
+        let stand = windows.subtract(&lacking.windows).is_empty() && changed.all(|dirty| dirty.intersect(windows).is_empty());
+        if stand { lacking.columns.clone() } else { Vec::new() }
     }
 
     fn input(&self, decision: &Decision, compiled: &Compiled, own: &Table, input: &Arc<Table>) -> Option<PinnedInput> {

@@ -1,5 +1,6 @@
 //! All roles in this process, on real storage: what the runner keeps must equal the same SQL run at once.
 
+mod added;
 mod append;
 mod environments;
 mod equals;

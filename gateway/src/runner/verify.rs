@@ -161,6 +161,7 @@ async fn rebuild(cluster: &Arc<Cluster>, definition: &Definition, artifact: &Art
         renamed_from: None,
         // What is damaged is not to be taken over.
         cloned: false,
+        widens: false,
         environment: NEXT.into(),
         spec: artifact.spec.clone(),
         document: Artifact { earlier: None, ..Artifact::from_document(&definition.document)? }.to_document()?,

@@ -25,6 +25,8 @@ pub struct Work {
     pub ranges: Option<RangeSet>,
     /// No run has computed any of its windows before, so the table has no rows in them.
     pub first: bool,
+    /// Columns that the table's rows in its windows lack, which are right in all others; empty: that is not known.
+    pub added: Vec<String>,
     /// No run computes the windows before this time any more: an input has dropped what they read.
     pub frozen_until: Micros,
     /// It may write any row: it must claim the whole table.

@@ -160,6 +160,7 @@ fn put(leader: &mut Leader, name: &str) -> common::ids::TableId {
     let put = PutDefinition {
         renamed_from: None,
         cloned: false,
+        widens: false,
         environment: String::new(),
         spec: TableSpec::named(name),
         document: "{}".into(),

@@ -3,15 +3,16 @@
 //! Such a table is made empty, and rests while a procedure of `copies` clones production's. Then the clone's tablets take the place
 //! of the empty ones, with the books that production's table had when the clone was begun. What production has published meanwhile
 //! is due: some of it may be in the clone. Of another definition all is due, and runs stage only what differs, so that
-//! readers are due for no more than that. Where no clone can be made, the table stays empty and is computed as any new one.
+//! readers are due for no more than that. Of one that only adds columns, only these are due.
+//! Where no clone can be made, the table stays empty and is computed as any new one.
 
-use super::copying::Beginning;
+use super::copying::{Added, Beginning};
 use super::{ClusterState, Definition, Derived, NewPart, TableProcedure, TableStep, TableWork, Tablet};
 use super::{copies, endings, procedures, snapshots, tables};
-use common::catalog::FollowedInput;
+use common::catalog::{FollowedInput, Lacking};
 use common::environment;
 use common::ids::{Seq, TableId};
-use common::rpc::master::{SnapshotPartView, TableSource};
+use common::rpc::master::{PutDefinition, SnapshotPartView, TableSource};
 use common::schema::{Table, TableSpec};
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
@@ -21,20 +22,21 @@ use std::sync::Arc;
 /// Why the leader clones them.
 const WHY: &str = "an environment begins";
 
-/// Makes the table of an environment's definition as a clone of production's; `None` if there is none of its form that has
-/// published anything.
+/// Makes the table of an environment's definition as a clone of production's; `None` if that is not asked for, or there is none of
+/// its form that has published anything.
 ///
 /// # Errors
 /// As [`tables::create`].
-pub(super) fn begin(state: &mut ClusterState, spec: &TableSpec, at: Micros) -> Result<Option<TableId>> {
-    let Some((definition, shape, books)) = source(state, spec) else { return Ok(None) };
+pub(super) fn begin(state: &mut ClusterState, put: &PutDefinition, spec: &TableSpec, at: Micros) -> Result<Option<TableId>> {
+    let Some((definition, original, books)) = source(state, spec) else { return Ok(None) };
+    let Some((shape, added)) = shaped(&original, put) else { return Ok(None) };
     let table = tables::create_like(state, &shape, spec)?;
-    let clone_of = Some((shape.id, books.version));
+    let clone_of = Some((original.id, books.version));
     state.derived.insert(table.id, Derived { clone_of, ..Derived::default() });
     let id = state.ids.procedure();
-    snapshots::add(state, id, &shape, None, WHY, None, at);
-    let begins = Beginning { of: shape.id, fingerprint: definition.fingerprint, books };
-    let source = TableSource::Table { table: shape.name.clone() };
+    snapshots::add(state, id, &original, None, WHY, None, at);
+    let begins = Beginning { of: original.id, fingerprint: definition.fingerprint, books, added };
+    let source = TableSource::Table { table: original.name.clone() };
     let what = TableWork::Clone { source, snapshot: id, table: table.clone(), makes: Vec::new(), begins: Some(Box::new(begins)) };
     copies::insert(state, id, what, WHY, TableStep::Flushing, at);
     Ok(Some(table.id))
@@ -44,8 +46,20 @@ fn source(state: &ClusterState, spec: &TableSpec) -> Option<(Definition, Arc<Tab
     let definition = state.definitions.get(&environment::split(&spec.name).1)?;
     let table = state.tables.get(&definition.table)?;
     let books = state.derived.get(&table.id).filter(|d| d.version > Seq::ZERO && !d.unverified)?;
-    let fits = table.spec.fits(&TableSpec { name: table.name.clone(), ..spec.clone() });
-    fits.then(|| (definition.clone(), table.clone(), books.clone()))
+    Some((definition.clone(), table.clone(), books.clone()))
+}
+
+/// The table as which the rows of production's are read by a definition, and what that has more; `None` if they cannot be.
+fn shaped(original: &Table, put: &PutDefinition) -> Option<(Table, Option<Added>)> {
+    if original.spec.fits(&put.spec) {
+        return put.cloned.then(|| (original.clone(), None));
+    }
+    if !put.widens || !original.spec.fits(&TableSpec { columns: original.spec.columns.clone(), ..put.spec.clone() }) {
+        return None;
+    }
+    let columns: Vec<_> = put.spec.columns.iter().map(|c| c.name.clone()).filter(|name| original.column(name).is_none()).collect();
+    let wider = original.redeclared(&put.spec).ok().filter(|_| !columns.is_empty())?;
+    Some((wider, Some(Added { fingerprint: put.fingerprint.clone(), columns })))
 }
 
 /// A table has published these windows: they are due in all clones of it that are being made.
@@ -77,16 +91,17 @@ pub(super) fn done(state: &mut ClusterState, table: TableId, parts: &[NewPart], 
         state.tablets.insert(part.tablet, Tablet::new(table, part.range.clone()));
     }
     let Some(own) = state.derived.get(&table).cloned() else { return };
-    let same_definition = state.definitions.values().any(|d| d.table == table && d.fingerprint == begins.fingerprint);
     let inputs: Vec<_> = own.inputs.iter().map(|f| followed(state, f.input, &begins.books)).collect();
-    let same = same_definition && inputs.iter().all(Option::is_some);
-    let was = &begins.books;
+    let (was, added) = (&begins.books, begins.added.as_ref());
+    let known = added.map_or(&begins.fingerprint, |added| &added.fingerprint);
+    let rows_stay = inputs.iter().all(Option::is_some) && state.definitions.values().any(|d| d.table == table && d.fingerprint == *known);
     let books = Derived {
         version,
         published_at: was.published_at,
         windows: was.windows.clone(),
         complete: was.complete.clone(),
-        forced: if same { was.forced.clone() } else { was.windows.union(&was.forced) },
+        forced: if rows_stay { was.due_anyway() } else { was.windows.union(&was.forced) },
+        lacking: added.filter(|_| rows_stay).map(|added| Lacking { columns: added.columns.clone(), windows: was.windows.clone() }),
         inputs: own.inputs.into_iter().zip(inputs).map(|(new, known)| known.unwrap_or(new)).collect(),
         clone_of: own.clone_of,
         ..Derived::default()

@@ -94,6 +94,18 @@ pub struct Beginning {
     pub fingerprint: String,
     /// That one's books when the clone was begun; what it has published since is due in them.
     pub books: Derived,
+    /// What it has more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub added: Option<Added>,
+}
+
+/// Columns that a definition adds to the rows of another one.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Added {
+    /// Of the definition; one that takes its place meanwhile may give other rows.
+    pub fingerprint: String,
+    /// Their names.
+    pub columns: Vec<String>,
 }
 
 /// A tablet that a procedure makes.

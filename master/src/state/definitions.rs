@@ -179,9 +179,7 @@ fn put_one(state: &mut ClusterState, put: &PutDefinition, at: Micros) -> Result<
 }
 
 fn new_table(state: &mut ClusterState, put: &PutDefinition, spec: &TableSpec, at: Micros) -> Result<TableId> {
-    if put.cloned
-        && let Some(clone) = clones::begin(state, spec, at)?
-    {
+    if let Some(clone) = clones::begin(state, put, spec, at)? {
         return Ok(clone);
     }
     let id = tables::create(state, spec, TableKind::Derived)?.id;

@@ -109,6 +109,7 @@ fn note_windows(derived: &mut Derived, publish: &Publish, cleaned: &RangeSet) {
     derived.windows = derived.windows.union(&publish.windows);
     derived.complete = derived.complete.subtract(&publish.windows).union(&publish.complete.intersect(&publish.windows));
     derived.forced = derived.forced.subtract(cleaned);
+    derived.lacking = derived.lacking.as_ref().and_then(|lacking| lacking.without(&publish.windows));
     end_backfill(derived);
 }
 

@@ -1,4 +1,4 @@
-use common::catalog::{Backfill, FollowedInput};
+use common::catalog::{Backfill, FollowedInput, Lacking};
 use common::config::LogKind;
 use common::ids::{Epoch, Incarnation, ProcedureId, RunId, Seq, ServerId, TableId};
 use common::key::KeyRange;
@@ -112,6 +112,9 @@ pub struct Derived {
     pub complete: RangeSet,
     /// Output times due by force.
     pub forced: RangeSet,
+    /// Output times due for added columns. Kept apart, so that whatever else forces them has them computed whole.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lacking: Option<Lacking>,
     /// What somebody has had computed anew, until all of it is.
     #[serde(default)]
     pub backfill: Option<Backfill>,
@@ -141,6 +144,14 @@ pub struct Derived {
     /// The masters' state was restored, and it is not known yet whether a tablet shows a version that it does not know.
     #[serde(default)]
     pub unverified: bool,
+}
+
+impl Derived {
+    /// Output times that are due whatever has changed of the inputs.
+    #[must_use]
+    pub fn due_anyway(&self) -> RangeSet {
+        self.lacking.as_ref().map_or_else(|| self.forced.clone(), |lacking| self.forced.union(&lacking.windows))
+    }
 }
 
 /// A run that will never be published.

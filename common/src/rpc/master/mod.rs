@@ -391,6 +391,9 @@ pub struct PutDefinition {
     /// A table that an environment does not have yet begins as a clone of production's, if that has the same form.
     #[serde(default)]
     pub cloned: bool,
+    /// It gives the rows of production's definition with more columns: its table begins as a clone in which only these are due.
+    #[serde(default)]
+    pub widens: bool,
 }
 
 /// What `Watch` takes. Answered with the catalog at once if its version is higher, then whenever it changes.

@@ -4,8 +4,8 @@ use super::Deciding;
 use super::walked::EARLIER;
 use crate::definition::Late;
 use crate::document::{OutputWindow, Strategy};
-use crate::due::LATE_DATA;
 use crate::due::group::Marks;
+use crate::due::{ADDED_COLUMN, LATE_DATA};
 use common::time::Micros;
 use common::version::RangeSet;
 use std::collections::BTreeMap;
@@ -18,6 +18,8 @@ pub(super) struct Sets {
     pub(super) late: RangeSet,
     pub(super) dirty: RangeSet,
     pub(super) forced: RangeSet,
+    /// See [`Deciding::lacking`].
+    pub(super) lacking: RangeSet,
 }
 
 impl Deciding<'_> {
@@ -30,7 +32,7 @@ impl Deciding<'_> {
         let unfinished = base.subtract(&self.published.complete);
         let candidates = unfinished.union(&dirty).union(&forced).subtract(frozen);
         let never = base.subtract(&self.published.windows);
-        Sets { candidates, late: dirty.union(&forced).union(&never).intersect(frozen), dirty, forced }
+        Sets { candidates, late: dirty.union(&forced).union(&never).intersect(frozen), dirty, forced, lacking: self.lacking() }
     }
 
     pub(super) fn ignores_late(&self) -> bool {
@@ -58,6 +60,7 @@ impl Sets {
             return None;
         }
         let reason = match () {
+            () if self.lacking.covers(s, e) => ADDED_COLUMN,
             () if self.forced.covers(s, e) && published => table.forced_reason(s, e),
             () if !published && table.published.version.0 == 0 => "first build",
             () if !published => "new data",

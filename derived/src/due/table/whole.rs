@@ -3,7 +3,7 @@
 use super::Deciding;
 use super::walked::Held;
 use crate::due::group::Marks;
-use crate::due::{Decision, PlannedRun, State, Wait};
+use crate::due::{ADDED_COLUMN, Decision, PlannedRun, State, Wait};
 use common::time::Micros;
 use common::version::RangeSet;
 
@@ -68,6 +68,7 @@ impl Deciding<'_> {
         match () {
             () if never => "first build",
             () if self.published.backfill.is_some() => "backfill",
+            () if self.lacking().covers(Micros::MIN, Micros::MAX) => ADDED_COLUMN,
             () if !self.published.forced.is_empty() => "changed definition",
             () if dirty.is_empty() => "schedule",
             () => "new data",

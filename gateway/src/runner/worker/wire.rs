@@ -99,6 +99,7 @@ pub fn part_for(work: &Work, catalog: &Catalog) -> Catalog {
             *windows = RangeSet::empty();
         }
         published.inputs.clear();
+        published.lacking = None;
         Some((*id, Arc::new(published)))
     };
     Catalog {
@@ -137,6 +138,7 @@ mod tests {
             seen: Seq::ZERO,
             ranges: None,
             first: false,
+            added: Vec::new(),
             frozen_until: common::time::Micros::MIN,
             whole: false,
             complete: RangeSet::all(),

@@ -114,3 +114,44 @@ fn a_table_that_goes_takes_its_procedure_along() {
     c.command(Command::DropEnvironment { environment: "dev".into() }).unwrap();
     assert!(c.state.copies.values().all(|p| !p.is_under_way()));
 }
+
+/// The chain in production, whose `core.b` is to get a column.
+fn widening() -> Cluster {
+    let mut c = chain();
+    follow(&mut c, "core.b", ("raw.a", 7), &[(0, 10)]);
+    c.define(vec![wider("f2")]).unwrap();
+    c
+}
+
+fn wider(fingerprint: &str) -> PutDefinition {
+    let mut put = PutDefinition { environment: "next".into(), widens: true, ..put("core.b", fingerprint, &["raw.a"]) };
+    let (ty, family) = (common::value::ValueType::Int64, common::schema::DATA_FAMILY.into());
+    put.spec.columns.insert(0, common::schema::ColumnSpec { name: "more".into(), ty, family, qualifier: None });
+    put
+}
+
+/// What is due of the wider table, and what of that for its column alone.
+fn due(c: &Cluster) -> (RangeSet, RangeSet) {
+    let books = &c.state.derived[&c.id("core__next.b")];
+    (books.due_anyway(), books.lacking.as_ref().and_then(|l| l.without(&books.forced)).map(|l| l.windows).unwrap_or_default())
+}
+
+#[test]
+fn of_a_definition_with_more_columns_only_these_are_due_where_nothing_else_is() {
+    let mut c = widening();
+    follow(&mut c, "core.b", ("raw.a", 9), &[(3, 4)]);
+    make(&mut c, "core__next.b", "core.b", 3);
+    assert_eq!(due(&c), (windows(&[(0, 10)]), windows(&[(0, 3), (4, 10)])));
+    let [old, new] = ["core.b", "core__next.b"].map(|name| c.state.tables[&c.id(name)].clone());
+    assert!(old.columns.iter().all(|column| new.column(&column.name) == Some(column)), "stored cells keep their meaning");
+    c.define(vec![wider("f3")]).unwrap();
+    assert_eq!(due(&c), (windows(&[(0, 10)]), RangeSet::empty()), "yet another definition may give other rows");
+}
+
+#[test]
+fn a_definition_that_changes_while_its_clone_is_made_is_computed_whole() {
+    let mut c = widening();
+    c.define(vec![wider("f3")]).unwrap();
+    make(&mut c, "core__next.b", "core.b", 2);
+    assert_eq!(due(&c), (windows(&[(0, 10)]), RangeSet::empty()));
+}
