@@ -5,6 +5,7 @@
 //! takes its place when it has caught up.
 
 mod frozen;
+mod sample;
 mod seeds;
 mod sources;
 mod widening;
@@ -22,8 +23,9 @@ use common::environment::{NEXT, name_in, split};
 use common::ids::TableId;
 use common::schema::{Table, TableSpec};
 use common::time::Micros;
-use common::version::VersionMap;
+use common::version::{RangeSet, VersionMap};
 use common::{Error, Result};
+use sample::Sample;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -110,6 +112,8 @@ pub struct Wanted<'a> {
     pub frozen: Option<Frozen>,
     /// Windows before it keep the rows that they have.
     pub forward_only: Option<Micros>,
+    /// An environment computes the windows from this time on, and of earlier ones only what these read.
+    pub sample_from: Option<Micros>,
     /// Seeds that are loaded into tables of their own, and not into production's: for another environment those whose rows differ,
     /// for production those that get another form.
     pub seeds: &'a [String],
@@ -180,7 +184,8 @@ pub fn plan(compiled: &Compiled, catalog: &Catalog, wanted: Wanted<'_>) -> Resul
     let beside = seeds::apart(compiled, catalog, wanted, &mut plan.remove);
     let production = catalog.definitions.values().filter(|d| d.environment().is_empty());
     let base = production.map(|d| d.applied_at).max().unwrap_or_default();
-    let mut placing = Placing { catalog, wanted, defined, beside, base };
+    let sample = wanted.sample_from.map(|from| Sample::of(compiled, from)).unwrap_or_default();
+    let mut placing = Placing { catalog, wanted, defined, beside, base, sample };
     for node in &compiled.nodes {
         let mut entry = Entry::of(&node.name, &node.file);
         match &node.state {
@@ -226,6 +231,7 @@ struct Placing<'a> {
     beside: BTreeSet<String>,
     /// See [`Trial::base`].
     base: Micros,
+    sample: Sample,
 }
 
 impl Placing<'_> {
@@ -255,6 +261,7 @@ impl Placing<'_> {
             if entry.change == Change::Unchanged {
                 entry.change = Change::Affected;
             }
+            entry.warnings.extend(self.sample.why_whole(artifact));
             let artifact = Artifact { trial: self.trial(artifact), ..artifact.clone() };
             if built.map(|built| &built.document) != Some(&artifact.to_document()?) {
                 let cloned = artifact.trial.is_some();
@@ -276,7 +283,8 @@ impl Placing<'_> {
         let is_read = |id: TableId| self.catalog.table_by_id(id).is_some_and(|table| artifact.input(&table.name).is_some());
         let fixed = self.wanted.fixed.iter().filter(|(id, _)| is_read(*id)).cloned().collect();
         let drops_frozen = self.wanted.frozen == Some(Frozen::Drop);
-        (!self.wanted.environment.is_empty()).then_some(Trial { base: self.base, fixed, drops_frozen })
+        let sample_from = self.sample.from(artifact);
+        (!self.wanted.environment.is_empty()).then_some(Trial { base: self.base, fixed, drops_frozen, sample_from })
     }
 
     /// Whether a definition is built beside what serves.
@@ -322,8 +330,9 @@ impl Placing<'_> {
     /// Windows that have been published, and so are computed anew.
     fn windows(&self, artifact: &Artifact, serving: &Definition) -> u64 {
         let Some(published) = self.catalog.published(serving.table) else { return 0 };
+        let wanted = published.windows.intersect(&RangeSet::of(self.sample.from(artifact).unwrap_or(Micros::MIN), Micros::MAX));
         match &artifact.window {
-            Some(w) => published.windows.ranges().iter().map(|(start, end)| w.windows.count(*start, *end)).sum(),
+            Some(w) => wanted.ranges().iter().map(|(start, end)| w.windows.count(*start, *end)).sum(),
             None => u64::from(published.version.0 > 0),
         }
     }

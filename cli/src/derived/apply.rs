@@ -61,6 +61,9 @@ pub struct Where {
     /// How the environment reads what it shares with production: follow, or clone (as it is now; it cannot be promoted so).
     #[arg(long, default_value = "follow", value_parser = files::inputs)]
     inputs: Inputs,
+    /// The environment computes the windows from this time on, and of earlier ones only what these read; `promote` computes the rest.
+    #[arg(long, value_parser = files::time, value_name = "TIME")]
+    sample_from: Option<String>,
     /// Retire the definitions that the folder does not have.
     #[arg(long)]
     prune: bool,
@@ -81,6 +84,7 @@ impl Where {
         let old = Choice::from(&self.old);
         let is_planned = (self.environment().is_empty() || self.environment() == sent.environment)
             && (self.inputs == Inputs::Follow || self.inputs == sent.inputs)
+            && (self.sample_from.is_none() || self.sample_from == sent.sample_from)
             && (!self.prune || sent.prune)
             && (self.select.is_none() || self.select == sent.select)
             && (old == Choice::default() || old == sent.old);
@@ -135,6 +139,7 @@ fn sent(dir: &Path, to: &Where) -> Result<Sent> {
         environment: to.environment().to_owned(),
         variables_of: None,
         inputs: to.inputs,
+        sample_from: to.sample_from.clone(),
         prune: to.prune,
         select: to.select.clone(),
         old: Choice::from(&to.old),

@@ -37,6 +37,9 @@ pub struct CiArgs {
     /// How the trial reads what it shares with production: clone (as it is when the trial begins), or follow.
     #[arg(long, default_value = "clone", value_parser = files::inputs)]
     inputs: Inputs,
+    /// The trial computes and compares the windows from this time on; of earlier ones it computes only what these read.
+    #[arg(long, value_parser = files::time, value_name = "TIME")]
+    sample_from: Option<String>,
     /// Report the definitions that the folder does not have as retired.
     #[arg(long)]
     prune: bool,
@@ -127,7 +130,7 @@ async fn trial(client: &Client, args: &CiArgs, sent: Sent, created: Vec<String>)
         bail!("environment '{environment}' is there already: drop it, or choose another name");
     }
     // With other variables than production's, tables would differ that the change does not touch.
-    let sent = Sent { variables_of: args.env.is_none().then(|| PRODUCTION.to_owned()), ..sent };
+    let sent = Sent { variables_of: args.env.is_none().then(|| PRODUCTION.to_owned()), sample_from: args.sample_from.clone(), ..sent };
     let (patience, mut ends) = (Duration::from_secs(args.timeout), Ends::listen()?);
     let differences = tokio::select! {
         found = tokio::time::timeout(patience, compared(client, &environment, Sent { inputs: args.inputs, ..sent })) => {

@@ -1,11 +1,12 @@
 //! Environments: tables beside those that serve.
 
+use super::status::wait_fresh;
 use crate::client::{ChangeArgs, Client, UrlArgs};
 use crate::print::Grid;
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
 use common::environment::UNDO;
-use reqwest::Method;
+use reqwest::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use std::process::ExitCode;
 
@@ -15,7 +16,7 @@ pub enum EnvironmentCommand {
     /// List, show or drop environments; `stele derived apply --env NAME` makes one.
     #[command(subcommand)]
     Env(EnvCommand),
-    /// Put an environment's tables in the place of production's.
+    /// Put an environment's tables in the place of production's; windows that a sample has left out are computed first.
     Promote {
         /// Its name.
         environment: String,
@@ -134,7 +135,13 @@ fn newest(all: &[Environment]) -> Option<String> {
 }
 
 async fn promote(client: &Client, environment: &str, json: bool) -> Result<()> {
-    client.done(client.request(Method::POST, &["environments", environment, "promote"])).await?;
+    while client.send(client.request(Method::POST, &["environments", environment, "promote"])).await?.status() == StatusCode::ACCEPTED {
+        eprintln!("{environment} has a sample of its windows: the others are computed first");
+        let tables: Vec<_> = named(all(client).await?, environment)?.tables.into_iter().map(|t| t.table).collect();
+        if let Some(stuck) = wait_fresh(client, &tables).await? {
+            bail!("{environment} is not promoted: {stuck}");
+        }
+    }
     match json {
         true => println!("{:#}", serde_json::json!({ "promoted": environment })),
         false if environment.starts_with(UNDO) => println!("what {environment} had kept serves again; another rollback takes that back"),

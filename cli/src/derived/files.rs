@@ -4,6 +4,7 @@ use super::old::Choice;
 use crate::client::Client;
 use crate::project::Definitions;
 use anyhow::{Result, bail};
+use common::time::Micros;
 use derived::trial::Inputs;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
@@ -70,6 +71,9 @@ pub struct Sent {
     /// How an environment reads what it shares with production.
     #[serde(default)]
     pub inputs: Inputs,
+    /// An environment computes the windows from this time on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sample_from: Option<String>,
     /// Only these definitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub select: Option<String>,
@@ -106,6 +110,11 @@ pub fn report(found: &Findings) {
             println!("  warning: {warning}");
         }
     }
+}
+
+/// Reads the option `--sample-from`.
+pub fn time(text: &str) -> Result<String, String> {
+    Micros::parse(text).map(Micros::to_rfc3339).map_err(|e| e.to_string())
 }
 
 /// Reads the option `--inputs`.

@@ -17,9 +17,18 @@ pub struct Trial {
     /// Its author knows that it lacks the frozen windows of production's table.
     #[serde(default)]
     pub drops_frozen: bool,
+    /// Earlier windows are not computed until it is to be promoted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sample_from: Option<Micros>,
 }
 
 impl Artifact {
+    /// See [`Trial::sample_from`].
+    #[must_use]
+    pub fn sample_from(&self) -> Option<Micros> {
+        self.trial.as_ref()?.sample_from
+    }
+
     /// The version of an input at which it stays; `None`: it follows.
     #[must_use]
     pub fn fixed(&self, input: TableId) -> Option<&VersionMap> {

@@ -27,13 +27,13 @@ impl Inputs<'_> {
     }
 
     /// Nothing before this is computed: as declared, or the first window that some input row reaches, and none of which rows are
-    /// dropped by their age.
+    /// dropped by their age, or that lies before a sample.
     pub fn start(&self, window: &OutputWindow) -> Option<Micros> {
         let declared = window.start.map(|s| window.windows.floor(s));
         let start = declared.or_else(|| self.artifact.inputs.iter().filter_map(|i| self.first_window(window, i)).min())?;
         let earlier = self.artifact.earlier.as_ref().and_then(|earlier| earlier.windows.ranges().first().map(|r| r.0));
         let start = earlier.map_or(start, |earlier| earlier.min(start));
-        Some(window.kept_from(self.facts.now).map_or(start, |kept| kept.max(start)))
+        Some(start).max(window.kept_from(self.facts.now)).max(self.artifact.sample_from())
     }
 
     fn first_window(&self, window: &OutputWindow, input: &Input) -> Option<Micros> {

@@ -55,6 +55,10 @@ pub struct Files {
     #[serde(default, deserialize_with = "time")]
     #[schema(value_type = Option<String>)]
     forward_only: Option<Micros>,
+    /// An environment computes the windows from this time on, and of earlier ones only what these read; promoting it computes the rest.
+    #[serde(default, deserialize_with = "time")]
+    #[schema(value_type = Option<String>)]
+    sample_from: Option<Micros>,
     /// How an environment reads what it shares with production: `follow` (the default), or `clone`, as it is now.
     #[serde(default)]
     #[schema(value_type = Option<String>)]
@@ -100,6 +104,7 @@ impl From<Files> for Order {
             base: f.base,
             frozen: f.frozen,
             forward_only: f.forward_only,
+            sample_from: f.sample_from,
             inputs: f.inputs,
         }
     }

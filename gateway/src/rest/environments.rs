@@ -1,9 +1,10 @@
 use super::App;
 use super::extract::Params;
 use super::problem::{Problem, Refused, no_content};
-use crate::runner::api::{self, Differences, EnvironmentView};
+use crate::runner::api::{self, Differences, EnvironmentView, Promotion};
 use axum::extract::{Path, State};
-use axum::response::Response;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
 use common::ErrorKind;
 use serde::Serialize;
 use std::sync::Arc;
@@ -26,10 +27,13 @@ pub async fn list(State(app): State<Arc<App>>) -> axum::Json<Environments> {
 ///
 /// What they replace is kept for 7 days in an environment `undo…`; promoting that takes the change back.
 #[utoipa::path(post, path = "/v1/environments/{environment}/promote", tag = "derived", params(("environment", description = "its name")),
-    responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem, description = "a table is not fresh")))]
+    responses((status = 204), (status = 202, description = "it had a sample of its windows and computes the others now: ask again once its tables are fresh"),
+        (status = 404, body = Problem), (status = 409, body = Problem, description = "a table is not fresh")))]
 pub async fn promote(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, Refused> {
-    api::promote(&app.cluster, app.runner.as_ref(), &name).await?;
-    Ok(no_content())
+    Ok(match api::promote(&app.cluster, app.runner.as_ref(), &name).await? {
+        Promotion::Done => no_content(),
+        Promotion::Completing => StatusCode::ACCEPTED.into_response(),
+    })
 }
 
 /// What differs between environments.

@@ -2,7 +2,7 @@
 //!
 //! Raw inputs go on changing while tables are compared. Both are fresh, so they have followed all changes up to a moment; what has
 //! changed since then, up to the versions that are compared, reaches windows that are left out. Where an environment reads
-//! clones, that moment is when it was applied.
+//! clones, that moment is when it was applied. Windows before a sample are left out too.
 
 use super::changes::{Followed, changed};
 use super::{Runner, Status};
@@ -13,7 +13,7 @@ use common::schema::{Table, TableKind};
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
 use common::{Error, Result};
-use derived::document::Artifact;
+use derived::document::{Artifact, Input};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,6 +60,11 @@ pub async fn alike(cluster: &Arc<Cluster>, runner: &Arc<Runner>, tables: [&Arc<T
     if moved.covers(Micros::MIN, Micros::MAX) {
         let names = names.join(", ");
         return Err(Error::refused(format!("{names} changed meanwhile, and any row may follow from that: try again")));
+    }
+    let unsampled = family.spread(|artifact| artifact.sample_from().map_or_else(RangeSet::empty, |from| RangeSet::of(Micros::MIN, from)));
+    let moved = tables.iter().filter_map(|t| unsampled.get(t.name.as_str())).fold(moved, |all, windows| all.union(windows));
+    if moved.covers(Micros::MIN, Micros::MAX) {
+        return Err(Error::refused("any row may follow from windows that a sample has left out: apply all of the environment again"));
     }
     Ok(Alike { catalog, moved })
 }
@@ -116,24 +121,27 @@ impl Family {
         (from, to): (&VersionMap, &VersionMap),
     ) -> Result<BTreeMap<&str, RangeSet>> {
         let columns: Vec<String> = origin.arrow_schema().fields().iter().map(|f| f.name().clone()).collect();
+        let mut first = BTreeMap::new();
+        for (_, artifact) in &self.derived {
+            if let Some(input) = artifact.input(&origin.name) {
+                let times = changed(cluster, &Followed { table: origin, input, columns: &columns }, from, to).await?.times;
+                first.insert(&artifact.name, artifact.dirty(input, &times));
+            }
+        }
+        Ok(self.spread(|artifact| first.remove(&artifact.name).unwrap_or_default()))
+    }
+
+    /// Some windows of each definition, and those that they reach of its readers.
+    fn spread(&self, mut own: impl FnMut(&Artifact) -> RangeSet) -> BTreeMap<&str, RangeSet> {
         let mut reached: BTreeMap<&str, RangeSet> = BTreeMap::new();
         for (table, artifact) in &self.derived {
-            let mut windows = RangeSet::empty();
-            for input in &artifact.inputs {
-                let times = match reached.get(input.name.as_str()) {
-                    _ if input.name == origin.name => {
-                        changed(cluster, &Followed { table: origin, input, columns: &columns }, from, to).await?.times
-                    }
-                    Some(windows) => input.changes(windows),
-                    None => continue,
-                };
-                windows = windows.union(&artifact.dirty(input, &times));
-            }
+            let through = |input: &Input| Some(artifact.dirty(input, &input.changes(reached.get(input.name.as_str())?)));
+            let mut windows = artifact.inputs.iter().filter_map(through).fold(own(artifact), |all, more| all.union(&more));
             if let Some(&(first, _)) = windows.ranges().first().filter(|_| artifact.reads_itself()) {
                 windows = RangeSet::of(first, Micros::MAX);
             }
             reached.insert(&table.name, windows);
         }
-        Ok(reached)
+        reached
     }
 }

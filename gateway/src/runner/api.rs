@@ -3,7 +3,7 @@
 pub use super::apply::{Finding, Findings, Order, PlanView, apply, show_plan, validate};
 pub use super::audit::{Audited, audit};
 pub use super::diff::{Differences, diff, tables_apart};
-pub use super::environments::{EnvironmentView, discard, list as environments, promote};
+pub use super::environments::{EnvironmentView, Promotion, discard, list as environments, promote};
 pub use super::orders::{UnderWayView, backfill, cancel, invalidate, pause, release, table_of, under_way};
 pub use super::preview::{PreviewOrder, preview};
 pub use super::review::{Linted, Tested, lint, unit_tests};

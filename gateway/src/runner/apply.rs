@@ -124,6 +124,8 @@ pub struct Order {
     pub frozen: Option<Frozen>,
     /// Windows before it keep the rows that they have.
     pub forward_only: Option<Micros>,
+    /// See [`Wanted::sample_from`].
+    pub sample_from: Option<Micros>,
     /// How an environment reads what it shares with production.
     pub inputs: Inputs,
 }
@@ -256,6 +258,8 @@ impl Planned {
 async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &Order) -> Result<Planned> {
     if !order.environment.is_empty() {
         environment::check(&order.environment).map_err(Error::invalid)?;
+    } else if order.sample_from.is_some() {
+        return Err(Error::invalid("production has all its windows: name an environment for the sample, or leave it out"));
     }
     let variables_of = order.variables_of.as_ref().unwrap_or(&order.environment);
     let compiled = compile(cluster, sql, project(&order.files, variables_of)).await?;
@@ -279,6 +283,7 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &Order) -> Resul
             now,
             frozen: order.frozen,
             forward_only: order.forward_only,
+            sample_from: order.sample_from,
             seeds: &apart,
             fixed: &fixed,
         };
@@ -361,7 +366,8 @@ fn findings(plan: &Plan) -> Vec<Finding> {
     plan.entries.iter().map(finding).collect()
 }
 
-fn definition(put: &Put) -> Result<PutDefinition> {
+/// A definition as the master takes it.
+pub(super) fn definition(put: &Put) -> Result<PutDefinition> {
     let artifact = &put.artifact;
     Ok(PutDefinition {
         environment: put.environment.clone(),

@@ -56,7 +56,7 @@ pub struct Differences {
     pub columns_only_first: Vec<String>,
     /// Columns that only the second has, or that have another type there.
     pub columns_only_second: Vec<String>,
-    /// Windows that were left out: they are of other versions of their inputs by now.
+    /// Windows that were left out: they are of other versions of their inputs by now, or lie before a sample.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
     pub left_out: Value,
     /// Some rows that differ.

@@ -1,12 +1,14 @@
 //! Environments as people see them: what is in them, taking one for production, dropping one.
 
-use super::Runner;
+use super::{Runner, apply};
 use crate::cluster::Cluster;
 use common::catalog::{Catalog, Definition};
 use common::environment::{UNDO, expires, split};
 use common::rpc::master::{Command, UNDO_TTL};
 use common::time::Micros;
 use common::{Error, Result};
+use derived::Artifact;
+use derived::plan::Put;
 use derived::trial::{check_promotion, check_rollback};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -78,11 +80,20 @@ fn placed<'a>(
     Some((view, EnvironmentTable { name, table: table.to_owned(), since: since.to_rfc3339() }))
 }
 
+/// What has become of an environment that is to be promoted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Promotion {
+    /// Its tables serve.
+    Done,
+    /// They had only a sample of their windows and compute the others now: to be asked again once they are fresh.
+    Completing,
+}
+
 /// Puts an environment's tables in the place of production's, or takes back what a change has replaced.
 ///
 /// # Errors
 /// `NotFound`; `FailedPrecondition` if one of its tables is not fresh, and as [`check_promotion`] and [`check_rollback`].
-pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, environment: &str) -> Result<()> {
+pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, environment: &str) -> Result<Promotion> {
     let catalog = cluster.catalog();
     let members: Vec<&Definition> = catalog
         .definitions
@@ -102,10 +113,33 @@ pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, envir
             return Err(Error::refused(format!("table '{}' is {}: wait until it is fresh", stale.table, stale.state)));
         }
         check_promotion(&cluster.catalog(), &members, cluster.clock().now())?;
+        if complete(cluster, &members, catalog.definitions_version).await? {
+            return Ok(Promotion::Completing);
+        }
     }
     let expected = members.iter().map(|d| (d.name.clone(), d.fingerprint.clone())).collect();
     let base = Some(catalog.definitions_version);
-    cluster.submit(Command::Promote { environment: environment.to_owned(), expected, base, handovers: Vec::new() }).await.map(drop)
+    cluster.submit(Command::Promote { environment: environment.to_owned(), expected, base, handovers: Vec::new() }).await?;
+    Ok(Promotion::Done)
+}
+
+/// Has those of these definitions that have a sample of their windows compute all; whether there are any.
+async fn complete(cluster: &Cluster, members: &[&Definition], base: u64) -> Result<bool> {
+    let mut put = Vec::new();
+    for member in members {
+        let mut artifact = Artifact::from_document(&member.document)?;
+        if artifact.trial.as_mut().and_then(|trial| trial.sample_from.take()).is_some() {
+            let environment = member.environment().to_owned();
+            put.push(apply::definition(&Put { environment, artifact, renamed_from: None, cloned: false, widens: false })?);
+        }
+    }
+    if put.is_empty() {
+        return Ok(false);
+    }
+    cluster
+        .submit(Command::ApplyDefinitions { sources: Vec::new(), put, remove: Vec::new(), base: Some(base), seeds: String::new() })
+        .await?;
+    Ok(true)
 }
 
 /// Drops an environment with its tables.

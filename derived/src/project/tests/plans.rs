@@ -230,3 +230,32 @@ fn windows_that_cannot_be_computed_anew_stop_a_plan_until_somebody_decides() {
     let (_, environment, earlier) = put(doubled, None, Some(day(7)));
     assert_eq!((environment.as_str(), earlier.unwrap().windows), ("", days(1, 7)), "earlier windows keep what the old definition made");
 }
+
+#[test]
+fn a_sample_reaches_as_far_back_as_its_readers_read() {
+    use crate::plan::{Wanted, plan};
+    let file = |name: &str, more: &str, sql: &str| {
+        (format!("derived/{name}.yaml"), format!("name: a.{name}\nkey: {{partition: [n]}}\n{more}\nsql: {sql}\n"))
+    };
+    let daily = "select at::date as day, count(*) as n from raw.events group by 1";
+    let files = [
+        file("base", DAILY, daily),
+        file("near", DAILY, "select day, n from a.base"),
+        file(
+            "week",
+            DAILY,
+            "select a.day, sum(b.n) as n from a.near a join a.base b on b.day between a.day - interval '6 days' and a.day group by 1",
+        ),
+        file("other", DAILY, daily),
+        file("total", "", "select sum(n) as n from a.other"),
+    ];
+    let project = compiled(&files.each_ref().map(|(path, text)| (path.as_str(), text.as_str())));
+    let wanted = Wanted { environment: "dev", sample_from: Micros::parse("2026-01-20T12:00:00Z").ok(), ..Wanted::default() };
+    let plan = plan(&project, &common::catalog::Catalog::default(), wanted).unwrap();
+    let begins: BTreeMap<_, _> =
+        plan.check().unwrap().put.iter().map(|put| (put.artifact.name.as_str(), put.artifact.sample_from())).collect();
+    let day = |day: u32| Micros::parse(&format!("2026-01-{day}")).ok();
+    assert_eq!(begins, [("a.base", day(14)), ("a.near", day(20)), ("a.week", day(20)), ("a.other", None), ("a.total", None)].into());
+    let warned = &plan.entries.iter().find(|entry| entry.name == "a.other").unwrap().warnings;
+    assert_eq!(warned, &["its windows are not sampled, as a.total reads all of them"]);
+}

@@ -338,3 +338,31 @@ async fn a_definition_is_not_put_back_over_rows_that_it_would_never_compute() {
     let refused = api::promote(&world.cluster, None, &newest).await.unwrap_err();
     assert!(refused.message.contains("before 2026-01-06"), "{refused}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn promote_completes_the_windows_that_a_sample_has_left_out() {
+    // As a clone with production's rows, and as an empty table.
+    for column in ["count(*) * 10 as events", "count(*) * 10 as events, max(n) as most"] {
+        let world = World::first_tables().await;
+        let counts = COUNTS.replace("count(*) as events", column);
+        let sample_from = Some(Micros(BEGIN + 13 * 24 * HOUR));
+        let dev = Order { sample_from, ..order("dev", &[("counts.yaml", &counts), ("weeks.yaml", WEEKS)]) };
+        world.order(&dev).await;
+        world.put(&[("u9".into(), 24, 99, 7)]).await;
+        world.fresh().await;
+        let first = world.runs_in("system__dev.runs").await.iter().map(|run| run.windows.ranges()[0].0).min();
+        assert_eq!(first, Some(Micros(BEGIN + 11 * 24 * HOUR)), "the Monday of the sample's first week");
+        assert_eq!(world.rows("select events from test__dev.weeks where week = '2026-01-12'").await, ["70"]);
+        let found = api::diff(&world.cluster, world.runner.as_ref(), "test.counts", ["", "dev"], false).await.unwrap();
+        assert_eq!((found.changed, found.same, found.only_first), (9, 0, 0));
+        assert!(!api::show_plan(&world.cluster, &world.sql, &dev).await.unwrap().changes);
+
+        for (promotion, sum) in [(api::Promotion::Completing, "21"), (api::Promotion::Done, "210")] {
+            assert_eq!(api::promote(&world.cluster, world.runner.as_ref(), "dev").await.unwrap(), promotion);
+            assert_eq!(world.rows("select sum(events) from test.weeks").await, [sum]);
+            world.fresh().await;
+        }
+        let refused = api::apply(&world.cluster, &world.sql, &Order { environment: String::new(), ..dev }).await.unwrap_err();
+        assert!(refused.message.contains("name an environment"), "{refused}");
+    }
+}
