@@ -184,6 +184,11 @@ pub struct GatewayConfig {
     /// at half of it; a run that needs more all the same fails.
     #[serde(default = "default_run_memory_bytes")]
     pub run_memory_bytes: u64,
+    /// Folder of a cgroup (v2) with the memory controller that it may write and that has no process itself. Each process of a run gets a
+    /// cgroup in it, which limits the memory that it uses; without, `RLIMIT_DATA` limits what it asks for.
+    #[serde(default)]
+    #[schemars(example = "/sys/fs/cgroup/system.slice/stele.service")]
+    pub run_cgroup: Option<PathBuf>,
     /// Its name in run records; default: its listening address.
     #[serde(default)]
     #[schemars(example = "gateway-0")]

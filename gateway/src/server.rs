@@ -2,7 +2,7 @@ use crate::bigtable;
 use crate::cluster::Cluster;
 use crate::connections;
 use crate::rest::{App, router};
-use crate::runner::worker::Workers;
+use crate::runner::worker::{Cgroup, Workers};
 use crate::runner::{Runner, Webhook, repair_suspects, verify_daily};
 use crate::sql::Sql;
 use crate::writes::Admission;
@@ -43,7 +43,7 @@ impl Gateway {
     /// Connects to the cluster, listens for REST and the Bigtable API and, if the configuration says so, runs derived tables.
     ///
     /// # Errors
-    /// `Unavailable` if no master answers within 30 s or the address is taken.
+    /// `Unavailable` if no master answers within 30 s or the address is taken; `InvalidArgument` for a webhook or a cgroup that is none.
     pub async fn start(config: GatewayConfig, clock: SharedClock) -> Result<Self> {
         Self::start_in(config, &Surroundings::machine(clock)).await
     }
@@ -54,6 +54,7 @@ impl Gateway {
     /// As there.
     pub async fn start_in(config: GatewayConfig, around: &Surroundings) -> Result<Self> {
         let webhook = config.webhook.as_deref().map(Webhook::new).transpose()?;
+        let cgroup = config.run_cgroup.as_deref().map(Cgroup::open).transpose()?;
         let hedge_after = config.hedge_reads_after_ms.map(Duration::from_millis);
         let cluster = Cluster::connect_in(&config.masters, around, hedge_after).await?;
         let sql = Sql::new(cluster.clone())?;
@@ -64,7 +65,7 @@ impl Gateway {
         let runner = config.runs.then(|| match config.workers {
             0 => Runner::start(cluster.clone(), sql.clone(), name),
             count => {
-                let workers = Workers::new(cluster.clone(), count, config.run_memory_bytes);
+                let workers = Workers::new(cluster.clone(), count, config.run_memory_bytes, cgroup);
                 Runner::start_with(workers, cluster.clone(), sql.clone(), name)
             }
         });

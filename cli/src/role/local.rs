@@ -62,6 +62,7 @@ impl Local {
             runs: true,
             workers: WORKERS,
             run_memory_bytes: RUN_MEMORY_BYTES,
+            run_cgroup: None,
             name: Some("local".into()),
             write_buffer_bytes: WRITE_BUFFER_BYTES,
             hedge_reads_after_ms: None,

@@ -1,12 +1,13 @@
 use super::signal::Ends;
 use crate::logging;
 use ::gateway::cluster::Cluster;
-use ::gateway::runner::worker::Workers;
+use ::gateway::runner::worker::{Cgroup, Workers};
 use ::gateway::runner::{Runner, TableStatus};
 use ::gateway::sql::{Blank, Sql};
 use anyhow::{Result, bail};
 use clap::Args;
 use common::time::SystemClock;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -25,6 +26,9 @@ pub struct UpdaterArgs {
     /// Bytes of memory that a run may take, unless the definition says otherwise.
     #[arg(long, env = "STELE_RUN_MEMORY_BYTES", default_value_t = 2 << 30)]
     run_memory_bytes: u64,
+    /// A cgroup (v2) in which runs get theirs, as for `stele gateway`.
+    #[arg(long, env = "STELE_RUN_CGROUP")]
+    run_cgroup: Option<PathBuf>,
     /// Its name in run records.
     #[arg(long, env = "STELE_NAME", default_value = "updater")]
     name: String,
@@ -42,7 +46,8 @@ pub async fn updater(args: UpdaterArgs) -> Result<ExitCode> {
     if cluster.catalog().definition(&args.table).is_none() {
         bail!("no definition makes a table '{}': `stele derived status` shows those that there are", args.table);
     }
-    let workers = Workers::new(cluster.clone(), 1, args.run_memory_bytes);
+    let cgroup = args.run_cgroup.as_deref().map(Cgroup::open).transpose()?;
+    let workers = Workers::new(cluster.clone(), 1, args.run_memory_bytes, cgroup);
     let sql = Sql::of(cluster.clone(), blank);
     let runner = Runner::start_for(args.table.clone(), workers, cluster.clone(), sql, args.name);
     let told = async {

@@ -1,5 +1,6 @@
 //! The inside of a worker.
 
+use super::limit::limit;
 use super::wire::{Made, Message, Order, decode, encode};
 use crate::cluster::{Cluster, Shown};
 use crate::runner::make::Maker;
@@ -53,11 +54,13 @@ pub async fn serve() -> Result<()> {
     let mut orders = listen(shown)?;
     let (mut maker, mut made): (Option<(u64, Maker)>, u32) = (None, 0);
     while let Ok(Some(order)) = tokio::time::timeout(IDLE, orders.recv()).await {
-        let Order { memory, work, base, mut record, .. } = *order;
-        limit(memory)?;
+        let Order { memory, cgroup, work, base, mut record, .. } = *order;
         let (_, maker) = match maker.take().filter(|(bytes, _)| *bytes == memory) {
             Some(same) => maker.insert(same),
-            None => maker.insert((memory, within(memory, &cluster)?)),
+            None => {
+                limit(memory, cgroup.as_ref())?;
+                maker.insert((memory, within(memory, &cluster)?))
+            }
         };
         let result = maker.make(&work, base, &mut record).await;
         let small = work.small;
@@ -119,15 +122,6 @@ fn answer(made: &Made) -> Result<()> {
     let mut out = stdout().lock();
     let written = out.write_all(&length.to_be_bytes()).and_then(|()| out.write_all(&message)).and_then(|()| out.flush());
     written.map_err(|e| Error::unavailable(format!("the gateway takes no answer: {e}")))
-}
-
-/// From now on the system gives this process so many bytes and no more.
-fn limit(bytes: u64) -> Result<()> {
-    let set = || {
-        let (_, most) = rlimit::Resource::DATA.get()?;
-        rlimit::Resource::DATA.set(bytes.min(most), most)
-    };
-    set().map_err(|e| Error::unavailable(format!("the run's memory cannot be limited to {bytes} bytes: {e}")))
 }
 
 /// Bytes of this process that count for its limit; 0 if the system does not say.

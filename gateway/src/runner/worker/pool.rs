@@ -1,5 +1,6 @@
 //! The workers of one gateway.
 
+use super::limit::Cgroup;
 use super::process::Worker;
 use super::wire::Order;
 use crate::cluster::Cluster;
@@ -16,6 +17,8 @@ pub struct Workers {
     cluster: Arc<Cluster>,
     /// Bytes for a run whose definition does not say it.
     memory: u64,
+    /// See [`Order::cgroup`].
+    cgroup: Option<Cgroup>,
     /// One for each work under way.
     turns: Semaphore,
     /// A plain lock, held to put one in or take one out.
@@ -32,10 +35,11 @@ struct Idle<T> {
 }
 
 impl Workers {
-    /// At most `count` processes (at least one); a run may take `memory` bytes unless its definition says otherwise.
+    /// At most `count` processes (at least one); a run may take `memory` bytes unless its definition says otherwise, which
+    /// cgroups in this one see to, if one is given.
     #[must_use]
-    pub fn new(cluster: Arc<Cluster>, count: usize, memory: u64) -> Self {
-        Self { cluster, memory, turns: Semaphore::new(count.max(1)), idle: Mutex::default() }
+    pub fn new(cluster: Arc<Cluster>, count: usize, memory: u64, cgroup: Option<Cgroup>) -> Self {
+        Self { cluster, memory, cgroup, turns: Semaphore::new(count.max(1)), idle: Mutex::default() }
     }
 
     /// Makes what `work` asks for on top of `base`, and notes in `record` what was done; `None` if it took longer than `limit`,
@@ -49,7 +53,8 @@ impl Workers {
         let memory = work.artifact.timing.memory.unwrap_or(self.memory);
         loop {
             let mut worker = self.idle(memory, work.small).map_or_else(|| Worker::start(work.small), Ok)?;
-            let order = Order::new(work.clone(), &self.cluster.catalog(), memory, base, record.clone());
+            let mut order = Order::new(work.clone(), &self.cluster.catalog(), memory, base, record.clone());
+            order.cgroup.clone_from(&self.cgroup);
             // One that has ended in peace just now has done nothing.
             let Some(made) = worker.make(&self.cluster, order).await? else { continue };
             self.with(|idle| idle.push(Idle { memory, small: work.small, worker }));

@@ -140,7 +140,10 @@ fn why(ended: &Ended, memory: u64) -> Error {
         return Error::exhausted(format!("the run needed more memory than it may have: {limit}"), RETRY);
     }
     if signal == Some(KILLED) {
-        return Error::exhausted(format!("the run's process was killed, as happens when the machine has no more memory: {limit}"), RETRY);
+        return Error::exhausted(
+            format!("the run's process was killed, as happens when its cgroup or the machine has no more memory: {limit}"),
+            RETRY,
+        );
     }
     let how = ended.status.map_or_else(|| "in an unknown way".to_owned(), |s| format!("with {s}"));
     Error::internal(format!("the run's process ended {how}: {}; {limit}", ended.last))

@@ -1,5 +1,6 @@
 //! What a gateway and its workers say to each other: JSON documents behind their length, over the worker's stdin and stdout.
 
+use super::limit::Cgroup;
 use crate::runner::work::Work;
 use bytes::Bytes;
 use common::catalog::{Catalog, RunRecord};
@@ -30,6 +31,8 @@ pub struct Order {
     catalog: Catalog,
     /// Bytes that the process may take.
     pub memory: u64,
+    /// Where it makes the cgroup that sees to that.
+    pub cgroup: Option<Cgroup>,
     /// What to make.
     pub work: Work,
     /// See [`crate::runner::make::Maker::make`].
@@ -44,7 +47,7 @@ impl Order {
     pub fn new(work: Work, catalog: &Catalog, memory: u64, base: Seq, record: RunRecord) -> Self {
         let mut part = part_for(&work, catalog);
         part.tables = part.tables.iter().filter(|table| work.tables().all(|own| own.id != table.id)).cloned().collect();
-        Self { catalog: part, memory, work, base, record }
+        Self { catalog: part, memory, cgroup: None, work, base, record }
     }
 
     /// Takes out all that it needs of the catalog.

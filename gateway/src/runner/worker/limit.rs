@@ -1,0 +1,109 @@
+//! The hard limit of a worker's memory: by a cgroup of its own where it is given a place for one, else by `RLIMIT_DATA`.
+//!
+//! A cgroup counts what the process has in use, and the kernel kills it at the limit; the other counts what it has asked for, and refuses
+//! more. See the kernel's `Documentation/admin-guide/cgroup-v2.rst`.
+
+use common::{Error, Result};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// The cgroup of a worker is called so, and then by its process.
+const PREFIX: &str = "worker-";
+
+/// A cgroup (v2) that is ours to make others in, with their memory controlled.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+pub struct Cgroup(PathBuf);
+
+impl Cgroup {
+    /// Takes the cgroup of this folder.
+    ///
+    /// # Errors
+    /// `InvalidArgument`, saying what it has to be.
+    pub fn open(folder: &Path) -> Result<Self> {
+        let opened = set(folder, "cgroup.subtree_control", "+memory").and_then(|()| folder.canonicalize());
+        opened.map(Self).map_err(|e| {
+            Error::invalid(format!(
+                "runs cannot be put under '{}': {e}; name a cgroup (v2) with the memory controller that this user may write and that \
+                 has no process itself, or none",
+                folder.display()
+            ))
+        })
+    }
+
+    /// Puts a process into a cgroup of its own in this one, which has so many bytes.
+    fn limit(&self, process: u32, bytes: u64) -> io::Result<()> {
+        let own = self.0.join(format!("{PREFIX}{process}"));
+        if !own.is_dir() {
+            self.sweep();
+            fs::create_dir(&own)?;
+        }
+        // Not there where the system has no swap.
+        let _ = set(&own, "memory.swap.max", "0");
+        set(&own, "memory.max", &bytes.to_string())?;
+        set(&own, "cgroup.procs", &process.to_string())
+    }
+
+    /// Removes the cgroups of workers that have ended: one that is killed cannot.
+    fn sweep(&self) {
+        for entry in fs::read_dir(&self.0).into_iter().flatten().flatten() {
+            let name = entry.file_name();
+            let process = name.to_str().and_then(|name| name.strip_prefix(PREFIX));
+            if process.is_some_and(|process| !Path::new("/proc").join(process).exists()) {
+                // Another worker may have been faster.
+                let _ = fs::remove_dir(entry.path());
+            }
+        }
+    }
+}
+
+/// Writes a file that the kernel has made.
+fn set(cgroup: &Path, file: &str, value: &str) -> io::Result<()> {
+    io::Write::write_all(&mut fs::OpenOptions::new().write(true).open(cgroup.join(file))?, value.as_bytes())
+}
+
+/// From now on the system gives this process so many bytes and no more.
+///
+/// # Errors
+/// `Unavailable` if it does not let itself be told.
+pub fn limit(bytes: u64, cgroup: Option<&Cgroup>) -> Result<()> {
+    let set = match cgroup {
+        Some(cgroup) => cgroup.limit(std::process::id(), bytes),
+        None => rlimit::Resource::DATA.get().and_then(|(_, most)| rlimit::Resource::DATA.set(bytes.min(most), most)),
+    };
+    set.map_err(|e| Error::unavailable(format!("the run's memory cannot be limited to {bytes} bytes: {e}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::process::ExitStatusExt;
+    use std::process::{Command, Stdio};
+
+    #[test]
+    fn a_folder_that_is_no_cgroup_is_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        let refused = Cgroup::open(folder.path()).unwrap_err();
+        assert!(refused.message.contains("name a cgroup (v2)"), "{refused}");
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_process_in_its_cgroup_is_killed_at_the_limit_and_the_cgroup_is_removed() {
+        let Some(folder) = std::env::var_os("STELE_TEST_CGROUP") else {
+            let skipped =
+                b"SKIPPED a_process_in_its_cgroup_is_killed_at_the_limit_and_the_cgroup_is_removed: STELE_TEST_CGROUP is not set\n";
+            // Past the harness, which shows only what failing tests print.
+            return io::Write::write_all(&mut io::stderr(), skipped).unwrap();
+        };
+        let cgroup = Cgroup::open(folder.as_ref()).unwrap();
+        for (bytes, signal) in [(16 << 20, Some(9)), (256 << 20, None)] {
+            // It waits for the end of its input, and then fills 64 MiB.
+            let fills = "read line; exec dd if=/dev/zero of=/dev/null bs=64M count=1 2>/dev/null";
+            let mut process = Command::new("sh").args(["-c", fills]).stdin(Stdio::piped()).spawn().unwrap();
+            cgroup.limit(process.id(), bytes).unwrap();
+            assert_eq!(process.wait().unwrap().signal(), signal);
+            cgroup.sweep();
+            assert!(!cgroup.0.join(format!("{PREFIX}{}", process.id())).exists());
+        }
+    }
+}
