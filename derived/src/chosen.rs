@@ -34,8 +34,7 @@ pub fn only(compiled: &Compiled, catalog: &Catalog, wanted: Wanted<'_>, select: 
     let read: BTreeSet<String> = out.artifacts().flat_map(|a| &a.inputs).map(|i| i.name.clone()).collect();
     let needed = |name: &str, is_there: bool| chosen.contains(name) || (read.contains(name) && !is_there);
     out.sources.retain(|s| needed(&s.spec.name, catalog.table(&s.spec.name).is_some()));
-    let has = |spec: &TableSpec| catalog.table(&spec.name).is_some_and(|t| t.spec.key == spec.key && t.spec.columns == spec.columns);
-    out.seeds.retain(|s| needed(&s.spec.name, has(&s.spec)));
+    out.seeds.retain(|s| needed(&s.spec.name, catalog.table(&s.spec.name).is_some_and(|table| s.fits(table))));
     Ok(out)
 }
 

@@ -4,7 +4,7 @@ use super::source::notes;
 use super::words::{self, ColumnWords};
 use crate::problem::Problem;
 use crate::yaml;
-use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, TableSpec};
+use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::value::ValueType;
 use schemars::JsonSchema;
@@ -54,6 +54,12 @@ pub struct Seed {
 }
 
 impl Seed {
+    /// Whether a table can hold its rows: it has the same key and columns, and no definition makes it.
+    #[must_use]
+    pub fn fits(&self, table: &Table) -> bool {
+        table.kind == TableKind::Raw && table.spec.key == self.spec.key && table.spec.columns == self.spec.columns
+    }
+
     /// Reads a CSV file with a heading, and the YAML file beside it.
     ///
     /// # Errors

@@ -1,7 +1,7 @@
 //! What becomes of the raw tables that a project declares.
 
 use super::{Change, Plan, Wanted};
-use crate::definition::Source;
+use crate::definition::{Seed, Source};
 use crate::problem::Problem;
 use crate::project::Compiled;
 use common::catalog::Catalog;
@@ -36,15 +36,15 @@ pub(super) fn place(compiled: &Compiled, catalog: &Catalog, wanted: Wanted<'_>, 
         }
     }
     let seeds = compiled.seeds.iter().filter(|_| wanted.environment.is_empty());
-    plan.change.extend(seeds.filter_map(|seed| noted(&seed.spec, catalog.table(&seed.spec.name)?)));
+    plan.change.extend(seeds.filter_map(|seed| noted(seed, catalog.table(&seed.spec.name)?)));
 }
 
 /// How the table of a seed changes if other things are said of its columns; one of another form is replaced.
-fn noted(seed: &TableSpec, table: &Table) -> Option<SourceChange> {
-    let old = &table.spec;
-    let differs = table.kind == TableKind::Raw && old.key == seed.key && old.columns == seed.columns && old.notes != seed.notes;
-    let change = if loses_tag(old, seed) { Change::Changed } else { Change::Metadata };
-    differs.then(|| SourceChange { spec: TableSpec { notes: seed.notes.clone(), ..old.clone() }, keys: vec!["notes".into()], change })
+fn noted(seed: &Seed, table: &Table) -> Option<SourceChange> {
+    let (old, new) = (&table.spec, &seed.spec);
+    let differs = seed.fits(table) && old.notes != new.notes;
+    let change = if loses_tag(old, new) { Change::Changed } else { Change::Metadata };
+    differs.then(|| SourceChange { spec: TableSpec { notes: new.notes.clone(), ..old.clone() }, keys: vec!["notes".into()], change })
 }
 
 /// How a table that is there changes. One that an environment shares with production has to hold what is declared, and stays.

@@ -69,7 +69,7 @@ pub async fn apart(cluster: &Arc<Cluster>, seeds: &[Seed]) -> Result<Vec<String>
 pub fn reshaped(catalog: &Catalog, seeds: &[Seed]) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for seed in seeds {
-        let Some(table) = catalog.table(&seed.spec.name).filter(|table| !is_alike(table, seed)) else { continue };
+        let Some(table) = catalog.table(&seed.spec.name).filter(|table| !seed.fits(table)) else { continue };
         let TableSpec { description, key, columns, notes, .. } = seed.spec.clone();
         if table.kind != TableKind::Raw || (TableSpec { description, key, columns, notes, ..table.spec.clone() }) != seed.spec {
             return Err(Error::refused(format!(
@@ -152,15 +152,10 @@ fn finding(seed: &Seed, status: &'static str, written: usize, deleted: usize) ->
     SeedFinding { name, file, status, written: written as u64, deleted: deleted as u64, is_small: true }
 }
 
-/// Whether a table can hold a seed's rows.
-fn is_alike(table: &Table, seed: &Seed) -> bool {
-    table.kind == TableKind::Raw && table.spec.key == seed.spec.key && table.spec.columns == seed.spec.columns
-}
-
 /// The table that holds a seed. One of another form counts as none: it makes way.
 fn existing(cluster: &Arc<Cluster>, seed: &Seed, environment: &str) -> Option<Arc<Table>> {
     let catalog = cluster.catalog();
-    catalog.table(&name_in(environment, &seed.spec.name)).filter(|table| is_alike(table, seed)).cloned()
+    catalog.table(&name_in(environment, &seed.spec.name)).filter(|table| seed.fits(table)).cloned()
 }
 
 /// Writes that make a table hold a seed's rows and no others, and how many of them delete.
