@@ -31,10 +31,12 @@ pub fn alone(work: &Work) -> Option<Work> {
         work.added.contains(name)
             || work.table.key_part(name).is_some()
             || artifact.window.as_ref().is_some_and(|window| window.time_column == *name)
-            || tests.iter().any(|test| test.answer() == Some(name))
     };
     let columns: Vec<_> = artifact.columns.iter().filter(|c| is_needed(&c.name)).cloned().collect();
-    let sql = derived::sql::only(&artifact.sql, columns.iter().map(|c| c.name.as_str()));
+    let sql = derived::sql::only(
+        &artifact.sql,
+        columns.iter().map(|c| &c.name).chain(tests.iter().filter_map(RowTest::answer)).map(String::as_str),
+    );
     let stored = work.table.columns.iter().filter(|c| work.added.contains(&c.name)).cloned().collect();
     Some(Work {
         artifact: Arc::new(Artifact { sql, columns, tests, ..Artifact::clone(artifact) }),

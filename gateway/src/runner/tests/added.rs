@@ -54,7 +54,8 @@ impl World {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_added_column_is_computed_alone() {
-    for definition in [DAILY, WHOLE] {
+    let tested = format!("tests: [{{name: low, expect: high < 9}}]{DAILY}");
+    for definition in [DAILY, WHOLE, &tested] {
         let world = World::with(definition).await;
         world.apply(&[("t.yaml", &wider(definition))]).await;
         let runs = world.rebuilt(&wider(definition)).await;
@@ -81,7 +82,9 @@ async fn windows_that_are_due_for_more_are_computed_whole() {
 async fn where_rows_may_be_others_all_columns_are_computed() {
     let ignores = DAILY.replace("retries: 0", "inputs: {raw.events: {on_change: ignore}}");
     let ties = DAILY.replace(", unique: [user, day]", "");
-    for (old, new) in [(DAILY, wider(DAILY).replace("/ 2", "* 2")), (&ignores, wider(&ignores)), (&ties, wider(&ties))] {
+    let further = DAILY.replace("retries: 0", "inputs: {raw.events: {back: 1d, ahead: 0s}}");
+    let other = wider(DAILY).replace("/ 2", "* 2");
+    for (old, new) in [(DAILY, other), (&ignores, wider(&ignores)), (&ties, wider(&ties)), (DAILY, wider(&further))] {
         let world = World::with(old).await;
         world.put(&[("u1".into(), 24, 98, 9)]).await;
         world.fresh().await;
