@@ -67,7 +67,9 @@ fn lost(catalog: &Catalog, member: &Definition, artifact: &Artifact, now: Micros
     let windows = |table| catalog.published(table).map(|published| published.windows.clone()).unwrap_or_default();
     let (Some(serving), Some(window)) = (catalog.definition(&artifact.name), &artifact.window) else { return RangeSet::empty() };
     let meant = RangeSet::of(window.start.max(window.kept_from(now)).unwrap_or(Micros::MIN), Micros::MAX);
-    windows(serving.table).subtract(&windows(member.table)).intersect(&frozen(artifact, catalog, now)).intersect(&meant)
+    // Those that are kept are taken over when a sample is completed.
+    let coming = artifact.sample_from().map_or_else(RangeSet::empty, |_| artifact.kept(&RangeSet::all()));
+    windows(serving.table).subtract(&windows(member.table).union(&coming)).intersect(&frozen(artifact, catalog, now)).intersect(&meant)
 }
 
 /// Whether definitions that a change has replaced may be put back.

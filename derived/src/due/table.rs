@@ -10,6 +10,7 @@ use super::{Decision, Facts, Failure, LATE_DATA, State, Wait, stretch, why_froze
 use crate::definition::Need;
 use crate::document::{Artifact, Input, OutputWindow, Strategy};
 use common::catalog::Published;
+use common::environment::{self, is_chosen};
 use common::ids::TableId;
 use common::time::{Micros, TimeRange};
 use common::version::RangeSet;
@@ -215,7 +216,10 @@ impl Deciding<'_> {
     fn unscheduled(&self) -> Option<Micros> {
         let schedule = self.artifact.timing.schedule.as_ref()?;
         let idle = self.facts.idle.get(&self.published.table)?;
-        let opened = schedule.last(self.facts.now).is_some_and(|at| at > *idle);
+        // Who applies a definition to an environment, or completes its sample, is waiting for it.
+        let is_tried = is_chosen(environment::of(&self.artifact.name));
+        let applied = self.facts.catalog.definition(&self.artifact.name).filter(|_| is_tried).map(|d| d.applied_at);
+        let opened = schedule.last(self.facts.now).max(applied).is_some_and(|at| at > *idle);
         if opened { None } else { schedule.next(self.facts.now) }
     }
 

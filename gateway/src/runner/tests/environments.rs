@@ -2,7 +2,7 @@
 
 use super::super::Runner;
 use super::super::api::{self, Order};
-use super::world::{BEGIN, COUNTS, HOUR, World, days};
+use super::world::{BEGIN, COUNTS, DEADLINE, HOUR, World, days};
 use common::ErrorKind;
 use common::time::Micros;
 use common::version::RangeSet;
@@ -365,4 +365,21 @@ async fn promote_completes_the_windows_that_a_sample_has_left_out() {
         let refused = api::apply(&world.cluster, &world.sql, &Order { environment: String::new(), ..dev }).await.unwrap_err();
         assert!(refused.message.contains("name an environment"), "{refused}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sample_is_completed_at_once_whatever_its_schedule_and_with_the_frozen_windows_that_are_kept() {
+    let world = World::first_tables().await;
+    world.keep_events_from(BEGIN + (9 * 24 + 12) * HOUR).await;
+    let counts = format!("schedule: every 24h{}", COUNTS.replace("count(*) as events", "count(*) * 10 as events, max(n) as most"));
+    let (frozen, sample_from) = (Some(Frozen::Keep), Some(Micros(BEGIN + 15 * 24 * HOUR)));
+    world.order(&Order { frozen, sample_from, ..order("dev", &[("counts.yaml", &counts)]) }).await;
+    // Until the masters know that it waits for its next scheduled time.
+    let id = world.cluster.table("test__dev.counts").unwrap().id;
+    let mut catalog = world.cluster.catalog();
+    while catalog.published(id).is_none_or(|books| books.caught_up.is_none()) {
+        catalog = tokio::time::timeout(DEADLINE, world.cluster.catalog_after(catalog.version)).await.unwrap();
+    }
+    assert_eq!([world.refusal().await, world.refusal().await], [None, None]);
+    assert_eq!(world.rows("select sum(events), count(most) from test.counts").await, ["110 | 10"]);
 }
