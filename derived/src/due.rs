@@ -187,7 +187,8 @@ struct State {
     complete: RangeSet,
     /// It has a version.
     published: bool,
-    start: Option<Micros>,
+    /// It has no rows before.
+    begin: Option<Micros>,
 }
 
 #[cfg(test)]

@@ -33,13 +33,24 @@ impl Inputs<'_> {
         let start = declared.or_else(|| self.artifact.inputs.iter().filter_map(|i| self.first_window(window, i)).min())?;
         let earlier = self.artifact.earlier.as_ref().and_then(|earlier| earlier.windows.ranges().first().map(|r| r.0));
         let start = earlier.map_or(start, |earlier| earlier.min(start));
-        Some(start).max(window.kept_from(self.facts.now)).max(self.artifact.sample_from())
+        Some(self.wanted_from(window, start))
+    }
+
+    /// Where the table begins for its readers. That may lie before its `start`: it keeps windows whose input rows have gone since.
+    pub fn begin(&self, window: &OutputWindow, start: Option<Micros>, published: &RangeSet) -> Option<Micros> {
+        let first = published.ranges().first().map(|range| range.0).filter(|_| window.start.is_none());
+        start.into_iter().chain(first).min().map(|begin| self.wanted_from(window, begin))
+    }
+
+    /// A time, or the first after it that is neither dropped by its age nor left out of a sample.
+    fn wanted_from(&self, window: &OutputWindow, at: Micros) -> Micros {
+        window.kept_from(self.facts.now).into_iter().chain(self.artifact.sample_from()).fold(at, Micros::max)
     }
 
     fn first_window(&self, window: &OutputWindow, input: &Input) -> Option<Micros> {
         let time = input.time.as_ref()?;
-        let earliest = match self.state(&input.name).and_then(|s| s.start) {
-            Some(start) => time.value(start),
+        let earliest = match self.state(&input.name).and_then(|s| s.begin) {
+            Some(begin) => time.value(begin),
             None => *self.facts.earliest.get(&self.facts.catalog.table(&input.name)?.id)?,
         };
         let reached = input.reach.dirty(&window.windows, &RangeSet::of(earliest, Micros(earliest.0.saturating_add(1))));

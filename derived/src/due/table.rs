@@ -55,7 +55,7 @@ fn itself(inputs: &Inputs<'_>, published: &Published) -> Option<State> {
     let window = inputs.artifact.window.as_ref().filter(|_| inputs.artifact.reads_itself())?;
     let (start, frozen) = (inputs.start(window), inputs.frozen(&published.windows));
     let before = start.map_or_else(RangeSet::empty, |s| RangeSet::of(Micros::MIN, s));
-    Some(State { complete: published.complete.union(&before).union(&frozen), published: true, start, ..State::default() })
+    Some(State { complete: published.complete.union(&before).union(&frozen), published: true, begin: start, ..State::default() })
 }
 
 struct Deciding<'a> {
@@ -126,7 +126,8 @@ impl Deciding<'_> {
             Some(&(first, _)) if self.artifact.reads_itself() => RangeSet::of(first, Micros::MAX),
             _ => walked.soon,
         };
-        (decision, State { unsettled: soon.union(&coming).union(&own), expected, mixed, held, complete, published, start })
+        let begin = self.inputs.begin(window, start, &self.published.windows);
+        (decision, State { unsettled: soon.union(&coming).union(&own), expected, mixed, held, complete, published, begin })
     }
 
     /// The windows of a backfill whose readers wait until all of it is published; none once it is, or what is left of it does not run

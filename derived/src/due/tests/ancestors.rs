@@ -203,3 +203,13 @@ fn nothing_is_awaited_of_a_table_whose_input_never_comes() {
     w.pause("a");
     assert!(w.decide("c").awaited.is_empty());
 }
+
+#[test]
+fn a_reader_begins_with_the_windows_that_its_input_has_although_their_events_are_gone() {
+    let mut w = world(&[("a", FROM_EVENTS, DAILY), ("b", FROM_A, DAILY)]);
+    w.publish("a", days(1, 3), days(1, 3));
+    w.earliest.insert(EVENTS_ID, at("2026-01-02T05:00:00Z"));
+    assert_eq!(w.runs("b"), days(1, 3));
+    w.earliest.clear();
+    assert_eq!(w.runs("b"), days(1, 3));
+}
