@@ -60,6 +60,19 @@ fn a_lost_object_is_found_by_verify_although_its_rows_are_cached() {
 }
 
 #[test]
+fn a_table_that_gets_a_column_takes_no_damage_along() {
+    let mut project = Project::served();
+    project.flushed().iter().for_each(|path| std::fs::remove_file(path).unwrap());
+    project.serve_again();
+    let more = DAILY.replace("count(*) as events", "count(*) as events, min(cents) as least");
+    // Not by the command, whose plan would come upon the damage first.
+    let applied = project.cluster.http().post("/v1/derived/apply", &serde_json::json!({ "files": { "daily.yaml": more } }));
+    assert_eq!(applied.unwrap().0, 200);
+    wait_for("the column", || (project.run(&["sql", "select least from app.daily"]).code == Some(0)).then_some(()));
+    project.is_whole_again();
+}
+
+#[test]
 fn frozen_windows_are_reported_lost_and_dropped_only_with_consent() {
     let mut project = Project::served();
     project.write("sources/events.yaml", &format!("{EVENTS}families: {{data: {{gc: {{max_age_seconds: 3600}}}}}}\n"));

@@ -378,5 +378,6 @@ pub(super) fn definition(put: &Put) -> Result<PutDefinition> {
         renamed_from: put.renamed_from.clone(),
         cloned: put.cloned,
         widens: put.widens,
+        anew: false,
     })
 }

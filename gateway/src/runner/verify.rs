@@ -90,7 +90,7 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Rep
             found.repair = match repair {
                 Repair::No => None,
                 Repair::Yes if !frozen.is_empty() => Some(WOULD_LOSE.into()),
-                Repair::Yes | Repair::DropFrozen => Some(rebuild(cluster, definition, &artifact).await?.into()),
+                Repair::Yes | Repair::DropFrozen => Some(rebuild(cluster, definition).await?.into()),
             };
         }
         Err(e) => return Err(e),
@@ -148,23 +148,26 @@ async fn add_up(base: &Base<'_>, artifact: &Artifact) -> Result<Sums> {
     Ok(sums)
 }
 
-/// Has a table built anew beside itself; what is done, for people.
-async fn rebuild(cluster: &Arc<Cluster>, definition: &Definition, artifact: &Artifact) -> Result<&'static str> {
-    if !definition.environment().is_empty() {
+/// Has a table built anew beside itself; what is done, for people. One that is being built, as a clone of a damaged one, begins again.
+async fn rebuild(cluster: &Arc<Cluster>, definition: &Definition) -> Result<&'static str> {
+    let is_next = definition.environment() == NEXT;
+    if !is_next && !definition.environment().is_empty() {
         return Err(Error::refused(format!("table '{}' is not of production: drop its environment and apply it again", definition.name)));
     }
     let catalog = cluster.catalog();
-    if catalog.definition(&name_in(NEXT, &definition.name)).is_some() {
+    if !is_next && catalog.definition(&name_in(NEXT, &definition.name)).is_some() {
         return Ok(BUILT_ANEW);
     }
+    let artifact = Artifact { earlier: None, ..Artifact::from_document(&definition.document)? };
     let put = PutDefinition {
         renamed_from: None,
         // What is damaged is not to be taken over.
         cloned: false,
         widens: false,
+        anew: is_next,
         environment: NEXT.into(),
         spec: artifact.spec.clone(),
-        document: Artifact { earlier: None, ..Artifact::from_document(&definition.document)? }.to_document()?,
+        document: artifact.to_document()?,
         fingerprint: definition.fingerprint.clone(),
         inputs: artifact.inputs.iter().map(|i| i.name.clone()).collect(),
     };

@@ -161,6 +161,7 @@ fn put(leader: &mut Leader, name: &str) -> common::ids::TableId {
         renamed_from: None,
         cloned: false,
         widens: false,
+        anew: false,
         environment: String::new(),
         spec: TableSpec::named(name),
         document: "{}".into(),

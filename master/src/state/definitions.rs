@@ -150,7 +150,7 @@ fn put_one(state: &mut ClusterState, put: &PutDefinition, at: Micros) -> Result<
     let spec = TableSpec { name: name.clone(), ..put.spec.clone() };
     let old = state.definitions.get(&name).cloned();
     let table = match &old {
-        Some(d) if state.tables.get(&d.table).is_some_and(|t| t.spec.fits(&spec)) => {
+        Some(d) if !put.anew && state.tables.get(&d.table).is_some_and(|t| t.spec.fits(&spec)) => {
             change_in_place(state, &name, &spec, &put.fingerprint, at);
             d.table
         }

@@ -113,7 +113,17 @@ fn spec(name: &str) -> TableSpec {
 fn put(name: &str, fingerprint: &str, inputs: &[&str]) -> PutDefinition {
     let inputs = inputs.iter().map(ToString::to_string).collect();
     let (environment, document, fingerprint) = (String::new(), "{}".into(), fingerprint.into());
-    PutDefinition { environment, spec: spec(name), document, fingerprint, inputs, renamed_from: None, cloned: false, widens: false }
+    PutDefinition {
+        environment,
+        spec: spec(name),
+        document,
+        fingerprint,
+        inputs,
+        renamed_from: None,
+        cloned: false,
+        widens: false,
+        anew: false,
+    }
 }
 
 fn undefine(name: &str) -> Command {

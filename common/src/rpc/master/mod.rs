@@ -394,6 +394,9 @@ pub struct PutDefinition {
     /// It gives the rows of production's definition with more columns: its table begins as a clone in which only these are due.
     #[serde(default)]
     pub widens: bool,
+    /// The table that it has so far is not kept although it fits: it is damaged.
+    #[serde(default)]
+    pub anew: bool,
 }
 
 /// What `Watch` takes. Answered with the catalog at once if its version is higher, then whenever it changes.
