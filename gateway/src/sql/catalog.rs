@@ -10,6 +10,7 @@ use common::version::VersionMap;
 use common::{Error, environment};
 use datafusion::catalog::{CatalogProvider, SchemaProvider, TableProvider};
 use datafusion::error::DataFusionError;
+use datafusion::execution::SessionStateDefaults;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::OnceCell;
@@ -114,6 +115,10 @@ impl SchemaProvider for Dataset {
             && let Some(made) = self.make(name)?
         {
             return Ok(Some(made));
+        }
+        // The planner asks for each name after FROM, also for what it then calls.
+        if self.name == super::NO_DATASET && SessionStateDefaults::default_table_functions().iter().any(|f| f.name() == name) {
+            return Ok(None);
         }
         let full = if self.name == super::NO_DATASET { name.to_owned() } else { format!("{}.{name}", self.name) };
         let near = near(&full, self.catalog.tables.by_name().map(|t| t.name.as_str()));

@@ -132,3 +132,14 @@ async fn joins_remember_the_smaller_side() {
     // The first input of a join is the one that it keeps in memory.
     assert!(plan.find("raw.users") < plan.find("raw.events"), "{plan}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn functions_that_give_rows_are_no_tables_of_the_cluster() {
+    let world = World::new().await;
+    world.put(&super::world::days(2)).await;
+    let sql = "select id, g.i from raw.events cross join generate_series(1, 2) as g(i)";
+    world.apply(&[("t.yaml", &format!("name: test.t\nkey: {{partition: [id]}}\nsql: {sql}\n"))]).await;
+    world.fresh().await;
+    assert_eq!(world.rows("select id, i from test.t").await, ["0 | 1", "0 | 2", "1 | 1", "1 | 2"]);
+    assert_eq!(world.rows("select count(*) from range(5)").await, ["5"]);
+}
