@@ -110,6 +110,9 @@ const KEYWORDS: [&str; 73] = [
     "sets",
 ];
 
+/// Stands for the end of a line within a text while lines are tidied: what is around it is part of the text. No YAML or SQL has it.
+const MASKED: &str = "\0";
+
 /// A definition in the one layout.
 ///
 /// # Errors
@@ -203,7 +206,12 @@ fn join(head: &[String], mut blocks: Vec<Block>) -> String {
     let mut lines: Vec<String> = head.to_vec();
     for block in blocks {
         match block.key == "sql" {
-            true => lines.extend(lower_keywords(&block.lines.join("\n")).lines().map(str::to_owned)),
+            true => {
+                // Comments above it are no SQL.
+                let (above, own) = block.lines.split_at(block.lines.iter().position(|line| line.starts_with("sql:")).unwrap_or_default());
+                lines.extend_from_slice(above);
+                lines.push(lower_keywords(&own.join("\n")));
+            }
             false => lines.extend(block.lines),
         }
     }
@@ -228,32 +236,52 @@ fn plain(text: &str) -> String {
     let end = out.trim_end().len();
     out.truncate(end);
     out.push('\n');
+    out.replace(MASKED, "\n")
+}
+
+/// Keywords outside of texts, comments, quoted names and templates in lower case, and ends of lines within texts [`MASKED`].
+fn lower_keywords(sql: &str) -> String {
+    let mut out = String::with_capacity(sql.len());
+    let mut rest = sql;
+    while !rest.is_empty() {
+        let (piece, after) = rest.split_at(first_piece(rest));
+        let is_name = out.ends_with('.') || after.starts_with('.');
+        let is_text = piece.ends_with(['\'', '"', '$']) && !piece.starts_with("--");
+        match piece {
+            _ if !is_name && KEYWORDS.iter().any(|k| k.eq_ignore_ascii_case(piece)) => out.push_str(&piece.to_ascii_lowercase()),
+            _ if is_text => out.push_str(&piece.replace('\n', MASKED)),
+            _ => out.push_str(piece),
+        }
+        rest = after;
+    }
     out
 }
 
-/// Keywords outside of texts, comments, quoted names and templates in lower case.
-fn lower_keywords(sql: &str) -> String {
+/// Bytes of the word, text, comment, template or sign that some SQL begins with.
+fn first_piece(sql: &str) -> usize {
     const ENCLOSED: [(&str, &str); 8] =
         [("'", "'"), ("\"", "\""), ("--", "\n"), ("/*", "*/"), ("{{", "}}"), ("{%", "%}"), ("{#", "#}"), ("$$", "$$")];
-    let mut out = String::with_capacity(sql.len());
-    let mut rest = sql;
-    while let Some(first) = rest.chars().next() {
-        let length = if let Some((open, close)) = ENCLOSED.iter().find(|(open, _)| rest.starts_with(open)) {
-            rest[open.len()..].find(close).map_or(rest.len(), |at| open.len() + at + close.len())
-        } else if first.is_alphanumeric() || first == '_' {
-            rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len())
-        } else {
-            first.len_utf8()
-        };
-        let piece = &rest[..length];
-        let is_name = out.ends_with('.') || rest[length..].starts_with('.');
-        match !is_name && KEYWORDS.iter().any(|k| k.eq_ignore_ascii_case(piece)) {
-            true => out.push_str(&piece.to_ascii_lowercase()),
-            false => out.push_str(piece),
-        }
-        rest = &rest[length..];
+    if let Some(text) = sql.strip_prefix("E'").or(sql.strip_prefix("e'")) {
+        return sql.len() - after_escaped(text).len();
     }
-    out
+    if let Some((open, close)) = ENCLOSED.iter().find(|(open, _)| sql.starts_with(open)) {
+        return sql[open.len()..].find(close).map_or(sql.len(), |at| open.len() + at + close.len());
+    }
+    let word = sql.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(sql.len());
+    word.max(sql.chars().next().map_or(0, char::len_utf8))
+}
+
+/// What follows a text, in which a backslash or a quote goes before a quote that does not end it.
+fn after_escaped(text: &str) -> &str {
+    let mut chars = text.chars();
+    while let Some(c) = chars.next() {
+        match c {
+            '\'' if !chars.as_str().starts_with('\'') => break,
+            '\'' | '\\' => drop(chars.next()),
+            _ => {}
+        }
+    }
+    chars.as_str()
 }
 
 #[cfg(test)]
@@ -285,5 +313,14 @@ mod tests {
         );
         assert_eq!(sql("{% if x IN y %}SELECT 1{% endif %}"), "{% if x IN y %}select 1{% endif %}\n");
         assert_eq!(sql("select 'é FROM"), "select 'é FROM\n", "an open text stays");
+    }
+
+    #[test]
+    fn no_text_is_changed() {
+        for text in ["'a  \n\tb\n\n\nc'", r"E'it\'s NOT '' NULL\\'", "$$ \n OR \n$$"] {
+            assert_eq!(sql(&format!("SELECT {text} AS x  \n")), format!("select {text} as x\n"));
+        }
+        let laid = definition("f.yaml", "name: a.b\n# it's two\nsql: |\n  SELECT 'a  \n\n\n  OR' AS x  \n").unwrap();
+        assert_eq!(laid, "name: a.b\n# it's two\nsql: |\n  select 'a  \n\n\n  OR' as x\n");
     }
 }
