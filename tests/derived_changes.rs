@@ -522,3 +522,13 @@ fn ci_tells_of_a_removed_file_where_such_are_retired() {
     let report = project.derived(&["ci", "--prune"]);
     assert!(report.code == Some(2) && report.out.contains("| removed | `app.totals` |"), "{report:?}");
 }
+
+#[test]
+fn an_order_that_is_wrong_in_a_part_does_nothing() {
+    let project = Project::served();
+    let (status, said) = project.cluster.http().post("/v1/derived/app.daily/backfill?from=2026-01-02", &json!({})).unwrap();
+    assert!(status == 400 && said.to_string().contains("JSON body"), "{said}");
+    assert_eq!(project.cluster.http().try_get("/v1/runs?status=fine").unwrap().0, 400);
+    project.derived(&["pause", "app.daily", "app.nope"]).fails_with(&["app.nope"]);
+    assert_eq!(project.cluster.http().get("/v1/derived/app.daily")["paused"], false);
+}

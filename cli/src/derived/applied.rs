@@ -64,6 +64,10 @@ impl TablesArgs {
         if self.tables.is_empty() && self.select.is_none() {
             bail!("say which tables: name them, or choose with --select; '*' chooses all");
         }
+        // A wrong name among several must not leave the order half done.
+        for name in self.tables.iter().skip(1) {
+            client.get::<Value>(&["derived", name]).await?;
+        }
         self.names(client).await
     }
 }

@@ -27,6 +27,8 @@ use utoipa::ToSchema;
 
 /// Runs that are listed, if the client does not say.
 const RUNS: usize = 50;
+/// How runs end.
+const STATUSES: [&str; 5] = ["published", "unchanged", "failed", "abandoned", "cancelled"];
 
 /// Times of a table.
 #[derive(Debug, Default, Deserialize, ToSchema)]
@@ -102,8 +104,11 @@ impl Range {
     }
 }
 
-/// A body that may be left out.
-fn body<T: DeserializeOwned + Default>(body: &Bytes) -> Result<T> {
+/// A body that may be left out. Who writes its members as parameters must not be taken to have left it out.
+fn body<T: DeserializeOwned + Default>(params: &Params, body: &Bytes) -> Result<T> {
+    if let Some((name, _)) = params.0.first() {
+        return Err(Error::invalid(format!("unknown parameter '{name}': this takes none, but a JSON body")));
+    }
     if body.is_empty() {
         return Ok(T::default());
     }
@@ -117,6 +122,9 @@ fn body<T: DeserializeOwned + Default>(body: &Bytes) -> Result<T> {
     responses((status = 200, body = Runs)))]
 pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::Json<Runs>, Refused> {
     params.only(&["table", "status", "limit"])?;
+    if let Some(unknown) = params.all("status").find(|status| !STATUSES.contains(status)) {
+        return Err(Error::invalid(format!("status: no run ends as '{unknown}': write {}", STATUSES.join(", "))).into());
+    }
     let mut under_way = api::under_way(&app.cluster.catalog());
     let limit: usize = params.get("limit").map_or(Ok(RUNS), str::parse).map_err(|e| Error::invalid(format!("limit: {e}")))?;
     let (mut wanted, mut values) = (Vec::new(), Vec::new());
@@ -183,8 +191,13 @@ pub async fn logged(app: &App, query: &str, params: Vec<ScalarValue>) -> Result<
 #[utoipa::path(post, path = "/v1/runs/{run}/cancel", tag = "derived", params(("run" = u64, Path, description = "its number")),
     request_body(content = Cancel, description = "may be left out: its table then rests until it is resumed"),
     responses((status = 200, body = Cancelled), (status = 404, body = Problem, description = "it is not under way")))]
-pub async fn cancel(State(app): State<Arc<App>>, Path(run): Path<u64>, bytes: Bytes) -> Result<axum::Json<Cancelled>, Refused> {
-    let Cancel { again } = body(&bytes)?;
+pub async fn cancel(
+    State(app): State<Arc<App>>,
+    Path(run): Path<u64>,
+    params: Params,
+    bytes: Bytes,
+) -> Result<axum::Json<Cancelled>, Refused> {
+    let Cancel { again } = body(&params, &bytes)?;
     let table = api::table_of(&app.cluster, RunId(run))?;
     Ok(axum::Json(Cancelled { cancelled: api::cancel(&app.cluster, &table, Some(RunId(run)), !again).await? }))
 }
@@ -193,8 +206,13 @@ pub async fn cancel(State(app): State<Arc<App>>, Path(run): Path<u64>, bytes: By
 #[utoipa::path(post, path = "/v1/derived/{table}/cancel", tag = "derived", params(("table", description = "`dataset.name`")),
     request_body(content = Cancel, description = "may be left out: the table then rests until it is resumed"),
     responses((status = 200, body = Cancelled), (status = 404, body = Problem)))]
-pub async fn cancel_all(State(app): State<Arc<App>>, Path(name): Path<String>, bytes: Bytes) -> Result<axum::Json<Cancelled>, Refused> {
-    let Cancel { again } = body(&bytes)?;
+pub async fn cancel_all(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    params: Params,
+    bytes: Bytes,
+) -> Result<axum::Json<Cancelled>, Refused> {
+    let Cancel { again } = body(&params, &bytes)?;
     Ok(axum::Json(Cancelled { cancelled: api::cancel(&app.cluster, &name, None, !again).await? }))
 }
 
@@ -226,8 +244,8 @@ pub async fn of_table(State(app): State<Arc<App>>, Path(name): Path<String>, par
 /// `GET /v1/derived/{table}` shows how far it is.
 #[utoipa::path(post, path = "/v1/derived/{table}/backfill", tag = "derived", params(("table", description = "`dataset.name`")),
     request_body(content = Backfill, description = "may be left out: all of it"), responses((status = 204), (status = 404, body = Problem)))]
-pub async fn backfill(State(app): State<Arc<App>>, Path(name): Path<String>, bytes: Bytes) -> Result<Response, Refused> {
-    let Backfill { from, to, hold_downstream } = body(&bytes)?;
+pub async fn backfill(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, bytes: Bytes) -> Result<Response, Refused> {
+    let Backfill { from, to, hold_downstream } = body(&params, &bytes)?;
     api::backfill(&app.cluster, app.runner.as_ref(), &name, Range { from, to }.times()?, hold_downstream).await?;
     Ok(no_content())
 }
@@ -244,8 +262,8 @@ pub async fn release(State(app): State<Arc<App>>, Path(name): Path<String>) -> R
 #[utoipa::path(post, path = "/v1/derived/{table}/invalidate", tag = "derived", params(("table", description = "`dataset.name`")),
     request_body(content = Range, description = "may be left out: all of it"),
     responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem, description = "it ignores late changes")))]
-pub async fn invalidate(State(app): State<Arc<App>>, Path(name): Path<String>, bytes: Bytes) -> Result<Response, Refused> {
-    api::invalidate(&app.cluster, app.runner.as_ref(), &name, body::<Range>(&bytes)?.times()?).await?;
+pub async fn invalidate(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, bytes: Bytes) -> Result<Response, Refused> {
+    api::invalidate(&app.cluster, app.runner.as_ref(), &name, body::<Range>(&params, &bytes)?.times()?).await?;
     Ok(no_content())
 }
 
