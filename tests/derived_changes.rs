@@ -532,3 +532,13 @@ fn an_order_that_is_wrong_in_a_part_does_nothing() {
     project.derived(&["pause", "app.daily", "app.nope"]).fails_with(&["app.nope"]);
     assert_eq!(project.cluster.http().get("/v1/derived/app.daily")["paused"], false);
 }
+
+#[test]
+fn ci_holds_a_new_test_against_the_rows_that_there_are() {
+    let project = Project::served();
+    for (most, code, says) in [(1000, 2, ": ready"), (1, 1, "test 'events is at most 1' does not hold for 30 rows")] {
+        project.write("derived/daily.yaml", &format!("{DAILY}columns: {{events: {{tests: [{{range: {{max: {most}}}}}]}}}}\n"));
+        let report = project.derived(&["ci"]);
+        assert!(report.code == Some(code) && report.out.contains(says), "{report:?}");
+    }
+}

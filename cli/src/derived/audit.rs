@@ -43,7 +43,7 @@ pub async fn run(args: AuditArgs) -> Result<ExitCode> {
     let client = Client::new(&args.url.url)?;
     let mut found: Vec<Audited> = Vec::new();
     for table in args.tables.names(&client).await? {
-        found.push(client.json(client.request(Method::POST, &["derived", &table, "audit"])).await?);
+        found.push(audit(&client, &table).await?);
     }
     if args.json {
         println!("{}", serde_json::to_string_pretty(&found)?);
@@ -51,6 +51,21 @@ pub async fn run(args: AuditArgs) -> Result<ExitCode> {
         show(&found);
     }
     Ok(if found.iter().all(|a| a.holds) { ExitCode::SUCCESS } else { ExitCode::from(CHANGES) })
+}
+
+async fn audit(client: &Client, table: &str) -> Result<Audited> {
+    client.json(client.request(Method::POST, &["derived", table, "audit"])).await
+}
+
+/// The first test that fails in the `trial` of a table and not in production, for people.
+pub async fn newly_failing(client: &Client, table: &str, trial: &str) -> Result<Option<String>> {
+    let mut failing = audit(client, trial).await?.tests;
+    failing.retain(|test| test.failing > 0);
+    if !failing.is_empty() {
+        let known = audit(client, table).await?.tests;
+        failing.retain(|test| !known.iter().any(|old| old.test == test.test && old.failing > 0));
+    }
+    Ok(failing.first().map(|test| format!("table '{table}': test '{}' does not hold for {}", test.test, count(test.failing, "row"))))
 }
 
 fn show(found: &[Audited]) {
@@ -62,5 +77,6 @@ fn show(found: &[Audited]) {
         }
     }
     print!("{}", grid.render("", 160));
-    println!("{} of {} held", count(grid.rows.len() as u64, "test"), count(found.len() as u64, "table"));
+    let failed = found.iter().flat_map(|audited| &audited.tests).filter(|test| test.failing > 0).count();
+    println!("{} of {}: {failed} failed", count(grid.rows.len() as u64, "test"), count(found.len() as u64, "table"));
 }

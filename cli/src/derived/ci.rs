@@ -1,5 +1,6 @@
 //! `ci`: everything that a pull request's reviewer wants to know of a project, as Markdown.
 
+use super::audit::newly_failing;
 use super::diff::{Differences, diff};
 use super::files::{self, Sent};
 use super::offline::{Loaded, load};
@@ -115,14 +116,14 @@ async fn examine(client: &Client, args: &CiArgs, loaded: &Loaded) -> Result<Repo
         return Ok(report);
     }
     if plan.changes {
-        report.trial = Some(trial(client, args, sent, plan.created().cloned().collect()).await?);
+        report.trial = Some(trial(client, args, sent, &plan).await?);
     }
     report.plan = Some(plan);
     Ok(report)
 }
 
 /// Builds in an environment of its own what a project changes, compares it with production, and drops it, whatever happens.
-async fn trial(client: &Client, args: &CiArgs, sent: Sent, created: Vec<String>) -> Result<Trial> {
+async fn trial(client: &Client, args: &CiArgs, sent: Sent, plan: &Plan) -> Result<Trial> {
     let began = Instant::now();
     let number = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     let environment = args.env.clone().unwrap_or_else(|| format!("ci_{number}"));
@@ -133,12 +134,12 @@ async fn trial(client: &Client, args: &CiArgs, sent: Sent, created: Vec<String>)
     let sent = Sent { variables_of: args.env.is_none().then(|| PRODUCTION.to_owned()), sample_from: args.sample_from.clone(), ..sent };
     let (patience, mut ends) = (Duration::from_secs(args.timeout), Ends::listen()?);
     let differences = tokio::select! {
-        found = tokio::time::timeout(patience, compared(client, &environment, Sent { inputs: args.inputs, ..sent })) => {
+        found = tokio::time::timeout(patience, compared(client, &environment, Sent { inputs: args.inputs, ..sent }, plan)) => {
             found.unwrap_or_else(|_| Err(anyhow!("the tables are not built after {} s", args.timeout)))
         }
         () = ends.told() => Err(anyhow!("interrupted")),
     };
-    clean(client, &environment, &created).await?;
+    clean(client, &environment, &plan.created().cloned().collect::<Vec<_>>()).await?;
     Ok(Trial { took: began.elapsed(), differences })
 }
 
@@ -165,7 +166,7 @@ async fn clean(client: &Client, environment: &str, created: &[String]) -> Result
     Ok(())
 }
 
-async fn compared(client: &Client, environment: &str, sent: Sent) -> Result<Vec<Differences>> {
+async fn compared(client: &Client, environment: &str, sent: Sent, plan: &Plan) -> Result<Vec<Differences>> {
     files::send(client, "apply", &Sent { environment: environment.to_owned(), ..sent }).await?;
     let Some(tables) = members(client, environment).await? else { return Ok(Vec::new()) };
     // There may be nothing but seeds, which nobody computes.
@@ -173,6 +174,15 @@ async fn compared(client: &Client, environment: &str, sent: Sent) -> Result<Vec<
         && let Some(sentence) = wait_fresh(client, &tables).await?
     {
         bail!(sentence);
+    }
+    // No run has held their tests, which may be what has changed.
+    for (_, table) in plan.changes().filter(|(how, _)| *how == "metadata") {
+        let trial = environment::name_in(environment, table);
+        if tables.contains(&trial)
+            && let Some(sentence) = newly_failing(client, table, &trial).await?
+        {
+            bail!(sentence);
+        }
     }
     diff(client, "prod", environment, None, false).await
 }
