@@ -542,3 +542,16 @@ fn ci_holds_a_new_test_against_the_rows_that_there_are() {
         assert!(report.code == Some(code) && report.out.contains(says), "{report:?}");
     }
 }
+
+#[test]
+fn declared_bounds_are_checked_on_the_rows_of_the_cluster() {
+    let project = Project::served();
+    let sql = "select user_id, day, avg(events) over (partition by user_id order by day rows 2 preceding) + count(*) over (partition by user_id order by day rows 2 preceding) as n from app.daily";
+    for (back, code, says) in [("1d", 1, "2026-01-03 … 2026-01-07: rows are others"), ("4d", 0, "derived/rolling.yaml: holds")] {
+        let head = DAILY.replace("app.daily", "app.rolling");
+        let head = head.split_once("sql:").unwrap().0;
+        project.write("derived/rolling.yaml", &format!("{head}inputs: {{app.daily: {{back: {back}}}}}\nsql: {sql}\n"));
+        let done = project.derived(&["test", "--bounds"]);
+        assert!(done.code == Some(code) && done.out.contains(says), "{done:?}");
+    }
+}

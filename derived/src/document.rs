@@ -404,6 +404,15 @@ impl OutputWindow {
 }
 
 impl Input {
+    /// What [`Self::why`] begins with where the author has said how much a window reads.
+    pub(crate) const DECLARED: &str = "declared";
+
+    /// Whether its reach is the author's promise, and not found in the SQL.
+    #[must_use]
+    pub fn is_declared(&self) -> bool {
+        self.why.starts_with(Self::DECLARED)
+    }
+
     /// Event times at which a set of windows of this input, as instants, may change.
     #[must_use]
     pub fn changes(&self, windows: &RangeSet) -> RangeSet {

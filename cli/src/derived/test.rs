@@ -17,7 +17,8 @@ use std::process::ExitCode;
 pub struct TestArgs {
     #[command(flatten)]
     project: ProjectArgs,
-    /// Check declared `inputs: {back, ahead}`: windows computed from no more than that must be as from all there is.
+    /// Check declared `inputs: {back, ahead}`: windows computed from no more than that must be as from all there is, on
+    /// the rows of unit tests and on those of the cluster.
     #[arg(long)]
     bounds: bool,
     /// Windows of a table at most for --bounds.
@@ -62,13 +63,18 @@ pub async fn run(args: TestArgs) -> Result<ExitCode> {
     }
     let chosen = loaded.chosen(&args.project.more).await?;
     let tests = tests(&loaded, chosen.as_ref())?;
+    if args.bounds {
+        let mut outcomes = bounds::on_fixtures(&loaded, &tests, args.samples).await?;
+        outcomes.extend(bounds::on_cluster(&loaded, &args.project, chosen.as_ref(), args.samples).await?);
+        if outcomes.is_empty() && !args.project.more.json {
+            println!("no bounds were checked");
+        }
+        return report(&outcomes, args.project.more.json);
+    }
     if tests.is_empty() && !args.project.more.json {
         let whose = if chosen.is_some() { " of these tables" } else { "" };
         println!("there are no tests{whose}: write tests/*.yaml, or `stele derived test --create TABLE --window TIME`");
         return Ok(ExitCode::SUCCESS);
-    }
-    if args.bounds {
-        return bounds::run(&loaded, &tests, args.samples, args.project.more.json).await;
     }
     report(&outcomes(&loaded, chosen.as_ref()).await?, args.project.more.json)
 }

@@ -81,7 +81,7 @@ fn declared(known: &Known, time: &Option<InputTime>, window: &OutputWindow, rule
     let (back, ahead) = (micros(&rule.back)?, micros(&rule.ahead)?);
     let span = Span { map: TimeMap::identity(), until: None, lower: bound(Edge::Start, -back), upper: bound(Edge::End, ahead) };
     let text = |d: &Option<String>| d.clone().unwrap_or_else(|| "0s".into());
-    let why = format!("declared: from {} before the window to {} after it", text(&rule.back), text(&rule.ahead));
+    let why = format!("{}: from {} before the window to {} after it", Input::DECLARED, text(&rule.back), text(&rule.ahead));
     Ok((Reach::Window(vec![span]), why))
 }
 

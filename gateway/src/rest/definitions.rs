@@ -1,9 +1,9 @@
-//! What definitions say, applied or sent: nothing here reads or changes a row.
+//! What definitions say, applied or sent: nothing here changes a row.
 
 use super::App;
 use super::extract::{Json, Params};
 use super::problem::{Problem, Refused};
-use crate::runner::api::{self, Linted, Rendered, Tested};
+use crate::runner::api::{self, BoundsChecked, Linted, Rendered, Tested};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
@@ -65,4 +65,27 @@ pub async fn lint(State(app): State<Arc<App>>, Json(body): Json<Reviewed>) -> Re
     responses((status = 200, body = Tested, description = "whether they hold or not"), (status = 400, body = Problem)))]
 pub async fn unit_tests(State(app): State<Arc<App>>, Json(body): Json<Reviewed>) -> Result<axum::Json<Tested>, Refused> {
     Ok(axum::Json(api::unit_tests(&app.cluster, &app.sql, &body.files, &body.variables_of).await?))
+}
+
+/// A definition whose declared bounds are to be checked.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Bounded {
+    /// See [`Reviewed`].
+    #[schema(value_type = Object)]
+    files: BTreeMap<String, String>,
+    /// See there.
+    #[serde(default)]
+    variables_of: String,
+    /// `dataset.name` of one of its definitions.
+    table: String,
+    /// Windows at most; each is computed twice, once from all rows of the inputs.
+    samples: usize,
+}
+
+/// Check `inputs: {back, ahead}` of a definition on the cluster's rows: some windows must be as from all there is.
+#[utoipa::path(post, path = "/v1/derived/bounds", tag = "derived", request_body = Bounded,
+    responses((status = 200, body = BoundsChecked, description = "whether they hold or not"), (status = 400, body = Problem), (status = 404, body = Problem)))]
+pub async fn bounds(State(app): State<Arc<App>>, Json(body): Json<Bounded>) -> Result<axum::Json<BoundsChecked>, Refused> {
+    Ok(axum::Json(api::check_bounds(&app.cluster, &app.sql, (&body.files, &body.variables_of), &body.table, body.samples).await?))
 }

@@ -69,7 +69,7 @@ pub struct App {
         rows::one, rows::range, mutate::mutate, delete::range, conditional::check, conditional::modify, ingest::ingest, ingest::open, ingest::close,
         batch::get, sql::run,
         derived::list, derived::get, derived::validate, derived::plan, derived::preview, derived::apply, derived::verify, derived::audit,
-        definitions::explain, definitions::render, definitions::lineage, definitions::lint, definitions::unit_tests,
+        definitions::explain, definitions::render, definitions::lineage, definitions::lint, definitions::unit_tests, definitions::bounds,
         runs::list, runs::get, runs::cancel, runs::of_table, runs::backfill, runs::release, runs::invalidate, runs::cancel_all, runs::pause, runs::resume,
         environments::list, environments::promote, environments::diff, environments::discard,
         admin::masters, admin::remove_master, admin::servers, admin::drain, admin::undrain, tablets::list, admin::procedures, admin::begin, admin::cancel,
@@ -108,6 +108,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/v1/derived/preview", post(derived::preview))
         .route("/v1/derived/apply", post(derived::apply))
         .route("/v1/derived/lint", post(definitions::lint))
+        .route("/v1/derived/bounds", post(definitions::bounds))
         .route("/v1/derived/test", post(definitions::unit_tests))
         .route("/v1/environments", get(environments::list))
         .route("/v1/environments/{environment}/promote", post(environments::promote))

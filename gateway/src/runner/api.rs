@@ -2,6 +2,7 @@
 
 pub use super::apply::{Finding, Findings, Order, PlanView, apply, show_plan, validate};
 pub use super::audit::{Audited, audit};
+pub use super::bounds::{BoundsChecked, check_bounds};
 pub use super::diff::{Differences, diff, tables_apart};
 pub use super::environments::{EnvironmentView, Promotion, discard, list as environments, promote};
 pub use super::orders::{UnderWayView, backfill, cancel, invalidate, pause, release, table_of, under_way};

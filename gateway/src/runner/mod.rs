@@ -5,7 +5,7 @@
 //! `work` → `row_tests`, `difference`, `merge`, `narrow`, `sieve`, `doubt` → `added`, `parts`, `base` → `unique`, `changes`, `claims`, `touched` → `appended` → `keys`, `leads` →
 //! `compute` (`rehearsal`: without a cluster), `stages` → `make` → `worker` → `pace`, `place` → `execute`, `compiled`, `earliest` → `handover`, `looks` → `facts`, `alerts`,
 //! `backfill` → `status`, `cursors`, `schedules`, `size`, `turn`, `waited` → `shared` → `pinning` → `scheduler`, `outbox` → `notify`,
-//! `seeds`, `estimate` → `apply` → `preview` → [`Runner`] → `orders`, `alike` → `audit`, `diff`, `told`, `review` (on `fixtures`), `verify` → `guard`, `api`.
+//! `seeds`, `estimate` → `apply` → `preview` → `bounds` → [`Runner`] → `orders`, `alike` → `audit`, `diff`, `told`, `review` (on `fixtures`), `verify` → `guard`, `api`.
 
 mod added;
 mod alerts;
@@ -16,6 +16,7 @@ mod apply;
 mod audit;
 mod backfill;
 mod base;
+mod bounds;
 mod changes;
 mod claims;
 mod compiled;

@@ -36,7 +36,7 @@ pub struct PreviewOrder {
     pub limit: usize,
 }
 
-/// Rows that a definition's SQL gives now. Tables that it reads are those of the cluster; where the project's definitions of them are
+/// Rows that a definition's SQL gives now, of a merge before they are folded. Tables that it reads are those of the cluster; where the project's definitions of them are
 /// others, they are computed along.
 ///
 /// # Errors
@@ -101,7 +101,7 @@ pub(super) fn queries(artifact: &Artifact, window: Option<&str>, now: Micros) ->
 }
 
 /// A session in which all that a definition reads is as the project has it.
-async fn session(cluster: &Arc<Cluster>, sql: &Sql, compiled: &Compiled, artifact: &Artifact) -> Result<SessionContext> {
+pub(super) async fn session(cluster: &Arc<Cluster>, sql: &Sql, compiled: &Compiled, artifact: &Artifact) -> Result<SessionContext> {
     let (catalog, published) = (cluster.catalog(), sql.context(HashMap::new())?);
     let mut tables: BTreeMap<String, Arc<dyn TableProvider>> = BTreeMap::new();
     let order: Vec<&Artifact> = compiled.artifacts().collect();

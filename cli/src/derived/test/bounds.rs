@@ -1,19 +1,23 @@
 //! `test --bounds`: the author's promise that a window needs no more of an input than `back` and `ahead` around it.
 
-use super::{Outcome, report};
-use crate::derived::offline::Loaded;
+use super::Outcome;
+use crate::client::{Client, Unreachable};
+use crate::derived::offline::{Loaded, ProjectArgs};
+use crate::print;
+use crate::project::Project;
 use anyhow::{Result, anyhow};
 use common::time::Micros;
 use derived::Artifact;
 use derived::bounds::Reach;
 use derived::unit_test::UnitTest;
 use gateway::runner::fixtures::{diff, made_by, rehearsal};
+use reqwest::Method;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::process::ExitCode;
 use std::sync::Arc;
 
 /// Computes windows of tested tables twice: from what they say that they read, and from all there is.
-pub async fn run(loaded: &Loaded, tests: &[UnitTest], samples: usize, as_json: bool) -> Result<ExitCode> {
+pub async fn on_fixtures(loaded: &Loaded, tests: &[UnitTest], samples: usize) -> Result<Vec<Outcome>> {
     let mut outcomes = Vec::new();
     for test in tests {
         let artifact = loaded.artifact(&test.words.table)?;
@@ -26,10 +30,33 @@ pub async fn run(loaded: &Loaded, tests: &[UnitTest], samples: usize, as_json: b
         };
         outcomes.push(Outcome { file: test.file.clone(), table: test.words.table.clone(), faults });
     }
-    if outcomes.is_empty() && !as_json {
-        println!("no tested table has windows and bounded inputs");
+    Ok(outcomes)
+}
+
+/// The same with a cluster's rows, for the tables that declare bounds (`None`: for all of them). Says so where that cannot be done.
+pub async fn on_cluster(loaded: &Loaded, project: &ProjectArgs, chosen: Option<&BTreeSet<String>>, samples: usize) -> Result<Vec<Outcome>> {
+    let (client, files) = (Client::new(&project.more.url.url)?, Project::folder(&project.dir)?.definitions()?);
+    let is_wanted = |a: &&Artifact| chosen.is_none_or(|c| c.contains(&a.name)) && a.inputs.iter().any(|input| input.is_declared());
+    let mut outcomes = Vec::new();
+    for artifact in loaded.compiled.artifacts().filter(is_wanted) {
+        let table = &artifact.name;
+        let asked = json!({ "files": files, "variables_of": project.more.env, "table": table, "samples": samples });
+        let unchecked = |why: &str| eprintln!("warning: the bounds of {table} are not checked on a cluster's rows: {why}");
+        let faults = match client.put_json::<Value>(Method::POST, &["derived", "bounds"], &asked).await {
+            Err(e) if e.is::<Unreachable>() => Err(e.to_string()),
+            Err(e) => Ok(format!("{e:#}\n")),
+            Ok(found) if found["windows"] == 0 => Err("its inputs have none".to_owned()),
+            Ok(found) if found["wrong"] == json!([]) => Ok(String::new()),
+            Ok(found) => {
+                Ok(format!("{}: rows are others from {} than from all there is\n", print::windows(&found["wrong"]), declared(artifact)))
+            }
+        };
+        match faults {
+            Ok(faults) => outcomes.push(Outcome { file: artifact.file.clone(), table: table.clone(), faults }),
+            Err(why) => unchecked(&why),
+        }
     }
-    report(&outcomes, as_json)
+    Ok(outcomes)
 }
 
 async fn one(loaded: &Loaded, artifact: &Artifact, test: &UnitTest, samples: usize) -> Result<String> {
