@@ -555,3 +555,15 @@ fn declared_bounds_are_checked_on_the_rows_of_the_cluster() {
         assert!(done.code == Some(code) && done.out.contains(says), "{done:?}");
     }
 }
+
+#[test]
+fn a_test_that_is_written_from_a_cluster_has_no_private_values_unasked() {
+    let project = Project::served();
+    project.write("sources/events.yaml", &EVENTS.replace("cents: int64", "cents: {type: int64, tags: [money]}"));
+    assert_eq!(project.derived(&["test", "--create", "app.daily", "--window", "2026-01-02"]).code, Some(2));
+    let written = std::fs::read_to_string(project.dir.path().join("tests/app_daily_2026-01-02.yaml")).unwrap();
+    assert!(written.contains("user_id") && !written.contains("cents"), "{written}");
+    project.write("derived/daily.yaml", &DAILY.replace("raw.events", "raw.events where cents >= 0"));
+    let made = project.derived(&["test", "--create", "app.daily", "--window", "2026-01-03"]);
+    assert!(made.err.contains("privacy tags") && made.err.contains("raw.events.cents"), "{made:?}");
+}

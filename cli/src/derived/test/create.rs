@@ -30,10 +30,17 @@ pub async fn run(loaded: &Loaded, project: &ProjectArgs, table: &str, window: Op
         expect: Vec::new(),
         partial: false,
     };
+    let mut private: Vec<_> = tagged(loaded, table).iter().map(|column| format!("{table}.{column}")).collect();
     for input in &artifact.inputs {
         let times = artifact.reads(input, window);
         let filter = input.time.as_ref().zip(times).map(|(time, times)| within(&time.column, time.date, times));
-        words.inputs.insert(input.name.clone(), rows(&client, loaded, &input.name, filter.as_deref()).await?);
+        let mut rows = rows(&client, loaded, &input.name, filter.as_deref()).await?;
+        let is_key = |column: &str| loaded.table(&input.name).is_some_and(|table| table.key_part(column).is_some());
+        let is_needed = |column: &String| is_key(column) || input.columns.as_ref().is_none_or(|read| read.contains(column));
+        let (needed, spared): (Vec<_>, Vec<_>) = tagged(loaded, &input.name).into_iter().partition(is_needed);
+        rows.iter_mut().for_each(|row| row.retain(|column, _| !spared.contains(column)));
+        private.extend(needed.iter().map(|column| format!("{}.{column}", input.name)));
+        words.inputs.insert(input.name.clone(), rows);
     }
     let filter = window.and_then(|window| published(artifact, window));
     if matches!(artifact.strategy, derived::document::Strategy::Merge(_)) {
@@ -47,7 +54,21 @@ pub async fn run(loaded: &Loaded, project: &ProjectArgs, table: &str, window: Op
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot make the folder '{}'", folder.display()))?;
     std::fs::write(&path, serde_yaml_ng::to_string(&words)?).with_context(|| format!("cannot write '{}'", path.display()))?;
     println!("{}: {} rows expected", path.display(), words.expect.len());
+    if !private.is_empty() {
+        eprintln!("warning: it has real values of columns with privacy tags; replace them before it is committed: {}", private.join(", "));
+    }
     Ok(ExitCode::from(CHANGES))
+}
+
+/// The columns of a table that have privacy tags.
+fn tagged(loaded: &Loaded, table: &str) -> Vec<String> {
+    match loaded.artifact(table) {
+        Ok(artifact) => artifact.columns.iter().filter(|c| !c.tags.is_empty()).map(|c| c.name.clone()).collect(),
+        Err(_) => {
+            let notes = loaded.table(table).map(|table| table.spec.notes.clone()).unwrap_or_default();
+            notes.into_iter().filter(|(_, note)| !note.tags.is_empty()).map(|(column, _)| column).collect()
+        }
+    }
 }
 
 fn published(artifact: &Artifact, (start, end): (Micros, Micros)) -> Option<String> {
