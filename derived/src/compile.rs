@@ -206,7 +206,7 @@ impl Draft {
                 "the SQL uses window.start or window.end (now() and current_date are window.end): write meaning: per_window; the table is then the union of its windows".into(),
             )),
             (false, _, true) => {
-                Err(("meaning", "meaning: per_window has no effect, as the SQL uses neither window.start nor window.end: remove it".into()))
+                Err(("meaning", "meaning: per_window has no effect, as the SQL uses neither window.start nor window.end: remove it, or write them as {{ window.start }}".into()))
             }
             _ => Ok(()),
         }

@@ -130,6 +130,9 @@ impl Loaded {
             }
             None => {
                 let items = self.compiled.items();
+                if items.iter().any(|i| i.name == name) {
+                    bail!("there is no definition of '{name}': it is a source or a seed, which no SQL makes");
+                }
                 let near: Vec<_> = items.iter().filter(|i| strsim::jaro_winkler(&i.name, name) > 0.8).map(|i| i.name.as_str()).collect();
                 let hint = if near.is_empty() {
                     "`stele derived list` names them".to_owned()

@@ -39,6 +39,6 @@ pub async fn run(args: PreviewArgs) -> Result<ExitCode> {
     }
     let grid = Grid::from_ipc(&response.bytes().await.context("the answer broke off")?)?;
     print!("{}", grid.render("", 80));
-    println!("({}; nothing was written)", count(grid.rows.len() as u64, "row"));
+    println!("({} of its SQL; nothing was written)", count(grid.rows.len() as u64, "row"));
     Ok(ExitCode::SUCCESS)
 }

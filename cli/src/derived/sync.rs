@@ -46,6 +46,9 @@ pub struct SyncArgs {
     /// Look once; exit code 2 if something was applied or waits.
     #[arg(long)]
     once: bool,
+    /// Print a line of JSON for each outcome.
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     url: UrlArgs,
 }
@@ -61,7 +64,8 @@ struct Revision {
 }
 
 /// What became of a revision.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
 enum Fate {
     Same,
     Applied,
@@ -105,6 +109,7 @@ pub async fn run(args: SyncArgs) -> Result<ExitCode> {
 async fn round(args: &SyncArgs, policy: &Policy, place: &Place) -> Result<(Revision, Fate, String)> {
     let revision = place.revision().await?;
     let (said, fate) = follow(args, policy, &revision).await?;
+    let said = if args.json { serde_json::json!({ "commit": revision.commit, "fate": fate, "said": said }).to_string() } else { said };
     Ok((revision, fate, said))
 }
 
@@ -126,7 +131,10 @@ async fn follow(args: &SyncArgs, policy: &Policy, revision: &Revision) -> Result
         let said = format!("{} waits: {}; {how}\n{}", revision.name(), beyond.join("; "), plan.render().trim_end());
         return Ok((said, Fate::Waits));
     }
-    report(&files::send(&client, "apply", &Sent { base: Some(plan.base), ..sent }).await?);
+    let found = files::send(&client, "apply", &Sent { base: Some(plan.base), ..sent }).await?;
+    if !args.json {
+        report(&found);
+    }
     Ok((format!("{} is applied", revision.name()), Fate::Applied))
 }
 

@@ -112,8 +112,9 @@ pub(super) fn warnings(window: Option<&OutputWindow>, inputs: &[Input]) -> Vec<S
 pub(super) fn staleness(freshness: Option<Duration>, reads: &[&Known]) -> Vec<String> {
     let Some(promised) = freshness else { return Vec::new() };
     let later = reads.iter().filter_map(|k| Some((&k.table.name, k.freshness.filter(|f| *f > promised)?)));
-    let hours = |d: Duration| d.as_secs_f64() / 3600.0;
-    later.map(|(name, of)| format!("freshness: {name} may be {} h behind, so {} h cannot be kept", hours(of), hours(promised))).collect()
+    let said =
+        |d: Duration| if d.as_secs().is_multiple_of(3600) { format!("{} h", d.as_secs() / 3600) } else { format!("{} s", d.as_secs()) };
+    later.map(|(name, of)| format!("freshness: {name} may be {} behind, so {} cannot be kept", said(of), said(promised))).collect()
 }
 
 /// Inputs that drop rows by their age before a window that reads them can run: no run ever computes such a window.
