@@ -1,7 +1,7 @@
 //! SQL: its text, and its way to a plan. Wherever it runs, it is read here, in one dialect: PostgreSQL's, with what people bring
 //! from other warehouses. What the planner lacks is written in what it has, or refused with what to write instead.
 //!
-//! Parts, one way: `dialect`, `patterns` → `defined` → `lists`, `refused` → `statement`; `laterals` → `predicates`; `text`.
+//! Parts, one way: `dialect`, `patterns` → `defined` → `lists`, `refused`, `times` → `statement`; `laterals` → `predicates`; `text`.
 
 mod defined;
 mod dialect;
@@ -12,6 +12,7 @@ mod predicates;
 mod refused;
 mod statement;
 mod text;
+mod times;
 
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::optimizer::Optimizer;
@@ -25,7 +26,8 @@ const DECORRELATION: &str = "decorrelate_predicate_subquery";
 
 /// The rules that sessions need beside DataFusion's for what [`parse`] lets through.
 #[must_use]
-pub fn with_rules(session: SessionStateBuilder) -> SessionStateBuilder {
+pub fn with_rules(mut session: SessionStateBuilder) -> SessionStateBuilder {
+    session.expr_planners().get_or_insert_default().insert(0, Arc::new(times::Lengths));
     let mut rules = Optimizer::new().rules;
     let at = rules.iter().position(|rule| rule.name() == DECORRELATION).unwrap_or_default();
     rules.insert(at, Arc::new(predicates::Values));

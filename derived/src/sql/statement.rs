@@ -2,7 +2,7 @@
 //! it has.
 
 use super::dialect::Warehouse;
-use super::{defined, lists, refused};
+use super::{defined, lists, refused, times};
 use common::{Error, Result};
 use datafusion::error::DataFusionError;
 use datafusion::execution::session_state::SessionState;
@@ -77,7 +77,7 @@ impl VisitorMut for Known {
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
         refuse(refused::in_expr(expr))?;
-        match defined::written(expr) {
+        match defined::written(expr).transpose().or_else(|| times::written(expr).transpose()).transpose() {
             Ok(Some(written)) => *expr = written,
             Ok(None) => {}
             Err(wrong) => return ControlFlow::Break(wrong),

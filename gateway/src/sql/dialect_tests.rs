@@ -168,3 +168,28 @@ async fn no_function_is_hidden() {
     });
     assert_eq!(hidden.collect::<Vec<_>>(), Vec::<&str>::new());
 }
+
+#[tokio::test]
+async fn times_of_tables_are_instants_and_their_differences_have_lengths() {
+    let since = "at - timestamp '2026-01-01 00:00:00'";
+    check(&[
+        (
+            "select (at at time zone 'Europe/Berlin')::date, extract(hour from at at time zone 'Europe/Berlin') from raw.t where n = 3",
+            "2026-03-16|0",
+        ),
+        ("select (at at time zone 'UTC' at time zone 'America/New_York')::date from raw.t where n = 2", "2026-01-31"),
+        (
+            "select (date_trunc('day', at at time zone 'Europe/Berlin') at time zone 'Europe/Berlin')::timestamp from raw.t where n = 3",
+            "2026-03-15T23:00:00",
+        ),
+        ("select (timestamp '2026-07-01 00:00:00' at time zone 'Europe/Berlin')::timestamp", "2026-06-30T22:00:00"),
+        ("select (at::date::timestamp at time zone 'Europe/Berlin')::timestamp from raw.t where n = 2", "2026-01-31T23:00:00"),
+        (
+            &format!("select {since} > interval '31 days', interval '1 month 1 day' = {since} from raw.t order by n"),
+            "false|false false|true true|false",
+        ),
+        (&format!("select n from raw.t where {since} between interval '31 days' and interval '2 months'"), "2"),
+        (&format!("select n from raw.t where {since} not between interval '31 days' and interval '2 months' order by n"), "1 3"),
+    ])
+    .await;
+}
