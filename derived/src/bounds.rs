@@ -9,6 +9,7 @@ mod conditions;
 mod expr;
 mod facts;
 mod frames;
+mod local;
 mod plan;
 mod reach;
 mod subqueries;

@@ -1,6 +1,7 @@
 //! Which expressions are functions of time that only round down or move.
 
 use super::facts::Side;
+use super::local;
 use super::time_map::{Step, TimeMap, Unit};
 use common::time::{DAY_MICROS, Micros, TimeRange};
 use datafusion::arrow::datatypes::{DataType, IntervalMonthDayNano, TimeUnit};
@@ -20,6 +21,8 @@ pub(super) enum Move {
     Round(Step),
     /// It adds an interval.
     Shift(Interval),
+    /// It adds what the clocks of a zone are ahead, and then rounds down.
+    Local(Interval, Step),
 }
 
 /// µs of an interval, which with months has not one length.
@@ -31,22 +34,24 @@ pub(super) struct Interval {
 
 impl Move {
     /// From a bound of the inner time to one of the outer.
-    pub fn outward(self, side: Side) -> Option<Step> {
+    pub fn outward(self, side: Side) -> Vec<Step> {
         match (self, side) {
-            (Self::Keep, _) => None,
-            (Self::Round(step), _) => Some(step),
-            (Self::Shift(by), Side::Floor) => Some(Step::Shift(by.least)),
-            (Self::Shift(by), Side::Ceiling) => Some(Step::Shift(by.most)),
+            (Self::Keep, _) => Vec::new(),
+            (Self::Round(step), _) => vec![step],
+            (Self::Shift(by), Side::Floor) => vec![Step::Shift(by.least)],
+            (Self::Shift(by), Side::Ceiling) => vec![Step::Shift(by.most)],
+            (Self::Local(by, step), _) => [Self::Shift(by).outward(side), vec![step]].concat(),
         }
     }
 
     /// From a bound of the outer time to one of the inner.
-    pub fn inward(self, side: Side) -> Option<Step> {
+    pub fn inward(self, side: Side) -> Vec<Step> {
         match (self, side) {
-            (Self::Keep, _) | (Self::Round(_), Side::Floor) => None,
-            (Self::Round(step), Side::Ceiling) => Some(Step::Shift(step.longest() - 1)),
-            (Self::Shift(by), Side::Floor) => Some(Step::Shift(-by.most)),
-            (Self::Shift(by), Side::Ceiling) => Some(Step::Shift(-by.least)),
+            (Self::Keep, _) | (Self::Round(_), Side::Floor) => Vec::new(),
+            (Self::Round(step), Side::Ceiling) => vec![Step::Shift(step.longest() - 1)],
+            (Self::Shift(by), Side::Floor) => vec![Step::Shift(-by.most)],
+            (Self::Shift(by), Side::Ceiling) => vec![Step::Shift(-by.least)],
+            (Self::Local(by, step), _) => [Self::Round(step).inward(side), Self::Shift(by).inward(side)].concat(),
         }
     }
 }
@@ -57,8 +62,11 @@ pub(super) fn moved<'a>(expr: &'a Expr, schema: &DFSchema) -> Option<(&'a Expr, 
         Expr::Alias(alias) => Some((&alias.expr, Move::Keep)),
         Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field }) => {
             // What has a zone is a date by its clock, but a timestamp in UTC.
-            let has_zone = matches!(expr.get_type(schema), Ok(DataType::Timestamp(_, Some(_))));
-            Some((expr, cast(field.data_type()).filter(|_| !has_zone)?))
+            match (expr.get_type(schema), field.data_type()) {
+                (Ok(DataType::Timestamp(_, Some(_))), DataType::Date32) => local_date(expr, schema),
+                (Ok(DataType::Timestamp(_, Some(_))), _) => None,
+                (_, to) => Some((expr, cast(to)?)),
+            }
         }
         Expr::ScalarFunction(f) => match (f.func.name(), f.args.as_slice()) {
             ("date_trunc", [unit, of]) => Some((of, Move::Round(Step::Trunc(Unit::parse(&text(unit)?)?)))),
@@ -83,6 +91,16 @@ pub(super) fn moved<'a>(expr: &'a Expr, schema: &DFSchema) -> Option<(&'a Expr, 
     }
 }
 
+/// The date of a time with a zone, which may be rounded down to weeks or months there, as a move of the instant that was given the zone.
+fn local_date<'a>(zoned: &'a Expr, schema: &DFSchema) -> Option<(&'a Expr, Move)> {
+    let (zoned, unit) = match moved(zoned, schema) {
+        Some((of, Move::Round(Step::Trunc(unit)))) if unit.is_of_days() => (of, unit),
+        _ => (zoned, Unit::Day),
+    };
+    let (instant, (least, most)) = local::in_zone(zoned, schema)?;
+    Some((instant, Move::Local(Interval { least, most }, Step::Trunc(unit))))
+}
+
 /// The column of times that an expression only casts, rounds down or moves, with the times in it for which the expression
 /// gives one of `given`; `None` if it does anything else. A date counts as its midnight.
 #[must_use]
@@ -98,7 +116,7 @@ pub fn times_of(mut expr: &Expr, mut given: TimeRange) -> Option<(&Column, TimeR
             Move::Keep => None,
             Move::Round(step) => Some(step),
             Move::Shift(by) if by.least == by.most => Some(Step::Shift(by.least)),
-            Move::Shift(_) => return None,
+            Move::Shift(_) | Move::Local(..) => return None,
         };
         let map = TimeMap(step.into_iter().collect());
         given = TimeRange { start: map.first_at_or_after(given.start), end: map.first_at_or_after(given.end) };
@@ -163,7 +181,18 @@ fn stride_of(expr: &Expr) -> Option<i64> {
 
 /// A literal interval.
 fn interval(expr: &Expr) -> Option<Interval> {
-    Interval::of(literal(expr)?)
+    literal(expr).map_or_else(|| days(expr), Interval::of)
+}
+
+/// What the planner makes of a number that is added to a date: `cast(cast(n * 86400 as duration) as interval)`.
+fn days(expr: &Expr) -> Option<Interval> {
+    let Expr::Cast(Cast { expr, field }) = expr else { return None };
+    let (DataType::Interval(_), Expr::Cast(Cast { expr, field })) = (field.data_type(), &**expr) else { return None };
+    let (DataType::Duration(TimeUnit::Second), Expr::BinaryExpr(product)) = (field.data_type(), &**expr) else { return None };
+    match (literal(&product.left)?, product.op, literal(&product.right)?) {
+        (ScalarValue::Int64(Some(n)), Operator::Multiply, ScalarValue::Int64(Some(86_400))) => Interval::exact(n.checked_mul(DAY_MICROS)?),
+        _ => None,
+    }
 }
 
 /// µs of a literal that differences of times compare with by their length: an interval of days is greater than any of

@@ -72,13 +72,15 @@ impl Within {
 }
 
 impl Known {
-    fn then(mut self, step: Option<Step>) -> Self {
-        match (self.map.0.last_mut(), step) {
-            (Some(Step::Shift(by)), Some(Step::Shift(more))) => *by = by.saturating_add(more),
-            _ => self.map.0.extend(step),
-        }
-        if self.map.0.last() == Some(&Step::Shift(0)) {
-            self.map.0.pop();
+    fn then(mut self, steps: impl IntoIterator<Item = Step>) -> Self {
+        for step in steps {
+            match (self.map.0.last_mut(), step) {
+                (Some(Step::Shift(by)), Step::Shift(more)) => *by = by.saturating_add(more),
+                _ => self.map.0.push(step),
+            }
+            if self.map.0.last() == Some(&Step::Shift(0)) {
+                self.map.0.pop();
+            }
         }
         self
     }

@@ -21,7 +21,11 @@ const DAYS: i64 = 4;
 /// One event: user, hour, device, cents.
 type Event = (u8, i64, u8, i64);
 
-const WHOLE: [&str; 31] = [
+const WHOLE: [&str; 35] = [
+    "select user_id, (at at time zone 'UTC' at time zone 'America/New_York')::date as day, count(*) as n from raw.events group by 1, 2",
+    "select user_id, date_trunc('week', at at time zone 'UTC' at time zone '+14:00')::date as day, count(*) as n from raw.events group by 1, 2",
+    "select a.user_id, a.at::date as day from raw.events a join raw.events b on (b.at at time zone 'UTC' at time zone 'Asia/Kolkata')::date = a.at::date",
+    "select a.user_id, a.at::date - 1 as day from raw.events a join raw.events b on b.at::date = 2 + a.at::date",
     "select user_id, at::date as day, count(*) as n, sum(cents) as c from raw.events group by 1, 2",
     "select user_id, date_trunc('day', at) as day, max(cents) as c from raw.events where device = 'd1' group by user_id, date_trunc('day', at)",
     "select user_id, date_bin(interval '12 hours', at) + interval '30 hours' as day, cents from raw.events",

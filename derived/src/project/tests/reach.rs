@@ -113,7 +113,21 @@ fn a_day_whose_midnight_the_clock_skips_is_a_window_like_others() {
 }
 
 #[test]
-fn a_time_with_a_zone_is_followed_neither_as_a_date_nor_as_a_timestamp() {
+fn the_day_of_a_time_in_a_zone_reads_as_far_as_its_clocks_may_be_ahead() {
+    let at = |text: &str| Micros::parse(text).unwrap();
+    for (day, until) in [
+        ("(at at time zone 'America/New_York')::date", "2026-01-13T05:00:00Z"),
+        ("date_trunc('week', at at time zone 'America/New_York')::date", "2026-01-19T05:00:00Z"),
+    ] {
+        let artifact = daily(&format!("select user_id, {day} as day from raw.events"));
+        let read = artifact.reads(artifact.input("raw.events").unwrap(), Some((at("2026-01-12"), at("2026-01-13"))));
+        assert_eq!(read, Some(TimeRange { start: at("2026-01-12T04:00:00Z"), end: at(until) }), "{day}");
+    }
+    assert_eq!(dirty_days(&daily("select user_id, at::date - 1 as day from raw.events")), [9]);
+}
+
+#[test]
+fn a_time_with_a_zone_is_not_followed_as_a_timestamp() {
     let days = "name: raw.days\nkey: [day: date]\ncolumns: {n: int64}\ntime_column: day\n";
     let local = "(e.at at time zone '+02:00')";
     let sql = format!("select e.user_id, {local}::timestamp as at, d.n from raw.events e join raw.days d on d.day = {local}::date");
