@@ -455,3 +455,9 @@ fn five_minute_windows_since_1970_are_decided_on_in_rows() {
     assert_eq!(w.decide("a").runs.iter().filter(|r| r.reason == "late data").count(), 1);
     assert!(w.decide("b").due.covers(Micros(0), at("1999-05-05T05:05:00Z")));
 }
+
+#[test]
+fn no_window_is_appended_before_its_end_whatever_it_needs_of_its_inputs() {
+    let w = world(&[("a", FROM_EVENTS, &format!("{DAILY}\nstrategy: append\nlate: ignore\ninputs: {{raw.events: {{need: latest}}}}"))]);
+    assert_eq!(w.runs("a"), days(1, 3));
+}

@@ -24,7 +24,9 @@ pub(super) struct Sets {
 
 impl Deciding<'_> {
     pub(super) fn sets(&self, window: &OutputWindow, start: Option<Micros>, frozen: &RangeSet) -> Sets {
-        let upto = window.windows.next(self.facts.now);
+        // An input that no time bounds is always complete, but what is appended is written once the window is.
+        let is_appended = matches!(self.artifact.strategy, Strategy::Append { .. });
+        let upto = if is_appended { window.windows.floor(self.facts.now) } else { window.windows.next(self.facts.now) };
         let base = start.map_or_else(RangeSet::empty, |s| RangeSet::of(s, upto));
         let changed = if self.ignores_late() { RangeSet::empty() } else { self.dirty() };
         let dirty = window.windows.align_out(&changed).intersect(&base);
