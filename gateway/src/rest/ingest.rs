@@ -72,6 +72,8 @@ pub struct LineError {
 /// or 503): rows before it may be stored; sending all of them again does no harm. `ingest` names a bulk ingest, which
 /// is open until 10 s after the request, or until it is deleted: windowed readers wait for it. With `complete_until` those of a
 /// table that has no watermark yet wait until it has one.
+///
+/// A row that is there keeps the columns that a line leaves out or gives as null: delete it first to take values away.
 #[utoipa::path(post, path = "/v1/tables/{table}/ingest", tag = "rows",
     params(("table", Path, description = "`dataset.name`"), ("ingest" = Option<String>, Query, description = "name of a bulk ingest to keep open"),
         ("complete_until" = Option<String>, Query, description = "if all rows are stored, set the table's watermark to this time")),
