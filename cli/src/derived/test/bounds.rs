@@ -1,7 +1,7 @@
 //! `test --bounds`: the author's promise that a window needs no more of an input than `back` and `ahead` around it.
 
 use super::Outcome;
-use crate::client::{Client, Unreachable};
+use crate::client::{Client, Refused, Unreachable};
 use crate::derived::offline::{Loaded, ProjectArgs};
 use crate::print;
 use crate::project::Project;
@@ -11,7 +11,7 @@ use derived::Artifact;
 use derived::bounds::Reach;
 use derived::unit_test::UnitTest;
 use gateway::runner::fixtures::{diff, made_by, rehearsal};
-use reqwest::Method;
+use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub async fn on_cluster(loaded: &Loaded, project: &ProjectArgs, chosen: Option<&
         let asked = json!({ "files": files, "variables_of": project.more.env, "table": table, "samples": samples });
         let unchecked = |why: &str| eprintln!("warning: the bounds of {table} are not checked on a cluster's rows: {why}");
         let faults = match client.put_json::<Value>(Method::POST, &["derived", "bounds"], &asked).await {
-            Err(e) if e.is::<Unreachable>() => Err(e.to_string()),
+            Err(e) if e.is::<Unreachable>() || is_not_there(&e) => Err(e.to_string()),
             Err(e) => Ok(format!("{e:#}\n")),
             Ok(found) if found["windows"] == 0 => Err("its inputs have none".to_owned()),
             Ok(found) if found["wrong"] == json!([]) => Ok(String::new()),
@@ -57,6 +57,11 @@ pub async fn on_cluster(loaded: &Loaded, project: &ProjectArgs, chosen: Option<&
         }
     }
     Ok(outcomes)
+}
+
+/// Whether the cluster lacks what a definition reads, as it is in these files.
+fn is_not_there(e: &anyhow::Error) -> bool {
+    e.downcast_ref::<Refused>().is_some_and(|refused| refused.status == StatusCode::CONFLICT)
 }
 
 async fn one(loaded: &Loaded, artifact: &Artifact, test: &UnitTest, samples: usize) -> Result<String> {
