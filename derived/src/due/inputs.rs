@@ -38,7 +38,8 @@ impl Inputs<'_> {
 
     /// Where the table begins for its readers. That may lie before its `start`: it keeps windows whose input rows have gone since.
     pub fn begin(&self, window: &OutputWindow, start: Option<Micros>, published: &RangeSet) -> Option<Micros> {
-        let first = published.ranges().first().map(|range| range.0).filter(|_| window.start.is_none());
+        // One that had no windows once has published all times.
+        let first = published.ranges().first().map(|range| range.0).filter(|at| window.start.is_none() && *at != Micros::MIN);
         start.into_iter().chain(first).min().map(|begin| self.wanted_from(window, begin))
     }
 

@@ -212,4 +212,7 @@ fn a_reader_begins_with_the_windows_that_its_input_has_although_their_events_are
     assert_eq!(w.runs("b"), days(1, 3));
     w.earliest.clear();
     assert_eq!(w.runs("b"), days(1, 3));
+    w.earliest.insert(EVENTS_ID, at("2026-01-02T05:00:00Z"));
+    w.publish("a", RangeSet::all(), RangeSet::all());
+    assert_eq!(w.decide("b").start, Some(at("2026-01-02")), "it had no windows before");
 }
