@@ -115,6 +115,8 @@ pub struct Decision {
     pub rests: bool,
     /// Nothing before it is computed; `None`: no input row yet, or no windows.
     pub start: Option<Micros>,
+    /// The begin of the window that has not ended, if the table need not have it before then; `None`: it is eager, or has no windows.
+    pub open: Option<Micros>,
     /// The end of the gap-free complete part; `None`: there is none.
     pub watermark: Option<Micros>,
     /// Windows that are never computed again: an input no longer holds all that they read, or they keep rows of an earlier definition.

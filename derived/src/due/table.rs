@@ -115,6 +115,7 @@ impl Deciding<'_> {
             waits: walked.waits.into_iter().map(|(why, windows)| Wait { windows, why }).collect(),
             rests: !walked.resting.is_empty(),
             start,
+            open: (!self.artifact.timing.eager).then(|| window.windows.floor(self.facts.now)),
             watermark,
             closed: if self.ignores_late() { frozen.union(&self.published.windows) } else { frozen.clone() },
             frozen,

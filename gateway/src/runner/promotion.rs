@@ -47,7 +47,9 @@ fn has_caught_up(catalog: &Catalog, decision: Option<&Decision>, new: &Definitio
     // Nothing becomes of others, due or not.
     let computed = RangeSet::of(decision.start.unwrap_or(Micros::MIN), Micros::MAX).subtract(&decision.frozen);
     let (missing, stale) = (serving.windows.subtract(&published.windows), published.windows.intersect(&published.forced));
-    missing.union(&stale).intersect(&computed).is_empty()
+    // What serves may always be one window ahead.
+    let awaited = RangeSet::of(Micros::MIN, decision.open.unwrap_or(Micros::MAX)).union(&decision.due);
+    missing.intersect(&awaited).union(&stale).intersect(&computed).is_empty()
 }
 
 #[cfg(test)]
@@ -99,6 +101,16 @@ mod tests {
         assert!(!is_ready(Some(published(NEW, &[(0, 10)], &[(0, 6)])), Some(5)));
         assert!(is_ready(Some(published(NEW, &[(0, 10)], &[(0, 5)])), Some(5)), "they were due when it began");
         assert!(is_ready(Some(published(NEW, &[(0, 10)], &[(10, 99)])), None), "all are due, those to come too");
+    }
+
+    #[test]
+    fn nor_is_the_window_that_has_not_ended_unless_it_is_due() {
+        let published = [published(OLD, &[(0, 10)], &[]), published(NEW, &[(0, 9)], &[])].map(|p| (p.table, Arc::new(p)));
+        let catalog = Catalog { published: published.into_iter().collect(), ..defining(&[("app.a", OLD), ("app__next.a", NEW)]) };
+        for (due, is_ready) in [(RangeSet::empty(), true), (RangeSet::of(Micros(9), Micros(10)), false)] {
+            let decision = Decision { open: Some(Micros(9)), due, ..Decision::default() };
+            assert_eq!(ready_by(&catalog, |_| Some(&decision)).is_some(), is_ready);
+        }
     }
 
     #[test]
