@@ -90,7 +90,7 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Rep
             found.repair = match repair {
                 Repair::No => None,
                 Repair::Yes if !frozen.is_empty() => Some(WOULD_LOSE.into()),
-                Repair::Yes | Repair::DropFrozen => Some(rebuild(cluster, definition).await?.into()),
+                Repair::Yes | Repair::DropFrozen => Some(rebuild(cluster, definition, repair).await?.into()),
             };
         }
         Err(e) => return Err(e),
@@ -149,16 +149,20 @@ async fn add_up(base: &Base<'_>, artifact: &Artifact) -> Result<Sums> {
 }
 
 /// Has a table built anew beside itself; what is done, for people. One that is being built, as a clone of a damaged one, begins again.
-async fn rebuild(cluster: &Arc<Cluster>, definition: &Definition) -> Result<&'static str> {
-    let is_next = definition.environment() == NEXT;
-    if !is_next && !definition.environment().is_empty() {
-        return Err(Error::refused(format!("table '{}' is not of production: drop its environment and apply it again", definition.name)));
+async fn rebuild(cluster: &Arc<Cluster>, damaged: &Definition, repair: Repair) -> Result<&'static str> {
+    if !["", NEXT].contains(&damaged.environment()) {
+        return Err(Error::refused(format!("table '{}' is not of production: drop its environment and apply it again", damaged.name)));
     }
     let catalog = cluster.catalog();
-    if !is_next && catalog.definition(&name_in(NEXT, &definition.name)).is_some() {
-        return Ok(BUILT_ANEW);
-    }
-    let artifact = Artifact { earlier: None, ..Artifact::from_document(&definition.document)? };
+    let definition = match catalog.definition(&name_in(NEXT, &damaged.name)).filter(|_| damaged.environment().is_empty()) {
+        None => damaged,
+        // It may be about to keep the very rows that are lost.
+        Some(next) if repair == Repair::DropFrozen => next,
+        Some(_) => return Ok(BUILT_ANEW),
+    };
+    let (mut artifact, is_next) = (Artifact::from_document(&definition.document)?, definition.environment() == NEXT);
+    // Those of one that is being built come from the table that serves.
+    artifact.earlier = artifact.earlier.filter(|_| is_next && repair != Repair::DropFrozen);
     let put = PutDefinition {
         renamed_from: None,
         // What is damaged is not to be taken over.
