@@ -259,12 +259,13 @@ fn lower_keywords(sql: &str) -> String {
 
 /// Bytes of the word, text, comment, template or sign that some SQL begins with.
 fn first_piece(sql: &str) -> usize {
-    const ENCLOSED: [(&str, &str); 8] =
-        [("'", "'"), ("\"", "\""), ("--", "\n"), ("/*", "*/"), ("{{", "}}"), ("{%", "%}"), ("{#", "#}"), ("$$", "$$")];
+    const ENCLOSED: [(&str, &str); 7] = [("'", "'"), ("\"", "\""), ("--", "\n"), ("/*", "*/"), ("{{", "}}"), ("{%", "%}"), ("{#", "#}")];
     if let Some(text) = sql.strip_prefix("E'").or(sql.strip_prefix("e'")) {
         return sql.len() - after_escaped(text).len();
     }
-    if let Some((open, close)) = ENCLOSED.iter().find(|(open, _)| sql.starts_with(open)) {
+    let tag = sql.strip_prefix('$').and_then(|rest| rest.split_once('$')).map(|(tag, _)| tag);
+    let dollars = tag.filter(|tag| tag.chars().all(|c| c.is_alphanumeric() || c == '_')).map(|tag| &sql[..tag.len() + 2]);
+    if let Some((open, close)) = dollars.map(|mark| (mark, mark)).or(ENCLOSED.into_iter().find(|(open, _)| sql.starts_with(open))) {
         return sql[open.len()..].find(close).map_or(sql.len(), |at| open.len() + at + close.len());
     }
     let word = sql.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(sql.len());
@@ -317,7 +318,7 @@ mod tests {
 
     #[test]
     fn no_text_is_changed() {
-        for text in ["'a  \n\tb\n\n\nc'", r"E'it\'s NOT '' NULL\\'", "$$ \n OR \n$$"] {
+        for text in ["'a  \n\tb\n\n\nc'", r"E'it\'s NOT '' NULL\\'", "$$ \n OR \n$$", "$q$A OR $$ B$q$"] {
             assert_eq!(sql(&format!("SELECT {text} AS x  \n")), format!("select {text} as x\n"));
         }
         let laid = definition("f.yaml", "name: a.b\n# it's two\nsql: |\n  SELECT 'a  \n\n\n  OR' AS x  \n").unwrap();
