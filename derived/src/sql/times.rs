@@ -22,12 +22,22 @@ pub(super) fn written(expr: &Expr) -> common::Result<Option<Expr>> {
             let in_utc = expand("$1 AT TIME ZONE 'UTC'", &[timestamp])?;
             Ok(Some(Expr::AtTimeZone { timestamp: Box::new(in_utc), time_zone: time_zone.clone() }))
         }
-        // `Lengths` sees comparisons alone.
+        // `Lengths` sees literals alone.
+        Expr::Cast { expr, data_type: ast::DataType::Interval { fields: None, .. }, .. } if is_text(expr) => {
+            let (leading_field, leading_precision, last_field, fractional_seconds_precision) = Default::default();
+            let value = expr.clone();
+            Ok(Some(Expr::Interval(ast::Interval { value, leading_field, leading_precision, last_field, fractional_seconds_precision })))
+        }
+        // And comparisons.
         Expr::Between { expr, negated, low, high } if [low, high].iter().any(|end| matches!(***end, Expr::Interval(_))) => {
             expand(if *negated { "($1 < $2 OR $1 > $3)" } else { "($1 >= $2 AND $1 <= $3)" }, &[expr, low, high]).map(Some)
         }
         _ => Ok(None),
     }
+}
+
+fn is_text(expr: &Expr) -> bool {
+    matches!(expr, Expr::Value(literal) if matches!(literal.value, ast::Value::SingleQuotedString(_)))
 }
 
 /// Whether a time is neither written down as a clock shows it, nor has a zone already.

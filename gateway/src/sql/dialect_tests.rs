@@ -185,7 +185,7 @@ async fn times_of_tables_are_instants_and_their_differences_have_lengths() {
         ("select (timestamp '2026-07-01 00:00:00' at time zone 'Europe/Berlin')::timestamp", "2026-06-30T22:00:00"),
         ("select (at::date::timestamp at time zone 'Europe/Berlin')::timestamp from raw.t where n = 2", "2026-01-31T23:00:00"),
         (
-            &format!("select {since} > interval '31 days', interval '1 month 1 day' = {since} from raw.t order by n"),
+            &format!("select {since} > interval '31 days', '1 month 1 day'::interval = {since} from raw.t order by n"),
             "false|false false|true true|false",
         ),
         (&format!("select n from raw.t where {since} between interval '31 days' and interval '2 months'"), "2"),
