@@ -27,7 +27,7 @@ use std::time::Duration;
 use storage::{CompactionConfig, DiskCacheConfig, Engine, EngineConfig};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::Server;
 
 /// At a shutdown, tablets are handed over, or memtables flushed, for so long while everything still serves: little is left to do
@@ -79,6 +79,8 @@ struct Parts {
     converger: JoinHandle<()>,
     /// Stops the heartbeat.
     beating: CancellationToken,
+    /// Does so when all else has gone with its runtime: the heartbeat has a thread of its own.
+    _stops_heart: DropGuard,
     heart: oneshot::Receiver<Result<()>>,
     progress: watch::Receiver<(u64, u64)>,
     drain: oneshot::Sender<()>,
@@ -226,6 +228,7 @@ impl Parts {
             host,
             data,
             converging,
+            _stops_heart: beating.clone().drop_guard(),
             beating,
             drain,
             rpc,

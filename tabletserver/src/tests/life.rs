@@ -105,3 +105,19 @@ async fn a_tablet_that_does_not_open_is_reported_with_the_reason() {
     world.until_tablet(7, |epoch, state| epoch == 6 && *state == TabletState::Open).await;
     server.shutdown().await.unwrap();
 }
+
+#[test]
+fn the_heartbeat_does_not_outlive_the_runtime_of_its_server() {
+    let (clock, runtime) = (SystemClock::shared(), tokio::runtime::Runtime::new().unwrap());
+    let server = runtime.block_on(async { World::new().await.start_with(clock.clone()).await });
+    drop(runtime);
+    drop(server);
+    // It holds the clock as long as it looks for a master, who may be another cluster's at that address by then.
+    for _ in 0..2_000 {
+        if std::sync::Arc::strong_count(&clock) == 1 {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    panic!("the heartbeat goes on");
+}
