@@ -77,9 +77,16 @@ pub fn held_kib(processes: &[u32]) -> u64 {
         };
         own += kib("RssAnon:") + kib("RssShmem:");
         files = files.max(kib("RssFile:"));
-        left.extend(children(process));
+        left.extend(programs(process));
     }
     own + files
+}
+
+/// The [`children`] that run a program of their own. Between `vfork` and `exec` a child shows its parent's memory, and its command line.
+fn programs(process: u32) -> Vec<u32> {
+    let command = |process: u32| fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default();
+    let own = command(process);
+    children(process).into_iter().filter(|child| command(*child) != own).collect()
 }
 
 /// Waits until background work has ended: neither has `counter` moved for a while nor has the process used its
@@ -170,5 +177,17 @@ mod tests {
         read_all(dir.path()).unwrap();
         forget_cached(dir.path()).unwrap();
         assert_eq!(fs::read(dir.path().join("a/b")).unwrap(), b"12345");
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_child_that_is_still_its_parent_does_not_count_twice() {
+        // Each of the two children says when it is there, and ends with its input.
+        let script = "exec 3<&0; (echo; read -r _ <&3) & sh -c 'echo; read -r _' <&3 & wait";
+        let piped = std::process::Stdio::piped;
+        let mut shell = Command::new("sh").args(["-c", script]).stdin(piped()).stdout(piped()).spawn().unwrap();
+        std::io::Read::read_exact(shell.stdout.as_mut().unwrap(), &mut [0; 2]).unwrap();
+        assert_eq!((children(shell.id()).len(), programs(shell.id()).len()), (2, 1));
+        shell.wait().unwrap();
     }
 }
