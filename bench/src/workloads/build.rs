@@ -116,7 +116,7 @@ pub fn run(dir: &Path, means: &Means) -> Result<()> {
             Ok((cpu, time)) => {
                 let ratio = cpu / floor.of(day)?.cpu_s;
                 println!("day {day}: {cpu:.1} CPU-s in {:.1} s; {ratio:.2} times DuckDB's (bar ≤ {BAR})", time.as_secs_f64());
-                missed |= ratio > BAR * 1.1;
+                missed |= ratio > BAR;
             }
             Err(e) => {
                 println!("day {day}: {e:#}");
@@ -125,13 +125,14 @@ pub fn run(dir: &Path, means: &Means) -> Result<()> {
         }
     }
     let (peak, most) = (server.peak_mib(), floor.of(2)?.peak_rss_mb);
-    println!("peak memory: {peak:.0} MiB; DuckDB {most:.0} MB");
+    println!("peak memory: {peak:.0} MiB; DuckDB {most:.0} MB (bar: no more)");
+    missed |= peak > most;
     let (idle, requests) = idle(&server, Duration::from_secs(means.idle))?;
     println!("idle: {:.2} % of a core (bar ≤ {:.0}), {requests} object requests (bar: none)", idle * 100.0, IDLE_BAR * 100.0);
     compare(&server, &floor_dir)?;
     let plan = plans(&server, &project, &dag)?;
     println!("plan after one change: {plan:.2} CPU-s (bar ≤ {PLAN_BAR})");
-    ensure!(!missed && plan <= PLAN_BAR * 1.1 && idle <= IDLE_BAR * 1.1 && requests == 0, "a bar is missed");
+    ensure!(!missed && plan <= PLAN_BAR && idle <= IDLE_BAR && requests == 0, "a bar is missed");
     Ok(())
 }
 

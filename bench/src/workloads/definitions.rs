@@ -32,8 +32,8 @@ pub fn run(dir: &Path, args: &WithDag) -> Result<()> {
     println!("validate, cold: {:.2} CPU-s (bar ≤ {:.1}), {:.0} MiB", cold.0, COLD_CPU * scale, cold.1);
     let edit = edits(dir, stele, &dag)?;
     println!("after an edit that keeps the schema: {edit:.3} CPU-s (bar ≤ {EDIT_CPU} among 1,000 tables)");
-    ensure!(cold.0 <= COLD_CPU * scale * 1.1 && edit <= EDIT_CPU * scale * 1.1, "a bar is missed");
-    ensure!(scale > 1.0 || cold.1 <= COLD_MIB * 1.1, "the bar of memory is missed: {COLD_MIB} MiB");
+    ensure!(cold.0 <= COLD_CPU * scale && edit <= EDIT_CPU * scale, "a bar is missed");
+    ensure!(scale > 1.0 || cold.1 <= COLD_MIB, "the bar of memory is missed: {COLD_MIB} MiB");
     Ok(())
 }
 

@@ -110,7 +110,7 @@ impl Times {
     /// Prints them beside the bar of the 99th percentile, in ms; whether it is met.
     fn held_against(&self, what: &str, bar: f64) -> bool {
         println!("{what}: p50 {:.1} ms, p99 {:.1} ms (bar ≤ {bar:.0}), most {:.1} ms", self.ms(0.5), self.ms(0.99), self.ms(1.0));
-        self.ms(0.99) <= bar * 1.1
+        self.ms(0.99) <= bar
     }
 }
 

@@ -57,7 +57,7 @@ pub fn run(dir: &Path, means: &Means, runtime: &Runtime) -> Result<()> {
     let spread = Spread::of(&times).context("no updater has claimed anything")?;
     println!("from its start to its claim: {:.1} ms [{:.1} – {:.1}] (bar ≤ {BAR})", spread.median, spread.min, spread.max);
     ensure!(times.len() as u64 == means.starts, "{} of {} starts failed", means.starts - times.len() as u64, means.starts);
-    ensure!(spread.median <= BAR * 1.1, "the bar is missed");
+    ensure!(spread.median <= BAR, "the bar is missed");
     Ok(())
 }
 

@@ -79,7 +79,7 @@ pub fn run(dir: &Path, means: &Means) -> Result<()> {
     let shown = show_costs(&server, &bare);
     compare(&server, &duckdb)?;
     shown?;
-    ensure!(ratio <= BAR * 1.1, "the bar is missed");
+    ensure!(ratio <= BAR, "the bar is missed");
     Ok(())
 }
 
