@@ -119,6 +119,9 @@ pub struct Input {
     pub columns: Option<Vec<String>>,
     /// What a window reads of it.
     pub reach: Reach,
+    /// Whether that is the author's promise, and not found in the SQL.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub declared: bool,
     /// Why, for people.
     pub why: String,
     /// What a window waits for.
@@ -404,15 +407,6 @@ impl OutputWindow {
 }
 
 impl Input {
-    /// What [`Self::why`] begins with where the author has said how much a window reads.
-    pub(crate) const DECLARED: &str = "declared";
-
-    /// Whether its reach is the author's promise, and not found in the SQL.
-    #[must_use]
-    pub fn is_declared(&self) -> bool {
-        self.why.starts_with(Self::DECLARED)
-    }
-
     /// Event times at which a set of windows of this input, as instants, may change.
     #[must_use]
     pub fn changes(&self, windows: &RangeSet) -> RangeSet {

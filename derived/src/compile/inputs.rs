@@ -31,9 +31,10 @@ pub(super) fn all(
 
 fn input(known: &Known, window: Option<&OutputWindow>, rule: Option<&InputRule>, found: (Reach, String)) -> Result<Input, Fault> {
     let time = time(known);
-    let (reach, why) = match (rule.filter(|r| r.back.is_some() || r.ahead.is_some()), window) {
-        (Some(rule), Some(window)) => declared(known, &time, window, rule)?,
-        _ => found,
+    let promise = rule.filter(|r| r.back.is_some() || r.ahead.is_some()).zip(window);
+    let (reach, why) = match promise {
+        Some((rule, window)) => declared(known, &time, window, rule)?,
+        None => found,
     };
     if rule.is_some_and(|r| r.need == Some(Need::LastComplete)) && !(reach.has_end() && time.is_some()) {
         return Err((
@@ -53,6 +54,7 @@ fn input(known: &Known, window: Option<&OutputWindow>, rule: Option<&InputRule>,
         need: rule.and_then(|r| r.need).unwrap_or(default),
         on_change: rule.and_then(|r| r.on_change).unwrap_or_default(),
         reach,
+        declared: promise.is_some(),
         why,
         freshness: known.freshness.filter(|_| !known.derived),
     })
@@ -81,7 +83,7 @@ fn declared(known: &Known, time: &Option<InputTime>, window: &OutputWindow, rule
     let (back, ahead) = (micros(&rule.back)?, micros(&rule.ahead)?);
     let span = Span { map: TimeMap::identity(), until: None, lower: bound(Edge::Start, -back), upper: bound(Edge::End, ahead) };
     let text = |d: &Option<String>| d.clone().unwrap_or_else(|| "0s".into());
-    let why = format!("{}: from {} before the window to {} after it", Input::DECLARED, text(&rule.back), text(&rule.ahead));
+    let why = format!("declared: from {} before the window to {} after it", text(&rule.back), text(&rule.ahead));
     Ok((Reach::Window(vec![span]), why))
 }
 

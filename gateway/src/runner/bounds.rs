@@ -64,7 +64,7 @@ pub async fn check_bounds(
 
 async fn sample(session: &SessionState, artifact: &Artifact, window: &OutputWindow, samples: usize) -> Result<Vec<(Micros, Micros)>> {
     let mut starts = BTreeSet::new();
-    for (input, time) in artifact.inputs.iter().filter(|i| i.is_declared()).filter_map(|i| Some((&i.name, i.time.as_ref()?))) {
+    for (input, time) in artifact.inputs.iter().filter(|i| i.declared).filter_map(|i| Some((&i.name, i.time.as_ref()?))) {
         let at = format!("cast(\"{}\" as timestamp(6))", time.column);
         let firsts = format!("select cast(cast(min({at}) as timestamp(6)) as bigint) from {input} group by date_trunc('hour', {at})");
         for batch in query::run(session, query::plan(session, &firsts).await?).await?.batches {

@@ -300,6 +300,7 @@ mod tests {
             time: timed.then(|| InputTime { column: "at".into(), date: false, windows: None }),
             columns: None,
             reach: if bounded { Reach::Window(vec![Span::window(TimeMap::identity(), false)]) } else { Reach::All },
+            declared: false,
             why: String::new(),
             need: Need::Complete,
             on_change: OnChange::Exact,

@@ -36,7 +36,7 @@ pub async fn on_fixtures(loaded: &Loaded, tests: &[UnitTest], samples: usize) ->
 /// The same with a cluster's rows, for the tables that declare bounds (`None`: for all of them). Says so where that cannot be done.
 pub async fn on_cluster(loaded: &Loaded, project: &ProjectArgs, chosen: Option<&BTreeSet<String>>, samples: usize) -> Result<Vec<Outcome>> {
     let (client, files) = (Client::new(&project.more.url.url)?, Project::folder(&project.dir)?.definitions()?);
-    let is_wanted = |a: &&Artifact| chosen.is_none_or(|c| c.contains(&a.name)) && a.inputs.iter().any(|input| input.is_declared());
+    let is_wanted = |a: &&Artifact| chosen.is_none_or(|c| c.contains(&a.name)) && a.inputs.iter().any(|input| input.declared);
     let mut outcomes = Vec::new();
     for artifact in loaded.compiled.artifacts().filter(is_wanted) {
         let table = &artifact.name;
