@@ -243,6 +243,21 @@ fn an_environment_is_tried_beside_production() {
 }
 
 #[test]
+fn a_sample_is_completed_when_it_is_promoted() {
+    let project = Project::served();
+    project.write("derived/daily.yaml", &DAILY.replace("count(*)", "count(*) * 2"));
+    project.derived(&["apply", "--env", "dev", "--select", "app.daily", "--sample-from", "2026-01-05"]).ok();
+    project.fresh();
+    assert!(project.sql("select sum(events) as n from app__dev.daily where events = 20").contains("200"), "two days of six");
+    assert!(project.sql("select sum(events) as n from app.daily").contains("300"));
+    let promoted = project.derived(&["promote", "dev"]);
+    assert!(promoted.code == Some(0) && promoted.err.contains("the others are computed first"), "{promoted:?}");
+    assert!(project.sql("select sum(events) as n from app.daily").contains("600"), "whole from its first moment on");
+    project.fresh();
+    assert!(project.sql("select sum(events) as n from app.totals").contains("600"));
+}
+
+#[test]
 fn what_is_promoted_with_the_variables_of_an_environment_is_planned_anew() {
     let project = Project::served();
     project.write("stele.yaml", "variables: {times: 2}\nenvironments: {prod: {variables: {times: 1}}, dev: {variables: {times: 3}}}\n");
@@ -496,6 +511,8 @@ fn a_pull_request_is_built_beside_production_compared_and_followed() {
         "{waits:?}"
     );
     let commit = git(&["rev-parse", "HEAD"]);
+    let line: Value = serde_json::from_str(&sync(&["--json"]).out).unwrap();
+    assert_eq!((&line["commit"], &line["fate"]), (&json!(commit.trim()), &json!("waits")));
     assert!(sync(&["--approve", commit.trim()]).out.contains("is applied"));
     assert_eq!(sync(&[]).code, Some(0));
     let applied = format!("by Ann <ann@example.org>, commit {}: Count u1 once more", commit.trim());
@@ -508,7 +525,8 @@ fn a_pull_request_is_built_beside_production_compared_and_followed() {
     );
     git(&["add", "derived"]);
     git(&["commit", "-qm", "Sum up days"]);
-    assert!(sync(&[]).out.contains("is applied"), "a new table is harmless");
+    let line: Value = serde_json::from_str(&sync(&["--json"]).out).unwrap();
+    assert_eq!(line["fate"], "applied", "a new table is harmless");
 
     std::fs::remove_dir_all(project.dir.path().join("sources")).unwrap();
     assert_eq!(project.derived(&["sources", "pull"]).code, Some(2));
@@ -554,6 +572,12 @@ fn declared_bounds_are_checked_on_the_rows_of_the_cluster() {
         let done = project.derived(&["test", "--bounds"]);
         assert!(done.code == Some(code) && done.out.contains(says), "{done:?}");
     }
+    // What the cluster does not have yet is no fault of the bounds.
+    project.write("derived/other.yaml", &DAILY.replace("app.daily", "app.other"));
+    let rolling = std::fs::read_to_string(project.dir.path().join("derived/rolling.yaml")).unwrap();
+    project.write("derived/rolling.yaml", &rolling.replace("app.daily", "app.other"));
+    let done = project.derived(&["test", "--bounds"]);
+    assert!(done.code == Some(0) && done.err.contains("app.rolling are not checked"), "{done:?}");
 }
 
 #[test]

@@ -113,3 +113,19 @@ fn rows_of_an_earlier_definition_are_not_taken_over_from_a_damaged_table() {
     assert!(project.derived(&["verify", "app.daily", "--repair", "--drop-frozen", "--json"]).out.contains("it is built anew"));
     project.is_whole_again();
 }
+
+#[test]
+fn a_change_that_is_to_keep_lost_rows_gets_through_only_with_consent() {
+    let mut project = Project::served();
+    project.flushed().iter().for_each(|path| std::fs::remove_file(path).unwrap());
+    project.serve_again();
+    let more = DAILY.replace("count(*) as events", "count(*) as events, min(cents) as least");
+    let change = serde_json::json!({ "files": { "daily.yaml": more }, "forward_only": "2026-01-03" });
+    let (status, answer) = project.cluster.http().post("/v1/derived/apply", &change).unwrap();
+    assert_eq!(status, 200, "{answer}");
+    assert!(project.derived(&["verify", "app.daily", "--repair", "--json"]).out.contains("unreadable"));
+    project.run(&["sql", "select least from app.daily"]).fails_with(&["least"]);
+    assert!(project.derived(&["verify", "app.daily", "--repair", "--drop-frozen", "--json"]).out.contains("it is built anew"));
+    wait_for("the column", || (project.run(&["sql", "select least from app.daily"]).code == Some(0)).then_some(()));
+    project.is_whole_again();
+}
