@@ -258,6 +258,23 @@ fn a_sample_is_completed_when_it_is_promoted() {
 }
 
 #[test]
+fn a_reader_that_rests_between_repairs_does_not_hold_up_a_promotion() {
+    let project = Project::served();
+    let head = DAILY.replace("app.daily", "app.copy");
+    let copy = format!("{}repair_interval: 1h\nsql: select user_id, day, events from app.daily\n", head.split_once("sql:").unwrap().0);
+    project.write("derived/copy.yaml", &copy);
+    project.derived(&["apply"]).ok();
+    project.fresh();
+    project.write("derived/daily.yaml", &DAILY.replace("count(*)", "count(*) * 2"));
+    project.derived(&["apply", "--env", "dev", "--select", "app.daily,app.copy", "--sample-from", "2026-01-05"]).ok();
+    project.fresh();
+    let differs = project.derived(&["diff", "prod", "dev", "app.copy"]);
+    assert!(differs.out.contains("… 2026-01-05") && differs.out.contains("sample"), "{differs:?}");
+    project.derived(&["promote", "dev"]).ok();
+    assert!(project.sql("select sum(events) as n from app.copy").contains("600"));
+}
+
+#[test]
 fn what_is_promoted_with_the_variables_of_an_environment_is_planned_anew() {
     let project = Project::served();
     project.write("stele.yaml", "variables: {times: 2}\nenvironments: {prod: {variables: {times: 1}}, dev: {variables: {times: 3}}}\n");

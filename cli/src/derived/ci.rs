@@ -10,7 +10,7 @@ use super::status::wait_fresh;
 use super::test::{Outcome, outcomes};
 use crate::client::{Client, UrlArgs};
 use crate::exit::CHANGES;
-use crate::print::{count, time};
+use crate::print::time;
 use crate::project::Project;
 use crate::role::Ends;
 use crate::sql;
@@ -195,7 +195,7 @@ impl Report {
         }
         let failed = self.tests.iter().filter(|t| !t.faults.is_empty()).count();
         if failed > 0 {
-            return Some(format!("{failed} of {} do not hold", count(self.tests.len() as u64, "test")));
+            return Some(format!("{failed} of {} tests do not hold", self.tests.len()));
         }
         self.trial.as_ref().and_then(|t| t.differences.as_ref().err()).map(|e| format!("the changed tables cannot be built: {e:#}"))
     }
@@ -239,6 +239,7 @@ impl Trial {
         for table in found {
             let says =
                 if table.differs || table.incomparable.is_some() { table.summary("production", "this change") } else { "alike".into() };
+            let says = [says].into_iter().chain(table.left_out()).collect::<Vec<_>>().join("; ");
             let _ = writeln!(out, "| `{}` | {} |", table.table, says.replace('|', "\\|"));
         }
         let _ = writeln!(out, "\nBuilt beside production in {}.", time(self.took));

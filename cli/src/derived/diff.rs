@@ -133,6 +133,12 @@ impl Differences {
         parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
 
+    /// The windows that were not compared, for people.
+    pub fn left_out(&self) -> Option<String> {
+        let windows = Some(crate::print::windows(&self.left_out)).filter(|windows| !windows.is_empty())?;
+        Some(format!("not compared, being outside a sample or of inputs that have changed meanwhile: {}", windows.trim()))
+    }
+
     fn tell(&self, first: &str, second: &str) -> String {
         let mut out = format!("{}: {}\n", self.table, self.summary(first, second));
         out.extend(self.tags.iter().map(|(column, tags)| format!("  {column} is tagged {}\n", tags.join(", "))));
@@ -141,8 +147,8 @@ impl Differences {
             // Writing to a string cannot fail.
             let _ = writeln!(out, "  ({}){}{}", example.key, side(first, &example.first), side(second, &example.second));
         }
-        if self.left_out.as_array().is_some_and(|w| !w.is_empty()) {
-            let _ = writeln!(out, "  left out, as inputs have changed there meanwhile: {}", self.left_out);
+        if let Some(left_out) = self.left_out() {
+            let _ = writeln!(out, "  {left_out}");
         }
         out
     }

@@ -219,10 +219,14 @@ impl Deciding<'_> {
         let schedule = self.artifact.timing.schedule.as_ref()?;
         let idle = self.facts.idle.get(&self.published.table)?;
         // Who applies a definition to an environment, or completes its sample, is waiting for it.
-        let is_tried = is_chosen(environment::of(&self.artifact.name));
-        let applied = self.facts.catalog.definition(&self.artifact.name).filter(|_| is_tried).map(|d| d.applied_at);
+        let applied = self.facts.catalog.definition(&self.artifact.name).filter(|_| self.is_tried()).map(|d| d.applied_at);
         let opened = schedule.last(self.facts.now).max(applied).is_some_and(|at| at > *idle);
         if opened { None } else { schedule.next(self.facts.now) }
+    }
+
+    /// Whether it is of an environment that somebody has named.
+    fn is_tried(&self) -> bool {
+        is_chosen(environment::of(&self.artifact.name))
     }
 
     /// A changed definition marks all that is published; what is altered in the store is marked window by window.
@@ -289,6 +293,8 @@ impl Deciding<'_> {
     fn resting(&self, due: &Marks) -> Option<Micros> {
         let (timing, last) = (&self.artifact.timing, self.facts.last_run.get(&self.published.table)?);
         let until = match due.reason {
+            // Somebody waits to promote it, and what completes a sample comes to its readers as late data.
+            LATE_DATA if self.is_tried() => return None,
             LATE_DATA => last.repair.after(timing.repair_interval?),
             "new data" if !due.complete || self.artifact.window.is_none() => last.other.after(timing.min_interval?),
             _ => return None,
