@@ -10,6 +10,8 @@ mod damage;
 mod faults;
 #[path = "derived/salt.rs"]
 mod salt;
+#[path = "derived/stream.rs"]
+mod stream;
 
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

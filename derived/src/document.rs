@@ -353,9 +353,15 @@ impl Artifact {
     /// `changed` is a set of event times; a changed row without one counts as [`RangeSet::all`].
     #[must_use]
     pub fn dirty(&self, input: &Input, changed: &RangeSet) -> RangeSet {
+        if input.on_change == OnChange::Ignore { RangeSet::empty() } else { self.reading(input, changed) }
+    }
+
+    /// The windows that read an input at these event times, whether its changes count or not.
+    #[must_use]
+    pub fn reading(&self, input: &Input, times: &RangeSet) -> RangeSet {
         match &self.window {
-            _ if changed.is_empty() || input.on_change == OnChange::Ignore => RangeSet::empty(),
-            Some(w) => input.reach.dirty(&w.windows, changed),
+            _ if times.is_empty() => RangeSet::empty(),
+            Some(w) => input.reach.dirty(&w.windows, times),
             None => RangeSet::all(),
         }
     }

@@ -3,12 +3,14 @@
 //! A window is *due* when it was never computed, was marked by force, holds changes of an input
 //! (dirty), or was computed before its inputs were complete and they are now. A due window runs when
 //! what it needs of each input is there and no ancestor has a due window that reaches it; an ancestor
-//! that is failed, paused or resting is not waited for, and the run names it as mixed in.
+//! that is failed, paused or resting is not waited for, and the run names it as mixed in. Nor is one
+//! that is due again whenever it has run: see [`Progress`].
 
 mod decider;
 mod frozen;
 mod group;
 mod inputs;
+mod progress;
 mod stretch;
 mod table;
 
@@ -17,12 +19,13 @@ use common::catalog::Catalog;
 use common::ids::TableId;
 use common::time::Micros;
 use common::version::RangeSet;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use decider::Decider;
 pub use frozen::{frozen, frozen_until, why_frozen};
 pub use inputs::watermark;
+pub use progress::{Moment, Progress};
 
 /// Everything a decision depends on.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +50,8 @@ pub struct Facts<'a> {
     pub last_run: &'a BTreeMap<TableId, LastRun>,
     /// Up to when each derived table with a schedule has computed all that was due.
     pub idle: &'a BTreeMap<TableId, Micros>,
+    /// See [`Progress::overtaking`].
+    pub overtaking: &'a BTreeSet<String>,
     /// Windows of one run at most; at least 1.
     pub max_windows: usize,
 }
@@ -99,6 +104,8 @@ pub struct Decision {
     pub table: String,
     /// All that is due, run now or not; everything for a table without windows.
     pub due: RangeSet,
+    /// Those of them that run now or soon for new and changed rows: no backfill or changed definition has a part in them.
+    pub routine: RangeSet,
     /// Windows that would be due too if an input were complete there. Further on it is: in between it has failed, or waits itself.
     pub blocked: RangeSet,
     /// Of a table with a schedule: windows that ancestors are about to make due, if their runs change anything.
@@ -179,6 +186,8 @@ pub fn pending(artifact: &Artifact, input: &Input, changed: &RangeSet, read_unti
 struct State {
     /// Due windows that run now or soon: descendants wait for them.
     unsettled: RangeSet,
+    /// Those of them that a backfill or a changed definition reaches, here or from an ancestor: no reader overtakes these.
+    rebuilt: RangeSet,
     /// Windows that will be computed without anybody's doing: who wants to see a descendant fresh waits for them.
     expected: RangeSet,
     /// Windows that hold stale rows which nobody waits for, by the ancestor (or this table) that is stuck.

@@ -27,7 +27,7 @@ pub enum StatusCommand {
     Status {
         #[command(flatten)]
         tables: TablesArgs,
-        /// Wait until they are fresh; fail if one cannot be.
+        /// Wait until they have all that was sent so far; fail if one cannot.
         #[arg(long)]
         wait: bool,
         /// Print JSON.
@@ -55,6 +55,9 @@ struct TableStatus {
     /// Nothing becomes of it by itself, unless something becomes of what it reads.
     #[serde(default)]
     settled: bool,
+    /// It has every change that is older.
+    #[serde(default)]
+    lag_ms: Option<u64>,
     version: u64,
     #[serde(default)]
     watermark: Option<String>,
@@ -123,6 +126,11 @@ impl TableStatus {
         self.broken.as_deref().or_else(|| self.failures.first().map(|f| f.error.as_str()))
     }
 
+    /// Whether it has all that was sent longer ago than this.
+    fn has_all_but(&self, last: Duration) -> bool {
+        self.lag_ms.is_some_and(|ms| Duration::from_millis(ms) <= last)
+    }
+
     /// Why it is not fresh, if there is more to say than its state.
     fn why(&self) -> Option<&str> {
         self.trouble().or_else(|| self.waits.first().map(|w| w.why.as_str()))
@@ -142,7 +150,8 @@ impl TableStatus {
             windows => format!("{windows}: {}", w.why),
         });
         let late = (self.late_rows > 0).then(|| format!("{} came too late", print::count(self.late_rows, "row")));
-        backfill.chain(waits).chain(late).collect::<Vec<_>>().join("; ")
+        let lag = self.lag_ms.map(|ms| format!("{} behind", print::time(Duration::from_millis(ms))));
+        lag.into_iter().chain(backfill).chain(waits).chain(late).collect::<Vec<_>>().join("; ")
     }
 }
 
@@ -154,14 +163,17 @@ pub async fn run(command: StatusCommand) -> Result<ExitCode> {
     show_status(&client, &tables, wait, json).await
 }
 
-/// Waits until these tables (none: all) are fresh, everything sent before included, and the run log tells it. A
-/// sentence if one cannot be.
+/// Waits until these tables (none: all) have everything that was sent before, and the run log tells it: they are fresh then, unless rows
+/// keep coming. A sentence if one cannot be.
 pub async fn wait_fresh(client: &Client, tables: &[String]) -> Result<Option<String>> {
     let bar = ProgressBar::new_spinner().with_style(ProgressStyle::with_template("  {spinner} {msg}  {elapsed}")?);
     bar.enable_steady_tick(Duration::from_millis(120));
+    let began = Instant::now();
     loop {
+        let waited = began.elapsed();
         let status = status(client, tables, Some(STATUS_WAIT)).await?;
-        let not_fresh: Vec<_> = status.tables.iter().filter(|t| t.state != "fresh" || !(t.awaited.is_empty() || status.settled)).collect();
+        let is_fresh = |t: &TableStatus| t.state == "fresh" && (t.awaited.is_empty() || status.settled);
+        let not_fresh: Vec<_> = status.tables.iter().filter(|t| !is_fresh(t) && !t.has_all_but(waited)).collect();
         let Some(first) = not_fresh.first() else {
             bar.finish_and_clear();
             return wait_logged(client, &status).await.map(|()| None);

@@ -105,6 +105,13 @@ impl Decider {
         self.decisions.values()
     }
 
+    /// Some of the decisions, ancestors first.
+    pub fn ancestors_first(&self, wanted: impl Fn(&Decision) -> bool) -> Vec<&Decision> {
+        let mut found: Vec<_> = self.decisions().filter(|decision| wanted(decision)).collect();
+        found.sort_by_cached_key(|decision| self.places.get(&decision.table));
+        found
+    }
+
     /// All decisions, ancestors first.
     #[must_use]
     pub fn into_decisions(mut self) -> Vec<Decision> {

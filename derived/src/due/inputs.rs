@@ -1,9 +1,9 @@
 //! What one table may expect of its inputs.
 
-use super::{Facts, State, stretch};
+use super::{Facts, PlannedRun, State, stretch};
 use crate::definition::{Need, OnChange};
 use crate::document::{Artifact, Input, OutputWindow};
-use common::catalog::Catalog;
+use common::catalog::{Catalog, Published};
 use common::ids::TableId;
 use common::schema::Table;
 use common::time::{Micros, TimeRange};
@@ -70,6 +70,38 @@ impl Inputs<'_> {
             let state = self.state(&input.name)?;
             Some((input.name.as_str(), self.reached(input, &state.unsettled)))
         })
+    }
+
+    /// Windows that what is being [rebuilt](State::rebuilt) of ancestors reaches.
+    pub fn rebuilt(&self) -> RangeSet {
+        let reached = self.artifact.inputs.iter().filter_map(|input| Some(self.reached(input, &self.state(&input.name)?.rebuilt)));
+        reached.fold(RangeSet::empty(), |all, windows| all.union(&windows))
+    }
+
+    /// Windows that do not run before an ancestor has, by the name of the input through which it comes. For an input whose changes are
+    /// ignored those wait that are computed from the ground up: what they read now, they keep.
+    pub fn waiting(&self, published: &Published) -> Vec<(&str, RangeSet)> {
+        let overtakes = self.facts.overtaking.contains(&self.artifact.name);
+        let waiting = |input: &Input, state: &State| {
+            let windows = self.artifact.reading(input, &input.changes(if overtakes { &state.rebuilt } else { &state.unsettled }));
+            match input.on_change {
+                OnChange::Ignore => windows.subtract(&published.windows.subtract(&published.forced)),
+                OnChange::Exact => windows,
+            }
+        };
+        self.artifact.inputs.iter().filter_map(|input| Some((input.name.as_str(), waiting(input, self.state(&input.name)?)))).collect()
+    }
+
+    /// Has these runs name the inputs that they overtake. With a single input there is nothing that it could be mixed with.
+    pub fn name_overtaken(&self, runs: &mut [PlannedRun]) {
+        if self.artifact.inputs.len() < 2 || !self.facts.overtaking.contains(&self.artifact.name) {
+            return;
+        }
+        for (input, windows) in self.unsettled() {
+            let meets = |(start, end)| windows.meets(start, end);
+            let overtaking = runs.iter_mut().filter(|run| meets(run.range.unwrap_or((Micros::MIN, Micros::MAX))));
+            overtaking.filter(|run| run.mixed_with.iter().all(|name| name != input)).for_each(|run| run.mixed_with.push(input.to_owned()));
+        }
     }
 
     /// Windows that what is [expected](State::expected) of ancestors reaches.

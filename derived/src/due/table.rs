@@ -74,7 +74,7 @@ impl Deciding<'_> {
         let mut mixed = self.inputs.mixed();
         let frozen = self.inputs.frozen(&self.published.windows);
         let sets = self.sets(window, start, &frozen);
-        let mut walked = self.walk(window, &sets, &reached, &mixed);
+        let mut walked = self.walk(window, &sets, &self.inputs.waiting(self.published), &mixed);
         let kept = self.artifact.kept(&self.published.windows);
         let (earlier, lost) = (sets.late.intersect(&kept), sets.late.subtract(&kept));
         walked.waits.extend(why_frozen(self.artifact, self.facts.catalog, self.facts.now, &lost));
@@ -104,9 +104,11 @@ impl Deciding<'_> {
         let awaited = self.awaited().intersect(&computable);
         let expected = walked.soon.union(&walked.resting).union(&awaited);
         let whole = matches!(self.artifact.strategy, Strategy::Merge(_));
-        let decision = Decision {
+        let rebuilt = walked.soon.intersect(&sets.forced).union(&own).union(&self.inputs.rebuilt());
+        let mut decision = Decision {
             table: self.artifact.name.clone(),
             due: walked.due(),
+            routine: walked.soon.subtract(&rebuilt),
             blocked: walked.blocked,
             coming: self.coming(&reached).intersect(&computable),
             awaited,
@@ -121,6 +123,7 @@ impl Deciding<'_> {
             frozen,
             read_until: self.inputs.read_until(),
         };
+        self.inputs.name_overtaken(&mut decision.runs);
         let published = self.published.version.0 > 0;
         let soon = match walked.soon.ranges().first() {
             // Each window may change all later ones.
@@ -128,7 +131,8 @@ impl Deciding<'_> {
             _ => walked.soon,
         };
         let begin = self.inputs.begin(window, start, &self.published.windows);
-        (decision, State { unsettled: soon.union(&coming).union(&own), expected, mixed, held, complete, published, begin })
+        let unsettled = soon.union(&coming).union(&own);
+        (decision, State { rebuilt: rebuilt.intersect(&unsettled), unsettled, expected, mixed, held, complete, published, begin })
     }
 
     /// The windows of a backfill whose readers wait until all of it is published; none once it is, or what is left of it does not run
@@ -143,7 +147,7 @@ impl Deciding<'_> {
     }
 
     /// Looks at all windows that may be due, one for each row of them that stand alike.
-    fn walk(&self, window: &OutputWindow, sets: &Sets, reached: &[(&str, RangeSet)], mixed: &BTreeMap<String, RangeSet>) -> Walked {
+    fn walk(&self, window: &OutputWindow, sets: &Sets, waiting: &[(&str, RangeSet)], mixed: &BTreeMap<String, RangeSet>) -> Walked {
         let mut walked = Walked::default();
         for &(from, to) in sets.candidates.ranges() {
             let mut next = window.windows.floor(from);
@@ -156,9 +160,9 @@ impl Deciding<'_> {
                     }
                     return walked;
                 }
-                next = self.alike(window, sets, reached, mixed, (s, e), to);
+                next = self.alike(window, sets, waiting, mixed, (s, e), to);
                 if let Some(due) = sets.due(self, window, mixed, s, e) {
-                    let held = self.held(&due, reached, s, e);
+                    let held = self.held(&due, waiting, s, e);
                     walked.add(Marks { end: next, ..due }, held, self.published.claimed.meets(s, e));
                 } else if let Some(why) = sets.blocked(self, window, s, e) {
                     walked.block(why, s, next);
@@ -173,7 +177,7 @@ impl Deciding<'_> {
         &self,
         window: &OutputWindow,
         sets: &Sets,
-        reached: &[(&str, RangeSet)],
+        waiting: &[(&str, RangeSet)],
         mixed: &BTreeMap<String, RangeSet>,
         (s, e): (Micros, Micros),
         limit: Micros,
@@ -184,7 +188,7 @@ impl Deciding<'_> {
         let all = own
             .into_iter()
             .chain(backfill)
-            .chain(reached.iter().map(|(_, w)| w))
+            .chain(waiting.iter().map(|(_, w)| w))
             .chain(mixed.values())
             .chain(self.backfills.values())
             .chain(failures.map(|f| &f.windows));
@@ -256,7 +260,7 @@ impl Deciding<'_> {
     }
 
     /// Why a due window does not run now.
-    fn held(&self, due: &Marks, reached: &[(&str, RangeSet)], s: Micros, e: Micros) -> Option<Held> {
+    fn held(&self, due: &Marks, waiting: &[(&str, RangeSet)], s: Micros, e: Micros) -> Option<Held> {
         if self.is_paused() {
             return Some(Held::Stuck("the table is paused".into()));
         }
@@ -264,7 +268,7 @@ impl Deciding<'_> {
         if let Some(held) = failures.max_by_key(|f| f.attempts).and_then(|f| self.after_failure(f)) {
             return Some(held);
         }
-        if let Some((name, _)) = reached.iter().find(|(_, w)| w.meets(s, e)) {
+        if let Some((name, _)) = waiting.iter().find(|(_, w)| w.meets(s, e)) {
             return Some(Held::Soon(match self.backfills.iter().find(|(_, w)| w.meets(s, e)) {
                 Some((table, _)) => format!("a backfill of {table} holds it; `stele derived backfill {table} --release` ends that"),
                 None => format!("{name} has due windows that reach it"),

@@ -1,6 +1,7 @@
 mod ancestors;
 mod schedules;
 mod steps;
+mod streams;
 
 use super::*;
 use crate::testing::{EVENTS, USERS, compiled};
@@ -26,6 +27,7 @@ struct World {
     failures: BTreeMap<TableId, Vec<Failure>>,
     last_run: BTreeMap<TableId, LastRun>,
     idle: BTreeMap<TableId, Micros>,
+    overtaking: BTreeSet<String>,
     max_windows: usize,
 }
 
@@ -63,6 +65,7 @@ fn world(tables: &[(&str, &str, &str)]) -> World {
         failures: BTreeMap::new(),
         last_run: BTreeMap::new(),
         idle: BTreeMap::new(),
+        overtaking: BTreeSet::new(),
         max_windows: 100,
     }
 }
@@ -79,6 +82,7 @@ impl World {
             failures: &self.failures,
             last_run: &self.last_run,
             idle: &self.idle,
+            overtaking: &self.overtaking,
             max_windows: self.max_windows,
         }
     }

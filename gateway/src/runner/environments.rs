@@ -1,6 +1,6 @@
 //! Environments as people see them: what is in them, taking one for production, dropping one.
 
-use super::{Runner, apply};
+use super::{Runner, Status, apply};
 use crate::cluster::Cluster;
 use common::catalog::{Catalog, Definition};
 use common::environment::{UNDO, expires, split};
@@ -92,7 +92,7 @@ pub enum Promotion {
 /// Puts an environment's tables in the place of production's, or takes back what a change has replaced.
 ///
 /// # Errors
-/// `NotFound`; `FailedPrecondition` if one of its tables is not fresh, and as [`check_promotion`] and [`check_rollback`].
+/// `NotFound`; `FailedPrecondition` if one of its tables has not caught up, and as [`check_promotion`] and [`check_rollback`].
 pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, environment: &str) -> Result<Promotion> {
     let catalog = cluster.catalog();
     let members: Vec<&Definition> = catalog
@@ -107,11 +107,9 @@ pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, envir
     } else {
         let runner = runner.ok_or_else(|| Error::unavailable("this gateway runs no derived tables: ask one that does"))?;
         // What was applied a moment ago is in no status yet, or there as it was before: nobody has computed it.
-        let status = runner.current(PATIENCE).await;
-        let stale = status.tables.iter().find(|t| t.state != "fresh" && members.iter().any(|m| m.name == t.table));
-        if let Some(stale) = stale {
-            return Err(Error::refused(format!("table '{}' is {}: wait until it is fresh", stale.table, stale.state)));
-        }
+        let names: Vec<_> = members.iter().map(|m| m.name.as_str()).collect();
+        check_caught_up(&*runner.current(PATIENCE).await, &names)?;
+        check_caught_up(&*runner.up_to_now(&names, PATIENCE).await, &names)?;
         check_promotion(&cluster.catalog(), &members, cluster.clock().now())?;
         if complete(cluster, &members, catalog.definitions_version).await? {
             return Ok(Promotion::Completing);
@@ -121,6 +119,14 @@ pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, envir
     let base = Some(catalog.definitions_version);
     cluster.submit(Command::Promote { environment: environment.to_owned(), expected, base, handovers: Vec::new() }).await?;
     Ok(Promotion::Done)
+}
+
+/// Refuses tables that are neither fresh nor keeping up with rows that come: for these, production's are behind too.
+fn check_caught_up(status: &Status, tables: &[&str]) -> Result<()> {
+    match status.tables.iter().find(|t| t.state != "fresh" && !t.keeps_up() && tables.contains(&t.table.as_str())) {
+        Some(stale) => Err(Error::refused(format!("table '{}' is {}: wait until it is fresh", stale.table, stale.state))),
+        None => Ok(()),
+    }
 }
 
 /// Has those of these definitions that have a sample of their windows compute all; whether there are any.

@@ -184,6 +184,12 @@ impl Runner {
         self.followed(wait, move |seen| seen.settled() || tables.iter().all(|name| seen.is_fresh(name))).await
     }
 
+    /// Waits until these tables have every change that is visible now, whatever comes meanwhile, or the time is over.
+    pub async fn up_to_now(&self, tables: &[&str], wait: Duration) -> Arc<Status> {
+        let now = self.cluster.clock().monotonic();
+        self.followed(wait, |seen| seen.settled() || tables.iter().all(|name| seen.has_followed(name, now))).await
+    }
+
     async fn followed(&self, wait: Duration, is_enough: impl Fn(&Seen) -> bool) -> Arc<Status> {
         let (asked, mut seen) = (self.cluster.clock().monotonic(), self.shared.seen.subscribe());
         self.shared.wake.notify_one();

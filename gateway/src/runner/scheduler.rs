@@ -25,7 +25,7 @@ use common::rpc::master::Command;
 use common::time::Micros;
 use common::version::RangeSet;
 use derived::Artifact;
-use derived::due::{Decider, Facts, LastRun};
+use derived::due::{Decider, Facts, LastRun, Moment, Progress};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap};
 use std::sync::Arc;
@@ -59,6 +59,7 @@ pub struct Scheduler {
     /// Tables with something to run.
     ready: BTreeSet<String>,
     waited: Waited,
+    progress: Progress,
     seen: Seen,
     tasks: JoinSet<(Box<Work>, bool, Outcome)>,
     running: HashMap<String, (TableId, Running)>,
@@ -93,6 +94,7 @@ impl Scheduler {
             touched: BTreeSet::new(),
             ready: BTreeSet::new(),
             waited: Waited::default(),
+            progress: Progress::default(),
             seen: Seen::default(),
             tasks: JoinSet::new(),
             running: HashMap::new(),
@@ -143,7 +145,12 @@ impl Scheduler {
         if all || touched.is_none() {
             tick.catalog.published.values().for_each(|published| self.schedules.hear(published));
         }
-        let decided = self.decide(&tick, &failures, touched, all);
+        let may_have_moved = inputs || touched.is_none();
+        let mut decided = self.decide(&tick, &failures, touched, all);
+        if may_have_moved {
+            let others = self.look_at_progress(&tick, clock);
+            decided.extend(self.decide(&tick, &failures, Some(others), false));
+        }
         if all {
             self.note_due(&tick);
         }
@@ -156,6 +163,20 @@ impl Scheduler {
         }
         self.show(&tick, &failures, decided.iter().chain(&started));
         tick.catalog.version
+    }
+
+    /// Moves the frontiers of tables on; those that are to be decided on anew for it.
+    fn look_at_progress(&mut self, tick: &Tick, now: Duration) -> BTreeSet<String> {
+        let others = self.progress.look(&Moment {
+            now,
+            as_of: self.follower.as_of(),
+            catalog: &tick.catalog,
+            artifacts: self.follower.artifacts(),
+            decisions: &self.decider,
+            is_running: &|name| self.running.contains_key(name),
+        });
+        self.seen.followed = Arc::new(self.progress.followed().map(|(name, at)| (name.clone(), at)).collect());
+        others.into_iter().collect()
     }
 
     /// What has failed and is held back, without what is worth another attempt by now.
@@ -192,6 +213,7 @@ impl Scheduler {
             failures,
             last_run: &self.last_run,
             idle: self.schedules.caught_up(),
+            overtaking: self.progress.overtaking(),
             max_windows: PLANNED_WINDOWS,
         };
         let mut decided: Vec<String> = match touched {
@@ -319,6 +341,7 @@ impl Scheduler {
 
     fn spawn(&mut self, tick: &Tick, work: Work) {
         self.note_due_of(tick, &work.artifact);
+        self.decider.of(&work.table.name).into_iter().for_each(|decision| self.progress.begun(decision));
         let running = Running { windows: work.windows(), reason: work.reason.clone(), since: tick.now };
         let published = tick.catalog.published(work.table.id);
         let forced = published.is_some_and(|p| !p.forced.intersect(&running.windows).is_empty());
@@ -365,6 +388,7 @@ impl Scheduler {
                 if let Some((_, running)) = running {
                     self.schedules.done(id, &computed, running.since);
                 }
+                self.progress.published(&work.table.name, &computed);
                 self.waited.done(&work.table.name, &computed);
                 self.last.insert(work.table.name.clone(), *record);
             }

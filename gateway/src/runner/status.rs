@@ -41,6 +41,9 @@ pub struct TableStatus {
     pub state: &'static str,
     /// Nothing becomes of it by itself, unless something becomes of what it reads.
     pub settled: bool,
+    /// It has every change of what it reads that is older than so many ms: under a steady stream of rows a table is never `fresh`. Null
+    /// if nothing is due or on its way, and until it has had all changes once.
+    pub lag_ms: Option<u64>,
     /// Its newest version; 0: nothing published.
     pub version: u64,
     /// Everything before it is complete, from the start on.
@@ -152,7 +155,7 @@ impl Status {
         (status.fresh, status.settled) = (false, false);
         for table in &mut status.tables {
             let table = Arc::make_mut(table);
-            table.settled = false;
+            (table.settled, table.lag_ms) = (false, None);
             if table.state == "fresh" {
                 table.state = "waiting";
                 table.waits.push(looking());
@@ -177,11 +180,19 @@ impl Status {
 }
 
 impl TableStatus {
+    /// Whether it lacks only new changes, and is getting them.
+    #[must_use]
+    pub fn keeps_up(&self) -> bool {
+        let goes_on = !self.settled || self.awaited.as_array().is_some_and(|windows| !windows.is_empty());
+        self.lag_ms.is_some() && goes_on && self.failures.is_empty() && self.backfill.is_none()
+    }
+
     fn unseen(name: &str) -> Self {
         Self {
             table: name.to_owned(),
             state: "waiting",
             settled: false,
+            lag_ms: None,
             version: 0,
             watermark: None,
             start: None,
@@ -209,6 +220,8 @@ pub struct Seen {
     pub as_of: Duration,
     /// Definitions are about to take the place of others, whose readers are then due.
     pub promoting: bool,
+    /// See [`derived::due::Progress::followed`].
+    pub followed: Arc<HashMap<String, Duration>>,
     tables: OrdMap<String, Arc<TableStatus>>,
     /// Of the catalog whose tables these are.
     definitions: OrdMap<String, Arc<Definition>>,
@@ -237,6 +250,12 @@ impl Seen {
         self.tables.get(name).is_some_and(|t| t.state == "fresh")
     }
 
+    /// Whether a table is fresh, or has every change that was visible at this monotonic time.
+    #[must_use]
+    pub fn has_followed(&self, name: &str, until: Duration) -> bool {
+        self.followed.get(name).map_or_else(|| self.is_fresh(name), |at| *at >= until)
+    }
+
     /// How a table stands of which nothing runs or can begin now; `None`: it is unknown, or something does.
     #[must_use]
     pub fn resting(&self, name: &str) -> Option<&Arc<TableStatus>> {
@@ -248,6 +267,11 @@ impl Seen {
     pub fn status(&self, catalog: &Catalog) -> Status {
         let tables = self.tables.values().cloned().collect();
         let mut status = Status { fresh: self.fresh(), settled: self.settled(), as_of: self.as_of, tables };
+        for table in &mut status.tables {
+            if let Some(at) = self.followed.get(&table.table) {
+                Arc::make_mut(table).lag_ms = u64::try_from(self.as_of.saturating_sub(*at).as_micros().div_ceil(1000)).ok();
+            }
+        }
         for table in status.tables.iter_mut().filter(|table| self.is_redefined(&table.table, catalog)) {
             *table =
                 Arc::new(TableStatus { version: table.version, last_run: table.last_run.clone(), ..TableStatus::unseen(&table.table) });
@@ -349,6 +373,7 @@ impl Sources<'_> {
             table: name.to_owned(),
             state: self.state(name, decision, broken.is_some()),
             settled: self.is_settled(name),
+            lag_ms: None,
             version: self.published(name).map_or(0, |p| p.version.0),
             watermark: decision.and_then(|d| d.watermark).map(Micros::to_rfc3339),
             start: decision.and_then(|d| d.start).map(Micros::to_rfc3339),

@@ -13,6 +13,7 @@ impl Deciding<'_> {
         let never = self.published.version.0 == 0;
         let mixed = self.inputs.mixed();
         let reached: Vec<_> = self.inputs.unsettled().collect();
+        let waiting = self.inputs.waiting(self.published);
         let (mut runs, mut waits) = (Vec::new(), Vec::new());
         let mut state = State { published: !never, held: self.backfills.clone(), ..State::default() };
         let coming = reached.iter().any(|(_, w)| !w.is_empty());
@@ -27,7 +28,7 @@ impl Deciding<'_> {
                 mixed: Vec::new(),
             };
             mark.mixed = mixed.keys().cloned().collect();
-            let held = self.inputs.missing().map(Held::Soon).or_else(|| self.held(&mark, &reached, Micros::MIN, Micros::MAX));
+            let held = self.inputs.missing().map(Held::Soon).or_else(|| self.held(&mark, &waiting, Micros::MIN, Micros::MAX));
             rests = matches!(held, Some(Held::Resting(_)));
             match held {
                 None if self.published.claimed.is_empty() => {
@@ -42,17 +43,19 @@ impl Deciding<'_> {
                 }
             }
         }
-        if coming || (is_due && state.mixed.is_empty()) {
-            state.unsettled = RangeSet::all();
-        }
+        self.inputs.name_overtaken(&mut runs);
+        let soon = if is_due && state.mixed.is_empty() { RangeSet::all() } else { RangeSet::empty() };
+        state.unsettled = if coming { RangeSet::all() } else { soon.clone() };
+        state.rebuilt = if self.published.forced.is_empty() { self.inputs.rebuilt() } else { state.unsettled.clone() };
         let awaited = self.awaited();
         // What waits for an input is expected only as far as that is.
-        let goes_on = is_due && state.mixed.is_empty() && !coming && self.inputs.missing().is_none();
+        let goes_on = !soon.is_empty() && waiting.iter().all(|(_, w)| w.is_empty()) && self.inputs.missing().is_none();
         state.expected = if rests || goes_on { RangeSet::all() } else { awaited.clone() };
         state.mixed.extend(mixed);
         let decision = Decision {
             table: self.artifact.name.clone(),
             due: if is_due { RangeSet::all() } else { RangeSet::empty() },
+            routine: soon.subtract(&state.rebuilt),
             coming: self.coming(&reached),
             awaited,
             failed: self.failed(),

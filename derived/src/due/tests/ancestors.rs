@@ -216,3 +216,18 @@ fn a_reader_begins_with_the_windows_that_its_input_has_although_their_events_are
     w.publish("a", RangeSet::all(), RangeSet::all());
     assert_eq!(w.decide("b").start, Some(at("2026-01-02")), "it had no windows before");
 }
+
+#[test]
+fn what_is_computed_from_the_ground_up_waits_for_an_input_whose_changes_it_ignores() {
+    for form in [DAILY, WHOLE] {
+        let mut w = world(&[("a", FROM_EVENTS, DAILY), ("b", FROM_A, &format!("{form}\ninputs: {{g.a: {{on_change: ignore}}}}"))]);
+        let all = if form == DAILY { days(1, 3) } else { RangeSet::all() };
+        w.publish("a", days(1, 3), days(1, 3)).forced = days(1, 3);
+        assert_eq!(w.runs("b"), RangeSet::empty(), "its first build would keep rows of the old definition");
+        w.publish("b", all.clone(), all.clone()).forced = all.clone();
+        assert_eq!(w.runs("b"), RangeSet::empty());
+        w.publish("b", all.clone(), all.clone());
+        w.change("b", EVENTS_ID, all.clone());
+        assert_eq!(w.runs("b"), all, "a repair does not wait");
+    }
+}
