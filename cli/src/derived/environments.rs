@@ -135,6 +135,8 @@ fn newest(all: &[Environment]) -> Option<String> {
 }
 
 async fn promote(client: &Client, environment: &str, json: bool) -> Result<()> {
+    let found = all(client).await?.into_iter().filter(|e| e.name == environment);
+    let names: Vec<_> = found.flat_map(|e| e.seeds.into_iter().chain(e.tables)).map(|t| t.name).collect();
     while client.send(client.request(Method::POST, &["environments", environment, "promote"])).await?.status() == StatusCode::ACCEPTED {
         eprintln!("{environment} has a sample of its windows: the others are computed first");
         let tables: Vec<_> = named(all(client).await?, environment)?.tables.into_iter().map(|t| t.table).collect();
@@ -143,9 +145,9 @@ async fn promote(client: &Client, environment: &str, json: bool) -> Result<()> {
         }
     }
     match json {
-        true => println!("{:#}", serde_json::json!({ "promoted": environment })),
-        false if environment.starts_with(UNDO) => println!("what {environment} had kept serves again; another rollback takes that back"),
-        false => println!("{environment} serves now; `stele derived rollback` takes that back"),
+        true => println!("{:#}", serde_json::json!({ "promoted": environment, "tables": names })),
+        false if environment.starts_with(UNDO) => println!("as before the change: {}; another rollback takes that back", names.join(", ")),
+        false => println!("{environment} serves now; `stele derived rollback` puts back the tables that it has replaced"),
     }
     Ok(())
 }

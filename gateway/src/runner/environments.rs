@@ -117,7 +117,9 @@ pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, envir
     }
     let expected = members.iter().map(|d| (d.name.clone(), d.fingerprint.clone())).collect();
     let base = Some(catalog.definitions_version);
-    cluster.submit(Command::Promote { environment: environment.to_owned(), expected, base, handovers: Vec::new() }).await?;
+    cluster
+        .submit(Command::Promote { environment: environment.to_owned(), expected, base, handovers: Vec::new(), completes: false })
+        .await?;
     Ok(Promotion::Done)
 }
 

@@ -49,7 +49,8 @@ pub async fn promote(cluster: Arc<Cluster>, catalog: Arc<Catalog>, ready: Vec<De
         }
     }
     let expected = ready.into_iter().map(|d| (d.name, d.fingerprint)).collect();
-    let command = Command::Promote { environment: NEXT.into(), expected, base: Some(catalog.definitions_version), handovers };
+    let command =
+        Command::Promote { environment: NEXT.into(), expected, base: Some(catalog.definitions_version), handovers, completes: true };
     let author = Author { who: format!("runner {runner}"), why: "what was built has caught up".into(), ..Author::default() };
     if let Err(e) = noted(author, cluster.submit(command)).await {
         tracing::warn!(error = %e, "changed definitions could not take their place; tried again");

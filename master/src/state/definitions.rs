@@ -68,7 +68,7 @@ fn apply(state: &mut ClusterState, put: &[PutDefinition], remove: &[String], at:
     for name in remove {
         if let Some(old) = state.definitions.get(name) {
             tables::check_unprotected(state, old.table)?;
-            environments::leave(state, name, at);
+            environments::leave(state, name, &environments::undo(state), at);
         } else if let Some(seed) = seeds::named(state, name) {
             tables::check_unprotected(state, seed)?;
             tables::remove(state, seed, at);
@@ -156,7 +156,7 @@ fn put_one(state: &mut ClusterState, put: &PutDefinition, at: Micros) -> Result<
         }
         Some(d) => {
             tables::check_unprotected(state, d.table)?;
-            environments::leave(state, &name, at);
+            environments::leave(state, &name, &environments::undo(state), at);
             new_table(state, put, &spec, at)?
         }
         None => new_table(state, put, &spec, at)?,
@@ -169,10 +169,11 @@ fn put_one(state: &mut ClusterState, put: &PutDefinition, at: Micros) -> Result<
         inputs,
         paused: old.as_ref().is_some_and(|d| d.paused),
         applied_at: old.as_ref().map_or(at, |d| d.applied_at),
+        change: old.as_ref().map_or(0, |d| d.change),
         in_place: None,
     };
     if old.as_ref() != Some(&new) {
-        new.applied_at = at;
+        (new.applied_at, new.change) = (at, state.definitions_version + 1);
     }
     state.definitions.insert(name, new);
     Ok(())

@@ -24,15 +24,15 @@ pub(super) fn check_base(state: &ClusterState, base: Option<u64>) -> Result<()> 
     }
 }
 
-/// Takes a definition out of its environment: one of production is retired, others are dropped with their tables.
-pub(super) fn leave(state: &mut ClusterState, name: &str, at: Micros) {
+/// Takes a definition out of its environment: one of production is retired to `kept`, others are dropped with their tables.
+pub(super) fn leave(state: &mut ClusterState, name: &str, kept: &str, at: Micros) {
     let Some(mut definition) = state.definitions.remove(name) else { return };
     if !environment::of(name).is_empty() {
         return tables::remove(state, definition.table, at);
     }
     claims::abort_all(state, definition.table, at);
     alerts::forget(state, definition.table);
-    let kept = name_in(&undo(state), name);
+    let kept = name_in(kept, name);
     tables::rename(state, definition.table, &kept);
     if let Some(derived) = state.derived.get_mut(&definition.table) {
         // It follows nothing any more, so that nobody keeps changes for it: put back, it is compared whole.
@@ -47,6 +47,16 @@ pub(super) fn leave(state: &mut ClusterState, name: &str, at: Micros) {
 /// Where what is replaced now is kept. It has the version that the change makes: all that it replaces is kept together.
 pub(super) fn undo(state: &ClusterState) -> String {
     format!("{UNDO}{}", state.definitions_version + 1)
+}
+
+/// Where the change that applied these definitions keeps what it has replaced so far; `None` if a later one has replaced something too,
+/// as changes are taken back in their order.
+fn undo_of(state: &ClusterState, names: &[String]) -> Option<String> {
+    let change = names.iter().filter_map(|name| state.definitions.get(name)).map(|d| d.change).max().filter(|change| *change > 0)?;
+    let kept = format!("{UNDO}{change}");
+    let is_later = |name: &String| environment::of(name).strip_prefix(UNDO).and_then(|n| n.parse::<u64>().ok()) > Some(change);
+    let is_taken = |name: &String| state.retired.contains_key(&name_in(&kept, &split(name).1));
+    (!state.retired.keys().any(is_later) && !names.iter().any(is_taken)).then_some(kept)
 }
 
 /// The names of definitions that others take over, table and all, each with the new one: in an order in which that is free.
@@ -78,6 +88,7 @@ pub(super) fn promote(
     environment: &str,
     expected: &[(String, String)],
     handovers: &[Handover],
+    completes: bool,
     at: Micros,
 ) -> Result<()> {
     let mut names = members(state, environment)?;
@@ -92,14 +103,16 @@ pub(super) fn promote(
     if found != expected {
         return Err(Error::refused(format!("environment '{environment}' has other definitions than expected: look again")));
     }
+    let joins = completes && seeds::of(state, environment).is_empty();
+    let kept = undo_of(state, &names).filter(|_| joins).unwrap_or_else(|| undo(state));
     for name in &names {
         let Some(definition) = state.definitions.remove(name).or_else(|| state.retired.remove(name)) else { continue };
         match definition.in_place.clone() {
             Some(spec) => put_back(state, &split(name).1, definition, &spec, at)?,
-            None => take_place(state, &split(name).1, definition, at)?,
+            None => take_place(state, &split(name).1, definition, &kept, at)?,
         }
     }
-    seeds::promote(state, environment, &undo(state), at)?;
+    seeds::promote(state, environment, &kept, at)?;
     state.definitions_version += 1;
     definitions::check_graph(state, &[], &[])?;
     handovers.iter().for_each(|handover| hand_over(state, handover, at));
@@ -115,11 +128,11 @@ fn hand_over(state: &mut ClusterState, Handover { reader, was, is }: &Handover, 
 }
 
 /// Puts a definition with its table in the place of production's.
-fn take_place(state: &mut ClusterState, name: &str, mut definition: Definition, at: Micros) -> Result<()> {
+fn take_place(state: &mut ClusterState, name: &str, mut definition: Definition, kept: &str, at: Micros) -> Result<()> {
     // Protection and pauses are of the name: somebody said so of what it serves.
     let protected = state.definitions.get(name).is_some_and(|old| state.protected.remove(&old.table));
     definition.paused |= state.definitions.get(name).is_some_and(|old| old.paused);
-    leave(state, name, at);
+    leave(state, name, kept, at);
     if state.table_named(name).is_some() {
         return Err(Error::already_exists(format!("table '{name}' is there and not made by a definition: none can take its place")));
     }

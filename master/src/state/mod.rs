@@ -226,9 +226,9 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         Command::ApplyDefinitions { sources, put, remove, base, seeds } => {
             definitions::change(state, &definitions::Wanted { sources, put, remove, base: *base, seeds }, at).map(|()| done())
         }
-        Command::Promote { environment, expected, base, handovers } => {
+        Command::Promote { environment, expected, base, handovers, completes } => {
             environments::check_base(state, *base)?;
-            environments::promote(state, environment, expected, handovers, at).map(|()| done())
+            environments::promote(state, environment, expected, handovers, *completes, at).map(|()| done())
         }
         Command::DropEnvironment { environment } => environments::drop(state, environment, at).map(|()| done()),
         Command::PauseDerived { name, paused } => definitions::pause(state, name, *paused).map(|()| done()),

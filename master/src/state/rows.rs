@@ -92,6 +92,9 @@ pub struct Definition {
     pub paused: bool,
     /// When it was last changed; when it was retired.
     pub applied_at: Micros,
+    /// The version of all definitions that its last change made; 0: unknown.
+    #[serde(default)]
+    pub change: u64,
     /// Of a retired one that was changed in its place: the spec that its table had. That table has gone on under the next definition,
     /// and is not this one's to rename or drop.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -79,6 +79,9 @@ pub enum Command {
         /// Readers that go on with a new table where they were with the old one. All others are due as a whole.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         handovers: Vec<Handover>,
+        /// It carries out the rest of the change that applied these definitions: one rollback takes all of that back.
+        #[serde(default)]
+        completes: bool,
     },
     /// Drops an environment's definitions and tables, its lookup tables too, or retired ones.
     DropEnvironment {

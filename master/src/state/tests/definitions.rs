@@ -181,6 +181,7 @@ fn changes_are_noted_once_with_their_author() {
         expected: vec![("core__dev.b".into(), "f1".into())],
         base: None,
         handovers: Vec::new(),
+        completes: false,
     });
     c.command(Command::DropEnvironment { environment: c.state.retired.keys().map(|n| environment::of(n).to_owned()).next().unwrap() })
         .unwrap();

@@ -11,7 +11,7 @@ fn expected(of: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 fn promote(environment: &str, of: &[(&str, &str)]) -> Command {
-    Command::Promote { environment: environment.into(), expected: expected(of), base: None, handovers: Vec::new() }
+    Command::Promote { environment: environment.into(), expected: expected(of), base: None, handovers: Vec::new(), completes: false }
 }
 
 fn inputs(c: &Cluster, name: &str) -> Vec<TableId> {
@@ -157,4 +157,24 @@ fn a_run_that_was_planned_before_its_input_was_replaced_is_refused() {
         kind(c.command(Command::MoveCursors { table: reader, version: None, fingerprint: "f1".into(), inputs })),
         ErrorKind::FailedPrecondition
     );
+}
+
+#[test]
+fn what_one_change_replaces_is_kept_together_although_its_tables_catch_up_one_by_one() {
+    let kept = |later: bool| {
+        let mut c = chain();
+        c.define(vec![put("core.d", "f1", &["raw.a"])]).unwrap();
+        let next = |name, input| in_environment("next", name, "f2", &[input]);
+        c.define(vec![next("core.b", "raw.a"), next("core.c", "core.b"), put("core.d", "f2", &["raw.a"])]).unwrap();
+        for name in ["core__next.b", "core__next.c"] {
+            let (environment, expected) = ("next".into(), expected(&[(name, "f2")]));
+            c.command(Command::Promote { environment, expected, base: None, handovers: Vec::new(), completes: true }).unwrap();
+            if later {
+                c.define(vec![put("core.d", "f3", &["raw.a"])]).unwrap();
+            }
+        }
+        c.state.retired.keys().cloned().collect::<Vec<_>>()
+    };
+    assert_eq!(kept(false), ["core__undo3.b", "core__undo3.c", "core__undo3.d"]);
+    assert_eq!(kept(true), ["core__undo3.b", "core__undo3.d", "core__undo5.d", "core__undo6.c"]);
 }

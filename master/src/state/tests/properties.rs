@@ -234,7 +234,7 @@ fn what(state: &ClusterState, step: &Step) -> What {
             let environment = environment.map_or_else(|| format!("undo{}", state.definitions_version), |n| ENVIRONMENTS[n].to_owned());
             let all = state.definitions.iter().chain(&state.retired).filter(|(name, _)| split(name).0 == environment);
             let expected = all.map(|(name, d)| (name.clone(), d.fingerprint.clone())).collect();
-            command(Command::Promote { environment, expected, base: None, handovers: Vec::new() })
+            command(Command::Promote { environment, expected, base: None, handovers: Vec::new(), completes: true })
         }
         Step::Seed { table, environment } => {
             command(Command::CreateSeed { environment: ENVIRONMENTS[environment].into(), spec: spec(RAW[table]) })

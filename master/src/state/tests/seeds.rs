@@ -8,7 +8,7 @@ fn seed(environment: &str, name: &str) -> Command {
 
 fn promote(environment: &str, expected: &[(&str, &str)]) -> Command {
     let expected = expected.iter().map(|(name, fingerprint)| ((*name).to_owned(), (*fingerprint).to_owned())).collect();
-    Command::Promote { environment: environment.into(), expected, base: None, handovers: Vec::new() }
+    Command::Promote { environment: environment.into(), expected, base: None, handovers: Vec::new(), completes: false }
 }
 
 fn inputs(c: &Cluster, name: &str) -> Vec<TableId> {
