@@ -19,13 +19,13 @@ use common::catalog::Catalog;
 use common::ids::TableId;
 use common::time::Micros;
 use common::version::RangeSet;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use decider::Decider;
 pub use frozen::{frozen, frozen_until, why_frozen};
 pub use inputs::watermark;
-pub use progress::{Moment, Progress};
+pub use progress::{Moment, Progress, Soon};
 
 /// Everything a decision depends on.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +51,7 @@ pub struct Facts<'a> {
     /// Up to when each derived table with a schedule has computed all that was due.
     pub idle: &'a BTreeMap<TableId, Micros>,
     /// See [`Progress::overtaking`].
-    pub overtaking: &'a BTreeSet<String>,
+    pub overtaking: &'a BTreeMap<String, RangeSet>,
     /// Windows of one run at most; at least 1.
     pub max_windows: usize,
 }
@@ -104,8 +104,8 @@ pub struct Decision {
     pub table: String,
     /// All that is due, run now or not; everything for a table without windows.
     pub due: RangeSet,
-    /// Those of them that run now or soon for new and changed rows: no backfill or changed definition has a part in them.
-    pub routine: RangeSet,
+    /// Those of them that run now or soon.
+    pub soon: Soon,
     /// Windows that would be due too if an input were complete there. Further on it is: in between it has failed, or waits itself.
     pub blocked: RangeSet,
     /// Of a table with a schedule: windows that ancestors are about to make due, if their runs change anything.

@@ -53,9 +53,12 @@ fn tables_keep_up_and_are_waited_for_and_promoted_while_rows_keep_coming() {
         project.write("derived/daily.yaml", &DAILY.replace("count(*)", "count(*) * 1000"));
         project.derived(&["apply", "--env", "dev"]).ok();
         project.fresh();
+        let differs = project.derived(&["diff", "prod", "dev", "app.daily"]);
+        assert!(differs.code == Some(2) && differs.out.contains("2026-01-03 … 2026-01-04"), "{differs:?}");
         let before = sent.load(Ordering::Relaxed);
         project.derived(&["promote", "dev"]).ok();
         assert!(project.events_in("app.fourth") >= before * 1000);
+        project.derived(&["backfill", "app.fourth", "--wait"]).ok();
     });
     project.fresh();
     assert_eq!(project.events_in("app.fourth"), sent.into_inner() * 1000);

@@ -72,29 +72,37 @@ impl Inputs<'_> {
         })
     }
 
-    /// Windows that what is being [rebuilt](State::rebuilt) of ancestors reaches.
-    pub fn rebuilt(&self) -> RangeSet {
-        let reached = self.artifact.inputs.iter().filter_map(|input| Some(self.reached(input, &self.state(&input.name)?.rebuilt)));
+    /// Windows that what is being [rebuilt](State::rebuilt) of ancestors keeps waiting.
+    pub fn rebuilt(&self, published: &Published) -> RangeSet {
+        let reached = self.artifact.inputs.iter().filter_map(|i| Some(self.kept_waiting(i, &self.state(&i.name)?.rebuilt, published)));
         reached.fold(RangeSet::empty(), |all, windows| all.union(&windows))
     }
 
-    /// Windows that do not run before an ancestor has, by the name of the input through which it comes. For an input whose changes are
-    /// ignored those wait that are computed from the ground up: what they read now, they keep.
+    /// Windows that do not run before an ancestor has, by the name of the input through which it comes.
     pub fn waiting(&self, published: &Published) -> Vec<(&str, RangeSet)> {
-        let overtakes = self.facts.overtaking.contains(&self.artifact.name);
         let waiting = |input: &Input, state: &State| {
-            let windows = self.artifact.reading(input, &input.changes(if overtakes { &state.rebuilt } else { &state.unsettled }));
-            match input.on_change {
-                OnChange::Ignore => windows.subtract(&published.windows.subtract(&published.forced)),
-                OnChange::Exact => windows,
+            let all = self.kept_waiting(input, &state.unsettled, published);
+            match self.facts.overtaking.get(&self.artifact.name) {
+                Some(overtaking) => all.subtract(overtaking).union(&self.kept_waiting(input, &state.rebuilt, published)),
+                None => all,
             }
         };
         self.artifact.inputs.iter().filter_map(|input| Some((input.name.as_str(), waiting(input, self.state(&input.name)?)))).collect()
     }
 
+    /// The windows that wait for these of an input. If its changes are ignored, those do that are computed from the ground up: what they
+    /// read now, they keep.
+    fn kept_waiting(&self, input: &Input, windows: &RangeSet, published: &Published) -> RangeSet {
+        let reading = self.artifact.reading(input, &input.changes(windows));
+        match input.on_change {
+            OnChange::Ignore => reading.subtract(&published.windows.subtract(&published.forced)),
+            OnChange::Exact => reading,
+        }
+    }
+
     /// Has these runs name the inputs that they overtake. With a single input there is nothing that it could be mixed with.
     pub fn name_overtaken(&self, runs: &mut [PlannedRun]) {
-        if self.artifact.inputs.len() < 2 || !self.facts.overtaking.contains(&self.artifact.name) {
+        if self.artifact.inputs.len() < 2 || !self.facts.overtaking.contains_key(&self.artifact.name) {
             return;
         }
         for (input, windows) in self.unsettled() {

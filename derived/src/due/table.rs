@@ -6,8 +6,8 @@ mod whole;
 
 use super::group::{self, Marks};
 use super::inputs::Inputs;
-use super::{Decision, Facts, Failure, LATE_DATA, State, Wait, stretch, why_frozen};
-use crate::definition::Need;
+use super::{Decision, Facts, Failure, LATE_DATA, Soon, State, Wait, stretch, why_frozen};
+use crate::definition::{Need, OnChange};
 use crate::document::{Artifact, Input, OutputWindow, Strategy};
 use common::catalog::Published;
 use common::environment::{self, is_chosen};
@@ -104,11 +104,12 @@ impl Deciding<'_> {
         let awaited = self.awaited().intersect(&computable);
         let expected = walked.soon.union(&walked.resting).union(&awaited);
         let whole = matches!(self.artifact.strategy, Strategy::Merge(_));
-        let rebuilt = walked.soon.intersect(&sets.forced).union(&own).union(&self.inputs.rebuilt());
+        let behind_rebuilt = self.inputs.rebuilt(self.published);
+        let rebuilt = walked.soon.intersect(&sets.forced).union(&own).union(&behind_rebuilt);
         let mut decision = Decision {
             table: self.artifact.name.clone(),
             due: walked.due(),
-            routine: walked.soon.subtract(&rebuilt),
+            soon: self.soon(&walked.soon, &sets.forced, &behind_rebuilt),
             blocked: walked.blocked,
             coming: self.coming(&reached).intersect(&computable),
             awaited,
@@ -194,6 +195,14 @@ impl Deciding<'_> {
             .chain(failures.map(|f| &f.windows));
         let limit = stretch::beside(&window.windows, (s, e), limit, all);
         self.inputs.alike(window, (s, e), limit)
+    }
+
+    /// Tells apart the windows that run now or soon. `behind_rebuilt`: see [`Inputs::rebuilt`].
+    fn soon(&self, all: &RangeSet, forced: &RangeSet, behind_rebuilt: &RangeSet) -> Soon {
+        let is_mended = !self.ignores_late() && self.artifact.inputs.iter().all(|input| input.on_change == OnChange::Exact);
+        let free = all.subtract(behind_rebuilt);
+        let routine = if is_mended { free.subtract(forced) } else { free.subtract(forced).intersect(&self.published.windows) };
+        Soon { all: all.clone(), lasting: free.subtract(&routine), routine }
     }
 
     /// Windows that could run now if they were due. Ancestors may be busy for ever with later ones.

@@ -27,7 +27,7 @@ struct World {
     failures: BTreeMap<TableId, Vec<Failure>>,
     last_run: BTreeMap<TableId, LastRun>,
     idle: BTreeMap<TableId, Micros>,
-    overtaking: BTreeSet<String>,
+    overtaking: BTreeMap<String, RangeSet>,
     max_windows: usize,
 }
 
@@ -65,7 +65,7 @@ fn world(tables: &[(&str, &str, &str)]) -> World {
         failures: BTreeMap::new(),
         last_run: BTreeMap::new(),
         idle: BTreeMap::new(),
-        overtaking: BTreeSet::new(),
+        overtaking: BTreeMap::new(),
         max_windows: 100,
     }
 }

@@ -4,8 +4,8 @@
 //! changed since then, up to the versions that are compared, reaches windows that are left out. Where an environment reads
 //! clones, that moment is when it was applied. Windows before a sample are left out too.
 
+use super::Runner;
 use super::changes::{Followed, changed};
-use super::{Runner, Status};
 use crate::cluster::Cluster;
 use common::catalog::Catalog;
 use common::ids::TableId;
@@ -43,9 +43,11 @@ pub async fn alike(cluster: &Arc<Cluster>, runner: &Arc<Runner>, tables: [&Arc<T
             None => {}
         }
     }
-    let derived = family.derived.iter().map(|(table, _)| table.name.clone()).collect();
-    let status = runner.caught_up(derived, PATIENCE).await;
-    family.check_fresh(&status)?;
+    let derived: Vec<_> = family.derived.iter().map(|(table, _)| table.name.as_str()).collect();
+    let lagging = runner.lagging(&derived, PATIENCE).await;
+    if let Some(stale) = derived.iter().find_map(|name| lagging.iter().find(|t| t.table == *name)) {
+        return Err(Error::refused(format!("'{}' is {}: its rows are of other versions of its inputs", stale.table, stale.state)));
+    }
     let catalog = cluster.catalog();
     let (mut moved, mut names) = (RangeSet::empty(), Vec::new());
     for (table, before) in &before {
@@ -100,16 +102,6 @@ impl Family {
             self.add(catalog, input, seen)?;
         }
         self.derived.push((table.clone(), artifact));
-        Ok(())
-    }
-
-    fn check_fresh(&self, status: &Status) -> Result<()> {
-        for (table, _) in &self.derived {
-            let found = status.tables.iter().find(|t| t.table == table.name);
-            if let Some(stale) = found.filter(|t| t.state != "fresh") {
-                return Err(Error::refused(format!("'{}' is {}: its rows are of other versions of its inputs", stale.table, stale.state)));
-            }
-        }
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! Environments as people see them: what is in them, taking one for production, dropping one.
 
-use super::{Runner, Status, apply};
+use super::status::TableStatus;
+use super::{Runner, apply};
 use crate::cluster::Cluster;
 use common::catalog::{Catalog, Definition};
 use common::environment::{UNDO, expires, split};
@@ -106,10 +107,7 @@ pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, envir
         check_rollback(&catalog, &members)?;
     } else {
         let runner = runner.ok_or_else(|| Error::unavailable("this gateway runs no derived tables: ask one that does"))?;
-        // What was applied a moment ago is in no status yet, or there as it was before: nobody has computed it.
-        let names: Vec<_> = members.iter().map(|m| m.name.as_str()).collect();
-        check_caught_up(&*runner.current(PATIENCE).await, &names)?;
-        check_caught_up(&*runner.up_to_now(&names, PATIENCE).await, &names)?;
+        catch_up(runner, &members.iter().map(|m| m.name.as_str()).collect::<Vec<_>>()).await?;
         check_promotion(&cluster.catalog(), &members, cluster.clock().now())?;
         if complete(cluster, &members, catalog.definitions_version).await? {
             return Ok(Promotion::Completing);
@@ -123,12 +121,21 @@ pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, envir
     Ok(Promotion::Done)
 }
 
-/// Refuses tables that are neither fresh nor keeping up with rows that come: for these, production's are behind too.
-fn check_caught_up(status: &Status, tables: &[&str]) -> Result<()> {
-    match status.tables.iter().find(|t| t.state != "fresh" && !t.keeps_up() && tables.contains(&t.table.as_str())) {
-        Some(stale) => Err(Error::refused(format!("table '{}' is {}: wait until it is fresh", stale.table, stale.state))),
-        None => Ok(()),
-    }
+/// Waits for these tables of an environment to have what has been sent. Refuses those that are not getting there, and those that are
+/// further behind than the table whose place they would take.
+async fn catch_up(runner: &Runner, tables: &[&str]) -> Result<()> {
+    let refuse = |t: &Arc<TableStatus>| Err(Error::refused(format!("table '{}' is {}: wait until it is fresh", t.table, t.state)));
+    // What was applied a moment ago is in no status yet, or there as it was before: nobody has computed it.
+    let status = runner.current(PATIENCE).await;
+    let mut stale = status.tables.iter().filter(|t| t.state != "fresh" && tables.contains(&t.table.as_str()));
+    stale.find(|t| !t.keeps_up()).map_or(Ok(()), refuse)?;
+    let (lagging, status) = (runner.lagging(tables, PATIENCE).await, runner.status());
+    let is_further_behind = |t: &&Arc<TableStatus>| {
+        let serving = status.tables.iter().find(|serving| serving.table == split(&t.table).1);
+        // By the time that it was waited for: no two tables run in step.
+        serving.is_some_and(|serving| t.lag_ms > Some(serving.lag_ms.unwrap_or(0) + PATIENCE.as_secs() * 1000))
+    };
+    lagging.iter().find(|t| !t.keeps_up() || is_further_behind(t)).map_or(Ok(()), refuse)
 }
 
 /// Has those of these definitions that have a sample of their windows compute all; whether there are any.

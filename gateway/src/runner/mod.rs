@@ -179,15 +179,14 @@ impl Runner {
         self.followed(wait, |_| true).await
     }
 
-    /// As [`Self::settled`], as soon as these tables are fresh, whatever goes on elsewhere.
-    pub async fn caught_up(&self, tables: Vec<String>, wait: Duration) -> Arc<Status> {
-        self.followed(wait, move |seen| seen.settled() || tables.iter().all(|name| seen.is_fresh(name))).await
-    }
-
-    /// Waits until these tables have every change that is visible now, whatever comes meanwhile, or the time is over.
-    pub async fn up_to_now(&self, tables: &[&str], wait: Duration) -> Arc<Status> {
+    /// Waits until these tables have every change that is visible now, whatever goes on elsewhere or comes meanwhile; those that
+    /// have not when nothing goes on by itself any more, or the time is over.
+    pub async fn lagging(&self, tables: &[&str], wait: Duration) -> Vec<Arc<TableStatus>> {
         let now = self.cluster.clock().monotonic();
-        self.followed(wait, |seen| seen.settled() || tables.iter().all(|name| seen.has_followed(name, now))).await
+        let status = self.followed(wait, |seen| seen.settled() || tables.iter().all(|name| seen.has_followed(name, now))).await;
+        let seen = self.shared.seen.borrow();
+        let lags = |t: &&Arc<TableStatus>| t.state != "fresh" && !(t.lag_ms.is_some() && seen.has_followed(&t.table, now));
+        status.tables.iter().filter(|t| tables.contains(&t.table.as_str())).filter(lags).cloned().collect()
     }
 
     async fn followed(&self, wait: Duration, is_enough: impl Fn(&Seen) -> bool) -> Arc<Status> {

@@ -253,7 +253,7 @@ impl Seen {
     /// Whether a table is fresh, or has every change that was visible at this monotonic time.
     #[must_use]
     pub fn has_followed(&self, name: &str, until: Duration) -> bool {
-        self.followed.get(name).map_or_else(|| self.is_fresh(name), |at| *at >= until)
+        self.is_fresh(name) || self.followed.get(name).is_some_and(|at| *at >= until)
     }
 
     /// How a table stands of which nothing runs or can begin now; `None`: it is unknown, or something does.
@@ -268,7 +268,7 @@ impl Seen {
         let tables = self.tables.values().cloned().collect();
         let mut status = Status { fresh: self.fresh(), settled: self.settled(), as_of: self.as_of, tables };
         for table in &mut status.tables {
-            if let Some(at) = self.followed.get(&table.table) {
+            if let Some(at) = self.followed.get(&table.table).filter(|_| !self.promoting) {
                 Arc::make_mut(table).lag_ms = u64::try_from(self.as_of.saturating_sub(*at).as_micros().div_ceil(1000)).ok();
             }
         }

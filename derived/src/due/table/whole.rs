@@ -46,16 +46,18 @@ impl Deciding<'_> {
         self.inputs.name_overtaken(&mut runs);
         let soon = if is_due && state.mixed.is_empty() { RangeSet::all() } else { RangeSet::empty() };
         state.unsettled = if coming { RangeSet::all() } else { soon.clone() };
-        state.rebuilt = if self.published.forced.is_empty() { self.inputs.rebuilt() } else { state.unsettled.clone() };
+        let forced = if self.published.forced.is_empty() { RangeSet::empty() } else { RangeSet::all() };
+        let behind_rebuilt = self.inputs.rebuilt(self.published);
+        state.rebuilt = soon.intersect(&forced).union(&behind_rebuilt).intersect(&state.unsettled);
         let awaited = self.awaited();
         // What waits for an input is expected only as far as that is.
-        let goes_on = !soon.is_empty() && waiting.iter().all(|(_, w)| w.is_empty()) && self.inputs.missing().is_none();
+        let goes_on = !soon.is_empty() && !coming && self.inputs.missing().is_none();
         state.expected = if rests || goes_on { RangeSet::all() } else { awaited.clone() };
         state.mixed.extend(mixed);
         let decision = Decision {
             table: self.artifact.name.clone(),
             due: if is_due { RangeSet::all() } else { RangeSet::empty() },
-            routine: soon.subtract(&state.rebuilt),
+            soon: self.soon(&soon, &forced, &behind_rebuilt),
             coming: self.coming(&reached),
             awaited,
             failed: self.failed(),

@@ -48,6 +48,9 @@ impl Stream {
             self.progress.begun(&decision);
             self.progress.published(&decision.table, &if name == "c" { RangeSet::all() } else { days(2, 3) });
             self.w.pending.retain(|(table, _), _| *table != id);
+            if name == "c" {
+                self.w.published(id).forced = RangeSet::empty();
+            }
             match name {
                 "a" if self.changes => self.w.change("b", id, days(2, 3)),
                 "b" => self.w.change("c", id, RangeSet::all()),
@@ -108,4 +111,28 @@ fn a_table_that_has_failed_for_a_window_does_not_hold_its_readers_but_falls_behi
     (0..50).for_each(|_| stream.step(true));
     assert!(stream.runs_of("c") >= 10, "{:?}", stream.ran);
     assert!(stream.lag("g.a").is_some_and(|lag| lag >= STEP * 50));
+}
+
+#[test]
+fn what_is_due_by_force_runs_once_the_changes_before_it_have_come_through() {
+    let mut stream = Stream::new();
+    (0..20).for_each(|_| stream.step(true));
+    let c = stream.w.id("c");
+    stream.w.published(c).forced = RangeSet::all();
+    stream.ran.clear();
+    let steps = (1..20).find(|_| {
+        stream.step(true);
+        stream.runs_of("c") > 0
+    });
+    assert!(steps.is_some_and(|steps| steps > 3) && stream.runs_of("b") > 0, "{steps:?}: {:?}", stream.ran);
+}
+
+#[test]
+fn after_a_change_of_definitions_nobody_is_known_to_have_all_changes() {
+    let mut stream = Stream::new();
+    let (b, c) = (stream.w.id("b"), stream.w.id("c"));
+    (stream.w.published(b).forced, stream.w.published(c).forced) = (days(1, 2), RangeSet::all());
+    stream.w.catalog.definitions_version += 1;
+    stream.step(false);
+    assert_eq!(stream.lag("g.c"), None);
 }
