@@ -49,14 +49,17 @@ pub(super) fn undo(state: &ClusterState) -> String {
     format!("{UNDO}{}", state.definitions_version + 1)
 }
 
-/// Where the change that applied these definitions keeps what it has replaced so far; `None` if a later one has replaced something too,
-/// as changes are taken back in their order.
-fn undo_of(state: &ClusterState, names: &[String]) -> Option<String> {
-    let change = names.iter().filter_map(|name| state.definitions.get(name)).map(|d| d.change).max().filter(|change| *change > 0)?;
+/// Where the change that applied these definitions keeps what it has replaced so far. `None` if they are of several, or a later one has
+/// replaced something too: changes are taken back in their order.
+fn undo_of(state: &ClusterState, environment: &str, names: &[String]) -> Option<String> {
+    let mut changes = names.iter().filter_map(|name| state.definitions.get(name)).map(|d| d.change);
+    let change = changes.next().filter(|first| *first > 0 && changes.all(|other| other == *first))?;
     let kept = format!("{UNDO}{change}");
     let is_later = |name: &String| environment::of(name).strip_prefix(UNDO).and_then(|n| n.parse::<u64>().ok()) > Some(change);
-    let is_taken = |name: &String| state.retired.contains_key(&name_in(&kept, &split(name).1));
-    (!state.retired.keys().any(is_later) && !names.iter().any(is_taken)).then_some(kept)
+    let seeds = seeds::of(state, environment).into_iter().filter_map(|seed| Some(&state.tables.get(&seed)?.name));
+    let mut needed = names.iter().chain(seeds).map(|name| name_in(&kept, &split(name).1));
+    let is_taken = needed.any(|name| state.retired.contains_key(&name) || state.table_named(&name).is_some());
+    (!is_taken && !state.retired.keys().any(is_later)).then_some(kept)
 }
 
 /// The names of definitions that others take over, table and all, each with the new one: in an order in which that is free.
@@ -103,8 +106,7 @@ pub(super) fn promote(
     if found != expected {
         return Err(Error::refused(format!("environment '{environment}' has other definitions than expected: look again")));
     }
-    let joins = completes && seeds::of(state, environment).is_empty();
-    let kept = undo_of(state, &names).filter(|_| joins).unwrap_or_else(|| undo(state));
+    let kept = undo_of(state, environment, &names).filter(|_| completes).unwrap_or_else(|| undo(state));
     for name in &names {
         let Some(definition) = state.definitions.remove(name).or_else(|| state.retired.remove(name)) else { continue };
         match definition.in_place.clone() {
