@@ -592,7 +592,8 @@ fn declared_bounds_are_checked_on_the_rows_of_the_cluster() {
         assert!(done.code == Some(code) && done.out.contains(says), "{done:?}");
     }
     // What the cluster does not have yet is no fault of the bounds.
-    project.write("derived/other.yaml", &DAILY.replace("app.daily", "app.other"));
+    project.write("sources/others.yaml", &EVENTS.replace("raw.events", "raw.others"));
+    project.write("derived/other.yaml", &DAILY.replace("app.daily", "app.other").replace("raw.events", "raw.others"));
     let rolling = std::fs::read_to_string(project.dir.path().join("derived/rolling.yaml")).unwrap();
     project.write("derived/rolling.yaml", &rolling.replace("app.daily", "app.other"));
     let done = project.derived(&["test", "--bounds"]);
