@@ -82,7 +82,8 @@ pub fn run(dir: &Path, means: &Means, runtime: &Runtime) -> Result<()> {
         read
     });
     let (shown, read) = (shown?, read?);
-    ensure!(shown && read, "a bar is missed");
+    let streamed = runtime.block_on(in_a_stream(&server, &client, means.rows))?;
+    ensure!(shown && read && streamed, "a bar is missed");
     Ok(())
 }
 
@@ -136,6 +137,27 @@ async fn freshness(server: &Server, client: &Client, rows: u64) -> Result<bool> 
     failed.map_or(Ok(()), Err)?;
     ensure!(all, "some rows have no run");
     Ok(met)
+}
+
+/// The same while other rows come without a pause, so that the first table is due again whenever it has run.
+async fn in_a_stream(server: &Server, client: &Client, rows: u64) -> Result<bool> {
+    // These users have their rows from before.
+    let stream = async {
+        for user in (0..rows).cycle() {
+            click(server, client, user).await?;
+            tokio::time::sleep(LOOK).await;
+        }
+        anyhow::Ok(Vec::new())
+    };
+    let followed = async {
+        let mut shown = Vec::new();
+        for user in rows + 1..=2 * rows {
+            shown.push(follow(server, client, user).await?.1);
+        }
+        anyhow::Ok(shown)
+    };
+    let shown = tokio::select! { ended = stream => ended?, shown = followed => shown? };
+    Ok(Times::of(shown).held_against("a new row in a steady stream, three tables on", 2000.0))
 }
 
 /// Writes a row and waits until it shows in the last table; when it was written, µs since the Unix epoch, and how long that took.
