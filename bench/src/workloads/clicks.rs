@@ -52,6 +52,18 @@ pub async fn click(server: &Server, client: &Client, user: u64) -> Result<i64> {
     Ok(now)
 }
 
+/// Writes so many rows of one user, of the last moments, in one request.
+///
+/// # Errors
+/// If they are not taken.
+pub async fn many(server: &Server, client: &Client, user: u64, rows: i64) -> Result<()> {
+    let now = micros();
+    let lines: String = (now - rows..now).map(|at| format!("{{\"user_id\":{user},\"at\":\"{}\"}}\n", Micros(at).to_rfc3339())).collect();
+    let answer = client.post(format!("{}/v1/tables/raw.clicks/ingest", server.url)).body(lines).send().await?;
+    ensure!(answer.status() == StatusCode::OK, "rows were not taken: {}", answer.text().await?);
+    Ok(())
+}
+
 fn micros() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |t| i64::try_from(t.as_micros()).unwrap_or(i64::MAX))
 }

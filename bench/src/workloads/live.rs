@@ -21,6 +21,8 @@ use tokio::task::JoinSet;
 const LOOK: Duration = Duration::from_millis(5);
 /// A row that does not show for so long never will.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// Rows of the day before a stream begins: with few, a run is over before the runner looks for new ones again.
+const TODAY: i64 = 5_000_000;
 /// Tables and keys of a batch.
 const BATCH: (usize, i64) = (5, 20);
 /// Days that are built one after the other beside reads, until those end.
@@ -141,13 +143,16 @@ async fn freshness(server: &Server, client: &Client, rows: u64) -> Result<bool> 
 
 /// The same while other rows come without a pause, so that the first table is due again whenever it has run.
 async fn in_a_stream(server: &Server, client: &Client, rows: u64) -> Result<bool> {
-    // These users have their rows from before.
+    clicks::many(server, client, 0, TODAY).await?;
+    server.fresh()?;
+    // Of that same user, as a run computes only the groups that have changed.
     let stream = async {
-        for user in (0..rows).cycle() {
-            click(server, client, user).await?;
+        loop {
+            if let Err(e) = click(server, client, 0).await {
+                return e;
+            }
             tokio::time::sleep(LOOK).await;
         }
-        anyhow::Ok(Vec::new())
     };
     let followed = async {
         let mut shown = Vec::new();
@@ -156,7 +161,7 @@ async fn in_a_stream(server: &Server, client: &Client, rows: u64) -> Result<bool
         }
         anyhow::Ok(shown)
     };
-    let shown = tokio::select! { ended = stream => ended?, shown = followed => shown? };
+    let shown = tokio::select! { e = stream => return Err(e), shown = followed => shown? };
     Ok(Times::of(shown).held_against("a new row in a steady stream, three tables on", 2000.0))
 }
 
