@@ -73,6 +73,9 @@ pub fn run(dir: &Path, means: &Means, runtime: &Runtime) -> Result<()> {
     load_and_wait(&server, dir, 1)?;
     let shown = runtime.block_on(freshness(&server, &client, means.rows));
     let names: Vec<&str> = dag.models.iter().step_by(dag.models.len().div_ceil(BATCH.0)).map(|m| m.name.as_str()).collect();
+    println!("at rest:");
+    let calm = runtime.block_on(reads(&server, &client, &names, means.seconds.div_ceil(2)))?;
+    println!("beside runs:");
     let stop = AtomicBool::new(false);
     let read = std::thread::scope(|scope| {
         let building =
@@ -85,7 +88,7 @@ pub fn run(dir: &Path, means: &Means, runtime: &Runtime) -> Result<()> {
     });
     let (shown, read) = (shown?, read?);
     let streamed = runtime.block_on(in_a_stream(&server, &client, means.rows))?;
-    ensure!(shown && read && streamed, "a bar is missed");
+    ensure!(shown && calm && read && streamed, "a bar is missed");
     Ok(())
 }
 
@@ -185,7 +188,7 @@ fn began(server: &Server) -> Result<Vec<i64>> {
     server.rows(query)?.iter().map(|row| row["at"].as_i64().context("a run without a start")).collect()
 }
 
-/// Reads rows while days are built.
+/// Reads single rows, then batches of several tables.
 async fn reads(server: &Server, client: &Client, names: &[&str], seconds: u64) -> Result<bool> {
     let name = names.last().context("a DAG without tables")?;
     let one = |n: u64| client.get(format!("{}/v1/tables/{name}/row?k={}&ds=2024-01-01", server.url, n % 64));
