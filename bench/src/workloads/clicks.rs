@@ -52,16 +52,15 @@ pub async fn click(server: &Server, client: &Client, user: u64) -> Result<i64> {
     Ok(now)
 }
 
-/// Writes so many rows of one user, of the last moments, in one request.
+/// Loads so many rows of one user, of the last moments, through a file in `dir`.
 ///
 /// # Errors
 /// If they are not taken.
-pub async fn many(server: &Server, client: &Client, user: u64, rows: i64) -> Result<()> {
-    let now = micros();
-    let lines: String = (now - rows..now).map(|at| format!("{{\"user_id\":{user},\"at\":\"{}\"}}\n", Micros(at).to_rfc3339())).collect();
-    let answer = client.post(format!("{}/v1/tables/raw.clicks/ingest", server.url)).body(lines).send().await?;
-    ensure!(answer.status() == StatusCode::OK, "rows were not taken: {}", answer.text().await?);
-    Ok(())
+pub fn load(server: &Server, dir: &Path, user: u64, rows: i64) -> Result<()> {
+    let (now, file) = (micros(), dir.join("clicks.csv"));
+    let lines: String = (now - rows..now).map(|at| format!("{user},{}\n", Micros(at).to_rfc3339())).collect();
+    std::fs::write(&file, format!("user_id,at\n{lines}"))?;
+    server.run(&["ingest", "raw.clicks", &file.display().to_string()]).map(drop)
 }
 
 fn micros() -> i64 {

@@ -22,7 +22,7 @@ const LOOK: Duration = Duration::from_millis(5);
 /// A row that does not show for so long never will.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Rows of the day before a stream begins: with few, a run is over before the runner looks for new ones again.
-const TODAY: i64 = 5_000_000;
+const TODAY: i64 = 4_000_000;
 /// Tables and keys of a batch.
 const BATCH: (usize, i64) = (5, 20);
 /// Days that are built one after the other beside reads, until those end.
@@ -87,6 +87,8 @@ pub fn run(dir: &Path, means: &Means, runtime: &Runtime) -> Result<()> {
         read
     });
     let (shown, read) = (shown?, read?);
+    clicks::load(&server, dir, 0, TODAY)?;
+    server.fresh()?;
     let streamed = runtime.block_on(in_a_stream(&server, &client, means.rows))?;
     ensure!(shown && calm && read && streamed, "a bar is missed");
     Ok(())
@@ -146,9 +148,7 @@ async fn freshness(server: &Server, client: &Client, rows: u64) -> Result<bool> 
 
 /// The same while other rows come without a pause, so that the first table is due again whenever it has run.
 async fn in_a_stream(server: &Server, client: &Client, rows: u64) -> Result<bool> {
-    clicks::many(server, client, 0, TODAY).await?;
-    server.fresh()?;
-    // Of that same user, as a run computes only the groups that have changed.
+    // Of the user who has those of the day, as a run computes only the groups that have changed.
     let stream = async {
         loop {
             if let Err(e) = click(server, client, 0).await {
