@@ -1,0 +1,1 @@
+//! Cluster identity, health probes and requests during a failover.

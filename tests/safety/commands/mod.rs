@@ -1,0 +1,1 @@
+//! Output and input limits of the command line.

@@ -1,0 +1,1 @@
+//! Stored data and the API surface of earlier releases.

@@ -1,0 +1,1 @@
+//! Commands that Raft must be able to read back, and backup locations.

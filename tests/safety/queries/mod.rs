@@ -1,0 +1,1 @@
+//! Isolation and limits of queries and compilation.

@@ -1,0 +1,1 @@
+//! Results of reads over raw and derived tables.

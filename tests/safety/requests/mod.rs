@@ -1,0 +1,1 @@
+//! Limits and origin checks of HTTP requests.

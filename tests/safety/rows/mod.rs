@@ -1,0 +1,1 @@
+//! Exact keys, deletes and the order of writes.
