@@ -217,6 +217,22 @@ impl Columns {
         }
     }
 
+    /// A superset of a long list of columns, as a few ranges a family; `None` if the list is short.
+    ///
+    /// [`Self::wants`] is linear in the list, so a long list makes the read of a wide row quadratic.
+    #[must_use]
+    pub fn coarsened(&self) -> Option<Self> {
+        const MAX_RANGES: usize = 64;
+        let mut ranges = self.ranges().filter(|ranges| ranges.len() > MAX_RANGES)?;
+        ranges.sort_by(|a, b| (a.family, &a.start).cmp(&(b.family, &b.start)));
+        let size = ranges.len().div_ceil(MAX_RANGES);
+        let hull = |chunk: &[ColumnRange]| {
+            let ends: Option<Vec<_>> = chunk.iter().map(|range| range.end.clone()).collect();
+            ColumnRange { end: ends.and_then(|ends| ends.into_iter().max()), ..chunk[0].clone() }
+        };
+        Some(Self::Ranges(ranges.chunk_by(|a, b| a.family == b.family).flat_map(|family| family.chunks(size)).map(hull).collect()))
+    }
+
     /// The same as ranges; `None`: all columns.
     #[must_use]
     pub fn ranges(&self) -> Option<Vec<ColumnRange>> {

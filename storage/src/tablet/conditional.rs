@@ -5,6 +5,8 @@
 //! flight are laid over it. Meanwhile one memtable may have been frozen or flushed: it is still held; after a second one
 //! the stored part is read again, and so it is after SSTables were ingested. So a row takes as many of them as the log takes at once, however long an append lasts.
 
+mod supersede;
+
 use super::RequestId;
 use super::hot::may_show_older;
 use super::inner::Inner;
@@ -22,13 +24,13 @@ use crate::raw::{RawRow, Scan};
 use crate::read::{Rules, View, stored, with_memory};
 use crate::sync::lock;
 use bytes::Bytes;
-use common::conditional::{CellTest, CheckAndMutate, Checked, Modified, ReadModifyWrite};
+use common::conditional::{CellTest, CheckAndMutate, Checked, Modified, Modify, ModifyRule, ReadModifyWrite};
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::row::{Cell, Columns, Committed, Mutation, ReadSpec, Row, RowMutation};
 use common::schema::Table;
 use common::time::{Micros, TimeRange};
-use common::{Error, Result};
+use common::{Error, Result, limits};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -214,12 +216,13 @@ impl Request {
         }
     }
 
-    /// Columns that it looks at.
+    /// A superset of the columns that it looks at.
     fn columns(&self) -> Columns {
-        match self {
+        let columns = match self {
             Self::Check(r) => r.predicate.columns(),
             Self::Modify(r) => Columns::Some(r.rules.iter().map(|rule| (rule.family, Some(rule.qualifier.clone()))).collect()),
-        }
+        };
+        columns.coarsened().unwrap_or(columns)
     }
 
     /// How many of each column's newest cells it looks at; `None`: all.
@@ -244,7 +247,7 @@ impl Request {
                 weigh(&r.then).max(weigh(&r.otherwise))
             }
             // An append writes the old value too: what it weighs is known only later.
-            Self::Modify(r) => r.rules.iter().map(|rule| 128 + r.key.len() + rule.qualifier.len()).sum(),
+            Self::Modify(r) => r.rules.iter().map(|rule| 128 + r.key.len() + rule.qualifier.len() + appended_bytes(rule)).sum(),
         }
     }
 
@@ -270,7 +273,7 @@ impl Request {
                 if r.rules.is_empty() {
                     return Err(Error::invalid("a read-modify-write without rules"));
                 }
-                let set = |rule: &common::conditional::ModifyRule| {
+                let set = |rule: &ModifyRule| {
                     let (family, qualifier) = (rule.family, rule.qualifier.clone());
                     Mutation::Set { family, qualifier, timestamp: None, value: Bytes::new() }
                 };
@@ -293,12 +296,37 @@ impl Request {
     }
 }
 
+fn appended_bytes(rule: &ModifyRule) -> usize {
+    match &rule.modify {
+        Modify::Append(tail) => tail.len(),
+        Modify::Increment(_) => 0,
+    }
+}
+
+/// A copy of the cells that a test can match. A test of one column copies that column only.
+fn tested_cells(test: &CellTest, row: &RawRow) -> RawRow {
+    let Columns::Some(list) = &test.columns else { return row.clone() };
+    let [(family, Some(qualifier))] = list.as_slice() else { return row.clone() };
+    let first = row.cells.partition_point(|c| (c.family, &c.qualifier) < (*family, qualifier));
+    let cells = row.cells[first..].iter().take_while(|c| c.family == *family && c.qualifier == *qualifier).cloned().collect();
+    RawRow { key: row.key.clone(), cells, deletes: row.deletes.clone(), covers: row.covers.clone() }
+}
+
 fn passes(test: &CellTest, row: &RawRow, rules: &Rules, now: Micros) -> bool {
     // The row has columns of other tests too: those that are not wanted must be told apart.
     let (columns, timestamps, cells_per_column) = (test.columns.clone(), test.timestamps, test.cells_per_column);
     let spec = ReadSpec { columns, timestamps, cells_per_column, keep_empty_rows: true, ..ReadSpec::default() };
-    let seen = View::new(rules.clone(), &spec, now).peek(row, Seq::MAX);
+    let seen = View::new(rules.clone(), &spec, now).resolve(tested_cells(test, row), Seq::MAX);
     seen.is_some_and(|row| row.cells.iter().any(|c| test.value.holds(&c.value)))
+}
+
+/// The new values of a read-modify-write go into one log record and one response.
+fn check_modified_bytes(total: usize) -> Result<()> {
+    let max = limits::MAX_CELL_BYTES;
+    if total > max {
+        return Err(Error::refused(format!("the new values have more than {max} bytes together: modify fewer columns in one request")));
+    }
+    Ok(())
 }
 
 fn modify(r: &ReadModifyWrite, row: RawRow, rules: &Rules, now: Micros, timestamp: Micros) -> Result<StoredRow> {
@@ -306,15 +334,18 @@ fn modify(r: &ReadModifyWrite, row: RawRow, rules: &Rules, now: Micros, timestam
     let view = View::new(rules.clone(), &ReadSpec::default(), now);
     let cells = view.resolve(row, Seq::MAX).map_or_else(Vec::new, |row| row.cells);
     let mut new: BTreeMap<(common::ids::FamilyId, &Bytes), (Micros, Bytes)> = BTreeMap::new();
+    let mut total = 0;
     for rule in &r.rules {
         let place = (rule.family, &rule.qualifier);
-        let old = cells.iter().find(|c| (c.family, &c.qualifier) == place);
+        let old = cells.binary_search_by(|c| (c.family, &c.qualifier).cmp(&place)).ok().map(|at| &cells[at]);
         let newest = new.get(&place).map(|(_, value)| value).or(old.map(|c| &c.value));
         let value = rule
             .modify
             .apply(newest)
             .map_err(|e| e.context(format!("row {:?}, family {}, column {:?}", r.key, rule.family, rule.qualifier)))?;
-        new.insert(place, (old.map_or(given, |c| c.timestamp.max(given)), value));
+        total += value.len();
+        total -= new.insert(place, (old.map_or(given, |c| c.timestamp.max(given)), value)).map_or(0, |(_, replaced)| replaced.len());
+        check_modified_bytes(total)?;
     }
     let cell = |((family, qualifier), (timestamp, value)): ((_, &Bytes), _)| {
         let (qualifier, kind) = (qualifier.clone(), crate::format::CellKind::Value);
