@@ -13,7 +13,10 @@ pub enum RowsCommand {
     Get {
         /// dataset.name
         table: String,
-        /// Parameters of the read: `user_id=u1 from=2026-01-15 limit=5`; see /docs.
+        /// Parameters of the read: `user_id=u1 from=2026-01-15 limit=5`.
+        ///
+        /// Values are literal, not percent-encoded. `null.NAME=true` gives a null key part, and `base64.row_key=…` a binary key.
+        /// If a key part is named like an option, write the option as `option.NAME=…`.
         parameters: Vec<String>,
         #[command(flatten)]
         url: UrlArgs,

@@ -5,6 +5,7 @@ use super::extract::Json;
 use super::problem::{Problem, Refused};
 use crate::rows::json::{Check, JsonRows, ModifyRow, Shape};
 use axum::extract::{Path, State};
+use common::row::Row;
 use common::rpc::tablet::{Conditional, ConditionalResponse};
 use common::time::Micros;
 use common::{Error, Result};
@@ -21,7 +22,7 @@ pub struct Checked {
     /// The number of its change within its tablet; absent: nothing was to be done.
     #[serde(skip_serializing_if = "Option::is_none")]
     seq: Option<u64>,
-    /// The timestamp of its cells that had none of their own.
+    /// The server's time of the change. Cells carry it, unless the key has an event time or their column had a later cell.
     #[serde(skip_serializing_if = "Option::is_none")]
     timestamp: Option<String>,
 }
@@ -34,7 +35,7 @@ pub struct Modified {
     row: Box<RawValue>,
     /// The number of its change within its tablet.
     seq: u64,
-    /// The timestamp of the new cells, unless there were later ones.
+    /// The timestamp of the new cells; the earliest if they differ.
     timestamp: String,
 }
 
@@ -71,14 +72,15 @@ pub async fn modify(
 ) -> Result<axum::Json<Modified>, Refused> {
     let table = app.cluster.writable(&name)?;
     let rows = JsonRows::new(table.clone());
-    let wanted = Conditional::Modify(rows.read_modify_write(&body)?);
+    let wanted = Conditional::Modify(rows.read_modify_write(&body, app.cluster.clock().now())?);
     let done = app.cluster.write_conditionally(&table, &wanted).await?;
-    let timestamp = time(&done);
     let (Some(row), Some(seq)) = (done.row, done.seq) else {
         return Err(Error::internal("a read-modify-write without a row in its answer").into());
     };
+    let row = Row::from(row);
+    let timestamp = row.cells.iter().map(|cell| cell.timestamp).min().unwrap_or(Micros(done.timestamp)).to_rfc3339();
     let mut text = String::new();
-    rows.write(&row.into(), Shape::Values, &mut text)?;
+    rows.write(&row, Shape::Values, &mut text)?;
     let row = RawValue::from_string(text).map_err(|e| Error::internal(format!("a row that is no JSON: {e}")))?;
     Ok(axum::Json(Modified { row, seq, timestamp }))
 }

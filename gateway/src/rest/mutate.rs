@@ -1,15 +1,18 @@
 use super::App;
 use super::extract::parsed;
 use super::problem::{Problem, Refused, RowProblem};
+use crate::rows::bounded::list;
 use crate::rows::json::{Change, JsonRows};
-use crate::writes::{take, write_each};
+use crate::writes::{offload, take, write_each};
 use axum::body::{Body, HttpBody};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use common::limits::MAX_MUTATIONS_PER_REQUEST;
 use common::row::{Committed, RowMutation};
 use common::schema::Table;
-use common::{Error, Result, limits};
+use common::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
@@ -22,6 +25,7 @@ pub struct Changes {
     #[schema(value_type = Vec<Object>, example = json!([{"set": {"user_id": "u1", "at": "2026-01-15T18:00:00Z", "event_id": "e1", "price": 4.99}},
         {"key": {"user_id": "u1", "at": "2026-01-15T18:00:00Z", "event_id": "e2"}, "delete": "row"},
         {"key": {"user_id": "u1", "at": "2026-01-15T18:00:00Z", "event_id": "e3"}, "delete": {"columns": ["price"]}, "set": {"item_id": "sword"}}]))]
+    #[serde(deserialize_with = "list::<_, _, MAX_MUTATIONS_PER_REQUEST>")]
     rows: Vec<Change>,
 }
 
@@ -44,7 +48,7 @@ pub struct RowOutcome {
     /// The number of its change within its tablet.
     #[serde(skip_serializing_if = "Option::is_none")]
     seq: Option<u64>,
-    /// The timestamp of its cells that had none of their own.
+    /// The server's time of the change. Cells carry it, unless the key has an event time or their column had a later cell.
     #[serde(skip_serializing_if = "Option::is_none")]
     timestamp: Option<String>,
     /// Why it was not changed.
@@ -66,8 +70,12 @@ pub async fn mutate(State(app): State<Arc<App>>, Path(name): Path<String>, body:
     let length = body.size_hint().exact().and_then(|bytes| usize::try_from(bytes).ok());
     let (pieces, _held) = take(body, &app.admission, |_| length).await?;
     let turn = app.admission.turn_again().await;
-    let rows = changed(table.clone(), &pieces.concat())?;
-    drop((pieces, turn));
+    let (bytes, schema) = (pieces.iter().map(Bytes::len).sum(), table.clone());
+    let convert = move || {
+        let _turn = turn;
+        changed(schema, &pieces.concat())
+    };
+    let rows = offload(bytes, convert).await?;
     let results = write_each(&app.cluster, &table, rows).await?;
     let results: Vec<_> = results.into_iter().enumerate().map(|(index, result)| RowOutcome::of(index, result)).collect();
     let failed = results.iter().filter(|r| !r.ok).count();
@@ -78,10 +86,16 @@ pub async fn mutate(State(app): State<Arc<App>>, Path(name): Path<String>, body:
 /// The rows that a body changes, each by itself right or wrong.
 fn changed(table: Arc<Table>, body: &[u8]) -> Result<Vec<Result<RowMutation>>> {
     let (changes, rows) = (parsed::<Changes>(body)?, JsonRows::new(table));
-    let changed: Vec<Result<RowMutation>> = changes.rows.iter().map(|c| rows.change(c)).collect();
-    let (count, most) = (changed.iter().flatten().map(|m| m.mutations.len()).sum::<usize>(), limits::MAX_MUTATIONS_PER_REQUEST);
-    if count > most {
-        return Err(Error::invalid(format!("{count} changes in one request; at most {most} are allowed: send them in parts")));
+    let (mut changed, mut count) = (Vec::with_capacity(changes.rows.len()), 0);
+    for change in &changes.rows {
+        let row = rows.change(change);
+        count += row.as_ref().map_or(0, |row| row.mutations.len());
+        if count > MAX_MUTATIONS_PER_REQUEST {
+            return Err(Error::invalid(format!(
+                "too many changes in one request; at most {MAX_MUTATIONS_PER_REQUEST} are allowed: send them in parts"
+            )));
+        }
+        changed.push(row);
     }
     Ok(changed)
 }

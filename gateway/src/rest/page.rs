@@ -27,7 +27,7 @@ pub struct PageToken {
 impl PageToken {
     /// A token of the read of `table` with these parameters.
     #[must_use]
-    pub fn new(table: TableId, params: &[(String, String)], version: VersionMap, after: Bytes) -> Self {
+    pub fn new(table: TableId, params: &[(String, Vec<u8>)], version: VersionMap, after: Bytes) -> Self {
         Self { table, query: fingerprint(params), version, after }
     }
 
@@ -44,7 +44,7 @@ impl PageToken {
     ///
     /// # Errors
     /// `InvalidArgument` for a text that is none, or is of another read.
-    pub fn decode(text: &str, table: TableId, params: &[(String, String)]) -> Result<Self> {
+    pub fn decode(text: &str, table: TableId, params: &[(String, Vec<u8>)]) -> Result<Self> {
         let wrong = || Error::invalid("page_token is not one of this gateway's: pass on next_page_token as it was given");
         let json = URL_SAFE.decode(text).map_err(|_| wrong())?;
         let token: Self = serde_json::from_slice(&json).map_err(|_| wrong())?;
@@ -55,15 +55,15 @@ impl PageToken {
     }
 }
 
-/// Of all parameters that decide which rows a read gives; the page size may change on the way.
-fn fingerprint(params: &[(String, String)]) -> String {
-    let mut counted: Vec<_> = params.iter().filter(|(n, _)| !matches!(n.as_str(), "limit" | "page_token")).collect();
+/// Of the parameters that decide which rows a read gives, in any order.
+fn fingerprint(params: &[(String, Vec<u8>)]) -> String {
+    let mut counted: Vec<_> = params.iter().collect();
     counted.sort();
     let mut hash = Sha256::new();
     for (name, value) in counted {
-        for text in [name, value] {
+        for text in [name.as_bytes(), value.as_slice()] {
             hash.update((text.len() as u64).to_be_bytes());
-            hash.update(text.as_bytes());
+            hash.update(text);
         }
     }
     BASE64.encode(&hash.finalize()[..12])
@@ -76,12 +76,12 @@ mod tests {
 
     #[test]
     fn a_token_goes_on_with_its_own_read_only() {
-        let params = |text: &[(&str, &str)]| text.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect::<Vec<_>>();
-        let read = params(&[("user", "u"), ("limit", "5"), ("from", "2016")]);
+        let params = |text: &[(&str, &str)]| text.iter().map(|(n, v)| ((*n).to_owned(), v.as_bytes().to_vec())).collect::<Vec<_>>();
+        let read = params(&[("user", "u"), ("from", "2016")]);
         let token = PageToken::new(TableId(3), &read, VersionMap::whole(Seq(9)), Bytes::from_static(&[0, 255]));
         let text = token.encode().unwrap();
         assert!(text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_')), "{text}");
-        let same = params(&[("from", "2016"), ("user", "u"), ("limit", "7"), ("page_token", &text)]);
+        let same = params(&[("from", "2016"), ("user", "u")]);
         assert_eq!(PageToken::decode(&text, TableId(3), &same).unwrap(), token);
         assert!(PageToken::decode(&text, TableId(4), &same).is_err());
         assert!(PageToken::decode(&text, TableId(3), &params(&[("user", "v"), ("from", "2016")])).is_err());

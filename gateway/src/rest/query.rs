@@ -1,7 +1,11 @@
 //! Which rows a read asks for, from its parameters.
 
-use crate::cluster::near;
+mod params;
+
+pub use params::{BOUNDS, RowParams};
+
 use crate::rows::json::{JsonRows, Shape};
+use crate::rows::projection::Projection;
 use crate::rows::ranges::{Allowed, key_ranges};
 use crate::rows::values::{from_text, shown};
 use bytes::Bytes;
@@ -12,10 +16,8 @@ use common::schema::{KeyPart, Table};
 use common::time::{DAY_MICROS, Micros, TimeRange};
 use common::value::{Value, ValueType};
 use common::{Error, Result};
+use params::{decode_base64, is_option, utf8};
 use std::ops::Bound;
-
-/// Parameters that are not key parts.
-const OPTIONS: [&str; 11] = ["from", "to", "prefix", "columns", "limit", "page_token", "order", "cells", "cells_from", "cells_to", "table"];
 
 /// A read as its parameters ask for it.
 #[derive(Debug)]
@@ -30,6 +32,8 @@ pub struct RowQuery {
     pub page_token: Option<String>,
     /// A condition on the event time that the key cannot answer.
     filter: Option<TimeFilter>,
+    /// The requested columns, if `spec` asks for more.
+    projection: Option<Projection>,
 }
 
 /// Rows whose event time lies in a range.
@@ -50,7 +54,7 @@ impl RowQuery {
     ///
     /// # Errors
     /// `InvalidArgument`, naming the parameter, its value and what to write.
-    pub fn parse(rows: &JsonRows, params: &[(String, String)]) -> Result<Self> {
+    pub fn parse(rows: &JsonRows, params: &RowParams) -> Result<Self> {
         Parser { table: rows.table(), params }.query(rows)
     }
 
@@ -58,24 +62,36 @@ impl RowQuery {
     ///
     /// # Errors
     /// As [`Self::parse`], and for a missing key part.
-    pub fn one(rows: &JsonRows, params: &[(String, String)]) -> Result<Self> {
+    pub fn one(rows: &JsonRows, params: &RowParams) -> Result<Self> {
         let parser = Parser { table: rows.table(), params };
-        let missing = rows.table().key.iter().find(|p| !p.hidden && p.role.is_declared() && parser.get(&p.name).is_none());
+        let missing = rows.table().key.iter().find(|p| !p.hidden && p.role.is_declared() && params.part(&p.name).is_none());
         if let Some(part) = missing {
             return Err(Error::invalid(format!("key part '{}' is missing: one row needs all of them", part.name)));
         }
-        if rows.table().key.is_empty() && parser.get(Table::ROW_KEY).is_none() {
+        if rows.table().key.is_empty() && params.part(Table::ROW_KEY).is_none() {
             return Err(Error::invalid("'row_key' is missing"));
         }
-        if let Some(option) = ["from", "to", "prefix", "limit", "page_token", "order"].iter().find(|o| parser.get(o).is_some()) {
+        if let Some(option) = params.first_of(&["from", "to", "prefix", "limit", "page_token", "order"]) {
             return Err(Error::invalid(format!("'{option}' does not go with the read of one row: use …/rows")));
         }
         let mut query = parser.query(rows)?;
         // A single key is looked up, and SSTables without it are left out by their filters; a prefix is scanned in all of them.
-        if rows.table().key_schema().unsalted().iter().all(|part| parser.get(&part.name).is_some()) {
+        if rows.table().key_schema().unsalted().iter().all(|part| params.part(&part.name).is_some()) {
             query.spec.ranges.iter_mut().for_each(|range| *range = KeyRange::single(&range.start));
         }
         Ok(query)
+    }
+
+    /// A row that was read, as it is returned; `None` if it is left out.
+    ///
+    /// # Errors
+    /// As [`Self::passes`].
+    pub fn select(&self, table: &Table, row: Row) -> Result<Option<Row>> {
+        Ok(match &self.projection {
+            _ if !self.passes(table, &row)? => None,
+            Some(projection) => projection.apply(row, self.spec.keep_empty_rows),
+            None => Some(row),
+        })
     }
 
     /// Whether a row passes the conditions that its key range does not answer.
@@ -97,7 +113,7 @@ impl RowQuery {
     /// Whether rows may be left out after they were read.
     #[must_use]
     pub fn filters(&self) -> bool {
-        self.filter.is_some()
+        self.filter.is_some() || (self.projection.is_some() && !self.spec.keep_empty_rows)
     }
 }
 
@@ -112,16 +128,15 @@ fn instant(value: &Value) -> Option<Micros> {
 
 struct Parser<'a> {
     table: &'a Table,
-    params: &'a [(String, String)],
+    params: &'a RowParams,
 }
 
 impl Parser<'_> {
-    fn get(&self, name: &str) -> Option<&str> {
-        self.params.iter().rev().find(|(n, _)| n == name).map(|(_, v)| v.as_str())
+    fn is_bounded(&self) -> bool {
+        self.params.first_of(&["from", "to"]).is_some()
     }
 
     fn query(&self, rows: &JsonRows) -> Result<RowQuery> {
-        self.check_names()?;
         let (mut allowed, parts) = (Vec::new(), self.given_parts()?);
         allowed.extend(parts);
         let (mut filter, mut event_time) = (None, None);
@@ -137,82 +152,69 @@ impl Parser<'_> {
                 }
                 None => {}
             }
-            match self.get("prefix") {
+            match self.params.text("prefix")? {
                 Some(prefix) => self.prefix_ranges(&allowed[..next], prefix)?,
                 None => key_ranges(self.table.key_schema(), &allowed)?,
             }
         };
         let cells = self.flag("cells")?;
+        let (columns, projection) = Projection::split(self.columns(rows, filter.as_ref())?);
         let spec = ReadSpec {
             ranges,
             reverse: self.reverse()?,
-            columns: self.columns(rows, filter.as_ref())?,
+            columns,
             keep_empty_rows: !self.table.key.is_empty(),
-            timestamps: self.cell_times()?,
+            timestamps: self.time_range("cells_from", "cells_to")?,
             cells_per_column: u32::from(!cells),
             event_time,
             ..ReadSpec::default()
         };
         let shape = if cells { Shape::Cells } else { Shape::Values };
-        Ok(RowQuery { spec, limit: self.limit()?, shape, page_token: self.get("page_token").map(str::to_owned), filter })
+        Ok(RowQuery {
+            spec,
+            limit: self.limit()?,
+            shape,
+            page_token: self.params.text("page_token")?.map(str::to_owned),
+            filter,
+            projection,
+        })
     }
 
     fn visible(&self) -> impl Iterator<Item = &KeyPart> {
         self.table.key.iter().filter(|p| !p.hidden)
     }
 
-    fn check_names(&self) -> Result<()> {
-        let raw = self.table.key.is_empty().then_some(Table::ROW_KEY);
-        let parts: Vec<_> = self.visible().map(|p| p.name.as_str()).chain(raw).collect();
-        let known = |name: &str| OPTIONS.contains(&name) || parts.contains(&name);
-        let Some((name, _)) = self.params.iter().find(|(n, _)| !known(n)) else { return Ok(()) };
-        if self.table.column(name).is_some() {
-            let parts = parts.join(", ");
-            return Err(Error::invalid(format!("'{name}' is no key part ({parts}): ask for values of columns in SQL, POST /v1/sql")));
-        }
-        let near = near(name, parts.iter().copied().chain(OPTIONS));
-        let hint =
-            if near.is_empty() { format!("rows are read by {}", parts.join(", ")) } else { format!("did you mean {}?", near.join(" or ")) };
-        Err(Error::invalid(format!("unknown parameter '{name}': {hint}")))
-    }
-
     /// The leading key parts that are given, each by its value.
     fn given_parts(&self) -> Result<Vec<Allowed>> {
         let mut values = Vec::new();
-        let mut gap = None;
+        let mut gap: Option<&str> = None;
         for part in self.visible() {
-            match (self.get(&part.name), gap) {
-                (Some(text), None) => values.push(Allowed::OneOf(vec![self.part_value(part, &part.name, text)?])),
-                (Some(_), Some(missing)) => {
-                    return Err(Error::invalid(format!("'{}' is given without '{missing}', which comes before it in the key", part.name)));
+            match (self.params.part(&part.name), gap) {
+                (Some(value), None) => {
+                    values.push(Allowed::OneOf(vec![value.map(|value| part_value(part, &part.name, value)).transpose()?]))
                 }
+                (Some(_), Some(missing)) => return Err(missing_predecessor(&part.name, missing)),
                 (None, _) => gap = gap.or(Some(&part.name)),
             }
         }
         Ok(values)
     }
 
-    fn part_value(&self, part: &KeyPart, param: &str, text: &str) -> Result<Option<Value>> {
-        if text.is_empty() && part.codec.nullable {
-            return Ok(None);
-        }
-        from_text(part.codec.ty, text).map(Some).map_err(|e| Error::invalid(format!("{param}: {e}")))
-    }
-
     /// What `from` and `to` bound: the next key part, or the event time.
     fn bounds(&self, next: usize) -> Result<Option<Bounds>> {
-        if self.get("from").is_none() && self.get("to").is_none() {
+        if !self.is_bounded() {
             return Ok(None);
         }
         if let Some(source) = self.time_behind(next) {
-            let at = |name: &str, open| self.get(name).map_or(Ok(open), |text| self.time(name, text));
-            let range = TimeRange { start: at("from", Micros::MIN)?, end: at("to", Micros::MAX)? };
+            let range = self.time_range("from", "to")?;
             return Ok(Some(Bounds::Time(TimeFilter { source, range })));
         }
         let Some(part) = self.visible().nth(next) else {
             return Err(Error::invalid("'from' and 'to' have nothing to bound: all key parts are given"));
         };
-        let at = |name: &str| self.get(name).map(|text| self.part_value(part, name, text)).transpose().map(Option::flatten);
+        // An empty bound of a nullable part is no bound.
+        let bound = |name: &str| self.params.option(name).filter(|value| !value.is_empty() || !part.codec.nullable);
+        let at = |name: &str| bound(name).map(|value| part_value(part, name, value)).transpose();
         let lower = at("from")?.map_or(Bound::Unbounded, Bound::Included);
         let upper = at("to")?.map_or(Bound::Unbounded, Bound::Excluded);
         Ok(Some(Bounds::Key(Allowed::Between(lower, upper))))
@@ -227,13 +229,17 @@ impl Parser<'_> {
         }
     }
 
-    fn time(&self, name: &str, text: &str) -> Result<Micros> {
-        Micros::parse(text).map_err(|e| Error::invalid(format!("{name}: {e}")))
+    fn time_range(&self, from: &str, to: &str) -> Result<TimeRange> {
+        let at = |name: &str, open| match self.params.text(name)? {
+            Some(text) => Micros::parse(text).map_err(|e| invalid_value(name, text, &e)),
+            None => Ok(open),
+        };
+        Ok(TimeRange { start: at(from, Micros::MIN)?, end: at(to, Micros::MAX)? })
     }
 
     /// The keys whose next part, a text, begins with `prefix`.
     fn prefix_ranges(&self, given: &[Allowed], prefix: &str) -> Result<Vec<KeyRange>> {
-        if self.get("from").is_some() || self.get("to").is_some() {
+        if self.is_bounded() {
             return Err(Error::invalid("'prefix' does not go together with 'from' or 'to'"));
         }
         let values: Vec<_> = given.iter().map(|a| if let Allowed::OneOf(v) = a { v[0].clone() } else { None }).collect();
@@ -250,23 +256,19 @@ impl Parser<'_> {
         self.table.key_schema().prefixes(&values)?.into_iter().map(range).collect()
     }
 
-    /// Ranges of a table without key parts, whose keys are text here.
+    /// Ranges of a table without key parts, whose keys are the bytes of the parameters.
     fn raw_ranges(&self) -> Result<Vec<KeyRange>> {
-        let key = |name: &str| self.get(name).map(|text| Bytes::copy_from_slice(text.as_bytes()));
-        let given: Vec<_> = [Table::ROW_KEY, "prefix"].into_iter().filter(|n| self.get(n).is_some()).collect();
-        let bounded = self.get("from").is_some() || self.get("to").is_some();
-        match given.as_slice() {
-            [] => Ok(vec![KeyRange { start: key("from").unwrap_or_default(), end: key("to") }]),
-            [one] if !bounded => {
-                let key = key(one).unwrap_or_default();
-                Ok(vec![if *one == Table::ROW_KEY { KeyRange::single(&key) } else { KeyRange::prefix(&key) }])
-            }
+        let bound = |name: &str| self.params.option(name).map(Bytes::copy_from_slice);
+        match (self.params.part(Table::ROW_KEY).flatten(), self.params.option("prefix"), self.is_bounded()) {
+            (None, None, _) => Ok(vec![KeyRange { start: bound("from").unwrap_or_default(), end: bound("to") }]),
+            (Some(key), None, false) => Ok(vec![KeyRange::single(key)]),
+            (None, Some(prefix), false) => Ok(vec![KeyRange::prefix(prefix)]),
             _ => Err(Error::invalid("give one of 'row_key', 'prefix', or 'from' and 'to'")),
         }
     }
 
     fn columns(&self, rows: &JsonRows, filter: Option<&TimeFilter>) -> Result<Columns> {
-        let Some(names) = self.get("columns") else { return Ok(Columns::All) };
+        let Some(names) = self.params.text("columns")? else { return Ok(Columns::All) };
         let mut columns = rows.columns(names.split(',').map(str::trim).filter(|n| !n.is_empty()))?;
         if let (Columns::Some(list), Some(TimeSource::Column(family, stored, _))) = (&mut columns, filter.map(|f| &f.source)) {
             list.push((*family, Some(stored.clone())));
@@ -276,23 +278,18 @@ impl Parser<'_> {
 
     /// Whether the asked order is against the key's. It is that of the first part which is not given.
     fn reverse(&self) -> Result<bool> {
-        let given = self.visible().take_while(|p| self.get(&p.name).is_some()).count();
+        let given = self.visible().take_while(|p| self.params.part(&p.name).is_some()).count();
         let descending = self.visible().nth(given).is_some_and(|p| p.codec.descending);
-        match self.get("order") {
+        match self.params.text("order")? {
             None => Ok(false),
             Some("asc") => Ok(descending),
             Some("desc") => Ok(!descending),
-            Some(other) => Err(Error::invalid(format!("order: '{other}' is none: write asc or desc"))),
+            Some(other) => Err(Error::invalid(format!("order: '{}' is none: write asc or desc", shown(other)))),
         }
     }
 
-    fn cell_times(&self) -> Result<TimeRange> {
-        let at = |name: &str, open| self.get(name).map_or(Ok(open), |text| self.time(name, text));
-        Ok(TimeRange { start: at("cells_from", Micros::MIN)?, end: at("cells_to", Micros::MAX)? })
-    }
-
     fn flag(&self, name: &str) -> Result<bool> {
-        match self.get(name) {
+        match self.params.text(name)? {
             None | Some("false") => Ok(false),
             Some("true" | "") => Ok(true),
             Some(other) => Err(Error::invalid(format!("{name}: '{}' is neither true nor false", shown(other)))),
@@ -300,12 +297,31 @@ impl Parser<'_> {
     }
 
     fn limit(&self) -> Result<Option<usize>> {
-        let Some(text) = self.get("limit") else { return Ok(None) };
+        let Some(text) = self.params.text("limit")? else { return Ok(None) };
         match text.parse() {
             Ok(n) if n > 0 => Ok(Some(n)),
             _ => Err(Error::invalid(format!("limit: '{}' is not a number of rows from 1 on", shown(text)))),
         }
     }
+}
+
+/// The value of a key part, or a bound of it, in the parameter `name`.
+fn part_value(part: &KeyPart, name: &str, value: &[u8]) -> Result<Value> {
+    if part.codec.ty == ValueType::Bytes {
+        return Ok(Value::Bytes(decode_base64(name, value)?.into()));
+    }
+    let text = utf8(name, value)?;
+    from_text(part.codec.ty, text).map_err(|e| invalid_value(name, text, &e))
+}
+
+fn invalid_value(name: &str, text: &str, reason: &str) -> Error {
+    let hint = if text.contains(' ') { " (+ in a URL is a space: write a plus sign as %2B)" } else { "" };
+    Error::invalid(format!("{name}: {reason}{hint}"))
+}
+
+fn missing_predecessor(name: &str, missing: &str) -> Error {
+    let hint = if is_option(name) { format!("; for the option of this name write 'option.{name}'") } else { String::new() };
+    Error::invalid(format!("'{name}' is given without '{missing}', which comes before it in the key{hint}"))
 }
 
 /// What `from` and `to` mean in a read.
@@ -325,7 +341,8 @@ mod tests {
         let spec = serde_json::from_str(r#"{"name": "app.rows", "key": [{"id": "int64"}]}"#).unwrap();
         let mut table = Table::create(TableId(1), TableKind::Raw, spec).unwrap();
         let key = table.key_schema().encode(&[Some(Value::Int64(7))]).unwrap();
-        let ranges = |table: &Table| RowQuery::one(&JsonRows::new(table.clone().into()), &[("id".into(), "7".into())]).unwrap().spec.ranges;
+        let params = RowParams::parse(&table, "id=7").unwrap();
+        let ranges = |table: &Table| RowQuery::one(&JsonRows::new(table.clone().into()), &params).unwrap().spec.ranges;
         assert_eq!(ranges(&table), [KeyRange::single(&key)]);
         table.key.push(KeyPart { name: "tie".into(), hidden: true, ..table.key[0].clone() });
         assert_eq!(ranges(&table), [KeyRange::prefix(&key)]);

@@ -1,7 +1,8 @@
 //! Reads by parameters against what a plain filter over all rows gives.
 
-use super::query::RowQuery;
+use super::query::{RowParams, RowQuery};
 use crate::rows::json::JsonRows;
+use common::Result;
 use common::ids::TableId;
 use common::row::Row;
 use common::schema::{Table, TableKind};
@@ -22,13 +23,17 @@ fn events(order: &str) -> JsonRows {
     ))
 }
 
-fn params(text: &str) -> Vec<(String, String)> {
-    text.split('&').filter(|p| !p.is_empty()).map(|p| p.split_once('=').unwrap()).map(|(n, v)| (n.into(), v.into())).collect()
+fn parse(rows: &JsonRows, query: &str) -> Result<RowQuery> {
+    RowQuery::parse(rows, &RowParams::parse(rows.table(), query)?)
+}
+
+fn one(rows: &JsonRows, query: &str) -> Result<RowQuery> {
+    RowQuery::one(rows, &RowParams::parse(rows.table(), query)?)
 }
 
 /// The rows that a read gives, as (user, second), in its order.
 fn read(rows: &JsonRows, text: &str) -> Vec<(String, i64)> {
-    let query = RowQuery::parse(rows, &params(text)).unwrap();
+    let query = parse(rows, text).unwrap();
     let mut all = Vec::new();
     for user in USERS {
         for second in TIMES {
@@ -75,22 +80,22 @@ fn ranges_of_time_lie_where_the_key_says() {
 
 #[test]
 fn a_scan_by_time_says_so_to_the_engine() {
-    let query = RowQuery::parse(&events("desc"), &params("from=1970-01-02&columns=x")).unwrap();
+    let query = parse(&events("desc"), "from=1970-01-02&columns=x").unwrap();
     assert!(query.filters());
     assert_eq!(query.spec.event_time.unwrap().start, Micros(86_400_000_000));
-    let keyed = RowQuery::parse(&events("desc"), &params("user=u&from=1970-01-02")).unwrap();
+    let keyed = parse(&events("desc"), "user=u&from=1970-01-02").unwrap();
     assert!(!keyed.filters() && keyed.spec.event_time.is_none());
 }
 
 #[test]
 fn without_a_time_column_the_next_part_is_bounded() {
     let rows = rows(r#"{"name": "raw.e", "key": [{"user": "string"}, {"n": "int64 nullable"}]}"#);
-    let query = RowQuery::parse(&rows, &params("user=u&from=2&to=9&limit=3&cells=true")).unwrap();
+    let query = parse(&rows, "user=u&from=2&to=9&limit=3&cells=true").unwrap();
     let key = |n: Option<i64>| rows.table().key_schema().encode(&[Some(Value::String("u".into())), n.map(Value::Int64)]).unwrap();
     let inside = |n| query.spec.ranges.iter().any(|r| r.contains(&key(n)));
     assert_eq!([None, Some(1), Some(2), Some(8), Some(9)].map(inside), [false, false, true, true, false]);
     assert_eq!((query.limit, query.spec.cells_per_column), (Some(3), 0));
-    let null = RowQuery::one(&rows, &params("user=u&n=")).unwrap();
+    let null = one(&rows, "user=u&n=").unwrap();
     assert!(null.spec.ranges[0].contains(&key(None)));
 }
 
@@ -107,18 +112,28 @@ fn wrong_parameters_are_named() {
         ("user=u&prefix=1", &["prefix"]),
         ("user=u&at=1970-01-01&n=1&from=2", &["all key parts"]),
         ("user=u&cells=maybe", &["'maybe'"]),
+        ("user=u&user=v", &["'user'", "more than once"]),
+        ("user=u&key.user=u", &["'user'", "more than once"]),
+        ("limit=1&option.limit=2", &["'limit'", "more than once"]),
+        ("user=%80", &["user", "UTF-8"]),
+        ("prefix=%C3", &["prefix", "UTF-8"]),
+        ("null.user", &["not nullable"]),
+        ("option.user=u", &["unknown parameter"]),
+        ("base64.prefix=YQ", &["unknown parameter"]),
+        ("table=raw.other", &["'raw.other'"]),
+        ("user=u&from=2026-01-01T00:00:00+02:00", &["from", "%2B"]),
     ] {
-        let e = RowQuery::parse(&rows, &params(text)).unwrap_err();
+        let e = parse(&rows, text).unwrap_err();
         assert!(parts.iter().all(|p| e.message.contains(p)), "{text}: {e}");
     }
-    assert!(RowQuery::one(&rows, &params("user=u&at=1970-01-01")).unwrap_err().message.contains("'n'"));
-    assert!(RowQuery::one(&rows, &params("user=u&at=1970-01-01&n=1")).is_ok());
+    assert!(one(&rows, "user=u&at=1970-01-01").unwrap_err().message.contains("'n'"));
+    assert!(one(&rows, "user=u&at=1970-01-01&n=1").is_ok());
 }
 
 #[test]
 fn raw_keys_are_text() {
     let rows = rows(r#"{"name": "raw.e"}"#);
-    let ranges = |text: &str| RowQuery::parse(&rows, &params(text)).map(|q| q.spec.ranges);
+    let ranges = |text: &str| parse(&rows, text).map(|q| q.spec.ranges);
     assert!(ranges("row_key=k").unwrap()[0].contains(b"k"));
     assert!(ranges("prefix=k").unwrap()[0].contains(b"k1"));
     assert!(!ranges("from=a&to=b").unwrap()[0].contains(b"b"));

@@ -1,11 +1,11 @@
 use super::App;
-use super::extract::{JSON, NDJSON, Params, accepted, streamed};
+use super::extract::{JSON, NDJSON, accepted, streamed};
 use super::page::PageToken;
 use super::problem::{Problem, Refused};
-use super::query::RowQuery;
+use super::query::{RowParams, RowQuery};
 use crate::rows::json::JsonRows;
 use crate::rows::merge::{Order, merged};
-use axum::extract::{Path, State};
+use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
@@ -26,7 +26,8 @@ const MOST_PAGE_BYTES: usize = 32 << 20;
 
 /// Read one row.
 ///
-/// By all of its key parts (or `row_key`), each a parameter of its name.
+/// By all of its key parts (or `row_key`), each a parameter of its name. `null.NAME` gives a null key part. If a key part is named
+/// like an option, the plain name is the key part and `option.NAME` is the option. Unknown and repeated parameters are refused.
 #[utoipa::path(get, path = "/v1/tables/{table}/row", tag = "rows",
     params(("table", Path, description = "`dataset.name`"),
         ("columns" = Option<String>, Query, description = "columns, families and undeclared attributes, separated by commas; default: all"),
@@ -35,16 +36,17 @@ const MOST_PAGE_BYTES: usize = 32 << 20;
         ("cells_to" = Option<String>, Query, description = "cell timestamps before this")),
     responses((status = 200, body = serde_json::Value, description = "key parts, declared columns, undeclared attributes"),
         (status = 404, body = Problem), (status = 400, body = Problem)))]
-pub async fn one(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<Response, Refused> {
+pub async fn one(State(app): State<Arc<App>>, Path(name): Path<String>, RawQuery(query): RawQuery) -> Result<Response, Refused> {
     let rows = JsonRows::new(app.cluster.table(&name)?);
-    let query = RowQuery::one(&rows, &params.0)?;
-    let spec = ReadSpec { row_limit: 1, ..query.spec };
+    let query = RowQuery::one(&rows, &RowParams::parse(rows.table(), &query.unwrap_or_default())?)?;
+    let spec = ReadSpec { row_limit: 1, ..query.spec.clone() };
     let found: Vec<Vec<Row>> = app.cluster.read(rows.table(), spec, None).try_collect().await?;
-    let Some(row) = found.first().and_then(|r| r.first()) else {
+    let first = found.into_iter().flatten().next();
+    let Some(row) = first.map(|row| query.select(rows.table(), row)).transpose()?.flatten() else {
         return Err(Error::not_found(format!("table '{name}' has no row of this key")).into());
     };
     let mut out = String::new();
-    rows.write(row, query.shape, &mut out)?;
+    rows.write(&row, query.shape, &mut out)?;
     Ok(([(CONTENT_TYPE, JSON)], out).into_response())
 }
 
@@ -52,27 +54,36 @@ pub async fn one(State(app): State<Arc<App>>, Path(name): Path<String>, params: 
 ///
 /// Give the leading key parts by name. `from` and `to` bound the next part, or the event time: by key where the parts
 /// before it are given, else by a scan. A JSON page with `next_page_token`, or all rows as NDJSON.
+///
+/// `null.NAME` gives a null key part. If a key part is named like an option, the plain name is the key part and `option.NAME` is
+/// the option. Raw keys are percent-encoded bytes, or base64 as in `base64.row_key`. Unknown and repeated parameters are refused.
 #[utoipa::path(get, path = "/v1/tables/{table}/rows", tag = "rows",
     params(("table", Path, description = "`dataset.name`"),
         ("from" = Option<String>, Query, description = "first value of the time column, or of the next key part"),
         ("to" = Option<String>, Query, description = "first value that is not wanted any more"),
-        ("prefix" = Option<String>, Query, description = "how the next key part, a string, begins"),
+        ("prefix" = Option<String>, Query, description = "how the next key part, a string, or the raw key begins"),
         ("columns" = Option<String>, Query, description = "columns, families and undeclared attributes, separated by commas; default: all"),
         ("order" = Option<String>, Query, description = "`asc` or `desc` by the first key part that is not given; default: the key's own order"),
-        ("limit" = Option<usize>, Query, description = "rows of a page (default 1000), or of the stream (default: all)"),
+        ("limit" = Option<usize>, Query, description = "rows of a page (default 1000; a page ends at 50,000 rows or 32 MiB), or of the stream (default: all)"),
         ("page_token" = Option<String>, Query, description = "`next_page_token` of the page before; it is read at the same version"),
         ("cells" = Option<bool>, Query, description = "list all cells with family, qualifier and timestamp"),
         ("cells_from" = Option<String>, Query, description = "cell timestamps from here on"),
         ("cells_to" = Option<String>, Query, description = "cell timestamps before this")),
     responses((status = 200, description = "`{rows, next_page_token}`, or one row a line", body = serde_json::Value, content_type = "application/json"),
         (status = 400, body = Problem), (status = 404, body = Problem), (status = 410, body = Problem, description = "the page's version is gone")))]
-pub async fn range(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, headers: HeaderMap) -> Result<Response, Refused> {
+pub async fn range(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Result<Response, Refused> {
     let rows = JsonRows::new(app.cluster.table(&name)?);
-    let query = RowQuery::parse(&rows, &params.0)?;
-    let reading = Reading::begin(app, rows, query, &params.0).await?;
+    let params = RowParams::parse(rows.table(), &query.unwrap_or_default())?;
+    let query = RowQuery::parse(&rows, &params)?;
+    let reading = Reading::begin(app, rows, query, &params).await?;
     match accepted(&headers, &[JSON, NDJSON])? {
         NDJSON => streamed(NDJSON, reading.lines()).await,
-        _ => reading.page(&params.0).await,
+        _ => reading.page(&params).await,
     }
 }
 
@@ -85,11 +96,11 @@ struct Reading {
 }
 
 impl Reading {
-    async fn begin(app: Arc<App>, rows: JsonRows, mut query: RowQuery, params: &[(String, String)]) -> Result<Self> {
+    async fn begin(app: Arc<App>, rows: JsonRows, mut query: RowQuery, params: &RowParams) -> Result<Self> {
         let version = match &query.page_token {
             None => app.cluster.snapshot_in(rows.table(), &query.spec.ranges).await?,
             Some(text) => {
-                let token = PageToken::decode(text, rows.table().id, params)?;
+                let token = PageToken::decode(text, rows.table().id, params.selection())?;
                 query.spec.ranges = behind(&query.spec, &token.after, rows.table().key_schema().bucket_bytes());
                 token.version
             }
@@ -110,16 +121,14 @@ impl Reading {
         merged(spec.ranges.chunk_by(|a, b| a.start.get(..order.skip) == b.start.get(..order.skip)).map(read).collect(), order)
     }
 
-    async fn page(self, params: &[(String, String)]) -> Result<Response, Refused> {
+    async fn page(self, params: &RowParams) -> Result<Response, Refused> {
         let limit = self.query.limit.unwrap_or(PAGE_ROWS).min(MOST_PAGE_ROWS);
         // One more tells whether there is a next page.
         let mut stream = self.read(Some(limit + 1));
         let (mut out, mut count, mut last, mut more) = (String::from("{\"rows\":["), 0, None, false);
         'rows: while let Some(rows) = stream.try_next().await? {
             for row in rows {
-                if !self.query.passes(self.rows.table(), &row)? {
-                    continue;
-                }
+                let Some(row) = self.query.select(self.rows.table(), row)? else { continue };
                 if count == limit || out.len() > MOST_PAGE_BYTES {
                     more = true;
                     break 'rows;
@@ -134,7 +143,7 @@ impl Reading {
         out.push_str("],\"next_page_token\":");
         match last.filter(|_| more) {
             Some(key) => {
-                let token = PageToken::new(self.rows.table().id, params, self.version, key).encode()?;
+                let token = PageToken::new(self.rows.table().id, params.selection(), self.version, key).encode()?;
                 out.push_str(&format!("\"{token}\"}}"));
             }
             None => out.push_str("null}"),
@@ -148,7 +157,9 @@ impl Reading {
         let text = move |rows: Vec<Row>| {
             let mut out = String::new();
             for row in rows {
-                if left > 0 && self.query.passes(self.rows.table(), &row)? {
+                if left > 0
+                    && let Some(row) = self.query.select(self.rows.table(), row)?
+                {
                     self.rows.write(&row, self.query.shape, &mut out)?;
                     out.push('\n');
                     left -= 1;

@@ -1,5 +1,6 @@
 //! Single typed values in JSON and in plain text (query parameters, CSV).
 
+use super::bounded::check_depth;
 use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
@@ -28,7 +29,7 @@ pub fn from_json(ty: ValueType, json: &RawValue) -> Result<Option<Value>, String
     }
     let wrong = || format!("{} is not a {ty}: write {}", shown(text), expected(ty, text));
     let value = match (ty, text.as_bytes().first()) {
-        (ValueType::Json, _) => Some(Value::Json(text.to_owned())),
+        (ValueType::Json, _) => return check_depth(text).map(|()| Some(Value::Json(text.to_owned()))),
         (_, Some(b'"')) => return string(ty, text).map(Some),
         (ValueType::Bool, _) => serde_json::from_str(text).ok().map(Value::Bool),
         (ValueType::Int64, Some(b'-' | b'0'..=b'9')) => integer(text).map(Value::Int64),

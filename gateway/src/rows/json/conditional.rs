@@ -8,10 +8,15 @@ use bytes::Bytes;
 use common::conditional::{CellTest, CheckAndMutate, Modify, ModifyRule, Predicate, ReadModifyWrite, ValueTest};
 use common::ids::FamilyId;
 use common::row::Mutation;
+use common::time::Micros;
 use common::value::{Value, ValueType};
 use common::{Error, Result};
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use std::time::Duration;
+
+/// A cell that would expire within this time counts as expired. It covers clock skew between servers and the time of a request.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
 
 /// One of two changes of a row, as its present values decide.
 #[derive(Debug, Deserialize)]
@@ -77,23 +82,27 @@ impl JsonRows {
         if tests.is_empty() {
             return Err(Error::invalid("nothing is asked: give columns and their values under 'if', or 'exists'"));
         }
-        let then = self.branch(&check.key, check.then)?;
-        let otherwise = self.branch(&check.key, check.otherwise)?;
+        let then = self.branch((&check.key, &key), check.then)?;
+        let otherwise = self.branch((&check.key, &key), check.otherwise)?;
         if then.is_empty() && otherwise.is_empty() {
             return Err(Error::invalid("nothing is to be done: give 'then' or 'else'"));
         }
         Ok(CheckAndMutate { key, predicate: Predicate::All(tests), then, otherwise })
     }
 
-    fn branch(&self, key: &RawValue, branch: Option<Branch>) -> Result<Vec<Mutation>> {
+    fn branch(&self, (key, encoded): (&RawValue, &Bytes), branch: Option<Branch>) -> Result<Vec<Mutation>> {
         let Some(Branch { set, delete }) = branch else { return Ok(Vec::new()) };
-        self.change(&Change { key: Some(key.to_owned()), set, delete }).map(|m| m.mutations)
+        let row = self.change(&Change { key: Some(key.to_owned()), set, delete })?;
+        if row.key != *encoded {
+            return Err(Error::invalid("'set' names another row than 'key': give all key parts under 'key'"));
+        }
+        Ok(row.mutations)
     }
 
     /// That the newest cell of a column has this value; null: that it has none.
     fn test(&self, name: &str, json: &RawValue) -> Result<Predicate> {
         let (family, qualifier) = self.column_named(name)?;
-        let value = match self.table.column(name) {
+        let value = match self.index.by_name(name) {
             Some(column) => from_json(column.ty, json).map_err(|e| Error::invalid(format!("field '{name}': {e}")))?.map(|v| v.to_cell()),
             None if json.get() == "null" => None,
             None => Some(Bytes::copy_from_slice(json.get().as_bytes())),
@@ -104,11 +113,11 @@ impl JsonRows {
         })
     }
 
-    /// The read-modify-write that `modify` asks for.
+    /// The read-modify-write that `modify` asks for at the time `now`.
     ///
     /// # Errors
     /// `InvalidArgument`, naming the field, its value and what to write.
-    pub fn read_modify_write(&self, modify: &ModifyRow) -> Result<ReadModifyWrite> {
+    pub fn read_modify_write(&self, modify: &ModifyRow, now: Micros) -> Result<ReadModifyWrite> {
         let key = self.key_of(&Object::parse(modify.key.get())?)?;
         let mut rules = Vec::new();
         for (given, rule) in [(&modify.increment, Self::increment as RuleOf), (&modify.append, Self::append as RuleOf)] {
@@ -121,7 +130,16 @@ impl JsonRows {
         if rules.is_empty() {
             return Err(Error::invalid("nothing is to be done: give columns under 'increment' or 'append'"));
         }
-        Ok(ReadModifyWrite { key, rules, timestamp: None })
+        Ok(ReadModifyWrite { timestamp: self.modify_timestamp(&key, &rules, now), key, rules })
+    }
+
+    /// The row's event time, which plain writes carry too, so that their order alone decides between both. `None`, the server's
+    /// time, if the key has no event time or a max-age rule would hide the new cells.
+    fn modify_timestamp(&self, key: &[u8], rules: &[ModifyRule], now: Micros) -> Option<Micros> {
+        let event_time = self.table.key_schema().event_time(key)?;
+        let age = now.after(EXPIRY_MARGIN).0.saturating_sub(event_time.0);
+        let expires = |rule: &ModifyRule| self.table.family_by_id(rule.family).is_some_and(|family| family.gc.condemns(0, age));
+        (!rules.iter().any(expires)).then_some(event_time)
     }
 
     fn increment(&self, name: &str, json: &RawValue, (family, qualifier): (FamilyId, Bytes)) -> Result<ModifyRule> {
@@ -142,7 +160,7 @@ impl JsonRows {
 
     /// The type of a declared column, if it is one of these. Undeclared attributes are JSON texts: neither counters nor lists.
     fn check_type(&self, name: &str, allowed: &[ValueType], what: &str) -> Result<ValueType> {
-        let column = self.table.column(name);
+        let column = self.index.by_name(name);
         let ty = column
             .map(|c| c.ty)
             .ok_or_else(|| Error::invalid(format!("field '{name}' is no declared column: only those can be {what}")))?;

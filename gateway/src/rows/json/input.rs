@@ -1,11 +1,12 @@
 use super::{JsonRows, Role, named};
+use crate::rows::bounded::check_depth;
 use crate::rows::documents::member;
 use crate::rows::values::{BASE64, from_json, shown};
 use base64::Engine;
 use bytes::Bytes;
 use common::ids::FamilyId;
 use common::row::{Mutation, RowMutation};
-use common::schema::{ROW_MARKER, Table};
+use common::schema::{Column, ROW_MARKER, Table};
 use common::time::Micros;
 use common::value::{Value, ValueType};
 use common::{Error, Result, limits};
@@ -13,6 +14,9 @@ use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::collections::HashSet;
 use std::fmt;
+
+/// Members of one object. Each may become a mutation; the margin is for key parts and nulls.
+const MAX_FIELDS: usize = 2 * limits::MAX_MUTATIONS_PER_REQUEST;
 
 /// A JSON object as written: its members in order, their values as text.
 #[derive(Debug, Default)]
@@ -30,7 +34,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    fn get(&self, name: &str) -> Option<&'a RawValue> {
+    pub(super) fn get(&self, name: &str) -> Option<&'a RawValue> {
         self.members.iter().find(|(n, _)| n == name).map(|(_, v)| *v)
     }
 }
@@ -61,6 +65,9 @@ impl<'de: 'a, 'a> Deserialize<'de> for Object<'a> {
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> std::result::Result<Self::Value, A::Error> {
                 let mut members = Vec::with_capacity(map.size_hint().unwrap_or(8));
                 while let Some(member) = map.next_entry()? {
+                    if members.len() == MAX_FIELDS {
+                        return Err(serde::de::Error::custom(format!("too many fields: at most {MAX_FIELDS} are allowed; split the row")));
+                    }
                     members.push(member);
                 }
                 Ok(Object { members })
@@ -73,11 +80,17 @@ impl<'de: 'a, 'a> Deserialize<'de> for Object<'a> {
 /// A row under construction.
 struct Typed {
     parts: Vec<Option<Value>>,
+    /// Values of declared columns, each with the position of its column.
+    columns: Vec<(usize, Value)>,
     sets: Vec<(FamilyId, Bytes, Bytes)>,
 }
 
 fn field_error(name: &str, e: impl fmt::Display) -> Error {
     Error::invalid(format!("field '{name}': {e}"))
+}
+
+fn conflict(field: &str, name: &str) -> Error {
+    field_error(field, format!("gives '{name}' another value than the one it has already"))
 }
 
 impl JsonRows {
@@ -101,45 +114,75 @@ impl JsonRows {
     }
 
     fn typed(&self, object: &Object<'_>) -> Result<Typed> {
-        let mut typed = Typed { parts: vec![None; self.table.key.len()], sets: Vec::with_capacity(object.members.len()) };
-        let mut columns = vec![None; self.table.columns.len()];
+        let (columns, sets) = (Vec::with_capacity(object.members.len()), Vec::with_capacity(object.members.len()));
+        let mut typed = Typed { parts: vec![None; self.table.key.len()], columns, sets };
         for (role, path) in &self.deep {
             if let Some(found) = path_value(object, path)? {
-                let name = path.join(".");
-                self.place(*role, &name, found, &mut typed.parts, &mut columns)?;
+                self.place(*role, &path.join("."), found, &mut typed)?;
             }
         }
         for (name, json) in &object.members {
             match self.roles.get(name) {
-                Some(&role) => self.place(role, name, json, &mut typed.parts, &mut columns)?,
+                Some(&role) => self.place(role, name, json, &mut typed)?,
                 None => typed.sets.extend(self.undeclared(name, json)?),
             }
         }
-        for (column, value) in self.table.columns.iter().zip(columns) {
-            if let Some(value) = value {
-                let cell = value.to_cell();
-                check_size(&column.name, &cell)?;
-                typed.sets.push((column.family, column.stored(), cell));
-            }
-        }
+        self.encode_columns(&mut typed)?;
         Ok(typed)
     }
 
-    /// Puts a value where it belongs; one that comes twice (under its name and by a path) must be the same.
-    fn place(&self, role: Role, field: &str, json: &RawValue, parts: &mut [Option<Value>], columns: &mut [Option<Value>]) -> Result<()> {
-        let (ty, slot) = match role {
-            Role::Part(i) => (self.table.key[i].codec.ty, &mut parts[i]),
-            Role::Column(i) => (self.table.columns[i].ty, &mut columns[i]),
-        };
-        let Some(value) = from_json(ty, json).map_err(|e| field_error(field, e))? else { return Ok(()) };
-        if slot.as_ref().is_some_and(|other| *other != value) {
-            let name = match role {
-                Role::Part(i) => &self.table.key[i].name,
-                Role::Column(i) => &self.table.columns[i].name,
-            };
-            return Err(field_error(field, format!("gives '{name}' another value than the one it has already")));
+    /// Adds the cells of the declared columns. A column that comes twice (under its name and by a path) must have one value.
+    fn encode_columns(&self, typed: &mut Typed) -> Result<()> {
+        typed.columns.sort_unstable_by_key(|(position, _)| *position);
+        for values in typed.columns.chunk_by(|a, b| a.0 == b.0) {
+            let (column, value) = (&self.table.columns[values[0].0], &values[0].1);
+            if values[1..].iter().any(|(_, other)| other != value) {
+                return Err(conflict(self.table.spec.from.get(&column.name).unwrap_or(&column.name), &column.name));
+            }
+            let cell = value.to_cell();
+            check_size(&column.name, &cell)?;
+            typed.sets.push((column.family, column.stored(), cell));
         }
-        *slot = Some(value);
+        Ok(())
+    }
+
+    /// Puts a value where it belongs.
+    fn place(&self, role: Role, field: &str, json: &RawValue, typed: &mut Typed) -> Result<()> {
+        match role {
+            Role::Part(i) => self.place_part(i, field, json, &mut typed.parts),
+            Role::Column(i) => {
+                let value = from_json(self.table.columns[i].ty, json).map_err(|e| field_error(field, e))?;
+                typed.columns.extend(value.map(|value| (i, value)));
+                Ok(())
+            }
+        }
+    }
+
+    /// A key part that comes twice must have one value.
+    fn place_part(&self, i: usize, field: &str, json: &RawValue, parts: &mut [Option<Value>]) -> Result<()> {
+        let part = &self.table.key[i];
+        let Some(value) = from_json(part.codec.ty, json).map_err(|e| field_error(field, e))? else { return Ok(()) };
+        if parts[i].as_ref().is_some_and(|other| *other != value) {
+            return Err(conflict(field, &part.name));
+        }
+        parts[i] = Some(value);
+        Ok(())
+    }
+
+    /// Refuses a `set` that would move the change to another row than `key` names. [`Self::set`] compares the parts that have values.
+    pub(super) fn check_same_row(&self, key: &Object<'_>, set: &Object<'_>) -> Result<()> {
+        for (name, json) in &key.members {
+            let differs = match self.roles.get(name) {
+                Some(Role::Part(_)) => json.get() == "null" && set.get(name).is_some_and(|other| other.get() != "null"),
+                None if self.table.key.is_empty() && name == Table::ROW_KEY => {
+                    set.get(name).is_some_and(|other| raw_bytes(other) != raw_bytes(json))
+                }
+                _ => false,
+            };
+            if differs {
+                return Err(conflict(name, name));
+            }
+        }
         Ok(())
     }
 
@@ -148,6 +191,7 @@ impl JsonRows {
         if json.get() == "null" {
             return Ok(None);
         }
+        check_depth(json.get()).map_err(|e| field_error(&shown(name), e))?;
         let value = Bytes::copy_from_slice(json.get().as_bytes());
         check_size(name, &value)?;
         if name.len() > limits::MAX_QUALIFIER_BYTES {
@@ -181,19 +225,22 @@ impl JsonRows {
     /// The row key that `object` gives, and nothing else.
     pub(super) fn key_of(&self, object: &Object<'_>) -> Result<Bytes> {
         if self.table.key.is_empty() {
-            return self.raw_key(object);
+            return match object.members.iter().find(|(name, _)| name != Table::ROW_KEY) {
+                Some((name, _)) => Err(field_error(name, format!("is no key part; a key of '{}' is {{row_key}}", self.table.name))),
+                None => self.raw_key(object),
+            };
         }
         let mut parts = vec![None; self.table.key.len()];
         for (name, json) in &object.members {
             match self.roles.get(name) {
-                Some(&role @ Role::Part(_)) => self.place(role, name, json, &mut parts, &mut [])?,
+                Some(&Role::Part(i)) => self.place_part(i, name, json, &mut parts)?,
                 _ => return Err(field_error(name, format!("is no key part; a key of '{}' is {}", self.table.name, self.key_parts()))),
             }
         }
         self.encode_key(&parts)
     }
 
-    fn key_parts(&self) -> String {
+    pub(super) fn key_parts(&self) -> String {
         let names: Vec<_> = self.table.key.iter().filter(|p| !p.hidden).map(|p| format!("{}: {}", p.name, p.codec.ty)).collect();
         format!("{{{}}}", names.join(", "))
     }
@@ -217,12 +264,12 @@ impl JsonRows {
                 let column = &self.table.columns[i];
                 sets.extend(cell(column.ty, name, json)?.map(|value| (column.family, column.stored(), value)));
             } else if let Some(family) = self.table.family(name).filter(|f| !f.hidden) {
-                let columns: Object<'_> = serde_json::from_str(json.get())
-                    .map_err(|_| field_error(name, "is a family: write an object of its columns, {qualifier: value}"))?;
+                let columns = family_object(name, json)?;
                 for (qualifier, json) in &columns.members {
-                    let (id, stored) = self.table.stored_name(&family.name, qualifier.as_bytes())?;
+                    let (id, stored) = self.index.stored_name(&family.name, qualifier)?;
+                    let declared = self.index.by_qualifier(id, qualifier);
                     let field = format!("{name}:{qualifier}");
-                    sets.extend(self.family_cell(id, &stored, &field, json)?.map(|value| (id, stored.clone(), value)));
+                    sets.extend(self.family_cell(id, declared, &field, json)?.map(|value| (id, stored.clone(), value)));
                 }
             } else {
                 sets.extend(self.undeclared(name, json)?);
@@ -232,8 +279,8 @@ impl JsonRows {
     }
 
     /// A cell of a family's column: typed if declared, JSON text among undeclared attributes, else bytes.
-    fn family_cell(&self, family: FamilyId, stored: &Bytes, field: &str, json: &RawValue) -> Result<Option<Bytes>> {
-        if let Some(column) = self.table.columns.iter().find(|c| c.family == family && c.stored() == *stored) {
+    fn family_cell(&self, family: FamilyId, declared: Option<&Column>, field: &str, json: &RawValue) -> Result<Option<Bytes>> {
+        if let Some(column) = declared {
             return cell(column.ty, field, json);
         }
         if Some(family) == self.table.undeclared {
@@ -248,6 +295,13 @@ impl JsonRows {
         check_size(field, &value)?;
         Ok(Some(value))
     }
+}
+
+fn family_object<'a>(name: &str, json: &'a RawValue) -> Result<Object<'a>> {
+    if !json.get().starts_with('{') {
+        return Err(field_error(name, "is a family: write an object of its columns, {qualifier: value}"));
+    }
+    Object::parse(json.get()).map_err(|e| field_error(name, e))
 }
 
 fn cell(ty: ValueType, field: &str, json: &RawValue) -> Result<Option<Bytes>> {

@@ -6,7 +6,9 @@
 
 mod change;
 mod conditional;
+mod index;
 mod input;
+mod lookup;
 mod output;
 #[cfg(test)]
 mod tests;
@@ -16,15 +18,20 @@ pub use conditional::{Check, ModifyRow};
 pub use output::Shape;
 
 use crate::cluster::near;
+use crate::rows::values::shown;
 use bytes::Bytes;
 use common::ids::FamilyId;
 use common::row::{Columns, Row, RowMutation};
 use common::schema::{StoredQualifier, Table};
-use common::{Error, Result};
+use common::{Error, Result, limits};
+use index::ColumnIndex;
 use input::Object;
 use std::collections::HashMap;
 use std::sync::Arc;
 use strsim::levenshtein;
+
+/// Names that a wrong name is compared with at most. Each comparison is an edit distance, and every row may be wrong.
+const MAX_SUGGESTION_NAMES: usize = 200;
 
 /// What a member of an input object is to the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +46,7 @@ enum Role {
 #[derive(Debug)]
 pub struct JsonRows {
     table: Arc<Table>,
+    index: ColumnIndex,
     roles: HashMap<String, Role>,
     /// Parts and columns that lie deeper in the input, with the names that lead there.
     deep: Vec<(Role, Vec<String>)>,
@@ -61,7 +69,7 @@ impl JsonRows {
                 path => deep.push((role, path.iter().map(|&n| n.to_owned()).collect())),
             }
         }
-        Self { table, roles, deep }
+        Self { index: ColumnIndex::new(table.clone()), table, roles, deep }
     }
 
     /// The table.
@@ -86,7 +94,7 @@ impl JsonRows {
     /// # Errors
     /// `Corrupt` if key or cells do not decode.
     pub fn write(&self, row: &Row, shape: Shape, out: &mut String) -> Result<()> {
-        output::write(&self.table, row, shape, out)
+        output::write(&self.index, row, shape, out)
     }
 
     /// What a read fetches for these names: declared columns, families, undeclared attributes, `family:qualifier`. Key parts are always there.
@@ -96,12 +104,12 @@ impl JsonRows {
     pub fn columns<'a>(&self, names: impl Iterator<Item = &'a str>) -> Result<Columns> {
         let mut wanted = Vec::new();
         for name in names {
-            if let Some(column) = self.table.column(name) {
+            if let Some(column) = self.index.by_name(name) {
                 wanted.push((column.family, Some(column.stored())));
             } else if let Some(family) = self.table.family(name).filter(|f| !f.hidden) {
                 wanted.push((family.id, None));
             } else if let Some((family, qualifier)) = name.split_once(':').filter(|(f, _)| self.table.family(f).is_some()) {
-                let (family, stored) = self.table.stored_name(family, qualifier.as_bytes())?;
+                let (family, stored) = self.index.stored_name(family, qualifier)?;
                 wanted.push((family, Some(stored)));
             } else if !self.roles.contains_key(name) && (name != Table::ROW_KEY || !self.table.key.is_empty()) {
                 wanted.push((self.attribute(name)?, Some(named(name))));
@@ -110,20 +118,48 @@ impl JsonRows {
         Ok(Columns::Some(wanted))
     }
 
+    /// [`Self::columns`] of a list. An entry is the name of a declared column, or names separated by commas.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn listed_columns(&self, entries: &[String]) -> Result<Columns> {
+        let mut names = Vec::with_capacity(entries.len());
+        for entry in entries {
+            match self.index.by_name(entry) {
+                Some(_) => names.push(entry.as_str()),
+                None => names
+                    .extend(entry.split(',').map(str::trim).filter(|name| !name.is_empty()).take(limits::MAX_MUTATIONS_PER_REQUEST + 1)),
+            }
+            if names.len() > limits::MAX_MUTATIONS_PER_REQUEST {
+                return Err(Error::invalid(format!(
+                    "more than {} columns are named: name their families",
+                    limits::MAX_MUTATIONS_PER_REQUEST
+                )));
+            }
+        }
+        self.columns(names.into_iter())
+    }
+
     /// The family of an undeclared attribute that is asked for. A name one letter off a declared column is taken for a mistake.
     fn attribute(&self, name: &str) -> Result<FamilyId> {
         let family = self.table.undeclared.ok_or_else(|| self.unknown(name))?;
-        let alike = |other: &&String| name.len() > 3 && levenshtein(other, name) == 1;
-        let Some(meant) = self.roles.keys().find(alike) else { return Ok(family) };
+        let alike = |other: &&str| name.len() > 3 && other.len().abs_diff(name.len()) <= size_of::<char>() && levenshtein(other, name) == 1;
+        let Some(meant) = self.suggestions().find(alike) else { return Ok(family) };
         let attrs = self.table.family_by_id(family).map_or("", |f| f.name.as_str());
         Err(Error::invalid(format!(
             "no column is called '{name}': did you mean '{meant}'? An undeclared attribute of that name is '{attrs}:{name}'"
         )))
     }
 
+    /// The names that an error may suggest.
+    fn suggestions(&self) -> impl Iterator<Item = &str> {
+        let parts = self.table.key.iter().filter(|p| !p.hidden).map(|p| p.name.as_str());
+        parts.chain(self.table.columns.iter().map(|c| c.name.as_str())).take(MAX_SUGGESTION_NAMES)
+    }
+
     fn unknown(&self, name: &str) -> Error {
-        let known = self.table.key.iter().filter(|p| !p.hidden).map(|p| p.name.as_str());
-        let near = near(name, known.chain(self.table.columns.iter().map(|c| c.name.as_str())));
+        let near = if name.len() > limits::MAX_TABLE_NAME_BYTES { Vec::new() } else { near(name, self.suggestions()) };
+        let name = shown(name);
         let hint = if near.is_empty() { String::new() } else { format!(": did you mean {}?", near.join(" or ")) };
         Error::invalid(format!("table '{}' has no column '{name}' and takes no undeclared attributes{hint}", self.table.name))
     }

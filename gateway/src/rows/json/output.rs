@@ -1,3 +1,4 @@
+use super::index::ColumnIndex;
 use crate::rows::values::{BASE64, is_json, write_json, write_string};
 use base64::Engine;
 use bytes::Bytes;
@@ -44,13 +45,14 @@ impl<'a> Members<'a> {
     }
 }
 
-pub(super) fn write(table: &Table, row: &Row, shape: Shape, out: &mut String) -> Result<()> {
+pub(super) fn write(index: &ColumnIndex, row: &Row, shape: Shape, out: &mut String) -> Result<()> {
+    let table = index.table();
     let mut members = Members::begin(out);
     write_key(table, row, &mut members)?;
     match shape {
-        Shape::Cells => write_cells(table, row, members.name("cells"))?,
-        Shape::Values if table.key.is_empty() => write_families(table, row, &mut members)?,
-        Shape::Values => write_values(table, row, &mut members)?,
+        Shape::Cells => write_cells(index, row, members.name("cells"))?,
+        Shape::Values if table.key.is_empty() => write_families(index, row, &mut members)?,
+        Shape::Values => write_values(index, row, &mut members)?,
     }
     members.end();
     Ok(())
@@ -77,18 +79,28 @@ fn newest(row: &Row) -> impl Iterator<Item = &Cell> {
     row.cells.iter().enumerate().filter(move |(i, c)| *i == 0 || !same(&row.cells[i - 1], c)).map(|(_, c)| c)
 }
 
-fn write_values(table: &Table, row: &Row, members: &mut Members<'_>) -> Result<()> {
-    for column in &table.columns {
-        let stored = column.stored();
-        if let Some(cell) = newest(row).find(|c| c.family == column.family && c.qualifier == stored) {
-            write_typed(column, &cell.value, members.name(&column.name))?;
-        }
+/// The newest cells of declared columns with the positions of their columns, in that order.
+fn declared_cells<'r>(index: &ColumnIndex, row: &'r Row) -> Vec<(usize, &'r Cell)> {
+    let position = |cell: &Cell| match StoredQualifier::decode(&cell.qualifier) {
+        Ok(StoredQualifier::Declared(id)) => index.position(id).filter(|&at| index.table().columns[at].family == cell.family),
+        _ => None,
+    };
+    let mut cells: Vec<_> = newest(row).filter_map(|cell| Some((position(cell)?, cell))).collect();
+    cells.sort_unstable_by_key(|(position, _)| *position);
+    cells
+}
+
+fn write_values(index: &ColumnIndex, row: &Row, members: &mut Members<'_>) -> Result<()> {
+    let table = index.table();
+    for (position, cell) in declared_cells(index, row) {
+        let column = &table.columns[position];
+        write_typed(column, &cell.value, members.name(&column.name))?;
     }
     for cell in newest(row).filter(|c| Some(c.family) == table.undeclared) {
         if let StoredQualifier::Named(name) = StoredQualifier::decode(&cell.qualifier)? {
             let name = String::from_utf8_lossy(&name);
             // A column that was declared later hides the attribute of its name.
-            if table.column(&name).is_none() && table.key_part(&name).is_none() {
+            if index.by_name(&name).is_none() && table.key_part(&name).is_none() {
                 write_attribute(&cell.value, members.name(&name));
             }
         }
@@ -122,7 +134,8 @@ fn write_bytes(bytes: &[u8], out: &mut String) {
 }
 
 /// The cells of a table without key parts, by family.
-fn write_families(table: &Table, row: &Row, members: &mut Members<'_>) -> Result<()> {
+fn write_families(index: &ColumnIndex, row: &Row, members: &mut Members<'_>) -> Result<()> {
+    let table = index.table();
     for family in table.families.iter().filter(|f| !f.hidden) {
         let mut cells = newest(row).filter(|c| c.family == family.id && !c.qualifier.is_empty()).peekable();
         if cells.peek().is_none() {
@@ -130,7 +143,7 @@ fn write_families(table: &Table, row: &Row, members: &mut Members<'_>) -> Result
         }
         let mut columns = Members::begin(members.name(&family.name));
         for cell in cells {
-            let (name, declared) = qualifier(table, cell)?;
+            let (name, declared) = qualifier(index, cell)?;
             write_cell(table, cell, declared, columns.name(&String::from_utf8_lossy(&name)))?;
         }
         columns.end();
@@ -139,10 +152,11 @@ fn write_families(table: &Table, row: &Row, members: &mut Members<'_>) -> Result
 }
 
 /// The qualifier that clients know, and the column declared under it.
-fn qualifier<'t>(table: &'t Table, cell: &Cell) -> Result<(Bytes, Option<&'t Column>)> {
+fn qualifier<'t>(index: &'t ColumnIndex, cell: &Cell) -> Result<(Bytes, Option<&'t Column>)> {
     match StoredQualifier::decode(&cell.qualifier)? {
         StoredQualifier::Declared(id) => {
-            let column = table.column_by_id(id).ok_or_else(|| Error::corrupt(format!("a cell of column {id}, which is not declared")))?;
+            let position = index.position(id).ok_or_else(|| Error::corrupt(format!("a cell of column {id}, which is not declared")))?;
+            let column = &index.table().columns[position];
             Ok((Bytes::copy_from_slice(column.qualifier.as_bytes()), Some(column)))
         }
         StoredQualifier::Named(name) => Ok((name, None)),
@@ -159,7 +173,8 @@ fn write_cell(table: &Table, cell: &Cell, declared: Option<&Column>, out: &mut S
     Ok(())
 }
 
-fn write_cells(table: &Table, row: &Row, out: &mut String) -> Result<()> {
+fn write_cells(index: &ColumnIndex, row: &Row, out: &mut String) -> Result<()> {
+    let table = index.table();
     out.push('[');
     let mut first = true;
     // The marker of a row without cells is no cell to anybody else.
@@ -169,7 +184,7 @@ fn write_cells(table: &Table, row: &Row, out: &mut String) -> Result<()> {
             out.push(',');
         }
         first = false;
-        let (name, declared) = qualifier(table, cell)?;
+        let (name, declared) = qualifier(index, cell)?;
         let mut members = Members::begin(out);
         write_string(&family.name, members.name("family"));
         write_bytes(&name, members.name("qualifier"));

@@ -230,7 +230,7 @@ fn conditions_and_rules_are_read_by_the_columns_types() {
         let e = check(text).unwrap_err();
         assert!(e.message.contains(word), "{text}: {e}");
     }
-    let modify = |text: &str| jobs.read_modify_write(&serde_json::from_str(text).unwrap());
+    let modify = |text: &str| jobs.read_modify_write(&serde_json::from_str(text).unwrap(), Micros(0));
     let found = modify(r#"{"key": {"job": "j"}, "increment": {"tries": -2}, "append": {"log": "x"}}"#).unwrap();
     let done: Vec<_> = found.rules.iter().map(|r| r.modify.clone()).collect();
     assert_eq!(done, [Modify::Increment(-2), Modify::Append("x".into())]);

@@ -1,0 +1,54 @@
+//! Hash indexes of a table's declared columns, so that rows of wide tables convert in linear time.
+
+use super::named;
+use bytes::Bytes;
+use common::Result;
+use common::ids::{ColumnId, FamilyId};
+use common::schema::{Column, Table};
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+
+/// Finds declared columns. Each index is built at its first use.
+#[derive(Debug)]
+pub(super) struct ColumnIndex {
+    table: Arc<Table>,
+    by_name: OnceLock<HashMap<String, usize>>,
+    by_id: OnceLock<HashMap<ColumnId, usize>>,
+    by_qualifier: OnceLock<HashMap<(FamilyId, Vec<u8>), usize>>,
+}
+
+impl ColumnIndex {
+    pub(super) fn new(table: Arc<Table>) -> Self {
+        Self { table, by_name: OnceLock::new(), by_id: OnceLock::new(), by_qualifier: OnceLock::new() }
+    }
+
+    pub(super) fn table(&self) -> &Table {
+        &self.table
+    }
+
+    fn build<K: Eq + std::hash::Hash>(&self, key: impl Fn(&Column) -> K) -> HashMap<K, usize> {
+        self.table.columns.iter().enumerate().map(|(position, column)| (key(column), position)).collect()
+    }
+
+    pub(super) fn by_name(&self, name: &str) -> Option<&Column> {
+        self.by_name.get_or_init(|| self.build(|column| column.name.clone())).get(name).map(|&position| &self.table.columns[position])
+    }
+
+    /// The column's position in the order of declaration.
+    pub(super) fn position(&self, id: ColumnId) -> Option<usize> {
+        self.by_id.get_or_init(|| self.build(|column| column.id)).get(&id).copied()
+    }
+
+    pub(super) fn by_qualifier(&self, family: FamilyId, qualifier: &str) -> Option<&Column> {
+        let index = self.by_qualifier.get_or_init(|| self.build(|column| (column.family, column.qualifier.as_bytes().to_vec())));
+        index.get(&(family, qualifier.as_bytes().to_vec())).map(|&position| &self.table.columns[position])
+    }
+
+    /// As [`Table::stored_name`].
+    pub(super) fn stored_name(&self, family: &str, qualifier: &str) -> Result<(FamilyId, Bytes)> {
+        let Some(found) = self.table.family(family).filter(|found| !found.hidden) else {
+            return self.table.stored_name(family, qualifier.as_bytes());
+        };
+        Ok((found.id, self.by_qualifier(found.id, qualifier).map_or_else(|| named(qualifier), Column::stored)))
+    }
+}
