@@ -7,13 +7,23 @@ use std::convert::Infallible;
 
 /// Bytes before a message: whether it is compressed, and its length.
 const PREFIX: usize = 5;
+/// Bytes from which a message is checked before it is decoded. A smaller one decodes to less than 64 MiB.
+const CHECKED_BYTES: usize = 1 << 20;
 
 /// Takes in the one message of a call, and waits until its rows can go.
 ///
 /// # Errors
-/// `ResourceExhausted` if there is no room, `InvalidArgument` for what is not one message.
-pub async fn take(body: Body, admission: &Admission) -> Result<(Body, Held)> {
-    let (pieces, held) = writes::take(body, admission, length).await?;
+/// `ResourceExhausted` if there is no room, `InvalidArgument` for what is not one message, and the error of `check`.
+pub async fn take(body: Body, admission: &Admission, check: fn(&[u8]) -> Result<()>) -> Result<(Body, Held)> {
+    let (mut pieces, held) = writes::take(body, admission, length).await?;
+    let bytes = pieces.iter().map(Bytes::len).sum();
+    if bytes >= CHECKED_BYTES {
+        let checked = move || {
+            let whole = Bytes::from(pieces.concat());
+            check(&whole[PREFIX..]).map(|()| vec![whole])
+        };
+        pieces = writes::offload(bytes, checked).await?;
+    }
     Ok((Body::from_stream(stream::iter(pieces.into_iter().map(Ok::<_, Infallible>))), held))
 }
 
@@ -39,12 +49,12 @@ mod tests {
     #[tokio::test]
     async fn a_message_comes_whole_or_is_refused_by_its_length() {
         let admission = Admission::of(100 << 10);
-        let (whole, held) = take(message(60 << 10, 60 << 10), &admission).await.unwrap();
+        let (whole, held) = take(message(60 << 10, 60 << 10), &admission, |_| Ok(())).await.unwrap();
         assert_eq!(axum::body::to_bytes(whole, usize::MAX).await.unwrap().len(), PREFIX + (60 << 10));
-        let refused = async |body| take(body, &admission).await.map(drop).unwrap_err().kind;
+        let refused = async |body| take(body, &admission, |_| Ok(())).await.map(drop).unwrap_err().kind;
         assert_eq!(refused(message(60 << 10, 10)).await, ErrorKind::ResourceExhausted);
         drop(held);
-        drop(take(message(60 << 10, 60 << 10), &admission).await.unwrap());
+        drop(take(message(60 << 10, 60 << 10), &admission, |_| Ok(())).await.unwrap());
         assert_eq!(refused(message(4, 5)).await, ErrorKind::InvalidArgument);
         assert_eq!(refused(message(u32::MAX, 5)).await, ErrorKind::InvalidArgument);
     }

@@ -73,6 +73,20 @@ pub struct Mutation {
     /// `None` for a kind that is not known here.
     #[prost(oneof = "Change", tags = "1, 2, 3, 4, 5, 6")]
     pub mutation: Option<Change>,
+    /// `Mutation.TimestampOrigin`: 0 unspecified, 1 user-specified, or [`Self::CLIENT_AUTO_GENERATED`].
+    #[prost(int32, tag = "7")]
+    pub timestamp_origin: i32,
+}
+
+impl Mutation {
+    /// The client library made the timestamp, and the server truncates it to the table's granularity.
+    pub const CLIENT_AUTO_GENERATED: i32 = 2;
+}
+
+impl From<Change> for Mutation {
+    fn from(change: Change) -> Self {
+        Self { mutation: Some(change), timestamp_origin: 0 }
+    }
 }
 
 /// `Mutation.mutation`.
@@ -241,13 +255,20 @@ mod tests {
             Change::AddToCell(Aggregated {}),
             Change::MergeToCell(Aggregated {}),
         ];
-        let mutations = all.map(|change| Mutation { mutation: Some(change) }).to_vec();
+        let mutations = all.map(Mutation::from).to_vec();
         let entry = RowEntry { row_key: Bytes::from_static(b"k"), mutations };
         assert_eq!((request.table_name.as_str(), request.entries), ("projects/p/instances/i/tables/raw.t", vec![entry]));
 
         let request = MutateRowRequest::decode(bytes(ROW).as_slice()).unwrap();
         assert_eq!((request.table_name.as_str(), request.row_key.as_ref(), request.mutations.len()), ("t", b"k".as_slice(), 1));
         assert_eq!(request.authorized_view_name, "v");
+    }
+
+    #[test]
+    fn the_timestamp_origin_is_read() {
+        let mutation = Mutation::decode(bytes("0a0418c1843d3802").as_slice()).unwrap();
+        assert_eq!(mutation.timestamp_origin, Mutation::CLIENT_AUTO_GENERATED);
+        assert_eq!(mutation.mutation, Some(Change::SetCell(SetCell { timestamp_micros: 1_000_001, ..SetCell::default() })));
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! The Bigtable API (`google.bigtable.v2`), for its clients: so far `MutateRow` and `MutateRows`.
 //!
-//! It shares the port of REST. Parts, one way: `messages`, `names`, `deadline` → `status` → `body`, `mutations` → `service` →
+//! It shares the port of REST. Parts, one way: `counts`, `messages`, `names`, `deadline` → `status` → `body`, `mutations` → `service` →
 //! [`routes`].
 
 mod body;
+mod counts;
 mod deadline;
 pub mod messages;
 mod mutations;
@@ -72,7 +73,8 @@ async fn call(State(api): State<Api>, request: Request) -> Answer {
 /// Takes the message in as there is room, then waits until its rows can go, and for a turn to make them.
 async fn answer(mut api: Api, request: Request) -> Answer {
     let (mut head, body) = request.into_parts();
-    let (body, _held) = match body::take(body, &api.admission).await {
+    let check = if head.uri.path().ends_with("/MutateRow") { counts::check_mutate_row } else { counts::check_mutate_rows };
+    let (body, _held) = match body::take(body, &api.admission, check).await {
         Ok(taken) => taken,
         Err(e) => return status::of_call(&e).into_http(),
     };

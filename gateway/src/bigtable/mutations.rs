@@ -65,7 +65,12 @@ impl<'t> Rows<'t> {
 
     fn change(&self, change: Wire, own: Option<Micros>) -> Result<Mutation> {
         match change.mutation {
-            Some(Change::SetCell(cell)) => self.set(cell, own),
+            Some(Change::SetCell(mut cell)) => {
+                if change.timestamp_origin == Wire::CLIENT_AUTO_GENERATED && cell.timestamp_micros > 0 {
+                    cell.timestamp_micros -= cell.timestamp_micros % MILLISECOND;
+                }
+                self.set(cell, own)
+            }
             Some(Change::DeleteFromColumn(delete)) => self.delete_column(delete),
             Some(Change::DeleteFromFamily(delete)) => Ok(Mutation::DeleteFamily { family: self.family(&delete.family_name)?.id }),
             Some(Change::DeleteFromRow(_)) => Ok(Mutation::DeleteRow),

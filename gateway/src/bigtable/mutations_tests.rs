@@ -23,7 +23,7 @@ fn raw() -> Table {
 
 fn set(family: &str, qualifier: &'static str, timestamp_micros: i64, value: Bytes) -> Wire {
     let cell = SetCell { family_name: family.into(), column_qualifier: qualifier.into(), timestamp_micros, value };
-    Wire { mutation: Some(Change::SetCell(cell)) }
+    Wire::from(Change::SetCell(cell))
 }
 
 fn one(table: &Table, change: Wire) -> Result<Mutation> {
@@ -36,9 +36,7 @@ fn value(text: &'static str) -> Bytes {
 
 fn delete_column(range: Option<(i64, i64)>) -> Wire {
     let time_range = range.map(|(start, end)| TimestampRange { start_timestamp_micros: start, end_timestamp_micros: end });
-    Wire {
-        mutation: Some(Change::DeleteFromColumn(DeleteFromColumn { family_name: "f".into(), column_qualifier: value("q"), time_range })),
-    }
+    Change::DeleteFromColumn(DeleteFromColumn { family_name: "f".into(), column_qualifier: value("q"), time_range }).into()
 }
 
 #[test]
@@ -90,8 +88,8 @@ fn deletes_mean_what_they_mean_in_bigtable() {
         assert_eq!(times(Some(wrong)), Err(ErrorKind::InvalidArgument));
     }
     let whole = DeleteFromFamily { family_name: "f".into() };
-    assert_eq!(one(&table, Wire { mutation: Some(Change::DeleteFromFamily(whole)) }).unwrap(), Mutation::DeleteFamily { family });
-    assert_eq!(one(&table, Wire { mutation: Some(Change::DeleteFromRow(DeleteFromRow {})) }).unwrap(), Mutation::DeleteRow);
+    assert_eq!(one(&table, Wire::from(Change::DeleteFromFamily(whole))).unwrap(), Mutation::DeleteFamily { family });
+    assert_eq!(one(&table, Wire::from(Change::DeleteFromRow(DeleteFromRow {}))).unwrap(), Mutation::DeleteRow);
 }
 
 #[test]
@@ -101,7 +99,7 @@ fn kinds_that_are_not_there_say_so() {
         (Some(Change::MergeToCell(Aggregated {})), "MergeToCell"),
         (None, "not known"),
     ] {
-        let e = one(&raw(), Wire { mutation: change }).unwrap_err();
+        let e = one(&raw(), Wire { mutation: change, timestamp_origin: 0 }).unwrap_err();
         assert!(e.kind == ErrorKind::Unimplemented && e.message.contains(name) && e.message.contains("SetCell"), "{e}");
     }
     let second = Rows::of(&raw()).row(value("k"), vec![set("f", "q", -1, value("v")), set("f", "q", 7, value("v"))]).unwrap_err();
@@ -129,4 +127,17 @@ fn typed_keys_are_held_to_and_give_cells_their_time() {
     let mut longer = key.to_vec();
     longer.push(0);
     assert_eq!(row(longer.into(), -1).unwrap_err().kind, ErrorKind::InvalidArgument);
+}
+
+#[test]
+fn only_timestamps_of_the_client_library_are_truncated() {
+    let stored = |micros, timestamp_origin| match one(&raw(), Wire { timestamp_origin, ..set("f", "q", micros, value("v")) }) {
+        Ok(Mutation::Set { timestamp, .. }) => Ok(timestamp),
+        other => Err(other.unwrap_err().kind),
+    };
+    assert_eq!(stored(1_000_999, Wire::CLIENT_AUTO_GENERATED), Ok(Some(Micros(1_000_000))));
+    assert_eq!(stored(-1, Wire::CLIENT_AUTO_GENERATED), Ok(None));
+    for (micros, origin) in [(1_000_001, 0), (1_000_001, 1), (-5, Wire::CLIENT_AUTO_GENERATED)] {
+        assert_eq!(stored(micros, origin), Err(ErrorKind::InvalidArgument));
+    }
 }

@@ -1,11 +1,11 @@
 use super::messages::{MutateRowRequest, MutateRowResponse, MutateRowsRequest, MutateRowsResponse, RowEntry, RowOutcome, RpcStatus};
 use super::mutations::Rows;
 use super::server::bigtable_server::Bigtable;
-use super::{names, status};
+use super::{counts, names, status};
 use crate::cluster::Cluster;
 use crate::writes::write_each;
 use common::row::Committed;
-use common::{Error, Result, limits};
+use common::{Error, Result};
 use futures::stream::{self, BoxStream, StreamExt};
 use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
@@ -61,14 +61,11 @@ impl Service {
 }
 
 fn check(entries: &[RowEntry]) -> Result<()> {
-    let (count, most) = (entries.iter().map(|e| e.mutations.len()).sum::<usize>(), limits::MAX_MUTATIONS_PER_REQUEST);
-    match count {
-        _ if entries.is_empty() => Err(Error::invalid("no entries: name at least one row")),
-        _ if count > most => {
-            Err(Error::invalid(format!("{count} mutations in one request; at most {most} are allowed: send them in parts")))
-        }
-        _ => Ok(()),
+    if entries.is_empty() {
+        return Err(Error::invalid("no entries: name at least one row"));
     }
+    counts::check_count(entries.len(), "entries")?;
+    counts::check_count(entries.iter().map(|e| e.mutations.len()).sum(), "mutations")
 }
 
 /// What became of all rows, in messages of bounded size.

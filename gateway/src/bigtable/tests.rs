@@ -128,7 +128,7 @@ impl World {
 }
 
 fn entry(key: &str, changes: Vec<Change>) -> RowEntry {
-    RowEntry { row_key: key.to_owned().into(), mutations: changes.into_iter().map(|c| Mutation { mutation: Some(c) }).collect() }
+    RowEntry { row_key: key.to_owned().into(), mutations: changes.into_iter().map(Mutation::from).collect() }
 }
 
 fn set(timestamp_micros: i64, value: &str) -> Change {
@@ -219,7 +219,7 @@ async fn rows_beyond_what_the_gateway_may_hold_are_refused_with_the_time_to_wait
     let mut others = None;
     world.admission.hold(&mut others, 0).unwrap();
     let refused = world.mutate_row(TABLE, large()).await.unwrap_err();
-    assert_eq!(refused.code(), Code::ResourceExhausted);
+    assert_eq!(refused.code(), Code::Unavailable);
     let status = RpcStatus::decode(refused.details()).unwrap();
     assert_eq!(status.details[0].type_url, RetryInfo::TYPE);
     assert_eq!(world.row("a").await, None);
