@@ -11,12 +11,12 @@
 //! Old versions are deleted strictly upward and never the newest [`KEEP`]. After creating *n* a writer
 //! reads *n* − 1: if that is missing, *n* was a deleted number and the put counts as lost.
 
-use crate::store::{Persistence, SharedStore, failed, get_opt};
+use crate::store::{Creation, Persistence, SharedStore, delete_objects, failed, get_opt, try_create};
 use crate::{Error, Result, envelope};
 use bytes::Bytes;
 use futures::TryStreamExt;
+use object_store::ObjectStoreExt;
 use object_store::path::Path;
-use object_store::{ObjectStoreExt, PutMode, PutOptions};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -136,20 +136,10 @@ impl Register {
     /// `Unavailable`: the outcome is unknown; `Corrupt` if what is there instead does not decode.
     async fn put_once(&self, number: u64, nonce: u128, bytes: Bytes) -> Result<Outcome> {
         let path = self.path(number);
-        let opts = PutOptions { mode: PutMode::Create, ..Default::default() };
-        match self.store.put_opts(&path, bytes.into(), opts).await {
-            Ok(_) => Ok(Outcome::Won),
-            Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => {
-                match self.read_stored(number).await? {
-                    Some(there) if there.nonce == nonce => Ok(Outcome::Won),
-                    Some(_) => Ok(Outcome::Lost),
-                    // S3 answers "conflict" to one of two puts at the same time, even if neither of them has won. A number
-                    // that was deleted meanwhile ends at its missing predecessor.
-                    None => Err(Error::unavailable(format!("object '{path}' exists and does not"))),
-                }
-            }
-            Err(e) => Err(Error::unavailable(failed("create", &path, &e).message)),
-        }
+        let Creation::Exists(found) = try_create(&self.store, &path, bytes).await? else { return Ok(Outcome::Won) };
+        // Decoded, so that a damaged copy of the caller's own version does not pass for another writer's.
+        let there: Stored = envelope::decode(MAGIC, FORMAT, &found).map_err(|e| e.context(format!("object '{path}'")))?;
+        Ok(if there.nonce == nonce { Outcome::Won } else { Outcome::Lost })
     }
 
     /// Deletes versions below `newest` − [`KEEP`], upward, each confirmed before the next.
@@ -160,8 +150,7 @@ impl Register {
         let mut old: Vec<_> = self.numbers().await?.into_iter().filter(|n| n + KEEP < newest).collect();
         old.sort_unstable();
         for number in old {
-            let path = self.path(number);
-            self.store.delete(&path).await.map_err(|e| failed("delete", &path, &e))?;
+            delete_objects(&self.store, &[self.path(number)]).await?;
         }
         Ok(())
     }
@@ -240,6 +229,17 @@ mod tests {
         assert!(r.put(2, 1, b"second").await.unwrap());
         assert!(!r.put(2, 1, b"late").await.unwrap());
         assert_eq!(r.newest().await.unwrap().unwrap().content.as_ref(), b"second");
+    }
+
+    #[tokio::test]
+    async fn concurrent_trims_accept_versions_that_are_already_gone() {
+        let dir = tempfile::tempdir().unwrap();
+        let slow = Faults { slow: 1.0, delay: Duration::from_millis(1), ..Faults::default() };
+        let r = Register::new(FaultyStore::new(Arc::new(DurableLocal::open(dir.path()).unwrap()), slow, 1), Path::from("r"));
+        for n in 1..=24 {
+            assert!(r.put(n, 1, b"x").await.unwrap());
+        }
+        assert_eq!(tokio::join!(r.trim(24), r.trim(24)), (Ok(()), Ok(())));
     }
 
     #[tokio::test]

@@ -1,13 +1,20 @@
 //! The object store that everything durable lives in, opened from a URL and proved before use.
 
+mod aws_profile;
 mod cloud;
+mod create;
+mod delete;
 mod durable_local;
 mod faulty;
+mod http_errors;
 mod pace;
 mod persist;
 mod proof;
+mod s3;
 mod suffix;
 
+pub use create::{Creation, create_if_absent, try_create};
+pub use delete::delete_objects;
 pub use durable_local::DurableLocal;
 pub use faulty::{Faults, FaultyStore};
 pub use persist::Persistence;
@@ -23,6 +30,7 @@ pub type SharedStore = Arc<dyn ObjectStore>;
 
 /// Opens `url`: `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix` (credentials and endpoint from the usual
 /// environment variables: `AWS_…`, `GOOGLE_…`, `AZURE_…`), or a local folder as `file:///path` or a plain path, made if absent.
+/// An S3 URL may end in `?region=NAME`.
 ///
 /// # Errors
 /// `InvalidArgument` for a URL of another kind, `Unavailable` if the folder cannot be made.

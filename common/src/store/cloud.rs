@@ -1,10 +1,11 @@
 //! Object stores of cloud providers, and what speaks their languages.
 
-use super::SharedStore;
-use super::pace::Paced;
+use super::aws_profile::Settings;
+use super::http_errors::Connector;
 use super::suffix::SuffixBySize;
+use super::{SharedStore, s3};
 use crate::{Error, Result};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::AmazonS3ConfigKey;
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::prefix::PrefixStore;
@@ -14,7 +15,7 @@ use std::time::Duration;
 
 /// Connecting takes at most this long.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A request as a whole. It only bounds what [`Paced`] lets pass, which is the real bound, so it is far above it.
+/// A request as a whole. It only bounds what [`Paced`](super::pace::Paced) lets pass, which is the real bound, so it is far above it.
 const WHOLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Retries of one request end after this long (the library's default is 180 s).
 const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -29,23 +30,43 @@ pub(super) fn open(url: &str) -> Result<SharedStore> {
     let wrong = |e: &dyn std::fmt::Display| Error::invalid(format!("object store '{url}': {e}"));
     let store: SharedStore = match url.split_once("://").map(|(scheme, _)| scheme) {
         Some("gs") => {
-            let builder = GoogleCloudStorageBuilder::from_env().with_url(url).with_retry(retry()).with_http_connector(Paced::default());
+            let builder = GoogleCloudStorageBuilder::from_env().with_url(url).with_retry(retry()).with_http_connector(Connector::default());
             let builder = timeouts().into_iter().fold(builder, |b, (key, text)| b.with_config(GoogleConfigKey::Client(key), text));
-            Arc::new(builder.build().map_err(|e| wrong(&e))?)
+            Arc::new(builder.build().map_err(|e| wrong(&explain_gcs(&e)))?)
         }
         Some("az") => {
-            let builder = MicrosoftAzureBuilder::from_env().with_url(url).with_retry(retry()).with_http_connector(Paced::default());
+            let builder = MicrosoftAzureBuilder::from_env().with_url(url).with_retry(retry()).with_http_connector(Connector::default());
             let builder = timeouts().into_iter().fold(builder, |b, (key, text)| b.with_config(AzureConfigKey::Client(key), text));
             Arc::new(SuffixBySize(Arc::new(builder.build().map_err(|e| wrong(&e))?)))
         }
-        _ => {
-            let builder = AmazonS3Builder::from_env().with_url(url).with_retry(retry()).with_http_connector(Paced::default());
-            let builder = timeouts().into_iter().fold(builder, |b, (key, text)| b.with_config(AmazonS3ConfigKey::Client(key), text));
-            Arc::new(builder.build().map_err(|e| wrong(&e))?)
-        }
+        _ => return open_s3(url, &s3::environment()).map_err(|e| wrong(&e.message)),
     };
+    Ok(with_prefix(store, url))
+}
+
+fn open_s3(url: &str, env: &Settings) -> Result<SharedStore> {
+    let (url, region) = s3::split_region(url)?;
+    let (builder, region) = s3::configure(env, region)?;
+    let builder = builder.with_url(url).with_retry(retry()).with_http_connector(Connector { region: Some(region) });
+    let builder = timeouts().into_iter().fold(builder, |b, (key, text)| b.with_config(AmazonS3ConfigKey::Client(key), text));
+    Ok(with_prefix(Arc::new(builder.build().map_err(|e| Error::invalid(e.to_string()))?), url))
+}
+
+fn with_prefix(store: SharedStore, url: &str) -> SharedStore {
     let prefix = url.splitn(4, '/').nth(3).unwrap_or_default().trim_matches('/').to_owned();
-    Ok(if prefix.is_empty() { store } else { Arc::new(PrefixStore::new(store, prefix)) })
+    if prefix.is_empty() { store } else { Arc::new(PrefixStore::new(store, prefix)) }
+}
+
+/// Adds the remedy to the error for a credentials file whose `type` the client does not know.
+fn explain_gcs(error: &object_store::Error) -> String {
+    let text = error.to_string();
+    if !text.contains("unknown variant") {
+        return text;
+    }
+    format!(
+        "{text}. Workload identity federation (`external_account`) and impersonation are not supported: point \
+         GOOGLE_APPLICATION_CREDENTIALS at a service account key, or use no credentials file on GCE and GKE"
+    )
 }
 
 fn retry() -> RetryConfig {
@@ -64,9 +85,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn federated_gcs_credentials_are_refused_with_a_remedy() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), r#"{"type": "external_account"}"#).unwrap();
+        let builder = GoogleCloudStorageBuilder::new().with_url("gs://bucket").with_application_credentials(file.path().to_str().unwrap());
+        let message = explain_gcs(&builder.build().unwrap_err());
+        assert!(message.contains("service account key"), "{message}");
+    }
+
+    #[test]
     fn each_kind_of_store_opens_by_its_url() {
         // Accounts and credentials come from the environment; a bucket is not asked for before it is used.
-        assert!(open("s3://bucket/some/prefix").is_ok());
+        let env = [("AWS_ENDPOINT", "http://127.0.0.1:1"), ("AWS_ACCESS_KEY_ID", "test"), ("AWS_SECRET_ACCESS_KEY", "test")];
+        let env = env.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let store = open_s3("s3://bucket/some/prefix?region=eu-west-1", &env).unwrap();
+        assert!(store.to_string().ends_with("(some/prefix)"), "{store}");
         for nowhere in ["gs://", "az://"] {
             let e = open(nowhere).unwrap_err();
             assert!(e.message.contains(nowhere), "{e}");

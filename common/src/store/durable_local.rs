@@ -16,7 +16,6 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 type StoreResult<T> = object_store::Result<T>;
 
@@ -29,7 +28,6 @@ type StoreResult<T> = object_store::Result<T>;
 pub struct DurableLocal {
     inner: Arc<LocalFileSystem>,
     root: PathBuf,
-    staged: Arc<AtomicU64>,
 }
 
 impl DurableLocal {
@@ -43,7 +41,7 @@ impl DurableLocal {
         fs::create_dir_all(root).map_err(|e| wrong(&e))?;
         let root = root.canonicalize().map_err(|e| wrong(&e))?;
         let inner = LocalFileSystem::new_with_prefix(&root).map_err(|e| wrong(&e))?;
-        Ok(Self { inner: Arc::new(inner), root, staged: Arc::default() })
+        Ok(Self { inner: Arc::new(inner), root })
     }
 
     fn put_blocking(&self, location: &Path, payload: &PutPayload, mode: &PutMode) -> StoreResult<PutResult> {
@@ -51,10 +49,8 @@ impl DurableLocal {
         let io = |e: io::Error| generic(location, e);
         let folder = place.parent().unwrap_or(&self.root);
         self.make_folder(folder).map_err(io)?;
-        // A name that `LocalFileSystem` takes for its own staging file and does not list.
-        let number = self.staged.fetch_add(1, Ordering::Relaxed);
-        let staged = PathBuf::from(format!("{}#{}{number}", place.display(), std::process::id()));
-        let done = write_synced(&staged, payload).map_err(io).and_then(|()| match mode {
+        let (staged, file) = create_staging_file(&place).map_err(io)?;
+        let done = write_synced(file, payload).map_err(io).and_then(|()| match mode {
             PutMode::Create => fs::hard_link(&staged, &place).map_err(|e| match e.kind() {
                 io::ErrorKind::AlreadyExists => object_store::Error::AlreadyExists { path: location.to_string(), source: e.into() },
                 _ => io(e),
@@ -85,8 +81,16 @@ impl DurableLocal {
     }
 }
 
-fn write_synced(path: &std::path::Path, payload: &PutPayload) -> io::Result<()> {
-    let mut file = File::create(path)?;
+/// Creates a staging file that no other writer has open. `LocalFileSystem` does not list names that end in `#` and digits.
+///
+/// The suffix is random because process ids repeat across containers and hosts that share the folder.
+fn create_staging_file(place: &std::path::Path) -> io::Result<(PathBuf, File)> {
+    let mut name = place.as_os_str().to_owned();
+    name.push(format!("#{}", rand::random::<u64>()));
+    File::create_new(&name).map(|file| (name.into(), file))
+}
+
+fn write_synced(mut file: File, payload: &PutPayload) -> io::Result<()> {
     payload.iter().try_for_each(|part| file.write_all(part))?;
     file.sync_all()
 }
@@ -231,6 +235,24 @@ mod tests {
         assert_eq!(store.get(&at).await.unwrap().bytes().await.unwrap(), "three");
         let files = fs::read_dir(dir.path().join("a/b")).unwrap().count();
         assert_eq!(files, 1, "no staging file stays");
+    }
+
+    #[tokio::test]
+    async fn writers_with_the_same_process_id_do_not_share_a_staging_file() {
+        let dir = tempfile::tempdir().unwrap();
+        for round in 0..50 {
+            let at = Path::from(round.to_string());
+            let create = async |text: &'static str| {
+                let store = DurableLocal::open(dir.path()).unwrap();
+                store.put_opts(&at, text.into(), PutMode::Create.into()).await.map(|_| text)
+            };
+            let winner = match tokio::join!(create("one"), create("two")) {
+                (Ok(winner), Err(object_store::Error::AlreadyExists { .. }))
+                | (Err(object_store::Error::AlreadyExists { .. }), Ok(winner)) => winner,
+                other => panic!("round {round}: {other:?}"),
+            };
+            assert_eq!(fs::read_to_string(dir.path().join(at.as_ref())).unwrap(), winner);
+        }
     }
 
     #[tokio::test]

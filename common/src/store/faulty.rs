@@ -23,6 +23,8 @@ use std::time::Duration;
 
 /// Listings that a stale one may come from.
 const OLD_LISTINGS: usize = 4;
+/// Deletes of one stream that run at once, as in the GCS client. They may take effect in any order.
+const CONCURRENT_DELETES: usize = 10;
 
 /// How likely each fault is, from 0 to 1, for each request that it can befall.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -37,6 +39,8 @@ pub struct Faults {
     pub slow: f64,
     /// A create-if-absent that is refused though nothing is there, as S3 does to one of two that come at once.
     pub conflict: f64,
+    /// A create-if-absent that is carried out or refused as usual, but whose answer is lost to a connection reset.
+    pub reset_create: f64,
     /// A read that gives fewer bytes than were asked for, without an error.
     pub short_read: f64,
     /// A read with one bit wrong.
@@ -201,6 +205,10 @@ impl ObjectStore for FaultyStore {
         if opts.mode == PutMode::Create && self.state.happens(self.state.faults().conflict) {
             return Err(Error::AlreadyExists { path: location.to_string(), source: "injected fault: 409 conflict".into() });
         }
+        if opts.mode == PutMode::Create && self.state.happens(self.state.faults().reset_create) {
+            let _ = self.inner.put_opts(location, payload, opts).await;
+            return Err(injected("connection reset for", location));
+        }
         self.mutate(location, self.inner.put_opts(location, payload, opts)).await
     }
 
@@ -226,7 +234,7 @@ impl ObjectStore for FaultyStore {
 
     fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
         let (inner, state) = (self.inner.clone(), self.state.clone());
-        let deletes = locations.then(move |location| {
+        let deletes = locations.map(move |location| {
             let (inner, state) = (inner.clone(), state.clone());
             async move {
                 let location = location?;
@@ -242,7 +250,7 @@ impl ObjectStore for FaultyStore {
                 deleted.map(|_| location)
             }
         });
-        deletes.boxed()
+        deletes.buffered(CONCURRENT_DELETES).boxed()
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {

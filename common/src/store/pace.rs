@@ -20,6 +20,8 @@ use tokio::time::{Instant, Sleep};
 
 /// A store that says nothing for this long is not waited for.
 pub(super) const SILENCE: Duration = Duration::from_secs(5);
+/// The silence allowed while a store assembles a multipart upload, which takes longer for larger objects.
+const COMPLETION_SILENCE: Duration = Duration::from_secs(120);
 /// Bytes a second at which a sent body gets through on the slowest line that is waited for.
 const SLOWEST: u64 = 1 << 20;
 
@@ -36,9 +38,24 @@ impl Default for Paced {
 }
 
 impl Paced {
+    /// The bounds for one request.
+    fn of(self, request: &HttpRequest) -> Self {
+        if completes_upload(request) { Self { silence: COMPLETION_SILENCE } } else { self }
+    }
+
     /// How long a request with so many bytes may go without an answer.
     fn allowed(self, bytes: usize) -> Duration {
         self.silence + Duration::from_millis(bytes as u64 * 1000 / SLOWEST)
+    }
+}
+
+/// Whether this is `CompleteMultipartUpload` (S3, GCS) or `Put Block List` (Azure).
+fn completes_upload(request: &HttpRequest) -> bool {
+    let mut parameters = request.uri().query().unwrap_or_default().split('&');
+    match request.method().as_str() {
+        "POST" => parameters.any(|parameter| parameter.starts_with("uploadId=")),
+        "PUT" => parameters.any(|parameter| parameter == "comp=blocklist"),
+        _ => false,
     }
 }
 
@@ -57,7 +74,8 @@ struct PacedClient {
 #[async_trait]
 impl HttpService for PacedClient {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (silence, allowed) = (self.pace.silence, self.pace.allowed(request.body().content_length()));
+        let pace = self.pace.of(&request);
+        let (silence, allowed) = (pace.silence, pace.allowed(request.body().content_length()));
         let answered = tokio::time::timeout(allowed, self.inner.execute(request)).await;
         let (head, body) = answered.map_err(|_| silent(allowed))??.into_parts();
         let paced = PacedBody { body, silence, sleep: Box::pin(tokio::time::sleep(silence)) };
@@ -162,6 +180,17 @@ mod tests {
         assert_eq!(body.next().await.unwrap().unwrap(), "half");
         let e = body.next().await.unwrap().unwrap_err();
         assert_eq!(e.kind(), HttpErrorKind::Timeout);
+    }
+
+    #[test]
+    fn only_the_completion_of_an_upload_may_be_silent_for_long() {
+        let silence = |method: &str, uri: &str| {
+            let mut request = HttpRequest::new(vec![].into());
+            (*request.method_mut(), *request.uri_mut()) = (method.parse().unwrap(), uri.parse().unwrap());
+            Paced::default().of(&request).silence
+        };
+        assert_eq!([silence("POST", "/b/k?uploadId=7"), silence("PUT", "/c/k?comp=blocklist")], [COMPLETION_SILENCE; 2]);
+        assert_eq!([silence("PUT", "/b/k?partNumber=1&uploadId=7"), silence("POST", "/b/k?uploads"), silence("PUT", "/b/k")], [SILENCE; 3]);
     }
 
     #[test]

@@ -1,8 +1,7 @@
-use super::{SharedStore, failed, get_opt};
+use super::{Creation, SharedStore, create_if_absent, delete_objects, get_opt};
 use crate::{Error, Result};
 use futures::future::join_all;
 use object_store::path::Path;
-use object_store::{ObjectStoreExt, PutMode, PutOptions};
 
 /// Races that are run: a store whose check and write are two steps loses most, but not all.
 const RACES: usize = 3;
@@ -39,7 +38,6 @@ async fn one_after_the_other(store: &SharedStore) -> Result<()> {
     let second = create(store, &at, "second").await;
     let there = get_opt(store, &at).await?;
     let removed = remove(store, &at).await;
-    // The first may have been repeated by the client after an answer that was lost on its way.
     if second? == Created::Won || there.as_deref() != Some(b"first".as_slice()) {
         let what = if first == Created::Won { "created twice" } else { "created after it was there" };
         return Err(ignored(store, &format!("object '{at}' could be {what}")));
@@ -70,19 +68,15 @@ fn place() -> Path {
 }
 
 async fn create(store: &SharedStore, at: &Path, text: &str) -> Result<Created> {
-    let opts = PutOptions { mode: PutMode::Create, ..Default::default() };
-    match store.put_opts(at, text.as_bytes().to_vec().into(), opts).await {
-        Ok(_) => Ok(Created::Won),
-        Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => Ok(Created::Lost),
-        Err(e) => Err(failed("create", at, &e)),
-    }
+    Ok(match create_if_absent(store, at, text.as_bytes().to_vec().into()).await? {
+        Creation::Created => Created::Won,
+        Creation::Exists(_) => Created::Lost,
+    })
 }
 
 async fn remove(store: &SharedStore, at: &Path) -> Result<()> {
-    match store.delete(at).await {
-        Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-        Err(e) => Err(failed("delete", at, &e)),
-    }
+    let need = "Stele needs permission to delete objects, and an S3 server must implement DeleteObjects (`POST ?delete`)";
+    delete_objects(store, std::slice::from_ref(at)).await.map_err(|e| Error::unavailable(format!("{}. {need}", e.message)))
 }
 
 fn ignored(store: &SharedStore, seen: &str) -> Error {
