@@ -16,8 +16,8 @@ use std::sync::Arc;
 
 /// Slices that are open at once; rows of further ones are cut by months.
 const MAX_OPEN: usize = super::MAX_SLICES;
-/// SSTables that are finished at once.
-const FINISH_AT_ONCE: usize = 8;
+/// SSTables that are finished at once: the hourly slices of a day take one round trip.
+const FINISH_AT_ONCE: usize = 32;
 
 /// Rows after which it is looked at what is in memory.
 const CHECK_ROWS: usize = 256;
@@ -51,6 +51,8 @@ pub(crate) struct Output {
     pub(crate) slice: SliceKey,
     pub(crate) families: Vec<FamilyId>,
     pub(crate) event_times: Option<(Micros, Micros)>,
+    /// Whether some cell is later than its row's event time.
+    pub(crate) late_cells: bool,
     /// It reaches into other outputs, so that no level of disjoint SSTables can take it.
     pub(crate) low: bool,
 }
@@ -180,22 +182,25 @@ struct Open {
     /// Lowest and highest event time of its rows, and whether each has one.
     times: (Micros, Micros),
     timed: bool,
+    late_cells: bool,
     low: bool,
 }
 
 impl Open {
     fn new(writer: Writer) -> Box<Self> {
-        Box::new(Self { writer, families: Vec::new(), times: (Micros::MAX, Micros::MIN), timed: true, low: false })
+        Box::new(Self { writer, families: Vec::new(), times: (Micros::MAX, Micros::MIN), timed: true, late_cells: false, low: false })
     }
 
     async fn add(&mut self, row: &RawRow, time: Option<Micros>) -> Result<()> {
         self.see_time(time);
+        self.late_cells |= time.is_some_and(|time| row.cells.iter().any(|cell| cell.timestamp > time));
         row.cells.iter().for_each(|cell| self.see_family(cell.family));
         self.writer.add(row).await
     }
 
     fn see_plain(&mut self, row: &RowRef<'_>, time: Option<Micros>) {
         self.see_time(time);
+        self.late_cells |= time.is_some_and(|time| row.timestamp() > time);
         match row.family() {
             Some(family) => self.see_family(family),
             None => row.cells().filter_map(|c| row.column(c.column)).for_each(|(family, _)| self.see_family(*family)),
@@ -220,6 +225,7 @@ impl Open {
     async fn finish(self, slice: SliceKey) -> Result<Output> {
         let mut families = self.families;
         families.sort_unstable();
-        Ok(Output { finished: self.writer.finish().await?, slice, families, event_times: self.timed.then_some(self.times), low: self.low })
+        let (event_times, late_cells) = (self.timed.then_some(self.times), self.late_cells);
+        Ok(Output { finished: self.writer.finish().await?, slice, families, event_times, late_cells, low: self.low })
     }
 }

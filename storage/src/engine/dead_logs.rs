@@ -19,6 +19,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use tokio::sync::OnceCell;
 
+/// Manifests that a sweep reads at once.
+const CONCURRENT_MANIFESTS: usize = 16;
+
 type Cell = Arc<OnceCell<Arc<LogReader>>>;
 
 /// See the module's page.
@@ -180,8 +183,10 @@ impl DeadLogs {
     }
 
     async fn sweep_all(&self) -> Result<()> {
+        // Candidates first: a log that dies during the sweep may be named by a manifest newer than the one that was read.
+        let mut logs: Vec<_> = lock(&self.logs).keys().copied().collect();
         let named = self.named().await?;
-        let logs: Vec<_> = lock(&self.logs).keys().filter(|log| !named.contains(*log)).copied().collect();
+        logs.retain(|log| !named.contains(log));
         for log in logs {
             self.remove(log).await?;
             lock(&self.logs).remove(&log);
@@ -195,8 +200,10 @@ impl DeadLogs {
     /// was closed with everything flushed names its log for the requests that are remembered there, until it is open again.
     async fn named(&self) -> Result<HashSet<LogName>> {
         let mut named = HashSet::new();
-        for tablet in ManifestStore::tablets(self.store()).await? {
-            let newest = ManifestStore::newest(self.store().clone(), tablet).await?;
+        let tablets = futures::stream::iter(ManifestStore::tablets(self.store()).await?);
+        let mut manifests =
+            tablets.map(|tablet| ManifestStore::newest(self.store().clone(), tablet)).buffer_unordered(CONCURRENT_MANIFESTS);
+        while let Some(newest) = manifests.try_next().await? {
             named.extend(newest.iter().flat_map(|(_, m)| m.logs()));
         }
         Ok(named)

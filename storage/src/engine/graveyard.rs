@@ -6,10 +6,8 @@ use crate::pins::ObjectPins;
 use crate::shared::Retired;
 use common::ids::{Epoch, TabletId};
 use common::objects::Referrer;
-use common::store::SharedStore;
-use common::{Error, ErrorKind, Result};
-use futures::StreamExt;
-use object_store::ObjectStoreExt;
+use common::store::{SharedStore, delete_objects};
+use common::{ErrorKind, Result};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +15,6 @@ use tokio::sync::mpsc;
 
 /// Time between two questions about what others hold.
 const ASK_AGAIN: Duration = Duration::from_secs(30);
-/// Deletions at once.
-const PARALLEL: usize = 4;
 
 /// What one owner of a tablet has given up.
 type Dead = BTreeMap<(TabletId, Epoch), Vec<SstableName>>;
@@ -81,19 +77,9 @@ async fn give_up(
     }
     let free = pins.deletable(tablet, epoch, &own).await?;
     let mut left: Vec<_> = own.into_iter().filter(|name| !free.contains(name)).collect();
-    let deleting = futures::stream::iter(free).map(|name| async move { delete(store, &name).await.err().map(|e| (name, e)) });
-    let failed: Vec<_> = deleting.buffer_unordered(PARALLEL).filter_map(std::future::ready).collect().await;
-    for (name, e) in failed {
+    if let Err(e) = delete_objects(store, &Vec::from_iter(free.iter().map(names::sstable))).await {
         tracing::warn!(error = %e, "an sstable that nobody names is not deleted; it is tried again");
-        left.push(name);
+        left.extend(free);
     }
     Ok(left)
-}
-
-async fn delete(store: &SharedStore, name: &SstableName) -> Result<(), Error> {
-    let path = names::sstable(name);
-    match store.delete(&path).await {
-        Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-        Err(e) => Err(common::store::failed("delete", &path, &e)),
-    }
 }

@@ -1,4 +1,6 @@
-//! What goes on by itself: flushing for memory and for the log, trimming the log.
+//! Background maintenance: scheduling flushes and compactions, trimming the WAL, and deleting dead WALs.
+//!
+//! Each is a task of its own. The scheduler never waits for the object store, so slow deletes cannot delay a flush.
 
 use super::dead_logs::DeadLogs;
 use super::{Slot, open_tablets};
@@ -21,18 +23,13 @@ const MOVING: [(usize, usize); 5] = [(3, 2), (4, 8), (5, 32), (6, 128), (8, usiz
 
 type Tablets = Mutex<HashMap<TabletId, Slot>>;
 
-/// Runs until it is aborted.
-pub(super) async fn run(shared: Arc<Shared>, tablets: Arc<Tablets>, dead_logs: Arc<DeadLogs>) {
+/// Starts flushes and compactions. Runs until it is aborted.
+pub(super) async fn run(shared: Arc<Shared>, tablets: Arc<Tablets>) {
     let (mut looked, mut round) = (shared.config.clock.monotonic(), 0);
     loop {
         let _ = tokio::time::timeout(ROUND, shared.wake.notified()).await;
         flush_for_memory(&shared, &tablets);
         move_on_in_log(&shared, &tablets);
-        if let Some(needed) = needed_segment(&shared, &tablets)
-            && let Err(e) = shared.log.trim(needed).await
-        {
-            tracing::warn!(error = %e, "the log is not trimmed; it is tried again");
-        }
         // Flushed for other reasons than a full memtable, or taken over like that.
         open_tablets(&tablets).iter().filter(|t| t.is_behind()).for_each(|t| t.compact_in_background());
         // Data ages, and slices with it, also where nothing is written.
@@ -42,6 +39,25 @@ pub(super) async fn run(shared: Arc<Shared>, tablets: Arc<Tablets>, dead_logs: A
             round += 1;
             open_tablets(&tablets).iter().filter(|t| t.may_have_aged(round)).for_each(|t| t.compact_in_background());
         }
+    }
+}
+
+/// Deletes the WAL segments that no manifest needs. Runs until it is aborted.
+pub(super) async fn trim_log(shared: Arc<Shared>, tablets: Arc<Tablets>) {
+    loop {
+        tokio::time::sleep(ROUND).await;
+        if let Some(needed) = needed_segment(&shared, &tablets)
+            && let Err(e) = shared.log.trim(needed).await
+        {
+            tracing::warn!(error = %e, "the log is not trimmed; it is tried again");
+        }
+    }
+}
+
+/// Deletes the dead WALs that no manifest names. Runs until it is aborted.
+pub(super) async fn sweep_dead_logs(tablets: Arc<Tablets>, dead_logs: Arc<DeadLogs>) {
+    loop {
+        tokio::time::sleep(ROUND).await;
         if !is_opening(&tablets) {
             dead_logs.sweep().await;
         }

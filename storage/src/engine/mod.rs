@@ -80,7 +80,9 @@ impl Engine {
         let mut tasks = JoinSet::new();
         tasks.spawn(graveyard::bury(shared.config.store.clone(), shared.config.pins.clone(), dead));
         if shared.config.background {
-            tasks.spawn(maintenance::run(shared.clone(), Arc::clone(&tablets), dead_logs.clone()));
+            tasks.spawn(maintenance::run(shared.clone(), Arc::clone(&tablets)));
+            tasks.spawn(maintenance::trim_log(shared.clone(), Arc::clone(&tablets)));
+            tasks.spawn(maintenance::sweep_dead_logs(Arc::clone(&tablets), dead_logs.clone()));
         }
         Ok(Arc::new(Self { shared, tablets, dead_logs, tasks: Mutex::new(tasks) }))
     }
@@ -96,9 +98,17 @@ impl Engine {
     /// `Fenced` if the tablet has an owner of the same or a higher epoch, `AlreadyExists` if it is open here,
     /// `Corrupt` if its log or manifest is damaged, `Unavailable` if the store or the log is out of reach.
     pub async fn open_tablet(&self, open: TabletOpen) -> Result<Tablet> {
+        self.open_tablet_checked(open, None).await
+    }
+
+    /// As [`Self::open_tablet`]. With `manifest_epoch`, the store must hold a manifest of at least that epoch.
+    ///
+    /// # Errors
+    /// As there; `Corrupt` if the manifest is missing or older. Nothing is written then, and no pin is released.
+    pub async fn open_tablet_checked(&self, open: TabletOpen, manifest_epoch: Option<common::ids::Epoch>) -> Result<Tablet> {
         let id = open.tablet;
         self.begin_opening(id)?;
-        let opened = tablet::open(self.shared.clone(), self.dead_logs.as_ref(), open).await;
+        let opened = tablet::open(self.shared.clone(), self.dead_logs.as_ref(), open, manifest_epoch).await;
         let mut tablets = lock(&self.tablets);
         match &opened {
             Ok(inner) => tablets.insert(id, Slot::Open(inner.clone())),
@@ -183,6 +193,12 @@ impl Engine {
     #[cfg(test)]
     pub(crate) async fn sweep_for_tests(&self) {
         self.dead_logs.sweep().await;
+    }
+
+    /// The error that has ended the WAL for good, if any. Backpressure from a slow store is not a failure.
+    #[must_use]
+    pub fn log_failure(&self) -> Option<Error> {
+        self.shared.log.ready().err().filter(|e| e.kind != common::ErrorKind::ResourceExhausted)
     }
 
     /// Requests of all kinds to the object store so far.

@@ -63,7 +63,8 @@ pub struct SstableRef {
     pub delete_seqs: Option<(Seq, Seq)>,
     /// The seq of all that it has, if it was written before it was numbered: what the object says of seqs does not count.
     pub given: Option<Seq>,
-    /// Lowest and highest cell timestamp inside; the lower is above the higher if there is no cell.
+    /// Bounds of the cell timestamps inside; the lower is above the higher if there is no cell. The higher is above
+    /// `event_times` if some cell is later than its row's event time.
     pub timestamps: (Micros, Micros),
     /// Lowest and highest event time if the row key of every row inside has one.
     pub event_times: Option<(Micros, Micros)>,

@@ -15,7 +15,7 @@ use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 use tokio::sync::oneshot;
 
 /// Bytes of records that one group commit takes at most, unless its first append alone is larger.
@@ -48,6 +48,8 @@ pub(crate) struct DiskLog {
 struct Shared {
     newest: AtomicU64,
     segments: LiveSegments,
+    /// The first failed write. No append succeeds after it.
+    failure: OnceLock<Error>,
 }
 
 #[derive(Debug)]
@@ -81,6 +83,10 @@ impl DiskLog {
 impl Log for DiskLog {
     fn name(&self) -> LogName {
         self.name
+    }
+
+    fn ready(&self) -> Result<()> {
+        self.shared.failure.get().cloned().map_or(Ok(()), Err)
     }
 
     fn append(&self, records: EncodedRecords) -> Durable {
@@ -157,16 +163,15 @@ impl Writer {
     }
 
     fn run(mut self, queue: &mpsc::Receiver<Job>) {
-        let mut broken = None;
         while let Ok(first) = queue.recv() {
             let (mut batch, close) = gather(first, queue);
-            let result = match &broken {
+            let result = match self.shared.failure.get() {
                 Some(e) => Err(Error::clone(e)),
                 None => self.commit(&mut batch),
             };
             if let Err(e) = &result {
                 tracing::error!(error = %e, "the log has failed; this server takes no more writes");
-                broken = Some(e.clone());
+                self.shared.failure.get_or_init(|| e.clone());
             }
             batch.finish(&result);
             if let Some(done) = close {
@@ -241,7 +246,7 @@ impl Writer {
 fn append_failed(folder: &Path, e: &std::io::Error) -> Error {
     let first = if e.kind() == std::io::ErrorKind::StorageFull { "make room there, then " } else { "" };
     Error::unavailable(format!(
-        "cannot append to the log in '{}': {e}: {first}start the server again, which takes no writes until then",
+        "cannot append to the log in '{}': {e}: {first}start the server again; all acknowledged writes are kept",
         folder.display()
     ))
 }

@@ -47,6 +47,12 @@ impl LiveSegments {
         (*number < below && oldest.touched < young).then_some(*number)
     }
 
+    /// The oldest segments, at most `limit`, that are all below `below` and were not appended to since `young`.
+    pub(super) fn trimmable_run(&self, below: u64, young: Duration, limit: usize) -> Vec<u64> {
+        let segments = lock(&self.segments);
+        segments.range(..below).take(limit).take_while(|(_, segment)| segment.touched < young).map(|(number, _)| *number).collect()
+    }
+
     /// The first segment to keep so that those kept are at most `segments` with at most `bytes`; the newest stays.
     pub(super) fn keep_from(&self, bytes: u64, segments: usize) -> u64 {
         let live = lock(&self.segments);

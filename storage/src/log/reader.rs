@@ -18,7 +18,7 @@ use object_store::{GetOptions, GetRange, ObjectStoreExt};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 
 /// What is read first of a segment: its footer, mostly its index, and all of a small object.
 const TAIL_BYTES: u64 = 16 << 10;
@@ -26,9 +26,14 @@ const TAIL_BYTES: u64 = 16 << 10;
 const CHUNK_BYTES: u64 = 4 << 20;
 /// Runs with less than this between them are read together.
 const JOIN_BYTES: u64 = 64 << 10;
-/// Indexes that are fetched ahead, and chunks.
-const INDEXES_AHEAD: usize = 16;
-const CHUNKS_AHEAD: usize = 4;
+/// Indexes that one tablet fetches ahead, and chunks. A busy log has 1,200 objects or more: at 80 ms they take 1.5 s.
+const READS_AHEAD: usize = 64;
+/// Indexes that the search for a tablet's newest records fetches ahead. A busy log adds as many objects in 1.6 s.
+const TAILS_AHEAD: usize = 32;
+/// Bytes of chunks that one tablet fetches ahead. A larger chunk is read alone.
+const BYTES_AHEAD: u32 = 16 << 20;
+/// Chunks that all tablets together request from one log at once. Each takes a connection.
+const MAX_CHUNK_REQUESTS: usize = 256;
 
 /// Records with the segments that hold them, in the order they were appended.
 pub(crate) type RecordStream = BoxStream<'static, Result<(u64, LogRecord)>>;
@@ -41,6 +46,8 @@ pub(crate) struct LogReader {
     segments: BTreeMap<u64, OnceCell<Contents>>,
     /// Whether the newest may be torn.
     torn: bool,
+    /// A permit for each chunk request in flight.
+    requests: Semaphore,
 }
 
 #[derive(Clone, Debug)]
@@ -100,11 +107,17 @@ impl LogReader {
     pub(crate) fn live(store: SharedStore, name: LogName, indexes: Vec<(u64, Arc<Index>)>) -> Self {
         let known = |index| OnceCell::new_with(Some(Contents { index, whole: None }));
         let segments = indexes.into_iter().map(|(number, index)| (number, known(index))).collect();
-        Self { store, name, segments, torn: false }
+        Self { store, name, segments, torn: false, requests: Semaphore::new(MAX_CHUNK_REQUESTS) }
     }
 
     fn of(store: SharedStore, name: LogName, numbers: Vec<u64>, torn: bool) -> Self {
-        Self { store, name, segments: numbers.into_iter().map(|n| (n, OnceCell::new())).collect(), torn }
+        Self {
+            store,
+            name,
+            segments: numbers.into_iter().map(|n| (n, OnceCell::new())).collect(),
+            torn,
+            requests: Semaphore::new(MAX_CHUNK_REQUESTS),
+        }
     }
 
     /// The oldest segment; `None` if there is none.
@@ -121,20 +134,26 @@ impl LogReader {
     pub(crate) fn records(self: &Arc<Self>, part: Part) -> RecordStream {
         let (indexing, reading) = (self.clone(), self.clone());
         let numbers: Vec<u64> = self.segments.keys().copied().collect();
+        let budget = Arc::new(Semaphore::new(BYTES_AHEAD as usize));
         stream::iter(numbers)
             .map(move |number| {
                 let this = indexing.clone();
                 async move { this.chunks(number, part).await }
             })
-            .buffered(INDEXES_AHEAD)
+            .buffered(READS_AHEAD)
             .map_ok(|chunks| stream::iter(chunks.into_iter().map(Ok)))
             .try_flatten()
-            .map(move |chunk: Result<Chunk>| {
+            // Reserved in log order, so that a later chunk never holds the bytes that an earlier one waits for.
+            .and_then(move |chunk| reserve(budget.clone(), chunk))
+            .map(move |reserved: Result<(Chunk, OwnedSemaphorePermit)>| {
                 let this = reading.clone();
-                async move { this.read(chunk?).await }
+                async move {
+                    let (chunk, permit) = reserved?;
+                    this.read(chunk).await.map(|records| (records, permit))
+                }
             })
-            .buffered(CHUNKS_AHEAD)
-            .map_ok(|records| stream::iter(records.into_iter().map(Ok)))
+            .buffered(READS_AHEAD)
+            .map_ok(|(records, _permit)| stream::iter(records.into_iter().map(Ok)))
             .try_flatten()
             .boxed()
     }
@@ -145,13 +164,22 @@ impl LogReader {
     /// # Errors
     /// `Corrupt`, naming segment and offset, `Unavailable`.
     pub(crate) async fn newest(&self, part: Part) -> Result<Vec<(u64, LogRecord)>> {
-        for (number, cell) in self.segments.iter().rev() {
-            let Contents { index, whole } = cell.get_or_try_init(|| self.load(*number)).await?;
-            if let Some(run) = index.runs(part).last() {
-                return self.read(Chunk { number: *number, part, span: run.clone(), runs: vec![run.clone()], whole: whole.clone() }).await;
+        let numbers: Vec<u64> = self.segments.keys().rev().copied().collect();
+        let mut last_runs = stream::iter(numbers).map(|number| self.last_run(number, part)).buffered(TAILS_AHEAD);
+        while let Some(run) = last_runs.try_next().await? {
+            if let Some(chunk) = run {
+                drop(last_runs);
+                return self.read(chunk).await;
             }
         }
         Ok(Vec::new())
+    }
+
+    /// The part's last run in a segment.
+    async fn last_run(&self, number: u64, part: Part) -> Result<Option<Chunk>> {
+        let Some(cell) = self.segments.get(&number) else { return Ok(None) };
+        let Contents { index, whole } = cell.get_or_try_init(|| self.load(number)).await?;
+        Ok(index.runs(part).last().map(|run| Chunk { number, part, span: run.clone(), runs: vec![run.clone()], whole: whole.clone() }))
     }
 
     /// The part's runs in a segment, joined to chunks.
@@ -205,7 +233,10 @@ impl LogReader {
         let path = names::log_object(self.name, chunk.number);
         let bytes = match &chunk.whole {
             Some(whole) => whole.slice(chunk.span.start as usize..chunk.span.end as usize),
-            None => self.store.get_range(&path, chunk.span.clone()).await.map_err(|e| missing(&path, &e))?,
+            None => {
+                let _request = self.requests.acquire().await;
+                self.store.get_range(&path, chunk.span.clone()).await.map_err(|e| missing(&path, &e))?
+            }
         };
         if bytes.len() as u64 != chunk.span.end - chunk.span.start {
             return Err(damaged(&path, chunk.span.start + bytes.len() as u64, "it is cut short"));
@@ -218,6 +249,13 @@ impl LogReader {
         }
         Ok(records)
     }
+}
+
+/// Waits until the read-ahead `budget` has room for a chunk.
+async fn reserve(budget: Arc<Semaphore>, chunk: Chunk) -> Result<(Chunk, OwnedSemaphorePermit)> {
+    let bytes = (chunk.span.end - chunk.span.start).min(BYTES_AHEAD.into()) as u32;
+    let permit = budget.acquire_many_owned(bytes).await.map_err(|e| Error::internal(format!("reading a log ahead: {e}")))?;
+    Ok((chunk, permit))
 }
 
 fn decode_run(bytes: &[u8], part: Part) -> Result<Vec<LogRecord>, (usize, String)> {

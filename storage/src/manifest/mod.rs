@@ -5,6 +5,7 @@ use common::ids::TabletId;
 use common::register::Register;
 use common::store::SharedStore;
 use common::{Error, ErrorKind, Result};
+use tokio::task::JoinHandle;
 
 /// Old versions are looked for after this many puts.
 const TRIM_EVERY: u64 = 16;
@@ -17,6 +18,8 @@ pub(crate) struct ManifestStore {
     current: Manifest,
     /// A put of unknown outcome: the next number may hold it.
     unsettled: Option<Vec<u8>>,
+    /// The latest deletion of old versions.
+    trimming: Option<JoinHandle<()>>,
 }
 
 impl ManifestStore {
@@ -48,7 +51,7 @@ impl ManifestStore {
     /// `Fenced` if another has taken over, `Unavailable`.
     pub(crate) async fn take(store: SharedStore, number: u64, manifest: Manifest) -> Result<Self> {
         let register = register(store, manifest.tablet);
-        let mut this = Self { register, number, current: manifest.clone(), unsettled: None };
+        let mut this = Self { register, number, current: manifest.clone(), unsettled: None, trimming: None };
         this.put(manifest).await?;
         Ok(this)
     }
@@ -83,12 +86,23 @@ impl ManifestStore {
         self.number += 1;
         self.current = next;
         self.unsettled = None;
-        if self.number.is_multiple_of(TRIM_EVERY)
-            && let Err(e) = self.register.trim(self.number).await
-        {
-            tracing::warn!(error = %e, tablet = %self.current.tablet, "old manifests stay for now");
+        if self.number.is_multiple_of(TRIM_EVERY) {
+            self.trim_in_background();
         }
         Ok(())
+    }
+
+    /// Starts deleting old versions, unless that is still going on. It takes a round trip per version, which flushes must not wait for.
+    fn trim_in_background(&mut self) {
+        if self.trimming.as_ref().is_some_and(|task| !task.is_finished()) {
+            return;
+        }
+        let (register, newest, tablet) = (self.register.clone(), self.number, self.current.tablet);
+        self.trimming = Some(tokio::spawn(async move {
+            if let Err(e) = register.trim(newest).await {
+                tracing::warn!(error = %e, tablet = %tablet, "old manifests stay for now");
+            }
+        }));
     }
 
     /// Steps over an own version whose put seemed to fail.

@@ -7,6 +7,7 @@ use crate::manifest::ManifestStore;
 use common::ids::{Epoch, Incarnation, Seq, ServerId, TableId, TabletId};
 use common::key::KeyRange;
 use common::{Error, Result};
+use futures::future::join_all;
 use std::fmt;
 
 /// What a clone is made of.
@@ -97,13 +98,16 @@ impl Procedures {
     /// repeated with a higher epoch.
     pub async fn split_tablet(&self, parent: TabletId, epoch: Epoch, parts: &[NewTablet]) -> Result<()> {
         self.fence(parent, epoch).await?;
-        for part in parts {
-            let found = self.pinned(&Referrer::Tablet(part.tablet), &Source::Tablet(parent)).await?;
-            check_parts(&found, parts)?;
-            self.begin(Manifest { requests_from: found.remembering(), staged: staged_within(&found, &part.range), ..child(&found, part) })
-                .await?;
-        }
-        Ok(())
+        // The parent's rows are unavailable until the parts open, so their round trips overlap.
+        let made = join_all(parts.iter().map(|part| self.begin_part(parent, part, parts))).await;
+        made.into_iter().collect()
+    }
+
+    /// Puts the first manifest of one of the `parts` of a split.
+    async fn begin_part(&self, parent: TabletId, part: &NewTablet, parts: &[NewTablet]) -> Result<()> {
+        let found = self.pinned(&Referrer::Tablet(part.tablet), &Source::Tablet(parent)).await?;
+        check_parts(&found, parts)?;
+        self.begin(Manifest { requests_from: found.remembering(), staged: staged_within(&found, &part.range), ..child(&found, part) }).await
     }
 
     /// Makes one tablet of two closed neighbours, given in key order, each with the epoch that ends its last owner. It

@@ -4,10 +4,9 @@ use super::{Procedures, Referrer};
 use crate::format::{Manifest, NO_SEGMENT, SstableName, names};
 use crate::manifest::ManifestStore;
 use common::ids::{Epoch, TabletId};
-use common::store::failed;
+use common::store::{delete_objects, failed};
 use common::{Error, Result};
 use futures::TryStreamExt;
-use object_store::ObjectStoreExt;
 use std::collections::BTreeSet;
 
 /// SSTables that the master is asked about at once.
@@ -73,13 +72,7 @@ impl Procedures {
         for batch in objects.chunks(BATCH) {
             let free = self.pins.deletable(home, epoch, batch).await?;
             held += batch.len() - free.len();
-            for name in free {
-                let path = names::sstable(&name);
-                match self.store.delete(&path).await {
-                    Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
-                    Err(e) => return Err(failed("delete", &path, &e)),
-                }
-            }
+            delete_objects(&self.store, &Vec::from_iter(free.iter().map(names::sstable))).await?;
         }
         Ok(held)
     }

@@ -3,10 +3,9 @@
 use super::{Procedures, Referrer, Source};
 use crate::format::{Manifest, names};
 use common::ids::TabletId;
-use common::store::{failed, get_opt};
+use common::store::{Creation, create_if_absent, delete_objects, failed, get_opt};
 use common::{Error, Result};
 use futures::TryStreamExt;
-use object_store::{ObjectStoreExt, PutMode, PutOptions};
 
 /// Longest name of a snapshot in bytes.
 const MAX_NAME: usize = 128;
@@ -25,15 +24,10 @@ impl Procedures {
         // What no run has published is no part of any state.
         let manifest = Manifest { staged: Vec::new(), ..source };
         let path = names::snapshot(name, tablet);
-        let options = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
-        let put = self.store.put_opts(&path, manifest.encode()?.into(), options).await;
-        let kept = match put {
-            Ok(_) => manifest,
+        let kept = match create_if_absent(&self.store, &path, manifest.encode()?.into()).await? {
+            Creation::Created => manifest,
             // An earlier attempt, or the same name: what is there counts.
-            Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => {
-                self.snapshot(name, tablet).await?
-            }
-            Err(e) => return Err(failed("create", &path, &e)),
+            Creation::Exists(bytes) => Manifest::decode(&bytes).map_err(|e| e.context(format!("object '{path}'")))?,
         };
         self.narrow(&referrer, &kept).await?;
         Ok(kept)
@@ -55,11 +49,7 @@ impl Procedures {
     /// # Errors
     /// `Unavailable`: it can be repeated.
     pub async fn drop_snapshot(&self, name: &str, tablet: TabletId) -> Result<()> {
-        let path = names::snapshot(name, tablet);
-        match self.store.delete(&path).await {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
-            Err(e) => return Err(failed("delete", &path, &e)),
-        }
+        delete_objects(&self.store, &[names::snapshot(name, tablet)]).await?;
         self.pins.narrow(&Referrer::Snapshot { name: name.to_owned(), tablet }, &[]).await
     }
 }
@@ -72,13 +62,7 @@ impl Procedures {
     pub async fn delete_snapshots(&self, name: &str) -> Result<()> {
         let folder = names::snapshots_prefix(name);
         let listed: Vec<_> = self.store.list(Some(&folder)).try_collect().await.map_err(|e| failed("list", &folder, &e))?;
-        for object in listed {
-            match self.store.delete(&object.location).await {
-                Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
-                Err(e) => return Err(failed("delete", &object.location, &e)),
-            }
-        }
-        Ok(())
+        delete_objects(&self.store, &Vec::from_iter(listed.into_iter().map(|object| object.location))).await
     }
 }
 

@@ -24,8 +24,14 @@ use std::time::Duration;
 
 /// Bytes that wait for the disk; decoded blocks have a cache of their own.
 const MEMORY_BYTES: usize = 8 << 20;
-/// The disk is written and emptied in pieces of this size.
+/// The disk is written and emptied in pieces of at least this size. Each piece is a file that stays open.
 const PIECE_BYTES: usize = 16 << 20;
+/// Pieces grow with the cache so that there are at most so many: a quarter of the usual limit of 1,024 open files.
+const MAX_PIECES: usize = 256;
+/// Pieces grow no further than this, as foyer's offsets have 32 bits. A cache above 512 GiB has more than [`MAX_PIECES`].
+const MAX_PIECE_BYTES: usize = 2 << 30;
+/// The prefix of the files that foyer creates.
+const PIECE_PREFIX: &str = "foyer-storage-direct-fs-";
 /// Larger entries are not kept.
 const MAX_ENTRY: usize = PIECE_BYTES / 2;
 /// An answer that takes longer is none: a store is not much slower.
@@ -57,6 +63,22 @@ impl Code for Place {
     }
 }
 
+/// The size of the pieces of a cache of `capacity` bytes.
+fn piece_bytes(capacity: usize) -> usize {
+    capacity.div_ceil(MAX_PIECES).next_multiple_of(1 << 20).clamp(PIECE_BYTES, MAX_PIECE_BYTES)
+}
+
+/// Removes the files of an earlier cache. It may have had more pieces, which would take disk space for ever.
+fn remove_pieces(folder: &std::path::Path) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(folder)? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with(PIECE_PREFIX) {
+            std::fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
 /// See the module's page.
 pub(crate) struct DiskCache {
     cache: HybridCache<Place, Bytes>,
@@ -85,6 +107,7 @@ impl DiskCache {
         }
         let wrong = |e: &dyn std::fmt::Display| Error::unavailable(format!("cannot open the cache folder '{}': {e}", folder.display()));
         std::fs::create_dir_all(folder).map_err(|e| wrong(&e))?;
+        remove_pieces(folder).map_err(|e| wrong(&e))?;
         let device = FsDeviceBuilder::new(folder).with_capacity(capacity).build().map_err(|e| wrong(&e))?;
         let cache = HybridCacheBuilder::new()
             .with_name("stele")
@@ -94,7 +117,7 @@ impl DiskCache {
             .with_weighter(|_: &Place, stored: &Bytes| stored.len())
             .storage()
             .with_io_engine_config(PsyncIoEngineConfig::new())
-            .with_engine_config(BlockEngineConfig::new(device).with_block_size(PIECE_BYTES))
+            .with_engine_config(BlockEngineConfig::new(device).with_block_size(piece_bytes(capacity)))
             .with_recover_mode(RecoverMode::None)
             .build()
             .await
@@ -256,5 +279,18 @@ mod tests {
             assert!(found(&cache, n).await.is_none(), "{n}");
             cache.insert(name(n), 7, stored(n));
         }
+    }
+
+    #[tokio::test]
+    async fn a_large_cache_has_few_files_and_none_of_an_earlier_cache() {
+        let folder = tempfile::tempdir().unwrap();
+        let earlier = folder.path().join(format!("{PIECE_PREFIX}00001000"));
+        std::fs::write(&earlier, "x").unwrap();
+        let config = DiskCacheConfig { folder: folder.path().into(), bytes: 20 << 30 };
+        let cache = DiskCache::open(&config, Arc::default()).await.unwrap();
+        assert!(std::fs::read_dir(folder.path()).unwrap().count() <= MAX_PIECES && !earlier.exists());
+        cache.insert(name(1), 7, stored(1));
+        cache.settle_for_tests().await;
+        assert_eq!(found(&cache, 1).await, Some(stored(1)));
     }
 }

@@ -5,7 +5,7 @@ use common::{Error, Result};
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStoreExt};
 
-/// Bytes of a part. S3 wants at least 5 MiB and at most 10,000 parts, so an object has at most 160 GiB.
+/// Bytes of every part but the last: R2 rejects unequal parts. S3 wants at least 5 MiB and at most 10,000 parts, so an object has at most 160 GiB.
 const PART_BYTES: usize = 16 << 20;
 
 #[derive(Debug)]
@@ -35,7 +35,10 @@ impl Upload {
 
     pub(super) async fn write(&mut self, bytes: &[u8]) -> Result<()> {
         self.buffer.extend_from_slice(bytes);
-        if self.buffer.len() >= PART_BYTES { self.send_part().await } else { Ok(()) }
+        while self.buffer.len() >= PART_BYTES {
+            self.send_part().await?;
+        }
+        Ok(())
     }
 
     async fn send_part(&mut self) -> Result<()> {
@@ -43,7 +46,8 @@ impl Upload {
             let begun = self.store.put_multipart(&self.path).await;
             self.parts = Some(begun.map_err(|e| failed("create", &self.path, &e))?);
         }
-        let part = std::mem::take(&mut self.buffer);
+        let rest = self.buffer.split_off(self.buffer.len().min(PART_BYTES));
+        let part = std::mem::replace(&mut self.buffer, rest);
         self.sent += part.len() as u64;
         let Some(parts) = &mut self.parts else { return Err(Error::internal("an upload without parts")) };
         parts.put_part(part.into()).await.map_err(|e| failed("write", &self.path, &e))
@@ -71,5 +75,25 @@ impl Upload {
         if let Some(parts) = &mut self.parts {
             let _ = parts.abort().await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use object_store::memory::InMemory;
+    use std::sync::Arc;
+
+    #[tokio::test]
+    async fn all_parts_but_the_last_are_equal() {
+        let (store, path): (SharedStore, _) = (Arc::new(InMemory::new()), Path::from("sstable"));
+        let mut upload = Upload::new(store.clone(), path.clone());
+        let writes = [vec![1; PART_BYTES - 1], vec![2; 1000], vec![3; 2 * PART_BYTES + 7]];
+        for (bytes, parts) in writes.iter().zip([0, 1, 3]) {
+            upload.write(bytes).await.unwrap();
+            assert_eq!(upload.sent, parts * PART_BYTES as u64);
+        }
+        upload.finish().await.unwrap();
+        assert!(store.get(&path).await.unwrap().bytes().await.unwrap() == writes.concat());
     }
 }

@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::SemaphorePermit;
 
 /// Slice keys that a compaction works on; free again when it goes.
 struct Reserved<'a> {
@@ -78,7 +79,7 @@ impl Inner {
 
     async fn compact_next(&self) -> Result<bool> {
         let _some = self.compacting.read().await;
-        let _permit = self.permit().await?;
+        let permit = self.permit().await?;
         self.check_serving()?;
         let shape = self.shape();
         let points = self.retained().await;
@@ -91,12 +92,12 @@ impl Inner {
             }
             Choice::Drop(names) => self.drop_whole(&names, &points).await?,
             Choice::Move(names, level) => self.move_to(&names, level).await?,
-            Choice::Merge(merging) => self.compact(merging, points).await?,
+            Choice::Merge(merging) => self.compact(merging, points, permit).await?,
         }
         Ok(true)
     }
 
-    async fn permit(&self) -> Result<tokio::sync::SemaphorePermit<'_>> {
+    async fn permit(&self) -> Result<SemaphorePermit<'_>> {
         self.shared.compactions.acquire().await.map_err(|_| Error::unavailable("the engine is shutting down"))
     }
 
@@ -106,11 +107,11 @@ impl Inner {
         self.check_serving()?;
         let strategy = self.strategy();
         for names in self.whole_slices() {
-            let _permit = self.permit().await?;
+            let permit = self.permit().await?;
             let files = entries(&self.state(), |name| names.contains(&name));
             let merging = strategy.full(&files.iter().collect::<Vec<_>>());
             let points = self.retained().await;
-            self.compact(merging, points).await?;
+            self.compact(merging, points, permit).await?;
         }
         Ok(())
     }
@@ -131,7 +132,7 @@ impl Inner {
         }
         let merging = self.strategy().full(&files[from..to].iter().collect::<Vec<_>>());
         let points = self.retained().await;
-        self.compact(merging, points).await
+        self.compact(merging, points, self.permit().await?).await
     }
 
     fn strategy(&self) -> Strategy {
@@ -224,7 +225,7 @@ impl Inner {
         Arc::new(move || SstableName { home, epoch, number: next.fetch_add(1, Ordering::AcqRel) })
     }
 
-    async fn compact(&self, merging: Merging, points: Points) -> Result<()> {
+    async fn compact(&self, merging: Merging, points: Points, permit: SemaphorePermit<'_>) -> Result<()> {
         let state = self.state();
         let named = |s: &&SstHandle| merging.inputs.contains(&s.0.entry.name);
         let inputs: Vec<_> = state.sstables.iter().filter(named).cloned().collect();
@@ -239,6 +240,8 @@ impl Inner {
             outputs = self.shared.pool.run(merged) => outputs?,
             () = self.until_leaving() => return Err(Error::unavailable(format!("tablet {} closes", self.id))),
         };
+        // The permit bounds CPU use. Another tablet can merge while this one waits for its manifest.
+        drop(permit);
         let made = self.open_outputs(&outputs, merging.level);
         let new: Vec<_> = made.iter().map(|sst| sst.entry.clone()).collect();
         let (written, read) = (new.iter().map(|f| f.size).sum(), inputs.iter().map(|s| s.0.entry.size).sum());

@@ -83,6 +83,8 @@ impl Drop for Sst {
 /// What the manifest says of a new SSTable.
 pub(crate) fn reference(output: &Output, level: u32, range: &KeyRange) -> SstableRef {
     let (finished, p) = (&output.finished, &output.finished.properties);
+    // An upper bound above the last event time tells writers that a cell of this SSTable may shadow theirs.
+    let marker = output.event_times.filter(|_| output.late_cells).map(|(_, last)| common::time::Micros(last.0.saturating_add(1)));
     SstableRef {
         name: finished.name,
         level: if output.low { 0 } else { level },
@@ -95,7 +97,7 @@ pub(crate) fn reference(output: &Output, level: u32, range: &KeyRange) -> Sstabl
         seqs: p.seqs,
         delete_seqs: p.delete_seqs,
         given: None,
-        timestamps: p.timestamps,
+        timestamps: (p.timestamps.0, p.timestamps.1.max(marker.unwrap_or(p.timestamps.1))),
         event_times: output.event_times,
         size: finished.size,
         rows: p.rows,

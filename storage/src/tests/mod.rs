@@ -16,6 +16,7 @@ mod golden;
 mod groups;
 mod harness;
 mod ingest;
+mod latency;
 mod log;
 mod model;
 mod mutated;

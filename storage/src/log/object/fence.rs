@@ -3,18 +3,19 @@
 //! The writer has several puts in flight, so numbers above the first free one may exist: they were never acknowledged,
 //! and never will be. The position is therefore the first number, counted from what is durable, that holds a fence or
 //! nothing. It counts only if the number below exists: else a stale list has shown a place that was trimmed long ago.
+//! It must not lie in a batch of deletes that is under way either (see `trim`).
 //!
 //! The fence object stays for ever, so that a writer that wakes up late loses too.
 
 use super::MAX_PUTS_IN_FLIGHT;
 use super::format::{ObjectHeader, ObjectKind};
 use super::put::{Objects, Put};
+use super::trim::{BATCH, WINDOW, delete_batch, next_batch};
 use crate::format::{LogName, names};
 use crate::log::segments::numbers;
-use common::store::{Persistence, SharedStore, failed};
+use common::store::{Persistence, SharedStore};
 use common::{Error, Result};
 use futures::stream::{self, StreamExt, TryStreamExt};
-use object_store::ObjectStoreExt;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -26,8 +27,6 @@ const PAUSE: Duration = Duration::from_millis(1);
 const ATTEMPTS: u32 = 5;
 /// A live writer may win number after number: after so many the fencer bars its way further up.
 const LOST_BEFORE_BARRING: u32 = 8;
-/// All that is not durable lies among so many of the newest numbers, a bar included.
-const WINDOW: u64 = 2 * MAX_PUTS_IN_FLIGHT as u64 + 2;
 
 /// Fences the log of `log`: once this returns, its owner acknowledges nothing from the returned number on, ever. Every
 /// record below it is there to be read, and is all that was acknowledged.
@@ -57,7 +56,7 @@ impl Fencer {
     async fn fence(&self) -> Result<Option<u64>> {
         let Some(newest) = self.newest_objects().await? else { return Ok(None) };
         let mut at = match place(&newest) {
-            Place::Fenced(position) => return Ok(Some(position)),
+            Place::Fenced(position) => return Ok((!self.has_records_beyond(position).await?).then_some(position)),
             Place::Free(at) => at,
         };
         if !self.exists_below(at).await? {
@@ -66,12 +65,12 @@ impl Fencer {
         let mut lost = 0;
         loop {
             match self.put(at).await? {
-                Put::Won if self.exists_below(at).await? => return Ok(Some(at)),
+                Put::Won if self.is_end(at).await? => return Ok(Some(at)),
                 Put::Won => {
-                    self.delete(at).await?;
+                    delete_batch(&self.objects.store, self.objects.name, &[at]).await?;
                     return Ok(None);
                 }
-                Put::Lost(header) if header.kind == ObjectKind::Fence => return Ok(Some(at)),
+                Put::Lost(header) if header.kind == ObjectKind::Fence => return Ok(self.is_end(at).await?.then_some(at)),
                 Put::Lost(_) => at += 1,
             }
             lost += 1;
@@ -93,7 +92,7 @@ impl Fencer {
         let from = newest.unwrap_or_default().saturating_sub(WINDOW);
         let found = stream::iter(numbers.into_iter().filter(|n| *n >= from))
             .map(|number| async move { self.repeated(|| self.objects.header(number)).await.map(|header| (number, header)) })
-            .buffered(MAX_PUTS_IN_FLIGHT);
+            .buffered(WINDOW as usize + 1);
         let found: Vec<_> = found.try_collect().await?;
         let found: BTreeMap<_, _> = found.into_iter().filter_map(|(number, header)| Some((number, header?))).collect();
         Ok(newest.is_none_or(|newest| found.contains_key(&newest)).then_some(found))
@@ -112,9 +111,16 @@ impl Fencer {
         Ok(number == 1 || self.repeated(|| self.objects.header(number - 1)).await?.is_some())
     }
 
-    async fn delete(&self, number: u64) -> Result<()> {
-        let path = names::log_object(self.objects.name, number);
-        self.objects.store.delete(&path).await.map_err(|e| failed("delete", &path, &e))
+    /// Whether a fence at `number` is at the end of the log, and not at a trimmed number.
+    async fn is_end(&self, number: u64) -> Result<bool> {
+        // In this order: if the records beyond were trimmed before the first read, so was the predecessor.
+        Ok(!self.has_records_beyond(number).await? && self.exists_below(number).await?)
+    }
+
+    /// Whether the writer got further than it can while `number` is not durable.
+    async fn has_records_beyond(&self, number: u64) -> Result<bool> {
+        let header = self.repeated(|| self.objects.header(number + BATCH)).await?;
+        Ok(header.is_some_and(|header| header.kind == ObjectKind::Records))
     }
 
     async fn repeated<T, F: Future<Output = Result<T>>>(&self, request: impl Fn() -> F) -> Result<T> {
@@ -156,14 +162,21 @@ fn place(newest: &BTreeMap<u64, ObjectHeader>) -> Place {
 /// `Unavailable`; what is left is deleted by a later call.
 pub(crate) async fn remove_objects(store: &SharedStore, log: LogName, position: u64) -> Result<()> {
     let found = numbers(store, log).await?;
-    let (below, above) = found.split_at(found.partition_point(|n| *n < position));
-    for number in above.iter().rev().filter(|n| **n > position).chain(below) {
-        fail::fail_point!("dead-log-delete", |_| Err(Error::unavailable("failpoint: dead-log-delete")));
-        let path = names::log_object(log, *number);
-        match store.delete(&path).await {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
-            Err(e) => return Err(failed("delete", &path, &e)),
+    let (mut below, above) = found.split_at(found.partition_point(|n| *n < position));
+    for &number in above.iter().rev() {
+        if number > position {
+            remove_batch(store, log, &[number]).await?;
         }
     }
+    while !below.is_empty() {
+        let batch = next_batch(below, position);
+        remove_batch(store, log, batch).await?;
+        below = &below[batch.len()..];
+    }
     Ok(())
+}
+
+async fn remove_batch(store: &SharedStore, log: LogName, numbers: &[u64]) -> Result<()> {
+    fail::fail_point!("dead-log-delete", |_| Err(Error::unavailable("failpoint: dead-log-delete")));
+    delete_batch(store, log, numbers).await
 }

@@ -6,6 +6,7 @@ mod put;
 mod shared;
 #[cfg(test)]
 mod tests;
+mod trim;
 mod writer;
 
 pub use fence::fence_log;
@@ -15,12 +16,11 @@ use super::{Durable, EncodedRecords, KEEP_YOUNGER, Log, LogReader};
 use crate::ObjectLogSettings;
 use crate::format::{LogName, names};
 use crate::metrics::Metrics;
-use common::store::{Persistence, SharedStore, failed};
+use common::store::{Persistence, SharedStore};
 use common::time::SharedClock;
 use common::{Error, Result};
 use format::encode_records;
 pub(super) use format::{ObjectHeader, ObjectKind};
-use object_store::ObjectStoreExt;
 use put::{Objects, PAUSE, Put};
 use shared::Shared;
 use std::sync::Arc;
@@ -147,20 +147,19 @@ impl Log for ObjectLog {
     }
 
     async fn trim(&self, needed: u64) -> Result<()> {
-        let below = needed.min(self.shared.newest_durable());
+        let newest = self.shared.newest_durable();
         let young = self.clock.monotonic().saturating_sub(KEEP_YOUNGER);
-        while let Some(number) = self.shared.objects.trimmable(below, young) {
-            fail::fail_point!("log-trim-delete", |_| Err(Error::unavailable("failpoint: log-trim-delete")));
-            let path = names::log_object(self.objects.name, number);
-            match self.objects.store.delete(&path).await {
-                // Deleted by an attempt that seemed to fail.
-                Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
-                Err(e) => return Err(failed("delete", &path, &e)),
+        loop {
+            let trimmable = self.shared.objects.trimmable_run(needed.min(newest), young, trim::BATCH as usize);
+            let batch = trim::next_batch(&trimmable, newest + 1);
+            if batch.is_empty() {
+                return Ok(());
             }
-            self.shared.objects.remove(number);
-            self.metrics.log_segments_trimmed.add(1);
+            fail::fail_point!("log-trim-delete", |_| Err(Error::unavailable("failpoint: log-trim-delete")));
+            trim::delete_batch(&self.objects.store, self.objects.name, batch).await?;
+            batch.iter().for_each(|number| self.shared.objects.remove(*number));
+            self.metrics.log_segments_trimmed.add(batch.len() as u64);
         }
-        Ok(())
     }
 
     async fn close(&self) -> Result<()> {

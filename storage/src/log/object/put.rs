@@ -1,7 +1,7 @@
 //! Creating the next object of a log: won, lost to another, or still unknown.
 //!
 //! A put that is slow or has failed may have taken effect. It is made again under the same name and nonce, beside those that
-//! are without answer; "exists already" is settled by reading who is there. A log is fenced by its next number, never by time:
+//! are without answer; every failure is settled by reading who is there. A log is fenced by its next number, never by time:
 //! a put that is answered late was won or lost all the same.
 
 use super::format::{MAX_HEADER_BYTES, ObjectHeader};
@@ -67,14 +67,12 @@ impl Objects {
         let opts = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
         let put = self.store.put_opts(&path, bytes.into(), opts).await;
         fail::fail_point!("log-object-put-done", |_| Err(Error::unavailable("failpoint: log-object-put-done")));
-        match put {
-            Ok(_) => Ok(Put::Won),
-            Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => match self.header(number).await? {
-                Some(header) if header.nonce == nonce => Ok(Put::Won),
-                Some(header) => Ok(Put::Lost(header)),
-                None => Err(Error::unavailable(format!("object '{path}' exists and does not"))),
-            },
-            Err(e) => Err(Error::unavailable(failed("create", &path, &e).message)),
+        let Err(e) = put else { return Ok(Put::Won) };
+        // Not only after "exists already": a store may reset the connection of a put that it refuses, or of one that it applied.
+        match self.header(number).await? {
+            Some(header) if header.nonce == nonce => Ok(Put::Won),
+            Some(header) => Ok(Put::Lost(header)),
+            None => Err(Error::unavailable(failed("create", &path, &e).message)),
         }
     }
 

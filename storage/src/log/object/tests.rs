@@ -18,6 +18,7 @@ use rand::{Rng, SeedableRng};
 use std::sync::Arc;
 use std::time::Duration;
 
+mod deletes;
 mod gate;
 use gate::Gate;
 
@@ -257,7 +258,7 @@ async fn life(seed: u64) {
     let Ok(log) = ObjectLog::create(store.clone(), NAME, settings, clock.clone(), Arc::default()).await else { return };
     let count = random.random_range(1..150);
     let writing = async {
-        let mut durables = Vec::new();
+        let (mut durables, mut needed) = (Vec::new(), 0);
         for n in 1..=count {
             durables.push((n % 3, n, append(&log, n % 3, n)));
             if n % 5 == seed % 5 {
@@ -265,14 +266,15 @@ async fn life(seed: u64) {
             }
             if n % 40 == 0 {
                 clock.advance(Duration::from_secs(61));
-                let _ = log.trim(log.newest().saturating_sub(4)).await;
+                needed = log.newest().saturating_sub(4);
+                let _ = log.trim(needed).await;
             }
         }
         let mut results = Vec::new();
         for (tablet, n, durable) in durables {
             results.push((tablet, n, durable.await.unwrap().map_err(|e| e.kind)));
         }
-        results
+        (results, needed)
     };
     let fencing = |nonce, wait| {
         let store = store.clone();
@@ -287,21 +289,26 @@ async fn life(seed: u64) {
         }
     };
     let waits = [random.random_range(0..20_000), random.random_range(0..20_000)];
-    let (results, one, other) = tokio::join!(writing, fencing(1, waits[0]), fencing(2, waits[1]));
+    let ((results, needed), one, other) = tokio::join!(writing, fencing(1, waits[0]), fencing(2, waits[1]));
     assert_eq!(one, other, "seed {seed}: two positions");
-    check(&inner, &log, &results, one, seed).await;
+    check(&inner, &log, &results, (needed, one), seed).await;
 }
 
-async fn check(store: &SharedStore, log: &ObjectLog, results: &[(u64, u64, Result<u64, ErrorKind>)], fence: u64, seed: u64) {
+async fn check(
+    store: &SharedStore,
+    log: &ObjectLog,
+    results: &[(u64, u64, Result<u64, ErrorKind>)],
+    (needed, fence): (u64, u64),
+    seed: u64,
+) {
     assert!(log.newest() <= fence, "seed {seed}");
-    let oldest = log.shared.objects.oldest();
     for tablet in 0..3 {
         let mine = results.iter().filter(|(t, _, _)| *t == tablet);
         let acknowledged = mine.clone().filter_map(|(_, n, r)| r.as_ref().ok().map(|at| (*n, *at)));
         let kept: Vec<_> = acknowledged.inspect(|(n, at)| assert!(*at < fence, "seed {seed}: {n} in {at}, fenced at {fence}")).collect();
-        let kept: Vec<_> = kept.into_iter().filter(|(_, at)| *at > oldest).map(|(n, _)| n).collect();
+        let kept: Vec<_> = kept.into_iter().filter(|(_, at)| *at >= needed).map(|(n, _)| n).collect();
         let mut found = read(store, tablet, fence).await;
-        // Trimming deletes before it forgets: the oldest may be gone, if its deletion seemed to fail.
+        // Any object below `needed` may be gone, even if its deletion seemed to fail.
         found.retain(|n| kept.first().is_some_and(|first| n >= first));
         assert_eq!(found, kept, "seed {seed}: tablet {tablet}");
         assert!(mine.clone().all(|(_, _, r)| matches!(r, Ok(_) | Err(ErrorKind::Fenced))), "seed {seed}");
