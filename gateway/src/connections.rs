@@ -1,15 +1,36 @@
 //! Connections of clients: HTTP/1.1, HTTP/2 and gRPC by one port.
+//!
+//! Each connection has a watchdog that closes it when its client is too slow. Closing a connection drops its handlers and responses.
+//! Parts, one way: `activity` → `socket`, `bodies`, `registry` → [`serve`].
 
+mod activity;
+mod bodies;
+#[cfg(test)]
+mod limits_tests;
+mod registry;
+mod socket;
+
+use crate::rest::Refused;
+use activity::{Activity, Timeouts};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
+use axum::response::{IntoResponse, Response};
 use axum::serve::Listener;
+use bodies::{RequestBody, ResponseBody};
+use common::Error;
 use common::rpc::channel::FRAME;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
+use registry::{Registration, Registry};
+use socket::Socket;
+use std::convert::Infallible;
 use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
@@ -23,38 +44,105 @@ const REQUESTS: u32 = 10_000;
 /// would wait for that instead of being refused.
 const CONNECTION_WINDOW: u32 = 16 << 20;
 
+/// Open connections at most, if the open-file limit allows twice as many.
+const MAX_CONNECTIONS: u64 = 10_000;
+/// Concurrent requests that every connection may have, whatever the others do.
+const OWN_REQUESTS: usize = 8;
+/// Concurrent requests beyond [`OWN_REQUESTS`], over all connections.
+const SHARED_REQUESTS: usize = 30_000;
+/// The idle timeout is above that of common client pools and load balancers (60 to 90 s), so that they close first.
+const TIMEOUTS: Timeouts = Timeouts { header: Duration::from_secs(20), idle: Duration::from_secs(120), send: Duration::from_secs(60) };
+/// How often a watchdog checks its connection.
+const WATCHDOG_PERIOD: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Copy, Debug)]
+struct Limits {
+    connections: usize,
+    shared_requests: usize,
+    timeouts: Timeouts,
+}
+
+/// What all connections share.
+struct Shared {
+    router: Router,
+    request_slots: Arc<Semaphore>,
+    timeouts: Timeouts,
+    stop: CancellationToken,
+}
+
 /// Serves all who connect. Told to stop it takes no more connections and requests, and ends when those under way have.
-pub async fn serve(mut listener: TcpListener, router: Router, stop: CancellationToken) {
-    let open = TaskTracker::new();
-    loop {
-        let (socket, _) = tokio::select! {
-            connected = Listener::accept(&mut listener) => connected,
-            () = stop.cancelled() => break,
-        };
-        open.spawn(connection(socket, router.clone(), stop.clone()));
+pub async fn serve(listener: TcpListener, router: Router, stop: CancellationToken) {
+    // The other half of the open files is left to storage and to connections within the cluster.
+    let connections = rlimit::Resource::NOFILE.get_soft().map_or(MAX_CONNECTIONS, |files| (files / 2).clamp(1, MAX_CONNECTIONS));
+    let limits = Limits { connections: connections as usize, shared_requests: SHARED_REQUESTS, timeouts: TIMEOUTS };
+    serve_within(listener, router, stop, limits).await;
+}
+
+async fn serve_within(mut listener: TcpListener, router: Router, stop: CancellationToken, limits: Limits) {
+    let (open, registry) = (TaskTracker::new(), Registry::new(limits.connections));
+    let shared =
+        Arc::new(Shared { router, request_slots: Arc::new(Semaphore::new(limits.shared_requests)), timeouts: limits.timeouts, stop });
+    for id in 0.. {
+        let accepting = async { (Listener::accept(&mut listener).await.0, registry.admit(id).await) };
+        let Some((stream, registration)) = shared.stop.run_until_cancelled(accepting).await else { break };
+        open.spawn(connection(stream, registration, shared.clone()));
     }
     drop(listener);
     open.close();
     open.wait().await;
 }
 
-async fn connection(socket: TcpStream, router: Router, stop: CancellationToken) {
+async fn connection(stream: TcpStream, registration: Registration, shared: Arc<Shared>) {
     // An answer of several small pieces must not wait for its first one to be confirmed. A socket that refuses is slower.
-    let _ = socket.set_nodelay(true);
+    let _ = stream.set_nodelay(true);
+    let (socket, activity) = (Socket::new(stream, registration.activity.clone()), &registration.activity);
     let mut http = Builder::new(TokioExecutor::new());
     http.http2().max_concurrent_streams(REQUESTS).initial_connection_window_size(CONNECTION_WINDOW).max_frame_size(FRAME);
-    let service = TowerToHyperService::new(router.map_request(|request: axum::http::Request<_>| -> Request { request.map(Body::new) }));
-    let mut serving = pin!(http.serve_connection(TokioIo::new(socket), service));
-    let ended = tokio::select! {
-        ended = serving.as_mut() => ended,
-        () = stop.cancelled() => {
-            serving.as_mut().graceful_shutdown();
-            serving.await
+    let service = tower::service_fn({
+        let (activity, shared) = (activity.clone(), shared.clone());
+        move |request: axum::http::Request<_>| respond(request.map(Body::new), activity.clone(), shared.clone())
+    });
+    let mut serving = pin!(http.serve_connection(TokioIo::new(socket.clone()), TowerToHyperService::new(service)));
+    // The first alarm begins a graceful shutdown, which tells an HTTP/2 client to reconnect. The second one closes the socket.
+    for is_closing in [false, true] {
+        tokio::select! {
+            biased;
+            ended = serving.as_mut() => return ended.unwrap_or_else(|e| tracing::trace!(error = %e, "a connection broke off")),
+            () = registration.evicted.cancelled() => return,
+            alarm = watchdog(&socket, activity, &shared.timeouts) => if alarm == Alarm::Disconnected { return },
+            () = shared.stop.cancelled(), if !is_closing => {}
         }
-    };
-    if let Err(e) = ended {
-        tracing::trace!(error = %e, "a connection broke off");
+        serving.as_mut().graceful_shutdown();
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Alarm {
+    Disconnected,
+    TimedOut,
+}
+
+async fn watchdog(socket: &Socket, activity: &Activity, timeouts: &Timeouts) -> Alarm {
+    loop {
+        tokio::time::sleep(WATCHDOG_PERIOD).await;
+        if socket.is_closed() {
+            return Alarm::Disconnected;
+        }
+        if activity.has_timed_out(timeouts) {
+            return Alarm::TimedOut;
+        }
+    }
+}
+
+async fn respond(request: Request, activity: Arc<Activity>, shared: Arc<Shared>) -> Result<Response<ResponseBody>, Infallible> {
+    let open = Arc::new(activity.begin_request());
+    let slot = (activity.requests() > OWN_REQUESTS).then(|| shared.request_slots.clone().try_acquire_owned()).transpose();
+    let response = match slot {
+        Ok(_) => shared.router.clone().oneshot(request.map(|body| Body::new(RequestBody::new(body, &open)))).await?,
+        Err(_) => Refused(Error::exhausted("this gateway has too many concurrent requests: send fewer at a time", Duration::from_secs(1)))
+            .into_response(),
+    };
+    Ok(response.map(|body| ResponseBody::new(body, open, slot.ok().flatten())))
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 use super::App;
 use super::extract::Params;
-use super::lines::{Line, Lines};
-use super::problem::{Problem, Refused, no_content};
+use super::lines::{LONG_LINE_BYTES, Line, Lines};
+use super::problem::{Problem, ROW_DETAIL_BYTES, Refused, no_content};
 use crate::rows::json::JsonRows;
-use crate::writes::{Admission, Going};
+use crate::writes::{Going, MinThroughput, Upload, abridge, offload};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -31,11 +31,12 @@ const BATCH_ROWS: usize = 1_000;
 const BATCH_BYTES: usize = 2 << 20;
 /// Batches of one request under way at a time.
 const IN_FLIGHT: usize = 4;
-/// Of the body of a request that is refused before it was read, so much is read, for so long, that its connection stays of use.
-const PASSED_OVER_BYTES: u64 = 8 << 20;
-const PASSED_OVER_FOR: Duration = Duration::from_secs(1);
-/// A body that gives nothing for so long pauses.
-const PAUSE: Duration = Duration::from_millis(5);
+/// A request keeps its turn while it waits for its body only if the body pauses for at most 5 ms and arrives at 10 MB/s.
+const KEEPS_TURN: MinThroughput = MinThroughput::new(Duration::from_millis(5), 10e6);
+/// A batch that is not full is written this long after its first row, if the body is slow.
+const LINGER: Duration = Duration::from_secs(1);
+/// Bytes of the name of a bulk ingest, which the masters keep in their state.
+const MAX_NAME_BYTES: usize = 256;
 /// Rows of a later time than this after now are counted: a clock is wrong, or time was read in the wrong unit.
 const AHEAD: Duration = Duration::from_secs(600);
 /// Failed lines that are told one by one.
@@ -81,8 +82,7 @@ pub struct LineError {
     responses((status = 200, body = Ingested), (status = 207, body = Ingested, description = "some lines are wrong"),
         (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem), (status = 429, body = Problem)))]
 pub async fn ingest(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, body: Body) -> Result<Response, Refused> {
-    params.only(&["ingest", "complete_until"])?;
-    let rows = JsonRows::new(app.cluster.writable(&name)?);
+    let rows = Arc::new(JsonRows::new(app.cluster.writable(&name)?));
     let until = params.get("complete_until").map(Micros::parse).transpose().map_err(|e| Error::invalid(format!("complete_until: {e}")))?;
     // Without a watermark a table counts as complete up to now: readers wait until it has this one.
     let first = until.is_some() && !app.cluster.catalog().watermarks.contains_key(&rows.table().id);
@@ -91,7 +91,7 @@ pub async fn ingest(State(app): State<Arc<App>>, Path(name): Path<String>, param
         Some(id) => Some(hold(app.clone(), name.clone(), id.to_owned()).await?),
         None => None,
     };
-    let done = Ingest::new(&app, &rows).run(body).await?;
+    let done = Ingest::new(&app, &rows, body).run().await?;
     if let Some(at) = until.filter(|_| done.failed == 0) {
         app.cluster.submit(Command::SetWatermark { name, at }).await?;
     }
@@ -113,7 +113,7 @@ pub async fn ingest(State(app): State<Arc<App>>, Path(name): Path<String>, param
     responses((status = 204), (status = 404, body = Problem)))]
 pub async fn open(State(app): State<Arc<App>>, Path((name, ingest)): Path<(String, String)>) -> Result<Response, Refused> {
     app.cluster.writable(&name)?;
-    app.cluster.submit(Command::OpenIngest { name, ingest }).await?;
+    app.cluster.submit(open_command(name, ingest)?).await?;
     Ok(no_content())
 }
 
@@ -127,9 +127,16 @@ pub async fn close(State(app): State<Arc<App>>, Path((name, ingest)): Path<(Stri
     Ok(no_content())
 }
 
+fn open_command(name: String, ingest: String) -> Result<Command> {
+    if ingest.len() > MAX_NAME_BYTES {
+        return Err(Error::invalid(format!("the name of the ingest has {} bytes: use at most {MAX_NAME_BYTES}", ingest.len())));
+    }
+    Ok(Command::OpenIngest { name, ingest })
+}
+
 /// Keeps a bulk ingest open until the handle is dropped, and a little longer.
 async fn hold(app: Arc<App>, name: String, ingest: String) -> Result<AbortOnDropHandle<()>> {
-    let command = Command::OpenIngest { name, ingest };
+    let command = open_command(name, ingest)?;
     app.cluster.submit(command.clone()).await?;
     Ok(AbortOnDropHandle::new(tokio::spawn(async move {
         loop {
@@ -147,6 +154,10 @@ struct Batch {
     lines: Vec<u64>,
     rows: Vec<RowMutation>,
     weight: usize,
+    /// When it is written even if it is not full.
+    due: Option<Instant>,
+    /// Room in the write buffer for its long lines.
+    room: Vec<OwnedSemaphorePermit>,
 }
 
 struct Written {
@@ -158,7 +169,13 @@ struct Written {
 /// One ingest under way.
 struct Ingest<'a> {
     app: &'a App,
-    rows: &'a JsonRows,
+    rows: &'a Arc<JsonRows>,
+    upload: Upload,
+    lines: Lines,
+    /// Room in the write buffer for the line that is being received, if it is long.
+    room: Option<OwnedSemaphorePermit>,
+    turn: Option<OwnedSemaphorePermit>,
+    throughput: MinThroughput,
     came: Instant,
     batch: Batch,
     writing: FuturesUnordered<BoxFuture<'a, Written>>,
@@ -170,59 +187,113 @@ struct Ingest<'a> {
 }
 
 impl<'a> Ingest<'a> {
-    fn new(app: &'a App, rows: &'a JsonRows) -> Self {
-        let ahead_from = app.cluster.clock().now().after(AHEAD);
-        let (batch, writing, keys, done) = (Batch::default(), FuturesUnordered::new(), HashSet::new(), Ingested::default());
-        Self { app, rows, came: Instant::now(), batch, writing, keys, ahead_from, done }
+    fn new(app: &'a App, rows: &'a Arc<JsonRows>, body: Body) -> Self {
+        Self {
+            app,
+            rows,
+            upload: Upload::streaming(body),
+            lines: Lines::new(limits::MAX_INGEST_LINE_BYTES),
+            room: None,
+            turn: None,
+            throughput: KEEPS_TURN,
+            came: Instant::now(),
+            batch: Batch::default(),
+            writing: FuturesUnordered::new(),
+            keys: HashSet::new(),
+            ahead_from: app.cluster.clock().now().after(AHEAD),
+            done: Ingested::default(),
+        }
     }
 
-    async fn run(mut self, body: Body) -> Result<Ingested> {
-        let mut lines = Lines::new(body.into_data_stream(), limits::MAX_INGEST_LINE_BYTES);
-        let (mut number, mut turn) = match self.app.admission.turn().await {
-            Ok(turn) => (0, Some(turn)),
+    async fn run(mut self) -> Result<Ingested> {
+        match self.app.admission.turn().await {
+            Ok(turn) => self.turn = Some(turn),
             Err(refused) => {
-                lines.pass_over(PASSED_OVER_BYTES, PASSED_OVER_FOR).await;
+                self.upload.discard().await;
                 return Err(refused);
             }
-        };
-        while let Some(line) = next_line(&self.app.admission, &mut lines, &mut turn).await? {
+        }
+        let mut number = 0;
+        while let Some(line) = self.next_line().await? {
             number += 1;
-            match self.parse(&line) {
-                Ok(None) => {}
-                Ok(Some(row)) => {
-                    self.add(number, row);
-                    if self.is_full() {
-                        // Others take their turns while this one waits for what it has sent.
-                        drop(turn.take());
-                        self.send().await?;
-                        turn = self.app.admission.turn_again().await;
-                    }
-                }
-                Err(e) => self.fail(number, e.message),
-            }
+            self.take_line(number, line).await?;
         }
-        drop(turn);
         self.send().await?;
-        while let Some(written) = self.writing.next().await {
-            self.settle(written)?;
-        }
-        self.done.bytes = lines.bytes;
+        self.settle_all().await?;
+        self.done.bytes = self.upload.received();
         self.done.errors.sort_by_key(|e| e.line);
         Ok(self.done)
     }
 
-    /// A line's row; blank lines are none.
-    fn parse(&self, line: &Line) -> Result<Option<RowMutation>> {
-        let most = limits::MAX_INGEST_LINE_BYTES;
-        let Line::Text(text) = line else { return Err(Error::invalid(format!("the line is longer than {most} bytes"))) };
-        let text = std::str::from_utf8(text).map_err(|e| Error::invalid(format!("not UTF-8 after {} bytes", e.valid_up_to())))?;
-        if text.trim().is_empty() { Ok(None) } else { self.rows.read(text).map(Some) }
+    async fn next_line(&mut self) -> Result<Option<Line>> {
+        loop {
+            let line = self.lines.cut();
+            if line.is_some() || self.lines.has_ended() {
+                return Ok(line);
+            }
+            self.hold_long_line().await?;
+            let began = Instant::now();
+            let chunk = self.next_chunk(began + self.throughput.credit()).await?;
+            self.throughput.record(began.elapsed(), chunk.as_ref().map_or(0, Bytes::len));
+            self.lines.push(chunk.as_deref());
+        }
     }
 
-    fn fail(&mut self, line: u64, error: String) {
+    /// Counts an unfinished long line against the write buffer. The request's own earlier rows may be what fills it.
+    async fn hold_long_line(&mut self) -> Result<()> {
+        let (admission, bytes) = (&self.app.admission, self.lines.buffered());
+        if bytes <= LONG_LINE_BYTES || admission.hold(&mut self.room, bytes).is_ok() {
+            return Ok(());
+        }
+        self.send().await?;
+        self.settle_all().await?;
+        admission.hold(&mut self.room, bytes)
+    }
+
+    /// Waits for the body. Writes go on meanwhile, so that a slow client holds neither its turn nor room on the way to the tablets.
+    async fn next_chunk(&mut self, turn_ends: Instant) -> Result<Option<Bytes>> {
+        if self.throughput.credit() < Duration::from_millis(1) {
+            self.turn = None;
+        }
+        loop {
+            let (holding, due) = (self.room.is_some().then_some(&*self.app.admission), self.batch.due);
+            tokio::select! {
+                biased;
+                Some(written) = self.writing.next() => self.settle(written)?,
+                chunk = self.upload.next(holding) => return chunk,
+                () = tokio::time::sleep_until(turn_ends), if self.turn.is_some() => self.turn = None,
+                () = tokio::time::sleep_until(due.unwrap_or(turn_ends)), if due.is_some() => self.send().await?,
+            }
+        }
+    }
+
+    async fn take_line(&mut self, number: u64, line: Line) -> Result<()> {
+        if self.turn.is_none() {
+            self.turn = self.app.admission.turn_again().await;
+        }
+        let room = self.room.take();
+        let parsed = match line {
+            Line::TooLong => Err(Error::invalid(format!("the line is longer than {} bytes", limits::MAX_INGEST_LINE_BYTES))),
+            Line::Text(text) => {
+                let rows = self.rows.clone();
+                offload(text.len(), move || Ok(parse(&rows, &text)?.map(|row| (row, room)))).await
+            }
+        };
+        match parsed {
+            Ok(None) => {}
+            Ok(Some((row, room))) => {
+                self.add(number, row);
+                self.batch.room.extend(room);
+            }
+            Err(e) => self.fail(number, &e.message),
+        }
+        if self.is_full() { self.send().await } else { Ok(()) }
+    }
+
+    fn fail(&mut self, line: u64, error: &str) {
         self.done.failed += 1;
         if self.done.errors.len() < SHOWN_ERRORS {
-            self.done.errors.push(LineError { line, error });
+            self.done.errors.push(LineError { line, error: abridge(error, ROW_DETAIL_BYTES) });
         }
     }
 
@@ -231,6 +302,7 @@ impl<'a> Ingest<'a> {
         let is_ahead = matches!(row.mutations.first(), Some(Mutation::Set { timestamp: Some(at), .. }) if *at > self.ahead_from);
         self.done.ahead += u64::from(is_ahead);
         self.batch.weight += row.weight();
+        self.batch.due.get_or_insert_with(|| Instant::now() + LINGER);
         self.batch.lines.push(line);
         self.batch.rows.push(row);
     }
@@ -241,6 +313,8 @@ impl<'a> Ingest<'a> {
 
     /// Sends the batch; waits first while too many are under way, or one of them has a row of this one.
     async fn send(&mut self) -> Result<()> {
+        // Others take their turns while this one waits for what it has sent.
+        self.turn = None;
         let batch = std::mem::take(&mut self.batch);
         if batch.rows.is_empty() {
             return Ok(());
@@ -255,7 +329,7 @@ impl<'a> Ingest<'a> {
         let going = self.go(batch.weight).await?;
         self.writing.push(Box::pin(async move {
             let results = cluster.write(table, batch.rows).await;
-            drop(going);
+            drop((going, batch.room));
             Written { lines: batch.lines, keys, results }
         }));
         Ok(())
@@ -274,6 +348,13 @@ impl<'a> Ingest<'a> {
         }
     }
 
+    async fn settle_all(&mut self) -> Result<()> {
+        while let Some(written) = self.writing.next().await {
+            self.settle(written)?;
+        }
+        Ok(())
+    }
+
     /// Counts what was written. A refusal that is not the row's fault ends the ingest.
     fn settle(&mut self, written: Written) -> Result<()> {
         for key in &written.keys {
@@ -282,7 +363,7 @@ impl<'a> Ingest<'a> {
         for (line, result) in written.lines.into_iter().zip(written.results?) {
             match result {
                 Ok(_) => self.done.rows += 1,
-                Err(e) if is_the_rows_fault(e.kind) => self.fail(line, e.message),
+                Err(e) if is_the_rows_fault(e.kind) => self.fail(line, &e.message),
                 Err(e) => return Err(e.context(format!("{} rows are stored, line {line} may not be", self.done.rows))),
             }
         }
@@ -290,15 +371,10 @@ impl<'a> Ingest<'a> {
     }
 }
 
-/// The next line. A body that pauses gives its turn up: it may be a bulk load that lasts for hours.
-async fn next_line(admission: &Admission, lines: &mut Lines, turn: &mut Option<OwnedSemaphorePermit>) -> Result<Option<Line>> {
-    if let Ok(line) = tokio::time::timeout(PAUSE, lines.next()).await {
-        return line;
-    }
-    *turn = None;
-    let line = lines.next().await;
-    *turn = admission.turn_again().await;
-    line
+/// A line's row; blank lines are none.
+fn parse(rows: &JsonRows, line: &[u8]) -> Result<Option<RowMutation>> {
+    let text = std::str::from_utf8(line).map_err(|e| Error::invalid(format!("not UTF-8 after {} bytes", e.valid_up_to())))?;
+    if text.trim().is_empty() { Ok(None) } else { rows.read(text).map(Some) }
 }
 
 fn is_the_rows_fault(kind: ErrorKind) -> bool {

@@ -2,7 +2,7 @@ use super::pace::{FEW, PATIENCE};
 use super::way::{Going, Way};
 use common::{Error, Result};
 use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 /// Requests that make rows of what they got at a time, for each processor: one computes while the other's body comes.
@@ -11,6 +11,8 @@ const TURNS: usize = 2;
 const UNIT: usize = 1 << 10;
 /// Bytes that may always be on their way to tablets, if the gateway may hold so many at all.
 const LEAST_BYTES: usize = 8 << 20;
+/// The burst allowance: about 6 s of 25,000 events a second of 400 bytes. It is at most half of the bytes above [`LEAST_BYTES`].
+const BURST_BYTES: usize = 96 << 20;
 
 /// Bounds what a gateway takes on, over all requests: messages that it holds, those that become rows at a time, and rows on their
 /// way to tablets. Taken on all at once, requests beyond what can be done would all end late, and together.
@@ -20,6 +22,10 @@ pub struct Admission {
     free: Arc<Semaphore>,
     units: usize,
     way: Arc<Way>,
+    /// Messages up to this size hold no permit.
+    uncounted_bytes: Option<usize>,
+    /// Notified whenever a message is rejected for lack of room.
+    contention: Notify,
 }
 
 impl Admission {
@@ -29,7 +35,15 @@ impl Admission {
         let units = (bytes / UNIT).clamp(FEW, Semaphore::MAX_PERMITS.min(u32::MAX as usize));
         let processors = std::thread::available_parallelism().map_or(2, std::num::NonZero::get);
         let turns = Arc::new(Semaphore::new(TURNS * processors));
-        Self { turns, free: Arc::new(Semaphore::new(units)), units, way: Way::new(units.min(LEAST_BYTES / UNIT), units) }
+        let (free, least) = (Arc::new(Semaphore::new(units)), units.min(LEAST_BYTES / UNIT));
+        let way = Way::new(least, units).with_burst(((units - least) / 2).min(BURST_BYTES / UNIT));
+        Self { turns, free, units, way, uncounted_bytes: None, contention: Notify::new() }
+    }
+
+    /// Always has room for messages of up to `bytes`.
+    #[must_use]
+    pub fn with_uncounted(self, bytes: usize) -> Self {
+        Self { uncounted_bytes: Some(bytes), ..self }
     }
 
     /// The right to make rows of a body, as long as the permit is; who asks first gets it first.
@@ -57,23 +71,42 @@ impl Admission {
     /// # Errors
     /// `ResourceExhausted`, at once, if there is no room.
     pub fn hold(&self, held: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> Result<()> {
-        let has = held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
-        let more = (bytes / UNIT + 1).min(self.units).saturating_sub(has) as u32;
+        let more = self.missing_units(held.as_ref(), bytes) as u32;
         if more == 0 {
             return Ok(());
         }
-        let mut permit = self.free.clone().try_acquire_many_owned(more).map_err(|_| {
-            let most = self.units * UNIT;
-            Error::exhausted(
-                format!("this gateway holds {most} bytes of rows that are not stored yet: it has no room for more"),
-                self.way.again(),
-            )
-        })?;
+        let mut permit = self.free.clone().try_acquire_many_owned(more).map_err(|_| self.no_room())?;
         if let Some(held) = held.take() {
             permit.merge(held);
         }
         *held = Some(permit);
         Ok(())
+    }
+
+    /// Checks that `held` could be widened to `bytes` now, without reserving anything.
+    ///
+    /// # Errors
+    /// As [`Self::hold`].
+    pub fn check_room(&self, held: Option<&OwnedSemaphorePermit>, bytes: usize) -> Result<()> {
+        if self.missing_units(held, bytes) > self.free.available_permits() { Err(self.no_room()) } else { Ok(()) }
+    }
+
+    /// Completes when the next message is rejected for lack of room.
+    pub async fn contended(&self) {
+        self.contention.notified().await;
+    }
+
+    fn missing_units(&self, held: Option<&OwnedSemaphorePermit>, bytes: usize) -> usize {
+        if self.uncounted_bytes.is_some_and(|uncounted| bytes <= uncounted) {
+            return 0;
+        }
+        (bytes / UNIT + 1).min(self.units).saturating_sub(held.map_or(0, OwnedSemaphorePermit::num_permits))
+    }
+
+    fn no_room(&self) -> Error {
+        self.contention.notify_waiters();
+        let most = self.units * UNIT;
+        Error::exhausted(format!("this gateway buffers up to {most} bytes of requests and has no room for more"), self.way.again())
     }
 
     /// The right of a request that began to come at `came`, or of its first part, to have `bytes` on their way to tablets until it is

@@ -4,19 +4,28 @@
 //! is counted, and not in the windows of HTTP/2, where nobody is told. Then it waits for its way to the tablets, about a second at most
 //! since it began to come, and last for a turn to be made into rows. The lines of an ingest are read in turns, as they are stored.
 //!
-//! Parts, one way: `pace` → `way` → `admission` → `body`; [`write_each`].
+//! Parts, one way: `pace`, `burst` → `way` → `admission`, `throughput` → `upload` → `body`; `abridge`; `offload`; [`write_each`].
 
+mod abridge;
 mod admission;
 mod body;
+mod burst;
+mod offload;
 mod pace;
+mod throughput;
+mod upload;
 mod way;
 
 use crate::cluster::Cluster;
+pub use abridge::abridge;
 pub use admission::Admission;
-pub use body::{Held, take};
+pub use body::{Held, receive, take};
 use common::row::{Committed, RowMutation};
 use common::schema::Table;
 use common::{Error, Result};
+pub use offload::offload;
+pub use throughput::MinThroughput;
+pub use upload::{Upload, is_upload_timeout};
 pub use way::Going;
 
 /// Writes those of `rows` that are right, each by itself; one result a row, in order.

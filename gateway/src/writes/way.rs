@@ -1,3 +1,4 @@
+use super::burst::Burst;
 use super::pace::{FEW, PATIENCE, Pace};
 use common::{Error, Result};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,6 +17,7 @@ pub struct Way {
 #[derive(Debug)]
 struct State {
     pace: Pace,
+    burst: Burst,
     /// How many go now.
     going: usize,
     /// Permits to take out of those that come back, since the limit was lowered.
@@ -28,7 +30,7 @@ struct State {
 #[derive(Debug)]
 pub struct Going {
     way: Arc<Way>,
-    /// `None`: one of few, who go whatever room there is.
+    /// `None`: one of few, who go whatever room there is, or a part of a burst.
     permit: Option<OwnedSemaphorePermit>,
     began: Instant,
     waited: bool,
@@ -37,8 +39,15 @@ pub struct Going {
 impl Way {
     /// With room for `least` to `most`, of any unit.
     pub fn new(least: usize, most: usize) -> Arc<Self> {
-        let state = State { pace: Pace::new(least, most, Instant::now()), going: 0, owed: 0, refused: 0 };
+        let now = Instant::now();
+        let state = State { pace: Pace::new(least, most, now), burst: Burst::new(0, now), going: 0, owed: 0, refused: 0 };
         Arc::new(Self { room: Arc::new(Semaphore::new(least)), state: Mutex::new(state) })
+    }
+
+    /// Adds a [`Burst`] allowance, in the same unit.
+    pub fn with_burst(self: Arc<Self>, capacity: usize) -> Arc<Self> {
+        self.state().burst = Burst::new(capacity, Instant::now());
+        self
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -91,10 +100,13 @@ impl Way {
         let mut state = self.state();
         let weight = u32::try_from(state.pace.weight(size)).unwrap_or(u32::MAX);
         let permit = self.room.clone().try_acquire_many_owned(weight).ok();
-        if permit.is_none() && state.going >= FEW {
+        let now = Instant::now();
+        if permit.is_some() {
+            state.burst.admitted(now);
+        } else if state.going >= FEW && !state.burst.take(size, now) {
             return Err(weight);
         }
-        state.pace.flows(Instant::now());
+        state.pace.flows(now);
         Ok(self.going(&mut state, permit, false))
     }
 
@@ -185,6 +197,19 @@ mod tests {
         assert!(late < 200, "{late} were refused late");
         let after = offer(&way, (20 * MS, 50), store).await;
         assert!(after.iter().all(|end| end.is_ok_and(|took| took < 10 * MS)), "{after:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_tablet_that_pauses_for_a_split_causes_no_rejection() {
+        let way = Way::new(8 << 10, 256 << 10).with_burst(96 << 10);
+        for _split in 0..3 {
+            let reopens = Instant::now() + 4000 * MS;
+            let store = || async move {
+                tokio::time::sleep_until(reopens).await;
+                tokio::time::sleep(150 * MS).await;
+            };
+            assert!(offer(&way, (20 * MS, 500), store).await.iter().all(std::result::Result::is_ok));
+        }
     }
 
     #[test]
