@@ -2,7 +2,9 @@
 //!
 //! Times are RFC 3339, bytes base64, JSON columns and undeclared attributes the JSON that they are.
 
+use super::extract::accept_parameter;
 use crate::rows::values::{BASE64, day, is_json, write_float, write_string};
+use axum::http::HeaderMap;
 use base64::Engine;
 use chrono::{DateTime, SecondsFormat};
 use common::time::Micros;
@@ -63,47 +65,76 @@ pub fn json_rows(batch: &RecordBatch, mut first: bool, out: &mut String) -> Resu
     Ok(())
 }
 
-/// Appends the line of names.
-pub fn csv_header(schema: &Schema, out: &mut String) {
-    for (i, field) in schema.fields().iter().enumerate() {
-        out.push_str(if i > 0 { "," } else { "" });
-        csv_field(field.name(), out);
-    }
-    out.push('\n');
+/// The CSV encoder. By default values are written exactly.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Csv {
+    /// Whether text that a spreadsheet would evaluate gets a leading `'` (CSV injection).
+    escape_formulas: bool,
 }
 
-/// Appends one row a line; null is nothing, an empty text `""`.
-pub fn csv(batch: &RecordBatch, out: &mut String) -> Result<()> {
-    let schema = batch.schema();
-    let columns = columns(batch)?;
-    let mut json = String::new();
-    for row in 0..batch.num_rows() {
-        for (i, column) in columns.iter().enumerate() {
+impl Csv {
+    /// The encoder that `Accept: text/csv; formulas=escape` or `formulas=keep` asks for.
+    pub fn accepted(headers: &HeaderMap) -> Result<Self> {
+        match accept_parameter(headers, "text/csv", "formulas") {
+            None | Some("keep") => Ok(Self::default()),
+            Some("escape") => Ok(Self { escape_formulas: true }),
+            Some(other) => Err(Error::invalid(format!("header Accept: formulas='{other}' is unknown: write escape or keep"))),
+        }
+    }
+
+    /// Appends the line of names.
+    pub fn header(self, schema: &Schema, out: &mut String) {
+        for (i, field) in schema.fields().iter().enumerate() {
             out.push_str(if i > 0 { "," } else { "" });
-            if is_null(column, row) {
-                continue;
-            }
-            json.clear();
-            write_json(column, schema.field(i), row, &mut json)?;
-            // Texts lose their quotes, all else is as in JSON.
-            match json.strip_prefix('"').filter(|_| !schema::is_json(schema.field(i))) {
-                Some(_) => csv_field(&serde_json::from_str::<String>(&json).unwrap_or_default(), out),
-                None => csv_field(&json, out),
-            }
+            self.text(field.name(), out);
         }
         out.push('\n');
     }
-    Ok(())
+
+    /// Appends one row a line; null is nothing, an empty text `""`.
+    pub fn rows(self, batch: &RecordBatch, out: &mut String) -> Result<()> {
+        let schema = batch.schema();
+        let columns = columns(batch)?;
+        let mut json = String::new();
+        for row in 0..batch.num_rows() {
+            for (i, column) in columns.iter().enumerate() {
+                out.push_str(if i > 0 { "," } else { "" });
+                if !is_null(column, row) {
+                    json.clear();
+                    write_json(column, schema.field(i), row, &mut json)?;
+                    self.value(&json, schema.field(i), out);
+                }
+            }
+            out.push('\n');
+        }
+        Ok(())
+    }
+
+    /// Texts lose their quotes, all else is as in JSON. A negative number is no formula.
+    fn value(self, json: &str, field: &Field, out: &mut String) {
+        let unquoted = (json.starts_with('"') && !schema::is_json(field)).then(|| serde_json::from_str::<String>(json).unwrap_or_default());
+        let is_number = field.data_type().is_numeric() || json.starts_with('-');
+        let encoder = if is_number { Self::default() } else { self };
+        encoder.text(unquoted.as_deref().unwrap_or(json), out);
+    }
+
+    fn text(self, text: &str, out: &mut String) {
+        let is_escaped = self.escape_formulas && is_formula(text);
+        // Some spreadsheets also split at these, and would find a formula behind them.
+        let may_split = self.escape_formulas && text.contains([';', '\t']);
+        if is_escaped || may_split || text.is_empty() || text.contains(['"', ',', '\n', '\r']) {
+            out.push_str(if is_escaped { "\"'" } else { "\"" });
+            out.push_str(&text.replace('"', "\"\""));
+            out.push('"');
+        } else {
+            out.push_str(text);
+        }
+    }
 }
 
-fn csv_field(text: &str, out: &mut String) {
-    if text.is_empty() || text.contains(['"', ',', '\n', '\r']) {
-        out.push('"');
-        out.push_str(&text.replace('"', "\"\""));
-        out.push('"');
-    } else {
-        out.push_str(text);
-    }
+fn is_formula(text: &str) -> bool {
+    let visible = text.trim_start_matches(|c: char| c.is_whitespace() || c.is_control());
+    text.starts_with(['\t', '\r', '\n']) || visible.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
 }
 
 /// The columns, in types that are written directly.
@@ -251,8 +282,8 @@ mod tests {
     async fn csv_quotes_what_it_must() {
         let batch = &batches(r#"select 'a,"b"' as "x,y", '' as e, null as n, 1.5 as f, [1, 2] as l"#).await[0];
         let mut out = String::new();
-        csv_header(&batch.schema(), &mut out);
-        csv(batch, &mut out).unwrap();
+        Csv::default().header(&batch.schema(), &mut out);
+        Csv::default().rows(batch, &mut out).unwrap();
         assert_eq!(out, "\"x,y\",e,n,f,l\n\"a,\"\"b\"\"\",\"\",,1.5,\"[1,2]\"\n");
     }
 }

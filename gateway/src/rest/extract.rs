@@ -1,40 +1,21 @@
 //! What handlers take from a request and how they stream an answer.
 
+pub use super::json::{Json, JsonOrDefault, buffered, parsed};
 use super::problem::Refused;
-use axum::body::{Body, to_bytes};
-use axum::extract::{FromRequest, FromRequestParts, Request};
-use axum::http::HeaderMap;
+use axum::body::Body;
+use axum::extract::FromRequestParts;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use common::{Error, Result, limits};
+use common::{Error, Result};
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
-use serde::de::DeserializeOwned;
 
 /// NDJSON: one JSON object a line.
 pub const NDJSON: &str = "application/x-ndjson";
 /// JSON.
 pub const JSON: &str = "application/json";
-
-/// A JSON body, whatever its content type says.
-pub struct Json<T>(pub T);
-
-impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for Json<T> {
-    type Rejection = Refused;
-
-    async fn from_request(request: Request, _: &S) -> Result<Self, Refused> {
-        let most = limits::MAX_RPC_MESSAGE_BYTES;
-        let body = to_bytes(request.into_body(), most).await;
-        let body = body.map_err(|e| Error::invalid(format!("the body cannot be read: {e} (at most {most} bytes are allowed)")))?;
-        Ok(Self(parsed(&body)?))
-    }
-}
-
-/// What a JSON body says.
-pub fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
-    serde_json::from_slice(body).map_err(|e| Error::invalid(format!("the body is not the JSON that is expected: {e}")))
-}
 
 /// The query's parameters in order.
 pub struct Params(pub Vec<(String, String)>);
@@ -43,14 +24,18 @@ impl<S: Send + Sync> FromRequestParts<S> for Params {
     type Rejection = Refused;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refused> {
-        let query = axum::extract::Query::<Vec<(String, String)>>::try_from_uri(&parts.uri);
-        let query = query.map_err(|e| Error::invalid(format!("the query cannot be read: {e}")))?;
-        Ok(Self(query.0))
+        Ok(Self::of(&parts.uri)?)
     }
 }
 
 impl Params {
-    /// The value of a parameter; later ones of its name count.
+    /// Decodes the query of `uri`.
+    pub fn of(uri: &Uri) -> Result<Self> {
+        let query = axum::extract::Query::<Vec<(String, String)>>::try_from_uri(uri);
+        Ok(Self(query.map_err(|e| Error::invalid(format!("the query cannot be read: {e}")))?.0))
+    }
+
+    /// The value of a parameter.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.iter().rev().find(|(n, _)| n == name).map(|(_, v)| v.as_str())
     }
@@ -76,6 +61,14 @@ impl Params {
             None => Ok(()),
         }
     }
+}
+
+/// The value of a parameter of `media_type` in `Accept`, such as `escape` in `text/csv; formulas=escape`.
+pub fn accept_parameter<'a>(headers: &'a HeaderMap, media_type: &str, name: &str) -> Option<&'a str> {
+    let ranges = headers.get_all(ACCEPT).iter().filter_map(|v| v.to_str().ok()).flat_map(|v| v.split(','));
+    let parameters = ranges.filter_map(|range| range.split_once(';')).filter(|(range, _)| range.trim().eq_ignore_ascii_case(media_type));
+    let mut pairs = parameters.flat_map(|(_, parameters)| parameters.split(';')).map(|p| p.split_once('=').unwrap_or((p, "")));
+    pairs.find(|(found, _)| found.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim().trim_matches('"'))
 }
 
 /// The first of `offered` that the client accepts, by the order in which it names them; the first of all if it does not care.

@@ -1,7 +1,7 @@
 //! REST: one file a resource, all described by `/openapi.json` and browsable at `/docs`.
 //!
-//! Every error is a problem document. Parts, one way: `problem` → `author`, `deadline`, `lines`, `page`, `encode` → `extract`, `query` →
-//! the resources → [`router`].
+//! Every error is a problem document. Parts, one way: `problem` → `author`, `deadline`, `lines`, `page`, `json_limits`,
+//! `openapi`, `origin` → `json` → `extract`, `query` → `encode`, `parameters` → the resources → [`router`].
 
 mod admin;
 mod author;
@@ -16,9 +16,15 @@ mod environments;
 mod extract;
 mod health;
 mod ingest;
+pub(crate) mod isolated;
+mod json;
+mod json_limits;
 mod lines;
 mod mutate;
+mod openapi;
+mod origin;
 mod page;
+mod parameters;
 mod problem;
 mod query;
 #[cfg(test)]
@@ -35,11 +41,11 @@ use crate::runner::Runner;
 use crate::sql::Sql;
 use crate::writes::Admission;
 use axum::Router;
-use axum::extract::DefaultBodyLimit;
 use axum::http::StatusCode;
-use axum::middleware::{from_fn, map_response};
+use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::routing::{delete, get, post, put};
-pub use problem::Problem;
+pub use origin::guard;
+pub use problem::{Problem, Refused};
 use std::sync::Arc;
 use utoipa::OpenApi;
 use utoipa_swagger_ui::SwaggerUi;
@@ -88,8 +94,14 @@ pub struct App {
 )]
 struct Api;
 
+/// The OpenAPI document as it is served.
+fn document() -> serde_json::Value {
+    openapi::with_errors(serde_json::json!(Api::openapi()))
+}
+
 /// All routes.
 pub fn router(app: Arc<App>) -> Router {
+    let api = document();
     Router::new()
         .route("/v1/tables", post(tables::create).get(tables::list))
         .route("/v1/tables/{table}", get(tables::get).put(tables::change).delete(tables::delete))
@@ -98,18 +110,11 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/v1/tables/{table}/row/check", post(conditional::check))
         .route("/v1/tables/{table}/row/modify", post(conditional::modify))
         .route("/v1/tables/{table}/rows", get(rows::range).post(mutate::mutate).delete(delete::range))
-        .route("/v1/tables/{table}/ingest", post(ingest::ingest).layer(DefaultBodyLimit::disable()))
+        .route("/v1/tables/{table}/ingest", post(ingest::ingest))
         .route("/v1/tables/{table}/ingests/{ingest}", put(ingest::open).delete(ingest::close))
         .route("/v1/rows:batchGet", post(batch::get))
-        .route("/v1/sql", post(sql::run))
+        .merge(isolated::forwarding())
         .route("/v1/derived", get(derived::list))
-        .route("/v1/derived/validate", post(derived::validate))
-        .route("/v1/derived/plan", post(derived::plan))
-        .route("/v1/derived/preview", post(derived::preview))
-        .route("/v1/derived/apply", post(derived::apply))
-        .route("/v1/derived/lint", post(definitions::lint))
-        .route("/v1/derived/bounds", post(definitions::bounds))
-        .route("/v1/derived/test", post(definitions::unit_tests))
         .route("/v1/environments", get(environments::list))
         .route("/v1/environments/{environment}/promote", post(environments::promote))
         .route("/v1/environments/{environment}/diff/{other}", get(environments::diff))
@@ -119,7 +124,6 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/v1/derived/{table}/render", get(definitions::render))
         .route("/v1/derived/{table}/lineage", get(definitions::lineage))
         .route("/v1/derived/{table}/verify", post(derived::verify))
-        .route("/v1/derived/{table}/audit", post(derived::audit))
         .route("/v1/derived/{table}/runs", get(runs::of_table))
         .route("/v1/derived/{table}/backfill", post(runs::backfill))
         .route("/v1/derived/{table}/release", post(runs::release))
@@ -144,8 +148,10 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/v1/cluster", get(health::cluster))
         .route("/healthz", get(health::health))
         .route("/readyz", get(health::ready))
+        .route_layer(from_fn_with_state(json::budget(), json::prepare))
+        .route_layer(from_fn_with_state(Arc::new(api.clone()), parameters::validate))
         .with_state(app)
-        .merge(SwaggerUi::new("/docs").url("/openapi.json", Api::openapi()))
+        .merge(SwaggerUi::new("/docs").external_url_unchecked("/openapi.json", api))
         .fallback(async || StatusCode::NOT_FOUND)
         .layer(from_fn(author::noted))
         .layer(from_fn(deadline::within))
@@ -158,7 +164,7 @@ mod tests {
 
     #[test]
     fn every_route_is_described() {
-        let api = serde_json::to_value(Api::openapi()).unwrap();
+        let api = document();
         let paths = api["paths"].as_object().unwrap();
         for path in ["/v1/tables/{table}/rows", "/v1/tables/{table}/ingest", "/v1/sql", "/v1/derived/{table}/backfill", "/readyz"] {
             assert!(paths.contains_key(path), "{path}");

@@ -1,3 +1,4 @@
+use crate::writes::{abridge, is_upload_timeout};
 use axum::body::{Body, to_bytes};
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{HeaderValue, StatusCode};
@@ -11,6 +12,12 @@ use utoipa::ToSchema;
 pub const PROBLEM: &str = "application/problem+json";
 /// Text of a foreign error that is taken over at most.
 const FOREIGN_BYTES: usize = 4096;
+/// Bytes of a problem's detail. It may list every error of a project, one a line.
+const DETAIL_BYTES: usize = 32 << 10;
+/// Bytes of one line of it.
+const LINE_BYTES: usize = 2000;
+/// Bytes of the error of one row. A response may hold thousands.
+pub const ROW_DETAIL_BYTES: usize = 600;
 
 /// Why a request was refused (RFC 9457).
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -47,15 +54,36 @@ impl Problem {
     #[must_use]
     pub fn of(e: &Error) -> Self {
         let row = e.kind.row();
+        let (title, status) = if is_upload_timeout(e) { ("request timeout", 408) } else { (row.title, row.http) };
         Self {
             about: "about:blank",
-            title: row.title.to_owned(),
-            status: row.http,
-            detail: e.message.clone(),
+            title: title.to_owned(),
+            status,
+            detail: bounded(&e.message),
             kind: e.kind,
             retry_after: retry_after(e).map(|d| d.as_secs_f64()),
         }
     }
+}
+
+/// A message within [`DETAIL_BYTES`] and [`LINE_BYTES`].
+fn bounded(message: &str) -> String {
+    let (mut detail, mut lines) = (String::new(), message.split_inclusive('\n'));
+    while detail.len() < DETAIL_BYTES
+        && let Some(line) = lines.next()
+    {
+        detail.push_str(&abridge(line, LINE_BYTES));
+    }
+    match lines.count() {
+        0 => detail,
+        more => format!("{detail}… ({more} more lines)"),
+    }
+}
+
+/// Rejects a request with a 4xx status that has no [`ErrorKind`] of its own.
+pub fn reject(status: StatusCode, detail: &str) -> Response {
+    let title = status.canonical_reason().unwrap_or("error").to_lowercase();
+    response(&Problem { title, status: status.as_u16(), ..Problem::of(&Error::invalid(detail)) })
 }
 
 /// How long to wait before the same request is sent again, where that may help.
@@ -124,7 +152,7 @@ pub struct RowProblem {
 
 impl From<Error> for RowProblem {
     fn from(e: Error) -> Self {
-        Self { kind: e.kind, detail: e.message }
+        Self { kind: e.kind, detail: abridge(&e.message, ROW_DETAIL_BYTES) }
     }
 }
 

@@ -1,15 +1,14 @@
 use super::App;
 use super::encode;
-use super::extract::{JSON, Params};
+use super::extract::{JSON, JsonOrDefault, Params};
 use super::problem::{Problem, Refused, no_content};
-use super::query::RowQuery;
+use super::query::{RowParams, RowQuery};
 use crate::rows::json::{JsonRows, Shape};
 use crate::runner::api::{self, UnderWayView};
 use crate::sql::from_datafusion;
 use axum::extract::{Path, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use common::catalog::{RUNS_TABLE, STAGES_TABLE};
 use common::environment::{split, system_for};
 use common::ids::RunId;
@@ -19,7 +18,6 @@ use common::time::Micros;
 use common::{Error, Result};
 use datafusion::common::ScalarValue;
 use futures::TryStreamExt;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::Arc;
@@ -27,6 +25,8 @@ use utoipa::ToSchema;
 
 /// Runs that are listed, if the client does not say.
 const RUNS: usize = 50;
+/// Runs that are listed at most: the answer is built in memory. SQL on `system.runs` streams any number.
+const MAX_RUNS: usize = 100_000;
 /// How runs end.
 const STATUSES: [&str; 5] = ["published", "unchanged", "failed", "abandoned", "cancelled"];
 
@@ -104,29 +104,23 @@ impl Range {
     }
 }
 
-/// A body that may be left out. Who writes its members as parameters must not be taken to have left it out.
-fn body<T: DeserializeOwned + Default>(params: &Params, body: &Bytes) -> Result<T> {
-    if let Some((name, _)) = params.0.first() {
-        return Err(Error::invalid(format!("unknown parameter '{name}': this takes none, but a JSON body")));
-    }
-    if body.is_empty() {
-        return Ok(T::default());
-    }
-    serde_json::from_slice(body).map_err(|e| Error::invalid(format!("the body is of another shape: {e}")))
+fn limit(params: &Params) -> Result<usize> {
+    let Some(text) = params.get("limit") else { return Ok(RUNS) };
+    let limit = text.parse().ok().filter(|limit| *limit <= MAX_RUNS);
+    limit.ok_or_else(|| Error::invalid(format!("limit: '{text}' is not a number up to {MAX_RUNS}: query system.runs for more")))
 }
 
 /// List runs: those under way, and the newest that have ended.
 #[utoipa::path(get, path = "/v1/runs", tag = "derived",
-    params(("table" = Option<String>, Query, description = "only of this table; may be repeated"), ("status" = Option<String>, Query, description = "only these: `published`, `unchanged`, `failed`, `abandoned`, `cancelled`"),
-        ("limit" = Option<usize>, Query, description = "runs at most; default 50")),
+    params(("table" = Option<Vec<String>>, Query, description = "only of this table; may be repeated"), ("status" = Option<Vec<String>>, Query, description = "only these: `published`, `unchanged`, `failed`, `abandoned`, `cancelled`"),
+        ("limit" = Option<usize>, Query, description = "runs at most; default 50, up to 100,000")),
     responses((status = 200, body = Runs)))]
 pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::Json<Runs>, Refused> {
-    params.only(&["table", "status", "limit"])?;
     if let Some(unknown) = params.all("status").find(|status| !STATUSES.contains(status)) {
         return Err(Error::invalid(format!("status: no run ends as '{unknown}': write {}", STATUSES.join(", "))).into());
     }
     let mut under_way = api::under_way(&app.cluster.catalog());
-    let limit: usize = params.get("limit").map_or(Ok(RUNS), str::parse).map_err(|e| Error::invalid(format!("limit: {e}")))?;
+    let limit = limit(&params)?;
     let (mut wanted, mut values) = (Vec::new(), Vec::new());
     for (name, column) in [("table", "table_name"), ("status", "status")] {
         let before = values.len();
@@ -194,10 +188,8 @@ pub async fn logged(app: &App, query: &str, params: Vec<ScalarValue>) -> Result<
 pub async fn cancel(
     State(app): State<Arc<App>>,
     Path(run): Path<u64>,
-    params: Params,
-    bytes: Bytes,
+    JsonOrDefault(Cancel { again }): JsonOrDefault<Cancel>,
 ) -> Result<axum::Json<Cancelled>, Refused> {
-    let Cancel { again } = body(&params, &bytes)?;
     let table = api::table_of(&app.cluster, RunId(run))?;
     Ok(axum::Json(Cancelled { cancelled: api::cancel(&app.cluster, &table, Some(RunId(run)), !again).await? }))
 }
@@ -209,10 +201,8 @@ pub async fn cancel(
 pub async fn cancel_all(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
-    params: Params,
-    bytes: Bytes,
+    JsonOrDefault(Cancel { again }): JsonOrDefault<Cancel>,
 ) -> Result<axum::Json<Cancelled>, Refused> {
-    let Cancel { again } = body(&params, &bytes)?;
     Ok(axum::Json(Cancelled { cancelled: api::cancel(&app.cluster, &name, None, !again).await? }))
 }
 
@@ -220,15 +210,16 @@ pub async fn cancel_all(
 ///
 /// All runs are in the table `system.runs`; those of an environment in its own, such as `system__dev.runs`.
 #[utoipa::path(get, path = "/v1/derived/{table}/runs", tag = "derived",
-    params(("table", Path, description = "`dataset.name`"), ("limit" = Option<usize>, Query, description = "runs at most; default 50")),
+    params(("table", Path, description = "`dataset.name`"), ("limit" = Option<usize>, Query, description = "runs at most; default 50, up to 100,000")),
     responses((status = 200, body = serde_json::Value, description = "`{runs: […]}`"), (status = 404, body = Problem)))]
 pub async fn of_table(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<Response, Refused> {
-    params.only(&["limit"])?;
+    let limit = limit(&params)?;
     api::get(&app.cluster, &name)?;
     let rows = JsonRows::new(app.cluster.table(&system_for(&name, RUNS_TABLE))?);
-    let key = params.0.into_iter().chain([("table_name".to_owned(), name)]).collect::<Vec<_>>();
+    // The name is that of an existing table, so it needs no escaping.
+    let key = RowParams::parse(rows.table(), &format!("table_name={name}&limit={limit}"))?;
     let query = RowQuery::parse(&rows, &key)?;
-    let spec = ReadSpec { row_limit: query.limit.unwrap_or(RUNS) as u64, ..query.spec };
+    let spec = ReadSpec { row_limit: limit as u64, ..query.spec };
     let found: Vec<_> = app.cluster.read(rows.table(), spec, None).try_collect().await?;
     let mut out = String::from("{\"runs\":[");
     for (i, row) in found.iter().flatten().enumerate() {
@@ -244,8 +235,12 @@ pub async fn of_table(State(app): State<Arc<App>>, Path(name): Path<String>, par
 /// `GET /v1/derived/{table}` shows how far it is.
 #[utoipa::path(post, path = "/v1/derived/{table}/backfill", tag = "derived", params(("table", description = "`dataset.name`")),
     request_body(content = Backfill, description = "may be left out: all of it"), responses((status = 204), (status = 404, body = Problem)))]
-pub async fn backfill(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, bytes: Bytes) -> Result<Response, Refused> {
-    let Backfill { from, to, hold_downstream } = body(&params, &bytes)?;
+pub async fn backfill(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    JsonOrDefault(body): JsonOrDefault<Backfill>,
+) -> Result<Response, Refused> {
+    let Backfill { from, to, hold_downstream } = body;
     api::backfill(&app.cluster, app.runner.as_ref(), &name, Range { from, to }.times()?, hold_downstream).await?;
     Ok(no_content())
 }
@@ -262,8 +257,12 @@ pub async fn release(State(app): State<Arc<App>>, Path(name): Path<String>) -> R
 #[utoipa::path(post, path = "/v1/derived/{table}/invalidate", tag = "derived", params(("table", description = "`dataset.name`")),
     request_body(content = Range, description = "may be left out: all of it"),
     responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem, description = "it ignores late changes")))]
-pub async fn invalidate(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, bytes: Bytes) -> Result<Response, Refused> {
-    api::invalidate(&app.cluster, app.runner.as_ref(), &name, body::<Range>(&params, &bytes)?.times()?).await?;
+pub async fn invalidate(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    JsonOrDefault(range): JsonOrDefault<Range>,
+) -> Result<Response, Refused> {
+    api::invalidate(&app.cluster, app.runner.as_ref(), &name, range.times()?).await?;
     Ok(no_content())
 }
 

@@ -1,5 +1,5 @@
 use super::App;
-use super::extract::{Json, Params};
+use super::extract::Json;
 use super::problem::{Problem, Refused, no_content};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -37,6 +37,10 @@ pub struct TableInfo {
     /// Of `split_at` in the spec, keys that are left out here: the table by itself shows all.
     #[serde(skip_serializing_if = "Option::is_none")]
     split_at_left_out: Option<usize>,
+    /// Effects of a change on existing rows; only in the answer to a change.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    warnings: Vec<String>,
 }
 
 /// Of the keys that tables began to be cut at, a list of tables shows so many each: there may be 19,999.
@@ -72,6 +76,7 @@ impl TableInfo {
             protected: catalog.protected.contains(&table.id),
             spec: table.spec.clone(),
             split_at_left_out: None,
+            warnings: Vec::new(),
         }
     }
 
@@ -114,16 +119,16 @@ pub async fn change(
     if spec.name != name {
         return Err(Error::invalid(format!("the spec is of table '{}', and the path of '{name}'", spec.name)).into());
     }
+    let warnings = app.cluster.catalog().table(&name).map(|old| old.spec.change_warnings(&spec)).unwrap_or_default();
     let Reply::Table { table, .. } = app.cluster.submit(Command::ChangeTable { spec }).await? else {
         return Err(Error::internal("the master answered a table's change with something else").into());
     };
-    Ok(axum::Json(TableInfo::of(&table, &app.cluster.catalog())))
+    Ok(axum::Json(TableInfo { warnings, ..TableInfo::of(&table, &app.cluster.catalog()) }))
 }
 
 /// List all tables.
 #[utoipa::path(get, path = "/v1/tables", tag = "tables", responses((status = 200, body = TableList)))]
-pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::Json<TableList>, Refused> {
-    params.only(&[])?;
+pub async fn list(State(app): State<Arc<App>>) -> Result<axum::Json<TableList>, Refused> {
     let catalog = app.cluster.catalog();
     let mut tables: Vec<_> = catalog.tables.iter().map(|t| TableInfo::of(t, &catalog).abridged()).collect();
     tables.sort_by(|a, b| a.name.cmp(&b.name));

@@ -1,0 +1,124 @@
+//! JSON request bodies, received and parsed within a memory budget.
+
+use super::json_limits::{self, Content};
+use super::problem::{Refused, reject};
+use crate::writes::{Admission, offload, receive};
+use axum::body::{Body, HttpBody};
+use axum::extract::{FromRequest, Request, State};
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_ENCODING;
+use axum::http::request::Parts;
+use axum::middleware::Next;
+use axum::response::Response;
+use bytes::Bytes;
+use common::{Error, Result};
+use serde::de::DeserializeOwned;
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::sync::OwnedSemaphorePermit;
+
+/// Memory for the JSON bodies of all requests, as text and parsed. Row writes have their own budget.
+const BUDGET_BYTES: usize = 256 << 20;
+/// A body that needs no more than this is not counted, so large bodies cannot lock out small requests.
+const UNCOUNTED_BYTES: usize = 64 << 10;
+/// Estimated memory of one parsed value, including its share of a map.
+const VALUE_BYTES: usize = 200;
+
+/// The budget that [`prepare`] takes as its state.
+pub fn budget() -> Arc<Admission> {
+    Arc::new(Admission::of(BUDGET_BYTES).with_uncounted(UNCOUNTED_BYTES))
+}
+
+/// A request's share of the budget. It is released when the response begins.
+#[derive(Clone)]
+struct Reservation {
+    budget: Arc<Admission>,
+    /// Never locked across an await.
+    permit: Arc<Mutex<Option<OwnedSemaphorePermit>>>,
+}
+
+impl Reservation {
+    /// A query worker has no shared budget: it serves one request at a time, under its own memory limit.
+    fn of(head: &Parts) -> Self {
+        head.extensions.get().cloned().unwrap_or_else(|| Self { budget: budget(), permit: Arc::default() })
+    }
+
+    async fn receive(&self, body: Body) -> Result<Bytes> {
+        let length = body.size_hint().exact().and_then(|bytes| usize::try_from(bytes).ok());
+        let (pieces, permit) = receive(body, &self.budget, |_| length).await?;
+        *self.permit.lock().unwrap_or_else(PoisonError::into_inner) = permit;
+        offload(pieces.iter().map(Bytes::len).sum(), move || Ok(pieces.concat().into())).await
+    }
+
+    fn widen(&self, bytes: usize) -> Result<()> {
+        self.budget.hold(&mut self.permit.lock().unwrap_or_else(PoisonError::into_inner), bytes)
+    }
+}
+
+/// Middleware that rejects compressed bodies and gives each request its share of the budget.
+pub async fn prepare(State(budget): State<Arc<Admission>>, mut request: Request, next: Next) -> Response {
+    if request.headers().get_all(CONTENT_ENCODING).iter().any(|encoding| is_compression(encoding.as_bytes())) {
+        let detail = "compressed request bodies are not supported: send the body uncompressed, or use `stele ingest` for gzip files";
+        return reject(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail);
+    }
+    let reservation = Reservation { budget, permit: Arc::default() };
+    request.extensions_mut().insert(reservation.clone());
+    let response = next.run(request).await;
+    drop(reservation);
+    response
+}
+
+/// Some clients put a charset in `Content-Encoding`, which does no harm.
+fn is_compression(encodings: &[u8]) -> bool {
+    let known =
+        |name: &[u8]| ["gzip", "x-gzip", "deflate", "compress", "br", "zstd"].iter().any(|k| k.as_bytes().eq_ignore_ascii_case(name));
+    encodings.split(|b| *b == b',').any(|name| known(name.trim_ascii()))
+}
+
+/// A JSON body, whatever its content type says.
+pub struct Json<T>(pub T);
+
+impl<S: Send + Sync, T: DeserializeOwned + Send + 'static> FromRequest<S> for Json<T> {
+    type Rejection = Refused;
+
+    async fn from_request(request: Request, _: &S) -> Result<Self, Refused> {
+        Ok(Self(read(request, deserialize).await?))
+    }
+}
+
+/// A JSON body that may be empty.
+pub struct JsonOrDefault<T>(pub T);
+
+impl<S: Send + Sync, T: DeserializeOwned + Default + Send + 'static> FromRequest<S> for JsonOrDefault<T> {
+    type Rejection = Refused;
+
+    async fn from_request(request: Request, _: &S) -> Result<Self, Refused> {
+        Ok(Self(read(request, |text| if text.is_empty() { Ok(T::default()) } else { deserialize(text) }).await?))
+    }
+}
+
+async fn read<T: Send + 'static>(request: Request, parse: fn(&[u8]) -> Result<T>) -> Result<T> {
+    let (head, body) = request.into_parts();
+    let reservation = Reservation::of(&head);
+    let text = reservation.receive(body).await?;
+    offload(text.len(), move || {
+        let values = json_limits::check(&text, Content::Document)?;
+        reservation.widen(2 * text.len() + values * VALUE_BYTES)?;
+        parse(&text)
+    })
+    .await
+}
+
+/// Receives a whole body within the timeouts and the budget, without parsing it.
+pub async fn buffered(head: &Parts, body: Body) -> Result<Bytes> {
+    Reservation::of(head).receive(body).await
+}
+
+/// Parses a batch of rows, whose memory the caller has accounted for.
+pub fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
+    json_limits::check(body, Content::Rows)?;
+    deserialize(body)
+}
+
+fn deserialize<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
+    serde_json::from_slice(body).map_err(|e| Error::invalid(format!("the body is not the JSON that is expected: {e}")))
+}
