@@ -9,7 +9,7 @@ use common::rpc::master::Command;
 use common::version::RangeSet;
 use common::{Error, Result};
 use derived::Artifact;
-use reqwest::{Client, Url, header};
+use reqwest::{Client, Url, header, redirect};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,13 +44,19 @@ impl Webhook {
         if !["http", "https"].contains(&url.scheme()) {
             return Err(wrong("its scheme is neither http nor https"));
         }
-        let client = Client::builder().timeout(ANSWERS_WITHIN).build();
+        // Following a redirect would turn the POST into a GET without the notice.
+        let client = Client::builder().timeout(ANSWERS_WITHIN).redirect(redirect::Policy::none()).build();
         Ok(Self { url, client: client.map_err(|e| Error::internal(format!("no HTTP client: {e}")))? })
     }
 
-    async fn post(&self, body: &Value) -> std::result::Result<(), reqwest::Error> {
+    async fn post(&self, body: &Value) -> std::result::Result<(), String> {
         let request = self.client.post(self.url.clone()).header(header::CONTENT_TYPE, "application/json").body(body.to_string());
-        request.send().await?.error_for_status().map(drop)
+        // The URL may hold a secret.
+        match request.send().await.map_err(|e| e.without_url().to_string())?.status() {
+            status if status.is_success() => Ok(()),
+            status if status.is_redirection() => Err(format!("it answered {status}; redirects are not followed: configure the final URL")),
+            status => Err(format!("it answered {status}")),
+        }
     }
 }
 
@@ -101,8 +107,6 @@ pub async fn tell(cluster: Arc<Cluster>, webhook: Webhook) {
 /// Whether nothing is left to do for a notice.
 async fn told(cluster: &Cluster, webhook: &Webhook, notice: &Notice) -> bool {
     let Err(error) = webhook.post(&body(cluster, notice)).await else { return true };
-    // Its address may hold a secret.
-    let error = error.without_url();
     let is_too_old = notice.at.after(TOO_OLD) < cluster.clock().now();
     tracing::warn!(table = %notice.name, %error, given_up = is_too_old, "the webhook was not told of a table");
     is_too_old
@@ -132,7 +136,12 @@ fn document(notice: &Notice, owner: Option<String>) -> Value {
     let (environment, table) = environment::split(&notice.name);
     let text = match notice.over {
         true => format!("{} is well again: it was {trouble} since {}", notice.name, alert.since),
-        false => format!("{} {}: {}", notice.name, if alert.trouble == Trouble::Failed { "has failed" } else { "is stale" }, alert.error),
+        false => format!(
+            "{} {}: {}",
+            notice.name,
+            if alert.trouble == Trouble::Failed { "has failed" } else { "is stale" },
+            chat_text(&alert.error)
+        ),
     };
     json!({
         "id": notice.id,
@@ -147,6 +156,24 @@ fn document(notice: &Notice, owner: Option<String>) -> Value {
         "error": alert.error,
         "text": text,
     })
+}
+
+/// Chat services render `text` as markup. An error may quote row values, so one with markup characters becomes a code span.
+fn chat_text(error: &str) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || " ,:;()'\"-".contains(c);
+    if error.chars().all(is_plain) {
+        return error.to_owned();
+    }
+    let escape = |c: char| match c {
+        '&' => "&amp;".to_owned(),
+        '<' => "&lt;".to_owned(),
+        '>' => "&gt;".to_owned(),
+        '`' => "'".to_owned(),
+        '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => " ".to_owned(),
+        c if c.is_control() => " ".to_owned(),
+        c => c.to_string(),
+    };
+    format!("`{}`", error.chars().map(escape).collect::<String>())
 }
 
 #[cfg(test)]
@@ -167,5 +194,23 @@ mod tests {
         assert_eq!(begun["text"], "app__next.days has failed: no memory");
         let over = document(&Notice { over: true, ..notice }, None);
         assert_eq!((&over["event"], &over["trouble"]), (&"recovered".into(), &"failed".into()));
+    }
+
+    #[test]
+    fn an_error_cannot_become_chat_markup() {
+        assert_eq!(chat_text("bad '<!channel>\n`[x](y)'"), "`bad '&lt;!channel&gt; '[x](y)'`");
+    }
+
+    #[tokio::test]
+    async fn a_redirect_is_no_delivery() {
+        use axum::routing::any;
+        let router =
+            axum::Router::new().route("/hook", any(async || axum::response::Redirect::to("/login"))).route("/login", any(async || "ok"));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let _server = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(axum::serve(listener, router).into_future()));
+        let post = async |path: &str| Webhook::new(&format!("http://{address}{path}")).unwrap().post(&json!({})).await;
+        assert!(post("/hook").await.unwrap_err().contains("303"));
+        assert_eq!(post("/login").await, Ok(()));
     }
 }
