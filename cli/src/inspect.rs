@@ -2,7 +2,7 @@
 //!
 //! It needs no server: it reads the object itself, from a file or a store.
 
-use crate::print::{Grid, count};
+use crate::print::{Grid, count, escape};
 use anyhow::{Context, Result, anyhow};
 use clap::{Args, Subcommand};
 use common::key::KeyRange;
@@ -80,7 +80,7 @@ impl Page {
     }
 
     fn print(self) -> std::io::Result<()> {
-        std::io::stdout().write_all(self.0.as_bytes())
+        std::io::stdout().write_all(escape(&self.0).as_bytes())
     }
 }
 

@@ -1,5 +1,9 @@
 //! Aligned tables and numbers for people.
 
+mod escape;
+
+pub use escape::{StreamEscaper, escape, escape_line};
+
 use anyhow::{Context, Result};
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
@@ -68,9 +72,9 @@ impl Grid {
     pub fn render(&self, indent: &str, widest: usize) -> String {
         let cells: Vec<Vec<String>> = self.rows.iter().map(|row| row.iter().map(|c| cut(c.as_deref(), widest)).collect()).collect();
         let width = |i: usize, heading: &str| cells.iter().map(|row| chars(&row[i])).chain([chars(heading)]).max().unwrap_or(0);
-        let widths: Vec<_> = self.columns.iter().enumerate().map(|(i, (h, _))| width(i, h)).collect();
+        let headings: Vec<_> = self.columns.iter().map(|(h, _)| cut(Some(h), usize::MAX)).collect();
+        let widths: Vec<_> = headings.iter().enumerate().map(|(i, h)| width(i, h)).collect();
         let mut out = String::new();
-        let headings: Vec<_> = self.columns.iter().map(|(h, _)| h.clone()).collect();
         let rule: Vec<_> = widths.iter().map(|w| "─".repeat(*w)).collect();
         for row in [&headings, &rule].into_iter().chain(&cells) {
             self.line(indent, row, &widths, &mut out);
@@ -109,6 +113,7 @@ fn chars(text: &str) -> usize {
 /// Control characters would break the lines; a long cell ends in `…`.
 fn cut(cell: Option<&str>, widest: usize) -> String {
     let text: String = cell.unwrap_or("·").chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
+    let text = escape_line(&text).into_owned();
     if chars(&text) <= widest { text } else { text.chars().take(widest.saturating_sub(1)).chain(['…']).collect() }
 }
 

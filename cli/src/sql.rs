@@ -21,6 +21,9 @@ pub struct SqlArgs {
     /// How the answer is printed. A table holds the whole answer in memory; the others stream.
     #[arg(long, value_enum, default_value_t = Format::Table)]
     format: Format,
+    /// With --format csv: put `'` before text that a spreadsheet would run as a formula.
+    #[arg(long)]
+    escape_formulas: bool,
     #[command(flatten)]
     url: UrlArgs,
 }
@@ -40,11 +43,15 @@ enum Format {
 
 /// Runs a query and prints its answer.
 pub async fn run(args: SqlArgs) -> Result<ExitCode> {
+    if args.escape_formulas && args.format != Format::Csv {
+        bail!("--escape-formulas applies to CSV only: add --format csv");
+    }
     let query = args.text()?;
     let client = Client::new(&args.url.url)?;
     let began = Instant::now();
     let accept = match args.format {
         Format::Table => ARROW,
+        Format::Csv if args.escape_formulas => "text/csv; formulas=escape",
         Format::Csv => "text/csv",
         Format::Json => "application/json",
         Format::Ndjson => NDJSON,

@@ -184,7 +184,7 @@ async fn drain(server: u64, wait: &Wait) -> Result<()> {
         println!("server {server} is being drained");
         return Ok(());
     }
-    let until = Instant::now() + Duration::from_secs(wait.timeout);
+    let began = Instant::now();
     loop {
         let answer: Value = client.get(&["admin", "servers"]).await?;
         let found = answer["servers"].as_array().and_then(|all| all.iter().find(|s| s["id"] == server).cloned());
@@ -193,7 +193,7 @@ async fn drain(server: u64, wait: &Wait) -> Result<()> {
             println!("server {server} is empty");
             return Ok(());
         }
-        if Instant::now() > until {
+        if began.elapsed() > Duration::from_secs(wait.timeout) {
             bail!("server {server} still has {left} tablets after {} s: see `stele admin procedures`", wait.timeout);
         }
         tokio::time::sleep(LOOK).await;

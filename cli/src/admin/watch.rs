@@ -88,7 +88,7 @@ pub async fn wait_for(client: &Client, wait: &Wait, Begun { id }: Begun) -> Resu
         }
         return Ok(());
     }
-    let until = Instant::now() + Duration::from_secs(wait.timeout);
+    let began = Instant::now();
     loop {
         let found = procedures(client).await?.into_iter().find(|p| p["id"] == id);
         let ended = found.filter(|p| !p["ended_at"].is_null());
@@ -105,7 +105,7 @@ pub async fn wait_for(client: &Client, wait: &Wait, Begun { id }: Begun) -> Resu
             println!("procedure {id} is done{made}");
             return Ok(());
         }
-        if Instant::now() > until {
+        if began.elapsed() > Duration::from_secs(wait.timeout) {
             bail!("procedure {id} is still under way after {} s: see `stele admin procedures`", wait.timeout);
         }
         tokio::time::sleep(LOOK).await;

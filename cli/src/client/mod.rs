@@ -3,16 +3,18 @@
 mod author;
 mod problem;
 
+use crate::print::StreamEscaper;
 use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
 use clap::Args;
 use futures::StreamExt;
 use problem::refusal;
 use reqwest::header::HeaderMap;
+use reqwest::redirect::{Action, Attempt, Policy};
 use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
 pub use author::{ChangeArgs, made_by};
@@ -43,12 +45,16 @@ pub struct Client {
 impl Client {
     /// A client of the gateway at `url`; connects at the first request.
     pub fn new(url: &str) -> Result<Self> {
-        let base = Url::parse(url).with_context(|| format!("--url '{url}' is not a URL: write http://host:port"))?;
-        anyhow::ensure!(base.scheme() == "http" && base.has_host(), "--url '{url}': write http://host:port");
+        let base = Url::parse(url).with_context(|| format!("--url '{url}' is not a URL: write http://host:port or https://host"))?;
+        anyhow::ensure!(
+            matches!(base.scheme(), "http" | "https") && base.has_host(),
+            "--url '{url}': write http://host:port or https://host"
+        );
         // A query may compute long before its first byte; a read timeout still ends a dead connection.
         let http = reqwest::Client::builder()
             .connect_timeout(Duration::from_secs(5))
             .read_timeout(Duration::from_secs(600))
+            .redirect(Policy::custom(redirect))
             .build()
             .context("cannot make an HTTP client")?;
         Ok(Self { http, base, author: author::user() })
@@ -63,14 +69,22 @@ impl Client {
     pub fn request(&self, method: Method, path: &[&str]) -> RequestBuilder {
         let mut url = self.base.clone();
         if let Ok(mut segments) = url.path_segments_mut() {
-            segments.pop_if_empty().push("v1").extend(path);
+            // A URL drops `.` and `..`, which would address another resource. As empty segments, `send` rejects them.
+            segments.pop_if_empty().push("v1").extend(path.iter().map(|segment| if matches!(*segment, "." | "..") { "" } else { segment }));
         }
         self.http.request(method, url).headers(self.author.clone())
     }
 
     /// Sends, and refuses an answer that is not a success with what the gateway said.
     pub async fn send(&self, request: RequestBuilder) -> Result<Response> {
-        let response = request.send().await.map_err(|e| self.unreachable(&e))?;
+        let request = request.build().map_err(|e| self.unreachable(&e))?;
+        let path = request.url().path().strip_prefix(self.base.path()).unwrap_or_default();
+        anyhow::ensure!(
+            !path.ends_with('/') && !path.contains("//"),
+            "a name must not be empty, '.' or '..' (in {})",
+            request.url().path()
+        );
+        let response = self.http.execute(request).await.map_err(|e| self.unreachable(&e))?;
         if response.status().is_success() { Ok(response) } else { Err(refusal(response).await.into()) }
     }
 
@@ -104,6 +118,12 @@ impl Client {
     }
 
     fn unreachable(&self, e: &reqwest::Error) -> anyhow::Error {
+        if e.is_connect() && self.base.scheme() == "https" {
+            let cause = std::iter::successors(Some(e as &dyn std::error::Error), |e| e.source()).last().map(ToString::to_string);
+            let hint = "for a private certificate authority, set SSL_CERT_FILE";
+            let unreachable = anyhow::Error::new(Unreachable { base: self.base().to_owned() });
+            return unreachable.context(format!("the TLS connection failed: {} ({hint})", cause.unwrap_or_default()));
+        }
         if e.is_connect() {
             let base = self.base();
             return anyhow::Error::new(Unreachable { base: base.to_owned() });
@@ -114,12 +134,20 @@ impl Client {
     }
 }
 
-/// Writes an answer to stdout as it comes.
+/// Follows only 307 and 308. The other redirects turn a write into a `GET`, whose success would be taken for that of the write.
+fn redirect(attempt: Attempt<'_>) -> Action {
+    let keeps_method = matches!(attempt.status(), StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT);
+    if keeps_method { Policy::default().redirect(attempt) } else { attempt.stop() }
+}
+
+/// Writes an answer to stdout as it comes: exactly to a pipe or a file, with control characters escaped to a terminal.
 pub async fn pipe(response: Response) -> Result<()> {
+    let mut escaper = std::io::stdout().is_terminal().then(StreamEscaper::default);
     let mut body = response.bytes_stream();
     while let Some(chunk) = body.next().await {
         let chunk: Bytes = chunk.context("the answer broke off")?;
-        std::io::stdout().lock().write_all(&chunk)?;
+        let escaped = escaper.as_mut().map(|escaper| escaper.push(&chunk));
+        std::io::stdout().lock().write_all(escaped.as_ref().map_or(&chunk[..], String::as_bytes))?;
     }
     Ok(std::io::stdout().lock().flush()?)
 }
@@ -156,5 +184,15 @@ mod tests {
         assert_eq!(request.url().as_str(), "http://localhost:1/v1/tables/a%20b%2Fc/rows");
         assert!(Client::new("localhost:8080").is_err());
         assert!(Client::new("ftp://x").is_err());
+        assert_eq!(Client::new("https://localhost/stele/").unwrap().base(), "https://localhost/stele");
+    }
+
+    #[tokio::test]
+    async fn a_name_cannot_address_another_resource() {
+        let client = Client::new("http://localhost:1").unwrap();
+        for path in [["tables", "a.b", ".."], ["tables", ".", "a.b"], ["tables", "a.b", ""]] {
+            let error = client.done(client.request(Method::DELETE, &path)).await.unwrap_err();
+            assert!(error.to_string().contains("must not be empty"), "{error}");
+        }
     }
 }

@@ -35,10 +35,15 @@ impl std::error::Error for Refused {}
 pub async fn refusal(response: Response) -> Refused {
     let (status, url) = (response.status(), response.url().clone());
     let seconds = response.headers().get(reqwest::header::RETRY_AFTER).and_then(|v| v.to_str().ok()?.parse().ok());
+    let location = response.headers().get(reqwest::header::LOCATION).and_then(|v| v.to_str().ok());
+    if let Some(location) = location.filter(|_| status.is_redirection()) {
+        let message = format!("{url} redirects to {location} ({status}): give the gateway's final address with --url");
+        return Refused { status, message, retry_after: None };
+    }
     let body = response.text().await.unwrap_or_default();
     let message =
         message(&body).unwrap_or_else(|| format!("{url} answered {status}: {}", body.trim().chars().take(200).collect::<String>()));
-    Refused { status, message, retry_after: seconds.map(Duration::from_secs_f64) }
+    Refused { status, message, retry_after: seconds.and_then(|s| Duration::try_from_secs_f64(s).ok()) }
 }
 
 fn message(body: &str) -> Option<String> {

@@ -1,4 +1,4 @@
-use crate::print::{self, Grid};
+use crate::print::{self, Grid, escape};
 use anyhow::Result;
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
@@ -30,12 +30,12 @@ impl Screen {
 
     /// A step that is done, and how long it took.
     pub fn done(&self, what: &str, took: Duration) -> Result<()> {
-        self.write(&format!("  {what}  {}\n", self.style("2", &print::time(took))))
+        self.write(&format!("  {}  {}\n", escape(what), self.style("2", &print::time(took))))
     }
 
     /// A line.
     pub fn text(&self, text: &str) -> Result<()> {
-        self.write(&format!("  {text}\n"))
+        self.write(&format!("  {}\n", escape(text)))
     }
 
     /// An empty line.
@@ -56,7 +56,8 @@ impl Screen {
     }
 
     fn style(&self, code: &str, text: &str) -> String {
-        if self.colour { format!("\x1b[{code}m{text}\x1b[0m") } else { text.to_owned() }
+        let text = escape(text);
+        if self.colour { format!("\x1b[{code}m{text}\x1b[0m") } else { text.into_owned() }
     }
 
     fn write(&self, text: &str) -> Result<()> {

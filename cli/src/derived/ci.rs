@@ -3,6 +3,7 @@
 use super::audit::newly_failing;
 use super::diff::{Differences, diff};
 use super::files::{self, Sent};
+use super::markdown::{block, cell, code_cell};
 use super::offline::{Loaded, load};
 use super::old::{Choice, OldWindows};
 use super::planned::Plan;
@@ -218,7 +219,7 @@ impl Report {
                 let _ = write!(out, "\n### {title}\n\n{text}");
             }
         };
-        part("Wrong", self.problems.iter().map(|p| format!("- {}\n", p.replace('\n', "\n  "))).collect());
+        part("Wrong", self.problems.iter().map(|p| block("text", p)).collect());
         part("Changes", self.plan.as_ref().filter(|p| p.changes).map(Plan::markdown).unwrap_or_default());
         part("Unit tests", self.tests.iter().map(Outcome::markdown).collect());
         part("Rows, compared with production", self.trial.as_ref().map(Trial::markdown).unwrap_or_default());
@@ -232,7 +233,7 @@ impl Report {
 impl Trial {
     fn markdown(&self) -> String {
         let found = match &self.differences {
-            Err(e) => return format!("The changed tables cannot be built: {e:#}\n"),
+            Err(e) => return format!("The changed tables cannot be built:\n\n{}", block("text", &format!("{e:#}"))),
             Ok(found) => found,
         };
         let mut out = "| table | rows |\n| --- | --- |\n".to_owned();
@@ -240,7 +241,7 @@ impl Trial {
             let says =
                 if table.differs || table.incomparable.is_some() { table.summary("production", "this change") } else { "alike".into() };
             let says = [says].into_iter().chain(table.left_out()).collect::<Vec<_>>().join("; ");
-            let _ = writeln!(out, "| `{}` | {} |", table.table, says.replace('|', "\\|"));
+            let _ = writeln!(out, "| {} | {} |", code_cell(&table.table), cell(&says));
         }
         let _ = writeln!(out, "\nBuilt beside production in {}.", time(self.took));
         out

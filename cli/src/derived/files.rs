@@ -20,6 +20,8 @@ pub struct Findings {
     /// Sources too.
     #[serde(default)]
     changed: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
     #[serde(default)]
     problems: Vec<String>,
 }
@@ -100,6 +102,9 @@ pub fn report(found: &Findings) {
     }
     for source in &found.changed {
         println!("{source}: changed");
+    }
+    for warning in &found.warnings {
+        println!("  warning: {warning}");
     }
     for seed in &found.seeds {
         println!("{}: {}, {} rows written, {} deleted", seed.name, seed.status, seed.written, seed.deleted);

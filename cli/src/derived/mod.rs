@@ -1,6 +1,6 @@
 //! `stele derived`: a file a group of commands.
 //!
-//! Modules import one way: `files`, `offline`, `applied` → `planned`, `status`, `show`, `diff`, `test` → `verify`, `backfill`, `policy` →
+//! Modules import one way: `files`, `offline`, `applied`, `git`, `markdown` → `planned`, `status`, `show`, `diff`, `test` → `verify`, `backfill`, `policy` →
 //! all other commands → this one.
 
 mod applied;
@@ -14,9 +14,11 @@ mod docs;
 mod environments;
 mod files;
 mod fmt;
+mod git;
 mod init;
 mod lineage;
 mod lint;
+mod markdown;
 mod offline;
 mod old;
 mod orders;

@@ -1,6 +1,7 @@
 //! A plan as the gateway makes it, on screen and in a file.
 
 use super::files::Sent;
+use super::markdown::{cell, code_cell};
 use crate::print::{self, Grid};
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
@@ -31,6 +32,8 @@ struct SourceChange {
     change: String,
     /// The keys that differ.
     keys: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 /// What becomes of a lookup table that lies in the project.
@@ -144,7 +147,7 @@ impl Plan {
 
     /// For a pull request: what differs, as a table of Markdown.
     pub fn markdown(&self) -> String {
-        let line = |[change, table, what]: [String; 3]| format!("| {change} | `{table}` | {} |\n", what.replace('|', "\\|"));
+        let line = |[change, table, what]: [String; 3]| format!("| {} | {} | {} |\n", cell(&change), code_cell(&table), cell(&what));
         format!("| change | table | what |\n| --- | --- | --- |\n{}", self.lines().into_iter().map(line).collect::<String>())
     }
 
@@ -157,7 +160,8 @@ impl Plan {
         self.lines().into_iter().for_each(|line| grid.push(line.into()));
         let (unchanged, differing): (Vec<_>, Vec<_>) = self.tables.iter().partition(|t| t.change == "unchanged");
         let warnings = differing.iter().flat_map(|t| t.warnings.iter().map(move |warning| format!("warning: {}: {warning}\n", t.name)));
-        let warnings: String = warnings.collect();
+        let of_sources = self.change.iter().flat_map(|s| s.warnings.iter().map(move |warning| format!("warning: {}: {warning}\n", s.name)));
+        let warnings: String = of_sources.chain(warnings).collect();
         format!("{}{warnings}{} unchanged\n", grid.render("", 160), print::count(unchanged.len() as u64, "table"))
     }
 }

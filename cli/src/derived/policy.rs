@@ -42,6 +42,7 @@ impl Policy {
     /// Reads a file.
     pub fn read(path: &Path) -> Result<Self> {
         let text = std::fs::read_to_string(path).with_context(|| format!("cannot read '{}'", path.display()))?;
+        derived::yaml::check_size(&text).map_err(|why| anyhow::anyhow!("'{}': {why}", path.display()))?;
         serde_yaml_ng::from_str(&text).with_context(|| format!("'{}' is no policy", path.display()))
     }
 

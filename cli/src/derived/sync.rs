@@ -1,20 +1,20 @@
 //! `sync`: a cluster follows a folder or a repository. What is harmless is applied by itself, the rest waits for a person.
 
 use super::files::{self, Sent, report};
+use super::git::Git;
 use super::planned::Plan;
 use super::policy::Policy;
 use crate::client::{Client, UrlArgs};
 use crate::exit::CHANGES;
 use crate::project::{Definitions, Project};
 use crate::role::Ends;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use clap::Args;
 use reqwest::Method;
-use std::path::{Path, PathBuf};
-use std::process::{ExitCode, Stdio};
+use std::path::PathBuf;
+use std::process::ExitCode;
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::process::Command;
 
 /// Options of `sync`.
 #[derive(Clone, Debug, Args)]
@@ -31,6 +31,9 @@ pub struct SyncArgs {
     /// Where in --git the project lies.
     #[arg(long, default_value = ".", requires = "git", value_name = "FOLDER")]
     path: PathBuf,
+    /// Seconds that one git command may take, such as a fetch.
+    #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
+    git_timeout: u64,
     /// The environment.
     #[arg(long, default_value = "prod")]
     env: String,
@@ -154,6 +157,7 @@ impl Revision {
 
 /// Where the files lie.
 struct Place {
+    git: Git,
     folder: PathBuf,
     /// The clone of a repository, which goes with this, and the branch that is fetched into it before each look.
     clone: Option<(TempDir, String)>,
@@ -161,37 +165,25 @@ struct Place {
 
 impl Place {
     async fn of(args: &SyncArgs) -> Result<Self> {
-        let Some(url) = &args.git else { return Ok(Self { folder: args.dir.clone().unwrap_or_default(), clone: None }) };
+        let git = Git { timeout: Duration::from_secs(args.git_timeout) };
+        let Some(url) = &args.git else { return Ok(Self { git, folder: args.dir.clone().unwrap_or_default(), clone: None }) };
         // One of its own: what a killed process has left behind is in nobody's way.
         let clone = tempfile::Builder::new().prefix("stele-sync-").tempdir().context("there is no folder to clone into")?;
-        git(None, &["clone", "--quiet", "--depth=1", "--branch", &args.branch, "--", url, &clone.path().to_string_lossy()]).await?;
-        Ok(Self { folder: clone.path().join(&args.path), clone: Some((clone, args.branch.clone())) })
+        git.run(None, &["clone", "--quiet", "--depth=1", "--branch", &args.branch, "--", url, &clone.path().to_string_lossy()]).await?;
+        Ok(Self { git, folder: clone.path().join(&args.path), clone: Some((clone, args.branch.clone())) })
     }
 
     async fn revision(&self) -> Result<Revision> {
         if let Some((clone, branch)) = &self.clone {
-            git(Some(clone.path()), &["fetch", "--quiet", "--depth=1", "origin", branch]).await?;
-            git(Some(clone.path()), &["reset", "--quiet", "--hard", "FETCH_HEAD"]).await?;
+            self.git.run(Some(clone.path()), &["fetch", "--quiet", "--depth=1", "origin", branch]).await?;
+            self.git.run(Some(clone.path()), &["reset", "--quiet", "--hard", "FETCH_HEAD"]).await?;
         }
         let files = Project::folder(&self.folder)?.definitions()?;
-        let said = git(Some(&self.folder), &["log", "-1", "--format=%H%n%an <%ae>%n%s"]).await.unwrap_or_default();
-        let is_clean = git(Some(&self.folder), &["status", "--porcelain", "--", "."]).await.is_ok_and(|changed| changed.is_empty());
+        let said = self.git.run(Some(&self.folder), &["log", "-1", "--format=%H%n%an <%ae>%n%s"]).await.unwrap_or_default();
+        let is_clean =
+            self.git.run(Some(&self.folder), &["status", "--porcelain", "--", "."]).await.is_ok_and(|changed| changed.is_empty());
         let mut lines = said.lines().filter(|_| is_clean).map(str::to_owned);
         let mut next = || lines.next().unwrap_or_default();
         Ok(Revision { commit: next(), author: next(), subject: next(), files })
     }
-}
-
-/// Runs git, which ends with whom it runs for; what it printed.
-async fn git(at: Option<&Path>, arguments: &[&str]) -> Result<String> {
-    let mut command = Command::new("git");
-    if let Some(at) = at {
-        command.arg("-C").arg(at);
-    }
-    let command = command.args(arguments).env("GIT_TERMINAL_PROMPT", "0").stdin(Stdio::null()).kill_on_drop(true);
-    let done = command.output().await.context("git cannot be run")?;
-    if !done.status.success() {
-        bail!("git {}: {}", arguments.first().unwrap_or(&""), String::from_utf8_lossy(&done.stderr).trim());
-    }
-    Ok(String::from_utf8_lossy(&done.stdout).into_owned())
 }

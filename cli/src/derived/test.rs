@@ -3,6 +3,7 @@
 mod bounds;
 mod create;
 
+use super::markdown::{block, code};
 use super::offline::{Loaded, ProjectArgs, load};
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
@@ -49,8 +50,8 @@ impl Outcome {
     /// For a pull request.
     pub fn markdown(&self) -> String {
         match self.faults.is_empty() {
-            true => format!("- `{}` holds\n", self.file),
-            false => format!("- `{}` does not hold:\n  ```diff\n  {}\n  ```\n", self.file, self.faults.trim_end().replace('\n', "\n  ")),
+            true => format!("- {} holds\n", code(&self.file)),
+            false => format!("- {} does not hold:\n{}", code(&self.file), block("diff", &self.faults)),
         }
     }
 }

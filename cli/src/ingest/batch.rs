@@ -52,7 +52,8 @@ impl Batches {
             let mut reader = Cutter { source: &mut *source, limits, skip: limits.skip };
             // The receiver is gone when the upload failed: nobody waits for more.
             while let Some(batch) = reader.next().transpose() {
-                if sender.blocking_send(batch).is_err() {
+                let has_failed = batch.is_err();
+                if sender.blocking_send(batch).is_err() || has_failed {
                     return;
                 }
             }

@@ -1,16 +1,21 @@
 //! CSV records as JSON rows, typed by the table's schema.
 
+use super::csv_limits::Limited;
 use super::input::Input;
 use super::source::{Next, RowSource};
 use anyhow::{Context, Result, bail};
+use common::limits::MAX_INGEST_LINE_BYTES;
 use common::schema::TableSpec;
 use common::value::ValueType;
 use csv::{ByteRecord, Reader, ReaderBuilder, StringRecord};
 use serde_json::value::RawValue;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io::BufRead;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Characters of a header that an error quotes.
+const QUOTED_CHARS: usize = 500;
 
 /// The types of a table's columns, by the name that a header has for them.
 #[derive(Clone, Debug)]
@@ -42,7 +47,7 @@ impl Types {
         let Some(missing) = missing.filter(|_| !header.is_empty()) else { return Ok(()) };
         let hint = if header.len() == 1 { "; fields are separated by commas" } else { "" };
         let (missing, there) = (missing.join("' or '"), header.iter().collect::<Vec<_>>().join(", "));
-        bail!("the header has no '{missing}', which is part of the key: it has {there}{hint}")
+        bail!("the header has no '{missing}', which is part of the key: it has {there:.QUOTED_CHARS$}{hint}")
     }
 
     fn is_null(&self, text: &str) -> bool {
@@ -52,7 +57,7 @@ impl Types {
 
 /// The records of a CSV file.
 pub struct Records {
-    reader: Reader<Box<dyn BufRead + Send>>,
+    reader: Reader<Limited<Box<dyn BufRead + Send>>>,
     read: Arc<AtomicU64>,
     name: String,
     /// Each column's name as JSON text, and its type if it is declared.
@@ -67,7 +72,7 @@ impl Records {
     /// Reads the header.
     pub fn new(input: Input, types: Types) -> Result<Self> {
         let (reader, read, name) = input.into_parts();
-        let mut reader = ReaderBuilder::new().flexible(true).from_reader(reader);
+        let mut reader = ReaderBuilder::new().flexible(true).from_reader(Limited::new(reader));
         let header = reader.headers().with_context(|| format!("'{name}': the header"))?;
         types.check(header).with_context(|| format!("'{name}'"))?;
         let column = |h: &str| {
@@ -75,8 +80,9 @@ impl Records {
             anyhow::Ok((serde_json::to_string(h)?, types.types.get(h).copied()))
         };
         let columns: Vec<_> = header.iter().map(column).collect::<Result<_>>()?;
-        for (i, (column, _)) in columns.iter().enumerate() {
-            anyhow::ensure!(columns[..i].iter().all(|(c, _)| c != column), "'{name}': the header has {column} twice");
+        let mut seen = HashSet::new();
+        if let Some((column, _)) = columns.iter().find(|(column, _)| !seen.insert(column)) {
+            bail!("'{name}': the header has {column:.QUOTED_CHARS$} twice");
         }
         // A record ends with its CR: the LF after it counts with the next one.
         let behind = u64::from(reader.position().line() == 1);
@@ -90,7 +96,7 @@ impl Records {
         row.push(b'{');
         let from = row.len();
         for (field, (name, ty)) in self.record.iter().zip(&self.columns) {
-            let text = std::str::from_utf8(field).map_err(|_| format!("column {name}: not UTF-8"))?;
+            let text = std::str::from_utf8(field).map_err(|_| format!("column {name:.QUOTED_CHARS$}: not UTF-8"))?;
             if self.types.is_null(text) {
                 continue;
             }
@@ -102,6 +108,9 @@ impl Records {
             row.extend_from_slice(json_text(*ty, text).as_bytes());
         }
         row.push(b'}');
+        if row.len() - from >= MAX_INGEST_LINE_BYTES {
+            return Err(format!("a row of more than {MAX_INGEST_LINE_BYTES} bytes as JSON"));
+        }
         Ok(())
     }
 }

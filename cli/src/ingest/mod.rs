@@ -2,10 +2,11 @@
 //!
 //! A thread reads, unpacks and cuts the input into batches; batches go over REST one after the other (so that of
 //! two rows with one key the later wins), or several at once where the user says that the order does not matter.
-//! `input` → `source`, `csv`, `number` → `batch` → `hold`, `progress` → `upload`.
+//! `input`, `csv_limits` → `source`, `csv`, `number` → `batch` → `hold`, `progress` → `upload`.
 
 mod batch;
 mod csv;
+mod csv_limits;
 mod hold;
 mod input;
 mod number;

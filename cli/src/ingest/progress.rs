@@ -1,3 +1,4 @@
+use crate::print::escape_line;
 use anyhow::Result;
 use indicatif::{DecimalBytes, HumanCount, ProgressBar, ProgressStyle};
 use std::time::{Duration, Instant};
@@ -43,7 +44,7 @@ impl Progress {
 
     /// Writes a line to stderr above the bar.
     pub fn say(&self, line: &str) {
-        self.bar.suspend(|| eprintln!("{line}"));
+        self.bar.suspend(|| eprintln!("{}", escape_line(line)));
     }
 
     /// Takes the bar away.
