@@ -22,6 +22,7 @@ pub use tablets::Tablets;
 pub use wire::CatalogChanges;
 
 use crate::environment::{self, name_in};
+use crate::identity::ClusterId;
 use crate::ids::{Epoch, RunId, ServerId, TableId, TabletId};
 use crate::key::KeyRange;
 use crate::schema::Table;
@@ -35,6 +36,8 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "CatalogChanges", into = "CatalogChanges")]
 pub struct Catalog {
+    /// The cluster that it describes. Masters of release 0.1.0 do not send it.
+    pub cluster: Option<ClusterId>,
     /// Grows with every change.
     pub version: u64,
     /// All tables that exist.

@@ -4,6 +4,7 @@
 use crate::identity::{self, Standing};
 use crate::raft::Disk;
 use common::config::MasterConfig;
+use common::identity::is_uninitialized_folder;
 use common::{Error, Result, store};
 
 /// Founds a cluster on `config.store`, whose first master has the folder `config.data_dir`; one that was founded so is left as
@@ -19,6 +20,7 @@ pub async fn found(config: &MasterConfig) -> Result<String> {
         ));
     }
     let disk = Disk::open(&config.data_dir)?;
+    identity::check_store_folder(&disk, config).await?;
     let store = store::open(&config.store)?;
     store::prove_create_if_absent(&store).await?;
     match identity::settle(&disk, &store, false).await? {
@@ -34,13 +36,15 @@ pub async fn check_founded(config: &MasterConfig) -> Result<()> {
     if !config.masters.is_empty() || identity::read_folder(&Disk::open(&config.data_dir)?)?.is_some() {
         return Ok(());
     }
-    let store = store::open(&config.store)?;
-    store::prove_create_if_absent(&store).await?;
-    match identity::read_store(&store).await? {
-        // What is wrong with that, its start says.
-        Some(_) => Ok(()),
-        None => Err(Error::refused(
-            "neither `store` nor `data_dir` belongs to a cluster: found a new one with `stele master init` and the same settings, or correct them",
-        )),
+    if !is_uninitialized_folder(&config.store) {
+        let store = store::open(&config.store)?;
+        store::prove_create_if_absent(&store).await?;
+        if identity::read_store(&store).await?.is_some() {
+            // What is wrong with that, its start says.
+            return Ok(());
+        }
     }
+    Err(Error::refused(
+        "neither `store` nor `data_dir` belongs to a cluster: found a new one with `stele master init` and the same settings, or correct them",
+    ))
 }

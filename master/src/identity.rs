@@ -1,10 +1,11 @@
 //! Which cluster a data folder and an object store belong to. A cluster is born once.
 
 use crate::raft::{Disk, NodeId, has_history};
-use common::store::{SharedStore, failed, get_opt};
+use common::config::MasterConfig;
+use common::identity::{ClusterId, IDENTITY_OBJECT, is_uninitialized_folder};
+use common::store::{Creation, SharedStore, create_if_absent, get_opt};
 use common::{Error, Result};
 use object_store::path::Path;
-use object_store::{PutMode, PutOptions};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -30,6 +31,51 @@ pub enum Standing {
     Member(Identity, NodeId),
     /// It is empty: the group is to be asked for an id.
     New(Identity),
+}
+
+impl Standing {
+    /// The cluster of the data folder and the object store.
+    #[must_use]
+    pub fn cluster(&self) -> ClusterId {
+        let (Self::Member(identity, _) | Self::New(identity)) = self;
+        identity.cluster.as_str().into()
+    }
+}
+
+/// Checks a folder store before it is opened, so that a mistyped `store` is not created. A joining node waits for the founder.
+///
+/// # Errors
+/// As [`settle`].
+pub(crate) async fn check_store_folder(disk: &Disk, config: &MasterConfig) -> Result<()> {
+    if !is_uninitialized_folder(&config.store) {
+        return Ok(());
+    }
+    match read_folder(disk)? {
+        Some((mine, _)) if has_history(disk)? || !config.masters.is_empty() => Err(store_without_identity(&mine)),
+        None if !config.masters.is_empty() => {
+            let founded = async {
+                while is_uninitialized_folder(&config.store) {
+                    tokio::time::sleep(FOUNDED_EVERY).await;
+                }
+            };
+            tokio::time::timeout(FOUNDED_WITHIN, founded).await.map_err(|_| not_founded())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn store_without_identity(mine: &Identity) -> Error {
+    Error::refused(format!(
+        "this data folder belongs to cluster {} but the object store has no `cluster/identity`: correct `store`, or bring its data back",
+        mine.cluster
+    ))
+}
+
+fn not_founded() -> Error {
+    Error::unavailable(format!(
+        "nobody has founded a cluster on this object store for {} s: correct `store`, or found it with `stele master init` and start that master first",
+        FOUNDED_WITHIN.as_secs()
+    ))
 }
 
 /// Makes sure that folder and object store belong together. If both are empty the cluster is founded, unless the node
@@ -58,10 +104,7 @@ pub async fn settle(disk: &Disk, store: &SharedStore, joins: bool) -> Result<Sta
              at an empty bucket or folder",
             other.cluster
         ))),
-        (Some((mine, _)), None) if has_history(disk)? => Err(Error::refused(format!(
-            "this data folder belongs to cluster {} but the object store has no `cluster/identity`: correct `store`, or bring its data back",
-            mine.cluster
-        ))),
+        (Some((mine, node)), None) if !is_founder(node) || has_history(disk)? => Err(store_without_identity(&mine)),
         (Some((mine, node)), None) => found(store, mine).await.map(|mine| Standing::Member(mine, node)),
         (None, None) => {
             let mine = Identity { cluster: format!("{:032x}", rand::random::<u128>()) };
@@ -115,13 +158,7 @@ async fn wait_for_founder(store: &SharedStore) -> Result<Identity> {
             tokio::time::sleep(FOUNDED_EVERY).await;
         }
     };
-    let none = || {
-        Error::unavailable(format!(
-            "nobody has founded a cluster on this object store for {} s: found it with `stele master init` and start that master first",
-            FOUNDED_WITHIN.as_secs()
-        ))
-    };
-    tokio::time::timeout(FOUNDED_WITHIN, founded).await.map_err(|_| none())?
+    tokio::time::timeout(FOUNDED_WITHIN, founded).await.map_err(|_| not_founded())?
 }
 
 /// The cluster and node that a folder belongs to.
@@ -136,7 +173,7 @@ pub(crate) fn read_folder(disk: &Disk) -> Result<Option<(Identity, NodeId)>> {
 }
 
 fn path() -> Path {
-    Path::from("cluster/identity")
+    Path::from(IDENTITY_OBJECT)
 }
 
 /// The cluster that an object store belongs to.
@@ -151,13 +188,10 @@ pub(crate) async fn read_store(store: &SharedStore) -> Result<Option<Identity>> 
 /// Creates the object; whoever else created it meanwhile has founded another cluster.
 async fn found(store: &SharedStore, mine: Identity) -> Result<Identity> {
     let bytes = serde_json::to_vec(&mine).map_err(|e| Error::internal(format!("the identity does not encode: {e}")))?;
-    let create = PutOptions { mode: PutMode::Create, ..Default::default() };
-    match store.put_opts(&path(), bytes.into(), create).await {
-        Ok(_) => Ok(mine),
-        Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => match read_store(store).await? {
-            Some(there) if there == mine => Ok(mine),
-            _ => Err(Error::refused("another master has just founded a cluster on this object store: use one store a cluster")),
-        },
-        Err(e) => Err(failed("create", &path(), &e)),
+    match create_if_absent(store, &path(), bytes.into()).await? {
+        Creation::Created => Ok(mine),
+        Creation::Exists(_) => {
+            Err(Error::refused("another master has just founded a cluster on this object store: use one store a cluster"))
+        }
     }
 }

@@ -97,7 +97,8 @@ async fn open(host: &Host, wanted: &Wanted) {
     host.engine
         .note_fences(desired.fences.iter().map(|(server, incarnation, at)| (LogName { server: *server, incarnation: *incarnation }, *at)));
     let (tablet, range, epoch, pin) = (desired.tablet, desired.range.clone(), desired.epoch, desired.pin);
-    match host.engine.open_tablet(TabletOpen { tablet, range, epoch, table: table.clone(), pin, log_fence: None }).await {
+    let open = TabletOpen { tablet, range, epoch, table: table.clone(), pin, log_fence: None };
+    match host.engine.open_tablet_checked(open, desired.manifest_epoch).await {
         Ok(opened) => {
             tracing::info!(tablet = tablet.0, epoch = epoch.0, table = table.name, "tablet opened");
             host.registry.opened(opened, pin);

@@ -14,6 +14,7 @@ use common::config::LogKind;
 use common::rpc::Json;
 use common::rpc::master::{Orders, Report, TabletReport};
 use common::rpc::net::SharedNet;
+use common::rpc::peer_check::{is_wrong_cluster, master_error};
 use common::threads::Threads;
 use common::{Error, Result};
 use futures::StreamExt;
@@ -59,13 +60,15 @@ pub struct Heartbeat {
     reports: Ledger<TabletReport>,
     /// Why the last stream ended.
     complaint: Option<Error>,
+    /// Masters that have rejected this server as one of another cluster, in the current pass over the addresses.
+    rejections: usize,
 }
 
 impl Heartbeat {
     /// Reports as `who`, puts orders into `mailbox`.
     #[must_use]
     pub fn new(host: Arc<Host>, who: Reporter, mailbox: Mailbox) -> Self {
-        Self { host, who, mailbox, sequence: 0, reports: Ledger::new(0), complaint: None }
+        Self { host, who, mailbox, sequence: 0, reports: Ledger::new(0), complaint: None, rejections: 0 }
     }
 
     /// [`Self::run`] on a thread of its own, so that a process whose other threads are all busy keeps its lease.
@@ -92,17 +95,18 @@ impl Heartbeat {
     /// Keeps a stream to whichever master leads, until `stop` or until this life is over.
     ///
     /// # Errors
-    /// `Fenced` once the leader has ended this life.
+    /// `Fenced` once the leader has ended this life, `FailedPrecondition` if all masters belong to other clusters.
     async fn run(mut self, stop: CancellationToken) -> Result<()> {
         let masters = self.who.masters.clone();
         loop {
+            self.rejections = 0;
             for address in &masters {
                 let ended = tokio::select! {
                     () = stop.cancelled() => return Ok(()),
                     ended = self.session(address) => ended,
                 };
                 match ended {
-                    Err(e) if self.mailbox.is_fenced() => return Err(e),
+                    Err(e) if self.mailbox.is_fenced() || self.rejections == masters.len() => return Err(e),
                     Err(e) => self.complain(address, e),
                     Ok(()) => {}
                 }
@@ -131,7 +135,9 @@ impl Heartbeat {
         self.report(&reports, Registry::report)?;
         // A master that accepts but never answers must not hold up the search for the leader.
         let opened = tokio::time::timeout(SILENCE, client.heartbeat(ReceiverStream::new(outbound))).await;
-        let mut inbound = opened.map_err(|_| silent(address))??.into_inner();
+        let opened = opened.map_err(|_| silent(address))?;
+        self.rejections += usize::from(opened.as_ref().is_err_and(is_wrong_cluster));
+        let mut inbound = opened.map_err(|status| master_error(address, status))?.into_inner();
         let mut ticks = interval(PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks.tick().await;
@@ -195,7 +201,9 @@ impl Heartbeat {
         }
         self.complaint = None;
         self.host.others.store(orders.others, Ordering::Release);
+        let assigning = orders.assigning;
         if let Some(until) = self.mailbox.take(orders) {
+            self.host.assigning.store(assigning, Ordering::Release);
             self.host.lease.extend(until);
         }
         Ok(())

@@ -25,6 +25,8 @@ pub struct Host {
     pub leaving: AtomicBool,
     /// Whether there are others, as the master last said.
     pub others: AtomicBool,
+    /// The master has yet to assign this incarnation its first tablets.
+    pub assigning: AtomicBool,
 }
 
 impl Host {

@@ -1,5 +1,6 @@
 //! Who this server is: kept on its volume, which one process holds at a time.
 
+use common::identity::ClusterId;
 use common::ids::{Incarnation, ServerId};
 use common::{Error, Result};
 use serde::{Deserialize, Serialize};
@@ -68,13 +69,15 @@ impl DataDir {
     ///
     /// # Errors
     /// `FailedPrecondition` if the volume belongs to another server or cluster, `Unavailable` if it cannot be written.
-    pub fn begin_life(&self, server: ServerId, cluster: Option<String>) -> Result<Identity> {
+    pub fn begin_life(&self, server: ServerId, cluster: &ClusterId) -> Result<Identity> {
+        self.check_cluster(cluster)?;
         let last = self.identity()?;
-        if let Some(last) = &last {
-            self.check(last, server, cluster.as_deref())?;
+        if let Some(last) = last.as_ref().filter(|last| last.server != server) {
+            let path = self.path.display();
+            return Err(Error::refused(format!("data folder '{path}' is tablet server {}'s, not {server}'s", last.server)));
         }
         let incarnation = last.map_or(Incarnation(1), |last| last.incarnation.next());
-        let identity = Identity { cluster, server, incarnation };
+        let identity = Identity { cluster: Some(cluster.to_document()), server, incarnation };
         self.replace(&identity).map_err(|e| unusable(&self.path.join(IDENTITY), &e))?;
         Ok(identity)
     }
@@ -91,17 +94,18 @@ impl DataDir {
         self.path.join("log")
     }
 
-    fn check(&self, last: &Identity, server: ServerId, cluster: Option<&str>) -> Result<()> {
+    /// Checks that the folder is new or belongs to the object store's cluster.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` if it belongs to another cluster.
+    pub fn check_cluster(&self, cluster: &ClusterId) -> Result<()> {
+        let Some(document) = self.identity()?.and_then(|identity| identity.cluster) else { return Ok(()) };
         let path = self.path.display();
-        if last.server != server {
-            return Err(Error::refused(format!("data folder '{path}' is tablet server {}'s, not {server}'s", last.server)));
-        }
-        match last.cluster.as_deref() {
-            Some(mine) if Some(mine) != cluster => Err(Error::refused(format!(
-                "data folder '{path}' belongs to cluster {mine} but the object store to {}: correct data_dir or store",
-                cluster.unwrap_or("none")
+        match ClusterId::from_document(document.as_bytes()).map_err(|e| e.context(format!("data folder '{path}'")))? {
+            mine if mine == *cluster => Ok(()),
+            mine => Err(Error::refused(format!(
+                "data folder '{path}' belongs to cluster {mine} but the object store to cluster {cluster}: correct `data_dir` or `store`"
             ))),
-            _ => Ok(()),
         }
     }
 
@@ -128,8 +132,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         for life in 1..4 {
             let data = DataDir::take(dir.path()).unwrap();
-            let identity = data.begin_life(ServerId(7), None).unwrap();
-            assert_eq!(identity, Identity { cluster: None, server: ServerId(7), incarnation: Incarnation(life) });
+            let identity = data.begin_life(ServerId(7), &"a".into()).unwrap();
+            assert_eq!(
+                identity,
+                Identity { cluster: Some(r#"{"cluster":"a"}"#.into()), server: ServerId(7), incarnation: Incarnation(life) }
+            );
             assert_eq!(data.identity().unwrap(), Some(identity));
         }
     }
@@ -140,22 +147,19 @@ mod tests {
         let data = DataDir::take(dir.path()).unwrap();
         let e = DataDir::take(dir.path()).unwrap_err();
         assert!(e.message.contains("in use"), "{e}");
-        data.begin_life(ServerId(1), None).unwrap();
-        assert!(data.begin_life(ServerId(2), None).is_err());
+        data.begin_life(ServerId(1), &"a".into()).unwrap();
+        assert!(data.begin_life(ServerId(2), &"a".into()).is_err());
     }
 
     #[test]
     fn a_folder_of_another_cluster_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::take(dir.path()).unwrap();
-        let cluster = |name: &str| Some(name.to_owned());
-        data.begin_life(ServerId(1), None).unwrap();
-        data.begin_life(ServerId(1), cluster("a")).unwrap();
-        for other in [cluster("b"), None] {
-            let e = data.begin_life(ServerId(1), other).unwrap_err();
-            assert!(e.message.contains("cluster a"), "{e}");
-        }
-        assert_eq!(data.begin_life(ServerId(1), cluster("a")).unwrap().incarnation, Incarnation(3));
+        data.replace(&Identity { cluster: None, server: ServerId(1), incarnation: Incarnation(1) }).unwrap();
+        data.begin_life(ServerId(1), &"a".into()).unwrap();
+        let e = data.begin_life(ServerId(1), &"b".into()).unwrap_err();
+        assert!(e.message.contains("cluster a"), "{e}");
+        assert_eq!(data.begin_life(ServerId(1), &"a".into()).unwrap().incarnation, Incarnation(3));
     }
 
     #[test]
@@ -164,6 +168,6 @@ mod tests {
         let data = DataDir::take(dir.path()).unwrap();
         std::fs::write(dir.path().join(IDENTITY), b"{\"server\":").unwrap();
         assert_eq!(data.identity().unwrap_err().kind, common::ErrorKind::Corrupt);
-        assert!(data.begin_life(ServerId(1), None).is_err());
+        assert!(data.begin_life(ServerId(1), &"a".into()).is_err());
     }
 }

@@ -7,8 +7,9 @@
 //! on threads of their own (`pool`) and go out as Arrow streams (`ipc`). `server` ties the parts together.
 //!
 //! Modules import one way: `lease`, `identity`, `ipc`, `pool`, `load`, `plan` → `registry` → `host` → `converge`,
-//! `heartbeat` → `pins`, `service` → `server`.
+//! `heartbeat` → `bootstrap`, `pins`, `readiness`, `service` → `server`.
 
+mod bootstrap;
 mod converge;
 mod heartbeat;
 mod host;
@@ -19,6 +20,7 @@ mod load;
 mod pins;
 mod plan;
 mod pool;
+mod readiness;
 mod registry;
 mod server;
 mod service;

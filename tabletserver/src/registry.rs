@@ -141,6 +141,12 @@ impl Registry {
         self.read().iter().filter(|(_, s)| holds(s)).map(|(id, _)| *id).collect()
     }
 
+    /// Whether an attempt to open the tablet has finished, with or without success.
+    #[must_use]
+    pub fn open_was_attempted(&self, id: TabletId) -> bool {
+        self.read().get(&id).is_some_and(|slot| slot.failures > 0 || !matches!(slot.phase, Phase::Opening))
+    }
+
     /// All tablets that serve.
     #[must_use]
     pub fn serving(&self) -> Vec<Tablet> {

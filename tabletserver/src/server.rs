@@ -1,5 +1,6 @@
 //! One tablet server: starts its parts in order and ends them in the opposite one.
 
+use crate::bootstrap;
 use crate::converge;
 use crate::heartbeat::{self, Heartbeat, Mailbox, Reporter};
 use crate::host::Host;
@@ -7,19 +8,22 @@ use crate::identity::{DataDir, Identity};
 use crate::lease::LeaseGuard;
 use crate::pins::ClusterPins;
 use crate::plan::WantedList;
+use crate::readiness::ServerReadiness;
 use crate::registry::Registry;
 use crate::service::TabletsService;
 use common::config::{LogKind, TabletServerConfig};
+use common::identity::ClusterId;
 use common::rpc::channel::FRAME;
 use common::rpc::here::Here;
+use common::rpc::ingress::IngressLayer;
 use common::rpc::net::Listening;
+use common::rpc::peer_check;
 use common::rpc::tablets_service::tablets_server::TabletsServer;
-use common::store::{self, SharedStore};
+use common::store::SharedStore;
 use common::surroundings::Surroundings;
 use common::threads::Threads;
 use common::time::SharedClock;
 use common::{Error, Result, limits};
-use object_store::path::Path;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -55,6 +59,8 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 const CONNECTION_WINDOW: u32 = 64 << 20;
 /// How often a shutdown looks whether other servers have taken the tablets.
 const LOOK: Duration = Duration::from_millis(20);
+/// How often the WAL is checked for a failure.
+const LOG_CHECK: Duration = Duration::from_millis(250);
 /// How often a shutdown tries to close a tablet whose flush fails.
 const CLOSE_TRIES: u32 = 3;
 
@@ -92,7 +98,8 @@ impl TabletServer {
     /// On an empty folder it first waits for a master to give it an id.
     ///
     /// # Errors
-    /// `FailedPrecondition` if the folder is in use or the object store is not sound, `InvalidArgument` for a
+    /// `FailedPrecondition` if the folder is in use, the object store is not sound, or store, folder and masters are not of
+    /// one cluster, `InvalidArgument` for a
     /// configuration that cannot work, `Unavailable` if store, folder, address or masters are out of reach.
     pub async fn start(config: TabletServerConfig, clock: SharedClock) -> Result<Self> {
         Self::start_in(config, Surroundings::machine(clock)).await
@@ -104,8 +111,8 @@ impl TabletServer {
     /// As there.
     pub async fn start_in(config: TabletServerConfig, around: Surroundings) -> Result<Self> {
         let data = DataDir::take(&config.data_dir)?;
-        let store = around.open_store(&config.store)?;
-        store::prove_create_if_absent(&store).await?;
+        let (store, cluster) = bootstrap::open_store(&config, &around, &data).await?;
+        let around = Surroundings { net: peer_check::bind(around.net.clone(), cluster.clone()), ..around };
         let taken = |e| Error::unavailable(format!("cannot listen on {}: {e}", config.listen));
         let listening = around.net.listen(config.listen).await.map_err(taken)?;
         let local_addr = listening.address;
@@ -114,15 +121,16 @@ impl TabletServer {
             Some(known) => known.server,
             None => heartbeat::register(&around.net, &config.masters).await?,
         };
-        let identity = data.begin_life(server, cluster_of(&store).await?)?;
+        let identity = data.begin_life(server, &cluster)?;
         tracing::info!(server = server.0, incarnation = identity.incarnation.0, %local_addr, "tablet server starts");
         let settings = engine_settings(&config, &identity, store, &data, &around);
         let engine = Engine::open(settings).await?;
         let Surroundings { clock, net, threads, .. } = around;
         let (lease, registry) = (LeaseGuard::new(clock.clone()), Registry::default());
-        let host = Arc::new(Host { engine, registry, lease, clock, leaving: AtomicBool::new(false), others: AtomicBool::new(false) });
+        let (leaving, others, assigning) = (AtomicBool::new(false), AtomicBool::new(false), AtomicBool::new(true));
+        let host = Arc::new(Host { engine, registry, lease, clock, leaving, others, assigning });
         let reporter = Reporter { identity: identity.clone(), address, log: config.log, masters: config.masters, net };
-        let parts = Parts::start(host, data, reporter, listening, threads)?;
+        let parts = Parts::start(host, data, reporter, listening, threads, cluster)?;
         let (stop, (tell, ended)) = (CancellationToken::new(), watch::channel(None));
         tokio::spawn(supervise(parts, stop.clone(), tell));
         Ok(Self { local_addr, identity, stop, ended })
@@ -178,12 +186,6 @@ fn advertised(config: &TabletServerConfig, local: SocketAddr) -> Result<String> 
     }
 }
 
-/// The cluster that the object store belongs to, as text; `None` before its birth.
-async fn cluster_of(store: &SharedStore) -> Result<Option<String>> {
-    let content = store::get_opt(store, &Path::from("cluster/identity")).await?;
-    Ok(content.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
-}
-
 fn engine_settings(config: &TabletServerConfig, who: &Identity, store: SharedStore, data: &DataDir, around: &Surroundings) -> EngineConfig {
     let (clock, threads) = (around.clock.clone(), around.threads);
     let defaults = match config.log {
@@ -198,7 +200,14 @@ fn engine_settings(config: &TabletServerConfig, who: &Identity, store: SharedSto
 }
 
 impl Parts {
-    fn start(host: Arc<Host>, data: DataDir, reporter: Reporter, listening: Listening, threads: Threads) -> Result<Self> {
+    fn start(
+        host: Arc<Host>,
+        data: DataDir,
+        reporter: Reporter,
+        listening: Listening,
+        threads: Threads,
+        cluster: ClusterId,
+    ) -> Result<Self> {
         let (desired, orders) = watch::channel::<Option<Arc<WantedList>>>(None);
         let (progress, progressed) = watch::channel((0, 0));
         let (drain, drained) = oneshot::channel();
@@ -206,13 +215,19 @@ impl Parts {
         let service = TabletsServer::new(TabletsService::new(host.clone(), threads)?)
             .max_decoding_message_size(limits::MAX_RPC_MESSAGE_BYTES)
             .max_encoding_message_size(limits::MAX_RPC_MESSAGE_BYTES);
-        let offer = reporter.net.offers().map(|offers| offers.offer(reporter.address.clone(), Here::new(service.clone())));
+        let ingress = IngressLayer { cluster, readiness: Arc::new(ServerReadiness::new(Arc::downgrade(&host), orders.clone())) };
+        let offer = reporter
+            .net
+            .offers()
+            .map(|offers| offers.offer(reporter.address.clone(), Here::new(service.clone()), ingress.readiness.clone()));
         let rpc = tokio::spawn(async move {
             let mut server = Server::builder()
                 .http2_keepalive_interval(Some(KEEP_ALIVE))
                 .http2_keepalive_timeout(Some(KEEP_ALIVE))
                 .max_frame_size(FRAME)
-                .initial_connection_window_size(CONNECTION_WINDOW);
+                .initial_connection_window_size(CONNECTION_WINDOW)
+                .accept_http1(true)
+                .layer(ingress);
             let served = server.add_service(service).serve_with_incoming_shutdown(listening.incoming, async {
                 // A dropped sender says the same.
                 let _ = drained.await;
@@ -311,6 +326,7 @@ async fn supervise(mut parts: Parts, stop: CancellationToken, tell: watch::Sende
         () = stop.cancelled() => Ok(()),
         ended = &mut parts.heart => Err(reason(ended)),
         ended = &mut parts.rpc => Err(reason(ended)),
+        failure = log_failure(&parts.host) => Err(failure),
     };
     let how = match why {
         Ok(()) => parts.finish().await,
@@ -323,6 +339,16 @@ async fn supervise(mut parts: Parts, stop: CancellationToken, tell: watch::Sende
         }
     };
     tell.send_replace(Some(how));
+}
+
+/// Waits until the WAL fails. Its tail is then unknown, and only recovery by a new incarnation makes writes safe again.
+async fn log_failure(host: &Host) -> Error {
+    loop {
+        if let Some(failure) = host.engine.log_failure() {
+            return failure;
+        }
+        tokio::time::sleep(LOG_CHECK).await;
+    }
 }
 
 fn reason(ended: Result<Result<()>, impl std::fmt::Display>) -> Error {

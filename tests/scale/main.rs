@@ -41,8 +41,12 @@ fn create(http: &Http, tablets: u64) -> (Duration, Duration) {
     let (status, answer) = http.post("/v1/tables", &spec).unwrap();
     assert_eq!(status, 201, "{answer}");
     let created = began.elapsed();
-    wait_until("all tablets to open", || http.try_get("/readyz").is_ok_and(|(status, _)| status == 200));
+    wait_until("all tablets to open", || all_tablets_open(http));
     (created, began.elapsed())
+}
+
+fn all_tablets_open(http: &Http) -> bool {
+    http.get("/v1/cluster")["tablets"].as_array().unwrap().iter().all(|tablet| tablet["open"] == true)
 }
 
 /// All tablets, page by page.
@@ -148,7 +152,7 @@ fn recover(cluster: &mut Many, http: &Http, some: &[u64]) {
     let elsewhere = |s: &Value| s["id"].as_u64() != Some(id) || s["tablets"] == 0;
     wait_until("the tablets of a killed server", || {
         let moved = http.get("/v1/admin/servers")["servers"].as_array().unwrap().iter().all(elsewhere);
-        moved && http.try_get("/readyz").is_ok_and(|(status, _)| status == 200)
+        moved && all_tablets_open(http)
     });
     println!("a tablet server with {lost} tablets killed: all open elsewhere after {:.2?}", began.elapsed());
     for n in some {

@@ -56,7 +56,7 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     let screen = Screen::new();
 
     let began = Instant::now();
-    let local = Local::start(&args.dir, args.listen, None).await?;
+    let mut local = Local::start(&args.dir, common::config::GatewayConfig::new(args.listen, Vec::new())).await?;
     let mut ends = Ends::listen()?;
     let demo = Demo { project, script, screen, client: Client::new(&format!("http://{}", reachable(local.address())))? };
     demo.screen.title(&demo.script.title)?;
@@ -66,13 +66,17 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     let code = tokio::select! {
         played = demo.play(&args, feed, began) => played?,
         () = ends.told() => ExitCode::SUCCESS,
+        why = local.failed() => return Err(why),
     };
     if !args.exit && code == ExitCode::SUCCESS {
         demo.screen.section("Go on")?;
         print_urls(reachable(local.address()))?;
         demo.screen.text(&format!("stele sql --url {} \"select * from system.runs limit 5\"", demo.client.base()))?;
         demo.screen.text("Ctrl-C ends.")?;
-        ends.told().await;
+        tokio::select! {
+        () = ends.told() => {}
+        why = local.failed() => return Err(why),
+        }
     }
     let ended = ends.end(local.shutdown()).await.context("the roles did not end cleanly")?;
     Ok(if ended == ExitCode::SUCCESS { code } else { ended })

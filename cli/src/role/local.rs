@@ -1,5 +1,6 @@
 use super::lock::FolderLock;
 use anyhow::{Context, Result};
+use common::ErrorKind;
 use common::config::{GatewayConfig, LogKind, MasterConfig, TabletServerConfig};
 use common::rpc::net::OneProcess;
 use common::surroundings::Surroundings;
@@ -25,14 +26,17 @@ pub struct Local {
     master: master::Master,
     tabletserver: tabletserver::TabletServer,
     gateway: gateway::Gateway,
+    /// For restarts of the tablet server.
+    server_config: TabletServerConfig,
+    around: Surroundings,
     _lock: FolderLock,
 }
 
 impl Local {
-    /// Starts the roles; HTTP listens on `listen`, and `webhook` is told what is wrong with derived tables.
-    pub async fn start(dir: &Path, listen: SocketAddr, webhook: Option<String>) -> Result<Self> {
+    /// Starts the roles. `gateway` has the user's settings, such as the HTTP address; masters and buffer sizes are filled in here.
+    pub async fn start(dir: &Path, gateway: GatewayConfig) -> Result<Self> {
         let lock = FolderLock::take(dir)?;
-        check_free(listen)?;
+        check_free(gateway.listen)?;
         let dir = dir.canonicalize().with_context(|| format!("cannot resolve the folder '{}'", dir.display()))?;
         let store = dir.join("bucket").display().to_string();
         // A read is then answered where it is asked for: it waits for no thread but its own.
@@ -42,7 +46,7 @@ impl Local {
         let master = master::Master::start_in(config, around.clone()).await.context("the master does not start")?;
         let masters = vec![master.local_addr().to_string()];
 
-        let config = TabletServerConfig {
+        let server_config = TabletServerConfig {
             listen: LOOPBACK,
             advertise: None,
             data_dir: dir.join("server"),
@@ -53,28 +57,47 @@ impl Local {
             cache_bytes: CACHE_BYTES,
             disk_cache_bytes: None,
         };
-        let tabletserver =
-            tabletserver::TabletServer::start_in(config, around.clone()).await.context("the tablet server does not start")?;
+        let tabletserver = tabletserver::TabletServer::start_in(server_config.clone(), around.clone())
+            .await
+            .context("the tablet server does not start")?;
 
         let config = GatewayConfig {
-            listen,
             masters,
-            runs: true,
             workers: WORKERS,
             run_memory_bytes: RUN_MEMORY_BYTES,
-            run_cgroup: None,
             name: Some("local".into()),
             write_buffer_bytes: WRITE_BUFFER_BYTES,
-            hedge_reads_after_ms: None,
-            webhook,
+            ..gateway
         };
         let gateway = gateway::Gateway::start_in(config, &around).await.context("the gateway does not start")?;
-        Ok(Self { master, tabletserver, gateway, _lock: lock })
+        Ok(Self { master, tabletserver, gateway, server_config, around, _lock: lock })
     }
 
     /// Where HTTP listens.
     pub fn address(&self) -> SocketAddr {
         self.gateway.local_addr()
+    }
+
+    /// Resolves when a role has failed for good, for example on a full disk. A tablet server that was declared dead is restarted.
+    pub async fn failed(&mut self) -> anyhow::Error {
+        loop {
+            let ended = tokio::select! {
+                why = self.master.failed() => return anyhow::Error::new(why).context("the master has failed"),
+                ended = self.tabletserver.wait() => ended,
+            };
+            let restarted = match ended {
+                Err(e) if e.kind == ErrorKind::Fenced => {
+                    tracing::warn!(error = %e, "the tablet server restarts");
+                    tabletserver::TabletServer::start_in(self.server_config.clone(), self.around.clone()).await
+                }
+                Err(e) => Err(e),
+                Ok(()) => return anyhow::anyhow!("the tablet server has stopped"),
+            };
+            match restarted {
+                Ok(server) => self.tabletserver = server,
+                Err(e) => return anyhow::Error::new(e).context("the tablet server has failed"),
+            }
+        }
     }
 
     /// Ends the roles, clients first.

@@ -19,7 +19,7 @@ use crate::logging;
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use common::ErrorKind;
-use common::config::TabletServerConfig;
+use common::config::{GatewayConfig, TabletServerConfig};
 use common::rpc::net::Tcp;
 use common::time::SystemClock;
 use master::Report;
@@ -46,18 +46,35 @@ pub struct UpArgs {
     /// Where a JSON document is posted when a derived table has failed, is staler than its `freshness`, and is well again.
     #[arg(long, env = "STELE_WEBHOOK", value_name = "URL")]
     webhook: Option<String>,
+    /// Host names that requests may use besides `localhost` and loopback addresses, such as that of a reverse proxy.
+    #[arg(long, env = "STELE_ALLOWED_HOSTS", value_delimiter = ',', value_name = "HOST")]
+    allowed_hosts: Vec<String>,
+    /// Bytes of memory that all SQL queries may use together [default: as for `stele gateway`].
+    #[arg(long, env = "STELE_QUERY_MEMORY_BYTES", value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    query_memory_bytes: Option<u64>,
 }
 
-/// Runs all roles until told to end.
+impl UpArgs {
+    fn gateway_config(&self) -> GatewayConfig {
+        let defaults = GatewayConfig::new(self.listen, Vec::new());
+        let query_memory_bytes = self.query_memory_bytes.unwrap_or(defaults.query_memory_bytes);
+        GatewayConfig { webhook: self.webhook.clone(), allowed_hosts: self.allowed_hosts.clone(), query_memory_bytes, ..defaults }
+    }
+}
+
+/// Runs all roles until told to end, or until one of them fails.
 pub async fn up(args: UpArgs) -> Result<ExitCode> {
     logging::start("warn")?;
     let mut ends = Ends::listen()?;
-    let Some(local) = unless_told(&mut ends, Local::start(&args.dir, args.listen, args.webhook)).await? else {
+    let Some(mut local) = unless_told(&mut ends, Local::start(&args.dir, args.gateway_config())).await? else {
         return Ok(ExitCode::SUCCESS);
     };
     announce(local.address())?;
     print_urls(local.address())?;
-    ends.told().await;
+    tokio::select! {
+        () = ends.told() => {}
+        why = local.failed() => return Err(why),
+    }
     ends.end(local.shutdown()).await
 }
 
@@ -151,7 +168,7 @@ pub async fn tabletserver(args: TabletServerArgs) -> Result<ExitCode> {
             () = ends.told() => return ends.end(async { Ok(running.shutdown().await?) }).await,
             ended = running.wait() => match ended {
                 Err(e) if e.kind == ErrorKind::Fenced => tracing::warn!(error = %e, "a new life of this tablet server begins"),
-                other => other?,
+                other => other.context("the tablet server has failed")?,
             }
         }
     }
@@ -178,7 +195,10 @@ pub async fn gateway(args: GatewayArgs) -> Result<ExitCode> {
     let starting = async { gateway::Gateway::start(config, SystemClock::shared()).await.context("the gateway does not start") };
     let Some(running) = unless_told(&mut ends, starting).await? else { return Ok(ExitCode::SUCCESS) };
     announce(running.local_addr())?;
-    ends.told().await;
+    tokio::select! {
+        () = ends.told() => {}
+        why = running.cluster().rejected() => return Err(why).context("the gateway has lost its cluster"),
+    }
     ends.end(async { Ok(running.shutdown().await?) }).await
 }
 

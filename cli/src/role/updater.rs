@@ -38,17 +38,13 @@ pub struct UpdaterArgs {
 pub async fn updater(args: UpdaterArgs) -> Result<ExitCode> {
     logging::start("warn")?;
     let mut ends = Ends::listen()?;
-    // Made while the master is asked for its catalog. Whoever needs it earlier waits for it, and learns what is wrong.
-    let blank = Arc::new(Blank::new()?);
-    let making = blank.clone();
-    drop(tokio::task::spawn_blocking(move || making.state().map(drop)));
     let cluster = Cluster::connect_for(&args.table, &args.masters, SystemClock::shared()).await?;
     if cluster.catalog().definition(&args.table).is_none() {
         bail!("no definition makes a table '{}': `stele derived status` shows those that there are", args.table);
     }
     let cgroup = args.run_cgroup.as_deref().map(Cgroup::open).transpose()?;
     let workers = Workers::new(cluster.clone(), 1, args.run_memory_bytes, cgroup);
-    let sql = Sql::of(cluster.clone(), blank);
+    let sql = Sql::isolated(cluster.clone(), Arc::new(Blank::new()?), ::gateway::runner::probe::limits(args.run_memory_bytes));
     let runner = Runner::start_for(args.table.clone(), workers, cluster.clone(), sql, args.name);
     let told = async {
         if args.watch {
@@ -58,6 +54,7 @@ pub async fn updater(args: UpdaterArgs) -> Result<ExitCode> {
     };
     let rested = tokio::select! {
         () = ends.told() => None,
+        why = cluster.rejected() => bail!("the updater has lost its cluster: {why}"),
         () = removed(&cluster, &args.table) => {
             println!("{}: no definition makes it any more, as it was removed or renamed: nothing is left to run", args.table);
             None

@@ -2,6 +2,7 @@
 
 use super::{Alert, Catalog, ChangeRecord, Definition, Notice, Published, RunRecord, Server, Tablet};
 use crate::changes::{Keyed, Part};
+use crate::identity::ClusterId;
 use crate::ids::{RunId, ServerId, TableId, TabletId};
 use crate::schema::Table;
 use crate::time::Micros;
@@ -12,6 +13,9 @@ use std::sync::Arc;
 /// What brings a catalog from one version to another.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CatalogChanges {
+    /// See [`Catalog::cluster`]. The master that sends the changes fills it in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<ClusterId>,
     /// The version that they begin at; `None`: all there is, whatever was before.
     pub base: Option<u64>,
     /// The version afterwards.
@@ -73,6 +77,7 @@ impl Catalog {
             Some(base) if base == self.version => self.clone(),
             Some(_) => return None,
         };
+        new.cluster = changes.cluster.or_else(|| self.cluster.clone());
         new.version = changes.version;
         new.definitions_version = changes.definitions_version;
         new.tables.change(changes.tables);
@@ -104,6 +109,7 @@ impl From<CatalogChanges> for Catalog {
 impl From<Catalog> for CatalogChanges {
     fn from(all: Catalog) -> Self {
         Self {
+            cluster: all.cluster,
             base: None,
             version: all.version,
             tables: put(all.tables.iter().cloned()),

@@ -14,6 +14,8 @@ const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 1 << 30;
 /// Bytes that travel in one piece. In those of HTTP/2 by default, of 16 KiB, a message with rows is hundreds.
 pub const FRAME: u32 = 256 << 10;
+/// Time for name resolution and the TCP handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A peer that answers no ping for this long is gone.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
@@ -22,7 +24,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// # Errors
 /// `InvalidArgument` if that is not an address.
 pub fn lazy(net: &SharedNet, address: &str) -> Result<Channel> {
-    Ok(endpoint(address)?.connect_with_connector_lazy(connector(net)))
+    Ok(endpoint(net, address)?.connect_with_connector_lazy(connector(net)))
 }
 
 /// A connection to the role that listens at `address`, made now.
@@ -30,7 +32,7 @@ pub fn lazy(net: &SharedNet, address: &str) -> Result<Channel> {
 /// # Errors
 /// `InvalidArgument` if that is not an address, `Unavailable` if nobody answers there.
 pub async fn connect(net: &SharedNet, address: &str) -> Result<Channel> {
-    let made = endpoint(address)?.connect_with_connector(connector(net)).await;
+    let made = endpoint(net, address)?.connect_with_connector(connector(net)).await;
     made.map_err(|e| Error::unavailable(format!("{address} is out of reach: {e}")))
 }
 
@@ -38,15 +40,21 @@ fn connector(net: &SharedNet) -> impl Service<Uri, Response = TokioIo<Io>, Error
     let net = net.clone();
     tower::service_fn(move |to: Uri| {
         let dialled = net.dial(to.authority().map(ToString::to_string).unwrap_or_default());
-        async move { dialled.await.map(TokioIo::new) }
+        // The timeout is inside the connector, so that tonic reports it as a `ConnectError` like every other failure to connect.
+        async move {
+            let timed_out = |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "connect timed out");
+            tokio::time::timeout(CONNECT_TIMEOUT, dialled).await.map_err(timed_out)?.map(TokioIo::new)
+        }
     })
 }
 
-fn endpoint(address: &str) -> Result<Endpoint> {
-    let endpoint =
+fn endpoint(net: &SharedNet, address: &str) -> Result<Endpoint> {
+    let mut endpoint =
         Endpoint::from_shared(format!("http://{address}")).map_err(|e| Error::invalid(format!("'{address}' is not host:port: {e}")))?;
+    if let Some(agent) = net.user_agent() {
+        endpoint = endpoint.user_agent(&agent).map_err(|e| Error::corrupt(format!("'{agent}' is not a valid user agent: {e}")))?;
+    }
     Ok(endpoint
-        .connect_timeout(Duration::from_secs(1))
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE)

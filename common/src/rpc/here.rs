@@ -1,5 +1,6 @@
 //! Calls among roles of one process, without a connection between them.
 
+use super::readiness::SharedReadiness;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryFutureExt};
 use std::collections::HashMap;
@@ -14,11 +15,11 @@ use tower::util::BoxCloneSyncService;
 /// A role's service, whichever it is.
 pub type Here = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Infallible>;
 
-type ByAddress = Arc<Mutex<HashMap<String, Here>>>;
+type ByAddress = HashMap<String, (Here, SharedReadiness)>;
 
 /// The services that roles of one process offer each other.
 #[derive(Clone, Debug, Default)]
-pub struct Offers(ByAddress);
+pub struct Offers(Arc<Mutex<ByAddress>>);
 
 /// A service that is offered, until this is dropped.
 #[derive(Debug)]
@@ -28,22 +29,28 @@ pub struct Offer {
 }
 
 impl Offers {
-    fn all(&self) -> MutexGuard<'_, HashMap<String, Here>> {
+    fn all(&self) -> MutexGuard<'_, ByAddress> {
         // Held for one look or change, so nothing is left half done.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Has those who look for the role at this address (`host:port`) call its service.
     #[must_use]
-    pub fn offer(&self, address: String, service: Here) -> Offer {
-        self.all().insert(address.clone(), service);
+    pub fn offer(&self, address: String, service: Here, readiness: SharedReadiness) -> Offer {
+        self.all().insert(address.clone(), (service, readiness));
         Offer { all: self.clone(), address }
     }
 
     /// The service of the role at this address, if it is of this process.
     #[must_use]
     pub fn find(&self, address: &str) -> Option<Here> {
-        self.all().get(address).cloned()
+        self.all().get(address).map(|(service, _)| service.clone())
+    }
+
+    /// The readiness checks of the roles in this process.
+    #[must_use]
+    pub fn readiness(&self) -> Vec<SharedReadiness> {
+        self.all().values().map(|(_, readiness)| readiness.clone()).collect()
     }
 }
 
@@ -87,11 +94,21 @@ mod tests {
     use super::*;
     use tower::{ServiceExt, service_fn};
 
+    #[derive(Debug)]
+    struct Ready;
+
+    #[async_trait::async_trait]
+    impl crate::rpc::readiness::Readiness for Ready {
+        async fn check(&self) -> crate::Result<()> {
+            Ok(())
+        }
+    }
+
     #[tokio::test]
     async fn a_service_is_found_as_long_as_it_is_offered() {
         let offers = Offers::default();
         let service = service_fn(|_| async { Ok(http::Response::new(Body::empty())) });
-        let offer = offers.offer("localhost:1".into(), Here::new(service));
+        let offer = offers.offer("localhost:1".into(), Here::new(service), Arc::new(Ready));
         assert!(offers.find("localhost:2").is_none());
         let peer = Peer::Here(offers.find("localhost:1").unwrap());
         assert_eq!(peer.oneshot(http::Request::new(Body::empty())).await.unwrap().status(), 200);

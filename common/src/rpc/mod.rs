@@ -6,8 +6,11 @@
 
 pub mod channel;
 pub mod here;
+pub mod ingress;
 pub mod master;
 pub mod net;
+pub mod peer_check;
+pub mod readiness;
 pub mod status;
 pub mod tablet;
 

@@ -26,6 +26,11 @@ pub trait Net: Debug + Send + Sync + 'static {
     fn offers(&self) -> Option<&Offers> {
         None
     }
+
+    /// The `user-agent` header of calls over this network.
+    fn user_agent(&self) -> Option<String> {
+        None
+    }
 }
 
 /// Shared by all parts of a process.

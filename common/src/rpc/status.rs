@@ -2,7 +2,27 @@
 //! gRPC code stay apart between our own processes.
 
 use crate::{Error, ErrorKind};
-use tonic::{Code, Status};
+use std::error::Error as _;
+use tonic::metadata::MetadataValue;
+use tonic::{Code, ConnectError, Status};
+
+/// Marks the failure of a call that no server has executed.
+const NOT_EXECUTED: &str = "stele-not-executed";
+
+/// The status of a call that failed before it was executed, so that even a non-idempotent call may be retried.
+#[must_use]
+pub fn not_executed(error: Error) -> Status {
+    let mut status = Status::from(error);
+    status.metadata_mut().insert(NOT_EXECUTED, MetadataValue::from_static("1"));
+    status
+}
+
+/// Whether a call is known not to have been executed: connecting failed, or the server returned [`not_executed`].
+#[must_use]
+pub fn was_not_executed(status: &Status) -> bool {
+    let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
+    status.metadata().contains_key(NOT_EXECUTED) || causes.any(|cause| cause.is::<ConnectError>())
+}
 
 impl From<Error> for Status {
     fn from(e: Error) -> Self {

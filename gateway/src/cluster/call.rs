@@ -1,12 +1,13 @@
 use super::Cluster;
 use super::patience::Patience;
-use common::ids::{TableId, TabletId};
+use super::view::View;
+use common::ids::{Epoch, ServerId, TableId, TabletId};
 use common::rpc::here::Peer;
 use common::rpc::tablet::Target;
 use common::rpc::tablets_service::tablets_client::TabletsClient;
 use common::{Error, ErrorKind, Result};
 use std::time::Duration;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 /// How long a tablet that moves, restarts or pushes back is waited for.
 pub(super) const TRY_FOR: Duration = Duration::from_secs(10);
@@ -14,19 +15,74 @@ pub(super) const TRY_FOR: Duration = Duration::from_secs(10);
 /// One attempt. A server that is gone is noticed sooner, by its connection; this is for one that is stuck.
 const ATTEMPT: Duration = Duration::from_secs(30);
 
+/// After a tablet has moved, a live former owner gets this long to answer. A dead one gets no time.
+const MOVE_GRACE: Duration = Duration::from_secs(2);
+
 pub(super) type Client = TabletsClient<Peer>;
+
+/// The assignment of a tablet under which a request was sent.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Route {
+    table: TableId,
+    tablet: TabletId,
+    epoch: Epoch,
+    server: Option<ServerId>,
+}
+
+impl Route {
+    /// Whether the tablet has since been moved, split, merged or taken from its owner.
+    pub(super) fn is_stale(&self, view: &View) -> bool {
+        view.tablet(self.table, self.tablet).is_none_or(|now| (now.epoch, now.server) != (self.epoch, self.server))
+    }
+
+    fn server_is_live(&self, view: &View) -> bool {
+        self.server.is_some_and(|server| view.catalog().servers.contains_key(&server))
+    }
+}
 
 impl Cluster {
     /// A client of the server that owns a tablet now.
-    pub(super) fn client(&self, table: TableId, tablet: TabletId) -> Result<Client> {
-        let view = self.view();
-        self.channels.tablets(view.address(table, tablet)?, false)
+    pub(super) fn client(&self, table: TableId, tablet: TabletId) -> Result<(Client, Route)> {
+        self.client_on(table, tablet, false)
     }
 
     /// The same over another connection.
-    pub(super) fn spare_client(&self, table: TableId, tablet: TabletId) -> Result<Client> {
+    pub(super) fn spare_client(&self, table: TableId, tablet: TabletId) -> Result<(Client, Route)> {
+        self.client_on(table, tablet, true)
+    }
+
+    fn client_on(&self, table: TableId, tablet: TabletId, spare: bool) -> Result<(Client, Route)> {
         let view = self.view();
-        self.channels.tablets(view.address(table, tablet)?, true)
+        let client = self.channels.tablets(view.address(table, tablet)?, spare)?;
+        let (epoch, server) = view.tablet(table, tablet).map(|t| (t.epoch, t.server)).unwrap_or_default();
+        Ok((client, Route { table, tablet, epoch, server }))
+    }
+
+    /// Waits for the answer of a tablet's server, until the attempt times out or the tablet has left that server.
+    ///
+    /// # Errors
+    /// The server's error; `Unavailable` if there is no answer, in which case the outcome is unknown.
+    pub(super) async fn answered<T>(&self, route: Route, call: impl Future<Output = Result<T, Status>>) -> Result<T> {
+        let tablet = route.tablet;
+        tokio::select! {
+            biased;
+            answer = call => answer.map_err(call_error),
+            () = self.abandoned(route) => Err(Error::unavailable(format!("tablet {tablet} has left its server, which does not answer"))),
+            () = tokio::time::sleep(ATTEMPT) => {
+                Err(Error::unavailable(format!("the server of tablet {tablet} has said nothing for {} s", ATTEMPT.as_secs())))
+            }
+        }
+    }
+
+    /// Resolves when an answer over `route` is no longer worth waiting for.
+    async fn abandoned(&self, route: Route) {
+        let mut view = self.view.clone();
+        let live = view.wait_for(|view| route.is_stale(view)).await.map(|view| route.server_is_live(&view));
+        match live {
+            Ok(true) => tokio::time::sleep(MOVE_GRACE).await,
+            Ok(false) => {}
+            Err(_) => std::future::pending().await,
+        }
     }
 
     /// Waits a little before another try, shorter if the catalog changes; false if the patience is at its end.
@@ -42,16 +98,29 @@ impl Cluster {
         patience.wait(error.retry_after, sooner).await
     }
 
+    /// As [`Self::wait`] for a stream, whose retry period starts at its first failure since it last made progress.
+    pub(super) async fn wait_to_resume(&self, patience: &mut Option<Patience>, error: &Error) -> bool {
+        self.wait(patience.get_or_insert_with(|| Patience::of(TRY_FOR)), error).await
+    }
+
     /// Calls the owner of a tablet until it answers, for as long as [`TRY_FOR`]. Only for calls that are harmless when repeated.
     pub(super) async fn call<T, F>(&self, table: TableId, tablet: TabletId, send: impl Fn(Client, Target) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        self.call_routed(table, tablet, send).await.map(|(answer, _)| answer)
+    }
+
+    /// As [`Self::call`], with the route that a streamed answer continues on.
+    pub(super) async fn call_routed<T, F>(&self, table: TableId, tablet: TabletId, send: impl Fn(Client, Target) -> F) -> Result<(T, Route)>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let mut patience = Patience::of(TRY_FOR);
         loop {
             let error = match self.client(table, tablet) {
-                Ok(client) => match answered(tablet, send(client, Target::new(table, tablet))).await {
-                    Ok(response) => return Ok(response.into_inner()),
+                Ok((client, route)) => match self.answered(route, send(client, Target::new(table, tablet))).await {
+                    Ok(response) => return Ok((response.into_inner(), route)),
                     Err(e) => e,
                 },
                 Err(e) => e,
@@ -64,15 +133,12 @@ impl Cluster {
     }
 }
 
-/// What a tablet's server says within the time of an attempt.
-///
-/// # Errors
-/// `Unavailable` if it says nothing, else what it says.
-pub(super) async fn answered<T>(tablet: TabletId, call: impl Future<Output = Result<T, Status>>) -> Result<T> {
-    match tokio::time::timeout(ATTEMPT, call).await {
-        Ok(answer) => Ok(answer?),
-        Err(_) => Err(Error::unavailable(format!("the server of tablet {tablet} has said nothing for {} s", ATTEMPT.as_secs()))),
+/// Errors of a tablet server carry details. Without them, these codes mean a broken connection or a reset stream.
+fn call_error(status: Status) -> Error {
+    if status.details().is_empty() && matches!(status.code(), Code::Internal | Code::Cancelled) {
+        return Error::unavailable(status.message());
     }
+    status.into()
 }
 
 /// Whether the same call may succeed a little later.

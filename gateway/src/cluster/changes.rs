@@ -1,7 +1,8 @@
 //! What has changed of a table between two versions: the rows, or only their event times.
 
 use super::call::Client;
-use super::scan::{Batches, decoded};
+use super::ipc::BatchReader;
+use super::scan::Batches;
 use super::{Cluster, version};
 use common::Result;
 use common::catalog::Tablet;
@@ -55,8 +56,12 @@ async fn rows_of(
         let request = ChangesRequest { target: Some(target), ..request.clone() };
         async move { client.changes(request).await }
     };
-    let chunks = cluster.call(table.id, moved.0.id, send).await?;
-    Ok(decoded(cluster, table, moved.0.id, chunks))
+    let (chunks, route) = cluster.call_routed(table.id, moved.0.id, send).await?;
+    let next = |(mut reader, cluster, table): (BatchReader, Arc<Cluster>, Arc<Table>)| async move {
+        let batch = reader.next(&cluster).await.inspect_err(|e| cluster.suspect(&table, e))?;
+        Ok(batch.map(|batch| (batch.rows, (reader, cluster, table))))
+    };
+    Ok(stream::try_unfold((BatchReader::new(route, chunks), cluster, table), next).boxed())
 }
 
 pub(super) async fn times(cluster: &Cluster, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Option<RangeSet>> {

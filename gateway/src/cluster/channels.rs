@@ -1,11 +1,12 @@
-use common::rpc::channel;
+use common::identity::ClusterId;
 use common::rpc::here::Peer;
 use common::rpc::master_service::master_client::MasterClient;
 use common::rpc::net::SharedNet;
 use common::rpc::tablets_service::tablets_client::TabletsClient;
+use common::rpc::{channel, peer_check};
 use common::{Result, limits};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use tokio::runtime::{self, Handle};
 use tonic::transport::Channel;
 
@@ -13,6 +14,8 @@ use tonic::transport::Channel;
 #[derive(Clone, Debug)]
 pub(super) struct Channels {
     net: SharedNet,
+    /// The cluster of the first catalog. From then on every call names it, and peers of other clusters reject the call.
+    cluster: Arc<OnceLock<ClusterId>>,
     /// By line and `host:port`. A plain lock, as it is held for a look-up only and never across an await.
     open: Arc<Mutex<HashMap<Line, HashMap<String, Channel>>>>,
 }
@@ -28,7 +31,22 @@ struct Line {
 
 impl Channels {
     pub(super) fn new(net: SharedNet) -> Self {
-        Self { net, open: Arc::default() }
+        Self { net, cluster: Arc::default(), open: Arc::default() }
+    }
+
+    pub(super) fn net(&self) -> &SharedNet {
+        &self.net
+    }
+
+    /// Binds all later calls to `cluster`, unless they are bound already. Returns the cluster that they are bound to.
+    pub(super) fn bind(&self, cluster: &ClusterId) -> &ClusterId {
+        if self.cluster.get().is_none() {
+            // The lock is held until the id is set, so that no unbound channel is added in between.
+            let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+            open.clear();
+            return self.cluster.get_or_init(|| cluster.clone());
+        }
+        self.cluster.get_or_init(|| cluster.clone())
     }
 
     fn get(&self, address: &str, spare: bool) -> Result<Channel> {
@@ -37,7 +55,8 @@ impl Channels {
         if let Some(channel) = open.get(address) {
             return Ok(channel.clone());
         }
-        let channel = channel::lazy(&self.net, address)?;
+        let bound = self.cluster.get().map(|cluster| peer_check::bind(self.net.clone(), cluster.clone()));
+        let channel = channel::lazy(bound.as_ref().unwrap_or(&self.net), address)?;
         open.insert(address.to_owned(), channel.clone());
         Ok(channel)
     }

@@ -1,7 +1,7 @@
 //! Sends a write of one row that depends on what the row holds.
 
 use super::Cluster;
-use super::call::{TRY_FOR, answered, may_pass};
+use super::call::{TRY_FOR, may_pass};
 use super::patience::Patience;
 use super::router::unknown;
 use common::rpc::tablet::{Conditional, ConditionalRequest, ConditionalResponse, Target};
@@ -36,6 +36,6 @@ async fn send_once(
 ) -> Result<ConditionalResponse> {
     let tablet = cluster.view().tablet_at(table, wanted.key())?.id;
     request.target = Some(Target::new(table.id, tablet));
-    let mut client = cluster.client(table.id, tablet)?;
-    answered(tablet, client.conditional(request.clone())).await.map(tonic::Response::into_inner)
+    let (mut client, route) = cluster.client(table.id, tablet)?;
+    cluster.answered(route, client.conditional(request.clone())).await.map(tonic::Response::into_inner)
 }

@@ -1,7 +1,7 @@
 //! Objects that are lost or damaged: looking for them, and noting where a read has come upon one.
 
 use super::Cluster;
-use super::call::{Client, answered};
+use super::call::Client;
 use common::catalog::Tablet;
 use common::ids::TableId;
 use common::rpc::tablet::StatusRequest;
@@ -22,8 +22,8 @@ impl Cluster {
     /// `Corrupt` or `NotFound`, naming the first that is damaged or lost; `Unavailable` and the like.
     pub async fn survey(&self, tablet: &Tablet) -> Result<()> {
         let send = |mut client: Client, target| async move { client.survey(StatusRequest { target: Some(target) }).await };
-        let mut objects = self.call(tablet.table, tablet.id, send).await?;
-        while answered(tablet.id, objects.message()).await?.is_some() {}
+        let (mut objects, route) = self.call_routed(tablet.table, tablet.id, send).await?;
+        while self.answered(route, objects.message()).await?.is_some() {}
         Ok(())
     }
 

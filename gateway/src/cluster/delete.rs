@@ -5,7 +5,7 @@
 //! and what was written into the range meanwhile goes with it.
 
 use super::Cluster;
-use super::call::{TRY_FOR, answered, may_pass};
+use super::call::{TRY_FOR, may_pass};
 use super::patience::Patience;
 use super::router::AT_ONCE;
 use common::ids::TabletId;
@@ -93,6 +93,6 @@ fn unknown(e: &Error) -> Error {
 }
 
 async fn send_once(cluster: &Cluster, table: &Table, part: &Part) -> Result<()> {
-    let mut client = cluster.client(table.id, part.tablet)?;
-    answered(part.tablet, client.delete_range(part.request.clone())).await.map(|_| ())
+    let (mut client, route) = cluster.client(table.id, part.tablet)?;
+    cluster.answered(route, client.delete_range(part.request.clone())).await.map(|_| ())
 }

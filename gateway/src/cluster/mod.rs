@@ -2,7 +2,7 @@
 //!
 //! [`Cluster`] follows the master's catalog, routes by its tablets and hides moves, restarts and
 //! back-pressure for a bounded time. Parts, one way: `author`, `patience`, `hedge`, `channels`, `traffic`, `view` → `master` →
-//! `call` → `damage`, `version` → `router` → `conditional`, `delete`, `rows`, `scan`, `stage`.
+//! `follower`, `call` → `damage`, `readiness`, `remaining`, `version` → `ipc`, `router` → `conditional`, `delete`, `rows`, `scan`, `stage`.
 
 mod author;
 mod call;
@@ -11,9 +11,13 @@ mod channels;
 mod conditional;
 mod damage;
 mod delete;
+mod follower;
 mod hedge;
+mod ipc;
 mod master;
 mod patience;
+mod readiness;
+mod remaining;
 mod router;
 mod rows;
 mod scan;
@@ -40,11 +44,12 @@ use common::time::TimeRange;
 use common::version::{RangeSet, VersionMap};
 use common::{Error, Result};
 pub use damage::is_damage;
+use follower::{Contact, Follower};
 use futures::stream::BoxStream;
 use hedge::Hedge;
 use master::MasterClient;
 pub use router::fit_one_request;
-pub use scan::TabletScan;
+pub use scan::{TabletScan, is_interrupted_scan};
 pub use stage::WriteToken;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -67,6 +72,7 @@ pub struct Cluster {
     /// `None`: somebody else speaks to the masters.
     master: Option<MasterClient>,
     view: watch::Receiver<Arc<View>>,
+    contact: watch::Receiver<Contact>,
     channels: Channels,
     hedge: Hedge,
     clock: SharedClock,
@@ -79,12 +85,15 @@ pub struct Cluster {
 /// Shows a [`Cluster`] its catalog.
 #[cfg(feature = "server")]
 #[derive(Debug)]
-pub struct Shown(watch::Sender<Arc<View>>);
+pub struct Shown(watch::Sender<Arc<View>>, Channels);
 
 #[cfg(feature = "server")]
 impl Shown {
     /// Puts a catalog in the place of the one before.
     pub fn show(&self, catalog: Catalog) {
+        if let Some(cluster) = &catalog.cluster {
+            self.1.bind(cluster);
+        }
         self.0.send_replace(Arc::new(View::of(catalog)));
     }
 }
@@ -93,7 +102,8 @@ impl Cluster {
     /// Connects to the masters at `host:port` addresses and follows their catalog from now on.
     ///
     /// # Errors
-    /// `InvalidArgument` for an address that is none, `Unavailable` if no master shows its catalog within 30 s.
+    /// `InvalidArgument` for an address that is none, `Unavailable` if no master shows its catalog within 30 s,
+    /// `FailedPrecondition` if the masters belong to different clusters.
     pub async fn connect(masters: &[String], clock: SharedClock) -> Result<Arc<Self>> {
         Self::connect_in(masters, &Surroundings::machine(clock), None).await
     }
@@ -116,9 +126,12 @@ impl Cluster {
 
     async fn follow(masters: &[String], around: &Surroundings, hedge_after: Option<Duration>, only: Option<String>) -> Result<Arc<Self>> {
         let channels = Channels::new(around.net.clone());
-        let master = MasterClient::new(masters, &channels, only)?;
+        let master = MasterClient::new(masters, &channels)?;
+        follower::bind_to_cluster(&channels, masters).await?;
         let (sender, mut view) = watch::channel(Arc::new(View::default()));
-        let follower = AbortOnDropHandle::new(tokio::spawn(master::follow(master.clone(), sender)));
+        let (contact_sender, contact) = watch::channel(Contact::default());
+        let follower = Follower { master: master.clone(), channels: channels.clone(), only, views: sender, contact: contact_sender };
+        let follower = AbortOnDropHandle::new(tokio::spawn(follower.run()));
         let seen = matches!(tokio::time::timeout(FIRST_CATALOG, view.wait_for(|v| v.catalog().version > 0)).await, Ok(Ok(_)));
         if !seen {
             return Err(Error::unavailable(format!("no master at {} shows its catalog: is one running?", masters.join(", "))));
@@ -126,6 +139,7 @@ impl Cluster {
         Ok(Arc::new(Self {
             master: Some(master),
             view,
+            contact,
             channels,
             hedge: Hedge::new(hedge_after),
             clock: around.clock.clone(),
@@ -139,18 +153,40 @@ impl Cluster {
     #[cfg(feature = "server")]
     #[must_use]
     pub fn shown(around: &Surroundings) -> (Arc<Self>, Shown) {
+        Self::without_follower(None, Channels::new(around.net.clone()), around)
+    }
+
+    /// As [`Self::shown`], but commands go to these masters.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a malformed address.
+    #[cfg(feature = "server")]
+    pub fn shown_with_masters(masters: &[String], around: &Surroundings) -> Result<(Arc<Self>, Shown)> {
+        let channels = Channels::new(around.net.clone());
+        Ok(Self::without_follower(Some(MasterClient::new(masters, &channels)?), channels, around))
+    }
+
+    /// The masters' addresses; empty for [`Self::shown`].
+    #[must_use]
+    pub fn masters(&self) -> Vec<String> {
+        self.master.as_ref().map(|master| master.addresses().to_vec()).unwrap_or_default()
+    }
+
+    #[cfg(feature = "server")]
+    fn without_follower(master: Option<MasterClient>, channels: Channels, around: &Surroundings) -> (Arc<Self>, Shown) {
         let (sender, view) = watch::channel(Arc::new(View::default()));
         let cluster = Self {
-            master: None,
+            master,
             view,
-            channels: Channels::new(around.net.clone()),
+            contact: watch::channel(Contact::default()).1,
+            channels: channels.clone(),
             hedge: Hedge::new(None),
             clock: around.clock.clone(),
             traffic: Traffic::default(),
             suspects: watch::Sender::default(),
             _follower: None,
         };
-        (Arc::new(cluster), Shown(sender))
+        (Arc::new(cluster), Shown(sender, channels))
     }
 
     fn view(&self) -> Arc<View> {
@@ -308,7 +344,7 @@ impl Cluster {
         spec: ReadSpec,
         at: Option<VersionMap>,
     ) -> BoxStream<'static, Result<RecordBatch>> {
-        scan::scan(self.clone(), table.clone(), columns, spec, at)
+        scan::scan(self.clone(), table.clone(), &KeyRange::ALL, TabletScan { columns, spec, ..TabletScan::default() }, at)
     }
 
     /// A scan of one tablet: the part of what is wanted that it holds.
@@ -319,7 +355,7 @@ impl Cluster {
         wanted: TabletScan,
         at: Option<VersionMap>,
     ) -> BoxStream<'static, Result<RecordBatch>> {
-        scan::scan_tablet(self.clone(), table.clone(), tablet.clone(), wanted, at)
+        scan::scan(self.clone(), table.clone(), &tablet.range, wanted, at)
     }
 
     /// The rows that changed between two versions, as Arrow: the asked columns and [`common::rpc::tablet::IMAGE_COLUMN`].

@@ -9,7 +9,7 @@
 //! has not writes those of its own range and refuses the others. Each row's result is that of the tablet that holds it.
 
 use super::Cluster;
-use super::call::{TRY_FOR, answered, may_pass};
+use super::call::{TRY_FOR, may_pass};
 use super::patience::Patience;
 use common::ids::{Seq, TabletId};
 use common::row::{Committed, RowMutation};
@@ -182,8 +182,8 @@ fn heirs(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<Vec<Piece>> 
 }
 
 async fn send_once(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<Delivered> {
-    let mut client = cluster.client(table.id, piece.tablet)?;
-    let answer = answered(piece.tablet, client.write(piece.request.clone())).await?;
+    let (mut client, route) = cluster.client(table.id, piece.tablet)?;
+    let answer = cluster.answered(route, client.write(piece.request.clone())).await?;
     Ok(Delivered::Answered(Ok(answer.into_inner())))
 }
 

@@ -1,25 +1,36 @@
-//! Scans: Arrow from one tablet after the other.
+//! Scans: Arrow batches from one tablet after the other, resumed at the same version when a tablet changes owner.
+//!
+//! - An ordered scan resumes after the key that came with its last batch.
+//! - An unordered scan or a partial aggregate has no such key. Its first batches are held back, and it starts over if it fails
+//!   before any is returned. A later failure is reported ([`is_interrupted_scan`]), so that the whole query can start over.
 
 use super::Cluster;
-use super::call::answered;
-use super::rows::{clip, merged};
+use super::call::may_pass;
+use super::ipc::{Batch, BatchReader};
+use super::patience::Patience;
+use super::remaining::Remaining;
 use super::version;
-use arrow::buffer::Buffer;
-use arrow::ipc::reader::StreamDecoder;
 use arrow::record_batch::RecordBatch;
-use common::catalog::Tablet;
+use bytes::Bytes;
 use common::grouping::Grouping;
-use common::ids::TabletId;
 use common::key::KeyRange;
 use common::predicate::Predicate;
 use common::row::ReadSpec;
-use common::rpc::tablet::{ArrowChunk, ScanRequest};
+use common::rpc::tablet::{ScanRequest, Target};
 use common::schema::{Table, TableKind};
 use common::version::VersionMap;
-use common::{Error, Result};
-use futures::stream::{self, BoxStream, StreamExt, TryStreamExt, try_unfold};
+use common::{Error, ErrorKind, Result};
+use futures::stream::{self, BoxStream, StreamExt, try_unfold};
+use std::collections::VecDeque;
 use std::sync::Arc;
-use tonic::Streaming;
+use std::time::Duration;
+
+/// Bytes of a tablet's unordered answer that are held back. As large as the HTTP/2 window of the stream.
+const HOLD_BACK_BYTES: usize = 1 << 20;
+/// How long a scan that is under way waits for a new owner. A failover takes up to 10 s on a store with high latency.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
+/// Starts the message of a scan that failed and cannot be resumed.
+const INTERRUPTED: &str = "a scan was interrupted and cannot resume; run the query again";
 
 pub(super) type Batches = BoxStream<'static, Result<RecordBatch>>;
 
@@ -38,108 +49,152 @@ pub struct TabletScan {
     pub grouping: Option<Grouping>,
 }
 
-pub(super) fn scan(cluster: Arc<Cluster>, table: Arc<Table>, columns: Vec<String>, spec: ReadSpec, at: Option<VersionMap>) -> Batches {
-    let start = async move { scan_range(cluster, table, &KeyRange::ALL, TabletScan { columns, spec, ..TabletScan::default() }, at) };
-    stream::once(start).try_flatten().boxed()
+/// Whether a scan has failed in a way that a new scan at the same version may overcome.
+#[must_use]
+pub fn is_interrupted_scan(error: &Error) -> bool {
+    error.kind == ErrorKind::Unavailable && error.message.starts_with(INTERRUPTED)
 }
 
-/// Scans the tablets that hold these keys now, one after the other.
-fn scan_range(cluster: Arc<Cluster>, table: Arc<Table>, range: &KeyRange, wanted: TabletScan, at: Option<VersionMap>) -> Result<Batches> {
-    let limit = if wanted.spec.row_limit == 0 { u64::MAX } else { wanted.spec.row_limit };
-    let at = fixed(&cluster, &table, at)?;
-    let part = |tablet: &Tablet| Some(Tablet { range: tablet.range.intersect(range)?, ..tablet.clone() });
-    let mut tablets: Vec<_> = cluster.view().tablets(&table)?.iter().filter_map(part).collect();
-    if wanted.spec.reverse {
-        tablets.reverse();
-    }
-    let each = move |t| scan_tablet(cluster.clone(), table.clone(), t, wanted.clone(), at.clone());
-    Ok(limited(stream::iter(tablets).flat_map(each).boxed(), limit))
+/// Scans the wanted rows within `bounds`, from whichever tablets hold them when their turn comes.
+pub(super) fn scan(cluster: Arc<Cluster>, table: Arc<Table>, bounds: &KeyRange, mut wanted: TabletScan, at: Option<VersionMap>) -> Batches {
+    let Some(bounds) = table.key_schema().data_range().intersect(bounds) else { return stream::empty().boxed() };
+    let remaining = Remaining::new(std::mem::take(&mut wanted.spec.ranges), &bounds, wanted.spec.reverse);
+    let left = if wanted.spec.row_limit == 0 || wanted.grouping.is_some() { u64::MAX } else { wanted.spec.row_limit };
+    let cursor = Cursor { cluster, table, wanted, at, remaining, left, part: None, output: VecDeque::new(), patience: None };
+    try_unfold(cursor, |mut cursor| async { Ok(cursor.next().await?.map(|batch| (batch, cursor))) }).boxed()
 }
 
-/// Cuts a stream after `left` rows, so that later tablets are not even asked.
-fn limited(batches: Batches, left: u64) -> Batches {
-    if left == u64::MAX {
-        return batches;
-    }
-    let next = |(mut batches, left): (Batches, u64)| async move {
-        if left == 0 {
-            return Ok(None);
-        }
-        let Some(batch) = batches.try_next().await? else { return Ok(None) };
-        let rows = (batch.num_rows() as u64).min(left);
-        Ok(Some((batch.slice(0, rows as usize), (batches, left - rows))))
-    };
-    try_unfold((batches, left), next).boxed()
-}
-
-/// A derived table is read at one version, fixed here.
-fn fixed(cluster: &Cluster, table: &Table, at: Option<VersionMap>) -> Result<Option<VersionMap>> {
-    match at {
-        None if table.kind == TableKind::Derived => Ok(Some(VersionMap::whole(version::published(cluster, table)?))),
-        at => Ok(at),
-    }
-}
-
-pub(super) fn scan_tablet(cluster: Arc<Cluster>, table: Arc<Table>, tablet: Tablet, wanted: TabletScan, at: Option<VersionMap>) -> Batches {
-    let TabletScan { columns, spec, predicates, any_order, grouping } = wanted.clone();
-    let bounds = table.key_schema().data_range().intersect(&tablet.range);
-    let ranges = bounds.map_or_else(Vec::new, |bounds| clip(&merged(spec.ranges.clone()), &bounds));
-    if ranges.is_empty() {
-        return stream::empty().boxed();
-    }
-    let start = async move {
-        let at = fixed(&cluster, &table, at)?;
-        let read_at = version::read_at(&cluster, &table, at.as_ref(), &tablet.range).await?;
-        let spec = ReadSpec { ranges, keep_empty_rows: true, ..spec };
-        let (conditions, groups) = (ScanRequest::conditions_of(&predicates)?, ScanRequest::groups_of(grouping.as_ref())?);
-        let request =
-            ScanRequest { spec: Some(spec.into()), at: Some(read_at), columns, any_order, conditions, groups, ..ScanRequest::default() };
-        let send = |mut client: super::call::Client, target| {
-            let request = ScanRequest { target: Some(target), ..request.clone() };
-            async move { client.scan(request).await }
-        };
-        match cluster.call(table.id, tablet.id, send).await {
-            Ok(chunks) => Ok(decoded(cluster, table, tablet.id, chunks)),
-            // It was split or merged since the scan was planned.
-            Err(_) if cluster.view().tablet(table.id, tablet.id).is_none() => scan_range(cluster, table, &tablet.range, wanted, at),
-            Err(e) => Err(e),
-        }
-    };
-    stream::once(start).try_flatten().boxed()
-}
-
-/// What of an Arrow IPC stream has come in and is not decoded.
-struct Decoding {
+/// The progress of a scan.
+struct Cursor {
     cluster: Arc<Cluster>,
     table: Arc<Table>,
-    tablet: TabletId,
-    chunks: Streaming<ArrowChunk>,
-    decoder: StreamDecoder,
-    buffer: Buffer,
+    wanted: TabletScan,
+    at: Option<VersionMap>,
+    /// Includes the range of the open part.
+    remaining: Remaining,
+    /// Rows still wanted; `u64::MAX`: all.
+    left: u64,
+    part: Option<Part>,
+    /// Batches that are final and not yet returned.
+    output: VecDeque<RecordBatch>,
+    patience: Option<Patience>,
 }
 
-pub(super) fn decoded(cluster: Arc<Cluster>, table: Arc<Table>, tablet: TabletId, chunks: Streaming<ArrowChunk>) -> Batches {
-    let decoding = Decoding { cluster, table, tablet, chunks, decoder: StreamDecoder::new(), buffer: Buffer::from(Vec::<u8>::new()) };
-    try_unfold(decoding, |mut d| async { Ok(d.next().await?.map(|batch| (batch, d))) }).boxed()
+/// The open request to one tablet.
+struct Part {
+    range: KeyRange,
+    reader: BatchReader,
+    progress: Progress,
 }
 
-impl Decoding {
-    async fn next(&mut self) -> Result<Option<RecordBatch>> {
-        let damaged = |e| Error::unavailable(format!("a scan's Arrow stream is damaged: {e}"));
-        loop {
-            if let Some(batch) = self.decoder.decode(&mut self.buffer).map_err(damaged)? {
-                return Ok(Some(batch));
+/// What a part has passed to the output.
+enum Progress {
+    /// Nothing. These batches are held back.
+    Holding(Vec<RecordBatch>),
+    /// All rows up to this key.
+    Through(Bytes),
+    /// Rows that no key range describes.
+    Unknown,
+}
+
+impl Part {
+    fn accept(&mut self, batch: Batch, output: &mut VecDeque<RecordBatch>) {
+        if let Progress::Holding(held) = &mut self.progress {
+            if batch.resume_after.is_none() && self.reader.received <= HOLD_BACK_BYTES {
+                return held.push(batch.rows);
             }
-            match answered(self.tablet, self.chunks.message()).await.inspect_err(|e| self.cluster.suspect(&self.table, e))? {
-                Some(chunk) => {
-                    self.cluster.traffic.add(chunk.ipc.len(), chunk.object_requests);
-                    self.buffer = Buffer::from(chunk.ipc);
-                }
-                None => {
-                    self.decoder.finish().map_err(damaged)?;
-                    return Ok(None);
-                }
+            output.extend(held.drain(..));
+        }
+        output.push_back(batch.rows);
+        self.progress = batch.resume_after.map_or(Progress::Unknown, Progress::Through);
+    }
+}
+
+impl Cursor {
+    async fn next(&mut self) -> Result<Option<RecordBatch>> {
+        while self.left > 0 {
+            if let Some(batch) = self.output.pop_front() {
+                self.patience = None;
+                return Ok(Some(self.limit(batch)));
+            }
+            if self.remaining.is_empty() {
+                break;
+            }
+            if let Err(error) = self.step().await {
+                self.recover(error).await?;
             }
         }
+        Ok(None)
+    }
+
+    fn limit(&mut self, batch: RecordBatch) -> RecordBatch {
+        if self.left == u64::MAX {
+            return batch;
+        }
+        let rows = (batch.num_rows() as u64).min(self.left);
+        self.left -= rows;
+        batch.slice(0, rows as usize)
+    }
+
+    /// Opens the next part, or reads a batch of the open one.
+    async fn step(&mut self) -> Result<()> {
+        let Some(part) = &mut self.part else {
+            self.part = Some(self.open_next().await?);
+            return Ok(());
+        };
+        if let Some(batch) = part.reader.next(&self.cluster).await? {
+            part.accept(batch, &mut self.output);
+            return Ok(());
+        }
+        if let Progress::Holding(held) = &mut part.progress {
+            self.output.extend(held.drain(..));
+        }
+        self.remaining.skip_range(&part.range);
+        (self.part, self.patience) = (None, None);
+        Ok(())
+    }
+
+    /// Prepares a retry after `error`, or returns the error that ends the scan.
+    async fn recover(&mut self, error: Error) -> Result<()> {
+        let part = self.part.take();
+        // A former owner can fail in any way, for example on an SSTable that the new owner has compacted and deleted.
+        let moved = part.as_ref().is_some_and(|part| part.reader.route.is_stale(&self.cluster.view()));
+        if !moved && !may_pass(&error) {
+            self.cluster.suspect(&self.table, &error);
+            return Err(error);
+        }
+        if part.is_some() {
+            self.patience.get_or_insert_with(|| Patience::of(RESUME_TIMEOUT));
+        }
+        match part.map(|part| part.progress) {
+            Some(Progress::Unknown) => return Err(Error::unavailable(format!("{INTERRUPTED}: table '{}': {error}", self.table.name))),
+            Some(Progress::Through(key)) => self.remaining.skip_through(&key),
+            Some(Progress::Holding(_)) | None => {}
+        }
+        if self.cluster.wait_to_resume(&mut self.patience, &error).await { Ok(()) } else { Err(error) }
+    }
+
+    async fn open_next(&mut self) -> Result<Part> {
+        let (cluster, table) = (&self.cluster, &self.table);
+        if self.at.is_none() && table.kind == TableKind::Derived {
+            self.at = Some(VersionMap::whole(version::published(cluster, table)?));
+        }
+        let (tablet, range) = self.remaining.next_part(&cluster.view(), table, self.at.as_ref())?;
+        let at = version::read_at(cluster, table, self.at.as_ref(), &range).await?;
+        let row_limit = if self.left == u64::MAX { 0 } else { self.left };
+        let spec = ReadSpec { ranges: self.remaining.within(&range), row_limit, keep_empty_rows: true, ..self.wanted.spec.clone() };
+        let request = ScanRequest {
+            target: Some(Target::new(table.id, tablet)),
+            spec: Some(spec.into()),
+            at: Some(at),
+            columns: self.wanted.columns.clone(),
+            any_order: self.wanted.any_order,
+            conditions: ScanRequest::conditions_of(&self.wanted.predicates)?,
+            groups: ScanRequest::groups_of(self.wanted.grouping.as_ref())?,
+            ..ScanRequest::default()
+        };
+        let (mut client, route) = cluster.client(table.id, tablet)?;
+        let chunks = cluster.answered(route, client.scan(request)).await?.into_inner();
+        Ok(Part { range, reader: BatchReader::new(route, chunks), progress: Progress::Holding(Vec::new()) })
     }
 }

@@ -1,5 +1,7 @@
 //! Routing against an in-memory tablet service.
 
+mod failover;
+
 use super::Cluster;
 use common::catalog::{Catalog, CatalogChanges, Server, Tablet};
 use common::changes::{Keyed, Part};
@@ -41,6 +43,12 @@ enum Fault {
     DroppedAndSplit,
     /// Sends one row, and then fails.
     Broken,
+    /// A scan fails after more than the gateway holds back.
+    BrokenLate,
+    /// A scan stops without an error or its end marker.
+    Truncated,
+    /// As `Broken` for a scan, and the tablet is split in two.
+    BrokenAndSplit,
     /// Never answers.
     Stuck,
 }
@@ -55,6 +63,8 @@ struct State {
     catalog: Option<watch::Sender<Catalog>>,
     faults: Vec<Fault>,
     writes: usize,
+    /// The seq of each scan.
+    scans: Vec<u64>,
     ranges: BTreeMap<u64, KeyRange>,
 }
 
@@ -65,9 +75,10 @@ struct Fake {
 
 impl State {
     /// Two tablets with new ids in place of one, which have what it had.
-    fn split(&mut self, tablet: u64, at: &str) {
+    fn split(&mut self, tablet: u64, at: impl Into<bytes::Bytes>) {
+        let at = at.into();
         let range = self.ranges.remove(&tablet).unwrap();
-        let parts = [KeyRange { end: Some(at.to_owned().into()), ..range.clone() }, KeyRange { start: at.to_owned().into(), ..range }];
+        let parts = [KeyRange { end: Some(at.clone()), ..range.clone() }, KeyRange { start: at, ..range }];
         let ids = [10 * tablet, 10 * tablet + 1];
         for (id, range) in ids.into_iter().zip(parts) {
             self.ranges.insert(id, range);
@@ -216,8 +227,8 @@ impl Tablets for Fake {
         Ok(Response::new(StatusResponse { visible_seq: tablet * 10, range: Some(range.into()), ..StatusResponse::default() }))
     }
 
-    async fn scan(&self, _: Request<ScanRequest>) -> Answer<Self::ScanStream> {
-        Err(Status::unimplemented("scan"))
+    async fn scan(&self, request: Request<ScanRequest>) -> Answer<Self::ScanStream> {
+        Ok(Response::new(failover::scan(self, request.into_inner())))
     }
 
     async fn changed_times(&self, _: Request<ChangesRequest>) -> Answer<common::rpc::tablet::ChangedTimes> {

@@ -81,7 +81,10 @@ impl View {
 /// Up to three of `names` that may have been meant by `name`, nearest first, in quotes.
 pub(crate) fn near<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Vec<String> {
     let last = |n: &str| n.rsplit('.').next().unwrap_or_default().to_owned();
-    let distance = |n: &str| if last(n) == last(name) { 0 } else { levenshtein(n, name) };
+    let wanted = last(name);
+    // The length check keeps the quadratic edit distance away from very long names.
+    let edits = |n: &str| if n.len().abs_diff(name.len()) > 4 * NEAR { usize::MAX } else { levenshtein(n, name) };
+    let distance = |n: &str| if last(n) == wanted { 0 } else { edits(n) };
     let mut found: Vec<_> = names.map(|n| (distance(n), n)).filter(|(d, _)| *d <= NEAR).collect();
     found.sort_unstable();
     found.into_iter().take(3).map(|(_, n)| format!("'{n}'")).collect()

@@ -3,8 +3,8 @@ use super::problem::{Problem, Refused};
 use super::tablets::TabletPlace;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use common::Result;
 use common::catalog::Tablet;
-use common::{Error, Result};
 use serde::Serialize;
 use std::sync::Arc;
 use utoipa::ToSchema;
@@ -46,14 +46,10 @@ pub async fn health() -> Response {
     "ok\n".into_response()
 }
 
-/// Whether all tablets serve.
+/// Whether this process can serve: it reaches a master leader. With `stele up`, its tablet server must be ready too.
 #[utoipa::path(get, path = "/readyz", tag = "cluster", responses((status = 200), (status = 503, body = Problem)))]
 pub async fn ready(State(app): State<Arc<App>>) -> Result<Response, Refused> {
-    let catalog = app.cluster.catalog();
-    let closed = catalog.tablets.iter().filter(|t| !t.open).count();
-    if closed > 0 {
-        return Err(Error::unavailable(format!("{closed} of {} tablets are not open", catalog.tablets.len())).into());
-    }
+    app.cluster.check_ready().await?;
     Ok("ready\n".into_response())
 }
 

@@ -1,3 +1,7 @@
+mod restart;
+
+pub use restart::execute_with_restart;
+
 use super::error::into_datafusion;
 use crate::cluster::{Cluster, TabletScan};
 use common::catalog::Tablet;

@@ -6,6 +6,8 @@ use common::rpc::Json;
 use common::rpc::channel;
 use common::rpc::master_service::master_client::MasterClient;
 use common::rpc::net::SharedNet;
+use common::rpc::peer_check::is_wrong_cluster;
+use common::rpc::status::{not_executed, was_not_executed};
 use common::{Error, Result};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
@@ -65,21 +67,29 @@ fn marked<T>(message: T) -> Request<T> {
     request
 }
 
+/// The leader's failure as the caller sees it. If another cluster has taken the leader's address, the caller is not at fault.
+fn relayed(status: Status) -> Status {
+    if is_wrong_cluster(&status) || was_not_executed(&status) {
+        return not_executed(Error::unavailable(format!("this master does not reach the leader: {}", status.message())));
+    }
+    status
+}
+
 /// A command and its answer.
 pub(super) async fn submit(mut leader: MasterClient<Channel>, command: Json) -> Result<Json, Status> {
-    Ok(leader.submit(marked(command)).await?.into_inner())
+    Ok(leader.submit(marked(command)).await.map_err(relayed)?.into_inner())
 }
 
 /// A heartbeat stream, both ways.
 pub(super) async fn heartbeat(mut leader: MasterClient<Channel>, reports: Streaming<Json>) -> Result<Answers, Status> {
     // What ends the stream on this side ends it on the other.
     let reports = reports.take_while(|report| std::future::ready(report.is_ok())).filter_map(|report| std::future::ready(report.ok()));
-    Ok(answers(leader.heartbeat(marked(reports)).await?.into_inner()))
+    Ok(answers(leader.heartbeat(marked(reports)).await.map_err(relayed)?.into_inner()))
 }
 
 /// A watch.
 pub(super) async fn watch(mut leader: MasterClient<Channel>, request: Json) -> Result<Answers, Status> {
-    Ok(answers(leader.watch(marked(request)).await?.into_inner()))
+    Ok(answers(leader.watch(marked(request)).await.map_err(relayed)?.into_inner()))
 }
 
 fn answers(stream: impl Stream<Item = Result<Json, Status>> + Send + 'static) -> Answers {

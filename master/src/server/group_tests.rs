@@ -104,7 +104,7 @@ async fn any_master_takes_commands_and_shows_the_catalog() {
     }
     for at in &group {
         assert_eq!(tables(at.local_addr()).await, ["raw.a", "raw.b", "raw.c"]);
-        let request = Json::of(&WatchRequest { known: 0, only: None }).unwrap();
+        let request = Json::of(&WatchRequest { known: 0, only: None, keepalive: false }).unwrap();
         let mut watch = client(at.local_addr()).await.unwrap().watch(request).await.unwrap().into_inner();
         let seen = Catalog::default().after(watch.message().await.unwrap().unwrap().parse().unwrap()).unwrap();
         assert!(seen.table("raw.c").is_some());

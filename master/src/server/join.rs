@@ -6,6 +6,7 @@ use crate::identity::{self, Identity};
 use crate::raft::{Disk, NodeId};
 use common::rpc::Json;
 use common::rpc::master::{Command, Reply};
+use common::rpc::peer_check::master_error;
 use common::{Error, ErrorKind, Result};
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,5 +83,9 @@ pub(super) async fn group(node: Arc<Node>, address: String, masters: Vec<String>
 async fn submit(others: &Others, address: &str, command: &Command) -> Result<Reply> {
     let mut client = others.at(address)?;
     let asked = tokio::time::timeout(ATTEMPT, client.submit(Json::of(command)?)).await;
-    asked.map_err(|_| Error::deadline(format!("master {address} does not answer")))??.into_inner().parse()
+    asked
+        .map_err(|_| Error::deadline(format!("master {address} does not answer")))?
+        .map_err(|status| master_error(address, status))?
+        .into_inner()
+        .parse()
 }

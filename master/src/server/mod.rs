@@ -4,7 +4,7 @@
 //! `stele.v1.Master`; `leader` is the loop that carries out what [`crate::liveness::decide`] decides; `fencing` ends dead lives' logs, `procedures`
 //! (with `pins`) puts new tablets' manifests and deletes ended ones, `copies` takes snapshots and copies tables; `admin` is what operators see;
 //! `confirm` bundles rounds of leadership confirmation; `forward` hands a follower's
-//! calls to the leader, `members` changes the group, `join` makes this node part of it, `peers` hears the other nodes; `start` puts it together, `master` gives it threads of its own.
+//! calls to the leader, `members` changes the group, `join` makes this node part of it, `peers` hears the other nodes; `readiness` answers `/readyz`; `start` puts it together, `master` gives it threads of its own.
 
 mod admin;
 mod confirm;
@@ -21,6 +21,7 @@ mod orders;
 mod peers;
 mod pins;
 mod procedures;
+mod readiness;
 mod service;
 mod start;
 mod submit;

@@ -22,6 +22,8 @@ pub(super) struct Node {
     pub(super) raft: Raft,
     pub(super) applied: watch::Receiver<Arc<Applied>>,
     pub(super) clock: SharedClock,
+    /// Validates commands before they are proposed.
+    pub(super) admission: crate::admission::Admission,
     pub(super) confirm: Confirm,
     pub(super) copier: Copier,
     /// The object store.
@@ -65,6 +67,7 @@ impl Node {
             raft,
             applied,
             clock,
+            admission: crate::admission::Admission::default(),
             confirm,
             copier,
             store,

@@ -32,6 +32,8 @@ pub(super) struct Told {
     /// The version sent last, and the one the server has of this stream.
     sent: Option<u64>,
     has: Option<u64>,
+    /// See [`Orders::assigning`]. Once false it stays so, which bounds the walks over all tablets.
+    assigning: bool,
 }
 
 impl Told {
@@ -49,6 +51,7 @@ impl Told {
             counts: BTreeMap::new(),
             sent: None,
             has: None,
+            assigning: true,
         };
         for desired in state::desired(state, server, incarnation) {
             *told.counts.entry(desired.table).or_default() += 1;
@@ -81,6 +84,7 @@ impl Told {
     /// Orders after `applied`.
     pub(super) fn orders(&mut self, applied: &Applied, term: u64) -> Orders {
         self.follow(&applied.state);
+        self.assigning = self.assigning && self.awaits_tablets(&applied.state);
         let fenced = self.is_over(applied);
         let version = self.list.version();
         self.sent = Some(version);
@@ -96,6 +100,7 @@ impl Told {
             tables,
             fenced,
             others: self.others(applied),
+            assigning: self.assigning,
         }
     }
 
@@ -159,6 +164,13 @@ impl Told {
                 self.tables.remove(&id);
             }
         }
+    }
+
+    /// Whether this incarnation is not yet committed, or could take a tablet that has no owner.
+    fn awaits_tablets(&self, state: &ClusterState) -> bool {
+        let Some(server) = state.servers.get(&self.server).filter(|s| s.incarnation == self.incarnation) else { return true };
+        let waits = |t: &state::Tablet| t.owner.is_none() && t.procedure.is_none() && state.may_take(t, self.server, self.incarnation);
+        !server.draining && state.tablets.values().any(waits)
     }
 
     /// Whether its tablets could go on elsewhere.

@@ -3,6 +3,7 @@ use super::{forward, heartbeat, submit, watch};
 use common::rpc::Json;
 use common::rpc::master::WatchRequest;
 use common::rpc::master_service::master_server::Master as Rpc;
+use common::rpc::status::not_executed;
 use futures::stream::BoxStream;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -26,7 +27,7 @@ impl Rpc for Service {
     type WatchStream = Answers;
 
     async fn submit(&self, request: Request<Json>) -> Result<Response<Json>, Status> {
-        if let Some(leader) = forward::leader(&self.node, request.metadata())? {
+        if let Some(leader) = forward::leader(&self.node, request.metadata()).map_err(not_executed)? {
             return forward::submit(leader, request.into_inner()).await.map(Response::new);
         }
         let reply = submit::submit(&self.node, request.into_inner().parse()?).await?;
@@ -34,7 +35,7 @@ impl Rpc for Service {
     }
 
     async fn heartbeat(&self, request: Request<Streaming<Json>>) -> Result<Response<Answers>, Status> {
-        if let Some(leader) = forward::leader(&self.node, request.metadata())? {
+        if let Some(leader) = forward::leader(&self.node, request.metadata()).map_err(not_executed)? {
             return forward::heartbeat(leader, request.into_inner()).await.map(Response::new);
         }
         let (down, answers) = mpsc::channel(QUEUED);
@@ -43,7 +44,7 @@ impl Rpc for Service {
     }
 
     async fn watch(&self, request: Request<Json>) -> Result<Response<Answers>, Status> {
-        if let Some(leader) = forward::leader(&self.node, request.metadata())? {
+        if let Some(leader) = forward::leader(&self.node, request.metadata()).map_err(not_executed)? {
             return forward::watch(leader, request.into_inner()).await.map(Response::new);
         }
         let request = request.into_inner().parse::<WatchRequest>()?;

@@ -1,16 +1,20 @@
 use super::forward::Others;
 use super::node::{Node, stopped};
 use super::peers::PeerService;
+use super::readiness::MasterReadiness;
 use super::service::Service;
 use super::{join, leader};
 use crate::copy;
 use crate::identity::{self, Standing};
 use crate::raft::{self, Disk, Started};
 use common::config::MasterConfig;
+use common::identity::ClusterId;
 use common::limits::MAX_RPC_MESSAGE_BYTES;
 use common::rpc::here::Here;
+use common::rpc::ingress::IngressLayer;
 use common::rpc::master_service::master_server::MasterServer;
 use common::rpc::net::{Listening, SharedNet};
+use common::rpc::peer_check;
 use common::rpc::raft_service::raft_server::RaftServer;
 use common::surroundings::Surroundings;
 use common::{Error, Result, store};
@@ -42,11 +46,17 @@ impl Running {
     /// # Errors
     /// As there.
     pub async fn start(config: MasterConfig, disk: Disk, around: Surroundings) -> Result<Self> {
+        if around.store.is_none() {
+            identity::check_store_folder(&disk, &config).await?;
+        }
         let store = around.open_store(&config.store)?;
         let Surroundings { clock, net, .. } = around;
         store::prove_create_if_absent(&store).await?;
+        let standing = identity::settle(&disk, &store, !config.masters.is_empty()).await?;
+        let net = peer_check::bind(net, standing.cluster());
+        peer_check::check_masters(&net, &config.masters, &standing.cluster()).await?;
         let others = Others::new(net.clone());
-        let (identity, id) = match identity::settle(&disk, &store, !config.masters.is_empty()).await? {
+        let (identity, id) = match standing {
             Standing::Member(identity, id) => (identity, id),
             Standing::New(identity) => {
                 let id = join::number(&disk, &identity, &config.masters, &others).await?;
@@ -91,7 +101,10 @@ impl Running {
             Ok(m) => m.running_state.as_ref().err().map(ToString::to_string),
             Err(_) => None,
         };
-        Error::unavailable(format!("Raft has stopped ({}): start the master again", why.unwrap_or_default()))
+        Error::unavailable(format!(
+            "Raft has stopped ({}): if the disk of `data_dir` is full, make room there; then start the master again",
+            why.unwrap_or_default()
+        ))
     }
 
     /// See [`super::Master::shutdown`].
@@ -125,18 +138,21 @@ fn advertised(config: &MasterConfig, bound: SocketAddr) -> Result<String> {
 
 async fn serve(node: Arc<Node>, listening: Listening, net: SharedNet) {
     let mut stop = node.stop.clone();
+    let ingress =
+        IngressLayer { cluster: ClusterId::from(node.cluster.as_str()), readiness: Arc::new(MasterReadiness(Arc::downgrade(&node))) };
     let peers = RaftServer::new(PeerService { id: node.id, raft: node.raft.clone() })
         .max_decoding_message_size(MAX_RPC_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_RPC_MESSAGE_BYTES);
     let service = MasterServer::new(Service { node })
         .max_decoding_message_size(MAX_RPC_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_RPC_MESSAGE_BYTES);
-    let offer = net.offers().map(|offers| offers.offer(listening.address.to_string(), Here::new(service.clone())));
+    let offer =
+        net.offers().map(|offers| offers.offer(listening.address.to_string(), Here::new(service.clone()), ingress.readiness.clone()));
     let ended = async move {
         stopped(&mut stop).await;
         drop(offer);
     };
-    let server = Server::builder().add_service(service).add_service(peers);
+    let server = Server::builder().accept_http1(true).layer(ingress).add_service(service).add_service(peers);
     if let Err(e) = server.serve_with_incoming_shutdown(listening.incoming, ended).await {
         tracing::error!(error = %e, "the master's RPC has ended");
     }

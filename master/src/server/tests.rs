@@ -121,7 +121,7 @@ impl Fake {
 
 /// Follows the catalog until it is as wanted.
 async fn until(client: &mut Client, is: impl Fn(&Catalog) -> bool) -> Catalog {
-    let mut stream = client.watch(Json::of(&WatchRequest { known: 0, only: None }).unwrap()).await.unwrap().into_inner();
+    let mut stream = client.watch(Json::of(&WatchRequest { known: 0, only: None, keepalive: false }).unwrap()).await.unwrap().into_inner();
     within(async {
         let mut catalog = Catalog::default();
         loop {

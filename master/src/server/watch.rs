@@ -1,5 +1,6 @@
 use super::node::{Node, stopped};
 use crate::state::{self, ClusterState};
+use common::catalog::CatalogChanges;
 use common::rpc::Json;
 use common::rpc::master::WatchRequest;
 use common::{Error, Result};
@@ -37,6 +38,7 @@ async fn follow(node: &Node, request: &WatchRequest, down: &mpsc::Sender<Result<
     node.confirm.leadership().await?;
     // The catalog follows from the state, so one of this version is this one, whoever has sent it.
     let mut sent = Some(node.state()).filter(|now| now.state.version == known);
+    keep_alive(node, request, known, down).await?;
     loop {
         let newer = tokio::select! {
             () = stopped(&mut stop) => return Err(over()),
@@ -45,6 +47,7 @@ async fn follow(node: &Node, request: &WatchRequest, down: &mpsc::Sender<Result<
         };
         let Some(newer) = newer else {
             node.confirm.leadership().await?;
+            keep_alive(node, request, known, down).await?;
             continue;
         };
         known = newer.state.version;
@@ -52,13 +55,24 @@ async fn follow(node: &Node, request: &WatchRequest, down: &mpsc::Sender<Result<
             let before = sent.as_ref().map(|sent| shown(&sent.state, request));
             state::catalog_changes(before.as_deref(), &shown(&newer.state, request))
         };
-        if down.send(Ok(Json::of(&changes)?)).await.is_err() {
-            return Ok(());
-        }
+        send(node, changes, down).await?;
         let burst = BURST + BURST_PER_TABLET * u32::try_from(newer.state.tablets.len()).unwrap_or(u32::MAX);
         sent = Some(newer);
         tokio::time::sleep(burst).await;
     }
+}
+
+/// Sends an empty change, if the caller has asked for keepalives.
+async fn keep_alive(node: &Node, request: &WatchRequest, known: u64, down: &mpsc::Sender<Result<Json, Status>>) -> Result<()> {
+    if !request.keepalive {
+        return Ok(());
+    }
+    send(node, CatalogChanges { base: Some(known), version: known, ..CatalogChanges::default() }, down).await
+}
+
+async fn send(node: &Node, changes: CatalogChanges, down: &mpsc::Sender<Result<Json, Status>>) -> Result<()> {
+    let message = Json::of(&CatalogChanges { cluster: Some(node.cluster.as_str().into()), ..changes })?;
+    down.send(Ok(message)).await.map_err(|_| Error::unavailable("the watcher has disconnected"))
 }
 
 /// What of a state was asked for.

@@ -54,14 +54,16 @@ pub(crate) trait LogSource: Send + Sync {
     async fn records(&self, need: LogNeed) -> Result<RecordStream>;
 }
 
-/// Takes a tablet over, or begins a new one.
-pub(crate) async fn open(shared: Arc<Shared>, logs: &dyn LogSource, open: TabletOpen) -> Result<Arc<Inner>> {
+/// Takes a tablet over. Without `manifest_epoch`, a tablet that has no manifest is created.
+pub(crate) async fn open(shared: Arc<Shared>, logs: &dyn LogSource, open: TabletOpen, manifest_epoch: Option<Epoch>) -> Result<Arc<Inner>> {
     if open.epoch == Epoch(0) {
         // It marks tablets that nobody has opened yet.
         return Err(Error::invalid(format!("tablet {}: epochs of owners begin with 1", open.tablet)));
     }
     let store = shared.config.store.clone();
-    let manifest = match ManifestStore::newest(store.clone(), open.tablet).await? {
+    let newest = ManifestStore::newest(store.clone(), open.tablet).await?;
+    check_manifest_epoch(&open, newest.as_ref().map(|(_, found)| found.epoch), manifest_epoch)?;
+    let manifest = match newest {
         None => ManifestStore::take(store, 0, first_manifest(&shared, &open)).await?,
         Some((number, found)) => {
             check_taking(&shared, &open, &found)?;
@@ -81,6 +83,21 @@ pub(crate) async fn open(shared: Arc<Shared>, logs: &dyn LogSource, open: Tablet
     let replayed = Replayed::read(&taken, records, inherited, shared.config.clock.as_ref()).await?;
     fail::fail_point!("recovery-replayed", |_| Err(Error::unavailable("failpoint: recovery-replayed")));
     settle_in(&shared, &open, manifest, replayed).await
+}
+
+/// Refuses a store that has lost manifests. Opening would serve the tablet without its rows and release its pins.
+fn check_manifest_epoch(open: &TabletOpen, found: Option<Epoch>, required: Option<Epoch>) -> Result<()> {
+    let problem = match (found, required) {
+        (None, Some(_)) => "has no manifest in the object store, but must have one".to_owned(),
+        (Some(found), Some(required)) if found < required => {
+            format!("was open at epoch {required}, but its newest manifest has epoch {found}")
+        }
+        _ => return Ok(()),
+    };
+    let (id, table) = (open.tablet, &open.table.name);
+    Err(Error::corrupt(format!(
+        "tablet {id} of table '{table}' {problem}: restore the tablet's objects, or restore the table from a backup"
+    )))
 }
 
 fn first_manifest(shared: &Shared, open: &TabletOpen) -> Manifest {

@@ -6,6 +6,7 @@ use common::rpc::channel;
 use common::rpc::master::{Command, Reply};
 use common::rpc::master_service::master_client::MasterClient;
 use common::rpc::net::SharedNet;
+use common::rpc::peer_check::master_error;
 use common::{Error, ErrorKind, Result, limits};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -30,14 +31,16 @@ pub(super) async fn connect(net: &SharedNet, address: &str) -> Result<MasterClie
 /// The id of a new tablet server, from whichever master leads.
 ///
 /// # Errors
-/// `Unavailable` if none gives one for a minute, naming the last reason.
+/// `Unavailable` if none gives one for a minute, naming the last reason; `FailedPrecondition` if a master belongs to another
+/// cluster.
 pub async fn register(net: &SharedNet, masters: &[String]) -> Result<ServerId> {
     let mut last = Error::invalid("no master address is configured");
     let attempts = async {
         loop {
             for address in masters {
                 match tokio::time::timeout(ATTEMPT, ask(net, address)).await {
-                    Ok(Ok(server)) => return server,
+                    Ok(Ok(server)) => return Ok(server),
+                    Ok(Err(e)) if e.kind == ErrorKind::FailedPrecondition => return Err(e),
                     Ok(Err(e)) => last = e.context(format!("master {address}")),
                     Err(_) => last = Error::deadline(format!("master {address} does not answer")),
                 }
@@ -47,7 +50,8 @@ pub async fn register(net: &SharedNet, masters: &[String]) -> Result<ServerId> {
         }
     };
     let given = tokio::time::timeout(PATIENCE, attempts).await;
-    given.map_err(|_| Error::unavailable(format!("no master gave this tablet server an id within {} s; last: {last}", PATIENCE.as_secs())))
+    given
+        .map_err(|_| Error::unavailable(format!("no master gave this tablet server an id within {} s; last: {last}", PATIENCE.as_secs())))?
 }
 
 /// Whichever master answers, over one connection as long as it does: each tablet that opens has something to ask.
@@ -107,11 +111,12 @@ async fn send(mut client: MasterClient<Channel>, document: &Json) -> Result<Repl
 }
 
 fn is_no_answer(e: &Error) -> bool {
-    matches!(e.kind, ErrorKind::Unavailable | ErrorKind::DeadlineExceeded)
+    matches!(e.kind, ErrorKind::Unavailable | ErrorKind::DeadlineExceeded | ErrorKind::NotMine)
 }
 
 async fn ask(net: &SharedNet, address: &str) -> Result<ServerId> {
-    let answer = connect(net, address).await?.submit(Json::of(&Command::RegisterServer)?).await?;
+    let answer =
+        connect(net, address).await?.submit(Json::of(&Command::RegisterServer)?).await.map_err(|status| master_error(address, status))?;
     match answer.into_inner().parse()? {
         Reply::Registered { server } => Ok(server),
         other => Err(Error::internal(format!("a request for a server id was answered with {other:?}"))),

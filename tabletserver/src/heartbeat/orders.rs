@@ -153,6 +153,7 @@ mod tests {
             fences: Vec::new(),
             split: None,
             flush: None,
+            manifest_epoch: None,
         }
     }
 
@@ -166,7 +167,7 @@ mod tests {
 
     fn orders(applied: u64, desired: Changes<Desired>, tables: Changes<Arc<Table>>) -> Orders {
         let (heard, fenced, others) = (Some(1), false, false);
-        Orders { answers: 1, lease_ms: 2500, term: 1, applied, heard, desired, tables, fenced, others }
+        Orders { answers: 1, lease_ms: 2500, term: 1, applied, heard, desired, tables, fenced, others, assigning: false }
     }
 
     type Seen = watch::Receiver<Option<Arc<WantedList>>>;

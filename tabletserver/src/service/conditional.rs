@@ -19,8 +19,9 @@ pub async fn conditional(host: &Host, request: ConditionalRequest) -> Result<Con
     host.registry.meter(tablet.id()).written(1, || Some(wanted.key().clone()));
     let hidden = hidden_families(&table);
     let done = match wanted {
-        Conditional::Check(check) => {
+        Conditional::Check(mut check) => {
             check_lists(&check, &table, &hidden)?;
+            tablet.supersede_branches(&mut check).await.map_err(|e| host.refuse(&tablet, e))?;
             let done = tablet.check_and_mutate(check, id).await.map_err(|e| host.refuse(&tablet, e))?;
             let (seq, timestamp) = done.committed.map_or((None, 0), |c| (Some(c.seq.0), c.timestamp.0));
             ConditionalResponse { matched: done.matched, seq, timestamp, row: None }

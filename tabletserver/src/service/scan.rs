@@ -15,7 +15,7 @@ use common::rpc::tablet::{ArrowChunk, ChangesRequest, Done, IMAGE_COLUMN, NEW_IM
 use futures::StreamExt;
 use futures::stream::{BoxStream, try_unfold};
 use std::sync::Arc;
-use storage::arrow::{BatchBuilder, Projection};
+use storage::arrow::{BatchBuilder, Projection, ScanPosition};
 use storage::{ArrowBatches, ChangeBatches, Requests, ScanSpec, Tablet};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -39,7 +39,8 @@ pub async fn scan(host: &Arc<Host>, pool: &ScanPool, request: ScanRequest) -> Re
     let (predicates, grouping, ordered) = (request.predicates()?, request.grouping()?, !request.any_order);
     let at = version(host, &tablet, request.at).await?;
     let rows = ScanSpec::rows_of(clip(&tablet, required(request.spec, "spec")?), request.columns);
-    let mut spec = ScanSpec { predicates, ordered, ..rows };
+    let position = (ordered && grouping.is_none()).then(ScanPosition::default);
+    let mut spec = ScanSpec { predicates, ordered, position: position.clone(), ..rows };
     if request.batch_rows > 0 {
         spec.batch_rows = request.batch_rows as usize;
     }
@@ -49,7 +50,7 @@ pub async fn scan(host: &Arc<Host>, pool: &ScanPool, request: ScanRequest) -> Re
         None => (Projection::new(tablet.table(), &spec.columns)?.schema().clone(), tablet.scan(spec, at)),
     };
     let batches = batches.map_err(|e| host.refuse(&tablet, e))?;
-    Ok(send(host, pool, tablet, schema, batches))
+    Ok(send(host, pool, tablet, Output { schema, batches, position }))
 }
 
 /// Scans the changes of the asked columns.
@@ -78,7 +79,7 @@ pub async fn changes(host: &Arc<Host>, pool: &ScanPool, request: ChangesRequest)
     };
     let schema = images.builder.schema().clone();
     let batches = try_unfold(images, |mut images| async move { Ok(images.next().await?.map(|batch| (batch, images))) });
-    Ok(send(host, pool, tablet, schema, batches.boxed()))
+    Ok(send(host, pool, tablet, Output { schema, batches: batches.boxed(), position: None }))
 }
 
 /// Verifies the stored objects of a tablet: one message for each, so that the asker sees that it goes on.
@@ -136,15 +137,23 @@ impl Images {
     }
 }
 
+/// The result of a scan.
+struct Output {
+    schema: SchemaRef,
+    batches: ArrowBatches,
+    /// `None`: the scan cannot be resumed.
+    position: Option<ScanPosition>,
+}
+
 /// Makes batches on the pool and hands them out as long as there is a lease and a reader.
-fn send(host: &Arc<Host>, pool: &ScanPool, tablet: Tablet, schema: SchemaRef, mut batches: ArrowBatches) -> Chunks {
+fn send(host: &Arc<Host>, pool: &ScanPool, tablet: Tablet, mut output: Output) -> Chunks {
     let (chunks, out) = mpsc::channel(AHEAD);
     let (host, permits) = (host.clone(), pool.permits());
     pool.spawn(async move {
         let ended = tokio::select! {
             // The reader has gone: stop at once, in the middle of a batch.
             () = chunks.closed() => Ok(()),
-            ended = produce(&host, &permits, &schema, &mut batches, &chunks) => ended,
+            ended = produce(&host, &permits, &mut output, &chunks) => ended,
         };
         if let Err(e) = ended {
             // A failed send means that nobody waits for the reason.
@@ -156,7 +165,8 @@ fn send(host: &Arc<Host>, pool: &ScanPool, tablet: Tablet, schema: SchemaRef, mu
 
 type Outlet = mpsc::Sender<Result<ArrowChunk, Status>>;
 
-async fn produce(host: &Host, permits: &Permits, schema: &SchemaRef, batches: &mut ArrowBatches, chunks: &Outlet) -> Result<()> {
+async fn produce(host: &Host, permits: &Permits, output: &mut Output, chunks: &Outlet) -> Result<()> {
+    let Output { schema, batches, position } = output;
     let (mut encoder, requests) = (IpcEncoder::new(schema)?, Requests::default());
     loop {
         let (bytes, last) = {
@@ -167,17 +177,19 @@ async fn produce(host: &Host, permits: &Permits, schema: &SchemaRef, batches: &m
             }
         };
         host.lease.check()?;
-        if !hand_out(bytes, requests.take(), chunks).await || last {
+        let resume_after = position.as_ref().filter(|_| !last).map(ScanPosition::key);
+        if !hand_out(bytes, requests.take(), resume_after, chunks).await || last {
             return Ok(());
         }
     }
 }
 
 /// Sends bytes in messages of a bounded size; `false`: the reader has gone.
-async fn hand_out(mut bytes: Bytes, mut object_requests: u64, chunks: &Outlet) -> bool {
+async fn hand_out(mut bytes: Bytes, mut object_requests: u64, mut resume_after: Option<Bytes>, chunks: &Outlet) -> bool {
     while !bytes.is_empty() {
         let ipc = bytes.split_to(bytes.len().min(CHUNK_BYTES));
-        if chunks.send(Ok(ArrowChunk { ipc, object_requests })).await.is_err() {
+        let resume_after = resume_after.take_if(|_| bytes.is_empty());
+        if chunks.send(Ok(ArrowChunk { ipc, object_requests, resume_after })).await.is_err() {
             return false;
         }
         object_requests = 0;

@@ -72,7 +72,7 @@ impl FakeMaster {
         let Said { version, desired, tables, fenced, .. } = self.said.borrow().clone();
         let desired = Changes::whole(version, desired);
         let tables = Changes::whole(version, tables.into_iter().map(Arc::new).collect());
-        Orders { answers, lease_ms: 2500, term: 1, applied: version, heard, desired, tables, fenced, others: false }
+        Orders { answers, lease_ms: 2500, term: 1, applied: version, heard, desired, tables, fenced, others: false, assigning: false }
     }
 
     async fn answer(self, mut reports: Streaming<Json>, down: tokio::sync::mpsc::Sender<Result<Json, Status>>) {
@@ -133,7 +133,10 @@ impl World {
         let listener = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = listener.local_addr().unwrap().to_string();
         tokio::spawn(Server::builder().add_service(MasterServer::new(master.clone())).serve_with_incoming(listener));
-        Self { master, address, dir: tempfile::tempdir().unwrap(), log: LogKind::Disk }
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(dir.path().join("store/cluster")).unwrap();
+        std::fs::write(dir.path().join("store/cluster/identity"), r#"{"cluster":"test"}"#).unwrap();
+        Self { master, address, dir, log: LogKind::Disk }
     }
 
     pub(super) fn config(&self) -> TabletServerConfig {
@@ -221,6 +224,7 @@ pub(super) fn desired(table: &Table, epoch: u64) -> Desired {
         fences: Vec::new(),
         split: None,
         flush: None,
+        manifest_epoch: None,
     }
 }
 

@@ -2,7 +2,7 @@ use super::harness::{World, client, desired, read, scan, set, table, write};
 use crate::TabletServer;
 use common::ErrorKind;
 use common::config::LogKind;
-use common::ids::{Incarnation, ServerId};
+use common::ids::{Epoch, Incarnation, ServerId};
 use common::row::ReadSpec;
 use common::rpc::master::TabletState;
 use common::rpc::tablet::ReadAt;
@@ -120,4 +120,40 @@ fn the_heartbeat_does_not_outlive_the_runtime_of_its_server() {
         std::thread::sleep(Duration::from_millis(10));
     }
     panic!("the heartbeat goes on");
+}
+
+#[tokio::test]
+async fn a_tablet_whose_manifest_is_missing_or_outdated_does_not_open() {
+    let world = World::new().await;
+    let t = table(7, "raw.t", TableKind::Raw);
+    let server = world.start().await;
+    let order = |epoch, manifest_epoch| {
+        let tablet = common::rpc::master::Desired { manifest_epoch, ..desired(&t, epoch) };
+        world.order(|said| (said.tables, said.desired) = (vec![t.clone()], vec![tablet]));
+    };
+    let failed = |state: &TabletState, words: &str| matches!(state, TabletState::Failed { reason } if reason.contains(words));
+    order(1, Some(Epoch(0)));
+    world.until_tablet(7, |_, state| failed(state, "has no manifest")).await;
+    assert!(!world.dir.path().join("store/tablets").exists());
+    order(2, None);
+    world.until_tablet(7, |epoch, state| epoch == 2 && *state == TabletState::Open).await;
+    order(4, Some(Epoch(3)));
+    world.until_tablet(7, |_, state| failed(state, "newest manifest has epoch 2")).await;
+    server.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn calls_from_another_cluster_are_rejected() {
+    let world = World::new().await;
+    let t = table(7, "raw.t", TableKind::Raw);
+    let (server, _) = world.serve(&[&t], 1).await;
+    let client_of = |cluster: &str| {
+        let net = common::rpc::peer_check::bind(common::rpc::net::Tcp::shared(), cluster.into());
+        super::harness::Client::new(common::rpc::channel::lazy(&net, &server.local_addr().to_string()).unwrap())
+    };
+    let e = write(&mut client_of("other"), &t, vec![set(&t, "a", 1)]).await.unwrap_err();
+    assert!(e.kind == ErrorKind::NotMine && e.message.contains("belongs to cluster test"), "{e}");
+    write(&mut client_of("test"), &t, vec![set(&t, "b", 2)]).await.unwrap();
+    assert_eq!(scan(&mut client_of("test"), &t, &["k"], ReadAt::newest()).await.unwrap(), ["b"]);
+    server.shutdown().await.unwrap();
 }

@@ -145,6 +145,9 @@ pub struct Orders {
     /// Whether other servers could take this one's tablets, so that leaving waits for that.
     #[serde(default)]
     pub others: bool,
+    /// The leader has yet to assign the tablets that were waiting when this incarnation started.
+    #[serde(default)]
+    pub assigning: bool,
 }
 
 /// A tablet that a server should hold.
@@ -173,6 +176,9 @@ pub struct Desired {
     /// The server is asked to flush all that is visible, for a snapshot of this number or a lower one.
     #[serde(default)]
     pub flush: Option<ProcedureId>,
+    /// The tablet must not open without a manifest of at least this epoch. `None`: it may be new.
+    #[serde(default)]
+    pub manifest_epoch: Option<Epoch>,
 }
 
 impl Keyed for Desired {

@@ -281,6 +281,9 @@ pub struct ArrowChunk {
     /// Requests to the object store that it took.
     #[prost(uint64, tag = "2")]
     pub object_requests: u64,
+    /// Set on the last chunk of each batch of an ordered scan: the scan can resume after this row key.
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub resume_after: Option<Bytes>,
 }
 
 /// The rows of one tablet that mutations numbered in `(from, to]` touched, in Arrow: the asked columns of the old

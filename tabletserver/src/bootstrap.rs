@@ -1,0 +1,64 @@
+//! Opens the object store, and checks that store, data folder and masters belong to one cluster.
+
+use crate::identity::DataDir;
+use common::config::TabletServerConfig;
+use common::identity::{ClusterId, IDENTITY_OBJECT, is_uninitialized_folder};
+use common::rpc::peer_check;
+use common::store::{self, SharedStore};
+use common::surroundings::Surroundings;
+use common::{Error, Result};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A new server that starts together with its cluster waits this long for `stele master init`.
+const INIT_TIMEOUT: Duration = Duration::from_secs(10);
+const INIT_POLL: Duration = Duration::from_millis(250);
+
+/// The store and its cluster. A folder store without an identity is neither created nor modified.
+///
+/// # Errors
+/// `FailedPrecondition` if the store has no identity or is unsound, or if the data folder or a master belongs to another cluster.
+pub async fn open_store(config: &TabletServerConfig, around: &Surroundings, data: &DataDir) -> Result<(SharedStore, ClusterId)> {
+    let (store, cluster) = initialized_store(config, around, data.identity()?.is_none()).await?;
+    data.check_cluster(&cluster)?;
+    peer_check::check_masters(&around.net, &config.masters, &cluster).await?;
+    store::prove_create_if_absent(&store).await?;
+    Ok((store, cluster))
+}
+
+async fn initialized_store(config: &TabletServerConfig, around: &Surroundings, new_server: bool) -> Result<(SharedStore, ClusterId)> {
+    let deadline = Instant::now() + INIT_TIMEOUT;
+    let mut running_master = None;
+    loop {
+        if let Some(found) = try_store(config, around).await? {
+            return Ok(found);
+        }
+        // A master runs only after its store has an identity, so a read that follows its answer is final.
+        if running_master.is_some() || !new_server || Instant::now() >= deadline {
+            return Err(no_identity(&config.store, running_master));
+        }
+        running_master = peer_check::identify(&around.net, &config.masters).await.pop();
+        tokio::time::sleep(INIT_POLL).await;
+    }
+}
+
+async fn try_store(config: &TabletServerConfig, around: &Surroundings) -> Result<Option<(SharedStore, ClusterId)>> {
+    if around.store.is_none() && is_uninitialized_folder(&config.store) {
+        return Ok(None);
+    }
+    let store = around.open_store(&config.store)?;
+    let Some(cluster) = ClusterId::of_store(&store).await? else {
+        // A missing or unsuitable bucket looks like an empty one; the proof names that cause.
+        store::prove_create_if_absent(&store).await?;
+        return Ok(None);
+    };
+    Ok(Some((store, cluster)))
+}
+
+fn no_identity(url: &str, master: Option<(&str, ClusterId)>) -> Error {
+    let remedy = match master {
+        Some((address, cluster)) => format!("set `store` to the store of master {address} (cluster {cluster})"),
+        None => "set `store` to the masters' store, or run `stele master init` first".to_owned(),
+    };
+    Error::refused(format!("object store '{url}' belongs to no cluster, as it has no `{IDENTITY_OBJECT}`: {remedy}"))
+}

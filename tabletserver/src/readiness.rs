@@ -1,0 +1,58 @@
+//! The tablet server's readiness check: it holds a lease, its WAL works, and it has recovered its first tablets.
+
+use crate::converge::Orders;
+use crate::host::Host;
+use common::rpc::readiness::Readiness;
+use common::{Error, Result};
+use std::sync::Weak;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// The check of one incarnation.
+#[derive(Debug)]
+pub struct ServerReadiness {
+    /// Weak, so that an idle probe connection does not keep an ended engine in memory.
+    host: Weak<Host>,
+    orders: Orders,
+    /// Startup recovery has finished. Tablets that are assigned later do not make the server unready.
+    recovered: AtomicBool,
+}
+
+impl ServerReadiness {
+    /// The check of `host`, which follows `orders`.
+    #[must_use]
+    pub fn new(host: Weak<Host>, orders: Orders) -> Self {
+        Self { host, orders, recovered: AtomicBool::new(false) }
+    }
+
+    /// Passes once each assigned tablet has opened or has failed to open: a damaged tablet must not block the others.
+    fn check_recovered(&self, host: &Host) -> Result<()> {
+        if self.recovered.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        if host.assigning.load(Ordering::Acquire) {
+            return Err(Error::unavailable("the tablet server waits for the master to assign its tablets"));
+        }
+        let wanted = self.orders.borrow().clone().unwrap_or_default();
+        let pending = wanted.keys().filter(|id| !host.registry.open_was_attempted(**id)).count();
+        if pending > 0 {
+            return Err(Error::unavailable(format!("the tablet server is opening {pending} of its {} tablets", wanted.len())));
+        }
+        self.recovered.store(true, Ordering::Release);
+        Ok(())
+    }
+}
+
+#[async_trait::async_trait]
+impl Readiness for ServerReadiness {
+    async fn check(&self) -> Result<()> {
+        let serving = self.host.upgrade().filter(|host| !host.leaving.load(Ordering::Acquire));
+        let host = serving.ok_or_else(|| Error::unavailable("the tablet server is shutting down"))?;
+        if let Some(failure) = host.engine.log_failure() {
+            return Err(failure);
+        }
+        if !host.lease.holds() {
+            return Err(Error::unavailable("the tablet server has no lease from a master leader"));
+        }
+        self.check_recovered(&host)
+    }
+}
