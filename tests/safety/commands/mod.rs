@@ -1,1 +1,4 @@
-//! Output and input limits of the command line.
+//! Output escaping and network behaviour of the command line.
+
+mod network;
+mod output;
