@@ -1,1 +1,6 @@
-//! Exact keys, deletes and the order of writes.
+//! The row routes: write ordering, exact keys, deletes and limits.
+
+mod keys;
+mod limits;
+mod ordering;
+mod server;
