@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// Which cells of a family are condemned: they are never seen by a reader, and compaction removes them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -59,6 +60,67 @@ impl GcRule {
         }
     }
 
+    /// Nested levels of unions and intersections; 0 for a simple rule.
+    #[must_use]
+    pub fn depth(&self) -> usize {
+        self.operands().iter().map(|rule| rule.depth() + 1).max().unwrap_or(0)
+    }
+
+    /// The number of rules, this one and all nested ones.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        1 + self.operands().iter().map(Self::size).sum::<usize>()
+    }
+
+    /// An equivalent rule of at most two levels: the disjunctive normal form, with one term for each version count at which the
+    /// maximum age falls. An invalid rule is returned unchanged.
+    #[must_use]
+    pub fn flattened(&self) -> Self {
+        if self.check().is_err() {
+            return self.clone();
+        }
+        let mut counts = BTreeSet::from([0]);
+        self.collect_version_counts(&mut counts);
+        let (mut terms, mut previous) = (Vec::new(), Expiry::Never);
+        for newer in counts {
+            let expiry = self.expiry(newer);
+            if expiry < previous {
+                terms.push(expiry.rule(newer));
+                previous = expiry;
+            }
+        }
+        // `looks_at_age` decides which timestamps cells get, so a term that never matches preserves it.
+        if self.looks_at_age() && !terms.iter().any(Self::looks_at_age) {
+            terms.push(Self::Intersection(vec![Self::KeepAll, Self::MaxAgeSeconds(u64::from(u32::MAX))]));
+        }
+        if terms.len() > 1 { Self::Union(terms) } else { terms.pop().unwrap_or(Self::KeepAll) }
+    }
+
+    fn operands(&self) -> &[Self] {
+        match self {
+            Self::Union(rules) | Self::Intersection(rules) => rules,
+            _ => &[],
+        }
+    }
+
+    fn collect_version_counts(&self, counts: &mut BTreeSet<u32>) {
+        if let Self::MaxVersions(n) = self {
+            counts.insert(*n);
+        }
+        self.operands().iter().for_each(|rule| rule.collect_version_counts(counts));
+    }
+
+    /// When a cell that has `newer` newer versions expires.
+    fn expiry(&self, newer: u32) -> Expiry {
+        match self {
+            Self::MaxVersions(n) if newer >= *n => Expiry::Immediately,
+            Self::KeepAll | Self::MaxVersions(_) => Expiry::Never,
+            Self::MaxAgeSeconds(seconds) => Expiry::AfterSeconds(*seconds),
+            Self::Union(rules) => rules.iter().map(|rule| rule.expiry(newer)).min().unwrap_or(Expiry::Never),
+            Self::Intersection(rules) => rules.iter().map(|rule| rule.expiry(newer)).max().unwrap_or(Expiry::Never),
+        }
+    }
+
     pub(super) fn check(&self) -> Result<(), String> {
         match self {
             Self::MaxVersions(0) => Err("max_versions must be at least 1".into()),
@@ -67,6 +129,54 @@ impl GcRule {
             }
             Self::Union(rules) | Self::Intersection(rules) => rules.iter().try_for_each(Self::check),
             _ => Ok(()),
+        }
+    }
+}
+
+/// When a cell expires, earliest first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Expiry {
+    Immediately,
+    AfterSeconds(u64),
+    Never,
+}
+
+impl Expiry {
+    /// The rule that gives this expiry to cells with at least `newer` newer versions.
+    fn rule(self, newer: u32) -> GcRule {
+        match self {
+            Self::Immediately => GcRule::MaxVersions(newer),
+            Self::AfterSeconds(seconds) if newer == 0 => GcRule::MaxAgeSeconds(seconds),
+            Self::AfterSeconds(seconds) => GcRule::Intersection(vec![GcRule::MaxVersions(newer), GcRule::MaxAgeSeconds(seconds)]),
+            Self::Never => GcRule::KeepAll,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn rule() -> impl Strategy<Value = GcRule> {
+        let leaf = prop_oneof![Just(GcRule::KeepAll), (1u32..5).prop_map(GcRule::MaxVersions), (0u64..5).prop_map(GcRule::MaxAgeSeconds)];
+        leaf.prop_recursive(6, 40, 3, |inner| {
+            let rules = prop::collection::vec(inner, 1..4);
+            prop_oneof![rules.clone().prop_map(GcRule::Union), rules.prop_map(GcRule::Intersection)]
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn a_flattened_rule_is_equivalent(rule in rule()) {
+            let flat = rule.flattened();
+            prop_assert!(flat.depth() <= 2 && flat.check().is_ok());
+            prop_assert_eq!((flat.max_age(), flat.looks_at_age()), (rule.max_age(), rule.looks_at_age()));
+            for newer in 0..6 {
+                for age in (-1..12).map(|halves| halves * 500_000) {
+                    prop_assert_eq!(flat.condemns(newer, age), rule.condemns(newer, age));
+                }
+            }
         }
     }
 }

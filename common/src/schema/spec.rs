@@ -287,6 +287,16 @@ impl TableSpec {
     /// # Errors
     /// `InvalidArgument`, naming the table, the place and what to write.
     pub fn check(&self) -> Result<()> {
+        self.check_limits()?;
+        self.check_consistency()
+    }
+
+    /// As [`Self::check`], without the size limits. The state machine uses this check, because a replayed log entry must have the
+    /// same outcome in every release.
+    ///
+    /// # Errors
+    /// `InvalidArgument`, naming the table, the place and what to write.
+    pub fn check_consistency(&self) -> Result<()> {
         self.check_parts().map_err(|e| Error::invalid(format!("table '{}': {e}", self.name)))
     }
 
@@ -383,15 +393,10 @@ impl TableSpec {
     /// All families, those of columns and undeclared attributes included; [`DATA_FAMILY`] first.
     #[must_use]
     pub fn family_names(&self) -> Vec<String> {
-        let mut names = vec![DATA_FAMILY.to_owned()];
         let more =
             self.columns.iter().map(|c| c.family.as_str()).chain(self.undeclared_family()).chain(self.families.keys().map(String::as_str));
-        for name in more {
-            if !names.iter().any(|n| n == name) {
-                names.push(name.to_owned());
-            }
-        }
-        names
+        let mut seen = BTreeSet::new();
+        [DATA_FAMILY].into_iter().chain(more).filter(|name| seen.insert(*name)).map(str::to_owned).collect()
     }
 }
 

@@ -8,6 +8,7 @@ use crate::key::PartCodec;
 use crate::value::ValueType;
 use crate::{Error, Result};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Who may write a table.
@@ -71,8 +72,9 @@ pub struct Column {
 }
 
 impl Column {
-    pub(super) fn of(id: ColumnId, spec: &ColumnSpec, families: &[Family]) -> Result<Self> {
-        let family = families.iter().find(|f| f.name == spec.family);
+    /// The column of `spec`, whose family must be among `families`.
+    pub(super) fn of<'a>(id: ColumnId, spec: &ColumnSpec, families: impl IntoIterator<Item = &'a Family>) -> Result<Self> {
+        let family = families.into_iter().find(|f| f.name == spec.family);
         Ok(Self {
             id,
             name: spec.name.clone(),
@@ -106,9 +108,9 @@ impl Table {
     /// Gives ids to everything that `spec` declares: families and columns count from 1.
     ///
     /// # Errors
-    /// `InvalidArgument` if the spec does not [check](TableSpec::check).
+    /// `InvalidArgument` if the spec is not [consistent](TableSpec::check_consistency).
     pub fn create(id: TableId, kind: TableKind, spec: TableSpec) -> Result<Self> {
-        spec.check()?;
+        spec.check_consistency()?;
         if let Some(part) = spec.key.iter().find(|p| kind != TableKind::Derived && !p.role.is_declared()) {
             return Err(Error::invalid(format!("table '{}': key part '{}': salt and unique are for derived tables", spec.name, part.name)));
         }
@@ -120,8 +122,9 @@ impl Table {
                 Family { id: family_id(i), gc, hidden: declared.is_some_and(|f| f.hidden), name }
             })
             .collect();
-        let by_name = |name: &str| families.iter().find(|f| f.name == name).map(|f| f.id);
-        let columns = (spec.columns.iter().zip(1..)).map(|(c, id)| Column::of(ColumnId(id), c, &families)).collect::<Result<_>>()?;
+        let by_name: BTreeMap<&str, &Family> = families.iter().map(|f| (f.name.as_str(), f)).collect();
+        let column = |(c, id): (&ColumnSpec, u32)| Column::of(ColumnId(id), c, by_name.get(c.family.as_str()).copied());
+        let columns = spec.columns.iter().zip(1..).map(column).collect::<Result<_>>()?;
         let key = (spec.key.iter())
             .map(|p| KeyPart {
                 name: p.name.clone(),
@@ -136,7 +139,7 @@ impl Table {
             kind,
             key,
             columns,
-            undeclared: spec.undeclared_family().and_then(by_name),
+            undeclared: spec.undeclared_family().and_then(|name| by_name.get(name)).map(|f| f.id),
             families,
             time_column: spec.time_column.clone(),
             schema_version: SchemaVersion(1),
