@@ -221,7 +221,7 @@ pub(super) fn derived(state: &mut ClusterState, id: ProcedureId, at: Micros) {
         endings::add(state, tablet, &was);
     }
     for (tablet, range, table) in parts {
-        state.tablets.insert(tablet, Tablet::new(table, range));
+        state.tablets.insert(tablet, Tablet::with_manifest(table, range));
         if let Some((server, life)) = under_way.home
             && state.servers.get(&server).is_some_and(|s| s.live && s.incarnation == life && !s.draining)
         {

@@ -161,8 +161,9 @@ fn settle_tablets(state: &mut ClusterState, found: &Found) -> Vec<(TabletId, Ser
             on_volumes.push((id, life.server));
         }
         state.change_tablet(id, |t| {
+            t.release();
+            t.manifest_epoch = t.manifest_epoch.max(manifest.map(|m| m.epoch));
             t.epoch = above(t.epoch.max(manifest.map_or(Epoch(0), |m| m.epoch)));
-            (t.owner, t.open) = (None, false);
             t.logs = log.into_iter().collect();
         });
     }

@@ -29,13 +29,40 @@ pub struct Tablet {
     /// The procedure that has it.
     #[serde(default)]
     pub procedure: Option<ProcedureId>,
+    /// The object store must hold a manifest of at least this epoch. `None`: the tablet may not have a manifest yet.
+    #[serde(default)]
+    pub manifest_epoch: Option<Epoch>,
 }
 
 impl Tablet {
+    /// A tablet that a split, merge, clone or restore has created together with its first manifest.
+    #[must_use]
+    pub fn with_manifest(table: TableId, range: KeyRange) -> Self {
+        Self { manifest_epoch: Some(Epoch(0)), ..Self::new(table, range) }
+    }
+
+    /// Takes the tablet from its owner. An open tablet has a manifest, which states of release 0.1.0 do not record.
+    pub(super) fn release(&mut self) {
+        if self.open {
+            self.manifest_epoch = Some(self.epoch);
+        }
+        (self.owner, self.open) = (None, false);
+    }
+
     /// A tablet that nobody has owned.
     #[must_use]
     pub fn new(table: TableId, range: KeyRange) -> Self {
-        Self { table, range, epoch: Epoch(0), owner: None, open: false, logs: Vec::new(), assigned_at: Micros::default(), procedure: None }
+        Self {
+            table,
+            range,
+            epoch: Epoch(0),
+            owner: None,
+            open: false,
+            logs: Vec::new(),
+            assigned_at: Micros::default(),
+            procedure: None,
+            manifest_epoch: None,
+        }
     }
 }
 

@@ -42,6 +42,7 @@ pub(super) fn give(state: &mut ClusterState, tablet: TabletId, to: ServerId, at:
 pub(super) fn opened(state: &mut ClusterState, id: TabletId, epoch: Epoch) {
     if let Some(tablet) = state.tablets.get_mut(&id).filter(|t| t.epoch == epoch && t.owner.is_some()) {
         tablet.open = true;
+        tablet.manifest_epoch = Some(epoch);
         let owner = tablet.owner;
         tablet.logs.retain(|l| Some((l.server, l.incarnation)) == owner);
     }

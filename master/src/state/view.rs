@@ -24,6 +24,7 @@ pub fn catalog_changes(from: Option<&ClusterState>, to: &ClusterState) -> Catalo
     let from = from.unwrap_or(&nothing);
     let same_watermarks = from.watermarks == to.watermarks;
     CatalogChanges {
+        cluster: None,
         base,
         version: to.version,
         tables: part(&from.tables, &to.tables, |_, table| Some(table.clone())),
@@ -143,6 +144,7 @@ pub fn desired_tablet(state: &ClusterState, by_table: &ByTable, id: TabletId, li
         fences: fences(state, tablet),
         split: split(state, tablet),
         flush: flush(state, tablet),
+        manifest_epoch: tablet.manifest_epoch,
     })
 }
 
