@@ -84,6 +84,12 @@ async fn newest(register: &Register) -> Result<(u64, u64, u64)> {
     Ok((next, done, epoch))
 }
 
+async fn trim(register: Register, newest: u64) {
+    if let Err(e) = register.trim(newest).await {
+        tracing::warn!(error = %e, "cannot delete old copies of the state; a later copy tries again");
+    }
+}
+
 impl Copier {
     /// Returns once the state at `index` or a later one is in the object store.
     ///
@@ -164,7 +170,8 @@ impl CopyTask {
                 self.next += 1;
                 self.copied.send_replace(applied.index());
                 if self.next.is_multiple_of(TRIM_EVERY) {
-                    self.register.trim(self.next - 1).await?;
+                    // In the background: splits and schema changes wait for the next copy.
+                    tokio::spawn(trim(self.register.clone(), self.next - 1));
                 }
                 return Ok(());
             }

@@ -1,18 +1,22 @@
 //! The master: cluster state behind Raft, leases and assignment.
 //!
 //! One writer of cluster state, the leader; everyone else reports. Modules import one way:
-//! `timing`, `entry` → `state` (pure: entries change it) → `liveness` (pure: what the leader decides from the
+//! `timing`, `entry`, `json`, `offload` → `state` (pure: entries change it) → `liveness` (pure: what the leader decides from the
 //! state, the reports it has heard and the time) and `raft` (the state machine on local disk) → `identity`,
+//! `admission` (what may be proposed),
 //! `copy` (the object store's copy), `backup` (what copies of tables look like) → `birth`, `restore` (a lost state's return), `server` (gRPC and the leader's loop).
 //!
 //! Entry points: [`Master::start`], [`Running::start`], [`state::apply`], [`liveness::decide`].
 
+mod admission;
 mod backup;
 mod birth;
 mod copy;
 pub mod entry;
 mod identity;
+mod json;
 pub mod liveness;
+mod offload;
 pub mod raft;
 mod restore;
 mod server;

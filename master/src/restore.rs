@@ -56,9 +56,12 @@ pub struct Report {
 pub async fn restore(config: &MasterConfig, net: &SharedNet, now: Micros) -> Result<Report> {
     let disk = Disk::open(&config.data_dir)?;
     identity::check_empty(&disk)?;
+    let none = || Error::refused("the object store has no `cluster/identity`: there is no cluster to restore; correct `store`");
+    if common::identity::is_uninitialized_folder(&config.store) {
+        return Err(none());
+    }
     let store = store::open(&config.store)?;
     store::prove_create_if_absent(&store).await?;
-    let none = || Error::refused("the object store has no `cluster/identity`: there is no cluster to restore; correct `store`");
     let cluster = identity::read_store(&store).await?.ok_or_else(none)?;
     let register = crate::copy::register(store.clone());
     let no_copy = || Error::refused("the object store has no copy of the masters' state under `cluster/raft`: nothing can be restored");

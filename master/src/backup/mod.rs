@@ -10,8 +10,11 @@
 //! with size and CRC-32C, which are verified when it is restored. Objects have the procedure in their names, so that what an
 //! interrupted backup has left behind is never taken for a part of another one.
 
+mod destination;
+mod location;
 mod transfer;
 
+pub use destination::{check_destination, open_destination};
 pub use transfer::{Target, copy, copy_renamed, delete_all, read_exactly};
 
 use bytes::Bytes;
@@ -20,11 +23,11 @@ use common::key::KeyRange;
 use common::objects::SstableName;
 use common::rpc::master::{BackupContents, BackupPart};
 use common::schema::Table;
-use common::store::{SharedStore, failed, get_opt};
+use common::store::{Creation, SharedStore, create_if_absent, get_opt};
 use common::time::Micros;
-use common::{Error, Result, store};
+use common::{Error, Result};
+use location::Location;
 use object_store::path::Path;
-use object_store::{PutMode, PutOptions};
 use serde::{Deserialize, Serialize};
 
 const FORMAT: u32 = 1;
@@ -154,34 +157,21 @@ impl Backup {
 /// # Errors
 /// `NotFound` if there is none, `Corrupt` if its document is damaged, `InvalidArgument` for a URL of another kind, `Unavailable`.
 pub async fn read(location: &str) -> Result<Backup> {
-    let found = read_document(&open(location)?, location).await?;
-    let none = || Error::not_found(format!("'{location}' holds no finished backup: it has no '{DOCUMENT}'"));
-    Backup::decode(&found.ok_or_else(none)?).map_err(|e| e.context(format!("object '{DOCUMENT}' of the backup at '{location}'")))
+    let found = read_document(&open(location).await?, location).await?.ok_or_else(|| no_backup(location))?;
+    Backup::decode(&found).map_err(|e| e.context(format!("object '{DOCUMENT}' of the backup at '{location}'")))
 }
 
-/// Whether a backup can go to a place.
+/// The store of a place. No folder is created.
 ///
 /// # Errors
-/// `AlreadyExists` if one is there, `InvalidArgument` for a URL of another kind, `Unavailable`.
-pub async fn check_free(location: &str) -> Result<()> {
-    match read_document(&open(location)?, location).await? {
-        None => Ok(()),
-        Some(_) => Err(Error::already_exists(format!("'{location}' holds a backup already: name another folder"))),
-    }
+/// `NotFound` if the folder does not exist; `InvalidArgument` for a URL of another kind, or a relative folder: masters run
+/// elsewhere; `FailedPrecondition` for an unusable folder; `Unavailable`.
+pub async fn open(location: &str) -> Result<SharedStore> {
+    Location::of_backup(location).await?.open()?.ok_or_else(|| no_backup(location))
 }
 
-/// The store of a place.
-///
-/// # Errors
-/// `InvalidArgument` for a URL of another kind, or a relative folder: masters run elsewhere; `Unavailable`.
-pub fn open(location: &str) -> Result<SharedStore> {
-    let path = location.strip_prefix("file://").unwrap_or(location);
-    if !path.contains("://") && !path.starts_with('/') {
-        return Err(Error::invalid(format!(
-            "backup location '{location}': write s3://bucket/folder, gs://bucket/folder, az://container/folder or an absolute path as file:///folder"
-        )));
-    }
-    store::open(location)
+fn no_backup(location: &str) -> Error {
+    Error::not_found(format!("'{location}' holds no finished backup: it has no '{DOCUMENT}'"))
 }
 
 async fn read_document(place: &SharedStore, location: &str) -> Result<Option<Bytes>> {
@@ -193,26 +183,19 @@ async fn read_document(place: &SharedStore, location: &str) -> Result<Option<Byt
 /// # Errors
 /// `AlreadyExists` if another backup has come to be there, `Unavailable`: it can be repeated.
 pub async fn finish(place: &SharedStore, backup: &Backup) -> Result<()> {
-    let path = Path::from(DOCUMENT);
-    let options = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
-    match place.put_opts(&path, backup.encode()?.into(), options).await {
-        Ok(_) => Ok(()),
-        Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => {
-            let there = get_opt(place, &path).await?.map(|bytes| Backup::decode(&bytes)).transpose()?;
-            // An attempt whose answer was lost, maybe an earlier leader's.
-            if there.is_some_and(|there| there.backup == backup.backup) {
-                return Ok(());
-            }
-            Err(Error::already_exists("another backup has come to be at that place: name another folder"))
-        }
-        Err(e) => Err(failed("create", &path, &e)),
+    let Creation::Exists(there) = create_if_absent(place, &Path::from(DOCUMENT), backup.encode()?.into()).await? else { return Ok(()) };
+    // An attempt whose answer was lost, maybe an earlier leader's.
+    if Backup::decode(&there)?.backup == backup.backup {
+        return Ok(());
     }
+    Err(Error::already_exists("another backup has come to be at that place: name another folder"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use common::ErrorKind;
+    use common::config::MasterConfig;
     use common::ids::TableId;
     use common::schema::{TableKind, TableSpec};
 
@@ -248,10 +231,13 @@ mod tests {
     #[tokio::test]
     async fn a_place_has_one_backup() {
         let dir = tempfile::tempdir().unwrap();
-        let location = format!("file://{}", dir.path().display());
+        let location = format!("file://{}/b", dir.path().display());
+        let config = MasterConfig::new("127.0.0.1:0".parse().unwrap(), dir.path().join("master"), "s3://bucket/prefix".to_owned());
+        let check_free = async |location: &str| check_destination(location, &config).await;
         assert_eq!(read(&location).await.unwrap_err().kind, ErrorKind::NotFound);
         check_free(&location).await.unwrap();
-        let place = open(&location).unwrap();
+        assert!(!dir.path().join("b").exists());
+        let place = open_destination(&location, &config, "c-1").await.unwrap();
         finish(&place, &backup()).await.unwrap();
         finish(&place, &backup()).await.unwrap();
         assert_eq!(read(&location).await.unwrap(), backup());

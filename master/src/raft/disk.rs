@@ -136,13 +136,21 @@ impl Disk {
         })
     }
 
-    /// The encoded entries of `range`, in order.
-    pub(super) fn entries(&self, range: impl RangeBounds<u64>) -> Result<Vec<Vec<u8>>> {
+    /// The first encoded entries of `range` that fit into `max_bytes`, in order; at least one.
+    pub(super) fn entries(&self, range: impl RangeBounds<u64>, max_bytes: usize) -> Result<Vec<Vec<u8>>> {
         let read = self.open.db.begin_read().map_err(broken)?;
         let log = read.open_table(LOG).map_err(broken)?;
         let range = (range.start_bound().cloned(), range.end_bound().cloned());
-        let found = log.range::<u64>(range).map_err(broken)?;
-        found.map(|entry| Ok(entry.map_err(broken)?.1.value().to_vec())).collect()
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        for found in log.range::<u64>(range).map_err(broken)? {
+            let (_, entry) = found.map_err(broken)?;
+            bytes += entry.value().len();
+            if bytes > max_bytes && !entries.is_empty() {
+                break;
+            }
+            entries.push(entry.value().to_vec());
+        }
+        Ok(entries)
     }
 
     /// The newest entry.

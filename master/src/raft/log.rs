@@ -1,4 +1,6 @@
 use super::disk::{Disk, LogChange};
+use super::reader::{ENTRY, FORMAT, LogReader, read_entries, reading};
+use super::snapshots::DurableIndex;
 use super::{StorageResult, TypeConfig};
 use common::{Result, envelope};
 use openraft::storage::{LogFlushed, RaftLogStorage};
@@ -9,9 +11,7 @@ use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-const ENTRY: envelope::Magic = *b"STRE";
 const META: envelope::Magic = *b"STRM";
-const FORMAT: u16 = 2;
 /// The vote; its presence says that this node has taken part in a cluster.
 pub(super) const VOTE: &str = "vote";
 const COMMITTED: &str = "committed";
@@ -24,6 +24,8 @@ const PURGED: &str = "purged";
 pub struct LogStore {
     disk: Disk,
     committed: Arc<Committed>,
+    /// Bounds purges; `None` if the log is used without a state machine.
+    snapshot: Option<DurableIndex>,
 }
 
 /// How far the log is committed, until the next write takes it along: a write of its own for each entry would cost about as much
@@ -55,7 +57,12 @@ impl LogStore {
     /// The log on this disk.
     #[must_use]
     pub fn new(disk: Disk) -> Self {
-        Self { committed: Arc::new(Committed { disk: disk.clone(), newer: Mutex::default() }), disk }
+        Self { committed: Arc::new(Committed { disk: disk.clone(), newer: Mutex::default() }), disk, snapshot: None }
+    }
+
+    /// Makes each purge wait until a snapshot with the purged entries is durable.
+    pub(super) fn purging_behind(self, snapshot: DurableIndex) -> Self {
+        Self { snapshot: Some(snapshot), ..self }
     }
 
     fn value<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>> {
@@ -88,10 +95,6 @@ fn meta<T: Serialize>(value: &T) -> Result<Vec<u8>> {
     envelope::encode(META, FORMAT, value)
 }
 
-pub(super) fn reading(e: common::Error) -> StorageError<u64> {
-    StorageIOError::read_logs(openraft::AnyError::new(&e)).into()
-}
-
 fn writing(e: common::Error) -> StorageError<u64> {
     StorageIOError::write_logs(openraft::AnyError::new(&e)).into()
 }
@@ -101,13 +104,12 @@ impl RaftLogReader<TypeConfig> for LogStore {
         &mut self,
         range: RB,
     ) -> StorageResult<Vec<Entry<TypeConfig>>> {
-        let entries = self.disk.entries(range).map_err(reading)?;
-        entries.iter().map(|bytes| envelope::decode(ENTRY, FORMAT, bytes)).collect::<Result<_>>().map_err(reading)
+        read_entries(&self.disk, range)
     }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
-    type LogReader = Self;
+    type LogReader = LogReader;
 
     async fn get_log_state(&mut self) -> StorageResult<LogState<TypeConfig>> {
         let last_purged_log_id = self.value(PURGED).map_err(reading)?;
@@ -115,8 +117,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(LogState { last_purged_log_id, last_log_id })
     }
 
-    async fn get_log_reader(&mut self) -> Self {
-        self.clone()
+    async fn get_log_reader(&mut self) -> LogReader {
+        LogReader::new(self.disk.clone())
     }
 
     async fn save_vote(&mut self, vote: &Vote<u64>) -> StorageResult<()> {
@@ -149,10 +151,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry<TypeConfig>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let encode = |e: Entry<TypeConfig>| Ok((e.log_id.index, envelope::encode(ENTRY, FORMAT, &e)?));
-        let encoded = entries.into_iter().map(encode).collect::<Result<Vec<_>>>().map_err(writing)?;
+        let entries: Vec<Entry<TypeConfig>> = entries.into_iter().collect();
         let committed = self.committed.newer().take();
         let write = move |disk: &Disk| {
+            let encode = |e: Entry<TypeConfig>| Ok((e.log_id.index, envelope::encode(ENTRY, FORMAT, &e)?));
+            let encoded = entries.into_iter().map(encode).collect::<Result<Vec<_>>>()?;
             let along: Vec<_> = committed.iter().map(|bytes| (COMMITTED, bytes.as_slice())).collect();
             disk.change_log(&LogChange::Append(&encoded), &along)
         };
@@ -167,6 +170,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId<u64>) -> StorageResult<()> {
+        if let Some(snapshot) = &mut self.snapshot {
+            snapshot.reached(upto.index).await.map_err(writing)?;
+        }
         let purged = meta(&upto).map_err(writing)?;
         let range = (Bound::Unbounded, Bound::Included(upto.index));
         self.blocking(move |disk| disk.change_log(&LogChange::Remove(range), &[(PURGED, &purged)])).await.map_err(writing)

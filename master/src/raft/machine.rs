@@ -1,10 +1,12 @@
 use super::disk::{self, Disk};
+use super::snapshots::{DurableIndex, SnapshotStore};
 use super::{StorageResult, TypeConfig};
-use crate::entry::Outcome;
+use crate::entry::{self, Outcome};
+use crate::json;
 use crate::state::{self, ClusterState};
 use common::envelope::AsJson;
 use common::rpc::master::Reply;
-use common::{Result, envelope};
+use common::{Error, Result, envelope};
 use openraft::storage::RaftStateMachine;
 use openraft::{
     BasicNode, Entry, EntryPayload, LogId, Membership, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError,
@@ -13,6 +15,7 @@ use openraft::{
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Cursor;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -31,10 +34,10 @@ pub struct Applied {
 
 /// A snapshot: bincode behind an envelope; the state in it is JSON, so that added fields need no new format.
 #[derive(Serialize, Deserialize)]
-#[serde(bound(deserialize = "S: serde::de::DeserializeOwned"))]
 struct Stored<S> {
     meta: SnapshotMeta<u64, BasicNode>,
-    state: AsJson<S>,
+    /// [`AsJson`] when written, its text when read.
+    state: S,
 }
 
 impl Applied {
@@ -71,20 +74,22 @@ impl Applied {
         envelope::encode(SNAPSHOT, FORMAT, &Stored { meta: self.meta(), state: AsJson(&self.state) })
     }
 
-    /// The state in a snapshot's bytes.
+    /// The state in a snapshot's bytes. Specs that are nested too deeply are [repaired](state::repair_state).
     ///
     /// # Errors
     /// `Corrupt`.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
-        let Stored::<ClusterState> { meta, state } = envelope::decode(SNAPSHOT, FORMAT, bytes)?;
-        Ok(Self { last: meta.last_log_id, membership: meta.last_membership, state: state.0 })
+        let Stored::<String> { meta, state } = envelope::decode(SNAPSHOT, FORMAT, bytes)?;
+        let mut state = json::from_deep_str(&state).map_err(|e| Error::corrupt(format!("the masters' state does not decode: {e}")))?;
+        state::repair_state(&mut state);
+        Ok(Self { last: meta.last_log_id, membership: meta.last_membership, state })
     }
 }
 
 /// The state machine: in memory, with its newest snapshot on disk. Clones are the same machine.
 #[derive(Clone, Debug)]
 pub struct Machine {
-    disk: Disk,
+    snapshots: SnapshotStore,
     applied: watch::Sender<Arc<Applied>>,
 }
 
@@ -94,14 +99,25 @@ impl Machine {
     /// # Errors
     /// `Corrupt`.
     pub fn open(disk: Disk) -> Result<Self> {
-        let applied = disk.get(disk::SNAPSHOT)?.map(|bytes| Applied::decode(&bytes)).transpose()?.unwrap_or_default();
-        Ok(Self { disk, applied: watch::Sender::new(Arc::new(applied)) })
+        let applied: Applied = disk.get(disk::SNAPSHOT)?.map(|bytes| Applied::decode(&bytes)).transpose()?.unwrap_or_default();
+        Ok(Self { snapshots: SnapshotStore::new(disk, applied.index()), applied: watch::Sender::new(Arc::new(applied)) })
     }
 
     /// Every state from now on; it may skip some.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Arc<Applied>> {
         self.applied.subscribe()
+    }
+
+    pub(super) fn durable_index(&self) -> DurableIndex {
+        self.snapshots.durable_index()
+    }
+
+    fn install(&self, bytes: &[u8]) -> Result<()> {
+        let applied = Applied::decode(bytes)?;
+        self.snapshots.save(applied.index(), bytes)?;
+        self.applied.send_replace(Arc::new(applied));
+        Ok(())
     }
 
     fn current(&self) -> Arc<Applied> {
@@ -114,12 +130,19 @@ fn apply_one(applied: &mut Applied, entry: Entry<TypeConfig>) -> Outcome {
     let done = || Ok(Reply::Done { catalog: 0 });
     match entry.payload {
         EntryPayload::Blank => Outcome(done()),
-        EntryPayload::Normal(entry) => Outcome(state::apply(&mut applied.state, &entry)),
+        EntryPayload::Normal(entry) => Outcome(apply_or_refuse(&mut applied.state, entry)),
         EntryPayload::Membership(membership) => {
             applied.membership = StoredMembership::new(Some(entry.log_id), membership);
             Outcome(done())
         }
     }
+}
+
+/// A committed entry is applied again at each start, so a panic would stop every master for good. The entry fails instead. The state
+/// stays intact, because an entry runs on a copy of it.
+fn apply_or_refuse(state: &mut ClusterState, entry: entry::Entry) -> Result<Reply> {
+    let outcome = catch_unwind(AssertUnwindSafe(|| state::apply_repaired(state, entry)));
+    outcome.unwrap_or_else(|_| Err(Error::internal("the master failed to apply the command and changed nothing: see the master's log")))
 }
 
 fn reading(e: common::Error) -> StorageError<u64> {
@@ -135,7 +158,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Machine {
         // Frozen: entries applied meanwhile make a new `Applied`.
         let frozen = self.current();
         let bytes = frozen.encode().map_err(writing)?;
-        self.disk.put(&[(disk::SNAPSHOT, &bytes)]).map_err(writing)?;
+        self.snapshots.save(frozen.index(), &bytes).map_err(writing)?;
         Ok(Snapshot { meta: frozen.meta(), snapshot: Box::new(Cursor::new(bytes)) })
     }
 }
@@ -169,16 +192,13 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
     /// All or nothing: the snapshot is decoded whole, then stored in one transaction, then shown.
     async fn install_snapshot(&mut self, _: &SnapshotMeta<u64, BasicNode>, snapshot: Box<Cursor<Vec<u8>>>) -> StorageResult<()> {
-        let bytes = snapshot.into_inner();
-        let applied = Applied::decode(&bytes).map_err(reading)?;
-        self.disk.put(&[(disk::SNAPSHOT, &bytes)]).map_err(writing)?;
-        self.applied.send_replace(Arc::new(applied));
-        Ok(())
+        self.install(snapshot.get_ref()).inspect_err(|e| self.snapshots.fail(e)).map_err(writing)
     }
 
     async fn get_current_snapshot(&mut self) -> StorageResult<Option<Snapshot<TypeConfig>>> {
-        let Some(bytes) = self.disk.get(disk::SNAPSHOT).map_err(reading)? else { return Ok(None) };
-        let meta = Applied::decode(&bytes).map_err(reading)?.meta();
+        let Some(bytes) = self.snapshots.load().map_err(reading)? else { return Ok(None) };
+        let meta =
+            envelope::open(SNAPSHOT, &bytes).and_then(|(_, payload, _)| envelope::decode_prefix(SNAPSHOT, payload)).map_err(reading)?;
         Ok(Some(Snapshot { meta, snapshot: Box::new(Cursor::new(bytes)) }))
     }
 }

@@ -1,23 +1,33 @@
 //! Raft on local disk: openraft over one redb file.
 //!
-//! `disk` is the file; `log` the Raft log in it; `machine` the state machine with its snapshots; `network`
-//! reaches other nodes; `node` starts all of it.
+//! - Storage: `disk` is the file, `log` the Raft log in it, `reader` reads batches for replication, `machine` is the state machine
+//!   and `snapshots` stores its snapshots.
+//! - Network: `network` implements openraft's interface, `transfer` runs long appends, `transport` sends one RPC and `connections`
+//!   is the connection pool.
+//! - `node` starts all of it.
 
+mod connections;
 mod disk;
 mod log;
 mod machine;
 mod network;
 mod node;
+mod reader;
+mod snapshots;
+mod transfer;
+mod transport;
 
+#[cfg(test)]
+mod install_tests;
 #[cfg(test)]
 mod suite;
 
 pub use disk::Disk;
 pub use log::LogStore;
 pub use machine::{Applied, Machine};
-pub(crate) use network::{Addressed, frame, read};
 pub use node::{NodeId, Started, start};
 pub(crate) use node::{begin_with, has_history};
+pub(crate) use transport::{Addressed, frame, read};
 
 use crate::entry::{Entry, Outcome};
 use openraft::BasicNode;

@@ -1,69 +1,37 @@
-//! The way to other nodes: `stele.v1.Raft`, each message a bincode record in its envelope.
+//! openraft's network interface. Followers keep receiving heartbeats while a large append or a snapshot is in flight.
 
 use super::TypeConfig;
-use common::envelope;
-use common::limits::MAX_RPC_MESSAGE_BYTES;
+use super::connections::Connections;
+use super::transfer::{Append, Appended, Transfer};
+use super::transport::{Call, Failure, Transport};
 use common::rpc::net::SharedNet;
-use common::rpc::raft_service::raft_client::RaftClient;
-use common::rpc::{Frame, channel};
-use openraft::BasicNode;
-use openraft::error::{InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, Unreachable};
+use openraft::error::{InstallSnapshotError, RaftError};
 use openraft::network::{RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse, VoteRequest, VoteResponse,
-};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use tonic::transport::Channel;
-use tonic::{Request, Status};
+use openraft::raft::{AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse, VoteRequest, VoteResponse};
+use openraft::{BasicNode, Vote};
+use std::convert::Infallible;
+use std::time::Duration;
 
-const MESSAGE: envelope::Magic = *b"STRN";
-const FORMAT: u16 = 2;
-
-type Failure<E = RaftError<u64>> = RPCError<u64, BasicNode, E>;
+/// The period and the timeout of heartbeats during a snapshot transfer; half of the shortest election timeout.
+const SNAPSHOT_HEARTBEAT: Duration = Duration::from_millis(250);
 
 /// Reaches every node by the address that the membership has of it.
 #[derive(Clone, Debug)]
 pub(super) struct Peers {
-    net: SharedNet,
+    connections: Connections,
 }
 
-/// The way to one node; a lost connection is made again at the next message.
+/// The way to one node. openraft creates one for each replication stream, vote and leadership confirmation.
 #[derive(Debug)]
 pub(super) struct Peer {
-    id: u64,
-    /// `Err`: its address is none.
-    client: common::Result<RaftClient<Channel>>,
-}
-
-/// A question to one node. Another one that has come to be at its address must not answer in its place: it would be counted
-/// twice.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Addressed<T> {
-    /// The node.
-    pub(crate) to: u64,
-    /// What it is asked.
-    pub(crate) question: T,
-}
-
-/// What a node answers.
-pub(crate) type Answer<T, E = RaftError<u64>> = Result<T, E>;
-
-/// # Errors
-/// `Internal` if it has no form in bytes.
-pub(crate) fn frame<T: Serialize>(message: &T) -> common::Result<Frame> {
-    Ok(Frame { record: envelope::encode(MESSAGE, FORMAT, message)?.into() })
-}
-
-/// # Errors
-/// `Corrupt`.
-pub(crate) fn read<T: DeserializeOwned>(frame: &Frame) -> common::Result<T> {
-    envelope::decode(MESSAGE, FORMAT, &frame.record)
+    transport: Transport,
+    /// The append whose response is outstanding.
+    transfer: Option<Transfer>,
 }
 
 impl Peers {
     pub(super) fn new(net: SharedNet) -> Self {
-        Self { net }
+        Self { connections: Connections::new(net) }
     }
 }
 
@@ -71,55 +39,30 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, node: &BasicNode) -> Peer {
-        let client = channel::lazy(&self.net, &node.addr).map(RaftClient::new);
-        let sized =
-            |c: RaftClient<Channel>| c.max_decoding_message_size(MAX_RPC_MESSAGE_BYTES).max_encoding_message_size(MAX_RPC_MESSAGE_BYTES);
-        Peer { id: target, client: client.map(sized) }
+        Peer { transport: Transport { id: target, address: node.addr.clone(), connections: self.connections.clone() }, transfer: None }
     }
-}
-
-/// Which of the three calls.
-#[derive(Clone, Copy)]
-enum Call {
-    Append,
-    Vote,
-    Snapshot,
-}
-
-impl Peer {
-    async fn ask<Q, A, E>(&self, call: Call, question: &Q, option: &RPCOption) -> Result<A, RPCError<u64, BasicNode, E>>
-    where
-        Q: Serialize,
-        A: DeserializeOwned,
-        E: DeserializeOwned + std::error::Error,
-    {
-        let mut client = self.client.clone().map_err(|e| Unreachable::new(&e))?;
-        let addressed = Addressed { to: self.id, question };
-        let mut request = Request::new(frame(&addressed).map_err(|e| NetworkError::new(&e))?);
-        request.set_timeout(option.hard_ttl());
-        let answered = match call {
-            Call::Append => client.append(request).await,
-            Call::Vote => client.vote(request).await,
-            Call::Snapshot => client.snapshot(request).await,
-        };
-        let answer: Answer<A, E> = read(answered.map_err(lost)?.get_ref()).map_err(|e| NetworkError::new(&e))?;
-        answer.map_err(|e| RemoteError::new(self.id, e).into())
-    }
-}
-
-/// A node that cannot be reached is left alone for a while; other failures are tried again at once.
-fn lost<E: std::error::Error>(status: Status) -> RPCError<u64, BasicNode, E> {
-    let unreachable = status.code() == tonic::Code::Unavailable;
-    if unreachable { Unreachable::new(&status).into() } else { NetworkError::new(&status).into() }
 }
 
 impl RaftNetwork<TypeConfig> for Peer {
-    async fn append_entries(
-        &mut self,
-        request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, Failure> {
-        self.ask(Call::Append, &request, &option).await
+    async fn append_entries(&mut self, request: Append, option: RPCOption) -> Appended {
+        if request.entries.is_empty() {
+            return heartbeat(&self.transport, &request, option.hard_ttl()).await;
+        }
+        let empty = Append { entries: Vec::new(), ..request };
+        self.transfer.take_if(|transfer| !transfer.is_prefix_of(&request));
+        let resumed = self.transfer.is_some();
+        let transfer = self.transfer.get_or_insert_with(|| Transfer::start(self.transport.clone(), request));
+        let response = tokio::select! {
+            biased;
+            response = transfer.response() => response,
+            pending = report_pending(&self.transport, &empty, option.hard_ttl()) => return Ok(pending),
+        };
+        self.transfer = None;
+        match response {
+            // The follower may have installed a snapshot since it reported the conflict.
+            Ok(AppendEntriesResponse::Conflict) if resumed => probe(&self.transport, &empty, option.hard_ttl()).await,
+            response => response,
+        }
     }
 
     async fn install_snapshot(
@@ -127,10 +70,46 @@ impl RaftNetwork<TypeConfig> for Peer {
         request: InstallSnapshotRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<InstallSnapshotResponse<u64>, Failure<RaftError<u64, InstallSnapshotError>>> {
-        self.ask(Call::Snapshot, &request, &option).await
+        tokio::select! {
+            biased;
+            response = self.transport.send(Call::Snapshot, self.transport.encode(&request), option.hard_ttl()) => response,
+            never = suppress_elections(&self.transport, request.vote) => match never {},
+        }
     }
 
     async fn vote(&mut self, request: VoteRequest<u64>, option: RPCOption) -> Result<VoteResponse<u64>, Failure> {
-        self.ask(Call::Vote, &request, &option).await
+        self.transport.send(Call::Vote, self.transport.encode(&request), option.hard_ttl()).await
+    }
+}
+
+async fn heartbeat(transport: &Transport, empty: &Append, timeout: Duration) -> Appended {
+    transport.send(Call::Append, transport.encode(empty), timeout).await
+}
+
+/// Sends a heartbeat in place of an append. A success covers no new entries.
+async fn probe(transport: &Transport, empty: &Append, timeout: Duration) -> Appended {
+    match heartbeat(transport, empty, timeout).await? {
+        AppendEntriesResponse::Success => Ok(AppendEntriesResponse::PartialSuccess(empty.prev_log_id)),
+        other => Ok(other),
+    }
+}
+
+/// Probes the follower after half of `timeout`. Never returns if the probe fails: the transfer reports its own outcome.
+async fn report_pending(transport: &Transport, empty: &Append, timeout: Duration) -> AppendEntriesResponse<u64> {
+    tokio::time::sleep(timeout / 2).await;
+    match probe(transport, empty, timeout).await {
+        // openraft does not accept progress without a log id.
+        Ok(AppendEntriesResponse::PartialSuccess(None)) | Err(_) => std::future::pending().await,
+        Ok(response) => response,
+    }
+}
+
+/// openraft sends no heartbeats to a follower that is receiving a snapshot, and chunks do not reset the follower's election timer.
+async fn suppress_elections(transport: &Transport, vote: Vote<u64>) -> Infallible {
+    let empty = Append { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+    loop {
+        // The snapshot RPC reports failures and higher votes.
+        let _ = heartbeat(transport, &empty, SNAPSHOT_HEARTBEAT).await;
+        tokio::time::sleep(SNAPSHOT_HEARTBEAT).await;
     }
 }

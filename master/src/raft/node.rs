@@ -16,6 +16,10 @@ const HEARTBEAT_MS: u64 = 100;
 const ELECTION_MS: (u64, u64) = (500, 1_000);
 /// Entries between snapshots: replaying so many at a start takes well under a second.
 const SNAPSHOT_EVERY: u64 = 2_000;
+/// Bytes of a snapshot in one RPC.
+const SNAPSHOT_CHUNK_BYTES: u64 = 1 << 20;
+/// Time for one chunk; the last one includes decoding and storing the whole state. A timeout restarts the transfer.
+const SNAPSHOT_CHUNK_MS: u64 = 60_000;
 /// A node alone leads well before this.
 const ELECTED_WITHIN: Duration = Duration::from_secs(10);
 
@@ -63,10 +67,13 @@ pub async fn start(disk: &Disk, id: NodeId, founds: Option<&str>, net: SharedNet
         election_timeout_min: ELECTION_MS.0,
         election_timeout_max: ELECTION_MS.1,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
+        snapshot_max_chunk_size: SNAPSHOT_CHUNK_BYTES,
+        install_snapshot_timeout: SNAPSHOT_CHUNK_MS,
         ..Config::default()
     };
     let config = Arc::new(config.validate().map_err(|e| failed(&e))?);
-    let raft = Raft::new(id, config, Peers::new(net), LogStore::new(disk.clone()), machine.clone()).await.map_err(|e| failed(&e))?;
+    let log = LogStore::new(disk.clone()).purging_behind(machine.durable_index());
+    let raft = Raft::new(id, config, Peers::new(net), log, machine.clone()).await.map_err(|e| failed(&e))?;
     if let Some(address) = founds
         && !raft.is_initialized().await.map_err(|e| failed(&e))?
     {

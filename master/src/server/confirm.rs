@@ -1,6 +1,10 @@
 use crate::raft::Raft;
 use common::{Error, Result};
+use openraft::error::{CheckIsLeaderError, RaftError};
 use tokio::sync::{mpsc, oneshot};
+
+/// Quorum rounds before a confirmation fails. openraft gives each 100 ms, which a follower that is writing to its disk can miss.
+const ATTEMPTS: usize = 3;
 
 type Waiter = oneshot::Sender<Result<()>>;
 
@@ -34,10 +38,20 @@ async fn serve(raft: Raft, mut asked: mpsc::UnboundedReceiver<Waiter>) {
         while let Ok(more) = asked.try_recv() {
             waiters.push(more);
         }
-        let outcome = raft.ensure_linearizable().await;
-        let answer = outcome.map(|_| ()).map_err(|e| Error::unavailable(format!("this master cannot confirm that it leads: {e}")));
+        let answer = confirm(&raft).await;
         for waiter in waiters {
             let _ = waiter.send(answer.clone());
+        }
+    }
+}
+
+async fn confirm(raft: &Raft) -> Result<()> {
+    let mut attempt = 1;
+    loop {
+        match raft.ensure_linearizable().await {
+            Ok(_) => return Ok(()),
+            Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) if attempt < ATTEMPTS => attempt += 1,
+            Err(e) => return Err(Error::unavailable(format!("this master cannot confirm that it leads: {e}"))),
         }
     }
 }

@@ -164,8 +164,8 @@ impl Work<'_> {
     }
 
     async fn back_up(&self, name: &str, snapshot: &TableSnapshot, location: &str) -> Result<()> {
-        let place = backup::open(location)?;
         let folder = backup::name_of(&self.node.cluster, self.id);
+        let place = backup::open_destination(location, &self.node.policy, &folder).await?;
         let mut manifests = BTreeMap::new();
         for tablet in snapshot.parts.iter().map(|p| p.tablet).collect::<BTreeSet<_>>() {
             manifests.insert(tablet, self.procedures.snapshot(name, tablet).await?);
@@ -224,7 +224,7 @@ impl Work<'_> {
 
     async fn restore(&self, location: &str, expected: &str, table: TableId, makes: &[NewPart]) -> Result<()> {
         let of_backup = |e: Error| e.context(format!("backup at '{location}'"));
-        let (place, found) = (backup::open(location)?, backup::read(location).await?);
+        let (place, found) = (backup::open(location).await?, backup::read(location).await?);
         if found.backup != expected {
             return Err(Error::refused(format!("'{location}' holds backup {} now, no longer {expected}", found.backup)));
         }
@@ -284,8 +284,8 @@ impl Work<'_> {
             return Ok(());
         }
         let folder = backup::name_of(&self.node.cluster, self.id);
-        let deleted = async { backup::delete_all(&backup::open(location)?, &Path::from(folder.as_str())).await };
-        if let Err(e) = deleted.await {
+        let deleted = async { backup::delete_all(&backup::open(location).await?, &Path::from(folder.as_str())).await };
+        if let Some(e) = deleted.await.err().filter(|e| e.kind != ErrorKind::NotFound) {
             tracing::warn!(location, folder, error = %e, "what a failed backup has copied stays there");
         }
         Ok(())

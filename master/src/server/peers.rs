@@ -1,5 +1,6 @@
 //! `stele.v1.Raft`: what the other nodes of the group say.
 
+use crate::offload;
 use crate::raft::{Addressed, NodeId, Raft, frame, read};
 use common::rpc::Frame;
 use common::rpc::raft_service::raft_server::Raft as Rpc;
@@ -27,7 +28,10 @@ impl PeerService {
 #[async_trait::async_trait]
 impl Rpc for PeerService {
     async fn append(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
-        Ok(Response::new(frame(&self.raft.append_entries(self.question(request.get_ref())?).await)?))
+        let (service, message) = (self.clone(), request.into_inner());
+        let large = message.record.len() > offload::LARGE_BYTES;
+        let append = offload::run(large, move || Ok(service.question(&message))).await??;
+        Ok(Response::new(frame(&self.raft.append_entries(append).await)?))
     }
 
     async fn vote(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
@@ -38,3 +42,6 @@ impl Rpc for PeerService {
         Ok(Response::new(frame(&self.raft.install_snapshot(self.question(request.get_ref())?).await)?))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -35,11 +35,6 @@ pub(super) async fn submit(node: &Node, command: Command) -> Result<Reply> {
         }
         Command::ListProcedures => seen(node, admin::procedures).await,
         Command::ListSnapshots => seen(node, admin::snapshots).await,
-        Command::BackupTable { source, location } => {
-            node.check_leads()?;
-            backup::check_free(&location).await?;
-            commit(node, Command::BackupTable { source, location }).await
-        }
         Command::RestoreTable { location, name, .. } => {
             node.check_leads()?;
             let contents = Some(Box::new(backup::read(&location).await?.contents()));
@@ -67,6 +62,9 @@ async fn seen(node: &Node, look: fn(&Node) -> Reply) -> Result<Reply> {
 /// Commits a command. One that creates, alters or drops a table, or gives a number that lives elsewhere, is answered only
 /// once the object store has a copy of it.
 async fn commit(node: &Node, command: Command) -> Result<Reply> {
+    if let Command::BackupTable { location, .. } = command.plain() {
+        check_backup(node, location).await?;
+    }
     let alters = matches!(
         command.plain(),
         Command::CreateTable { .. }
@@ -81,12 +79,23 @@ async fn commit(node: &Node, command: Command) -> Result<Reply> {
             | Command::ScheduleSnapshots { .. }
             | Command::RegisterServer
     );
+    let (command, permit) = node.admission.admit(command, &node.applied, node.clock.now()).await?;
     let (index, reply) = node.propose(What::Command(AsJson(command))).await?;
+    drop(permit);
     node.wake.notify_one();
     if alters {
         node.copier.wait(index).await?;
     }
     Ok(reply)
+}
+
+/// A repeated request finds the objects of its own procedure at the location; the state machine answers it.
+async fn check_backup(node: &Node, location: &str) -> Result<()> {
+    node.check_leads()?;
+    if node.state().state.backup_under_way(location).is_some() {
+        return Ok(());
+    }
+    backup::check_destination(location, &node.policy).await
 }
 
 fn done(node: &Node) -> Reply {

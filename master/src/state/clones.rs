@@ -17,6 +17,7 @@ use common::schema::{Table, TableSpec};
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
 use common::{Error, Result};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Why the leader clones them.
@@ -57,7 +58,8 @@ fn shaped(original: &Table, put: &PutDefinition) -> Option<(Table, Option<Added>
     if !put.widens || !original.spec.fits(&TableSpec { columns: original.spec.columns.clone(), ..put.spec.clone() }) {
         return None;
     }
-    let columns: Vec<_> = put.spec.columns.iter().map(|c| c.name.clone()).filter(|name| original.column(name).is_none()).collect();
+    let known: BTreeSet<&String> = original.columns.iter().map(|c| &c.name).collect();
+    let columns: Vec<_> = put.spec.columns.iter().map(|c| c.name.clone()).filter(|name| !known.contains(name)).collect();
     let wider = original.redeclared(&put.spec).ok().filter(|_| !columns.is_empty())?;
     Some((wider, Some(Added { fingerprint: put.fingerprint.clone(), columns })))
 }
@@ -88,7 +90,7 @@ pub(super) fn done(state: &mut ClusterState, table: TableId, parts: &[NewPart], 
         endings::add(state, id, &was);
     }
     for part in parts {
-        state.tablets.insert(part.tablet, Tablet::new(table, part.range.clone()));
+        state.tablets.insert(part.tablet, Tablet::with_manifest(table, part.range.clone()));
     }
     let Some(own) = state.derived.get(&table).cloned() else { return };
     let inputs: Vec<_> = own.inputs.iter().map(|f| followed(state, f.input, &begins.books)).collect();

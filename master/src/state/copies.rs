@@ -95,8 +95,7 @@ pub(super) fn clone_table(state: &mut ClusterState, source: &TableSource, name: 
 /// # Errors
 /// `NotFound` without such a source, `FailedPrecondition` for other than raw tables, or if another one goes to that place.
 pub(super) fn backup_table(state: &mut ClusterState, source: &TableSource, location: &str, at: Micros) -> Result<ProcedureId> {
-    let there = |p: &TableProcedure| matches!(&p.what, TableWork::Backup { location: l, .. } if l == location);
-    if let Some(id) = under_way(state, there) {
+    if let Some(id) = state.backup_under_way(location) {
         let same = state.copies.get(&id).is_some_and(|p| matches!(&p.what, TableWork::Backup { source: s, .. } if s == source));
         let other = Error::refused(format!("procedure {id} makes a backup at '{location}': name another place"));
         return if same { Ok(id) } else { Err(other) };
@@ -177,7 +176,7 @@ fn find_source(state: &mut ClusterState, source: &TableSource, at: Micros) -> Re
 /// The same table with another id and name. Files hold the ids of families and columns, so these stay.
 fn copy_of(table: &Table, id: TableId, name: &str) -> Result<Table> {
     let spec = TableSpec { name: name.to_owned(), split_at: Vec::new(), ..table.spec.clone() };
-    spec.check()?;
+    spec.check_consistency()?;
     Ok(Table { id, name: name.to_owned(), kind: TableKind::Raw, spec, ..table.clone() })
 }
 
@@ -237,7 +236,7 @@ pub(super) fn done(state: &mut ClusterState, id: ProcedureId, at: Micros) {
 fn appear(state: &mut ClusterState, table: &Arc<Table>, makes: &[NewPart], watermark: Option<Micros>) {
     state.tables.insert(table.id, table.clone());
     for part in makes {
-        state.tablets.insert(part.tablet, Tablet::new(table.id, part.range.clone()));
+        state.tablets.insert(part.tablet, Tablet::with_manifest(table.id, part.range.clone()));
     }
     if let Some(at) = watermark {
         state.watermarks.insert(table.id, at);
@@ -318,6 +317,12 @@ fn end(state: &mut ClusterState, id: ProcedureId, error: Option<String>, at: Mic
 }
 
 impl ClusterState {
+    /// The running backup to `location`.
+    #[must_use]
+    pub fn backup_under_way(&self, location: &str) -> Option<ProcedureId> {
+        under_way(self, |p| matches!(&p.what, TableWork::Backup { location: l, .. } if l == location))
+    }
+
     /// Snapshots that are over, or that a schedule has replaced by newer ones.
     #[must_use]
     pub fn outlived_snapshots(&self, now: Micros) -> Vec<ProcedureId> {

@@ -5,7 +5,7 @@
 //! `system`, `tablets`, `servers`, `fences`, `procedures`, `endings`, `pins`, `snapshots`, `copies`, `clones`, `seeds`, `definitions`, `claims`, `publishing`, `orders`, `alerts` and `watermarks`
 //! change one concern each; `changes` notes who has changed what; `restored` brings a copy up to date; `view`
 //! derives what gateways and tablet servers see, `part` what one derived table depends on; `by_table` finds tablets and followers; `invariants`
-//! says what always holds.
+//! says what always holds; `legacy` repairs specs that are nested too deeply.
 
 mod alerts;
 mod by_table;
@@ -22,6 +22,7 @@ mod graph;
 mod holds;
 mod ids;
 pub mod invariants;
+mod legacy;
 mod names;
 mod orders;
 mod part;
@@ -47,6 +48,7 @@ pub use by_table::ByTable;
 pub use copying::{NewPart, TableProcedure, TableStep, TableWork};
 pub use endings::Ending;
 pub use environments::overdue as overdue_retired;
+pub use legacy::{apply_repaired, declared_specs, repair_backup, repair_state};
 pub use part::part_for;
 pub use pins::Pins;
 pub use procedures::{Past, Step, UnderWay, parts};

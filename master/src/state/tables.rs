@@ -72,7 +72,7 @@ pub(super) fn create(state: &mut ClusterState, spec: &TableSpec, kind: TableKind
 /// As [`create`].
 pub(super) fn create_like(state: &mut ClusterState, other: &Table, spec: &TableSpec) -> Result<Arc<Table>> {
     copies::check_free(state, &spec.name)?;
-    spec.check()?;
+    spec.check_consistency()?;
     let named = Table { id: state.ids.table(), name: spec.name.clone(), ..other.clone() };
     let table = Arc::new(named.respecified(spec.clone()));
     state.tables.insert(table.id, table.clone());
