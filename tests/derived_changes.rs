@@ -16,7 +16,7 @@ mod stream;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use support::{Cluster, Finished, Role, children, signal, stele, wait_for};
+use support::{Cluster, Finished, Role, children_running, signal, stele, wait_for};
 
 const EVENTS: &str = "name: raw.events
 key: [{user_id: string}, {at: timestamp}]

@@ -4,6 +4,9 @@
 //! `ingest`, `project` → `derived` → `demo`. Everything but the
 //! roles and `inspect` goes over REST, as any other client would.
 
+#[macro_use]
+mod terminal;
+
 mod admin;
 mod client;
 mod cluster;
@@ -21,7 +24,8 @@ mod rows;
 mod sql;
 mod table;
 
-use ::gateway::runner::worker::{Standing, step_back};
+use ::derived::sql::STACK_BYTES;
+use ::gateway::runner::worker::{BLOCKING_THREADS, Standing, step_back};
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 use std::process::ExitCode;
@@ -51,6 +55,9 @@ enum Command {
     /// Compute runs for the gateway that has started this process.
     #[command(hide = true)]
     Worker,
+    /// Run queries and compile projects for the gateway that has started this process.
+    #[command(hide = true)]
+    QueryWorker,
     /// Run a cluster of several processes.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -88,10 +95,27 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(e) => return refused(&e),
     };
+    // The stack of the main thread is too small for deep SQL, and cannot be changed.
+    match std::thread::Builder::new().name("main".into()).stack_size(STACK_BYTES).spawn(move || execute(cli)) {
+        Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+        Err(e) => {
+            eprintln!("error: cannot start a thread: {e}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn execute(cli: Cli) -> ExitCode {
+    // Connections and the disk cache need more than the usual soft limit. Both adapt to the limit that is in force.
+    let _ = common::open_files::raise_limit();
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    runtime.thread_stack_size(STACK_BYTES);
     match cli.command {
         // Before there are other threads: they do as this one.
-        Command::Worker => step_back(Standing::Last),
+        Command::Worker | Command::QueryWorker => {
+            step_back(if matches!(cli.command, Command::Worker) { Standing::Last } else { Standing::Behind });
+            runtime.max_blocking_threads(BLOCKING_THREADS);
+        }
         // Requests, the log and the master have threads of their own.
         Command::Up(_) | Command::Demo(_) | Command::Gateway(_) => {
             runtime.on_thread_start(|| step_back(Standing::Behind));
@@ -114,8 +138,13 @@ fn main() -> ExitCode {
 /// Help that was asked for, or what is wrong with the options. By itself clap ends with 2 then, which says here that something changes.
 fn refused(e: &clap::Error) -> ExitCode {
     // Nobody may read it any more.
-    let _ = e.print();
-    if e.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+    if !e.use_stderr() {
+        let _ = e.print();
+        return ExitCode::SUCCESS;
+    }
+    // clap echoes the wrong argument, which may hold control characters.
+    let _ = std::io::Write::write_all(&mut std::io::stderr(), print::escape(&e.to_string()).as_bytes());
+    ExitCode::FAILURE
 }
 
 async fn run(command: Command) -> Result<ExitCode> {
@@ -127,6 +156,11 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Gateway(args) => role::gateway(args).await,
         Command::Updater(args) => role::updater(args).await,
         Command::Worker => role::worker().await,
+        Command::QueryWorker => {
+            logging::start("warn")?;
+            ::gateway::query_worker::serve().await?;
+            Ok(ExitCode::SUCCESS)
+        }
         Command::Cluster(command) => cluster::run(command).await,
         Command::Config(command) => config::run(command),
         Command::Table(command) => table::run(command).await,

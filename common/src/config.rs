@@ -193,7 +193,7 @@ pub struct GatewayConfig {
     #[serde(default)]
     #[schemars(example = "gateway-0")]
     pub name: Option<String>,
-    /// Bytes of rows that it may hold together, from when they come until they are stored; more are refused with 429 (`RESOURCE_EXHAUSTED`), as are
+    /// Bytes of rows that it may hold together, from when they come until they are stored; more are refused with 429 (gRPC: `UNAVAILABLE`), as are
     /// requests that cannot go on to tablets within about a second. More: larger requests, and more of them while tablets are slow; no longer waits.
     #[serde(default = "default_write_buffer_bytes")]
     pub write_buffer_bytes: usize,
@@ -207,6 +207,58 @@ pub struct GatewayConfig {
     #[serde(default)]
     #[schemars(example = "https://hooks.example.com/stele")]
     pub webhook: Option<String>,
+    /// Worker processes that run SQL queries and compile projects, one request each at a time. They start on demand and exit when idle.
+    /// Further requests queue for up to 30 s and are then rejected with 429.
+    #[serde(default = "default_query_workers")]
+    pub query_workers: usize,
+    /// Bytes of memory that all query workers may use together. Sorts, joins and aggregates spill to disk at two thirds of it. At the limit,
+    /// the request that uses the most fails with 429.
+    #[serde(default = "default_query_memory_bytes")]
+    pub query_memory_bytes: u64,
+    /// Seconds after which a query or a compilation is stopped, unless its `stele-timeout` header sets another deadline. 0: never.
+    #[serde(default = "default_query_timeout_seconds")]
+    pub query_timeout_seconds: u64,
+    /// Host names that requests may carry in `Host` and `Origin`, such as that of a reverse proxy. A gateway that listens on loopback
+    /// otherwise accepts only `localhost` and loopback addresses.
+    #[serde(default)]
+    #[schemars(example = ["stele.example.com"])]
+    pub allowed_hosts: Vec<String>,
+}
+
+impl GatewayConfig {
+    /// A gateway with every other setting at its default.
+    #[must_use]
+    pub fn new(listen: SocketAddr, masters: Vec<String>) -> Self {
+        Self {
+            listen,
+            masters,
+            runs: true,
+            workers: default_workers(),
+            run_memory_bytes: default_run_memory_bytes(),
+            run_cgroup: None,
+            name: None,
+            write_buffer_bytes: default_write_buffer_bytes(),
+            hedge_reads_after_ms: None,
+            webhook: None,
+            query_workers: default_query_workers(),
+            query_memory_bytes: default_query_memory_bytes(),
+            query_timeout_seconds: default_query_timeout_seconds(),
+            allowed_hosts: Vec::new(),
+        }
+    }
+}
+
+/// Enough that a few long queries leave workers for the short ones. An idle worker holds about 20 MiB.
+fn default_query_workers() -> usize {
+    32
+}
+
+fn default_query_memory_bytes() -> u64 {
+    3 << 30
+}
+
+fn default_query_timeout_seconds() -> u64 {
+    3600
 }
 
 /// As many as runs are under way at once, of which only two may be large: small ones never wait for them.

@@ -1,6 +1,6 @@
 //! The gateway: REST and SQL over HTTP, the Bigtable API, routing to tablets, and the runner of derived tables.
 //!
-//! Modules import one way: `cluster` → `writes`, `rows` → `sql` → `runner` → `rest`, `bigtable` → `connections` → [`Gateway`]. Without the feature `server` there is
+//! Modules import one way: `cluster`, `process` → `writes`, `rows`, `isolation` → `sql` → `runner` → `rest`, `bigtable` → `connections` → [`Gateway`], `query_worker`. Without the feature `server` there is
 //! `cluster` alone, for who needs no more.
 
 #[cfg(feature = "server")]
@@ -8,6 +8,12 @@ pub mod bigtable;
 pub mod cluster;
 #[cfg(feature = "server")]
 mod connections;
+#[cfg(feature = "server")]
+pub mod isolation;
+#[cfg(feature = "server")]
+mod process;
+#[cfg(feature = "server")]
+pub mod query_worker;
 #[cfg(feature = "server")]
 pub mod rest;
 #[cfg(feature = "server")]

@@ -1,10 +1,11 @@
 use crate::bigtable;
 use crate::cluster::Cluster;
 use crate::connections;
+use crate::isolation::Limits;
 use crate::rest::{App, router};
 use crate::runner::worker::{Cgroup, Workers};
-use crate::runner::{Runner, Webhook, repair_suspects, verify_daily};
-use crate::sql::Sql;
+use crate::runner::{Runner, Webhook, probe, repair_suspects, verify_daily};
+use crate::sql::{Blank, Sql};
 use crate::writes::Admission;
 use common::config::GatewayConfig;
 use common::surroundings::Surroundings;
@@ -21,6 +22,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// One that is busy must not keep the others' requests waiting.
 const LEAST_THREADS: usize = 2;
+/// A worker maps this much before it has planned anything.
+const MIN_QUERY_MEMORY_BYTES: u64 = 128 << 20;
 /// How long requests under way may take to end.
 const DRAIN: Duration = Duration::from_secs(20);
 /// How long the runner may take to give its claims back; they expire else.
@@ -29,6 +32,7 @@ const END_RUNS: Duration = Duration::from_secs(5);
 /// A running gateway.
 pub struct Gateway {
     address: SocketAddr,
+    cluster: Arc<Cluster>,
     stop: CancellationToken,
     server: JoinHandle<()>,
     /// Stops when dropped.
@@ -53,11 +57,20 @@ impl Gateway {
     /// # Errors
     /// As there.
     pub async fn start_in(config: GatewayConfig, around: &Surroundings) -> Result<Self> {
+        if config.query_memory_bytes < MIN_QUERY_MEMORY_BYTES {
+            let given = config.query_memory_bytes;
+            return Err(Error::invalid(format!("query_memory_bytes is {given}: a query worker needs at least {MIN_QUERY_MEMORY_BYTES}")));
+        }
         let webhook = config.webhook.as_deref().map(Webhook::new).transpose()?;
         let cgroup = config.run_cgroup.as_deref().map(Cgroup::open).transpose()?;
         let hedge_after = config.hedge_reads_after_ms.map(Duration::from_millis);
         let cluster = Cluster::connect_in(&config.masters, around, hedge_after).await?;
-        let sql = Sql::new(cluster.clone())?;
+        let blank = Arc::new(Blank::new()?);
+        let timeout = Some(Duration::from_secs(config.query_timeout_seconds)).filter(|timeout| !timeout.is_zero());
+        let limits = Limits { workers: config.query_workers, memory_bytes: config.query_memory_bytes, timeout };
+        let requests_sql = Sql::isolated(cluster.clone(), blank.clone(), limits);
+        // The runner has a pool of its own, so that it never queues behind clients.
+        let sql = Sql::isolated(cluster.clone(), blank, probe::limits(config.run_memory_bytes));
         let unable = |e| Error::unavailable(format!("cannot listen on {}: {e}", config.listen));
         let listener = TcpListener::bind(config.listen).await.map_err(unable)?;
         let address = listener.local_addr().map_err(unable)?;
@@ -76,18 +89,25 @@ impl Gateway {
         guards.extend(config.runs.then(|| AbortOnDropHandle::new(tokio::spawn(verify_daily(cluster.clone())))));
         let admission = Arc::new(Admission::of(config.write_buffer_bytes));
         let grpc = bigtable::routes(cluster.clone(), admission.clone());
-        let rest = router(Arc::new(App { cluster, sql, runner: runner.clone(), admission }));
+        let rest = router(Arc::new(App { cluster: cluster.clone(), sql: requests_sql, runner: runner.clone(), admission }));
+        let routes = crate::rest::guard(rest.merge(grpc), address, &config.allowed_hosts)?;
         let stop = CancellationToken::new();
         let processors = std::thread::available_parallelism().map_or(LEAST_THREADS, std::num::NonZero::get);
         let threads = Pool::new(around.threads, "http", processors.max(LEAST_THREADS))?;
-        let server = threads.spawn(connections::serve(listener, rest.merge(grpc), stop.clone()));
-        Ok(Self { address, stop, server, runner, _guards: guards, _threads: threads })
+        let server = threads.spawn(connections::serve(listener, routes, stop.clone()));
+        Ok(Self { address, cluster, stop, server, runner, _guards: guards, _threads: threads })
     }
 
     /// Where it listens, for HTTP/1.1 and HTTP/2.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Its connection to the cluster.
+    #[must_use]
+    pub fn cluster(&self) -> &Arc<Cluster> {
+        &self.cluster
     }
 
     /// The runner of derived tables, if it has one.

@@ -224,7 +224,7 @@ fn a_runner_that_wakes_after_others_have_taken_over_changes_nothing() {
     let masters = project.cluster.address(Role::Master);
     let mut updater = stele().args(["updater", "--table", "app.slow", "--masters", &masters]).spawn().unwrap();
     // It starts its worker once it has claimed the table.
-    let worker = wait_for("a worker", || children(updater.id()).first().copied());
+    let worker = wait_for("a worker", || children_running(updater.id(), "worker").first().copied());
     let both = [worker, updater.id()];
     both.iter().for_each(|process| signal(*process, "STOP"));
     project.cluster.end(Role::Gateway);

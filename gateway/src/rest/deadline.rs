@@ -1,25 +1,34 @@
 use super::problem::Refused;
 use axum::extract::Request;
+use axum::http::HeaderMap;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use common::Error;
+use common::{Error, Result};
 use std::time::Duration;
 
-/// How long the sender of a request waits for its answer, in seconds. The answer begins within this time, or is that it
-/// does not.
+/// How long the sender of a request waits for its answer, in seconds. The response begins within this time, or is 504.
+/// A query or a compilation is also stopped then if its response has begun.
 pub const TIMEOUT: &str = "stele-timeout";
 /// Nobody waits longer.
 const LONGEST: f64 = 3600.0;
 
+/// The time that a request allows, if it has the header.
+pub fn allowed(headers: &HeaderMap) -> Result<Option<Duration>> {
+    let Some(given) = headers.get(TIMEOUT) else { return Ok(None) };
+    let seconds = given.to_str().ok().and_then(|text| text.parse::<f64>().ok()).filter(|s| *s > 0.0 && *s <= LONGEST);
+    let invalid = || Error::invalid(format!("header {TIMEOUT}: write seconds above 0 and up to {LONGEST}, such as 2.5"));
+    seconds.map(|seconds| Some(Duration::from_secs_f64(seconds))).ok_or_else(invalid)
+}
+
 /// Answers 504 to a request that is not answered within the time that it gives; what it waits for is given up.
 pub async fn within(request: Request, next: Next) -> Response {
-    let Some(given) = request.headers().get(TIMEOUT) else { return next.run(request).await };
-    let allowed = given.to_str().ok().and_then(|text| text.parse::<f64>().ok()).filter(|s| *s > 0.0 && *s <= LONGEST);
-    let Some(seconds) = allowed else {
-        return Refused(Error::invalid(format!("header {TIMEOUT}: write seconds above 0 and up to {LONGEST}, such as 2.5")))
-            .into_response();
+    let limit = match allowed(request.headers()) {
+        Ok(Some(limit)) => limit,
+        Ok(None) => return next.run(request).await,
+        Err(e) => return Refused(e).into_response(),
     };
-    match tokio::time::timeout(Duration::from_secs_f64(seconds), next.run(request)).await {
+    let seconds = limit.as_secs_f64();
+    match tokio::time::timeout(limit, next.run(request)).await {
         Ok(answer) => answer,
         Err(_) => {
             let text = format!("there is no answer within the {seconds} s of {TIMEOUT}: what was to be written may be there or not");

@@ -15,6 +15,7 @@ use datafusion::common::ScalarValue;
 use datafusion::physical_plan::SendableRecordBatchStream;
 use futures::stream::{self, Stream, StreamExt};
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use std::sync::Arc;
 use std::time::Duration;
 use utoipa::ToSchema;
@@ -34,13 +35,16 @@ pub struct Query {
     query: String,
     /// Values of `$1`, `$2`, …: strings, numbers, booleans, null.
     #[serde(default)]
-    params: Vec<serde_json::Value>,
+    #[schema(value_type = Vec<serde_json::Value>)]
+    params: Vec<Box<RawValue>>,
 }
 
 /// Run a query.
 ///
 /// SELECT, EXPLAIN, SHOW and DESCRIBE. By `Accept`: `{columns, rows, elapsed_ms}` as JSON with rows as arrays; NDJSON
 /// with rows as objects; CSV; an Arrow IPC stream. An answer that cannot be finished is cut off.
+///
+/// `Accept: text/csv; formulas=escape` puts `'` before text that a spreadsheet would run as a formula.
 #[utoipa::path(post, path = "/v1/sql", tag = "sql", request_body = Query,
     responses((status = 200, description = "the rows", body = serde_json::Value, content_type = "application/json"),
         (status = 400, body = Problem), (status = 404, body = Problem), (status = 429, body = Problem, description = "needs more memory than is free")))]
@@ -59,21 +63,23 @@ pub async fn answer(app: &App, headers: &HeaderMap, batches: SendableRecordBatch
     match kind {
         NDJSON => streamed(NDJSON, text(batches, String::new(), encode::ndjson, String::new)).await,
         CSV => {
-            let mut header = String::new();
-            encode::csv_header(&batches.schema(), &mut header);
-            streamed(CSV, text(batches, header, encode::csv, String::new)).await
+            let (csv, mut header) = (encode::Csv::accepted(headers)?, String::new());
+            csv.header(&batches.schema(), &mut header);
+            streamed(CSV, text(batches, header, move |batch, out| csv.rows(batch, out), String::new)).await
         }
         ARROW => streamed(ARROW, arrow(batches)?).await,
         _ => streamed(JSON, json(batches, elapsed)).await,
     }
 }
 
-fn param(i: usize, value: &serde_json::Value) -> Result<ScalarValue> {
-    Ok(match value {
+fn param(i: usize, raw: &RawValue) -> Result<ScalarValue> {
+    let value = serde_json::from_str(raw.get()).map_err(|e| Error::invalid(format!("parameter ${}: {e}", i + 1)))?;
+    Ok(match &value {
         serde_json::Value::Null => ScalarValue::Null,
         serde_json::Value::Bool(b) => ScalarValue::from(*b),
         serde_json::Value::String(s) => ScalarValue::from(s.as_str()),
-        serde_json::Value::Number(n) => match (n.as_i64(), n.as_f64()) {
+        // serde_json's own floats can be off in the last bit, and would then not equal the stored value.
+        serde_json::Value::Number(n) => match (n.as_i64(), raw.get().parse::<f64>().ok()) {
             (Some(n), _) => ScalarValue::from(n),
             (None, Some(f)) => ScalarValue::from(f),
             (None, None) => return Err(Error::invalid(format!("parameter ${}: {n} is out of range", i + 1))),

@@ -63,6 +63,9 @@ pub struct Findings {
     /// What is wrong, by file and line: these definitions, and those that read them, stay as they serve.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
+    /// Warnings about changed sources, each starting with the table's name.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// A raw table that gets another spec.
@@ -75,11 +78,14 @@ pub struct SourceView {
     pub change: Change,
     /// The keys that differ.
     pub keys: Vec<String>,
+    /// Effects on existing rows.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl From<SourceChange> for SourceView {
     fn from(change: SourceChange) -> Self {
-        Self { name: change.spec.name, change: change.change, keys: change.keys }
+        Self { name: change.spec.name, change: change.change, keys: change.keys, warnings: change.warnings }
     }
 }
 
@@ -230,7 +236,8 @@ impl Planned {
         let created = self.plan.create.iter().filter(|spec| !self.is_seed(spec)).map(|spec| spec.name.clone()).collect();
         let problems = self.plan.problems.iter().map(ToString::to_string).collect();
         let changed = self.plan.change.iter().map(|change| change.spec.name.clone()).collect();
-        Ok(Findings { tables: findings(&self.plan), seeds: self.compared(cluster, order).await?, created, changed, problems })
+        let warnings = self.plan.change.iter().flat_map(|c| c.warnings.iter().map(|w| format!("{}: {w}", c.spec.name))).collect();
+        Ok(Findings { tables: findings(&self.plan), seeds: self.compared(cluster, order).await?, created, changed, problems, warnings })
     }
 
     /// What loading the seeds would do.
@@ -369,10 +376,14 @@ fn findings(plan: &Plan) -> Vec<Finding> {
 /// A definition as the master takes it.
 pub(super) fn definition(put: &Put) -> Result<PutDefinition> {
     let artifact = &put.artifact;
+    let document = artifact.to_document()?;
+    // Runners decode it with a nesting limit that encoding does not have.
+    derived::Artifact::from_document(&document)
+        .map_err(|e| Error::invalid(format!("{}: the compiled definition cannot be stored: {e}; simplify it", artifact.file)))?;
     Ok(PutDefinition {
         environment: put.environment.clone(),
         spec: artifact.spec.clone(),
-        document: artifact.to_document()?,
+        document,
         fingerprint: artifact.fingerprint.clone(),
         inputs: artifact.inputs.iter().map(|i| i.name.clone()).collect(),
         renamed_from: put.renamed_from.clone(),

@@ -1,8 +1,7 @@
 //! The definitions of a catalog, compiled, with what following their inputs takes.
 
 use super::changes::columns_of;
-use super::query;
-use super::sieve::Sieve;
+use super::{probe, query};
 use crate::sql::Sql;
 use common::Result;
 use common::catalog::{Catalog, Definition};
@@ -28,8 +27,8 @@ pub struct Compiled {
     pub artifact: Arc<Artifact>,
     /// The columns of each input whose changes count.
     columns: HashMap<String, Vec<String>>,
-    /// Made when they are first asked for: it takes as long as a small run.
-    sieves: OnceCell<HashMap<String, Sieve>>,
+    /// Names of the inputs that have a sieve. Found on first use, which takes as long as a small run.
+    sieved: OnceCell<Vec<String>>,
 }
 
 impl Compiled {
@@ -39,10 +38,11 @@ impl Compiled {
         self.columns.get(input).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Which rows of an input count; `None`: all.
-    pub async fn sieve(&self, sql: &Sql, input: &str) -> Option<&Sieve> {
+    /// Whether the definition has constant conditions that some rows of an input may fail.
+    pub async fn has_sieve(&self, sql: &Sql, input: &str) -> bool {
         // What cannot be planned fails in its runs.
-        self.sieves.get_or_init(|| async { Sieve::all(sql, &self.artifact).await.unwrap_or_default() }).await.get(input)
+        let sieved = self.sieved.get_or_init(|| async { probe::sieved_inputs(sql, &self.artifact).await.unwrap_or_default() });
+        sieved.await.iter().any(|name| name == input)
     }
 
     /// Whether the earliest row of its inputs says where it begins.
@@ -61,7 +61,7 @@ impl Compiled {
             None => columns_planned(sql, &artifact).await?,
         };
         let (fingerprint, applied_at) = (definition.fingerprint.clone(), definition.applied_at);
-        Ok(Self { fingerprint, applied_at, found, artifact: Arc::new(artifact), columns, sieves: OnceCell::new() })
+        Ok(Self { fingerprint, applied_at, found, artifact: Arc::new(artifact), columns, sieved: OnceCell::new() })
     }
 
     fn is_of(&self, definition: &Definition, catalog: &Catalog) -> bool {

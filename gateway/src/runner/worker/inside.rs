@@ -1,14 +1,15 @@
 //! The inside of a worker.
 
-use super::limit::limit;
-use super::wire::{Made, Message, Order, decode, encode};
+use super::wire::{Made, Message, Order};
 use crate::cluster::{Cluster, Shown};
+use crate::process::pipe::{self, decode, encode};
+use crate::process::{held_bytes, introduce, limit};
 use crate::runner::make::Maker;
 use crate::sql::Sql;
 use common::surroundings::Surroundings;
 use common::time::SystemClock;
 use common::{Error, Result};
-use std::io::{Read, Write, stdin, stdout};
+use std::io::{stdin, stdout};
 use std::sync::Arc;
 use std::time::Duration;
 use thread_priority::{ThreadPriority, ThreadPriorityValue};
@@ -30,8 +31,6 @@ const IDLE: Duration = Duration::from_secs(60);
 const KEPT_BYTES: u64 = 512 << 20;
 /// After so many runs of few rows it looks how much it holds.
 const LOOK_EVERY: u32 = 16;
-/// The kernel ends those with a high score first, and then not the gateway.
-const FIRST_TO_GO: &str = "1000";
 
 /// Lets others go first from now on: this thread, and those that it starts. Of a processor that others want too it gets a tenth of what they
 /// do, or less, and a read need not wait until it has had its turn: with 1,000 derived tables being built on two processors, the 99th
@@ -47,9 +46,7 @@ pub fn step_back(to: Standing) {
 /// # Errors
 /// If the gateway cannot be answered.
 pub async fn serve() -> Result<()> {
-    // Neither is given everywhere.
-    let _ = std::fs::write("/proc/self/oom_score_adj", FIRST_TO_GO);
-    let _ = std::fs::write("/proc/self/comm", "stele-worker");
+    introduce("stele-worker");
     let (cluster, shown) = Cluster::shown(&Surroundings::machine(SystemClock::shared()));
     let mut orders = listen(shown)?;
     let (mut maker, mut made): (Option<(u64, Maker)>, u32) = (None, 0);
@@ -85,7 +82,7 @@ fn within(memory: u64, cluster: &Arc<Cluster>) -> Result<Maker> {
 fn listen(shown: Shown) -> Result<mpsc::Receiver<Box<Order>>> {
     let (orders, taken) = mpsc::channel(1);
     let listen = move || {
-        while let Some(message) = read() {
+        while let Some(message) = pipe::read(&mut stdin().lock()) {
             match decode(&message) {
                 Ok(Message::Make(mut order)) => {
                     shown.show(order.take_catalog());
@@ -107,26 +104,8 @@ fn listen(shown: Shown) -> Result<mpsc::Receiver<Box<Order>>> {
     Ok(taken)
 }
 
-/// The next message; `None` at the end.
-fn read() -> Option<Vec<u8>> {
-    let (mut stdin, mut length) = (stdin().lock(), [0; 4]);
-    stdin.read_exact(&mut length).ok()?;
-    let mut message = vec![0; u32::from_be_bytes(length) as usize];
-    stdin.read_exact(&mut message).ok()?;
-    Some(message)
-}
-
 fn answer(made: &Made) -> Result<()> {
-    let message = encode(made)?;
-    let length = u32::try_from(message.len()).map_err(|_| Error::internal("an answer of more than 4 GiB"))?;
     let mut out = stdout().lock();
-    let written = out.write_all(&length.to_be_bytes()).and_then(|()| out.write_all(&message)).and_then(|()| out.flush());
-    written.map_err(|e| Error::unavailable(format!("the gateway takes no answer: {e}")))
-}
-
-/// Bytes of this process that count for its limit; 0 if the system does not say.
-fn held_bytes() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmData:")?.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-    kib.unwrap_or_default() * 1024
+    pipe::write(&mut out, &encode(made)?)?;
+    pipe::flush(&mut out)
 }

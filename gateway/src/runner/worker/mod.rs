@@ -3,14 +3,13 @@
 //! A worker is the gateway's own binary. It is given whole works, with the part of the catalog that they need, so it asks no
 //! master and knows nothing when it begins; it reads and stages at the tablet servers. Claims and publishes stay with the
 //! gateway: whatever becomes of a worker, only a run that it had staged completely, and that is still claimed, is published.
-//! Parts, one way: `limit` → `wire` → `process` (as the gateway sees it) → `pool`; `wire` → `inside`.
+//! Parts, one way: `wire` → `process` (as the gateway sees it) → `pool`; `wire` → `inside`.
 
 mod inside;
-mod limit;
 mod pool;
 mod process;
 mod wire;
 
+pub use crate::process::{BLOCKING_THREADS, Cgroup};
 pub use inside::{Standing, serve, step_back};
-pub use limit::Cgroup;
 pub use pool::Workers;

@@ -1,9 +1,9 @@
 //! The workers of one gateway.
 
-use super::limit::Cgroup;
 use super::process::Worker;
 use super::wire::Order;
 use crate::cluster::Cluster;
+use crate::process::Cgroup;
 use crate::runner::work::Work;
 use common::catalog::RunRecord;
 use common::ids::Seq;

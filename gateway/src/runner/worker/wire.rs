@@ -1,19 +1,14 @@
 //! What a gateway and its workers say to each other: JSON documents behind their length, over the worker's stdin and stdout.
 
-use super::limit::Cgroup;
+use crate::process::Cgroup;
 use crate::runner::work::Work;
-use bytes::Bytes;
+use common::Result;
 use common::catalog::{Catalog, RunRecord};
 use common::ids::{Seq, TableId};
 use common::version::RangeSet;
-use common::{Error, Result};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tokio_util::codec::LengthDelimitedCodec;
-
-/// Bytes of one message at most. A work with thousands of scattered windows has some hundred KB.
-const MAX_MESSAGE_BYTES: usize = 256 << 20;
 
 /// To a worker.
 #[derive(Debug, Serialize, Deserialize)]
@@ -67,28 +62,6 @@ pub struct Made {
     pub result: Result<bool>,
 }
 
-/// Cuts the stream into messages: four bytes of length, big-endian, then the document.
-#[must_use]
-pub fn codec() -> LengthDelimitedCodec {
-    LengthDelimitedCodec::builder().max_frame_length(MAX_MESSAGE_BYTES).new_codec()
-}
-
-/// A message as its document.
-///
-/// # Errors
-/// `Internal` if the type has no JSON form.
-pub fn encode<T: Serialize>(message: &T) -> Result<Bytes> {
-    serde_json::to_vec(message).map(Into::into).map_err(|e| Error::internal(format!("a message to a worker does not encode: {e}")))
-}
-
-/// The message of a document.
-///
-/// # Errors
-/// `Internal` if it is another message.
-pub fn decode<T: DeserializeOwned>(message: &[u8]) -> Result<T> {
-    serde_json::from_slice(message).map_err(|e| Error::internal(format!("a message of a worker does not decode: {e}")))
-}
-
 /// What of a catalog a work needs: its tables, where their tablets are, and the versions that can be read.
 #[must_use]
 pub fn part_for(work: &Work, catalog: &Catalog) -> Catalog {
@@ -106,6 +79,7 @@ pub fn part_for(work: &Work, catalog: &Catalog) -> Catalog {
         Some((*id, Arc::new(published)))
     };
     Catalog {
+        cluster: catalog.cluster.clone(),
         version: catalog.version,
         tables: ids.iter().filter_map(|id| catalog.table_by_id(*id)).cloned().collect(),
         tablets: Arc::new(tablets.into()),

@@ -4,9 +4,12 @@
 //! more. See the kernel's `Documentation/admin-guide/cgroup-v2.rst`.
 
 use common::{Error, Result};
+use derived::sql::STACK_BYTES;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+/// Threads for blocking work that the runtime of a worker may start. The memory limit leaves room for their stacks.
+pub const BLOCKING_THREADS: usize = 2;
 /// The cgroup of a worker is called so, and then by its process.
 const PREFIX: &str = "worker-";
 
@@ -61,16 +64,40 @@ fn set(cgroup: &Path, file: &str, value: &str) -> io::Result<()> {
     io::Write::write_all(&mut fs::OpenOptions::new().write(true).open(cgroup.join(file))?, value.as_bytes())
 }
 
-/// From now on the system gives this process so many bytes and no more.
+/// Names this process for `ps`, and asks the kernel to kill it before its gateway when memory runs out.
+pub fn introduce(name: &str) {
+    // Neither file exists on every system.
+    let _ = fs::write("/proc/self/oom_score_adj", "1000");
+    let _ = fs::write("/proc/self/comm", name);
+}
+
+/// Address space that the stacks of a worker's threads reserve. Little of it is ever touched, but `RLIMIT_DATA` counts all of it.
+fn stack_bytes(blocking_threads: usize) -> u64 {
+    let runtime_threads = tokio::runtime::Handle::try_current().map_or(0, |runtime| runtime.metrics().num_workers());
+    // One more for the thread that runs `main`'s future.
+    ((runtime_threads + blocking_threads + 1) * STACK_BYTES) as u64
+}
+
+/// Bytes of this process that count for its limit; 0 if the system does not say.
+pub fn held_bytes() -> u64 {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let kib = status.lines().find_map(|line| line.strip_prefix("VmData:")?.trim().strip_suffix(" kB")?.parse::<u64>().ok());
+    (kib.unwrap_or_default() * 1024).saturating_sub(stack_bytes(0))
+}
+
+/// From now on the system gives this process so many bytes and no more, apart from the stacks of its threads.
 ///
 /// # Errors
 /// `Unavailable` if it does not let itself be told.
 pub fn limit(bytes: u64, cgroup: Option<&Cgroup>) -> Result<()> {
     let set = match cgroup {
         Some(cgroup) => cgroup.limit(std::process::id(), bytes),
-        None => rlimit::Resource::DATA.get().and_then(|(_, most)| rlimit::Resource::DATA.set(bytes.min(most), most)),
+        None => {
+            let allowed = bytes.saturating_add(stack_bytes(BLOCKING_THREADS));
+            rlimit::Resource::DATA.get().and_then(|(_, most)| rlimit::Resource::DATA.set(allowed.min(most), most))
+        }
     };
-    set.map_err(|e| Error::unavailable(format!("the run's memory cannot be limited to {bytes} bytes: {e}")))
+    set.map_err(|e| Error::unavailable(format!("the worker's memory cannot be limited to {bytes} bytes: {e}")))
 }
 
 #[cfg(test)]

@@ -1,0 +1,48 @@
+//! The routes that evaluate user SQL or templates. A gateway forwards them to a query worker, which runs their handlers.
+
+use super::problem::Refused;
+use super::{App, author, deadline, definitions, derived, extract, sql};
+use crate::isolation::Workload;
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::middleware::from_fn;
+use axum::response::Response;
+use axum::routing::{MethodRouter, post};
+use common::Error;
+use std::sync::Arc;
+
+fn handlers() -> [(&'static str, Workload, MethodRouter<Arc<App>>); 9] {
+    [
+        ("/v1/sql", Workload::Query, post(sql::run)),
+        ("/v1/derived/{table}/audit", Workload::Query, post(derived::audit)),
+        ("/v1/derived/validate", Workload::Compilation, post(derived::validate)),
+        ("/v1/derived/plan", Workload::Compilation, post(derived::plan)),
+        ("/v1/derived/preview", Workload::Compilation, post(derived::preview)),
+        ("/v1/derived/apply", Workload::Compilation, post(derived::apply)),
+        ("/v1/derived/lint", Workload::Compilation, post(definitions::lint)),
+        ("/v1/derived/bounds", Workload::Compilation, post(definitions::bounds)),
+        ("/v1/derived/test", Workload::Compilation, post(definitions::unit_tests)),
+    ]
+}
+
+/// These routes as a gateway serves them.
+pub fn forwarding() -> Router<Arc<App>> {
+    handlers().into_iter().fold(Router::new(), |router, (path, workload, _)| {
+        router.route(path, post(move |State(app): State<Arc<App>>, request: Request| forward(app, request, workload)))
+    })
+}
+
+/// These routes as a query worker serves them.
+pub fn in_worker(app: Arc<App>) -> Router {
+    let router = handlers().into_iter().fold(Router::new(), |router, (path, _, handler)| router.route(path, handler));
+    router.with_state(app).layer(from_fn(author::noted))
+}
+
+async fn forward(app: Arc<App>, request: Request, workload: Workload) -> Result<Response, Refused> {
+    let workers = app.sql.workers().ok_or_else(|| Error::internal("this gateway has no query workers"))?;
+    let timeout = deadline::allowed(request.headers())?;
+    // The whole body first: a slow upload must not occupy a worker.
+    let (head, body) = request.into_parts();
+    let body = extract::buffered(&head, body).await?;
+    Ok(workers.call(Request::from_parts(head, body), workload, timeout).await?)
+}
