@@ -1,11 +1,13 @@
 //! SQL: its text, and its way to a plan. Wherever it runs, it is read here, in one dialect: PostgreSQL's, with what people bring
 //! from other warehouses. What the planner lacks is written in what it has, or refused with what to write instead.
 //!
-//! Parts, one way: `dialect`, `patterns` → `defined` → `lists`, `refused`, `times` → `statement`; `laterals` → `predicates`; `text`.
+//! Parts, one way: `chains`, `limits`, `dialect`, `patterns` → `defined` → `lists`, `refused`, `times` → `statement`; `laterals` → `predicates`; `text`.
 
+mod chains;
 mod defined;
 mod dialect;
 mod laterals;
+mod limits;
 mod lists;
 mod patterns;
 mod predicates;
@@ -16,6 +18,8 @@ mod times;
 
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::optimizer::Optimizer;
+pub(crate) use limits::MAX_SQL_BYTES;
+pub use limits::STACK_BYTES;
 pub use statement::{parse, refusal};
 use std::sync::Arc;
 pub use text::{RUN_TIME, WINDOW_END, WINDOW_START, at_run_time, bind, only};

@@ -4,6 +4,8 @@
 //! (`{% from "sessions.jinja" import gap %}`). Window ends and the run time are not known yet: they are
 //! opaque and render to placeholders of SQL, in which their arithmetic belongs.
 
+mod limits;
+
 use crate::problem::Problem;
 use crate::sql::{RUN_TIME, WINDOW_END, WINDOW_START};
 use minijinja::value::{Object, ObjectRepr, Serde};
@@ -61,10 +63,14 @@ impl Renderer {
         let mut env = Environment::new();
         env.set_undefined_behavior(UndefinedBehavior::Strict);
         env.set_auto_escape_callback(|_| minijinja::AutoEscape::None);
+        env.set_fuel(Some(limits::MAX_INSTRUCTIONS));
         let mut broken = BTreeMap::new();
         for (name, source) in &templates.macros {
-            if let Err(e) = env.add_template_owned(name.clone(), source.clone()) {
-                broken.insert(name.clone(), problem(Origin { file: &format!("macros/{name}"), lines_before: 0 }, &e));
+            let origin = Origin { file: &format!("macros/{name}"), lines_before: 0 };
+            let added = check_tags(origin, source)
+                .and_then(|()| env.add_template_owned(name.clone(), source.clone()).map_err(|e| problem(origin, &e)));
+            if let Err(problem) = added {
+                broken.insert(name.clone(), problem);
             }
         }
         let window =
@@ -91,7 +97,11 @@ impl Renderer {
         if !["{{", "{%", "{#"].iter().any(|mark| text.contains(mark)) {
             return Ok(text.strip_suffix('\n').unwrap_or(text).to_owned());
         }
-        let rendered = self.env.render_named_str(MAIN, text, &self.context).map_err(|e| self.fault(origin, &e))?;
+        check_tags(origin, text)?;
+        let mut output = limits::Output::default();
+        let template = self.env.template_from_named_str(MAIN, text).map_err(|e| self.fault(origin, &e))?;
+        template.render_captured_to(&self.context, &mut output).map_err(|e| self.fault(origin, &e))?;
+        let rendered = output.into_string();
         check_placeholders(origin, &rendered)?;
         Ok(rendered)
     }
@@ -119,10 +129,21 @@ fn problem(origin: Origin<'_>, error: &minijinja::Error) -> Problem {
             ": window.start, window.end and run_time are not known in templates; write their arithmetic in SQL, as in {{ window.start }} - interval '1 day'",
         ),
         ErrorKind::UndefinedError => message = "an undefined name: variables are {{ var.name }}, from stele.yaml".into(),
+        ErrorKind::OutOfFuel => message = limits::too_many_instructions(),
+        ErrorKind::WriteFailure => message = limits::too_much_output(),
         _ => {}
     }
     let line = error.line().map_or(0, |l| origin.lines_before + l);
     Problem { file: origin.file.into(), line, column: 0, message: format!("template: {message}") }
+}
+
+fn check_tags(origin: Origin<'_>, text: &str) -> Result<(), Problem> {
+    limits::check_tags(text).map_err(|(line, message)| Problem {
+        file: origin.file.into(),
+        line: origin.lines_before + line,
+        column: 0,
+        message: format!("template: {message}"),
+    })
 }
 
 /// A placeholder inside of quotes would be text: refused, as it cannot be meant.
@@ -172,6 +193,29 @@ mod tests {
         }
         let e = render("at >= '{{ window.start }}'").unwrap_err();
         assert!(e.message.contains("without quotes") && e.line == 5, "{e}");
+    }
+
+    #[test]
+    fn endless_loops_huge_output_and_long_expressions_are_refused() {
+        let loops = format!("{}{}", "{% for i in range(99999) %}".repeat(3), "{% endfor %}".repeat(3));
+        let sum = format!("\n{{{{ '}}}}' ~ {} }}}}", ["1"; 100_000].join("+"));
+        for (text, said) in [
+            (loops.as_str(), "instructions"),
+            ("{% for i in range(9999) %}{{ 'x' * 9999 }}{% endfor %}", "16 MiB"),
+            (&sum, "1000 operators"),
+        ] {
+            let e = render(text).unwrap_err();
+            assert!(e.message.contains(said), "{e}");
+        }
+        assert_eq!(render(&sum).unwrap_err().line, 6);
+    }
+
+    #[test]
+    fn long_lists_and_loops_over_many_columns_render() {
+        let list = format!("{{{{ [{}] | length }}}}", ["-1"; 20_000].join(","));
+        assert_eq!(render(&list).unwrap(), "20000");
+        let columns = render("{% for i in range(10000) %}sum(c{{ i }}){% if not loop.last %},{% endif %}{% endfor %}").unwrap();
+        assert_eq!(columns.split(',').count(), 10_000);
     }
 
     #[test]

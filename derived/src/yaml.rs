@@ -1,11 +1,14 @@
 //! YAML files of a project: read strictly, and what is wrong with its place.
 
+mod size;
+
 use crate::problem::Problem;
 use saphyr_parser::{Event, Parser};
 use serde::de::DeserializeOwned;
 use serde_path_to_error::{Segment, Track};
 use serde_yaml_ng::with::singleton_map_recursive;
 use serde_yaml_ng::{Mapping, Value};
+pub use size::check_size;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
@@ -17,7 +20,7 @@ const ALIKE: f64 = 0.75;
 /// # Errors
 /// What is wrong, at the line and column of the key or value that it is about; for an unknown name with the known ones.
 pub(crate) fn read<T: DeserializeOwned>(file: &str, text: &str) -> Result<T, Problem> {
-    let value: Value = serde_yaml_ng::from_str(text).map_err(|e| of_syntax(file, text, &e))?;
+    let value = parse(file, text)?;
     // An empty file, or one of comments alone, is a map without keys.
     let value = if value.is_null() { Value::Mapping(Mapping::new()) } else { value };
     let mut track = Track::new();
@@ -26,6 +29,15 @@ pub(crate) fn read<T: DeserializeOwned>(file: &str, text: &str) -> Result<T, Pro
         let path: Vec<String> = track.path().iter().map_while(segment).collect();
         fault(file, text, path, &e.to_string())
     })
+}
+
+/// Reads a file as it is.
+///
+/// # Errors
+/// A syntax error with its place, or a limit of [`check_size`].
+pub(crate) fn parse(file: &str, text: &str) -> Result<Value, Problem> {
+    check_size(text).map_err(|message| Problem::in_file(file, message))?;
+    serde_yaml_ng::from_str(text).map_err(|e| of_syntax(file, text, &e))
 }
 
 fn segment(segment: &Segment) -> Option<String> {

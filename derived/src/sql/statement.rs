@@ -2,7 +2,7 @@
 //! it has.
 
 use super::dialect::Warehouse;
-use super::{defined, lists, refused, times};
+use super::{chains, defined, limits, lists, refused, times};
 use common::{Error, Result};
 use datafusion::error::DataFusionError;
 use datafusion::execution::session_state::SessionState;
@@ -15,16 +15,19 @@ use std::ops::ControlFlow;
 /// # Errors
 /// `InvalidArgument`: it does not parse, is not one, or has something that cannot be computed, with what to write instead.
 pub fn parse(state: &SessionState, sql: &str) -> Result<Statement> {
+    limits::check_text(sql)?;
     let limit = state.config_options().sql_parser.recursion_limit.get();
     let parser = DFParserBuilder::new(sql).with_dialect(&Warehouse).with_recursion_limit(limit).build();
     let mut statements = parser.and_then(|mut parser| parser.parse_statements()).map_err(|e| unread(&e))?;
     let (Some(mut statement), None) = (statements.pop_front(), statements.pop_front()) else {
         return Err(Error::invalid("there is not one statement but none or several: write one SELECT"));
     };
-    if let Some(sql) = inner(&mut statement)
-        && let ControlFlow::Break(wrong) = sql.visit(&mut Known)
-    {
-        return Err(wrong);
+    if let Some(sql) = inner(&mut statement) {
+        chains::balance(sql);
+        limits::check_depth(sql)?;
+        if let ControlFlow::Break(wrong) = sql.visit(&mut Known) {
+            return Err(wrong);
+        }
     }
     Ok(statement)
 }
@@ -42,6 +45,9 @@ pub fn refusal(error: &DataFusionError) -> Error {
 
 fn unread(error: &DataFusionError) -> Error {
     let refusal = refusal(error);
+    if refusal.message.contains("RecursionLimitExceeded") {
+        return limits::too_nested();
+    }
     // Other databases have this join without the words that the parser waits for.
     if refusal.message.contains("MATCH_CONDITION") { refusal.context(refused::ASOF) } else { refusal }
 }

@@ -11,6 +11,7 @@ use common::time::{DAY_MICROS, Micros, TimeRange};
 use common::value::{Value, ValueType};
 use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, TableProviderFilterPushDown};
+use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::ops::Bound;
 
@@ -124,7 +125,10 @@ impl Known {
     fn learn(&mut self, says: &Says) {
         match says {
             Says::OneOf(values) => match &mut self.one_of {
-                Some(known) => known.retain(|v| values.contains(v)),
+                Some(known) => {
+                    let values = distinct(values);
+                    known.retain(|v| values.binary_search_by(|other| total_order(other, v)).is_ok());
+                }
                 None => self.one_of = Some(distinct(values)),
             },
             Says::AtLeast(bound) if tighter(bound, &self.lower, true) => self.lower = bound.clone(),
@@ -177,14 +181,27 @@ impl Known {
     }
 }
 
+/// The values in ascending order with null first, each once.
 fn distinct(values: &[Option<Value>]) -> Vec<Option<Value>> {
-    let mut out: Vec<Option<Value>> = Vec::with_capacity(values.len());
-    for value in values {
-        if !out.contains(value) {
-            out.push(value.clone());
-        }
-    }
+    let mut out = values.to_vec();
+    out.sort_unstable_by(total_order);
+    out.dedup();
     out
+}
+
+/// A total order of values of one type, in which -0.0 equals 0.0.
+fn total_order(a: &Option<Value>, b: &Option<Value>) -> Ordering {
+    match (a, b) {
+        (Some(Value::Float64(a)), Some(Value::Float64(b))) => (a + 0.0).total_cmp(&(b + 0.0)),
+        (Some(a), Some(b)) => compare(a, b).unwrap_or(Ordering::Equal),
+        _ => a.is_some().cmp(&b.is_some()),
+    }
+}
+
+/// The bounds of a sorted list of values, where key order agrees with SQL on them.
+fn span(values: &[Option<Value>]) -> Option<Allowed> {
+    let (first, last) = (values.first()?.clone()?, values.last()?.clone()?);
+    (first.ty() != ValueType::Float64).then(|| Allowed::Between(Bound::Included(first), Bound::Included(last)))
 }
 
 /// The order of two values of one type; `None` where SQL has none.
@@ -237,6 +254,8 @@ fn leading(table: &Table, known: &HashMap<&str, Known>) -> (Vec<Allowed>, Vec<St
         if let Allowed::OneOf(values) = &next {
             combinations *= values.len();
             if combinations > MOST_RANGES {
+                // Too many ranges: scan from the first value to the last, and filter the rows.
+                allowed.extend(span(values));
                 break;
             }
         }

@@ -1,6 +1,6 @@
 //! SQL over the cluster: `DataFusion` with tables that are tablets.
 //!
-//! Parts, one way: `functions`, `error`, `brief`, `days`, `times` → `conditions` → `filters` → `exec` → `table`, `system` → `partial` → `planner`,
+//! Parts, one way: `functions`, `error`, `brief`, `days`, `times`, `memory`, `wide` → `conditions` → `filters` → `exec` → `table`, `system` → `partial` → `planner`,
 //! `catalog` → [`Sql`].
 
 mod brief;
@@ -15,41 +15,48 @@ mod filters;
 #[cfg(test)]
 mod filters_tests;
 pub mod functions;
+mod memory;
 mod partial;
 mod planner;
 mod system;
 mod table;
 mod times;
+mod wide;
+#[cfg(test)]
+mod wide_tests;
 
 use crate::cluster::Cluster;
+use crate::isolation::{Limits, QueryWorkers};
 pub use brief::plan_briefly;
 use catalog::{Datasets, Versions};
 use common::ids::TableId;
 use common::schema::Table;
 use common::version::VersionMap;
 use common::{Error, Result};
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{
     CatalogProvider, CatalogProviderList, MemoryCatalogProvider, MemoryCatalogProviderList, MemorySchemaProvider, TableProvider,
 };
 use datafusion::common::config::Dialect;
 use datafusion::common::{ParamValues, ScalarValue};
-use datafusion::execution::memory_pool::{GreedyMemoryPool, TrackConsumersPool};
+use datafusion::execution::memory_pool::TrackConsumersPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::prelude::{DataFrame, SQLOptions, SessionConfig, SessionContext};
+use datafusion::sql::parser::Statement;
 use derived::project::{Compiled, Compiler};
 use derived::{Artifact, Project};
 pub use error::from_datafusion;
 pub use exec::ROWS_SCANNED;
+use memory::AdjustablePool;
 pub use planner::plan_for_run;
 use std::collections::HashMap;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// Memory that all queries of a process may hold together; beyond it sorts, joins and groups spill to disk or fail.
-/// First come, first served: a fair pool would cut it among the operators of all queries that run, and refuse one of
-/// them its 64 MiB while most of the pool is free.
+/// Bytes that operators may hold in a process that has no other limit. Beyond it, sorts, joins and aggregates spill or fail.
 const QUERY_MEMORY_BYTES: usize = 2 << 30;
 /// Largest holders that an error for lack of memory names.
 const NAMED_HOLDERS: std::num::NonZeroUsize = std::num::NonZeroUsize::new(3).expect("3 is not 0");
@@ -80,7 +87,15 @@ impl Blank {
     /// # Errors
     /// As [`Self::new`].
     pub fn within(bytes: usize) -> Result<Self> {
-        let pool = Arc::new(TrackConsumersPool::new(GreedyMemoryPool::new(bytes), NAMED_HOLDERS));
+        Self::adjustable(Arc::new(AtomicU64::new(bytes as u64)))
+    }
+
+    /// As [`Self::within`], with a limit that its owner may change at any time.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn adjustable(bytes: Arc<AtomicU64>) -> Result<Self> {
+        let pool = Arc::new(TrackConsumersPool::new(AdjustablePool::new(bytes), NAMED_HOLDERS));
         let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).build_arc().map_err(|e| from_datafusion(&e))?;
         Ok(Self { runtime, state: OnceLock::new() })
     }
@@ -103,6 +118,8 @@ pub struct Sql {
     /// Keeps what it compiled last, so that the next state of a project costs what differs. A plain lock, held while one
     /// project is compiled, by threads for such work.
     compiler: Mutex<Option<Compiler>>,
+    /// Where user SQL is evaluated; `None` in a worker, which evaluates it itself.
+    workers: Option<Arc<QueryWorkers>>,
 }
 
 impl Sql {
@@ -125,7 +142,20 @@ impl Sql {
     /// SQL over this cluster, whose sessions begin with `blank`.
     #[must_use]
     pub fn of(cluster: Arc<Cluster>, blank: Arc<Blank>) -> Arc<Self> {
-        Arc::new(Self { cluster, blank, compiler: Mutex::default() })
+        Arc::new(Self { cluster, blank, compiler: Mutex::default(), workers: None })
+    }
+
+    /// As [`Self::of`], for a server: it comes with a pool of query workers. Must be called on a runtime.
+    #[must_use]
+    pub fn isolated(cluster: Arc<Cluster>, blank: Arc<Blank>, limits: Limits) -> Arc<Self> {
+        let workers = Some(QueryWorkers::new(cluster.clone(), limits));
+        Arc::new(Self { cluster, blank, compiler: Mutex::default(), workers })
+    }
+
+    /// The pool that must evaluate SQL written by users, if this process is a server.
+    #[must_use]
+    pub fn workers(&self) -> Option<&Arc<QueryWorkers>> {
+        self.workers.as_ref()
     }
 
     /// The cluster.
@@ -193,16 +223,42 @@ impl Sql {
     /// # Errors
     /// `InvalidArgument` for SQL that does not parse or resolve, or that would write.
     pub async fn query(&self, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
-        let session = self.session(HashMap::new())?;
-        let reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
-        let planned = plan(&session, sql).await?;
-        reads.verify_plan(&planned).map_err(|e| only_reads(from_datafusion(&e)))?;
-        let mut frame = DataFrame::new(session, planned);
-        if !params.is_empty() {
-            frame = frame.with_param_values(ParamValues::from(params)).map_err(|e| from_datafusion(&e))?;
-        }
-        frame.execute_stream().await.map_err(|e| from_datafusion(&e))
+        run(self.session(HashMap::new())?, sql, params).await
     }
+}
+
+/// See [`Sql::query`].
+async fn run(session: SessionState, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
+    let statement = derived::sql::parse(&session, sql)?;
+    if let Some((frame, schema)) = plan_bundled(&session, &statement).await {
+        return Ok(wide::unbundle(execute(frame, params).await?, schema));
+    }
+    let planned = session.statement_to_plan(statement).await.map_err(|e| from_datafusion(&e))?;
+    let reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
+    reads.verify_plan(&planned).map_err(|e| only_reads(from_datafusion(&e)))?;
+    execute(DataFrame::new(session, planned), params).await
+}
+
+/// The plan of a query that qualifies for [`wide`], and the schema of its result. `None` leaves the query to ordinary planning, which
+/// also reports its errors.
+async fn plan_bundled(session: &SessionState, statement: &Statement) -> Option<(DataFrame, SchemaRef)> {
+    let name = wide::only_table(statement)?;
+    let (dataset, table) = name.split_once('.')?;
+    let table = session.catalog_list().catalog(CATALOG)?.schema(dataset)?.table(table).await.ok()??;
+    let (statement, layout) = wide::bundle(statement, &table.schema())?;
+    let mut narrow = session.clone();
+    narrow.register_catalog_list(Arc::new(MemoryCatalogProviderList::new()));
+    let narrow = fill(SessionContext::new_with_state(narrow), vec![(name, Arc::new(wide::BundledTable::new(table, layout)))]).ok()?.state();
+    let planned = narrow.statement_to_plan(statement).await.ok()?;
+    let schema = wide::unbundled_schema(planned.schema().as_arrow())?;
+    Some((DataFrame::new(narrow, planned), schema))
+}
+
+async fn execute(mut frame: DataFrame, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
+    if !params.is_empty() {
+        frame = frame.with_param_values(ParamValues::from(params)).map_err(|e| from_datafusion(&e))?;
+    }
+    exec::execute_with_restart(frame).await.map_err(|e| from_datafusion(&e))
 }
 
 /// Plans one statement, as definitions are read too.

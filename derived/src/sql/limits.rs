@@ -1,0 +1,121 @@
+//! Bounds on the size and depth of a statement, so that planning it fits in [`STACK_BYTES`].
+
+use super::dialect::Warehouse;
+use common::{Error, Result};
+use datafusion::sql::sqlparser::ast::{Expr, Query, SetExpr, Statement, TableFactor, Visit, Visitor};
+use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+use std::ops::ControlFlow;
+
+/// The stack of a thread that plans or runs SQL.
+pub const STACK_BYTES: usize = 32 << 20;
+/// Bytes of one statement. An `IN` list of 100,000 UUIDs has 4 MB.
+pub(crate) const MAX_SQL_BYTES: usize = 16 << 20;
+/// Tokens of one expression, such as 50,000 terms `k = 1 OR`. Even dropping its syntax tree recurses once for each operator,
+/// so this is checked before parsing.
+const MAX_CHAIN_TOKENS: usize = 200_000;
+/// Depth of an expression once `AND` and `OR` chains are balanced, and of a chain of set operations.
+const MAX_DEPTH: usize = 2000;
+/// Table references of one statement: each is one more level of a left-deep join, or one more scan.
+const MAX_TABLES: usize = 2000;
+
+/// Checks a statement before it is parsed.
+pub(super) fn check_text(sql: &str) -> Result<()> {
+    if sql.len() > MAX_SQL_BYTES {
+        let (given, limit) = (sql.len(), MAX_SQL_BYTES >> 20);
+        return Err(Error::invalid(format!(
+            "the SQL has {given} bytes, and the limit is {limit} MiB: load long lists into a table, and join it"
+        )));
+    }
+    if sql.len() <= MAX_CHAIN_TOKENS {
+        return Ok(());
+    }
+    // The parser reports what does not tokenize.
+    let Ok(tokens) = Tokenizer::new(&Warehouse, sql).tokenize_with_location() else { return Ok(()) };
+    // `chain` counts tokens since the last comma, plus those of the enclosing expressions at each open bracket.
+    let (mut enclosing, mut chain, mut set_operations) = (Vec::new(), 0, 0);
+    for token in tokens {
+        match &token.token {
+            Token::Whitespace(_) => {}
+            Token::Comma => chain = enclosing.last().copied().unwrap_or_default(),
+            Token::LParen | Token::LBracket => {
+                chain += 1;
+                enclosing.push(chain);
+            }
+            Token::RParen | Token::RBracket => chain = enclosing.pop().unwrap_or(chain),
+            Token::Word(word) if matches!(word.keyword, Keyword::UNION | Keyword::INTERSECT | Keyword::EXCEPT | Keyword::MINUS) => {
+                set_operations += 1;
+            }
+            _ => chain += 1,
+        }
+        if set_operations > MAX_CHAIN_TOKENS / 4 {
+            return Err(too_many_set_operations());
+        }
+        if chain > MAX_CHAIN_TOKENS {
+            let line = token.span.start.line;
+            return Err(Error::invalid(format!(
+                "line {line}: an expression has more than {MAX_CHAIN_TOKENS} tokens: write an IN list, or join a table"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Checks a parsed statement whose chains are balanced.
+pub(super) fn check_depth(statement: &Statement) -> Result<()> {
+    statement.visit(&mut Depth::default()).break_value().map_or(Ok(()), Err)
+}
+
+/// The error for the parser's own limit.
+pub(super) fn too_nested() -> Error {
+    Error::invalid("parentheses, calls or subqueries are nested too deeply (the limit is about 50 levels): move inner parts to WITH")
+}
+
+fn too_many_set_operations() -> Error {
+    Error::invalid(format!(
+        "more than {MAX_DEPTH} queries are combined by UNION, INTERSECT or EXCEPT: write rows as VALUES, or load a table"
+    ))
+}
+
+#[derive(Default)]
+struct Depth {
+    expressions: usize,
+    tables: usize,
+}
+
+impl Visitor for Depth {
+    type Break = Error;
+
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Error> {
+        let mut chain = std::iter::successors(Some(query.body.as_ref()), |set| match set {
+            SetExpr::SetOperation { left, .. } => Some(left),
+            _ => None,
+        });
+        chain.nth(MAX_DEPTH).map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(too_many_set_operations()))
+    }
+
+    fn pre_visit_table_factor(&mut self, _: &TableFactor) -> ControlFlow<Error> {
+        self.tables += 1;
+        if self.tables > MAX_TABLES {
+            return ControlFlow::Break(Error::invalid(format!(
+                "the SQL has more than {MAX_TABLES} table references: split it into derived tables"
+            )));
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, _: &Expr) -> ControlFlow<Error> {
+        self.expressions += 1;
+        if self.expressions > MAX_DEPTH {
+            return ControlFlow::Break(Error::invalid(format!(
+                "an expression chains more than {MAX_DEPTH} operators other than AND and OR: group its terms with parentheses"
+            )));
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, _: &Expr) -> ControlFlow<Error> {
+        self.expressions -= 1;
+        ControlFlow::Continue(())
+    }
+}
