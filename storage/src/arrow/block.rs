@@ -15,7 +15,7 @@ use crate::read::Covers;
 use crate::sstable::{Bounds, ColumnPage, ColumnarBlock, OverflowCell, OverflowColumn, WidePage};
 use arrow_array::ArrayRef;
 use arrow_array::builder::BinaryBuilder;
-use arrow_buffer::BooleanBuffer;
+use arrow_buffer::{BooleanBuffer, BooleanBufferBuilder};
 use common::key::{KeyRange, PartRef};
 use common::time::Micros;
 use common::value::ValueType;
@@ -113,16 +113,32 @@ impl BlockState {
         for check in &filter.raw_key {
             join(&mut out, BooleanBuffer::collect_bool(rows, |row| check.passes(Some(PartRef::Bytes(self.block.key(row))))));
         }
-        let judged: Vec<_> = filter.parts.iter().map(|(_, checks)| !checks.is_empty()).collect();
-        for (form, (_, checks)) in
-            key_parts(&self.shape.projection, &self.block, &Rows::Range(0..rows), &judged)?.into_iter().zip(&filter.parts)
-        {
-            let Some(part) = form.map(Column::sound) else { continue };
-            for check in checks {
-                join(&mut out, mask_column(check, &part, rows)?);
-            }
+        if !filter.parts.is_empty() {
+            join(&mut out, self.key_parts_passing()?);
         }
         Ok(out)
+    }
+
+    /// The rows that pass the predicates on key parts. Internal rows of a derived table sort before its data rows and may share
+    /// a block with them. They have no key parts, so they are not decoded and never pass.
+    fn key_parts_passing(&self) -> Result<BooleanBuffer> {
+        let (filter, rows) = (&self.shape.filter, self.block.rows());
+        let internal = if filter.key_prefix.is_empty() { 0 } else { self.block.row_at_or_above(&filter.key_prefix) };
+        let mut passing = None;
+        if internal < rows {
+            let judged: Vec<_> = filter.parts.iter().map(|(_, checks)| !checks.is_empty()).collect();
+            let forms = key_parts(&self.shape.projection, &self.block, &Rows::Range(internal..rows), &judged)?;
+            for (form, (_, checks)) in forms.into_iter().zip(&filter.parts) {
+                let Some(part) = form.map(Column::sound) else { continue };
+                for check in checks {
+                    join(&mut passing, mask_column(check, &part, rows - internal)?);
+                }
+            }
+        }
+        let mut mask = BooleanBufferBuilder::new(rows);
+        mask.append_n(internal, false);
+        mask.append_buffer(&passing.unwrap_or_else(|| BooleanBuffer::new_set(rows - internal)));
+        Ok(mask.finish())
     }
 
     /// Lowest and highest event time of its SSTable, if the key of every row has one.

@@ -28,9 +28,9 @@ pub(super) enum Condition<T> {
     In(Vec<T>),
 }
 
-/// Integers that sort as floats do in IEEE 754's total order.
+/// Integers that sort as floats do in IEEE 754's total order, except that -0 equals 0, as in SQL.
 pub(super) fn total_order(f: f64) -> i64 {
-    let bits = f.to_bits() as i64;
+    let bits = if f == 0.0 { 0 } else { f.to_bits() as i64 };
     bits ^ (((bits >> 63) as u64) >> 1) as i64
 }
 
@@ -169,7 +169,7 @@ mod tests {
 
         #[test]
         fn floats_sort_in_total_order(a: f64, b: f64) {
-            prop_assert_eq!(total_order(a).cmp(&total_order(b)), a.total_cmp(&b));
+            prop_assert_eq!(total_order(a).cmp(&total_order(b)), if a == b { Ordering::Equal } else { a.total_cmp(&b) });
         }
     }
 
@@ -178,6 +178,17 @@ mod tests {
         let e = Check::new(&Test::Compare(Comparison::Eq, Value::Int64(1)), ValueType::String).unwrap_err();
         assert!(e.message.contains("string") && e.message.contains("Int64(1)"), "{e}");
         assert!(Check::new(&Test::In(vec![Value::Bool(true), Value::Int64(1)]), ValueType::Bool).is_err());
+    }
+
+    #[test]
+    fn negative_zero_equals_zero() {
+        for (literal, value) in [(0.0, -0.0), (-0.0, 0.0)] {
+            let passes = |comparison| {
+                let check = Check::new(&Test::Compare(comparison, Value::Float64(literal)), ValueType::Float64).unwrap();
+                check.passes(Some(PartRef::Float(value)))
+            };
+            assert_eq!(ALL.map(passes), [true, false, false, true, false, true]);
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@ use super::block::Shape;
 use super::clean::Window;
 use super::filter::Filter;
 use super::needs::Needs;
+use super::position::ScanPosition;
 use super::projections::Projections;
 use super::spec::ScanSpec;
 use crate::event_time::{EventTimes, time_part};
@@ -28,6 +29,7 @@ pub(crate) struct Plan {
     pub(super) view: View,
     pub(super) now: Micros,
     pub(super) ordered: bool,
+    pub(super) position: Option<ScanPosition>,
     pub(super) batch_rows: usize,
     /// Rows that may be given.
     pub(super) row_limit: usize,
@@ -77,6 +79,7 @@ impl Plan {
             scan: Arc::new(scan),
             now,
             ordered: spec.ordered,
+            position: spec.position.clone(),
             batch_rows: spec.batch_rows.max(1),
             row_limit: if spec.row_limit == 0 { usize::MAX } else { usize::try_from(spec.row_limit).unwrap_or(usize::MAX) },
             shape: Arc::new(Shape { projection, filter, needs, window }),

@@ -24,6 +24,8 @@ struct State<R, G> {
     assembly: Assembly<Wide<R>>,
     /// Rows that may still be given.
     left: usize,
+    /// The key of the last row examined, if the plan has a position.
+    last_key: Vec<u8>,
     metrics: Arc<Metrics>,
     /// Held as long as the stream.
     _guard: G,
@@ -37,7 +39,7 @@ where
 {
     let merge = RunMerge::new(sources, &plan, metrics.clone());
     let assembly = Assembly::new(plan.shape.projection.clone(), plan.batch_rows, plan.ordered, plan.scan.reverse);
-    let state = State { merge, assembly, left: plan.row_limit, plan, metrics, _guard: guard };
+    let state = State { merge, assembly, left: plan.row_limit, last_key: Vec::new(), plan, metrics, _guard: guard };
     try_unfold(state, |mut state| async move { Ok(state.batch().await?.map(|batch| (batch, state))) }).boxed()
 }
 
@@ -57,6 +59,11 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
                     let taken = assembly.rows() - before;
                     self.left -= taken;
                     self.metrics.rows_scanned_by_column.add(taken as u64);
+                    let examined = rows.len() - rest.len();
+                    if examined > 0 && self.plan.position.is_some() {
+                        let last = if self.plan.scan.reverse { rows.end - examined } else { rows.start + examined - 1 };
+                        state.block.copy_key(last, &mut self.last_key);
+                    }
                     self.merge.take_rows(&rows, &rest);
                     if let Some(mut alone) = alone {
                         self.metrics.rows_read.add(taken as u64);
@@ -69,12 +76,18 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
                 tokio::task::yield_now().await;
             }
         }
+        if let Some(position) = &self.plan.position {
+            position.set(&self.last_key);
+        }
         self.metrics.rows_read.add(self.assembly.rows() as u64);
         self.assembly.finish().await
     }
 
     /// Judges a row cell by cell.
     fn row(&mut self, row: RawRow) -> Result<()> {
+        if self.plan.position.is_some() {
+            row.key[..].clone_into(&mut self.last_key);
+        }
         if let Some(row) = self.plan.judge(row)? {
             self.assembly.push_row(&row)?;
             self.left -= 1;

@@ -1,5 +1,6 @@
 //! What a scan is asked for.
 
+use super::position::ScanPosition;
 use common::key::KeyRange;
 use common::predicate::Predicate;
 use common::row::ReadSpec;
@@ -34,6 +35,8 @@ pub struct ScanSpec {
     pub batch_rows: usize,
     /// Whether blocks that are read stay in the cache.
     pub fill_cache: bool,
+    /// Updated with each batch, so that another scan can resume after it. Meaningful only with `ordered`.
+    pub position: Option<ScanPosition>,
 }
 
 impl Default for ScanSpec {
@@ -49,6 +52,7 @@ impl Default for ScanSpec {
             ordered: true,
             batch_rows: BATCH_ROWS,
             fill_cache: true,
+            position: None,
         }
     }
 }
