@@ -66,8 +66,11 @@ pub async fn run(command: TableCommand) -> Result<ExitCode> {
             let specs = read_specs(&files)?;
             let client = url.client()?;
             for spec in specs {
-                client.done(client.request(Method::PUT, &["tables", &spec.name]).json(&spec)).await?;
+                let changed: Value = client.json(client.request(Method::PUT, &["tables", &spec.name]).json(&spec)).await?;
                 println!("table {} is as declared", spec.name);
+                for warning in changed["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+                    eprintln!("warning: {}: {warning}", spec.name);
+                }
             }
         }
         TableCommand::List { url } => print!("{}", list(&Client::new(&url.url)?).await?.render("", usize::MAX)),

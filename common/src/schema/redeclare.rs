@@ -2,43 +2,99 @@
 
 use super::{Column, ColumnSpec, Family, GcRule, Table, TableSpec};
 use crate::ids::FamilyId;
+use crate::value::ValueType;
 use crate::{Error, Result};
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Table {
     /// The table under another spec: it may get columns and families, and other GC rules, and all that concerns new rows may change.
     /// The rows that it has hold nothing in new columns; an attribute that was not declared so far stays among those of its row.
     ///
     /// # Errors
-    /// `InvalidArgument` if the spec does not [check](TableSpec::check); `FailedPrecondition` where its rows would have to be written
+    /// `InvalidArgument` if the spec is not [consistent](TableSpec::check_consistency); `FailedPrecondition` where its rows would have to be written
     /// anew: for another key or time column, and for columns and families that go or become others.
     pub fn redeclared(&self, spec: &TableSpec) -> Result<Self> {
-        spec.check()?;
+        spec.check_consistency()?;
         check_form(&self.spec, spec).map_err(|e| Error::refused(format!("table '{}': {e}", self.name)))?;
-        let mut families = self.families.clone();
-        for name in spec.family_names() {
-            let declared = spec.families.get(&name);
-            let (gc, hidden) = declared.map_or((GcRule::default(), false), |f| (f.gc.clone().unwrap_or_default(), f.hidden));
-            match families.iter_mut().find(|f| f.name == name) {
-                Some(family) => family.gc = gc,
-                None => {
-                    let last = families.iter().map(|f| f.id.0).max().unwrap_or_default();
-                    families.push(Family { id: FamilyId(last + 1), name, gc, hidden });
-                }
-            }
-        }
+        let families = self.redeclared_families(spec);
+        let family_by_name: BTreeMap<&str, &Family> = families.iter().map(|f| (f.name.as_str(), f)).collect();
+        let column_by_name: BTreeMap<&str, &Column> = self.columns.iter().map(|c| (c.name.as_str(), c)).collect();
         let mut last = self.columns.iter().map(|c| c.id).max().unwrap_or_default();
         let mut columns = Vec::with_capacity(spec.columns.len());
         for declared in &spec.columns {
-            columns.push(match self.column(&declared.name) {
+            columns.push(match column_by_name.get(declared.name.as_str()).copied() {
                 Some(column) => column.clone(),
                 None => {
                     last = last.next();
-                    Column::of(last, declared, &families)?
+                    Column::of(last, declared, family_by_name.get(declared.family.as_str()).copied())?
                 }
             });
         }
         Ok(Self { families, columns, schema_version: self.schema_version.next(), spec: spec.clone(), ..self.clone() })
     }
+
+    /// The existing families with the GC rules of `spec`, followed by its new families.
+    fn redeclared_families(&self, spec: &TableSpec) -> Vec<Family> {
+        let positions: BTreeMap<&str, usize> = self.families.iter().enumerate().map(|(i, f)| (f.name.as_str(), i)).collect();
+        let mut last = self.families.iter().map(|f| f.id.0).max().unwrap_or_default();
+        let mut families = self.families.clone();
+        for name in spec.family_names() {
+            let declared = spec.families.get(&name);
+            let (gc, hidden) = declared.map_or((GcRule::default(), false), |f| (f.gc.clone().unwrap_or_default(), f.hidden));
+            if let Some(position) = positions.get(name.as_str()) {
+                families[*position].gc = gc;
+            } else {
+                last += 1;
+                families.push(Family { id: FamilyId(last), name, gc, hidden });
+            }
+        }
+        families
+    }
+}
+
+/// Columns that get a warning of their own. One more warning counts the rest.
+const MAX_WARNED_COLUMNS: usize = 20;
+
+impl TableSpec {
+    /// Warnings for a change of this spec to `new`, one for each added column that may hide values of existing rows.
+    ///
+    /// A declared column is stored under its id and an undeclared one under its name. A change does not rewrite rows, so values
+    /// written before the declaration are not in the new column.
+    #[must_use]
+    pub fn change_warnings(&self, new: &Self) -> Vec<String> {
+        let declared: BTreeSet<&str> = self.columns.iter().map(|column| column.name.as_str()).collect();
+        let families: BTreeSet<String> = self.family_names().into_iter().collect();
+        let added = new.columns.iter().filter(|column| !declared.contains(column.name.as_str()));
+        let mut warnings = added.filter_map(|column| match self.key.is_empty() {
+            true => families.contains(&column.family).then(|| hidden_cells(column)),
+            false => self.undeclared_family().map(|family| hidden_attribute(new, column, family)),
+        });
+        let mut listed: Vec<String> = warnings.by_ref().take(MAX_WARNED_COLUMNS).collect();
+        let more = warnings.count();
+        listed.extend((more > 0).then(|| format!("the same applies to {more} more new columns")));
+        listed
+    }
+}
+
+/// The warning for a new column of a table that keeps undeclared attributes in `family`.
+fn hidden_attribute(spec: &TableSpec, column: &ColumnSpec, family: &str) -> String {
+    let name = &column.name;
+    let attribute = spec.from.get(name).filter(|path| !path.contains('.')).unwrap_or(name);
+    let cast = if column.ty == ValueType::String { String::new() } else { format!(", cast to {}", column.ty.name()) };
+    format!(
+        "column '{name}' is null in existing rows, even if they have the attribute '{attribute}'. Row reads hide an attribute that is \
+         named like a column. SQL finds old values in {family}->>'{attribute}'{cast}, and new values only in the column: \
+         read both with coalesce, also in derived tables, or ingest the old rows again"
+    )
+}
+
+/// The warning for a new column of a table with raw row keys.
+fn hidden_cells(column: &ColumnSpec) -> String {
+    let (name, family, qualifier) = (&column.name, &column.family, column.qualifier.as_ref().unwrap_or(&column.name));
+    format!(
+        "column '{name}' is null in existing rows, even if they have the cell '{family}:{qualifier}'. Such cells stay undeclared \
+         attributes of family '{family}': write them again to move them into the column"
+    )
 }
 
 /// Whether rows of one spec can be read as rows of the other, which has the same name.
@@ -54,9 +110,10 @@ fn check_form(old: &TableSpec, new: &TableSpec) -> Result<(), String> {
         return stays("family of undeclared attributes");
     }
     let bound = |c: &ColumnSpec| (c.ty, c.family.clone(), c.qualifier.clone().unwrap_or_else(|| c.name.clone()));
+    let declared: BTreeMap<&String, &ColumnSpec> = new.columns.iter().map(|c| (&c.name, c)).collect();
     for column in &old.columns {
         let name = &column.name;
-        match new.columns.iter().find(|c| c.name == *name) {
+        match declared.get(name).copied() {
             None => return Err(format!("column '{name}' cannot go, as its rows may have it: declare it again")),
             Some(same) if bound(same) == bound(column) => {}
             Some(other) if other.ty != column.ty => {
@@ -66,8 +123,8 @@ fn check_form(old: &TableSpec, new: &TableSpec) -> Result<(), String> {
             Some(_) => return Err(format!("column '{name}' cannot get another family or qualifier: declare another column")),
         }
     }
-    let kept = new.family_names();
-    match old.family_names().iter().find(|name| !kept.contains(name)) {
+    let kept: BTreeSet<String> = new.family_names().into_iter().collect();
+    match old.family_names().iter().find(|name| !kept.contains(*name)) {
         Some(gone) => Err(format!("family '{gone}' cannot go, as its rows may have it: declare it again")),
         None => Ok(()),
     }
@@ -105,6 +162,18 @@ mod tests {
         let log = new.family("log").unwrap();
         assert_eq!((log.id, &log.gc), (new.column("d").unwrap().family, &GcRule::MaxVersions(3)));
         assert!(new.schema_version > old.schema_version && new.spec == wanted && new.id == old.id);
+    }
+
+    #[test]
+    fn a_new_column_warns_if_it_may_hide_an_attribute() {
+        let wider =
+            |more: Value| TableSpec { columns: spec(json!({"columns": {"a": "string", "b": "int64", "c": "bool"}})).columns, ..spec(more) };
+        let warnings = |more: Value| spec(more.clone()).change_warnings(&wider(more)).join("\n");
+        assert!(warnings(json!({})).contains("attrs->>'c', cast to bool"));
+        assert!(warnings(json!({"from": {"c": "old"}, "undeclared": "rest"})).contains("rest->>'old'"));
+        assert!(warnings(json!({"key": []})).contains("'data:c'"));
+        assert_eq!(warnings(json!({"undeclared": "none"})), "");
+        assert!(spec(json!({})).change_warnings(&spec(json!({"lateness": "2h"}))).is_empty());
     }
 
     #[test]

@@ -18,6 +18,8 @@ pub struct SourceChange {
     /// `Metadata` if only what is said of columns differs, `Additive` if all that anybody sees stays as it was, else `Changed`: rows may
     /// go by another rule, or be late by another, or a column loses a privacy tag.
     pub change: Change,
+    /// See [`TableSpec::change_warnings`].
+    pub warnings: Vec<String>,
 }
 
 /// Keys that take nothing from who reads or writes a table as it was.
@@ -44,7 +46,8 @@ fn noted(seed: &Seed, table: &Table) -> Option<SourceChange> {
     let (old, new) = (&table.spec, &seed.spec);
     let differs = seed.fits(table) && old.notes != new.notes;
     let change = if loses_tag(old, new) { Change::Changed } else { Change::Metadata };
-    differs.then(|| SourceChange { spec: TableSpec { notes: new.notes.clone(), ..old.clone() }, keys: vec!["notes".into()], change })
+    let spec = || TableSpec { notes: new.notes.clone(), ..old.clone() };
+    differs.then(|| SourceChange { spec: spec(), keys: vec!["notes".into()], change, warnings: Vec::new() })
 }
 
 /// How a table that is there changes. One that an environment shares with production has to hold what is declared, and stays.
@@ -80,7 +83,7 @@ fn changed(source: &Source, table: &Table, wanted: Wanted<'_>) -> Result<Option<
         () if keys == ["notes"] => Change::Metadata,
         () => Change::Additive,
     };
-    Ok(Some(SourceChange { spec: spec.clone(), keys, change }))
+    Ok(Some(SourceChange { spec: spec.clone(), keys, change, warnings: table.spec.change_warnings(spec) }))
 }
 
 /// Whether a column loses a privacy tag. That frees all who read it from the tag rule, so it should not pass for harmless.
