@@ -143,6 +143,9 @@ impl Draft {
         let mut warnings = check::warnings(&plans.analyzed, &keys);
         warnings.extend(inputs::warnings(window.as_ref(), &inputs));
         warnings.extend(inputs::expiry(window.as_ref(), definition.eager, &inputs, &reads));
+        if !self.parsed.uses_run_time {
+            warnings.extend(inputs::expired_rows(window.as_ref(), driver.as_deref(), &inputs, &reads));
+        }
         let timing = timing(definition);
         warnings.extend(inputs::staleness(timing.freshness, &reads));
         let lineage = lineage::of(&plans.analyzed);

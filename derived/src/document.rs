@@ -170,7 +170,7 @@ pub struct OutputWindow {
     pub date: bool,
     /// The SQL uses window ends: the table is the union of its pieces, one query each.
     pub per_window: bool,
-    /// Nothing before it is computed; `None`: from the earliest input row.
+    /// Nothing before it is computed; `None`: from the earliest input row, or an earlier result row.
     pub start: Option<Micros>,
     /// Rows older than this are dropped; `None`: all stay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -251,7 +251,8 @@ impl Artifact {
     }
 
     /// Whether a run may compute only the keys that changed rows touch: the table has no windows, no two rows share a
-    /// row key, and of every input whose changes count it can be told which keys they touch.
+    /// row key, and of every input whose changes count it can be told which keys they touch. A table that follows the changes of no
+    /// input has no changed rows to start from, so each of its runs computes all of it.
     #[must_use]
     pub fn is_by_key(&self) -> bool {
         let told = |i: &Input| i.reach == Reach::Keys || i.on_change == OnChange::Ignore;
@@ -260,6 +261,24 @@ impl Artifact {
             && !self.uses_run_time
             && self.key_positions().is_some()
             && self.inputs.iter().all(told)
+            && self.inputs.iter().any(|input| input.on_change == OnChange::Exact)
+    }
+
+    /// Whether the table begins at its earliest result row, which may be dated before every input row.
+    ///
+    /// The run of the first window then also looks for earlier rows. That needs a result which does not depend on the windows
+    /// asked for, so it excludes `per_window` tables, tables that read themselves, and rows kept from an earlier definition.
+    #[must_use]
+    pub fn has_open_start(&self) -> bool {
+        let is_open = self.window.as_ref().is_some_and(|window| window.start.is_none() && !window.per_window);
+        is_open && self.earlier.is_none() && !self.reads_itself()
+    }
+
+    /// The time before which `keep` or the sample of an environment excludes all windows; [`Micros::MIN`] without either.
+    #[must_use]
+    pub fn lowest_start(&self, now: Micros) -> Micros {
+        let kept_from = self.window.as_ref().and_then(|window| window.kept_from(now));
+        kept_from.into_iter().chain(self.sample_from()).fold(Micros::MIN, Micros::max)
     }
 
     /// Whether a row may move from one window into another: its time is no part of its unique key.

@@ -140,6 +140,21 @@ pub(super) fn expiry(window: Option<&OutputWindow>, eager: bool, inputs: &[Input
     inputs.iter().zip(reads).filter_map(warning).collect()
 }
 
+/// Warns of inputs whose expired rows stay in the result. Expiry is not a change, so it triggers no run. With windows and an event
+/// time that is intended: old windows are frozen. A table that is appended to keeps its rows by design too.
+pub(super) fn expired_rows(window: Option<&OutputWindow>, driver: Option<&str>, inputs: &[Input], reads: &[&Known]) -> Vec<String> {
+    let warning = |(input, known): (&Input, &&Known)| {
+        let is_intended = driver.is_some() || input.on_change == OnChange::Ignore || (window.is_some() && input.time.is_some());
+        let setting = retention(&known.table).filter(|_| !is_intended)?;
+        Some(format!(
+            "rows of {} expire ({setting}), but expiry is not a change and triggers no run: results of expired rows stay until they \
+             are computed again. Use windows with `keep`, or a `schedule` and a filter on now(), or run `stele derived backfill`",
+            input.name
+        ))
+    };
+    inputs.iter().zip(reads).filter_map(warning).collect()
+}
+
 /// Days from the end of a window until an input is complete for it, in the year with the longest wait that is
 /// looked at; `None`: at most one.
 fn longest_wait(window: &OutputWindow, input: &Input) -> Option<i64> {

@@ -27,25 +27,33 @@ impl Inputs<'_> {
     }
 
     /// Nothing before this is computed: as declared, or the first window that some input row reaches, and none of which rows are
-    /// dropped by their age, or that lies before a sample.
+    /// dropped by their age, or that lies before a sample. An [open start](Artifact::has_open_start) includes all published windows.
     pub fn start(&self, window: &OutputWindow) -> Option<Micros> {
         let declared = window.start.map(|s| window.windows.floor(s));
         let start = declared.or_else(|| self.artifact.inputs.iter().filter_map(|i| self.first_window(window, i)).min())?;
         let earlier = self.artifact.earlier.as_ref().and_then(|earlier| earlier.windows.ranges().first().map(|r| r.0));
-        let start = earlier.map_or(start, |earlier| earlier.min(start));
-        Some(self.wanted_from(window, start))
+        let start = earlier.into_iter().chain(self.first_published(window)).fold(start, Micros::min);
+        Some(self.wanted_from(start))
+    }
+
+    /// The first published window of a table with an open start.
+    fn first_published(&self, window: &OutputWindow) -> Option<Micros> {
+        let catalog = self.facts.catalog;
+        let published = catalog.published(catalog.table(&self.artifact.name)?.id).filter(|_| self.artifact.has_open_start())?;
+        let first = published.windows.ranges().first()?.0;
+        (first != Micros::MIN).then(|| window.windows.floor(first))
     }
 
     /// Where the table begins for its readers. That may lie before its `start`: it keeps windows whose input rows have gone since.
     pub fn begin(&self, window: &OutputWindow, start: Option<Micros>, published: &RangeSet) -> Option<Micros> {
         // One that had no windows once has published all times.
         let first = published.ranges().first().map(|range| range.0).filter(|at| window.start.is_none() && *at != Micros::MIN);
-        start.into_iter().chain(first).min().map(|begin| self.wanted_from(window, begin))
+        start.into_iter().chain(first).min().map(|begin| self.wanted_from(begin))
     }
 
     /// A time, or the first after it that is neither dropped by its age nor left out of a sample.
-    fn wanted_from(&self, window: &OutputWindow, at: Micros) -> Micros {
-        window.kept_from(self.facts.now).into_iter().chain(self.artifact.sample_from()).fold(at, Micros::max)
+    fn wanted_from(&self, at: Micros) -> Micros {
+        at.max(self.artifact.lowest_start(self.facts.now))
     }
 
     fn first_window(&self, window: &OutputWindow, input: &Input) -> Option<Micros> {

@@ -82,7 +82,9 @@ impl Deciding<'_> {
             walked.waits.insert("they keep the rows of an earlier definition".into(), earlier);
         }
         if start.is_none() {
-            walked.waits.insert("no row of its inputs is known that says where it begins".into(), RangeSet::empty());
+            walked
+                .waits
+                .insert("no input has a row yet, so the first window is unknown: ingest rows, or set `start`".into(), RangeSet::empty());
         }
         if self.artifact.reads_itself() {
             walked.in_order(&window.windows);

@@ -20,6 +20,7 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use derived::document::{Artifact, Input};
 use futures::TryStreamExt;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -60,7 +61,7 @@ impl Followed<'_> {
 }
 
 /// What changed of an input.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changed {
     /// The event times, old and new, that a reader must take for changed: everything, if it reads the input without time
     /// bound, a changed row is without a time, or the changes are lost.

@@ -1,6 +1,7 @@
 //! A run's queries, its tests, and its output as rows or parts.
 
 use super::keys::Path;
+use super::lookback;
 use super::merge::Parts;
 use super::parts::{Fold, PartsEncoder};
 use super::query::{self, Restriction};
@@ -34,6 +35,8 @@ pub struct Computed {
     pub rows_read: u64,
     /// Rows that it gave.
     pub rows_given: u64,
+    /// The earliest event time of its rows, if it had a [`lookback`].
+    pub earliest: Option<Micros>,
 }
 
 /// The output of a run.
@@ -44,17 +47,19 @@ pub enum Rows {
     Parts(BTreeMap<Bytes, Parts>),
 }
 
-/// Runs the queries of a work and checks what they give: all of it, or what the path asks for.
+/// Runs the queries of a work and checks what they give: all of it, or what the path asks for. The first query also covers the
+/// [`lookback`] range.
 ///
 /// # Errors
 /// `InvalidArgument` for a query that fails, a test that does not hold and rows that do not fit the table.
-pub async fn compute(session: &SessionState, work: &Work, run: RunId, path: Option<&Path>) -> Result<Computed> {
+pub async fn compute(session: &SessionState, work: &Work, run: RunId, path: Option<&Path>, lookback: &RangeSet) -> Result<Computed> {
     let mut sink = Sink::of(work);
     if let (Some(Path::Appended(_)), Sink::Plain(rows)) = (path, &mut sink) {
         rows.tell_apart(run);
     }
-    let (mut rows_read, mut rows_given) = (0, 0);
-    for query in queries(work) {
+    let (mut rows_read, mut rows_given, mut earliest) = (0, 0, None);
+    let windows = work.windows().union(lookback);
+    for query in queries(work, lookback) {
         let plan = query::plan(session, &query.sql).await?;
         let plan = query::restrict_inputs(plan, &restrictions(work, query.windows))?;
         let plan = match path {
@@ -64,7 +69,10 @@ pub async fn compute(session: &SessionState, work: &Work, run: RunId, path: Opti
         };
         let output = query::run(session, plan).await?;
         rows_read += output.rows_read;
-        let batches = wanted(work, query.windows, output.batches)?;
+        let batches = wanted(work, &windows, query.windows, output.batches)?;
+        if let Some(window) = work.artifact.window.as_ref().filter(|_| !lookback.is_empty() && earliest.is_none()) {
+            earliest = lookback::earliest_row(window, &batches)?;
+        }
         rows_given += batches.iter().map(|b| b.num_rows() as u64).sum::<u64>();
         // What an earlier definition made was held against its tests.
         if !query.windows.is_some_and(|windows| work.artifact.is_earlier(windows)) {
@@ -77,18 +85,18 @@ pub async fn compute(session: &SessionState, work: &Work, run: RunId, path: Opti
     if let (Rows::Plain(rows), Some(Path::Keys(keys))) = (&mut rows, path) {
         rows.retain(|key| keys.rows.contains(key));
     }
-    Ok(Computed { rows, rows_read, rows_given })
+    Ok(Computed { rows, rows_read, rows_given, earliest })
 }
 
 /// The queries of a work.
-fn queries(work: &Work) -> Vec<Query> {
+fn queries(work: &Work, lookback: &RangeSet) -> Vec<Query> {
     let Some(windows) = &work.ranges else {
         let bound = |q: Query| Query { sql: at_run_time(&q.sql, work.run_time.unwrap_or_default()), ..q };
         return work.artifact.queries(None).into_iter().map(bound).collect();
     };
     let per_window = work.artifact.window.as_ref().is_some_and(|w| w.per_window);
     let pieces = if per_window || windows.ranges().len() <= MAX_QUERIES { windows.clone() } else { pieces(work, windows) };
-    pieces.ranges().iter().flat_map(|range| work.artifact.queries(Some(*range))).collect()
+    pieces.union(lookback).ranges().iter().flat_map(|range| work.artifact.queries(Some(*range))).collect()
 }
 
 /// What to query for many scattered windows, which are cut out of it: all that lies between them, for each query may have to
@@ -117,8 +125,8 @@ fn time_read(work: &Work, ranges: &RangeSet) -> Option<u128> {
 }
 
 /// The rows of a query's output that lie in the windows to compute, or in none (which fails the run later).
-fn wanted(work: &Work, queried: Option<(Micros, Micros)>, batches: Vec<RecordBatch>) -> Result<Vec<RecordBatch>> {
-    let (Some(windows), Some(window), Some((start, end))) = (&work.ranges, &work.artifact.window, queried) else { return Ok(batches) };
+fn wanted(work: &Work, windows: &RangeSet, queried: Option<(Micros, Micros)>, batches: Vec<RecordBatch>) -> Result<Vec<RecordBatch>> {
+    let (Some(window), Some((start, end))) = (&work.artifact.window, queried) else { return Ok(batches) };
     if windows.covers(start, end) {
         return Ok(batches);
     }

@@ -6,6 +6,7 @@
 use common::time::{Micros, TimeRange};
 use common::version::RangeSet;
 use derived::document::{Artifact, Input};
+use serde::{Deserialize, Serialize};
 
 /// Changed rows after which all that is in doubt counts as changed: to look further would cost more than a run that finds no difference.
 const ENOUGH: usize = 16_384;
@@ -22,7 +23,7 @@ pub struct Stakes {
 }
 
 /// Event times at which only the rows themselves tell whether a window is due.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Doubt {
     /// Not empty.
     pub times: RangeSet,

@@ -5,6 +5,7 @@
 //! decision is void; everything is staged before the publish; a publish that is refused leaves nothing behind.
 
 use super::claims::{Claim, Claims};
+use super::lookback;
 use super::pace::{Turns, is_batched, until_beat};
 use super::place::Place;
 use super::work::{PinnedInput, Work};
@@ -58,10 +59,10 @@ pub enum Outcome {
 }
 
 impl Executor {
-    /// Does a run. Dropped before its end, it leaves nothing visible.
-    pub async fn run(&self, work: &Work) -> Outcome {
+    /// Does a run, with this [`lookback`] range. Dropped before its end, it leaves nothing visible.
+    pub async fn run(&self, work: &Work, lookback: &RangeSet) -> Outcome {
         let started_at = self.cluster.clock().now();
-        let claim = match self.claim(work).await {
+        let claim = match self.claim(work, lookback).await {
             Ok(claim) => claim,
             Err(e) if e.kind == ErrorKind::FailedPrecondition || e.kind == ErrorKind::NotFound => return Outcome::Outdated(e),
             Err(e) => return Outcome::Failed(e),
@@ -69,6 +70,7 @@ impl Executor {
         tracing::debug!(table = %work.table.name, run = %claim.run, "windows are claimed");
         self.pass(Step::Claimed).await;
         let mut record = RunRecord { run: claim.run, started_at, ..self.record(work) };
+        record.windows = record.windows.union(lookback);
         let done = tokio::select! {
             done = self.make_and_publish(work, &claim, &mut record) => done,
             () = claim.cancelled() => match self.is_wanted(work) {
@@ -84,7 +86,7 @@ impl Executor {
                 claim.settle();
                 Outcome::Published(Box::new(record))
             }
-            Err(e) => self.abandon(claim, record, e).await,
+            Err(e) => self.abandon(claim, RunRecord { windows: record.windows.subtract(lookback), ..record }, e).await,
         }
     }
 
@@ -114,11 +116,11 @@ impl Executor {
         self.publish(work, claim, changed, record).await
     }
 
-    async fn claim(&self, work: &Work) -> Result<Claim> {
+    async fn claim(&self, work: &Work, lookback: &RangeSet) -> Result<Claim> {
         let command = Command::Claim {
             table: work.table.id,
             fingerprint: work.fingerprint.clone(),
-            windows: work.windows(),
+            windows: work.windows().union(lookback),
             whole: work.whole,
             runner: self.name.clone(),
         };
@@ -150,7 +152,7 @@ impl Executor {
 
     async fn publish(&self, work: &Work, claim: &Claim, changed: bool, record: &mut RunRecord) -> Result<()> {
         record.ended_at = self.cluster.clock().now();
-        let windows = work.windows();
+        let windows = work.windows().union(&record.windows);
         let progress = |i: &PinnedInput| InputProgress {
             input: i.table.id,
             cursor: i.version.clone(),
@@ -164,7 +166,7 @@ impl Executor {
             complete: match work.run_time {
                 // Up to there it is not due by its schedule.
                 Some(at) => RangeSet::of(Micros::MIN, at),
-                None => work.complete.intersect(&windows),
+                None => lookback::complete(work, &windows),
             },
             inputs: work.inputs.iter().map(progress).collect(),
             windows: windows.clone(),

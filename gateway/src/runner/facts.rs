@@ -4,11 +4,13 @@
 //! watermark seen is covered by the snapshot taken after it, and what is pending is what lies between the
 //! published cursor and the pin: exactly that of all windows that were ever computed.
 
-use super::changes::{Changed, Followed, SharedScans, computed_since, sifted};
+use super::changes::{Changed, Followed, SharedScans, computed_since};
 use super::compiled::{Compiled, Definitions};
 use super::doubt::{Doubt, Stakes};
 use super::leads::Leads;
+use super::lookback;
 use super::looks::Looks;
+use super::probe;
 use crate::cluster::Cluster;
 use crate::sql::Sql;
 use common::Result;
@@ -191,7 +193,7 @@ impl Follower {
     /// left as they were. `decisions` are those of the tick before.
     pub async fn collect(&mut self, busy: &BTreeSet<TableId>, inputs: bool, decisions: &Decider) -> Tick {
         let (now, as_of, catalog) = (self.cluster.clock().now(), self.cluster.clock().monotonic(), self.cluster.catalog());
-        let before = std::mem::replace(&mut self.catalog, catalog.clone());
+        let (before, followed_until) = (std::mem::replace(&mut self.catalog, catalog.clone()), self.as_of);
         let renewed = !before.definitions.ptr_eq(&catalog.definitions) || !before.tables.is_same(&catalog.tables);
         if renewed {
             self.definitions.renew(&self.sql, &catalog).await;
@@ -206,6 +208,10 @@ impl Follower {
         follow.extend(self.again.iter().filter(|name| !self.is_busy(name, busy)).cloned());
         let lost: Vec<String> = self.lost.keys().cloned().collect();
         let news = self.follow_all(&follow, busy, decisions).await;
+        if let Err(e) = self.refresh_earliest().await {
+            tracing::warn!(error = %e, "cannot find the earliest row of an input");
+            self.as_of = followed_until;
+        }
         let same_artifacts = !renewed && self.lost.keys().eq(&lost);
         if !same_artifacts {
             let compiled = self.definitions.compiled.iter().filter(|(name, _)| !self.lost.contains_key(*name));
@@ -255,6 +261,19 @@ impl Follower {
         }
         self.as_of = as_of;
         names
+    }
+
+    /// Finds the earliest row again in the inputs whose changes did not tell it. This happens before any decision is made, because
+    /// a table would count as fresh while windows before its known start are due.
+    async fn refresh_earliest(&mut self) -> Result<()> {
+        let compiled = &self.definitions.compiled;
+        for (table, readers) in &self.definitions.unwindowed {
+            let is_needed = || readers.iter().any(|name| compiled.get(name).is_some_and(|c| c.begins_with_its_inputs()));
+            if self.looks.is_earliest_stale(table.id) && is_needed() {
+                self.looks.refresh_earliest(&self.cluster, table).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn follow_all(&mut self, names: &BTreeSet<String>, busy: &BTreeSet<TableId>, decisions: &Decider) -> Vec<News> {
@@ -317,6 +336,7 @@ impl Follower {
             true => leads.windows(&self.sql, &compiled.artifact, pins).await?,
             false => RangeSet::empty(),
         };
+        let reached = lookback::with_first_window(&compiled.artifact, catalog.published(own), reached);
         let mut news = Vec::new();
         for (key, Scanned { mut scan, mut new, leads }) in found {
             if leads {
@@ -409,10 +429,11 @@ impl Follower {
         let is_computed = self.catalog.published(reader).is_some_and(|p| !p.windows.intersect(&reached).is_empty());
         if self.sifts
             && is_computed
-            && let Some(sieve) = compiled.sieve(&self.sql, &input.name).await
+            && compiled.has_sieve(&self.sql, &input.name).await
+            && let Some(sifted) = probe::sift(&self.sql, &compiled.artifact, followed, doubt, between).await?
         {
             // Where the reader begins does not depend on its conditions.
-            return Ok(Changed { earliest: changed.earliest, ..sifted(&self.cluster, followed, Some(sieve), doubt, between).await? });
+            return Ok(Changed { earliest: changed.earliest, ..sifted });
         }
         Ok(changed)
     }

@@ -3,16 +3,18 @@
 use super::earliest;
 use crate::cluster::{Cluster, TabletScan};
 use common::Result;
-use common::catalog::Catalog;
+use common::catalog::{Catalog, Tablet};
 use common::grouping::{Function, Grouping, Measure};
 use common::ids::TableId;
 use common::row::ReadSpec;
+use common::rpc::tablet::StatusResponse;
 use common::schema::{Table, TableKind};
 use common::time::Micros;
 use common::version::VersionMap;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// While a definition waits for its first build, its raw inputs are looked at this often: each look reads the oldest rows, if not all.
@@ -24,6 +26,8 @@ struct Looked {
     pin: VersionMap,
     /// `Some` once it was looked for at `pin` or before and lowered by all changes since.
     earliest: Option<Option<Micros>>,
+    /// Rows changed at unknown times since `earliest` was found, so an earlier row may exist.
+    stale: bool,
     /// At most at `pin`; `Some` if somebody had yet to learn where to begin then.
     rows: Option<u64>,
     /// Monotonic.
@@ -73,13 +77,19 @@ impl Looks {
     /// The time before which a new row changes where readers of a table begin.
     #[must_use]
     pub fn begin(&self, table: TableId) -> Micros {
-        self.seen.get(&table).and_then(|l| l.earliest).map_or(Micros::MIN, |earliest| earliest.unwrap_or(Micros::MAX))
+        self.seen.get(&table).filter(|l| !l.stale).and_then(|l| l.earliest).map_or(Micros::MIN, |earliest| earliest.unwrap_or(Micros::MAX))
     }
 
     /// Whether it is known where readers of a table begin.
     #[must_use]
     pub fn knows_earliest(&self, table: TableId) -> bool {
         self.seen.get(&table).is_some_and(|l| l.earliest.is_some())
+    }
+
+    /// Whether [`Self::refresh_earliest`] may find an earlier row than the known one.
+    #[must_use]
+    pub fn is_earliest_stale(&self, table: TableId) -> bool {
+        self.seen.get(&table).is_some_and(|l| l.stale)
     }
 
     /// Looks at a table; whether something is other than before. `first`: somebody has yet to learn where to begin.
@@ -104,18 +114,11 @@ impl Looks {
         if first && (earliest.is_none() || rows.is_none()) {
             let tablets = cluster.status(table).await?;
             rows = Some(tablets.iter().map(|(_, tablet)| tablet.row_estimate).sum());
-            let stored = tablets.iter().filter_map(|(_, tablet)| tablet.earliest).min();
-            let scan = |times| {
-                let spec = ReadSpec { event_time: Some(times), ..ReadSpec::range(table.key_schema().data_range()) };
-                let measures = table.time_column.iter().map(|time| Measure { function: Function::Min, column: time.clone() }).collect();
-                let wanted = TabletScan { spec, grouping: Some(Grouping { keys: Vec::new(), measures }), ..TabletScan::default() };
-                let each = tablets.iter().map(|(tablet, _)| cluster.scan_tablet(table, tablet, wanted.clone(), Some(pin.clone())));
-                stream::iter(each.collect::<Vec<_>>()).flatten()
-            };
-            earliest = Some(earliest::earliest(stored.map(Micros), scan).await?);
+            earliest = Some(find_earliest(cluster, table, &tablets, &pin).await?);
         }
         let is_same = known.is_some_and(|l| l.pin == pin && l.earliest == earliest);
-        self.seen.insert(table.id, Looked { pin, earliest, rows, at, told });
+        let stale = known.is_some_and(|l| l.stale);
+        self.seen.insert(table.id, Looked { pin, earliest, stale, rows, at, told });
         self.watermarks.extend(is_raw.then_some((table.id, watermark)));
         Ok(!is_same)
     }
@@ -123,11 +126,23 @@ impl Looks {
     /// A changed row may be earlier than all before it.
     pub fn lower_earliest(&mut self, table: TableId, changed: Option<Micros>) {
         let (Some(looked), Some(changed)) = (self.seen.get_mut(&table), changed) else { return };
-        looked.earliest = match looked.earliest {
-            // Looked for anew the next time.
-            _ if changed == Micros::MIN => None,
-            known => known.map(|known| Some(known.map_or(changed, |known| known.min(changed)))),
-        };
+        match &mut looked.earliest {
+            Some(_) if changed == Micros::MIN => looked.stale = true,
+            Some(known) => *known = Some(known.map_or(changed, |known| known.min(changed))),
+            None => {}
+        }
+    }
+
+    /// Finds the earliest row of a table at the version last seen, and lowers the known one to it.
+    ///
+    /// # Errors
+    /// `Unavailable` and the like.
+    pub async fn refresh_earliest(&mut self, cluster: &Arc<Cluster>, table: &Arc<Table>) -> Result<()> {
+        let Some(looked) = self.seen.get_mut(&table.id) else { return Ok(()) };
+        let found = find_earliest(cluster, table, &cluster.status(table).await?, &looked.pin).await?;
+        looked.earliest = Some(looked.earliest.flatten().into_iter().chain(found).min());
+        looked.stale = false;
+        Ok(())
     }
 
     /// Forgets tables that are no more.
@@ -135,4 +150,27 @@ impl Looks {
         self.seen.retain(|id, _| catalog.table_by_id(*id).is_some());
         self.watermarks.retain(|id, _| self.seen.contains_key(id));
     }
+}
+
+/// The earliest event time of a table at `pin`; `None` if it is empty. If no row has a time it is the present, so that readers
+/// still get a first window.
+async fn find_earliest(
+    cluster: &Arc<Cluster>,
+    table: &Arc<Table>,
+    tablets: &[(Tablet, StatusResponse)],
+    pin: &VersionMap,
+) -> Result<Option<Micros>> {
+    let stored = tablets.iter().filter_map(|(_, tablet)| tablet.earliest).min();
+    let has_rows = AtomicBool::new(false);
+    let scan = |times| {
+        let spec = ReadSpec { event_time: Some(times), ..ReadSpec::range(table.key_schema().data_range()) };
+        let measures = table.time_column.iter().map(|time| Measure { function: Function::Min, column: time.clone() }).collect();
+        let wanted = TabletScan { spec, grouping: Some(Grouping { keys: Vec::new(), measures }), ..TabletScan::default() };
+        let each = tablets.iter().map(|(tablet, _)| cluster.scan_tablet(table, tablet, wanted.clone(), Some(pin.clone())));
+        stream::iter(each.collect::<Vec<_>>()).flatten().inspect_ok(|groups| {
+            has_rows.fetch_or(groups.num_rows() > 0, Ordering::Relaxed);
+        })
+    };
+    let found = earliest::earliest(stored.map(Micros), scan).await?;
+    Ok(found.or_else(|| has_rows.into_inner().then(|| cluster.clock().now())))
 }

@@ -7,6 +7,7 @@ use super::base::{Base, MAX_KEYS};
 use super::compute::{Computed, Rows, compute};
 use super::difference::{Comparison, Difference, Scope};
 use super::keys::{self, Path};
+use super::lookback;
 use super::merge::PartsComparison;
 use super::parts::Fold;
 use super::records::{self, WindowRecord};
@@ -22,6 +23,7 @@ use common::catalog::RunRecord;
 use common::ids::Seq;
 use common::row::Row;
 use common::time::Micros;
+use common::version::RangeSet;
 use common::{Error, Result, environment};
 use datafusion::execution::session_state::SessionState;
 use derived::document::Strategy;
@@ -41,6 +43,8 @@ impl Maker {
     /// Computes a work for the run that `record` is of, and stages its difference to the table's version `base`; whether
     /// there is one, and so a version to publish. The record then says what was done, as far as it came.
     ///
+    /// Windows of `record` that the work lacks are its [`lookback`]. Afterwards the record has the windows that were computed.
+    ///
     /// # Errors
     /// `InvalidArgument` for what the definition does wrong, `ResourceExhausted` for a lack of memory, and as the cluster's reads.
     pub async fn make(&self, work: &Work, base: Seq, record: &mut RunRecord) -> Result<bool> {
@@ -51,6 +55,8 @@ impl Maker {
     }
 
     async fn in_stages(&self, work: &Work, base: Seq, record: &mut RunRecord, stages: &mut Stages) -> Result<bool> {
+        let lookback = record.windows.subtract(&work.windows());
+        record.windows = record.windows.subtract(&lookback);
         let pins = work.inputs.iter().map(|i| (i.table.id, i.version.clone())).collect();
         let mut session = self.sql.session(pins)?;
         plan_for_run(&mut session, LARGE_AT_ONCE);
@@ -65,13 +71,16 @@ impl Maker {
             plan_briefly(&mut session);
         }
         let base = Base { cluster: &self.cluster, table: &work.table, version: base };
-        let found = match widened(&session, &base, work, record, stages).await? {
-            Some(found) => found,
+        let (found, extended) = match widened(&session, &base, work, record, stages).await? {
+            Some(found) => (found, None),
             None => {
-                let computed = counted(compute(&session, work, record.run, path).await?, record, stages);
-                difference(&base, work, computed, path, record.started_at).await?
+                let computed = counted(compute(&session, work, record.run, path, &lookback).await?, record, stages);
+                let extended = lookback::extended(work, computed.earliest);
+                (difference(&base, extended.as_ref().unwrap_or(work), computed, path, record.started_at).await?, extended)
             }
         };
+        let work = extended.as_ref().unwrap_or(work);
+        record.windows = work.ranges.clone().unwrap_or_default();
         record.rows_changed = found.changed;
         row_tests::of_folded(&work.artifact, &work.table, &found.folded)?;
         unique::check(&base, &work.artifact, &found).await?;
@@ -101,7 +110,7 @@ async fn widened(
     stages: &mut Stages,
 ) -> Result<Option<Difference>> {
     let Some(alone) = added::alone(work) else { return Ok(None) };
-    let Rows::Plain(rows) = counted(compute(session, &alone, record.run, None).await?, record, stages).rows else {
+    let Rows::Plain(rows) = counted(compute(session, &alone, record.run, None, &RangeSet::empty()).await?, record, stages).rows else {
         return Err(Error::internal(format!("table '{}': columns are added to parts", work.table.name)));
     };
     let (windows, mut widening) = (work.windows(), Widening::new(work, &rows, record.started_at));

@@ -8,6 +8,7 @@ use super::execute::{Executor, Outcome};
 use super::facts::{Follower, Tick};
 use super::failures::{FailedRun, Held};
 use super::handover;
+use super::lookback;
 use super::pace::{AT_ONCE, IN_BATCHES, is_batched};
 use super::pinning::Pinning;
 use super::promotion;
@@ -351,8 +352,10 @@ impl Scheduler {
             self.large.insert(work.table.name.clone());
         }
         let executor = self.executor.clone();
+        let decision = self.decider.of(&work.table.name);
+        let lookback = decision.map_or_else(RangeSet::empty, |decision| lookback::range(&work, decision, tick.now));
         self.tasks.spawn(async move {
-            let outcome = executor.run(&work).await;
+            let outcome = executor.run(&work, &lookback).await;
             (Box::new(work), forced, outcome)
         });
     }
