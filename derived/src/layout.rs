@@ -2,6 +2,7 @@
 //! Comments stay, and what a file means does too: a layout that would change it is refused.
 
 use crate::problem::Problem;
+use crate::yaml;
 use serde_yaml_ng::Value;
 
 /// Keys of a definition in the order in which they are written.
@@ -118,12 +119,12 @@ const MASKED: &str = "\0";
 /// # Errors
 /// If the file does not parse, or its layout is one that cannot be changed without a change of meaning.
 pub fn definition(file: &str, text: &str) -> Result<String, Problem> {
-    let meaning = parsed(file, text)?;
+    let meaning = yaml::parse(file, text)?;
     let laid = match blocks(text) {
         Some((head, blocks)) => join(&head, blocks),
         None => plain(text),
     };
-    let same = parsed(file, &laid).is_ok_and(|after| without_layout(meaning) == without_layout(after));
+    let same = yaml::parse(file, &laid).is_ok_and(|after| without_layout(meaning) == without_layout(after));
     match same {
         true => Ok(laid),
         false => {
@@ -136,10 +137,6 @@ pub fn definition(file: &str, text: &str) -> Result<String, Problem> {
 #[must_use]
 pub fn sql(text: &str) -> String {
     plain(&lower_keywords(text))
-}
-
-fn parsed(file: &str, text: &str) -> Result<Value, Problem> {
-    serde_yaml_ng::from_str(text).map_err(|e| crate::yaml::of_syntax(file, text, &e))
 }
 
 /// What a definition says, with its SQL in the one layout.

@@ -39,7 +39,7 @@ pub mod touched;
 pub mod trial;
 pub mod unit_test;
 pub mod window;
-mod yaml;
+pub mod yaml;
 
 pub use document::Artifact;
 pub use problem::Problem;

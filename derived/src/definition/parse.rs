@@ -24,7 +24,7 @@ pub fn parse(file: &str, text: &str) -> Result<Definition, Problem> {
 
 /// Why what is no definition would not be one even if the rest of it were right.
 fn refused(file: &str, text: &str) -> Option<Problem> {
-    let keys: Value = serde_yaml_ng::from_str(text).ok()?;
+    let keys = yaml::parse(file, text).ok()?;
     let Value::Mapping(keys) = &keys else {
         return Some(Problem::in_file(file, "a definition is a map of keys: name, strategy, sql and so on"));
     };

@@ -24,6 +24,8 @@ use utoipa::ToSchema;
 
 /// A request for freshness is answered after this time at the latest.
 const LONGEST_WAIT: Duration = Duration::from_secs(300);
+/// The largest `limit` of a preview. More rows are read from the applied table.
+const MAX_PREVIEW_ROWS: usize = 1_000_000;
 
 /// The files of a project.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -84,7 +86,7 @@ pub struct Preview {
     /// `2026-01-01` (the window that begins there) or `2026-01-01..2026-01-03`; left out: all there is.
     #[serde(default)]
     window: Option<String>,
-    /// Rows at most; default 20.
+    /// Rows at most; default 20, up to 1,000,000.
     #[serde(default = "few")]
     limit: usize,
 }
@@ -197,6 +199,9 @@ pub async fn plan(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Resul
 #[utoipa::path(post, path = "/v1/derived/preview", tag = "derived", request_body = Preview,
     responses((status = 200, body = serde_json::Value), (status = 400, body = Problem), (status = 404, body = Problem)))]
 pub async fn preview(State(app): State<Arc<App>>, headers: HeaderMap, Json(body): Json<Preview>) -> Result<Response, Refused> {
+    if body.limit > MAX_PREVIEW_ROWS {
+        return Err(Error::invalid(format!("limit {} is too large: a preview shows at most {MAX_PREVIEW_ROWS} rows", body.limit)).into());
+    }
     let began = app.cluster.clock().monotonic();
     let order =
         PreviewOrder { files: body.files, variables_of: body.variables_of, table: body.table, window: body.window, limit: body.limit };

@@ -7,9 +7,9 @@ use super::rehearsal::restrictions;
 use super::{preview, query};
 use crate::cluster::Cluster;
 use crate::sql::{Sql, from_datafusion};
-use common::Result;
 use common::time::Micros;
 use common::version::RangeSet;
+use common::{Error, Result};
 use datafusion::arrow::array::{AsArray, RecordBatch};
 use datafusion::arrow::datatypes::{DataType, Float64Type, Int64Type};
 use datafusion::arrow::error::ArrowError;
@@ -20,6 +20,9 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use utoipa::ToSchema;
+
+/// Windows that one request may check. Each is computed twice, once from all input rows.
+const MAX_SAMPLES: usize = 10_000;
 
 /// What was found of the declared bounds of one table.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -42,6 +45,9 @@ pub async fn check_bounds(
     table: &str,
     samples: usize,
 ) -> Result<BoundsChecked> {
+    if samples > MAX_SAMPLES {
+        return Err(Error::invalid(format!("samples {samples} is too large: at most {MAX_SAMPLES} windows can be checked")));
+    }
     let compiled = compile(cluster, sql, project(files, variables_of)).await?;
     let artifact = preview::find(&compiled, table)?;
     // One session: both computations read the same versions.
