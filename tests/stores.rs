@@ -21,7 +21,7 @@ use common::key::KeyRange;
 use common::register::Register;
 use common::row::{Mutation, ReadSpec, RowMutation};
 use common::schema::{Table, TableKind, TableSpec};
-use common::store::{SharedStore, prove_create_if_absent};
+use common::store::{Creation, SharedStore, create_if_absent, prove_create_if_absent};
 use common::time::SystemClock;
 use futures::TryStreamExt;
 use futures::future::join_all;
@@ -66,6 +66,17 @@ async fn bucket_keeps_create_if_absent() {
         let winner = won.iter().position(|won| *won).unwrap();
         let newest = Register::new(store.clone(), Path::from("register")).newest().await.unwrap().unwrap();
         assert_eq!((newest.number, newest.content.as_ref()), (number, contents[winner].as_bytes()));
+    }
+}
+
+/// MinIO refuses such a put before it has read the body, and may reset the connection.
+#[tokio::test]
+#[ignore = "uses the bucket of the environment"]
+async fn bucket_settles_refused_creates_of_large_objects() {
+    let (store, path) = (open(), Path::from("taken"));
+    assert_eq!(create_if_absent(&store, &path, "first".into()).await, Ok(Creation::Created));
+    for size in [1 << 10, 64 << 10, 1 << 20].repeat(10) {
+        assert_eq!(create_if_absent(&store, &path, vec![0; size].into()).await, Ok(Creation::Exists("first".into())));
     }
 }
 

@@ -139,7 +139,7 @@ fn message(table: &Table, events: &[Value]) -> Vec<u8> {
             timestamp_micros: -1,
             value: typed(c.ty, &event[&c.name]).to_cell(),
         };
-        let mutations = table.columns.iter().map(|c| Mutation { mutation: Some(Change::SetCell(cell(c))) }).collect();
+        let mutations = table.columns.iter().map(|c| Mutation::from(Change::SetCell(cell(c)))).collect();
         RowEntry { row_key: table.key_schema().encode(&key).unwrap(), mutations }
     };
     let table_name = format!("projects/load/instances/load/tables/{TABLE}");

@@ -28,6 +28,11 @@ pub fn print(phase: &str, outcomes: &[Outcome], lasting: Duration) {
     }
 }
 
+/// The latency that a `share` of the stored requests stayed within.
+pub fn latency(outcomes: &[Outcome], share: f64) -> Duration {
+    quantile(&of(outcomes, |end| end == End::Stored), share)
+}
+
 /// After how many seconds of the load the 99th percentile of every later one is below `bar`; `None`: never.
 pub fn calm_after(outcomes: &[Outcome], lasting: Duration, bar: Duration) -> Option<usize> {
     let seconds = by_second(outcomes, lasting);
@@ -41,7 +46,7 @@ pub fn calm_after(outcomes: &[Outcome], lasting: Duration, bar: Duration) -> Opt
 
 /// Of each second: events that were stored in it, and the 99th percentile of the requests that were due in it. One that was not stored
 /// counts as longer than any.
-fn by_second(outcomes: &[Outcome], lasting: Duration) -> Vec<(u64, Duration)> {
+pub fn by_second(outcomes: &[Outcome], lasting: Duration) -> Vec<(u64, Duration)> {
     let took = |o: &Outcome| if o.end == End::Stored { o.took } else { Duration::MAX };
     (0..lasting.as_secs())
         .map(|second| {

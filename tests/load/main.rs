@@ -5,6 +5,8 @@
 //! 100,000 a second, and how soon latencies are back. `STELE_TEST_BINARY` names a release build of `stele` to load;
 //! `STELE_LOAD_S3=1` puts the store on an S3 server, `STELE_LOAD_S3=s3://bucket/prefix` on one that runs already. At most `STELE_LOAD_OPEN` requests (400) are under way: further ones are not sent.
 //! They go by `STELE_LOAD_CONNECTIONS` connections (4).
+//!
+//! `store_latency` is a benchmark on the same parts, which runs only on request.
 
 #![allow(clippy::unwrap_used, reason = "a test panics where something fails")]
 
@@ -12,86 +14,27 @@ mod client;
 mod driver;
 mod events;
 mod figures;
+mod options;
 mod puts;
+mod store_latency;
 #[path = "../support/mod.rs"]
 mod support;
+mod table;
+mod used;
 
 use client::Client;
-use driver::{End, Load, Outcome, offer};
-use events::{A_REQUEST, Api, Events, TABLE, first};
+use driver::{End, Load, offer};
+use events::{A_REQUEST, Events};
+use options::{api, number};
 use puts::Puts;
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use support::{Bucket, Http, Many, Ministack, Usage, wait_for};
+use support::{Bucket, Http, Many, Ministack, Usage};
 use tokio::sync::Semaphore;
+use used::Used;
 
 /// The bar of the 99th percentile, in figures.
 const CALM: Duration = Duration::from_millis(250);
-
-fn number(name: &str, usually: u64) -> u64 {
-    std::env::var(name).map_or(usually, |text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
-}
-
-fn api() -> Api {
-    match std::env::var("STELE_LOAD_API").as_deref() {
-        Err(_) | Ok("grpc") => Api::Bigtable,
-        Ok("rest") => Api::Rest,
-        Ok(other) => panic!("STELE_LOAD_API={other} is neither grpc nor rest"),
-    }
-}
-
-fn create_table(http: &Http) {
-    wait_for("the table", || {
-        let (status, answer) = http.post("/v1/tables", &events::table()).unwrap();
-        assert!(status < 300 || status == 503, "{answer}");
-        (status < 300).then_some(())
-    });
-    wait_for("all tablets to open", || http.try_get("/readyz").ok().filter(|(status, _)| *status == 200));
-}
-
-/// Every event of every request that was acknowledged is there, once.
-fn check(http: &Http, outcomes: &[Outcome]) -> u64 {
-    let query = format!("select (event_id - {}) / {A_REQUEST} as request, count(*) as n from {TABLE} group by 1", first(0));
-    let rows = wait_for("the count of all events", || http.try_sql(&query).ok());
-    let counts: HashMap<u64, u64> = rows.iter().map(|row| (row["request"].as_u64().unwrap(), row["n"].as_u64().unwrap())).collect();
-    for outcome in outcomes.iter().filter(|o| o.end == End::Stored) {
-        let found = counts.get(&outcome.request).copied().unwrap_or(0);
-        assert_eq!(found, A_REQUEST, "events of the acknowledged request {}", outcome.request);
-    }
-    assert!(counts.values().all(|n| *n <= A_REQUEST), "a row is there twice");
-    counts.values().sum()
-}
-
-/// What a process used in a phase, and has at its end.
-struct Used {
-    name: String,
-    cpu: Duration,
-    mib: u64,
-    peak_mib: u64,
-}
-
-impl Used {
-    /// All processes, since their CPU time was that.
-    fn since(before: &[(String, Duration)], usage: &Usage) -> Vec<Self> {
-        let processes = usage.cpu().into_iter().zip(before);
-        let used = processes.map(|((name, now), (_, then))| {
-            let (cpu, mib, peak_mib) = (now.saturating_sub(*then), usage.memory_mib(&name), usage.peak_mib(&name));
-            Self { name, cpu, mib, peak_mib }
-        });
-        used.collect()
-    }
-
-    /// For a phase that has stored so many events.
-    fn print(&self, lasting: Duration, stored: u64) {
-        let Self { name, cpu, mib, peak_mib } = self;
-        let cpu = cpu.as_secs_f64();
-        let (of_a_core, of_an_event) = (cpu / lasting.as_secs_f64() * 100.0, cpu / stored.max(1) as f64 * 1e6);
-        println!(
-            "{name}: {cpu:.1} CPU s, {of_a_core:.0} % of a core, {of_an_event:.1} µs an event stored, {mib} MiB, never more than {peak_mib}"
-        );
-    }
-}
 
 /// Requests to the store by all tablet servers.
 fn requests(http: &Http) -> u64 {
@@ -113,7 +56,7 @@ fn nothing_acknowledged_is_lost_under_load() {
     };
     let cluster = Many::with_memtables(None, bucket, 3, 3);
     let http = cluster.http();
-    create_table(&http);
+    table::create(&http, &events::table());
     let (api, mut usage) = (api(), Usage::of(&cluster));
     usage.add("load generator", std::process::id());
     s3.iter().for_each(|s3| usage.add("S3 server", s3.pid()));
@@ -146,7 +89,8 @@ fn nothing_acknowledged_is_lost_under_load() {
     let failed: Vec<_> = all.iter().filter(|o| matches!(o.end, End::Failed(_))).take(3).collect();
     assert!(failed.is_empty(), "neither stored nor refused: {failed:?}");
     let written = requests(&http);
-    let stored = check(&http, &all);
+    let table::Rows { stored, lost } = table::count(&http, &all);
+    assert_eq!(lost, 0, "acknowledged events are missing");
     let (writing, checking) = (puts::per_mb(written, stored), puts::per_mb(requests(&http) - written, stored));
     println!(
         "{stored} events stored in all, every one that was acknowledged; requests of all kinds a MB of values: {writing:.2}, and {checking:.2} to count them at the end"

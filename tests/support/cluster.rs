@@ -1,5 +1,5 @@
 use super::http::Http;
-use super::process::{Finished, Running, children, stele};
+use super::process::{Finished, Running, children_running, stele};
 use super::wait_for;
 use std::path::PathBuf;
 use std::process::Command;
@@ -30,8 +30,13 @@ const ANY: &str = "127.0.0.1:0";
 impl Cluster {
     /// `stele up`, ready to be written.
     pub fn up() -> Self {
+        Self::up_with(&[])
+    }
+
+    /// As [`Self::up`], with extra arguments. A restart does not repeat them.
+    pub fn up_with(arguments: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let process = Running::start(&mut up_command(&dir, ANY), &dir.path().join("up.log"));
+        let process = Running::start(up_command(&dir, ANY).args(arguments), &dir.path().join("up.log"));
         let cluster = Self { dir, processes: Processes::Up { process } };
         cluster.wait_ready();
         cluster
@@ -121,9 +126,14 @@ impl Cluster {
         *self.process(Role::Gateway) = Running::start(command.env("STELE_RUNS", "false"), &self.dir.path().join("gateway.log"));
     }
 
-    /// The processes that a role has started and that run.
+    /// The process id of a role.
+    pub fn pid(&mut self, role: Role) -> u32 {
+        self.process(role).pid()
+    }
+
+    /// The running workers for derived tables that a role has started.
     pub fn workers(&mut self, role: Role) -> Vec<u32> {
-        children(self.process(role).pid())
+        children_running(self.pid(role), "worker")
     }
 
     fn process(&mut self, role: Role) -> &mut Running {

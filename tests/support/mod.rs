@@ -6,6 +6,7 @@
 
 mod azurite;
 mod cluster;
+mod delay;
 pub mod direct;
 pub mod faults;
 pub mod history;
@@ -13,6 +14,7 @@ mod http;
 pub mod links;
 mod many;
 pub mod marks;
+mod minio;
 mod ministack;
 mod process;
 mod proxy;
@@ -22,10 +24,12 @@ pub mod writers;
 
 pub use azurite::Azurite;
 pub use cluster::{Cluster, Role};
+pub use delay::DelayProxy;
 pub use http::Http;
 pub use many::Many;
+pub use minio::Minio;
 pub use ministack::{Bucket, Ministack};
-pub use process::{Finished, children, signal, stele};
+pub use process::{Finished, Running, children, children_running, signal, stele};
 pub use proxy::{CarelessS3, Mood, Proxy};
 pub use usage::Usage;
 

@@ -82,6 +82,15 @@ pub fn children(process: u32) -> Vec<u32> {
     lists.flat_map(|list| list.split_whitespace().map(|id| id.parse().unwrap()).collect::<Vec<_>>()).collect()
 }
 
+/// Those of [`children`] whose first argument is `subcommand`.
+pub fn children_running(process: u32, subcommand: &str) -> Vec<u32> {
+    let command_line = |child: &u32| std::fs::read(format!("/proc/{child}/cmdline")).unwrap_or_default();
+    children(process)
+        .into_iter()
+        .filter(|child| command_line(child).split(|byte| *byte == 0).nth(1) == Some(subcommand.as_bytes()))
+        .collect()
+}
+
 /// A role that runs, and says where it listens. Killed when dropped.
 #[derive(Debug)]
 pub struct Running {
