@@ -286,7 +286,8 @@ impl Request {
     fn evaluate(&self, row: RawRow, rules: &Rules, now: Micros, timestamp: Micros) -> Result<(Option<bool>, Option<StoredRow>)> {
         match self {
             Self::Check(r) => {
-                let matched = r.predicate.holds(&mut |test| passes(test, &row, rules, now));
+                let mut visible = None;
+                let matched = r.predicate.holds(&mut |test| passes(test, visible_cells(&mut visible, test, &row, rules, now)));
                 let mutations = if matched { &r.then } else { &r.otherwise };
                 let mutation = || RowMutation { key: r.key.clone(), mutations: mutations.clone() };
                 Ok((Some(matched), (!mutations.is_empty()).then(|| StoredRow::reduce(mutation(), timestamp))))
@@ -303,21 +304,29 @@ fn appended_bytes(rule: &ModifyRule) -> usize {
     }
 }
 
-/// A copy of the cells that a test can match. A test of one column copies that column only.
-fn tested_cells(test: &CellTest, row: &RawRow) -> RawRow {
-    let Columns::Some(list) = &test.columns else { return row.clone() };
-    let [(family, Some(qualifier))] = list.as_slice() else { return row.clone() };
-    let first = row.cells.partition_point(|c| (c.family, &c.qualifier) < (*family, qualifier));
-    let cells = row.cells[first..].iter().take_while(|c| c.family == *family && c.qualifier == *qualifier).cloned().collect();
-    RawRow { key: row.key.clone(), cells, deletes: row.deletes.clone(), covers: row.covers.clone() }
+/// The cells of a row that are visible within some timestamps and versions.
+type Visible = ((TimeRange, u32), Vec<Cell>);
+
+/// The cells of all columns that `test` can see. Tests mostly ask for the same versions, so the `last` result is reused.
+fn visible_cells<'v>(last: &'v mut Option<Visible>, test: &CellTest, row: &RawRow, rules: &Rules, now: Micros) -> &'v [Cell] {
+    let (timestamps, cells_per_column) = (test.timestamps, test.cells_per_column);
+    last.take_if(|(versions, _)| *versions != (timestamps, cells_per_column));
+    let resolve = || {
+        let view = View::new(rules.clone(), &ReadSpec { timestamps, cells_per_column, ..ReadSpec::default() }, now);
+        ((timestamps, cells_per_column), view.peek(row, Seq::MAX).map_or_else(Vec::new, |row| row.cells))
+    };
+    &last.get_or_insert_with(resolve).1
 }
 
-fn passes(test: &CellTest, row: &RawRow, rules: &Rules, now: Micros) -> bool {
-    // The row has columns of other tests too: those that are not wanted must be told apart.
-    let (columns, timestamps, cells_per_column) = (test.columns.clone(), test.timestamps, test.cells_per_column);
-    let spec = ReadSpec { columns, timestamps, cells_per_column, keep_empty_rows: true, ..ReadSpec::default() };
-    let seen = View::new(rules.clone(), &spec, now).resolve(tested_cells(test, row), Seq::MAX);
-    seen.is_some_and(|row| row.cells.iter().any(|c| test.value.holds(&c.value)))
+/// Whether one of the sorted `cells` passes a test.
+fn passes(test: &CellTest, mut cells: &[Cell]) -> bool {
+    if let Columns::Some(list) = &test.columns
+        && let [(family, Some(qualifier))] = list.as_slice()
+    {
+        cells = &cells[cells.partition_point(|c| (c.family, &c.qualifier) < (*family, qualifier))..];
+        cells = &cells[..cells.partition_point(|c| c.family == *family && c.qualifier == *qualifier)];
+    }
+    cells.iter().any(|c| test.columns.wants(c.family, &c.qualifier) && test.value.holds(&c.value))
 }
 
 /// The new values of a read-modify-write go into one log record and one response.
