@@ -221,7 +221,7 @@ pub(super) fn op() -> impl Strategy<Value = Op> {
 fn order(a: &Value, b: &Value) -> std::cmp::Ordering {
     match (a, b) {
         (Value::Int64(a), Value::Int64(b)) => a.cmp(b),
-        (Value::Float64(a), Value::Float64(b)) => a.total_cmp(b),
+        (Value::Float64(a), Value::Float64(b)) => (a + 0.0).total_cmp(&(b + 0.0)),
         (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
         (Value::Timestamp(a), Value::Timestamp(b)) => a.cmp(b),
         (Value::Date(a), Value::Date(b)) => a.cmp(b),
