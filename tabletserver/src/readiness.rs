@@ -4,8 +4,11 @@ use crate::converge::Orders;
 use crate::host::Host;
 use common::rpc::readiness::Readiness;
 use common::{Error, Result};
-use std::sync::Weak;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+const RECOVERY_POLL: Duration = Duration::from_millis(100);
 
 /// The check of one incarnation.
 #[derive(Debug)]
@@ -22,6 +25,13 @@ impl ServerReadiness {
     #[must_use]
     pub fn new(host: Weak<Host>, orders: Orders) -> Self {
         Self { host, orders, recovered: AtomicBool::new(false) }
+    }
+
+    /// Notes the end of startup recovery when it happens, so that the result does not depend on the time of the first probe.
+    pub async fn await_recovery(self: Arc<Self>) {
+        while self.host.upgrade().is_some_and(|host| self.check_recovered(&host).is_err()) {
+            tokio::time::sleep(RECOVERY_POLL).await;
+        }
     }
 
     /// Passes once each assigned tablet has opened or has failed to open: a damaged tablet must not block the others.

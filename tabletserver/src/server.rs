@@ -215,7 +215,9 @@ impl Parts {
         let service = TabletsServer::new(TabletsService::new(host.clone(), threads)?)
             .max_decoding_message_size(limits::MAX_RPC_MESSAGE_BYTES)
             .max_encoding_message_size(limits::MAX_RPC_MESSAGE_BYTES);
-        let ingress = IngressLayer { cluster, readiness: Arc::new(ServerReadiness::new(Arc::downgrade(&host), orders.clone())) };
+        let readiness = Arc::new(ServerReadiness::new(Arc::downgrade(&host), orders.clone()));
+        tokio::spawn(readiness.clone().await_recovery());
+        let ingress = IngressLayer { cluster, readiness };
         let offer = reporter
             .net
             .offers()

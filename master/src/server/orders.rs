@@ -355,7 +355,11 @@ mod tests {
         follower.take(first);
         told.has(follower.version());
         happen(&mut applied.state, &Event::Open(1));
-        assert!(!told.is_news(&applied), "that it is open means nothing to its server");
+        let opened = told.orders(&applied, 1);
+        assert_eq!(opened.desired.part.put.len(), 1, "only the opened tablet has a new manifest epoch");
+        follower.take(opened);
+        told.has(follower.version());
+        assert!(!told.is_news(&applied));
         happen(&mut applied.state, &Event::Assign(2, 2));
         assert!(told.is_news(&applied));
         let orders = told.orders(&applied, 1);

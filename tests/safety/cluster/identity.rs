@@ -67,6 +67,7 @@ fn tablets_without_manifests_stay_closed_until_those_are_back() {
 
     cluster.restart(Role::Gateway);
     wait_for_readiness(&cluster.address(Role::Gateway), 200);
+    let http = cluster.http();
     let failed = || tablets(&http).iter().all(|tablet| tablet.to_string().contains("has no manifest"));
     wait_for("both tablets to fail", || failed().then_some(()));
     assert!(folders.iter().all(|folder| !folder.exists()));
