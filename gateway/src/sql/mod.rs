@@ -18,6 +18,7 @@ pub mod functions;
 mod memory;
 mod partial;
 mod planner;
+mod residual;
 mod system;
 mod table;
 mod times;

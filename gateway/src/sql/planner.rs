@@ -1,8 +1,9 @@
-//! The last look at an optimized plan, before operators are made of it: what changes no answer and costs less.
+//! The last look at an optimized plan, before operators are made of it: restores residual filters, and makes it cheaper.
 
 use super::brief::is_brief;
 use super::days::DAYS;
 use super::partial::group_at_tablets;
+use super::residual::restore_filters;
 use super::table::{Usage, used};
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
@@ -44,7 +45,7 @@ impl QueryPlanner for Planner {
         let brief = is_brief(session.config_options());
         let counted = !brief && plan.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
         let any_order = session.config().get_extension::<Unsorted>().is_some();
-        let mut plan = tell(plan.clone(), Usage { any_order, counted })?;
+        let mut plan = tell(restore_filters(plan.clone())?, Usage { any_order, counted })?;
         // Few rows are not worth the look.
         if !brief {
             plan = group_at_tablets(plan).await?.transform_up(count_days)?.data;
