@@ -209,7 +209,7 @@ fn nothing_before_start_runs_and_without_rows_nothing_does() {
     assert_eq!(w.runs("a"), days(2, 3));
     w.earliest.clear();
     assert_eq!((w.runs("b"), w.decide("b").start), (RangeSet::empty(), None));
-    assert!(w.decide("b").waits[0].why.contains("no row of its inputs"));
+    assert!(w.decide("b").waits[0].why.contains("no input has a row yet"));
 }
 
 #[test]
