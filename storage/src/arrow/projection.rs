@@ -1,14 +1,15 @@
 //! From column names to key parts and cells.
 
 use super::column::ColumnBuilder;
-use arrow_schema::{Schema, SchemaRef};
+use arrow_schema::{FieldRef, Schema, SchemaRef};
 use bytes::Bytes;
 use common::ids::FamilyId;
 use common::key::PartCodec;
 use common::row::{Cell, Columns, Row};
-use common::schema::{StoredQualifier, Table};
+use common::schema::{Column, StoredQualifier, Table};
 use common::value::ValueType;
 use common::{Error, Result};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 /// The asked columns of one table: where each comes from, in the order in which keys and rows hold them,
@@ -59,7 +60,11 @@ impl Projection {
     /// # Errors
     /// `InvalidArgument` for a name that the table does not have, or one asked for twice.
     pub fn new(table: Arc<Table>, names: &[String]) -> Result<Self> {
-        let all = table.full_arrow_schema();
+        let (all, declared) = (table.full_arrow_schema(), table.clone());
+        // Maps, as a table may have thousands of columns.
+        let all: HashMap<&str, &FieldRef> = all.fields().iter().rev().map(|field| (field.name().as_str(), field)).collect();
+        let declared: HashMap<&str, &Column> = declared.columns.iter().map(|column| (column.name.as_str(), column)).collect();
+        let mut seen = HashSet::with_capacity(names.len());
         let mut out = Self {
             row_key: None,
             key_prefix: table.key_schema().prefix(),
@@ -70,12 +75,12 @@ impl Projection {
         };
         let mut fields = Vec::with_capacity(names.len());
         for (output, name) in names.iter().enumerate() {
-            if names[..output].contains(name) {
+            if !seen.insert(name) {
                 return Err(Error::invalid(format!("table '{}': column '{name}' is asked for twice", out.table.name)));
             }
-            let field = all.field_with_name(name).map_err(|_| out.unknown(name))?;
+            let field = *all.get(name.as_str()).ok_or_else(|| out.unknown(name))?;
             fields.push(field.clone());
-            match out.source(name).ok_or_else(|| out.unknown(name))? {
+            match out.source(name, &declared).ok_or_else(|| out.unknown(name))? {
                 Source::RowKey => out.row_key = Some(output),
                 Source::Part(at) => out.parts[at].1 = Some(output),
                 Source::Cells(family, qualifier, kind) => out.slots.push(Slot { family, qualifier, kind, output }),
@@ -93,12 +98,12 @@ impl Projection {
         Error::invalid(format!("table '{}' has no column '{name}'; it has {}", self.table.name, known.join(", ")))
     }
 
-    fn source(&self, name: &str) -> Option<Source> {
+    fn source(&self, name: &str, declared: &HashMap<&str, &Column>) -> Option<Source> {
         let table = &self.table;
         if let Some((at, _)) = table.key_part(name) {
             return Some(Source::Part(at));
         }
-        if let Some(c) = table.column(name) {
+        if let Some(c) = declared.get(name) {
             return Some(Source::Cells(c.family, c.stored(), SlotKind::Column(c.ty)));
         }
         if table.key.is_empty() && name == Table::ROW_KEY {
