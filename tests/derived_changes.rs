@@ -318,7 +318,7 @@ fn rows_of_several_tables_are_read_in_one_call() {
     };
     wrong(json!([{ "table": "app.daly", "keys": [] }]), &["app.daly", "app.daily"]);
     wrong(json!([{ "table": "app.daily", "keys": [{ "user_id": "u1" }] }]), &["app.daily", "key 0", "'day'"]);
-    wrong(json!([{ "table": "app.totals", "keys": [{ "user_id": ["u1"] }] }]), &["key 0", "no key part"]);
+    wrong(json!([{ "table": "app.totals", "keys": [{ "user_id": ["u1"] }] }]), &["key 0", "user_id", "is not a string"]);
 }
 
 #[test]

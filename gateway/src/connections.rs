@@ -13,8 +13,10 @@ mod socket;
 use crate::rest::Refused;
 use activity::{Activity, Timeouts};
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::extract::Request;
+use axum::http::header::CONNECTION;
+use axum::http::{HeaderValue, Version};
 use axum::response::{IntoResponse, Response};
 use axum::serve::Listener;
 use bodies::{RequestBody, ResponseBody};
@@ -28,6 +30,7 @@ use socket::Socket;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -137,11 +140,16 @@ async fn watchdog(socket: &Socket, activity: &Activity, timeouts: &Timeouts) -> 
 async fn respond(request: Request, activity: Arc<Activity>, shared: Arc<Shared>) -> Result<Response<ResponseBody>, Infallible> {
     let open = Arc::new(activity.begin_request());
     let slot = (activity.requests() > OWN_REQUESTS).then(|| shared.request_slots.clone().try_acquire_owned()).transpose();
-    let response = match slot {
-        Ok(_) => shared.router.clone().oneshot(request.map(|body| Body::new(RequestBody::new(body, &open)))).await?,
+    let (version, is_read) = (request.version(), Arc::new(AtomicBool::new(request.body().is_end_stream())));
+    let mut response = match slot {
+        Ok(_) => shared.router.clone().oneshot(request.map(|body| Body::new(RequestBody::new(body, &open, is_read.clone())))).await?,
         Err(_) => Refused(Error::exhausted("this gateway has too many concurrent requests: send fewer at a time", Duration::from_secs(1)))
             .into_response(),
     };
+    // Hyper closes an HTTP/1 connection whose request body is left unread. Unless it is told, the client loses its next request.
+    if version < Version::HTTP_2 && !is_read.load(Ordering::Relaxed) {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
     Ok(response.map(|body| ResponseBody::new(body, open, slot.ok().flatten())))
 }
 

@@ -1,8 +1,11 @@
 //! Opens the object store, and checks that store, data folder and masters belong to one cluster.
 
+use crate::heartbeat;
 use crate::identity::DataDir;
 use common::config::TabletServerConfig;
 use common::identity::{ClusterId, IDENTITY_OBJECT, is_uninitialized_folder};
+use common::ids::ServerId;
+use common::register::Register;
 use common::rpc::peer_check;
 use common::store::{self, SharedStore};
 use common::surroundings::Surroundings;
@@ -13,6 +16,8 @@ use tokio::time::Instant;
 /// A new server that starts together with its cluster waits this long for `stele master init`.
 const INIT_TIMEOUT: Duration = Duration::from_secs(10);
 const INIT_POLL: Duration = Duration::from_millis(250);
+/// Where the leader keeps the copies of its state.
+const STATE_COPIES: &str = "cluster/raft";
 
 /// The store and its cluster. A folder store without an identity is neither created nor modified.
 ///
@@ -24,6 +29,25 @@ pub async fn open_store(config: &TabletServerConfig, around: &Surroundings, data
     peer_check::check_masters(&around.net, &config.masters, &cluster).await?;
     store::prove_create_if_absent(&store).await?;
     Ok((store, cluster))
+}
+
+/// Gets an id for a new server, and proves that `store` is the masters' own and not a copy, which has the same identity.
+///
+/// The leader answers a registration only after it has written a new copy of its state. That copy must appear in `store`.
+///
+/// # Errors
+/// `FailedPrecondition` if it does not; `Unavailable` if the store or the masters are out of reach.
+pub async fn register(config: &TabletServerConfig, around: &Surroundings, store: &SharedStore) -> Result<ServerId> {
+    let copies = Register::new(store.clone(), STATE_COPIES.into());
+    let before = copies.newest().await?.map(|copy| copy.number);
+    let server = heartbeat::register(&around.net, &config.masters).await?;
+    if before.is_some() && copies.newest().await?.map(|copy| copy.number) == before {
+        return Err(Error::refused(format!(
+            "object store '{}' is a copy of the cluster's store, as the masters' writes do not appear in it: set `store` to the masters' store",
+            config.store
+        )));
+    }
+    Ok(server)
 }
 
 async fn initialized_store(config: &TabletServerConfig, around: &Surroundings, new_server: bool) -> Result<(SharedStore, ClusterId)> {

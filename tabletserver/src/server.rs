@@ -2,7 +2,7 @@
 
 use crate::bootstrap;
 use crate::converge;
-use crate::heartbeat::{self, Heartbeat, Mailbox, Reporter};
+use crate::heartbeat::{Heartbeat, Mailbox, Reporter};
 use crate::host::Host;
 use crate::identity::{DataDir, Identity};
 use crate::lease::LeaseGuard;
@@ -119,7 +119,7 @@ impl TabletServer {
         let address = advertised(&config, local_addr)?;
         let server = match data.identity()? {
             Some(known) => known.server,
-            None => heartbeat::register(&around.net, &config.masters).await?,
+            None => bootstrap::register(&config, &around, &store).await?,
         };
         let identity = data.begin_life(server, &cluster)?;
         tracing::info!(server = server.0, incarnation = identity.incarnation.0, %local_addr, "tablet server starts");

@@ -4,7 +4,7 @@ use super::dialect::Warehouse;
 use common::{Error, Result};
 use datafusion::sql::sqlparser::ast::{Expr, Query, SetExpr, Statement, TableFactor, Visit, Visitor};
 use datafusion::sql::sqlparser::keywords::Keyword;
-use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 use std::ops::ControlFlow;
 
 /// The stack of a thread that plans or runs SQL.
@@ -19,6 +19,9 @@ const MAX_DEPTH: usize = 2000;
 /// Table references of one statement: each is one more level of a left-deep join, or one more scan.
 const MAX_TABLES: usize = 2000;
 
+/// Levels of a type such as `int[][]` or `array<array<int>>`, for which the parser has no recursion limit.
+const MAX_TYPE_NESTING: usize = 100;
+
 /// Checks a statement before it is parsed.
 pub(super) fn check_text(sql: &str) -> Result<()> {
     if sql.len() > MAX_SQL_BYTES {
@@ -27,11 +30,12 @@ pub(super) fn check_text(sql: &str) -> Result<()> {
             "the SQL has {given} bytes, and the limit is {limit} MiB: load long lists into a table, and join it"
         )));
     }
-    if sql.len() <= MAX_CHAIN_TOKENS {
+    if sql.len() <= MAX_CHAIN_TOKENS && sql.matches(['[', '<', '(']).count() <= MAX_TYPE_NESTING {
         return Ok(());
     }
     // The parser reports what does not tokenize.
     let Ok(tokens) = Tokenizer::new(&Warehouse, sql).tokenize_with_location() else { return Ok(()) };
+    check_types(&tokens)?;
     // `chain` counts tokens since the last comma, plus those of the enclosing expressions at each open bracket.
     let (mut enclosing, mut chain, mut set_operations) = (Vec::new(), 0, 0);
     for token in tokens {
@@ -61,6 +65,29 @@ pub(super) fn check_text(sql: &str) -> Result<()> {
     Ok(())
 }
 
+/// Counts open parentheses, open `ARRAY<` and `STRUCT<`, and pairs of brackets in a row.
+fn check_types(tokens: &[TokenWithSpan]) -> Result<()> {
+    let (mut parentheses, mut angles, mut dimensions) = (0_usize, 0_usize, 0);
+    let mut previous = &Token::EOF;
+    for token in tokens.iter().map(|t| &t.token).filter(|token| !matches!(token, Token::Whitespace(_))) {
+        match (previous, token) {
+            (Token::RBracket, Token::LBracket) => dimensions += 1,
+            (_, Token::LBracket) => dimensions = 0,
+            (_, Token::LParen) => parentheses += 1,
+            (_, Token::RParen) => parentheses = parentheses.saturating_sub(1),
+            (Token::Word(word), Token::Lt) if matches!(word.keyword, Keyword::ARRAY | Keyword::STRUCT) => angles += 1,
+            (_, Token::Gt) => angles = angles.saturating_sub(1),
+            (_, Token::ShiftRight) => angles = angles.saturating_sub(2),
+            _ => {}
+        }
+        if parentheses.max(angles).max(dimensions) > MAX_TYPE_NESTING {
+            return Err(too_nested());
+        }
+        previous = token;
+    }
+    Ok(())
+}
+
 /// Checks a parsed statement whose chains are balanced.
 pub(super) fn check_depth(statement: &Statement) -> Result<()> {
     statement.visit(&mut Depth::default()).break_value().map_or(Ok(()), Err)
@@ -68,7 +95,7 @@ pub(super) fn check_depth(statement: &Statement) -> Result<()> {
 
 /// The error for the parser's own limit.
 pub(super) fn too_nested() -> Error {
-    Error::invalid("parentheses, calls or subqueries are nested too deeply (the limit is about 50 levels): move inner parts to WITH")
+    Error::invalid("parentheses, calls, types or subqueries are nested too deeply (the limit is about 50 levels): move inner parts to WITH")
 }
 
 fn too_many_set_operations() -> Error {

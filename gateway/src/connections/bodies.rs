@@ -5,6 +5,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use tokio::sync::OwnedSemaphorePermit;
@@ -19,12 +20,13 @@ type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
 pub struct RequestBody {
     body: Body,
     request: Weak<OpenRequest>,
+    is_read: Arc<AtomicBool>,
 }
 
 impl RequestBody {
-    /// Wraps the body of `request`.
-    pub fn new(body: Body, request: &Arc<OpenRequest>) -> Self {
-        Self { body, request: Arc::downgrade(request) }
+    /// Wraps the body of `request`, and sets `is_read` once all of it has been read.
+    pub fn new(body: Body, request: &Arc<OpenRequest>, is_read: Arc<AtomicBool>) -> Self {
+        Self { body, request: Arc::downgrade(request), is_read }
     }
 
     fn end(&mut self) {
@@ -41,6 +43,7 @@ impl HttpBody for RequestBody {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         if frame.is_none() || self.body.is_end_stream() {
+            self.is_read.store(true, Ordering::Relaxed);
             self.end();
         }
         Poll::Ready(frame)

@@ -31,7 +31,8 @@ pub async fn within(request: Request, next: Next) -> Response {
     match tokio::time::timeout(limit, next.run(request)).await {
         Ok(answer) => answer,
         Err(_) => {
-            let text = format!("there is no answer within the {seconds} s of {TIMEOUT}: what was to be written may be there or not");
+            let text =
+                format!("there is no answer within the {seconds} s of {TIMEOUT}: the request was stopped; a write may have been applied");
             Refused(Error::deadline(text)).into_response()
         }
     }

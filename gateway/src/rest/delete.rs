@@ -1,8 +1,9 @@
 use super::App;
+use super::extract::buffered;
 use super::problem::{Problem, Refused};
 use super::query::{BOUNDS, RowParams, RowQuery};
 use crate::rows::json::JsonRows;
-use axum::extract::{Path, RawQuery, State};
+use axum::extract::{Path, RawQuery, Request, State};
 use common::key::KeyRange;
 use common::value::ValueType;
 use common::{Error, Result};
@@ -39,7 +40,12 @@ pub async fn range(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     RawQuery(query): RawQuery,
+    request: Request,
 ) -> Result<axum::Json<Deleted>, Refused> {
+    let (head, body) = request.into_parts();
+    if !matches!(buffered(&head, body).await?.trim_ascii(), b"" | b"{}" | b"null") {
+        return Err(Error::invalid("a delete takes no body, and would ignore it: give key parts and bounds in the URL").into());
+    }
     let rows = JsonRows::new(app.cluster.writable(&name)?);
     let ranges = ranges(&rows, &query.unwrap_or_default())?;
     let parts = app.cluster.delete(rows.table(), ranges).await?;

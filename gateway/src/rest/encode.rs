@@ -3,7 +3,7 @@
 //! Times are RFC 3339, bytes base64, JSON columns and undeclared attributes the JSON that they are.
 
 use super::extract::accept_parameter;
-use crate::rows::values::{BASE64, day, is_json, write_float, write_string};
+use crate::rows::values::{BASE64, day, is_json, write_document, write_float, write_string};
 use axum::http::HeaderMap;
 use base64::Engine;
 use chrono::{DateTime, SecondsFormat};
@@ -203,7 +203,7 @@ fn formatted(array: &ArrayRef, row: usize) -> Result<String> {
 }
 
 fn write_text(text: &str, json: bool, out: &mut String) {
-    if json && is_json(text) { out.push_str(text) } else { write_string(text, out) }
+    if json && is_json(text) { write_document(text, out) } else { write_string(text, out) }
 }
 
 fn write_list(values: &ArrayRef, field: &Arc<Field>, out: &mut String) -> Result<()> {

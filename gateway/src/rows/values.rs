@@ -128,7 +128,7 @@ pub fn write_json(value: &Value, out: &mut String) {
         Value::Bool(b) => _ = write!(out, "{b}"),
         Value::Float64(f) => write_float(*f, out),
         Value::String(s) => write_string(s, out),
-        Value::Json(s) if is_json(s) => out.push_str(s),
+        Value::Json(s) if is_json(s) => write_document(s, out),
         // Written by a client that knows no schema.
         Value::Json(s) => write_string(s, out),
         Value::Timestamp(t) => write_string(&t.to_rfc3339(), out),
@@ -144,6 +144,11 @@ pub(crate) fn write_float(f: f64, out: &mut String) {
         f if f.is_infinite() => out.push_str(if f > 0.0 { "\"Infinity\"" } else { "\"-Infinity\"" }),
         f => _ = write!(out, "{f:?}"),
     }
+}
+
+/// Appends a valid JSON document on one line, as NDJSON needs it. A raw line break in a document is only ever white space.
+pub(crate) fn write_document(json: &str, out: &mut String) {
+    out.extend(json.split(['\n', '\r']));
 }
 
 /// Appends a JSON string.

@@ -99,7 +99,8 @@ impl Looks {
     pub async fn look(&mut self, cluster: &Arc<Cluster>, catalog: &Catalog, table: &Arc<Table>, first: bool) -> Result<bool> {
         let at = cluster.clock().monotonic();
         let watermark = derived::due::watermark(catalog, table, cluster.clock().now());
-        let told = (catalog.watermarks.get(&table.id).copied(), catalog.ingesting.contains(&table.id));
+        let loading = |catalog: &Catalog| (catalog.watermarks.get(&table.id).copied(), catalog.ingesting.contains(&table.id));
+        let told = loading(catalog);
         let known = self.seen.get(&table.id);
         let is_raw = table.kind != TableKind::Derived;
         if is_raw && first && known.is_some_and(|l| l.earliest.is_some() && l.told == told && at < l.at + FIRST_LOOK) {
@@ -109,6 +110,10 @@ impl Looks {
             true => cluster.snapshot(table).await?,
             false => VersionMap::whole(catalog.published(table.id).map(|p| p.version).unwrap_or_default()),
         };
+        // A load began after `catalog` was read. Its rows may be in the snapshot, and must not count as complete up to the wall clock.
+        if told == (None, false) && loading(&cluster.catalog()) != told {
+            return Ok(false);
+        }
         let mut earliest = known.and_then(|l| l.earliest);
         let mut rows = known.filter(|l| l.pin == pin).and_then(|l| l.rows);
         if first && (earliest.is_none() || rows.is_none()) {

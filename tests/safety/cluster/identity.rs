@@ -31,6 +31,8 @@ fn roles_refuse_what_belongs_to_another_cluster() {
     Finished::of(stele().args(["gateway", "--listen", "127.0.0.1:0", "--masters", &both])).fails_with(&["mixes clusters"]);
     Finished::of(stele().args(["updater", "--table", "a.b", "--masters", &both])).fails_with(&["mixes clusters"]);
     assert_eq!(a.http().get("/v1/admin/servers")["servers"].as_array().unwrap().len(), 1);
+    Finished::of(Command::new("cp").arg("-R").arg(a.bucket().join("cluster")).arg(path("empty")));
+    start("tabletserver", &path("t"), &path("empty"), &master_a).fails_with(&["is a copy of the cluster's store"]);
 
     b.servers[0].kill();
     b.masters[0].kill();

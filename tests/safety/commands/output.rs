@@ -35,3 +35,11 @@ fn a_row_value_cannot_add_markup_to_the_ci_report() {
     let outside: String = report.split("````").step_by(2).collect();
     assert!(report.contains("Forged") && !outside.contains("Forged") && !outside.contains("<img"), "{report}");
 }
+
+#[test]
+fn a_closed_pipe_ends_a_command_quietly() {
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let done = Finished::of(crate::support::stele().args(["config", "example", "gateway"]).stdout(writer));
+    assert_eq!((done.code, done.err.as_str()), (Some(141), ""));
+}

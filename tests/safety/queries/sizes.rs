@@ -66,6 +66,8 @@ fn statements_beyond_a_limit_name_it() {
         (joined(20_000, " union all ", |_| "select 1 as n".into()), "combined by UNION"),
         (format!("select 1 from {}", joined(3000, ", ", |n| format!("raw.t t{n}"))), "table references"),
         (format!("select {}1{}", "(".repeat(5000), ")".repeat(5000)), "nested too deeply"),
+        (format!("select null::int{}", "[]".repeat(20_000)), "nested too deeply"),
+        (format!("select null::{}int{}", "array<".repeat(5000), ">".repeat(5000)), "nested too deeply"),
         (format!("select '{}'", "x".repeat(17 << 20)), "16 MiB"),
     ] {
         assert_refused(&http, "/v1/sql", &json!({ "sql": sql }), 400, words);

@@ -56,3 +56,13 @@ fn malformed_requests_get_short_problem_documents() {
         assert!(answer.status > 200 && answer.body.len() < 3000, "{target}: {} bytes", answer.body.len());
     }
 }
+
+#[test]
+fn an_error_before_the_body_is_read_announces_the_closed_connection() {
+    use std::io::Read;
+    let cluster = cluster();
+    let mut connection = super::raw::open(&cluster, "POST /v1/sql?unknown=1 HTTP/1.1\r\nhost: localhost\r\ncontent-length: 20\r\n\r\n");
+    let mut response = String::new();
+    connection.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 400") && response.contains("connection: close"), "{response}");
+}

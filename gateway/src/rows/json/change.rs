@@ -152,7 +152,9 @@ impl JsonRows {
             return Ok((column.family, column.stored()));
         }
         if self.table.key_part(name).is_some() || name == Table::ROW_KEY {
-            return Err(Error::invalid(format!("'{name}' is part of the key and cannot be deleted alone")));
+            return Err(Error::invalid(format!(
+                "'{name}' is a key part, which cannot be deleted alone, tested or modified: give it under 'key'"
+            )));
         }
         if let Some((family, qualifier)) = name.split_once(':').filter(|(f, _)| self.table.family(f).is_some()) {
             return self.index.stored_name(family, qualifier);

@@ -1,5 +1,5 @@
 use super::index::ColumnIndex;
-use crate::rows::values::{BASE64, is_json, write_json, write_string};
+use crate::rows::values::{BASE64, is_json, write_document, write_json, write_string};
 use base64::Engine;
 use bytes::Bytes;
 use common::row::{Cell, Row};
@@ -117,7 +117,7 @@ fn write_typed(column: &Column, cell: &Bytes, out: &mut String) -> Result<()> {
 /// An undeclared attribute as it came in; what some other client wrote as bytes.
 fn write_attribute(value: &Bytes, out: &mut String) {
     match std::str::from_utf8(value) {
-        Ok(text) if is_json(text) => out.push_str(text),
+        Ok(text) if is_json(text) => write_document(text, out),
         _ => write_bytes(value, out),
     }
 }
