@@ -48,7 +48,7 @@ fn a_leading_master_that_ends_is_followed_by_another_one() {
 /// The beginning of an ingest whose body goes on.
 fn begin_ingest(address: &str) -> TcpStream {
     let mut stream = TcpStream::connect(address).unwrap();
-    let head = "POST /v1/tables/raw.killed/ingest HTTP/1.1\r\nhost: stele\r\ncontent-type: application/x-ndjson\r\ntransfer-encoding: chunked\r\n\r\n";
+    let head = "POST /v1/tables/raw.killed/ingest HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-ndjson\r\ntransfer-encoding: chunked\r\n\r\n";
     stream.write_all(head.as_bytes()).unwrap();
     send_chunk(&mut stream, &line(1));
     stream
