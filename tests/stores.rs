@@ -214,7 +214,7 @@ fn run_on(bucket: Bucket) {
     tests.args(["bucket_", "--ignored", "--test-threads", "1"]).env("STELE_TEST_BUCKET", &bucket.url).envs(bucket.env);
     let done = Finished::of(&mut tests);
     assert_eq!(done.code, Some(0), "{}\n{}", done.out, done.err);
-    assert!(done.out.contains("test result: ok. 5 passed"), "{}", done.out);
+    assert!(done.out.contains("test result: ok. 6 passed"), "{}", done.out);
 }
 
 #[test]
