@@ -160,7 +160,7 @@ fn changes_delete_first_and_then_set() {
         (format!(r#"{{"key":{key}}}"#), "neither"),
         (r#"{"delete":"row"}"#.to_owned(), "'key'"),
         (format!(r#"{{"key":{key},"delete":{{}}}}"#), "nothing to delete"),
-        (format!(r#"{{"key":{key},"delete":{{"columns":["at"]}}}}"#), "part of the key"),
+        (format!(r#"{{"key":{key},"delete":{{"columns":["at"]}}}}"#), "is a key part"),
         (format!(r#"{{"key":{key},"delete":{{"families":["f"]}}}}"#), "no family 'f'"),
         (r#"{"key":{"user":"u","price":1},"delete":"row"}"#.to_owned(), "'price'"),
     ] {
