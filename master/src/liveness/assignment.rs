@@ -2,7 +2,7 @@ use super::{Memory, Now, Seen};
 use crate::entry::{Assignment, Change};
 use crate::state::{ClusterState, Tablet};
 use crate::timing::{MAX_CLOCK_SKEW, RETRY_FAILED};
-use common::ids::{Incarnation, ServerId, TabletId};
+use common::ids::{Incarnation, ServerId, TableId, TabletId};
 use common::rpc::master::TabletState;
 use std::collections::BTreeMap;
 
@@ -31,6 +31,9 @@ impl Candidate {
 
 /// What a tablet costs a server beside its bytes: memtable, manifest, the opening.
 const TABLET_BYTES: u64 = 4 << 20;
+/// The placement penalty for each tablet of the same table that a server owns already. Tablets of one table are usually busy
+/// at the same time, so a pre-split table is spread over the servers even if one of them holds several idle tablets.
+const SIBLING_BYTES: u64 = 64 << 20;
 
 /// Gives tablets that wait to the least-loaded server that can read their logs. A tablet whose log
 /// lies on a volume waits for that server; one whose log lies in the object store until that log is ended.
@@ -45,22 +48,40 @@ pub(super) fn assign(state: &ClusterState, memory: &Memory, now: Now) -> Option<
     waiting.sort_unstable_by_key(|(id, _)| *id);
     waiting.dedup_by_key(|(id, _)| *id);
     let mut candidates = candidates(state, memory);
+    let mut siblings = BTreeMap::new();
     let mut assignments = Vec::new();
     for (id, tablet) in waiting {
-        let Some(server) = next_owner(tablet, &candidates, state) else { continue };
+        let siblings = siblings.entry(tablet.table).or_insert_with(|| tablets_by_server(memory, tablet.table));
+        let Some(server) = next_owner(tablet, &candidates, siblings, state) else { continue };
         let Some(candidate) = candidates.get_mut(&server) else { continue };
         candidate.take(memory.bytes_of(id));
+        *siblings.entry(server).or_default() += u64::from(tablet.owner.is_none());
         assignments.push(Assignment { tablet: id, epoch: tablet.epoch.next(), server, incarnation: candidate.incarnation });
     }
     (!assignments.is_empty()).then_some(Change::Assign(assignments))
 }
 
-fn next_owner(tablet: &Tablet, candidates: &BTreeMap<ServerId, Candidate>, state: &ClusterState) -> Option<ServerId> {
+/// How many tablets of a table each server owns.
+fn tablets_by_server(memory: &Memory, table: TableId) -> BTreeMap<ServerId, u64> {
+    let mut counts = BTreeMap::new();
+    for (server, _) in memory.index.of_table(table).filter_map(|(_, t)| t.owner) {
+        *counts.entry(server).or_default() += 1;
+    }
+    counts
+}
+
+fn next_owner(
+    tablet: &Tablet,
+    candidates: &BTreeMap<ServerId, Candidate>,
+    siblings: &BTreeMap<ServerId, u64>,
+    state: &ClusterState,
+) -> Option<ServerId> {
     if let Some((server, _)) = tablet.owner {
         return Some(server);
     }
     let able = candidates.iter().filter(|(server, c)| state.may_take(tablet, **server, c.incarnation));
-    able.min_by_key(|(id, c)| (c.burden(), **id)).map(|(id, _)| *id)
+    let penalty = |id: &ServerId| siblings.get(id).map_or(0, |count| count * SIBLING_BYTES);
+    able.min_by_key(|(id, c)| (c.burden().saturating_add(penalty(id)), **id)).map(|(id, _)| *id)
 }
 
 /// Whether the owner has said that it could not open the tablet, or has closed it, at this epoch.

@@ -4,7 +4,7 @@ use super::assignment::{Candidate, candidates};
 use super::{Memory, Now, Wanted};
 use crate::state::{ClusterState, Server, Tablet};
 use common::config::{LogKind, MasterConfig};
-use common::ids::{ServerId, TabletId};
+use common::ids::ServerId;
 use common::rpc::master::Procedure;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(super) fn emptied(state: &ClusterState, memory: &Memory) -> Vec<Wanted> {
         let leaves = memory.report_of(server, life).is_some_and(|seen| seen.report.leaving);
         let drained = state.servers.get(&server).is_some_and(|s| s.draining || leaves) && movable(state, server);
         if let Some((to, candidate)) = candidates.iter_mut().min_by_key(|(id, c)| (c.burden(), **id)).filter(|_| drained) {
-            candidate.take(bytes(memory, *id, tablet));
+            candidate.take(memory.load_of(*id, tablet).bytes);
             moves.push((Procedure::Move { tablet: *id, to: Some(*to) }, "drain"));
         }
     }
@@ -48,7 +48,7 @@ pub(super) fn evened(state: &ClusterState, memory: &Memory, policy: &MasterConfi
     if recent_moves(state, now) >= policy.moves_per_minute {
         return None;
     }
-    let candidates = candidates(state, memory);
+    let candidates = projected_candidates(state, memory);
     let total = Total::of(&candidates);
     let weigh = |c: &Candidate| total.weigh(c.bytes, c.rows, c.tablets);
     let by_weight = |a: &(&ServerId, f64), b: &(&ServerId, f64)| a.1.total_cmp(&b.1);
@@ -61,11 +61,41 @@ pub(super) fn evened(state: &ClusterState, memory: &Memory, policy: &MasterConfi
     }
     let rested = |t: &Tablet| now.wall > t.assigned_at.after(REST);
     let of_from = state.tablets.iter().filter(|(_, t)| may_move(t) && rested(t) && t.owner.is_some_and(|(server, _)| server == *from));
-    let weights = of_from.map(|(id, t)| (*id, total.weigh(bytes(memory, *id, t), rows(memory, *id, t), 1)));
+    let weights = of_from.map(|(id, t)| (*id, memory.load_of(*id, t))).map(|(id, load)| (id, total.weigh(load.bytes, load.rows, 1)));
     // The best move leaves both as even as can be.
     let fits = weights.filter(|(_, weight)| *weight < gap);
     let (tablet, _) = fits.min_by(|a, b| (a.1 - gap / 2.0).abs().total_cmp(&(b.1 - gap / 2.0).abs()))?;
     Some((Procedure::Move { tablet, to: Some(*to) }, "balance"))
+}
+
+/// The servers as they will be once running moves have ended and the load reports have caught up.
+fn projected_candidates(state: &ClusterState, memory: &Memory) -> BTreeMap<ServerId, Candidate> {
+    let mut candidates = candidates(state, memory);
+    for (id, carried) in memory.carried_load.iter() {
+        let tablet = state.tablets.get(&id);
+        let owner = tablet.and_then(|t| t.owner).map(|(server, _)| server);
+        let destination = tablet.and_then(|t| move_target(state, t)).or(owner);
+        for (server, candidate) in &mut candidates {
+            let report = memory.report_of(*server, candidate.incarnation).and_then(|seen| seen.tablet(id));
+            let (bytes, rows) = report.map_or((0, 0), |t| (t.bytes, t.load.rows()));
+            candidate.bytes = candidate.bytes.saturating_sub(bytes);
+            candidate.rows = candidate.rows.saturating_sub(rows);
+            candidate.tablets = candidate.tablets.saturating_sub(usize::from(owner == Some(*server)));
+            if destination == Some(*server) {
+                candidate.take(carried.bytes.max(bytes));
+                candidate.rows += carried.rows.max(rows);
+            }
+        }
+    }
+    candidates
+}
+
+/// The server that a running procedure moves the tablet to.
+fn move_target(state: &ClusterState, tablet: &Tablet) -> Option<ServerId> {
+    match state.procedures.get(&tablet.procedure?)?.procedure {
+        Procedure::Move { to, .. } => to,
+        Procedure::Split { .. } | Procedure::Merge { .. } => None,
+    }
 }
 
 /// What was given to a server lately is not taken from it to even servers out.
@@ -104,14 +134,6 @@ impl Total {
 const SOME_BYTES: u64 = 64 << 20;
 /// Below this many rows a second in all, load says nothing of who bears what.
 const SOME_ROWS: u64 = 500;
-
-fn bytes(memory: &Memory, id: TabletId, tablet: &Tablet) -> u64 {
-    memory.report_on(id, tablet).map_or(0, |t| t.bytes)
-}
-
-fn rows(memory: &Memory, id: TabletId, tablet: &Tablet) -> u64 {
-    memory.report_on(id, tablet).map_or(0, |t| t.load.rows())
-}
 
 /// Moves for balance that began within the last minute.
 fn recent_moves(state: &ClusterState, now: Now) -> usize {

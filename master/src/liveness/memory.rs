@@ -1,3 +1,4 @@
+use super::carried_load::{CarriedLoad, TabletLoad};
 use super::{Index, Now};
 use crate::state::{ClusterState, Tablet};
 use crate::timing::{LATE_TICK, LEASE, MARGIN, SIZING};
@@ -23,6 +24,7 @@ pub struct Memory {
     servers: BTreeMap<ServerId, Seen>,
     /// Of the state at the newest look.
     pub(super) index: Index,
+    pub(super) carried_load: CarriedLoad,
     claims: BTreeMap<ClaimId, Duration>,
     ingests: BTreeMap<String, Ingest>,
 }
@@ -122,6 +124,9 @@ impl Memory {
         }
         self.last_tick = now.monotonic;
         self.index.follow(state);
+        let mut carried_load = std::mem::take(&mut self.carried_load);
+        carried_load.update(state, |id| state.tablets.get(&id).map(|t| self.load_of(id, t)).unwrap_or_default(), now.monotonic);
+        self.carried_load = carried_load;
         self.sizing_due = now.monotonic.saturating_sub(self.last_sizing) >= SIZING;
         if self.sizing_due {
             self.last_sizing = now.monotonic;
@@ -182,6 +187,11 @@ impl Memory {
     pub fn report_on(&self, id: TabletId, tablet: &Tablet) -> Option<&TabletReport> {
         let (server, life) = tablet.owner?;
         self.report_of(server, life)?.tablet(id).filter(|t| t.epoch == tablet.epoch)
+    }
+
+    /// The load of a tablet as its owner reports it; zero if there is no report.
+    pub(super) fn load_of(&self, id: TabletId, tablet: &Tablet) -> TabletLoad {
+        self.report_on(id, tablet).map(|t| TabletLoad { bytes: t.bytes, rows: t.load.rows() }).unwrap_or_default()
     }
 
     /// The bytes of a tablet as anybody has last reported them; 0: unknown.

@@ -7,6 +7,7 @@
 
 mod assignment;
 mod balance;
+mod carried_load;
 mod expiry;
 mod index;
 mod memory;

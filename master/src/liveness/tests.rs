@@ -433,6 +433,48 @@ fn servers_are_evened_out_by_tablets_that_have_rested_and_no_faster_than_allowed
 }
 
 #[test]
+fn a_presplit_table_is_spread_although_one_server_holds_the_system_tablets() {
+    let mut leader = Leader::new();
+    for _ in 0..3 {
+        let server = leader.server();
+        leader.report(server, 1, Vec::new());
+        leader.settle();
+    }
+    let spec = TableSpec { split_at: vec![vec!["g".into()], vec!["q".into()]], ..TableSpec::named("raw.a") };
+    leader.command(Command::CreateTable { spec });
+    leader.settle();
+    let owners: std::collections::BTreeSet<_> = leader.owners().into_iter().rev().take(3).flatten().collect();
+    assert_eq!(owners.len(), 3, "{:?}", leader.owners());
+}
+
+#[test]
+fn the_balancer_counts_a_moving_tablet_at_its_target() {
+    let (mut leader, [_, second]) = two_servers(true);
+    leader.policy.automatic = false;
+    rest(&mut leader, Duration::from_secs(70));
+    leader.policy.automatic = true;
+    // Two of the tablets carry all the load, so exactly one of them should move.
+    let busy: Vec<TabletId> = leader.state.tablets.keys().rev().take(2).copied().collect();
+    let load = |t: &mut TabletReport| {
+        if busy.contains(&t.tablet) {
+            (t.bytes, t.load.writes) = (100 << 20, 8_000);
+        }
+    };
+    let (first, why) = begun(&mut leader, &load).remove(0);
+    let Procedure::Move { tablet: moving, to } = first else { panic!("{first:?}") };
+    assert!(busy.contains(&moving) && to == Some(second), "{first:?}");
+    leader.apply(What::Change(Change::Begin { procedure: AsJson(first), why }));
+    leader.decide();
+    // A closing tablet reports no load.
+    let next = begun(&mut leader, &|t| {
+        if t.tablet != moving {
+            load(t);
+        }
+    });
+    assert!(next.iter().all(|(p, _)| matches!(p, Procedure::Move { tablet, .. } if !busy.contains(tablet))), "{next:?}");
+}
+
+#[test]
 fn tablets_are_split_by_bytes_and_by_load_and_not_again_soon_after_a_failure() {
     let (mut leader, _) = two_servers(false);
     rest(&mut leader, Duration::from_secs(35));
