@@ -138,5 +138,4 @@ impl<'a> Comparison<'a> {
 }
 
 #[cfg(test)]
-#[path = "difference_tests.rs"]
 mod tests;

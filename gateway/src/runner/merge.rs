@@ -177,5 +177,4 @@ pub(super) fn window_of(qualifier: &Bytes) -> Result<Micros> {
 }
 
 #[cfg(test)]
-#[path = "merge_tests.rs"]
 mod tests;

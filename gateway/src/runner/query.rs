@@ -146,5 +146,4 @@ fn refused(error: DataFusionError) -> Error {
 }
 
 #[cfg(test)]
-#[path = "query_tests.rs"]
 mod tests;

@@ -274,5 +274,4 @@ fn plain(ty: ValueType, json: &str) -> Value {
 }
 
 #[cfg(test)]
-#[path = "rehearsal_tests.rs"]
 mod tests;

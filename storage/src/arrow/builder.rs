@@ -154,3 +154,6 @@ fn push_map(column: &mut ColumnBuilder, cells: &[Cell], tag: usize) -> Result<()
     }
     column.end_map(!cells.is_empty())
 }
+
+#[cfg(test)]
+mod tests;

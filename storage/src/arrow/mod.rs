@@ -21,8 +21,6 @@ mod block;
 mod block_column;
 mod bounds;
 mod builder;
-#[cfg(test)]
-mod builder_tests;
 mod check;
 mod clean;
 mod column;

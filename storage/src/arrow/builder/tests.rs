@@ -1,4 +1,4 @@
-use super::{BatchBuilder, Projection};
+use crate::arrow::{BatchBuilder, Projection};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Date32Type, Float64Type, Int8Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{Array, RecordBatch};
