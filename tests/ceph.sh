@@ -83,4 +83,4 @@ radosgw --version
 
 export STELE_TEST_BUCKET=s3://stele-tests/test AWS_ENDPOINT=http://127.0.0.1:$port AWS_ALLOW_HTTP=true AWS_REGION=default
 export AWS_ACCESS_KEY_ID=key AWS_SECRET_ACCESS_KEY=secret
-cargo test -p stele --test stores -- --ignored --test-threads 1 bucket_ "$@"
+cargo test --workspace --test stores -- --ignored --test-threads 1 bucket_ "$@"

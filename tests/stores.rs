@@ -1,15 +1,14 @@
-//! Stele on servers that speak S3 and Azure, over their network APIs with the clients that it has in production.
+//! Stele on S3 and Azure servers, through the object store clients that it uses in production.
 //!
-//! The tests named `bucket_…` use the bucket that the environment names, whatever serves it: `STELE_TEST_BUCKET` is its URL
-//! (`s3://bucket/prefix`, `az://container/prefix`), the `AWS_…` or `AZURE_…` variables are the usual ones. Run them so against Ceph, AWS or another server:
+//! The ignored `bucket_…` tests use the bucket in `STELE_TEST_BUCKET` (`s3://bucket/prefix` or `az://container/prefix`) and the usual
+//! `AWS_…` or `AZURE_…` variables. To run them against Ceph, AWS or another server:
 //!
 //! ```text
 //! STELE_TEST_BUCKET=s3://bucket/test AWS_ENDPOINT=http://127.0.0.1:7480 AWS_ALLOW_HTTP=true AWS_REGION=default \
-//!   AWS_ACCESS_KEY_ID=… AWS_SECRET_ACCESS_KEY=… cargo test -p stele --test stores -- --ignored
+//!   AWS_ACCESS_KEY_ID=… AWS_SECRET_ACCESS_KEY=… cargo test --workspace --test stores -- --ignored
 //! ```
 //!
-//! The others start a MiniStack or an Azurite for themselves and need Python or npm; where that is missing, each says that it
-//! is skipped.
+//! The other tests start MiniStack or Azurite themselves. They report that they were skipped if Python or npm is missing.
 
 #![allow(clippy::unwrap_used, reason = "a test panics where something fails")]
 

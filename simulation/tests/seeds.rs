@@ -1,7 +1,7 @@
-//! Seeds, each in a process of its own.
+//! Deterministic simulation tests. Each seed runs in its own process.
 //!
-//! `STELE_SIM_SEED=17 cargo test -p simulation` runs one again, `STELE_SIM_SEEDS=5000` more than the usual, beginning at
-//! `STELE_SIM_FROM`. With `STELE_SIM_LOG=info` one seed also says what it does.
+//! `STELE_SIM_SEED` repeats one seed, and `STELE_SIM_LOG=info` adds its log. `STELE_SIM_SEEDS` sets the number of seeds and
+//! `STELE_SIM_FROM` the first one. `STELE_TEST_LONG=1` selects the long form.
 
 #![allow(clippy::unwrap_used, reason = "a test panics where something fails")]
 
@@ -11,10 +11,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Seeds of a usual run.
-const SEEDS: u64 = 200;
-/// Seeds that are run twice.
-const TWICE: u64 = 8;
+fn short_or_long(short: u64, long: u64) -> u64 {
+    if std::env::var("STELE_TEST_LONG").is_ok_and(|value| value == "1") { long } else { short }
+}
 
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a whole number")))
@@ -29,7 +28,7 @@ fn text(output: &Output) -> String {
 }
 
 /// Runs seeds on all processors; what failed, by seed, and the longest time that one took.
-fn run_all(seeds: std::ops::Range<u64>, options: &[&str]) -> (BTreeMap<u64, String>, Duration) {
+fn run_all(seeds: std::ops::Range<u64>) -> (BTreeMap<u64, String>, Duration) {
     let (next, failed, longest) = (AtomicU64::new(seeds.start), Mutex::new(BTreeMap::new()), Mutex::new(Duration::ZERO));
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, std::num::NonZero::get) {
@@ -40,7 +39,7 @@ fn run_all(seeds: std::ops::Range<u64>, options: &[&str]) -> (BTreeMap<u64, Stri
                         return;
                     }
                     let begun = Instant::now();
-                    let output = run(seed, options);
+                    let output = run(seed, &[]);
                     let mut longest = longest.lock().unwrap();
                     *longest = longest.max(begun.elapsed());
                     if !output.status.success() {
@@ -58,10 +57,10 @@ fn nothing_is_lost_whatever_the_seed() {
     let from = variable("STELE_SIM_FROM").unwrap_or(0);
     let seeds = match variable("STELE_SIM_SEED") {
         Some(seed) => seed..seed + 1,
-        None => from..from + variable("STELE_SIM_SEEDS").unwrap_or(SEEDS),
+        None => from..from + variable("STELE_SIM_SEEDS").unwrap_or(short_or_long(12, 200)),
     };
     let begun = Instant::now();
-    let (failed, longest) = run_all(seeds.clone(), &[]);
+    let (failed, longest) = run_all(seeds.clone());
     println!("{} seeds in {:?}, the longest in {longest:?}", seeds.end - seeds.start, begun.elapsed());
     for (seed, text) in &failed {
         println!("STELE_SIM_SEED={seed} gives this again:\n{text}");
@@ -73,7 +72,7 @@ fn nothing_is_lost_whatever_the_seed() {
 fn the_same_seed_gives_the_same_run() {
     let first = variable("STELE_SIM_SEED").unwrap_or(1_000_000);
     let mut runs = Vec::new();
-    let count = if variable("STELE_SIM_SEED").is_some() { 1 } else { TWICE };
+    let count = if variable("STELE_SIM_SEED").is_some() { 1 } else { short_or_long(2, 8) };
     for seed in first..first + count {
         let (once, again) = (run(seed, &[]), run(seed, &[]));
         assert_eq!(text(&once), text(&again), "seed {seed}");
@@ -85,10 +84,16 @@ fn the_same_seed_gives_the_same_run() {
     assert_eq!(runs.len() as u64, count, "other seeds give other runs");
 }
 
-/// That nothing is found wrong says something only if something can be.
+/// The checks must be able to fail. Not every seed loses a write, so the test stops at the first that does.
 #[test]
 fn a_store_that_forgets_is_found_out() {
-    let (failed, _) = run_all(0..20, &["--forgetful"]);
-    let found = |what: &str| failed.values().any(|text| text.contains(what));
-    assert!(found("was acknowledged"), "{failed:?}");
+    let mut outputs = Vec::new();
+    for seed in 0..20 {
+        let output = run(seed, &["--forgetful"]);
+        if !output.status.success() && text(&output).contains("was acknowledged") {
+            return;
+        }
+        outputs.push(text(&output));
+    }
+    panic!("no seed reported a lost write: {outputs:?}");
 }

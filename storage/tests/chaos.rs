@@ -17,14 +17,14 @@ use rand::{Rng, SeedableRng};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::{Engine, EngineConfig, Tablet, TabletOpen};
-use support::{KEYS, Known, delete, set, table};
+use support::{KEYS, Known, delete, set, short_or_long, table};
 
 const STEPS: u64 = 150;
 /// Times that a life is begun on a failing store before the faults are switched off for it.
 const OPENINGS: usize = 10;
 
 fn rounds() -> u64 {
-    std::env::var("STELE_CHAOS_ROUNDS").ok().and_then(|n| n.parse().ok()).unwrap_or(4)
+    std::env::var("STELE_CHAOS_ROUNDS").ok().and_then(|n| n.parse().ok()).unwrap_or(short_or_long(2, 4))
 }
 
 struct World {

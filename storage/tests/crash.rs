@@ -26,9 +26,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use storage::{Engine, EngineConfig, FAILPOINTS, LogConfig, ObjectLogSettings, Tablet, TabletOpen};
-use support::{KEYS, Known, delete, key, set, table};
+use support::{KEYS, Known, delete, key, set, short_or_long, table};
 
 const STEPS: usize = 400;
+const LONG_ROUNDS: u64 = 12;
 /// Failpoints that only one of the logs passes.
 const DISK_LOG: &[&str] = &["log-append", "log-sync", "log-sync-done", "log-roll"];
 const OBJECT_LOG: &[&str] = &["log-object-put", "log-object-put-done", "log-fence-put", "log-fence-put-done"];
@@ -38,7 +39,7 @@ const OFTEN: &[&str] = &["log-append", "log-sync", "log-sync-done", "log-object-
 const CHILD: &str = "STELE_CRASH_CHILD";
 
 fn rounds() -> u64 {
-    std::env::var("STELE_CRASH_ROUNDS").ok().and_then(|n| n.parse().ok()).unwrap_or(12)
+    std::env::var("STELE_CRASH_ROUNDS").ok().and_then(|n| n.parse().ok()).unwrap_or(short_or_long(2, LONG_ROUNDS))
 }
 
 async fn open(folder: &Path, life: u64, object_log: bool) -> (Arc<Engine>, Tablet) {
@@ -165,8 +166,9 @@ fn a_killed_process_loses_nothing_acknowledged_and_resurrects_nothing() {
     let seed = std::env::var("STELE_CRASH_SEED").ok().and_then(|n| n.parse().ok()).unwrap_or_else(rand::random);
     println!("STELE_CRASH_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
-    let mut crashes = 0;
-    for round in 0..rounds() {
+    let (mut crashes, mut round) = (0, 0);
+    // A short run can miss its failpoints by chance. It then continues, at most to the length of the long form.
+    while round < rounds() || (crashes <= rounds() && round < LONG_ROUNDS) {
         let folder = tempfile::tempdir().unwrap();
         let mut known = Known::default();
         let object_log = round % 2 == 1;
@@ -181,8 +183,9 @@ fn a_killed_process_loses_nothing_acknowledged_and_resurrects_nothing() {
                 engine.shutdown().await.unwrap();
             });
         }
+        round += 1;
     }
-    println!("{crashes} crashes in {} lives", 4 * rounds());
+    println!("{crashes} crashes in {} lives", 4 * round);
     assert!(crashes > rounds(), "failpoints are passed");
 }
 

@@ -1,12 +1,10 @@
-//! Ingest under load: events of about 400 bytes, 500 a request, through one gateway into three tablet servers that log to the store.
+//! Load and scale tests. Each runs alone, because it uses the whole machine.
 //!
-//! The usual run is short, and checks that what was acknowledged is there, once. Events go over gRPC, as `MutateRows` of the Bigtable
-//! API; with `STELE_LOAD_API=rest` over REST, as NDJSON. With `STELE_LOAD_SECONDS=300` it prints figures: a steady rate (`STELE_LOAD_RATE`, 25,000 events a second), a minute of
-//! 100,000 a second, and how soon latencies are back. `STELE_TEST_BINARY` names a release build of `stele` to load;
-//! `STELE_LOAD_S3=1` puts the store on an S3 server, `STELE_LOAD_S3=s3://bucket/prefix` on one that runs already. At most `STELE_LOAD_OPEN` requests (400) are under way: further ones are not sent.
-//! They go by `STELE_LOAD_CONNECTIONS` connections (4).
+//! The test in this file ingests batches of 500 events, about 400 bytes each, through one gateway into three tablet servers. It checks that
+//! every acknowledged event is stored exactly once. With `STELE_LOAD_SECONDS` above 10 it becomes a benchmark: a steady rate, one minute
+//! at 100,000 events a second, and the recovery of latency afterwards. `docs/testing.md` lists the variables.
 //!
-//! `store_latency` is a benchmark on the same parts, which runs only on request.
+//! `store_latency` is a benchmark that runs only on request.
 
 #![allow(clippy::unwrap_used, reason = "a test panics where something fails")]
 
@@ -16,6 +14,7 @@ mod events;
 mod figures;
 mod options;
 mod puts;
+mod scale;
 mod store_latency;
 #[path = "../support/mod.rs"]
 mod support;
@@ -29,7 +28,7 @@ use options::{api, number};
 use puts::Puts;
 use std::sync::Arc;
 use std::time::Duration;
-use support::{Bucket, Http, Many, Ministack, Usage};
+use support::{Bucket, Http, Many, Ministack, Usage, cpu, short_or_long};
 use tokio::sync::Semaphore;
 use used::Used;
 
@@ -43,10 +42,11 @@ fn requests(http: &Http) -> u64 {
 
 #[test]
 fn nothing_acknowledged_is_lost_under_load() {
-    let steady = Duration::from_secs(number("STELE_LOAD_SECONDS", 3));
+    cpu::exclusive();
+    let steady = Duration::from_secs(number("STELE_LOAD_SECONDS", short_or_long(2, 3)));
     let measures = steady > Duration::from_secs(10);
     let (rate, spike_rate) = if measures { (number("STELE_LOAD_RATE", 25_000), 100_000) } else { (2_000, 20_000) };
-    let (spike, after) = if measures { (60, 30) } else { (3, 2) };
+    let (spike, after) = if measures { (60, 30) } else { short_or_long((1, 1), (3, 2)) };
     let store = std::env::var("STELE_LOAD_S3").ok();
     let s3 = (store.as_deref() == Some("1")).then(|| Ministack::start("load").unwrap());
     let bucket = match &s3 {

@@ -6,7 +6,7 @@ use crate::client::Client;
 use crate::driver::{End, Load, Outcome, offer};
 use crate::events::{self, A_REQUEST, Events};
 use crate::options::{api, number};
-use crate::support::{DelayProxy, Http, Many, Minio, Usage, signal};
+use crate::support::{DelayProxy, Http, Many, Minio, Usage, cpu, signal};
 use crate::used::Used;
 use crate::{figures, table};
 use std::sync::Arc;
@@ -61,6 +61,7 @@ impl Options {
 #[test]
 #[ignore = "a benchmark: takes 10 minutes and asserts on time"]
 fn ingest_at_store_latency() {
+    cpu::exclusive();
     let options = Options::from_env();
     println!("{options:?}, {:?}", api());
     let minio = Minio::start().unwrap();

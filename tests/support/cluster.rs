@@ -1,6 +1,6 @@
 use super::http::Http;
 use super::process::{Finished, Running, children_running, stele};
-use super::wait_for;
+use super::{cpu, wait_for};
 use std::path::PathBuf;
 use std::process::Command;
 use tempfile::TempDir;
@@ -35,6 +35,7 @@ impl Cluster {
 
     /// As [`Self::up`], with extra arguments. A restart does not repeat them.
     pub fn up_with(arguments: &[&str]) -> Self {
+        cpu::normal();
         let dir = tempfile::tempdir().unwrap();
         let process = Running::start(up_command(&dir, ANY).args(arguments), &dir.path().join("up.log"));
         let cluster = Self { dir, processes: Processes::Up { process } };
@@ -44,6 +45,7 @@ impl Cluster {
 
     /// A master, a tablet server and a gateway as processes.
     pub fn three() -> Self {
+        cpu::normal();
         let dir = tempfile::tempdir().unwrap();
         let mut init = stele();
         init.args(["master", "init", "--data-dir"]).arg(dir.path().join("master")).arg("--store").arg(dir.path().join("bucket"));

@@ -1,7 +1,7 @@
 use super::http::Http;
 use super::ministack::Bucket;
 use super::process::{Finished, Running, stele};
-use super::wait_for;
+use super::{cpu, wait_for};
 use std::path::PathBuf;
 use std::process::Command;
 use tempfile::TempDir;
@@ -41,6 +41,7 @@ impl Many {
     }
 
     fn start_in(dir: TempDir, masters: usize, servers: usize, bucket: Bucket, memtable_bytes: Option<u64>) -> Self {
+        cpu::normal();
         let mut init = stele();
         init.args(["master", "init", "--data-dir"]).arg(dir.path().join("master0"));
         Finished::of(with_store(&mut init, &bucket)).ok();

@@ -1,17 +1,16 @@
-//! What the tests of the built binary share: clusters on free ports in a folder, an HTTP helper, the real data.
+//! Shared test harness: clusters of the built binary on free loopback ports, an HTTP client, object store servers and fault injection.
 //!
-//! Nothing here sleeps for a fixed time: every wait is for a condition, with a deadline.
+//! This module is compiled into three test binaries, so it contains no tests of its own.
 
 #![allow(dead_code, unused_imports, reason = "each test binary uses a part")]
 
 mod azurite;
 mod cluster;
+pub mod cpu;
 mod delay;
 pub mod direct;
 pub mod faults;
-pub mod history;
 mod http;
-pub mod links;
 mod many;
 pub mod marks;
 mod minio;
@@ -38,6 +37,16 @@ use std::time::{Duration, Instant};
 
 /// Waits end here: a debug build on a busy machine is slow, a hang is longer.
 pub const DEADLINE: Duration = Duration::from_secs(120);
+
+/// Whether `STELE_TEST_LONG=1` selects the long form of the tests.
+pub fn is_long() -> bool {
+    std::env::var("STELE_TEST_LONG").is_ok_and(|value| value == "1")
+}
+
+/// Chooses a size for the selected form of the tests.
+pub fn short_or_long<T>(short: T, long: T) -> T {
+    if is_long() { long } else { short }
+}
 
 /// The folder of the real data sets; without it, says that `test` is skipped.
 pub fn data_dir(test: &str) -> Option<PathBuf> {

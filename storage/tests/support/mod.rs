@@ -74,3 +74,8 @@ impl Known {
         }
     }
 }
+
+/// Chooses a size for the form of the tests that `STELE_TEST_LONG` selects.
+pub fn short_or_long(short: u64, long: u64) -> u64 {
+    if std::env::var("STELE_TEST_LONG").is_ok_and(|value| value == "1") { long } else { short }
+}

@@ -1,0 +1,48 @@
+# shellcheck shell=bash
+# Set-up shared by .ci/run and .ci/long. Source it from the root of the repository.
+
+cache="${XDG_CACHE_HOME:-$HOME/.cache}"
+# The build cache is outside the checkout, so that a fresh clone reuses it.
+export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$cache/stele-target}"
+export CARGO_TERM_COLOR=never
+# Incremental compilation only slows down a run that builds once.
+export CARGO_INCREMENTAL=0
+
+# Without this folder, the tests on real data report that they were skipped.
+if [ -z "${STELE_TEST_DATA:-}" ] && [ -d ../shared/data ]; then
+  STELE_TEST_DATA="$(cd ../shared/data && pwd)"
+  export STELE_TEST_DATA
+fi
+
+# The build of jemalloc needs make.
+if ! command -v make >/dev/null; then
+  (apt-get update && apt-get install --yes make) >/dev/null
+fi
+
+test_log="$(mktemp)"
+timings=()
+
+timing() { printf '%3d min %02d s  %s' $(($1 / 60)) $(($1 % 60)) "$2"; }
+
+# step NAME COMMAND...: runs a command and records its time. A failure ends the script.
+step() {
+  local name="$1" started=$SECONDS status=0
+  shift
+  printf '\n== %s\n' "$name"
+  "$@" || status=$?
+  if [ "$status" -ne 0 ]; then name="$name FAILED"; fi
+  timings+=("$(timing $((SECONDS - started)) "$name")")
+  echo "== ${timings[-1]}"
+  return "$status"
+}
+
+# Always selects the whole workspace: `-p` would change the features of dependencies and rebuild DataFusion.
+cargo_test() { cargo test --locked --workspace "$@" 2>&1 | tee -a "$test_log"; }
+
+summary() {
+  echo
+  printf '%s\n' "${timings[@]}" "$(timing "$SECONDS" total)"
+  awk '/^test result:/ { passed += $4; failed += $6 } END { if (NR) printf "%d passed, %d failed\n", passed, failed }' "$test_log"
+  rm -f "$test_log"
+}
+trap summary EXIT

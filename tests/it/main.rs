@@ -1,0 +1,21 @@
+//! Integration tests that run the built `stele` binary, with one module per topic. See `docs/testing.md`.
+
+#![allow(clippy::unwrap_used, reason = "a test panics where something fails")]
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod backups;
+mod cli;
+mod cluster;
+mod compatibility;
+mod consistency;
+mod derived_tables;
+mod docs;
+mod faulty_store;
+mod masters;
+mod queries;
+mod reads;
+mod real_data;
+mod requests;
+mod rows;

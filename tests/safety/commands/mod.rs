@@ -1,4 +1,0 @@
-//! Output escaping and network behaviour of the command line.
-
-mod network;
-mod output;

@@ -1,4 +1,0 @@
-//! Commands that Raft must be able to read back, and backup locations.
-
-mod backups;
-mod specs;
