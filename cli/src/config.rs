@@ -3,7 +3,7 @@
 use crate::role::{Field, GatewayArgs, Kind, MasterArgs, RoleConfig, Settings, TabletServerArgs, fields, schema};
 use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
-use common::config::{GatewayConfig, MasterConfig, TabletServerConfig};
+use protocol::config::{GatewayConfig, MasterConfig, TabletServerConfig};
 use std::fmt::Write;
 use std::process::ExitCode;
 

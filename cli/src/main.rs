@@ -25,9 +25,9 @@ mod sql;
 mod table;
 
 use ::derived::sql::STACK_BYTES;
-use ::gateway::runner::worker::{BLOCKING_THREADS, Standing, step_back};
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+use runner::compute::worker::{BLOCKING_THREADS, WorkerPriority, step_back};
 use std::process::ExitCode;
 
 /// A wide-column store on object storage that keeps SQL-defined tables up to date.
@@ -113,12 +113,12 @@ fn execute(cli: Cli) -> ExitCode {
     match cli.command {
         // Before there are other threads: they do as this one.
         Command::Worker | Command::QueryWorker => {
-            step_back(if matches!(cli.command, Command::Worker) { Standing::Last } else { Standing::Behind });
+            step_back(if matches!(cli.command, Command::Worker) { WorkerPriority::Last } else { WorkerPriority::Behind });
             runtime.max_blocking_threads(BLOCKING_THREADS);
         }
         // Requests, the log and the master have threads of their own.
         Command::Up(_) | Command::Demo(_) | Command::Gateway(_) => {
-            runtime.on_thread_start(|| step_back(Standing::Behind));
+            runtime.on_thread_start(|| step_back(WorkerPriority::Behind));
         }
         _ => {}
     }

@@ -11,7 +11,7 @@
 //! Old versions are deleted strictly upward and never the newest [`KEEP`]. After creating *n* a writer
 //! reads *n* − 1: if that is missing, *n* was a deleted number and the put counts as lost.
 
-use crate::store::{Creation, Persistence, SharedStore, delete_objects, failed, get_opt, try_create};
+use crate::store::{Creation, HedgedRetry, SharedStore, delete_objects, failed, get_opt, try_create};
 use crate::{Error, Result, envelope};
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -122,10 +122,10 @@ impl Register {
     pub async fn put(&self, number: u64, epoch: u64, content: &[u8]) -> Result<bool> {
         let nonce = rand::random::<u128>();
         let bytes = Bytes::from(envelope::encode(MAGIC, FORMAT, &Stored { epoch, nonce, content: content.to_vec() })?);
-        let patience = self.attempt + Duration::from_millis(bytes.len() as u64 * 1000 / SLOWEST_BYTES_PER_SECOND);
+        let hedge_delay = self.attempt + Duration::from_millis(bytes.len() as u64 * 1000 / SLOWEST_BYTES_PER_SECOND);
         let what = || format!("create object '{}'", self.path(number));
         let put =
-            Persistence { patience, pause: PAUSE, attempts: ATTEMPTS }.run(what, || self.put_once(number, nonce, bytes.clone())).await?;
+            HedgedRetry { hedge_delay, pause: PAUSE, attempts: ATTEMPTS }.run(what, || self.put_once(number, nonce, bytes.clone())).await?;
         match put {
             Outcome::Won => self.follows_its_predecessor(number).await,
             Outcome::Lost => Ok(false),

@@ -4,27 +4,27 @@
 //! one under its qualifier bytes ([`StoredQualifier`]). So renaming is metadata, and a dropped
 //! column's data can never come back under a new column of the same name.
 
+mod alter;
+mod column_note;
 mod columnar;
-mod differences;
+mod diff;
 mod gc;
+mod key_role;
 mod keyspec;
 mod limits;
 mod names;
-mod note;
 mod prefix;
-mod redeclare;
-mod role;
 mod spec;
 mod stored;
 mod table;
 
+pub use column_note::ColumnNote;
 pub use columnar::{arrow_type, is_json};
 pub use gc::GcRule;
+pub use key_role::{PartRole, Salt};
 pub use keyspec::{DATA_PREFIX, HIDDEN_PREFIX, KeyPart, KeySchema};
 pub use limits::{MAX_COLUMNS, MAX_FAMILIES, MAX_GC_RULE_DEPTH, MAX_GC_RULE_SIZE, MAX_SPLIT_VALUE_DEPTH};
 pub use names::check_table_name;
-pub use note::ColumnNote;
-pub use role::{PartRole, Salt};
 pub use spec::{ColumnSpec, CompactionKind, DATA_FAMILY, FamilySpec, KeyPartSpec, TableSpec, UNDECLARED_FAMILY};
 pub use stored::{ROW_MARKER, StoredQualifier};
 pub use table::{Column, Family, Table, TableKind};

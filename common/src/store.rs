@@ -1,24 +1,24 @@
 //! The object store that everything durable lives in, opened from a URL and proved before use.
 
 mod aws_profile;
+mod capability_probe;
 mod cloud;
 mod create;
 mod delete;
 mod durable_local;
 mod faulty;
+mod hedged_retry;
 mod http_errors;
-mod pace;
-mod persist;
-mod proof;
 mod s3;
 mod suffix;
+mod timeouts;
 
+pub use capability_probe::prove_create_if_absent;
 pub use create::{Creation, create_if_absent, try_create};
 pub use delete::delete_objects;
 pub use durable_local::DurableLocal;
 pub use faulty::{Faults, FaultyStore};
-pub use persist::Persistence;
-pub use proof::prove_create_if_absent;
+pub use hedged_retry::HedgedRetry;
 
 use crate::{Error, Result};
 use object_store::path::Path;

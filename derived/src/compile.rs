@@ -8,11 +8,11 @@ mod expectations;
 mod fingerprint;
 mod functions;
 mod inputs;
-mod itself;
 mod keys;
 mod output;
 mod privacy;
 mod references;
+mod self_reference;
 mod session;
 
 pub use output::TIE_PART;
@@ -24,12 +24,12 @@ pub(crate) use privacy::{Tags, declared};
 pub(crate) use references::asked;
 pub(crate) use session::{Parsed, Planner};
 
-use crate::bounds::{Question, Reach, reaches};
+use crate::analysis::bounds::{Question, Reach, reaches};
+use crate::analysis::lineage::{self, ColumnRef, Lineage};
+use crate::artifact::{Artifact, FORMAT, OutputWindow, Strategy, Timing};
+use crate::definition::problem::Problem;
 use crate::definition::{Definition, Late, Meaning, StrategySpec};
-use crate::document::{Artifact, FORMAT, OutputWindow, Strategy, Timing};
-use crate::lineage::{self, ColumnRef, Lineage};
-use crate::problem::Problem;
-use crate::window::Windows;
+use crate::time::window::Windows;
 use common::schema::{Table, TableSpec};
 use common::time::{Micros, parse_duration};
 use common::value::ValueType;
@@ -133,7 +133,7 @@ impl Draft {
         }
         columns::note(&plans.pruned, &mut inputs);
         self.check_start(window.as_ref(), &inputs)?;
-        itself::check_reach(&definition.name, window.as_ref(), &inputs)?;
+        self_reference::check_reach(&definition.name, window.as_ref(), &inputs)?;
         let strategy = match (&definition.strategy, merge) {
             (_, Some(rules)) => Strategy::Merge(rules),
             (StrategySpec::Append, _) => Strategy::Append { late: definition.late.unwrap_or(Late::Repair) },
@@ -275,7 +275,7 @@ impl Draft {
         })
     }
 
-    fn check_start(&self, window: Option<&OutputWindow>, inputs: &[crate::document::Input]) -> Result<(), Fault> {
+    fn check_start(&self, window: Option<&OutputWindow>, inputs: &[crate::artifact::Input]) -> Result<(), Fault> {
         let unknown =
             window.is_some_and(|w| w.start.is_none()) && inputs.iter().all(|i| i.time.is_none() || i.name == self.definition.name);
         if unknown {

@@ -2,24 +2,32 @@
 //!
 //! Unknown keys are refused, and so is every known key whose effect is not built yet.
 
-mod format;
+pub mod floats;
+pub mod fold;
+pub mod formatter;
+mod json_schema;
 mod parse;
-mod refuse;
+pub mod problem;
+pub mod row_test;
 mod seed;
+mod serde_helpers;
 mod source;
-mod words;
+pub(crate) mod template;
+pub mod unit_test;
+mod unsupported;
+pub mod yaml;
 
-pub use format::{Format, json_schema};
+pub use json_schema::{Format, json_schema};
 pub use parse::parse;
 pub use seed::{Seed, SeedWords};
 pub use source::{Source, SourceWords};
 
 pub(crate) use parse::{memory, schedule};
 
-use crate::fold::Rule;
-use crate::window::WindowSpec;
+use crate::time::window::WindowSpec;
 use common::schema::Salt;
 use common::value::ValueType;
+use fold::Rule;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -40,8 +48,8 @@ pub struct Definition {
     #[serde(default)]
     pub tags: Vec<String>,
     /// What is known of output columns: a type alone, or a map.
-    #[serde(default, deserialize_with = "words::typed")]
-    #[schemars(schema_with = "words::typed_schema::<ColumnRule>")]
+    #[serde(default, deserialize_with = "serde_helpers::typed")]
+    #[schemars(schema_with = "serde_helpers::typed_schema::<ColumnRule>")]
     pub columns: BTreeMap<String, ColumnRule>,
     /// What must hold of every row, over several of its columns.
     #[serde(default)]
@@ -86,8 +94,8 @@ pub struct Definition {
     /// Memory that a run may take, as in `2GiB`; one that needs more fails.
     pub memory: Option<String>,
     /// Columns that drop the privacy tags of what they are made of: one, or a list.
-    #[serde(default, deserialize_with = "words::one_or_more")]
-    #[schemars(schema_with = "words::one_or_more_schema::<Untag>")]
+    #[serde(default, deserialize_with = "serde_helpers::one_or_more")]
+    #[schemars(schema_with = "serde_helpers::one_or_more_schema::<Untag>")]
     pub untag: Vec<Untag>,
     /// The SQL, or the name of a file beside this one that ends in `.sql`.
     pub sql: String,

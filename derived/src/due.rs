@@ -7,25 +7,25 @@
 //! that is due again whenever it has run: see [`Progress`].
 
 mod decider;
+mod frontier;
 mod frozen;
 mod group;
 mod inputs;
-mod progress;
 mod stretch;
 mod table;
 
-use crate::document::{Artifact, Input};
-use common::catalog::Catalog;
+use crate::artifact::{Artifact, Input};
 use common::ids::TableId;
 use common::time::Micros;
 use common::version::RangeSet;
+use protocol::catalog::Catalog;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use decider::Decider;
+pub use frontier::{Moment, Progress, Soon};
 pub use frozen::{frozen, frozen_until, why_frozen};
 pub use inputs::watermark;
-pub use progress::{Moment, Progress, Soon};
 
 /// Everything a decision depends on.
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +58,7 @@ pub struct Facts<'a> {
 
 /// Why complete windows run again.
 pub const LATE_DATA: &str = "late data";
-/// Why windows run that are right but for columns which they [lack](common::catalog::Lacking).
+/// Why windows run that are right but for columns which they [lack](protocol::catalog::Lacking).
 pub const ADDED_COLUMN: &str = "added column";
 
 /// When the last runs of a table ended. Repairs have a clock of their own: were there one for both, whichever runs more often would

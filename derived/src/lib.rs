@@ -9,38 +9,18 @@
 //! `touched` → `definition`, `template`, `layout` → `document` → `explain` → `compile` → `project` → `plan` (→ `sound`), `select`, `lint`;
 //! `explain` → `due` → `trial`; `document` → `ancestry`.
 
-pub mod ancestry;
-pub mod bounds;
-pub mod chosen;
+pub mod analysis;
+pub mod artifact;
 pub mod compile;
 pub mod definition;
-pub mod document;
+pub mod deploy;
 pub mod due;
-pub mod earlier;
-pub mod explain;
-pub mod floats;
-pub mod fold;
-mod graph;
-pub mod layout;
-pub mod lineage;
-pub mod lint;
-pub mod plan;
-pub mod problem;
 pub mod project;
-pub mod row_test;
-pub mod schedule;
-pub mod select;
-pub mod sound;
 pub mod sql;
-mod template;
 #[cfg(test)]
 mod testing;
-pub mod touched;
-pub mod trial;
-pub mod unit_test;
-pub mod window;
-pub mod yaml;
+pub mod time;
 
-pub use document::Artifact;
-pub use problem::Problem;
+pub use artifact::Artifact;
+pub use definition::problem::Problem;
 pub use project::Project;

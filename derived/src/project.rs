@@ -14,7 +14,9 @@
 mod compiler;
 mod files;
 mod graph;
+pub mod lint;
 mod nodes;
+pub mod select;
 
 pub use compiler::Compiler;
 pub use files::{FOLDERS, Project, SETTINGS};

@@ -4,17 +4,17 @@
 //! Parts, one way: `chains`, `limits`, `dialect`, `patterns` → `defined` → `lists`, `refused`, `times` → `statement`; `laterals` → `predicates`; `text`.
 
 mod chains;
-mod defined;
 mod dialect;
 mod laterals;
 mod limits;
 mod lists;
+mod macros;
 mod patterns;
 mod predicates;
-mod refused;
 mod statement;
 mod text;
 mod times;
+mod unsupported;
 
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::optimizer::Optimizer;
@@ -40,5 +40,5 @@ pub fn with_rules(mut session: SessionStateBuilder) -> SessionStateBuilder {
 
 /// Functions that are read as others, or refused with what to write, by name; a session should have none of them.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    defined::names().chain(refused::names())
+    macros::names().chain(unsupported::names())
 }

@@ -1,7 +1,6 @@
 //! What the tests of several modules share.
 
 use crate::project::{Compiled, Project};
-use common::catalog::{Catalog, Definition};
 use common::ids::TableId;
 use common::schema::{Table, TableKind, TableSpec};
 use common::time::Micros;
@@ -15,6 +14,7 @@ use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExp
 use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Signature, Volatility};
 use datafusion::prelude::{SessionConfig, SessionContext};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
+use protocol::catalog::{Catalog, Definition};
 use std::sync::Arc;
 
 /// A raw table with a time.

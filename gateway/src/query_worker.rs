@@ -1,10 +1,10 @@
-//! The entry point of a query worker: the routes that evaluate user SQL, served over a pipe. See [`crate::isolation`].
+//! The entry point of a query worker: the routes that evaluate user SQL, served over a pipe. See [`query::isolation`].
 
+use crate::admission::Admission;
 use crate::rest::{App, isolated};
-use crate::runner::probe;
-use crate::sql::{Blank, Sql};
-use crate::writes::Admission;
 use common::Result;
+use query::{SessionTemplate, Sql};
+use runner::detect::probe;
 use std::sync::Arc;
 
 /// Serves the gateway that has started this process. Blocks its thread, so run it with `block_on`.
@@ -12,8 +12,8 @@ use std::sync::Arc;
 /// # Errors
 /// If the worker cannot be set up, or cannot write to the gateway.
 pub async fn serve() -> Result<()> {
-    crate::isolation::serve(|cluster, spill_at| {
-        let sql = Sql::of(cluster.clone(), Arc::new(Blank::adjustable(spill_at)?));
+    query::isolation::serve(|cluster, spill_at| {
+        let sql = Sql::of(cluster.clone(), Arc::new(SessionTemplate::adjustable(spill_at)?));
         // None of these routes takes rows from a client, so they need no write buffer.
         let app = App { cluster, sql: sql.clone(), runner: None, admission: Arc::new(Admission::of(0)) };
         Ok(isolated::in_worker(Arc::new(app)).merge(probe::routes(sql)))

@@ -1,17 +1,18 @@
+use crate::admission::Admission;
 use crate::bigtable;
-use crate::cluster::Cluster;
 use crate::connections;
-use crate::isolation::Limits;
 use crate::rest::{App, router};
-use crate::runner::worker::{Cgroup, Workers};
-use crate::runner::{Runner, Webhook, probe, repair_suspects, verify_daily};
-use crate::sql::{Blank, Sql};
-use crate::writes::Admission;
-use common::config::GatewayConfig;
-use common::surroundings::Surroundings;
+use cluster_client::Cluster;
 use common::threads::Pool;
 use common::time::SharedClock;
 use common::{Error, Result};
+use protocol::config::GatewayConfig;
+use protocol::runtime::RuntimeEnv;
+use query::isolation::Limits;
+use query::{SessionTemplate, Sql};
+use runner::compute::worker::{Cgroup, Workers};
+use runner::detect::probe;
+use runner::{Runner, Webhook, repair_suspects, verify_daily};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,14 +50,14 @@ impl Gateway {
     /// # Errors
     /// `Unavailable` if no master answers within 30 s or the address is taken; `InvalidArgument` for a webhook or a cgroup that is none.
     pub async fn start(config: GatewayConfig, clock: SharedClock) -> Result<Self> {
-        Self::start_in(config, &Surroundings::machine(clock)).await
+        Self::start_in(config, &RuntimeEnv::machine(clock)).await
     }
 
     /// As [`Self::start`], in these surroundings.
     ///
     /// # Errors
     /// As there.
-    pub async fn start_in(config: GatewayConfig, around: &Surroundings) -> Result<Self> {
+    pub async fn start_in(config: GatewayConfig, around: &RuntimeEnv) -> Result<Self> {
         if config.query_memory_bytes < MIN_QUERY_MEMORY_BYTES {
             let given = config.query_memory_bytes;
             return Err(Error::invalid(format!("query_memory_bytes is {given}: a query worker needs at least {MIN_QUERY_MEMORY_BYTES}")));
@@ -65,7 +66,7 @@ impl Gateway {
         let cgroup = config.run_cgroup.as_deref().map(Cgroup::open).transpose()?;
         let hedge_after = config.hedge_reads_after_ms.map(Duration::from_millis);
         let cluster = Cluster::connect_in(&config.masters, around, hedge_after).await?;
-        let blank = Arc::new(Blank::new()?);
+        let blank = Arc::new(SessionTemplate::new()?);
         let timeout = Some(Duration::from_secs(config.query_timeout_seconds)).filter(|timeout| !timeout.is_zero());
         let limits = Limits { workers: config.query_workers, memory_bytes: config.query_memory_bytes, timeout };
         let requests_sql = Sql::isolated(cluster.clone(), blank.clone(), limits);

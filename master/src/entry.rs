@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use common::Error;
-use common::config::LogKind;
 use common::envelope::AsJson;
 use common::ids::{ClaimId, Epoch, Incarnation, ProcedureId, RunId, Seq, ServerId, TableId, TabletId};
-use common::rpc::master::{Command, Procedure, Reply, SnapshotPartView};
 use common::schema::TableSpec;
 use common::time::Micros;
+use protocol::config::LogKind;
+use protocol::rpc::master::{Command, Procedure, Reply, SnapshotPartView};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

@@ -1,11 +1,11 @@
 //! Which cluster a data folder and an object store belong to. A cluster is born once.
 
 use crate::raft::{Disk, NodeId, has_history};
-use common::config::MasterConfig;
 use common::identity::{ClusterId, IDENTITY_OBJECT, is_uninitialized_folder};
 use common::store::{Creation, SharedStore, create_if_absent, get_opt};
 use common::{Error, Result};
 use object_store::path::Path;
+use protocol::config::MasterConfig;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -26,14 +26,14 @@ pub struct Identity {
 
 /// What a data folder is in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum WorkerPriority {
     /// It belongs to this node.
     Member(Identity, NodeId),
     /// It is empty: the group is to be asked for an id.
     New(Identity),
 }
 
-impl Standing {
+impl WorkerPriority {
     /// The cluster of the data folder and the object store.
     #[must_use]
     pub fn cluster(&self) -> ClusterId {
@@ -84,19 +84,19 @@ fn not_founded() -> Error {
 /// # Errors
 /// `FailedPrecondition` if they belong to different clusters, or one of them has lost what the other has; `Unavailable` if
 /// nobody founds the cluster within a minute.
-pub async fn settle(disk: &Disk, store: &SharedStore, joins: bool) -> Result<Standing> {
+pub async fn settle(disk: &Disk, store: &SharedStore, joins: bool) -> Result<WorkerPriority> {
     let here = read_folder(disk)?;
     let there = match (&here, joins) {
         (None, true) => Some(wait_for_founder(store).await?),
         _ => read_store(store).await?,
     };
     match (here, there) {
-        (Some((mine, node)), Some(other)) if mine == other => Ok(Standing::Member(mine, node)),
+        (Some((mine, node)), Some(other)) if mine == other => Ok(WorkerPriority::Member(mine, node)),
         (Some((mine, _)), Some(other)) => Err(Error::refused(format!(
             "this data folder belongs to cluster {} but the object store to cluster {}: correct `data_dir` or `store`",
             mine.cluster, other.cluster
         ))),
-        (None, Some(other)) if joins => Ok(Standing::New(other)),
+        (None, Some(other)) if joins => Ok(WorkerPriority::New(other)),
         (None, Some(other)) => Err(Error::refused(format!(
             "the object store belongs to cluster {} but this data folder is empty: an empty master would found a second cluster over its \
              data; point `data_dir` at that cluster's master folder, name the other masters with `masters` to join them, bring a lost state back with \
@@ -105,12 +105,12 @@ pub async fn settle(disk: &Disk, store: &SharedStore, joins: bool) -> Result<Sta
             other.cluster
         ))),
         (Some((mine, node)), None) if !is_founder(node) || has_history(disk)? => Err(store_without_identity(&mine)),
-        (Some((mine, node)), None) => found(store, mine).await.map(|mine| Standing::Member(mine, node)),
+        (Some((mine, node)), None) => found(store, mine).await.map(|mine| WorkerPriority::Member(mine, node)),
         (None, None) => {
             let mine = Identity { cluster: format!("{:032x}", rand::random::<u128>()) };
             // The folder first: if the process ends in between, the next start goes on from here.
             remember(disk, &mine, FOUNDER)?;
-            found(store, mine).await.map(|mine| Standing::Member(mine, FOUNDER))
+            found(store, mine).await.map(|mine| WorkerPriority::Member(mine, FOUNDER))
         }
     }
 }

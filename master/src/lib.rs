@@ -6,24 +6,24 @@
 //! `admission` (what may be proposed),
 //! `copy` (the object store's copy), `backup` (what copies of tables look like) → `birth`, `restore` (a lost state's return), `server` (gRPC and the leader's loop).
 //!
-//! Entry points: [`Master::start`], [`Running::start`], [`state::apply`], [`liveness::decide`].
+//! Entry points: [`Master::start`], [`Running::start`], [`state::apply`], [`policy::decide`].
 
 mod admission;
 mod backup;
-mod birth;
-mod copy;
+mod bootstrap;
+mod checkpoint;
 pub mod entry;
 mod identity;
 mod json;
-pub mod liveness;
 mod offload;
+pub mod policy;
 pub mod raft;
 mod restore;
 mod server;
 pub mod state;
 pub mod timing;
 
-pub use birth::{check_founded, found};
+pub use bootstrap::{check_founded, found};
 pub use restore::{Report, restore};
 pub use server::{Master, Running};
 pub use state::Restored;

@@ -10,17 +10,18 @@ use crate::store::{StoreClient, StoreHost};
 use crate::trace::Trace;
 use crate::volume::Volume;
 use crate::witness::Witness;
-use common::config::{LogKind, MasterConfig, TabletServerConfig};
-use common::surroundings::Surroundings;
+use cluster_client::Cluster;
 use common::threads::Threads;
-use gateway::cluster::Cluster;
 use master::raft::Disk;
+use parking_lot::Mutex;
+use protocol::config::{LogKind, MasterConfig, TabletServerConfig};
+use protocol::runtime::RuntimeEnv;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tabletserver::TabletServer;
 use tempfile::TempDir;
@@ -71,8 +72,8 @@ pub struct World {
     last: Mutex<Option<Last>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> parking_lot::MutexGuard<'_, T> {
+    mutex.lock()
 }
 
 impl World {
@@ -132,10 +133,10 @@ impl World {
 
     /// What a role on this host finds around it.
     #[must_use]
-    pub fn surroundings(&self, host: &str) -> Surroundings {
+    pub fn surroundings(&self, host: &str) -> RuntimeEnv {
         let store = self.stores.get(host).map(|store| store.shared());
         let clock = self.clocks.get(host).cloned().unwrap_or_else(|| SimClock::ahead(Duration::ZERO));
-        Surroundings { clock, net: SimNet::shared(host, &self.trace), threads: Threads::Callers, store }
+        RuntimeEnv { clock, net: SimNet::shared(host, &self.trace), threads: Threads::Callers, store }
     }
 
     /// The host's way to the store.

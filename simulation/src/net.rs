@@ -1,9 +1,9 @@
 //! turmoil's network as the roles' [`Net`]; each write is an event of the trace.
 
 use crate::trace::Trace;
-use common::rpc::net::{Io, Listening, Net, SharedNet};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
+use protocol::rpc::net::{Io, Listening, Net, SharedNet};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;

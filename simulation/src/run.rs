@@ -8,10 +8,11 @@ use crate::plan::{Fault, Kind, Plan, Victim};
 use crate::trace::Trace;
 use anyhow::{Context, Result};
 use common::store::Faults;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use turmoil::Sim;
 
@@ -89,7 +90,7 @@ pub fn run(seed: u64, plan: Plan, trace: Option<&Path>) -> Result<Outcome> {
     let time = sim.elapsed();
     // What tasks do when they are dropped is no part of the run.
     let (_, events) = trace.digest();
-    let mut wrong: Vec<String> = stuck.into_iter().chain(panics.lock().unwrap_or_else(PoisonError::into_inner).clone()).collect();
+    let mut wrong: Vec<String> = stuck.into_iter().chain(panics.lock().clone()).collect();
     match world.last() {
         Some(last) => wrong.extend(checks::all(&world.witness.seen(), &last)),
         None => wrong.push(format!("it did not end: {}", world.awaited())),
@@ -125,7 +126,7 @@ fn note_panics() -> Arc<Mutex<Vec<String>>> {
     let panics: Arc<Mutex<Vec<String>>> = Arc::default();
     let (noted, before) = (panics.clone(), std::panic::take_hook());
     std::panic::set_hook(Box::new(move |panic| {
-        noted.lock().unwrap_or_else(PoisonError::into_inner).push(panic.to_string());
+        noted.lock().push(panic.to_string());
         before(panic);
     }));
     panics

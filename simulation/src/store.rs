@@ -13,11 +13,12 @@ use object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMultipartOptions,
     PutOptions, PutPayload, PutResult, Result,
 };
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
@@ -51,7 +52,7 @@ impl StoreHost {
 
     /// Carries out requests for ever.
     pub async fn run(&self) {
-        let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let waiting = self.waiting.lock().take();
         let Some(mut waiting) = waiting else { return };
         while let Some(job) = waiting.recv().await {
             tokio::spawn(job);
@@ -124,7 +125,7 @@ fn lost() -> Error {
 
 impl Link {
     fn draw(&self) -> (Duration, Duration, bool) {
-        let mut random = self.random.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut random = self.random.lock();
         let mut way = || Duration::from_micros(random.random_range(WAY_MS.0 * 1000..WAY_MS.1 * 1000));
         (way(), way(), random.random_bool(0.5))
     }
@@ -133,7 +134,7 @@ impl Link {
         if !self.forgetful || !at.as_ref().starts_with("log/") {
             return false;
         }
-        let begins = self.random.lock().unwrap_or_else(PoisonError::into_inner).random_bool(FORGOTTEN);
+        let begins = self.random.lock().random_bool(FORGOTTEN);
         self.forgets.fetch_or(begins, Ordering::Relaxed) || begins
     }
 

@@ -1,10 +1,11 @@
 //! What happened, in order, as one number: two runs with equal traces were the same run.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::fmt::{Arguments, Write as _};
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -37,7 +38,7 @@ impl Trace {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Something that `host` does or meets.

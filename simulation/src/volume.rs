@@ -1,10 +1,11 @@
 //! A master's disk, in memory: it outlives the process, and loses with it what was not synced.
 
+use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use redb::StorageBackend;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The disk. Clones are the same one.
 #[derive(Clone, Debug)]
@@ -44,7 +45,7 @@ impl Volume {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Gives it to a new process.

@@ -2,13 +2,14 @@
 
 use crate::linear::{Answer, Event, Op};
 use bytes::Bytes;
-use common::catalog::Catalog;
 use common::ids::{Epoch, Incarnation, ServerId, TabletId};
 use common::register::Register;
 use object_store::PutPayload;
 use object_store::path::Path;
+use parking_lot::{Mutex, MutexGuard};
+use protocol::catalog::Catalog;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A role's process: host and life.
@@ -72,7 +73,7 @@ pub fn now() -> Duration {
 impl Witness {
     /// What was seen so far.
     pub fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// A process begins on this host.

@@ -100,11 +100,11 @@ async fn run(rows: u64, threads: u64) {
             (t..rows / BATCH).step_by(threads as usize).map(|b| (b * BATCH..(b + 1) * BATCH).map(|i| row(i, family)).collect()).collect()
         })
         .collect();
-    let batches = Arc::new(std::sync::Mutex::new(batches));
+    let batches = Arc::new(parking_lot::Mutex::new(batches));
     timed("rows written durably", rows, threads, |_| {
         let (tablet, batches) = (tablet.clone(), batches.clone());
         Box::pin(async move {
-            let mine = batches.lock().unwrap().pop().unwrap();
+            let mine = batches.lock().pop().unwrap();
             for batch in mine {
                 tablet.write(batch, None).await.unwrap();
             }

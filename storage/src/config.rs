@@ -70,7 +70,7 @@ pub struct EngineConfig {
     /// begin anew; each pin that is held costs the old versions that only it sees.
     pub change_retention: Duration,
     /// How long a writer waits for memtables to be flushed before it is refused.
-    pub write_patience: Duration,
+    pub write_stall_timeout: Duration,
     /// Who else holds SSTables. The default holds nothing: no snapshots, clones and splits can then be made.
     pub pins: Arc<dyn ObjectPins>,
     /// How SSTables are compacted.
@@ -207,7 +207,7 @@ impl EngineConfig {
             cell_block_bytes: 256 << 10,
             snapshot_retention: Duration::from_secs(300),
             change_retention: Duration::from_secs(7 * 86_400),
-            write_patience: Duration::from_secs(1),
+            write_stall_timeout: Duration::from_secs(1),
             pins: Arc::new(NothingPinned),
             compaction: CompactionConfig::default(),
             background: true,

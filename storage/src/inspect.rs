@@ -1,9 +1,9 @@
 //! Looking into stored objects: what they hold, with everything verified that can be without their neighbours.
 
-pub use crate::log::{LogGroup, LogSegment, LogSegmentKind};
 pub use crate::sstable::{
     BlockKind, Bounds, ColumnBounds, ColumnSpan, ColumnStats, IndexEntry, Kind as ValueKind, Properties, Sstable, ValueBounds,
 };
+pub use crate::wal::{LogGroup, LogSegment, LogSegmentKind};
 
 use crate::format::{MANIFEST_MAGIC, Manifest};
 use bytes::Bytes;

@@ -22,7 +22,6 @@ pub mod format;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod inspect;
-mod log;
 mod manifest;
 mod memtable;
 mod metrics;
@@ -31,22 +30,22 @@ pub mod procedures;
 mod range_delete;
 mod raw;
 mod read;
-mod requests;
 mod shared;
 mod slice;
 mod sstable;
 mod store;
-mod sync;
+mod store_requests;
 mod tablet;
+mod wal;
 
 pub use arrow::ScanSpec;
 pub use config::{CompactionConfig, DiskCacheConfig, EngineConfig, LogConfig, ObjectLogSettings};
 pub use engine::Engine;
 pub use failpoints::FAILPOINTS;
-pub use log::fence_log;
 pub use metrics::MetricsSnapshot;
-pub use requests::Requests;
+pub use store_requests::Requests;
 pub use tablet::{ArrowBatches, ChangeBatches, Ingest, KeySample, RequestId, RowBatches, Tablet, TabletOpen, TabletStats};
+pub use wal::fence_log;
 
 #[cfg(test)]
 mod tests;

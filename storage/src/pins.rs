@@ -1,12 +1,11 @@
 //! Who holds which SSTables. In a cluster the answers come from Raft; the engine is tested against a book in memory.
 
-use crate::sync::lock;
 use common::ids::{Epoch, TabletId};
 use common::objects::{Referrer, SstableName};
 use common::{Error, Result};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::Mutex;
 
 /// Object pins: a referrer's hold on SSTables whose home is another tablet. Every method may be repeated.
 #[async_trait::async_trait]
@@ -77,7 +76,7 @@ struct Book {
 impl PinBook {
     /// The newest epoch of a tablet: earlier owners are told so.
     pub fn set_epoch(&self, tablet: TabletId, epoch: Epoch) {
-        let epochs = &mut lock(&self.book).epochs;
+        let epochs = &mut self.book.lock().epochs;
         let newest = epochs.entry(tablet).or_default();
         *newest = epoch.max(*newest);
     }
@@ -85,7 +84,7 @@ impl PinBook {
     /// Whether anybody holds anything.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        let book = lock(&self.book);
+        let book = self.book.lock();
         book.whole.is_empty() && book.objects.is_empty()
     }
 }
@@ -104,12 +103,12 @@ impl Book {
 #[async_trait::async_trait]
 impl ObjectPins for PinBook {
     async fn pin_home(&self, home: TabletId, referrer: &Referrer) -> Result<()> {
-        lock(&self.book).whole.insert((home, referrer.clone()));
+        self.book.lock().whole.insert((home, referrer.clone()));
         Ok(())
     }
 
     async fn narrow(&self, referrer: &Referrer, objects: &[SstableName]) -> Result<()> {
-        let mut book = lock(&self.book);
+        let mut book = self.book.lock();
         let own = |name: &SstableName| *referrer == Referrer::Tablet(name.home);
         for name in objects.iter().filter(|name| !own(name)) {
             book.objects.entry(*name).or_default().insert(referrer.clone());
@@ -120,12 +119,12 @@ impl ObjectPins for PinBook {
     }
 
     async fn release(&self, referrer: &Referrer, objects: &[SstableName]) -> Result<()> {
-        lock(&self.book).release(referrer, |name| objects.contains(name));
+        self.book.lock().release(referrer, |name| objects.contains(name));
         Ok(())
     }
 
     async fn deletable(&self, home: TabletId, epoch: Epoch, objects: &[SstableName]) -> Result<Vec<SstableName>> {
-        let book = lock(&self.book);
+        let book = self.book.lock();
         let newest = book.epochs.get(&home).copied().unwrap_or_default();
         if newest > epoch {
             return Err(Error::fenced(format!("tablet {home}: epoch {epoch} is over, {newest} has begun")));

@@ -3,9 +3,9 @@
 use crate::EngineConfig;
 use crate::compaction::{Pace, Pool};
 use crate::format::SstableName;
-use crate::log::Log;
 use crate::metrics::Metrics;
 use crate::sstable::ReaderContext;
+use crate::wal::Log;
 use common::ids::{Epoch, TabletId};
 use common::time::Micros;
 use common::{Error, Result};

@@ -1,7 +1,7 @@
 //! The object store as the engine sees it: every request is counted by its kind, for each costs money and time.
 
 use crate::metrics::Metrics;
-use crate::requests::Requests;
+use crate::store_requests::Requests;
 use bytes::Bytes;
 use common::store::SharedStore;
 use futures::StreamExt;

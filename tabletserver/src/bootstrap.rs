@@ -2,14 +2,14 @@
 
 use crate::heartbeat;
 use crate::identity::DataDir;
-use common::config::TabletServerConfig;
 use common::identity::{ClusterId, IDENTITY_OBJECT, is_uninitialized_folder};
 use common::ids::ServerId;
 use common::register::Register;
-use common::rpc::peer_check;
 use common::store::{self, SharedStore};
-use common::surroundings::Surroundings;
 use common::{Error, Result};
+use protocol::config::TabletServerConfig;
+use protocol::rpc::peer_check;
+use protocol::runtime::RuntimeEnv;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -23,7 +23,7 @@ const STATE_COPIES: &str = "cluster/raft";
 ///
 /// # Errors
 /// `FailedPrecondition` if the store has no identity or is unsound, or if the data folder or a master belongs to another cluster.
-pub async fn open_store(config: &TabletServerConfig, around: &Surroundings, data: &DataDir) -> Result<(SharedStore, ClusterId)> {
+pub async fn open_store(config: &TabletServerConfig, around: &RuntimeEnv, data: &DataDir) -> Result<(SharedStore, ClusterId)> {
     let (store, cluster) = initialized_store(config, around, data.identity()?.is_none()).await?;
     data.check_cluster(&cluster)?;
     peer_check::check_masters(&around.net, &config.masters, &cluster).await?;
@@ -37,7 +37,7 @@ pub async fn open_store(config: &TabletServerConfig, around: &Surroundings, data
 ///
 /// # Errors
 /// `FailedPrecondition` if it does not; `Unavailable` if the store or the masters are out of reach.
-pub async fn register(config: &TabletServerConfig, around: &Surroundings, store: &SharedStore) -> Result<ServerId> {
+pub async fn register(config: &TabletServerConfig, around: &RuntimeEnv, store: &SharedStore) -> Result<ServerId> {
     let copies = Register::new(store.clone(), STATE_COPIES.into());
     let before = copies.newest().await?.map(|copy| copy.number);
     let server = heartbeat::register(&around.net, &config.masters).await?;
@@ -50,7 +50,7 @@ pub async fn register(config: &TabletServerConfig, around: &Surroundings, store:
     Ok(server)
 }
 
-async fn initialized_store(config: &TabletServerConfig, around: &Surroundings, new_server: bool) -> Result<(SharedStore, ClusterId)> {
+async fn initialized_store(config: &TabletServerConfig, around: &RuntimeEnv, new_server: bool) -> Result<(SharedStore, ClusterId)> {
     let deadline = Instant::now() + INIT_TIMEOUT;
     let mut running_master = None;
     loop {
@@ -66,7 +66,7 @@ async fn initialized_store(config: &TabletServerConfig, around: &Surroundings, n
     }
 }
 
-async fn try_store(config: &TabletServerConfig, around: &Surroundings) -> Result<Option<(SharedStore, ClusterId)>> {
+async fn try_store(config: &TabletServerConfig, around: &RuntimeEnv) -> Result<Option<(SharedStore, ClusterId)>> {
     if around.store.is_none() && is_uninitialized_folder(&config.store) {
         return Ok(None);
     }

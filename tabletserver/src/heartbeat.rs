@@ -1,23 +1,23 @@
 //! The stream to the leader: reports up, lease and orders down.
 
+mod assignments;
 mod masters;
-mod orders;
 
+pub use assignments::Mailbox;
 pub use masters::{Masters, register};
-pub use orders::Mailbox;
 
 use crate::host::Host;
 use crate::identity::Identity;
 use crate::registry::Registry;
-use common::changes::Ledger;
-use common::config::LogKind;
-use common::rpc::Json;
-use common::rpc::master::{Orders, Report, TabletReport};
-use common::rpc::net::SharedNet;
-use common::rpc::peer_check::{is_wrong_cluster, master_error};
+use common::delta_sync::VersionedMap;
 use common::threads::Threads;
 use common::{Error, Result};
 use futures::StreamExt;
+use protocol::config::LogKind;
+use protocol::rpc::Json;
+use protocol::rpc::master::{Assignments, Report, TabletReport};
+use protocol::rpc::net::SharedNet;
+use protocol::rpc::peer_check::{is_wrong_cluster, master_error};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -57,7 +57,7 @@ pub struct Heartbeat {
     mailbox: Mailbox,
     sequence: u64,
     /// The tablets as they were last reported; its versions are `sequence`.
-    reports: Ledger<TabletReport>,
+    reports: VersionedMap<TabletReport>,
     /// Why the last stream ended.
     complaint: Option<Error>,
     /// Masters that have rejected this server as one of another cluster, in the current pass over the addresses.
@@ -68,7 +68,7 @@ impl Heartbeat {
     /// Reports as `who`, puts orders into `mailbox`.
     #[must_use]
     pub fn new(host: Arc<Host>, who: Reporter, mailbox: Mailbox) -> Self {
-        Self { host, who, mailbox, sequence: 0, reports: Ledger::new(0), complaint: None, rejections: 0 }
+        Self { host, who, mailbox, sequence: 0, reports: VersionedMap::new(0), complaint: None, rejections: 0 }
     }
 
     /// [`Self::run`] on a thread of its own, so that a process whose other threads are all busy keeps its lease.
@@ -162,7 +162,7 @@ impl Heartbeat {
     }
 
     /// Sends a report of what `look` sees, unless unsent ones wait already: then a later tick sends newer ones.
-    fn report(&mut self, reports: &mpsc::Sender<Json>, look: fn(&Registry, &mut Ledger<TabletReport>, Duration)) -> Result<()> {
+    fn report(&mut self, reports: &mpsc::Sender<Json>, look: fn(&Registry, &mut VersionedMap<TabletReport>, Duration)) -> Result<()> {
         let Ok(slot) = reports.try_reserve() else {
             return if reports.is_closed() { Err(Error::unavailable("the stream has ended")) } else { Ok(()) };
         };
@@ -190,7 +190,7 @@ impl Heartbeat {
     }
 
     fn take(&mut self, message: &Json) -> Result<()> {
-        let orders: Orders = message.parse()?;
+        let orders: Assignments = message.parse()?;
         if orders.fenced {
             self.host.lease.revoke();
             self.mailbox.fence();

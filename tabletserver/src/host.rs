@@ -3,9 +3,9 @@
 use crate::lease::LeaseGuard;
 use crate::registry::Registry;
 use common::ids::{RunId, Seq};
-use common::rpc::tablet::Target;
 use common::time::SharedClock;
 use common::{Error, ErrorKind, Result};
+use protocol::rpc::tablet::Target;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use storage::{Engine, Tablet};
@@ -36,7 +36,7 @@ impl Host {
     /// `NotMine` without a lease or the tablet, `InvalidArgument` without a target.
     pub fn tablet(&self, target: Option<Target>) -> Result<Tablet> {
         self.lease.check()?;
-        self.registry.open(&common::rpc::tablet::required(target, "target")?)
+        self.registry.open(&protocol::rpc::tablet::required(target, "target")?)
     }
 
     /// Applies published runs to a derived table's tablet, oldest first; the master is told at once how far it is.

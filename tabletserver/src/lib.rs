@@ -10,7 +10,6 @@
 //! `heartbeat` → `bootstrap`, `pins`, `readiness`, `service` → `server`.
 
 mod bootstrap;
-mod converge;
 mod heartbeat;
 mod host;
 mod identity;
@@ -18,9 +17,10 @@ mod ipc;
 mod lease;
 mod load;
 mod pins;
-mod plan;
 mod pool;
 mod readiness;
+mod reconcile_plan;
+mod reconciler;
 mod registry;
 mod server;
 mod service;

@@ -1,10 +1,10 @@
 //! What clients do to a tablet: how much, and to which keys.
 
 use bytes::Bytes;
-use common::rpc::master::Load;
+use parking_lot::Mutex;
+use protocol::rpc::master::Load;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// Keys that are remembered.
@@ -54,7 +54,7 @@ impl Meter {
             return;
         }
         // Whoever finds it locked is one of many: the sample can do without.
-        if let (Ok(mut keys), Some(key)) = (self.keys.try_lock(), key()) {
+        if let (Some(mut keys), Some(key)) = (self.keys.try_lock(), key()) {
             if keys.len() == KEYS {
                 keys.pop_front();
             }
@@ -64,7 +64,7 @@ impl Meter {
 
     /// Rows a second, smoothed over some seconds.
     pub fn load(&self, now: Duration) -> Load {
-        let mut rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rates = self.rates.lock();
         let passed = now.saturating_sub(rates.at);
         if passed >= LEAST {
             let counted = (self.reads.load(Ordering::Relaxed), self.writes.load(Ordering::Relaxed));
@@ -79,7 +79,7 @@ impl Meter {
 
     /// A key that has about as much of the load below as above; `None` if nearly all of it meets one key.
     pub fn middle(&self) -> Option<Bytes> {
-        let mut keys: Vec<_> = self.keys.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect();
+        let mut keys: Vec<_> = self.keys.lock().iter().cloned().collect();
         keys.sort_unstable();
         let lowest = keys.first()?.clone();
         let middle = keys[keys.len() / 2].clone();

@@ -3,9 +3,9 @@
 use crate::heartbeat::Masters;
 use common::ids::{Epoch, TabletId};
 use common::objects::{Referrer, SstableName};
-use common::rpc::master::{Command, Reply};
-use common::rpc::net::SharedNet;
 use common::{Error, Result};
+use protocol::rpc::master::{Command, Reply};
+use protocol::rpc::net::SharedNet;
 use std::fmt;
 use std::time::Duration;
 use storage::procedures::ObjectPins;

@@ -1,9 +1,9 @@
 //! The tablet server's readiness check: it holds a lease, its WAL works, and it has recovered its first tablets.
 
-use crate::converge::Orders;
 use crate::host::Host;
-use common::rpc::readiness::Readiness;
+use crate::reconciler::Assignments;
 use common::{Error, Result};
+use protocol::rpc::readiness::Readiness;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,7 +15,7 @@ const RECOVERY_POLL: Duration = Duration::from_millis(100);
 pub struct ServerReadiness {
     /// Weak, so that an idle probe connection does not keep an ended engine in memory.
     host: Weak<Host>,
-    orders: Orders,
+    orders: Assignments,
     /// Startup recovery has finished. Tablets that are assigned later do not make the server unready.
     recovered: AtomicBool,
 }
@@ -23,7 +23,7 @@ pub struct ServerReadiness {
 impl ServerReadiness {
     /// The check of `host`, which follows `orders`.
     #[must_use]
-    pub fn new(host: Weak<Host>, orders: Orders) -> Self {
+    pub fn new(host: Weak<Host>, orders: Assignments) -> Self {
         Self { host, orders, recovered: AtomicBool::new(false) }
     }
 

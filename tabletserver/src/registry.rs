@@ -1,15 +1,16 @@
 //! The tablets of this server and what each of them does.
 
 use crate::load::Meter;
-use crate::plan::{Doing, Held, Wanted, WantedList};
-use common::changes::Ledger;
+use crate::reconcile_plan::{Doing, Held, Wanted, WantedList};
+use common::delta_sync::VersionedMap;
 use common::ids::{Epoch, ProcedureId, RunId, Seq, TabletId};
-use common::rpc::master::{SplitBy, SplitPoint, TabletReport, TabletState};
-use common::rpc::tablet::Target;
 use common::schema::Table;
 use common::{Error, ErrorKind, Result};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use protocol::rpc::master::{SplitBy, SplitPoint, TabletReport, TabletState};
+use protocol::rpc::tablet::Target;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use storage::Tablet;
 use tokio::sync::Notify;
@@ -87,11 +88,11 @@ enum Phase {
 impl Registry {
     fn read(&self) -> RwLockReadGuard<'_, HashMap<TabletId, Slot>> {
         // Each change is one assignment, so a panic elsewhere leaves the map whole.
-        self.slots.read().unwrap_or_else(PoisonError::into_inner)
+        self.slots.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, HashMap<TabletId, Slot>> {
-        self.slots.write().unwrap_or_else(PoisonError::into_inner)
+        self.slots.write()
     }
 
     /// The open tablet that a request names.
@@ -156,16 +157,16 @@ impl Registry {
 
     /// There is something new to report of a tablet.
     pub fn note(&self, id: TabletId) {
-        self.news.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
+        self.news.lock().insert(id);
         self.reportable.notify_one();
     }
 
     fn take_news(&self) -> BTreeSet<TabletId> {
-        std::mem::take(&mut *self.news.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.news.lock())
     }
 
     /// Brings `reports`, one a tablet, to what is now, for the tablets alone of which something was noted since the last ones.
-    pub fn report_news(&self, reports: &mut Ledger<TabletReport>, now: Duration) {
+    pub fn report_news(&self, reports: &mut VersionedMap<TabletReport>, now: Duration) {
         let (news, slots) = (self.take_news(), self.read());
         for id in news {
             match slots.get(&id) {
@@ -176,7 +177,7 @@ impl Registry {
     }
 
     /// Brings all of `reports` to what is now: sizes and loads, too, which nobody notes.
-    pub fn report(&self, reports: &mut Ledger<TabletReport>, now: Duration) {
+    pub fn report(&self, reports: &mut VersionedMap<TabletReport>, now: Duration) {
         self.take_news();
         let slots = self.read();
         for (id, slot) in slots.iter() {
@@ -378,7 +379,7 @@ mod tests {
 
     #[test]
     fn news_are_of_tablets_that_have_changed() {
-        let (registry, mut reports, now) = (Registry::default(), Ledger::new(0), Duration::ZERO);
+        let (registry, mut reports, now) = (Registry::default(), VersionedMap::new(0), Duration::ZERO);
         registry.begin_open(TabletId(1), Epoch(1));
         registry.report(&mut reports, now);
         registry.forget(TabletId(1));

@@ -1,29 +1,29 @@
 //! One tablet server: starts its parts in order and ends them in the opposite one.
 
 use crate::bootstrap;
-use crate::converge;
 use crate::heartbeat::{Heartbeat, Mailbox, Reporter};
 use crate::host::Host;
 use crate::identity::{DataDir, Identity};
 use crate::lease::LeaseGuard;
 use crate::pins::ClusterPins;
-use crate::plan::WantedList;
 use crate::readiness::ServerReadiness;
+use crate::reconcile_plan::WantedList;
+use crate::reconciler;
 use crate::registry::Registry;
 use crate::service::TabletsService;
-use common::config::{LogKind, TabletServerConfig};
 use common::identity::ClusterId;
-use common::rpc::channel::FRAME;
-use common::rpc::here::Here;
-use common::rpc::ingress::IngressLayer;
-use common::rpc::net::Listening;
-use common::rpc::peer_check;
-use common::rpc::tablets_service::tablets_server::TabletsServer;
 use common::store::SharedStore;
-use common::surroundings::Surroundings;
 use common::threads::Threads;
 use common::time::SharedClock;
 use common::{Error, Result, limits};
+use protocol::config::{LogKind, TabletServerConfig};
+use protocol::rpc::channel::FRAME;
+use protocol::rpc::in_process::LocalService;
+use protocol::rpc::ingress::IngressLayer;
+use protocol::rpc::net::Listening;
+use protocol::rpc::peer_check;
+use protocol::rpc::tablets_service::tablets_server::TabletsServer;
+use protocol::runtime::RuntimeEnv;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -102,17 +102,17 @@ impl TabletServer {
     /// one cluster, `InvalidArgument` for a
     /// configuration that cannot work, `Unavailable` if store, folder, address or masters are out of reach.
     pub async fn start(config: TabletServerConfig, clock: SharedClock) -> Result<Self> {
-        Self::start_in(config, Surroundings::machine(clock)).await
+        Self::start_in(config, RuntimeEnv::machine(clock)).await
     }
 
     /// As [`Self::start`], in these surroundings.
     ///
     /// # Errors
     /// As there.
-    pub async fn start_in(config: TabletServerConfig, around: Surroundings) -> Result<Self> {
+    pub async fn start_in(config: TabletServerConfig, around: RuntimeEnv) -> Result<Self> {
         let data = DataDir::take(&config.data_dir)?;
         let (store, cluster) = bootstrap::open_store(&config, &around, &data).await?;
-        let around = Surroundings { net: peer_check::bind(around.net.clone(), cluster.clone()), ..around };
+        let around = RuntimeEnv { net: peer_check::bind(around.net.clone(), cluster.clone()), ..around };
         let taken = |e| Error::unavailable(format!("cannot listen on {}: {e}", config.listen));
         let listening = around.net.listen(config.listen).await.map_err(taken)?;
         let local_addr = listening.address;
@@ -125,7 +125,7 @@ impl TabletServer {
         tracing::info!(server = server.0, incarnation = identity.incarnation.0, %local_addr, "tablet server starts");
         let settings = engine_settings(&config, &identity, store, &data, &around);
         let engine = Engine::open(settings).await?;
-        let Surroundings { clock, net, threads, .. } = around;
+        let RuntimeEnv { clock, net, threads, .. } = around;
         let (lease, registry) = (LeaseGuard::new(clock.clone()), Registry::default());
         let (leaving, others, assigning) = (AtomicBool::new(false), AtomicBool::new(false), AtomicBool::new(true));
         let host = Arc::new(Host { engine, registry, lease, clock, leaving, others, assigning });
@@ -186,7 +186,7 @@ fn advertised(config: &TabletServerConfig, local: SocketAddr) -> Result<String> 
     }
 }
 
-fn engine_settings(config: &TabletServerConfig, who: &Identity, store: SharedStore, data: &DataDir, around: &Surroundings) -> EngineConfig {
+fn engine_settings(config: &TabletServerConfig, who: &Identity, store: SharedStore, data: &DataDir, around: &RuntimeEnv) -> EngineConfig {
     let (clock, threads) = (around.clock.clone(), around.threads);
     let defaults = match config.log {
         LogKind::Disk => EngineConfig::new(who.server, who.incarnation, store, data.log_dir(), clock),
@@ -221,7 +221,7 @@ impl Parts {
         let offer = reporter
             .net
             .offers()
-            .map(|offers| offers.offer(reporter.address.clone(), Here::new(service.clone()), ingress.readiness.clone()));
+            .map(|offers| offers.offer(reporter.address.clone(), LocalService::new(service.clone()), ingress.readiness.clone()));
         let rpc = tokio::spawn(async move {
             let mut server = Server::builder()
                 .http2_keepalive_interval(Some(KEEP_ALIVE))
@@ -239,7 +239,7 @@ impl Parts {
         });
         let heart = Heartbeat::new(host.clone(), reporter, Mailbox::new(desired, progress));
         Ok(Self {
-            converger: tokio::spawn(converge::run(host.clone(), orders, converging.clone())),
+            converger: tokio::spawn(reconciler::run(host.clone(), orders, converging.clone())),
             heart: heart.spawn(threads, beating.clone())?,
             progress: progressed,
             host,
@@ -275,7 +275,7 @@ impl Parts {
             if self.host.others.load(Ordering::Acquire) {
                 hand_over(&self.host).await;
             } else {
-                converge::flush_all(&self.host).await;
+                reconciler::flush_all(&self.host).await;
             }
         };
         if tokio::time::timeout(AHEAD, ahead).await.is_err() {
@@ -291,7 +291,7 @@ impl Parts {
             self.rpc.abort();
         }
         // A store that does not answer must not keep the process from ending: the log has all rows.
-        let _ = tokio::time::timeout(CLOSE_WITHIN, converge::close_all(&self.host, CLOSE_TRIES)).await;
+        let _ = tokio::time::timeout(CLOSE_WITHIN, reconciler::close_all(&self.host, CLOSE_TRIES)).await;
         let open = self.host.registry.unclosed();
         if !open.is_empty() {
             tracing::warn!(tablets = ?open, "tablets could not be flushed; their rows stay in the log");

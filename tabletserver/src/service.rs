@@ -10,14 +10,14 @@ mod write;
 use crate::host::Host;
 use crate::pool::ScanPool;
 use common::Result;
-use common::rpc::tablet::{
+use common::threads::Threads;
+use futures::stream::BoxStream;
+use protocol::rpc::tablet::{
     ApplyRequest, ArrowChunk, ChangedTimes, ChangesRequest, ConditionalRequest, ConditionalResponse, DeleteRangeRequest,
     DeleteRangeResponse, Done, DropStagedRequest, ReadRequest, ReadResponse, ScanRequest, StageRequest, StatusRequest, StatusResponse,
     WriteRequest, WriteResponse,
 };
-use common::rpc::tablets_service::tablets_server::Tablets;
-use common::threads::Threads;
-use futures::stream::BoxStream;
+use protocol::rpc::tablets_service::tablets_server::Tablets;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 

@@ -2,5 +2,5 @@
 
 mod derived;
 mod harness;
-mod life;
+mod lifecycle;
 mod raw;

@@ -1,16 +1,16 @@
 //! Calls to one process past the gateway, over a connection that stays while that process is paused.
 
 use super::DEADLINE;
-use common::catalog::Catalog;
 use common::row::{Mutation, ReadSpec, RowMutation};
-use common::rpc::Json;
-use common::rpc::master::{Command, MasterNode, Orders, Reply, Report};
-use common::rpc::master_service::master_client::MasterClient;
-use common::rpc::tablet::{ReadAt, ReadRequest, StatusRequest, Target, WriteRequest};
-use common::rpc::tablets_service::tablets_client::TabletsClient;
 use common::schema::Table;
 use common::value::Value;
 use common::{Error, Result, key::KeyRange};
+use protocol::catalog::Catalog;
+use protocol::rpc::Json;
+use protocol::rpc::master::{Assignments, Command, MasterNode, Reply, Report};
+use protocol::rpc::master_service::master_client::MasterClient;
+use protocol::rpc::tablet::{ReadAt, ReadRequest, StatusRequest, Target, WriteRequest};
+use protocol::rpc::tablets_service::tablets_client::TabletsClient;
 use serde_json::json;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
@@ -126,7 +126,7 @@ impl Direct {
     }
 
     /// A heartbeat stream: reports go in, orders come out until it ends.
-    pub fn heartbeat(&self) -> (mpsc::UnboundedSender<Report>, mpsc::UnboundedReceiver<Orders>) {
+    pub fn heartbeat(&self) -> (mpsc::UnboundedSender<Report>, mpsc::UnboundedReceiver<Assignments>) {
         let (mut client, (reports, mut sent), (down, orders)) = (self.master(), mpsc::unbounded_channel(), mpsc::unbounded_channel());
         self.runtime.spawn(async move {
             let up = futures::stream::poll_fn(move |cx| sent.poll_recv(cx).map(|r: Option<Report>| r.map(|r| Json::of(&r).unwrap())));

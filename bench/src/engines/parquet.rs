@@ -8,13 +8,14 @@ use crate::events::Event;
 use crate::workloads::Workload;
 use anyhow::{Context, Result};
 use arrow_array::{ArrayRef, BooleanArray, Float64Array, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
+use parking_lot::Mutex;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use parquet::arrow::{ArrowWriter, ProjectionMask};
 use parquet::basic::Compression;
 use parquet::file::properties::WriterProperties;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 type Encoded = (Vec<u8>, Vec<u8>);
@@ -97,13 +98,13 @@ impl Engine for Parquet {
     }
 
     fn write(&self, batch: &[Event]) -> Result<()> {
-        let mut rows = self.rows.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rows = self.rows.lock();
         rows.extend(batch.iter().map(|e| (codec::key_of(e), codec::encode(e))));
         Ok(())
     }
 
     fn settle(&self) -> Result<Instant> {
-        let rows = std::mem::take(&mut *self.rows.lock().unwrap_or_else(PoisonError::into_inner));
+        let rows = std::mem::take(&mut *self.rows.lock());
         write(&self.path, rows)?;
         Ok(Instant::now())
     }

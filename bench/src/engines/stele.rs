@@ -18,8 +18,9 @@ use common::store::DurableLocal;
 use common::time::SystemClock;
 use common::value::ValueType;
 use futures::TryStreamExt;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 use storage::{Engine as StorageEngine, EngineConfig, ScanSpec, Tablet, TabletOpen};
 use tokio::task::JoinHandle;
@@ -177,8 +178,8 @@ impl Stele {
         Ok(Self { settings, engine, tablet, writer, life: 1, pending: Mutex::default() })
     }
 
-    fn pending(&self) -> std::sync::MutexGuard<'_, VecDeque<Pending>> {
-        self.pending.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    fn pending(&self) -> parking_lot::MutexGuard<'_, VecDeque<Pending>> {
+        self.pending.lock()
     }
 
     fn drain(&self, leave: usize) -> Result<()> {
@@ -230,7 +231,7 @@ async fn start(settings: &Settings, life: u64) -> Result<(Arc<StorageEngine>, Ta
     config.cache_bytes = settings.cache_bytes;
     // At half of it the largest is flushed.
     config.memtable_bytes = settings.memtable_bytes * 2;
-    config.write_patience = std::time::Duration::from_secs(60);
+    config.write_stall_timeout = std::time::Duration::from_secs(60);
     let engine = StorageEngine::open(config).await?;
     let table = Arc::new(table(settings.sliced)?);
     let open = TabletOpen { tablet: TABLET, range: KeyRange::ALL, epoch: Epoch(life), table, pin: None, log_fence: None };

@@ -46,7 +46,7 @@ impl Place {
         let store = Arc::new(Counting::new(Arc::new(local), self.put_delay));
         let log = self.dir.join("log");
         let mut config = EngineConfig::new(ServerId(1), Incarnation(life), store.clone(), log, SystemClock::shared());
-        config.write_patience = Duration::from_secs(60);
+        config.write_stall_timeout = Duration::from_secs(60);
         (self.tune)(&mut config);
         Ok((Engine::open(config).await?, store))
     }

@@ -56,7 +56,7 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     let screen = Screen::new();
 
     let began = Instant::now();
-    let mut local = Local::start(&args.dir, common::config::GatewayConfig::new(args.listen, Vec::new())).await?;
+    let mut local = Local::start(&args.dir, protocol::config::GatewayConfig::new(args.listen, Vec::new())).await?;
     let mut ends = Ends::listen()?;
     let demo = Demo { project, script, screen, client: Client::new(&format!("http://{}", reachable(local.address())))? };
     demo.screen.title(&demo.script.title)?;

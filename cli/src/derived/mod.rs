@@ -3,43 +3,21 @@
 //! Modules import one way: `files`, `offline`, `applied`, `git`, `markdown` → `planned`, `status`, `show`, `diff`, `test` → `verify`, `backfill`, `policy` →
 //! all other commands → this one.
 
-mod applied;
-mod apply;
-mod audit;
-mod backfill;
-mod ci;
-mod deployed;
-mod diff;
-mod docs;
-mod environments;
-mod files;
-mod fmt;
-mod git;
-mod init;
-mod lineage;
-mod lint;
-mod markdown;
-mod offline;
-mod old;
-mod orders;
-mod planned;
-mod policy;
-mod preview;
-mod runs;
-mod show;
-mod sources;
-mod status;
-mod sync;
-mod test;
-mod validate;
-mod verify;
+mod deploy;
+mod local;
+mod operate;
+mod support;
 
-pub use files::apply;
-pub use status::wait_fresh;
+pub use operate::status::wait_fresh;
+pub use support::upload::apply;
 
 use anyhow::Result;
 use clap::Subcommand;
+use deploy::{ci, diff, environments, preview, sources, sync};
+use local::{docs, fmt, init, lineage, lint, show, test, validate};
+use operate::{audit, control, runs, status};
 use std::process::ExitCode;
+use support::offline;
 
 /// What to do with derived tables.
 #[derive(Debug, Subcommand)]
@@ -82,7 +60,7 @@ pub enum DerivedCommand {
     #[command(flatten)]
     Runs(runs::RunsCommand),
     #[command(flatten)]
-    Orders(orders::OrderCommand),
+    Orders(control::OrderCommand),
 }
 
 /// Does it.
@@ -106,6 +84,6 @@ pub async fn run(command: DerivedCommand) -> Result<ExitCode> {
         DerivedCommand::Environment(command) => environments::run(command).await,
         DerivedCommand::Status(command) => status::run(command).await,
         DerivedCommand::Runs(command) => runs::run(command).await,
-        DerivedCommand::Orders(command) => orders::run(command).await,
+        DerivedCommand::Orders(command) => control::run(command).await,
     }
 }

@@ -7,8 +7,8 @@
 mod batch;
 mod csv;
 mod csv_limits;
-mod hold;
 mod input;
+mod lease;
 mod number;
 mod progress;
 mod source;

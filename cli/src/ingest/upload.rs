@@ -1,5 +1,5 @@
 use super::batch::{Batch, Batches};
-use super::hold::Hold;
+use super::lease::Hold;
 use super::progress::{Progress, Unit};
 use crate::client::{Client, NDJSON, retry_after};
 use anyhow::{Context, Result};

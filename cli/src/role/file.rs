@@ -21,7 +21,7 @@ impl SettingsFile {
     /// Reads a file of a role that has these settings.
     pub fn read(path: &Path, role: &str, fields: &[Field]) -> Result<Self> {
         let text = std::fs::read_to_string(path).with_context(|| format!("cannot read '{}'", path.display()))?;
-        ::derived::yaml::check_size(&text).map_err(|problem| anyhow::anyhow!("{}: {problem}", path.display()))?;
+        ::derived::definition::yaml::check_size(&text).map_err(|problem| anyhow::anyhow!("{}: {problem}", path.display()))?;
         // An empty file is a file without settings.
         let settings: Option<Mapping> = match serde_yaml_ng::from_str(&text) {
             Ok(settings) => settings,

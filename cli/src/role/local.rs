@@ -1,10 +1,10 @@
 use super::lock::FolderLock;
 use anyhow::{Context, Result};
 use common::ErrorKind;
-use common::config::{GatewayConfig, LogKind, MasterConfig, TabletServerConfig};
-use common::rpc::net::OneProcess;
-use common::surroundings::Surroundings;
 use common::time::SystemClock;
+use protocol::config::{GatewayConfig, LogKind, MasterConfig, TabletServerConfig};
+use protocol::rpc::net::InProcessNet;
+use protocol::runtime::RuntimeEnv;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
@@ -28,7 +28,7 @@ pub struct Local {
     gateway: gateway::Gateway,
     /// For restarts of the tablet server.
     server_config: TabletServerConfig,
-    around: Surroundings,
+    around: RuntimeEnv,
     _lock: FolderLock,
 }
 
@@ -40,7 +40,7 @@ impl Local {
         let dir = dir.canonicalize().with_context(|| format!("cannot resolve the folder '{}'", dir.display()))?;
         let store = dir.join("bucket").display().to_string();
         // A read is then answered where it is asked for: it waits for no thread but its own.
-        let around = Surroundings { net: OneProcess::shared(), ..Surroundings::machine(SystemClock::shared()) };
+        let around = RuntimeEnv { net: InProcessNet::shared(), ..RuntimeEnv::machine(SystemClock::shared()) };
 
         let config = MasterConfig::new(LOOPBACK, dir.join("master"), store.clone());
         let master = master::Master::start_in(config, around.clone()).await.context("the master does not start")?;

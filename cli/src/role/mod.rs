@@ -19,10 +19,10 @@ use crate::logging;
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use common::ErrorKind;
-use common::config::{GatewayConfig, TabletServerConfig};
-use common::rpc::net::Tcp;
 use common::time::SystemClock;
 use master::Report;
+use protocol::config::{GatewayConfig, TabletServerConfig};
+use protocol::rpc::net::Tcp;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -206,7 +206,7 @@ pub async fn gateway(args: GatewayArgs) -> Result<ExitCode> {
 pub async fn worker() -> Result<ExitCode> {
     logging::start("warn")?;
     // On a thread of its connections: each answer of a tablet would else have to wake this one.
-    let served = tokio::spawn(::gateway::runner::worker::serve()).await;
+    let served = tokio::spawn(runner::compute::worker::serve()).await;
     // Nothing cancels it, and who panics ends the process.
     served.unwrap_or_else(|e| std::panic::resume_unwind(e.into_panic()))?;
     Ok(ExitCode::SUCCESS)

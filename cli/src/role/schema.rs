@@ -1,6 +1,6 @@
-//! The settings of a role as data, read from the one definition in [`common::config`].
+//! The settings of a role as data, read from the one definition in [`protocol::config`].
 
-use common::config::{GatewayConfig, MasterConfig, TabletServerConfig};
+use protocol::config::{GatewayConfig, MasterConfig, TabletServerConfig};
 use schemars::JsonSchema;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;

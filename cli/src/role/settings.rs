@@ -7,7 +7,7 @@ use super::schema::{Field, Kind, RoleConfig, fields};
 use anyhow::{Result, anyhow};
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
-use common::config::{GatewayConfig, MasterConfig, TabletServerConfig};
+use protocol::config::{GatewayConfig, MasterConfig, TabletServerConfig};
 use serde_yaml_ng::{Mapping, Value};
 use std::marker::PhantomData;
 use std::path::PathBuf;

@@ -1,12 +1,12 @@
 use super::signal::Ends;
 use crate::logging;
-use ::gateway::cluster::Cluster;
-use ::gateway::runner::worker::{Cgroup, Workers};
-use ::gateway::runner::{Runner, TableStatus};
-use ::gateway::sql::{Blank, Sql};
 use anyhow::{Result, bail};
 use clap::Args;
+use cluster_client::Cluster;
 use common::time::SystemClock;
+use query::{SessionTemplate, Sql};
+use runner::compute::worker::{Cgroup, Workers};
+use runner::{Runner, TableStatus};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub async fn updater(args: UpdaterArgs) -> Result<ExitCode> {
     }
     let cgroup = args.run_cgroup.as_deref().map(Cgroup::open).transpose()?;
     let workers = Workers::new(cluster.clone(), 1, args.run_memory_bytes, cgroup);
-    let sql = Sql::isolated(cluster.clone(), Arc::new(Blank::new()?), ::gateway::runner::probe::limits(args.run_memory_bytes));
+    let sql = Sql::isolated(cluster.clone(), Arc::new(SessionTemplate::new()?), runner::detect::probe::limits(args.run_memory_bytes));
     let runner = Runner::start_for(args.table.clone(), workers, cluster.clone(), sql, args.name);
     let told = async {
         if args.watch {

@@ -1,6 +1,6 @@
 //! The row keys of one table.
 
-use super::role::{PartRole, Salt};
+use super::key_role::{PartRole, Salt};
 use crate::key::{KeyRange, PartCodec, check_key};
 use crate::time::{Micros, TimeRange};
 use crate::value::Value;

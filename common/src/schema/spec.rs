@@ -1,9 +1,9 @@
 //! What a user declares of a table, as YAML or JSON has it.
 
+use super::column_note::ColumnNote;
 use super::gc::GcRule;
+use super::key_role::{PartRole, Salt};
 use super::names::{check_column_name, check_family_name, check_table_name};
-use super::note::ColumnNote;
-use super::role::{PartRole, Salt};
 use crate::time::parse_duration;
 use crate::value::ValueType;
 use crate::{Error, Result, limits};

@@ -2,7 +2,7 @@ use super::gc::GcRule;
 use super::keyspec::{KeyPart, KeySchema};
 use super::spec::{ColumnSpec, TableSpec};
 use super::stored::StoredQualifier;
-use crate::changes::Keyed;
+use crate::delta_sync::Keyed;
 use crate::ids::{ColumnId, FamilyId, SchemaVersion, TableId};
 use crate::key::PartCodec;
 use crate::value::ValueType;

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// Connecting takes at most this long.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A request as a whole. It only bounds what [`Paced`](super::pace::Paced) lets pass, which is the real bound, so it is far above it.
+/// A request as a whole. It only bounds what [`Paced`](super::timeouts::Paced) lets pass, which is the real bound, so it is far above it.
 const WHOLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Retries of one request end after this long (the library's default is 180 s).
 const RETRY_TIMEOUT: Duration = Duration::from_secs(20);

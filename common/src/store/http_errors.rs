@@ -3,7 +3,7 @@
 //! - A wrong region and an untrusted certificate fail at once, with an error that names the setting to change.
 //! - A bulk delete is retried after a connection reset. It is idempotent, although it is a POST.
 
-use super::pace::Paced;
+use super::timeouts::Paced;
 use async_trait::async_trait;
 use object_store::ClientOptions;
 use object_store::client::{HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService};

@@ -1,7 +1,7 @@
 //! Whether a definition with more columns leaves the others as they were.
 
 use super::{Planner, fingerprint};
-use crate::document::{Artifact, Strategy};
+use crate::artifact::{Artifact, Strategy};
 
 /// Whether `new`, kept to the columns of `old`, is the same plan over the tables that the planner knows. False where that cannot be shown.
 pub(crate) fn keeps_rows(planner: &Planner, old: &Artifact, new: &Artifact) -> bool {

@@ -46,7 +46,7 @@ pub(super) fn check_key(spec: &TableSpec, unique: &[String]) -> Result<(), Fault
 fn walk(plan: &LogicalPlan, may: &dyn Fn(&str) -> bool) -> Result<String, String> {
     match plan {
         LogicalPlan::TableScan(scan) => {
-            let name = crate::touched::table_name(scan);
+            let name = crate::analysis::affected_rows::table_name(scan);
             match (may(&name), scan.fetch) {
                 (true, None) => Ok(name),
                 (true, Some(_)) => Err("a LIMIT looks at all rows".into()),
@@ -84,7 +84,7 @@ fn scans(plan: &LogicalPlan) -> Vec<String> {
     let mut out = Vec::new();
     let walked = plan.apply_with_subqueries(|node| {
         if let LogicalPlan::TableScan(scan) = node {
-            out.push(crate::touched::table_name(scan));
+            out.push(crate::analysis::affected_rows::table_name(scan));
         }
         Ok(TreeNodeRecursion::Continue)
     });

@@ -1,6 +1,6 @@
 //! What a plan must not hold, and what its author should know.
 
-use crate::bounds::{END_FUNCTION, START_FUNCTION};
+use crate::analysis::bounds::{END_FUNCTION, START_FUNCTION};
 use common::{Error, Result};
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::tree_node::TreeNodeRecursion;

@@ -1,7 +1,7 @@
 //! Which columns of its inputs a definition reads: only changes of those count.
 
-use crate::document::Input;
-use crate::touched::table_name;
+use crate::analysis::affected_rows::table_name;
+use crate::artifact::Input;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::LogicalPlan;
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,8 +5,8 @@
 
 use super::check::determinism;
 use super::session::Planner;
+use crate::definition::row_test::RowTest;
 use crate::definition::{Definition, Expectation};
-use crate::row_test::RowTest;
 use common::{Error, Result};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;

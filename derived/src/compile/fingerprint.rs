@@ -1,6 +1,6 @@
 //! What decides a table's rows, as one number.
 
-use crate::document::{Artifact, OutputWindow, Strategy};
+use crate::artifact::{Artifact, OutputWindow, Strategy};
 use common::schema::KeyPartSpec;
 use common::{Error, Result};
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -20,7 +20,7 @@ struct Settings<'a> {
     key: &'a [KeyPartSpec],
     unique: &'a [String],
     /// What is read decides the rows where the author has narrowed it.
-    reaches: Vec<(&'a str, &'a crate::bounds::Reach)>,
+    reaches: Vec<(&'a str, &'a crate::analysis::bounds::Reach)>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     functions: &'a BTreeMap<String, u32>,
 }

@@ -2,10 +2,10 @@
 
 use super::Known;
 use super::output::Fault;
-use crate::bounds::{Bound, Edge, Reach, Span, Step, TimeMap};
+use crate::analysis::bounds::{Bound, Edge, Reach, Span, Step, TimeMap};
+use crate::artifact::explain::{length, retention};
+use crate::artifact::{Input, InputTime, OutputWindow};
 use crate::definition::{Definition, InputRule, Need, OnChange};
-use crate::document::{Input, InputTime, OutputWindow};
-use crate::explain::{length, retention};
 use common::time::{Micros, parse_duration};
 use common::value::ValueType;
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! Whether the changed rows of an input that is read without time bound tell what they reach: which row keys of a table
 //! without windows, which windows of one that has them.
 
-use crate::bounds::Reach;
-use crate::touched::{Changes, touched};
+use crate::analysis::affected_rows::{Changes, touched};
+use crate::analysis::bounds::Reach;
 use common::schema::Table;
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::datasource::provider_as_source;

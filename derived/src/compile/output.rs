@@ -1,11 +1,11 @@
 //! The table that a definition makes: columns, types and row key.
 
 use super::{expectations, references};
+use crate::analysis::lineage::ColumnRef;
+use crate::artifact::OutputColumn;
+use crate::definition::fold::{MergeColumn, MergeRules, Part};
+use crate::definition::row_test::RowTest;
 use crate::definition::{ColumnTest, Definition, RangeSpec, StrategySpec};
-use crate::document::OutputColumn;
-use crate::fold::{MergeColumn, MergeRules, Part};
-use crate::lineage::ColumnRef;
-use crate::row_test::RowTest;
 use common::schema::{ColumnSpec, DATA_FAMILY, FamilySpec, GcRule, KeyPartSpec, PartRole, TableSpec, is_json};
 use common::time::parse_duration;
 use common::value::ValueType;

@@ -3,8 +3,8 @@
 
 use super::Known;
 use super::output::Fault;
+use crate::analysis::lineage::ColumnRef;
 use crate::definition::Definition;
-use crate::lineage::ColumnRef;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The privacy tags of a table's columns, each with the path on which it came: `raw.users.email → app.people.mail`.

@@ -6,8 +6,8 @@
 
 use super::Known;
 use super::output::Fault;
+use crate::definition::row_test::RowTest;
 use crate::definition::{ColumnTest, Definition};
-use crate::row_test::RowTest;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

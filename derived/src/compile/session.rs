@@ -1,6 +1,6 @@
 //! DataFusion as a compiler: one session that knows schemas only, statements, and resolved plans.
 
-use crate::bounds::{END_FUNCTION, START_FUNCTION};
+use crate::analysis::bounds::{END_FUNCTION, START_FUNCTION};
 use crate::sql::{RUN_TIME, WINDOW_END, WINDOW_START, parse, placeholders, refusal, replace, without_clocks};
 use common::schema::Table;
 use common::{Error, Result};

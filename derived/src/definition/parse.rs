@@ -1,8 +1,8 @@
-use super::refuse::not_built;
+use super::problem::Problem;
+use super::unsupported::not_built;
+use super::yaml;
 use super::{Definition, StrategySpec};
-use crate::problem::Problem;
-use crate::schedule::Schedule;
-use crate::yaml;
+use crate::time::schedule::Schedule;
 use bytesize::ByteSize;
 use serde_yaml_ng::Value;
 
@@ -81,7 +81,7 @@ pub(crate) fn schedule(d: &Definition) -> Result<Option<Schedule>, String> {
 
 fn check_window(d: &Definition) -> Result<(), Fault> {
     if let Some(window) = &d.window {
-        crate::window::Windows::try_from(window.clone()).map_err(|e| ("window", format!("window: {e}")))?;
+        crate::time::window::Windows::try_from(window.clone()).map_err(|e| ("window", format!("window: {e}")))?;
         if d.time_column.is_none() {
             return Err(("window", "window: also write time_column, the output column that says which window a row lies in".into()));
         }
@@ -180,7 +180,7 @@ fn check_inputs(d: &Definition) -> Result<(), Fault> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fold::Rule;
+    use crate::definition::fold::Rule;
 
     const WHOLE: &str = "name: game.revenue_daily
 description: revenue

@@ -1,9 +1,9 @@
 //! `seeds/*.csv`: lookup tables that lie in the project, with a YAML file of the same name beside them if there is more to say.
 
+use super::problem::Problem;
+use super::serde_helpers::{self, ColumnWords};
 use super::source::notes;
-use super::words::{self, ColumnWords};
-use crate::problem::Problem;
-use crate::yaml;
+use super::yaml;
 use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::value::ValueType;
@@ -33,8 +33,8 @@ pub struct SeedWords {
     #[serde(default)]
     key: Vec<String>,
     /// Types of columns, `{code: string}` or `{code: {type: string, description: …, tags: […]}}`; of others the type that fits all their values.
-    #[serde(default, deserialize_with = "words::columns")]
-    #[schemars(schema_with = "words::columns_schema")]
+    #[serde(default, deserialize_with = "serde_helpers::columns")]
+    #[schemars(schema_with = "serde_helpers::columns_schema")]
     columns: Vec<ColumnWords>,
 }
 

@@ -1,8 +1,8 @@
 //! `sources/*.yaml`: a table that applications write, as derived tables see it.
 
-use super::words::{self, ColumnWords};
-use crate::problem::Problem;
-use crate::yaml;
+use super::problem::Problem;
+use super::serde_helpers::{self, ColumnWords};
+use super::yaml;
 use common::schema::{ColumnNote, ColumnSpec, CompactionKind, FamilySpec, KeyPartSpec, TableSpec};
 use common::time::parse_duration;
 use schemars::JsonSchema;
@@ -28,8 +28,8 @@ pub struct SourceWords {
     #[serde(default)]
     key: Vec<KeyPartSpec>,
     /// Columns in order: `{price: float64}`, or `{email: {type: string, description: …, tags: [personal]}}`. Key parts may be described here too, without a type.
-    #[serde(default, deserialize_with = "words::columns")]
-    #[schemars(schema_with = "words::columns_schema")]
+    #[serde(default, deserialize_with = "serde_helpers::columns")]
+    #[schemars(schema_with = "serde_helpers::columns_schema")]
     columns: Vec<ColumnWords>,
     /// Families by name; those that columns name are added with the default rule.
     #[serde(default)]

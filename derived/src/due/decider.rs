@@ -1,7 +1,7 @@
 //! Decisions that are kept from one snapshot of facts to the next, so that only what changed is decided anew.
 
 use super::{Decision, Facts, State, table};
-use crate::graph;
+use crate::analysis::graph;
 use common::time::TimeRange;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,13 +1,13 @@
 //! Windows that no run computes, as an input has dropped rows that they read.
 
+use crate::artifact::explain::retention;
+use crate::artifact::{Artifact, Input};
 use crate::definition::OnChange;
-use crate::document::{Artifact, Input};
-use crate::explain::retention;
-use common::catalog::Catalog;
-use common::environment::{is_chosen, split};
 use common::schema::Table;
 use common::time::Micros;
 use common::version::RangeSet;
+use protocol::catalog::Catalog;
+use protocol::environment::{is_chosen, split};
 use std::sync::Arc;
 
 /// Windows that read what an input no longer holds, by its GC rule.

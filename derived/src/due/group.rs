@@ -1,7 +1,7 @@
 //! Windows to run, joined into runs.
 
 use super::PlannedRun;
-use crate::window::Windows;
+use crate::time::window::Windows;
 use common::time::Micros;
 
 /// Windows that run now, one after the other, all for the same reason.

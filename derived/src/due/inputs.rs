@@ -1,13 +1,13 @@
 //! What one table may expect of its inputs.
 
 use super::{Facts, PlannedRun, State, stretch};
+use crate::artifact::{Artifact, Input, OutputWindow};
 use crate::definition::{Need, OnChange};
-use crate::document::{Artifact, Input, OutputWindow};
-use common::catalog::{Catalog, Published};
 use common::ids::TableId;
 use common::schema::Table;
 use common::time::{Micros, TimeRange};
 use common::version::RangeSet;
+use protocol::catalog::{Catalog, RefreshState};
 use std::collections::BTreeMap;
 
 /// The inputs of one table at one snapshot.
@@ -81,13 +81,13 @@ impl Inputs<'_> {
     }
 
     /// Windows that what is being [rebuilt](State::rebuilt) of ancestors keeps waiting.
-    pub fn rebuilt(&self, published: &Published) -> RangeSet {
+    pub fn rebuilt(&self, published: &RefreshState) -> RangeSet {
         let reached = self.artifact.inputs.iter().filter_map(|i| Some(self.kept_waiting(i, &self.state(&i.name)?.rebuilt, published)));
         reached.fold(RangeSet::empty(), |all, windows| all.union(&windows))
     }
 
     /// Windows that do not run before an ancestor has, by the name of the input through which it comes.
-    pub fn waiting(&self, published: &Published) -> Vec<(&str, RangeSet)> {
+    pub fn waiting(&self, published: &RefreshState) -> Vec<(&str, RangeSet)> {
         let waiting = |input: &Input, state: &State| {
             let all = self.kept_waiting(input, &state.unsettled, published);
             match self.facts.overtaking.get(&self.artifact.name) {
@@ -100,7 +100,7 @@ impl Inputs<'_> {
 
     /// The windows that wait for these of an input. If its changes are ignored, those do that are computed from the ground up: what they
     /// read now, they keep.
-    fn kept_waiting(&self, input: &Input, windows: &RangeSet, published: &Published) -> RangeSet {
+    fn kept_waiting(&self, input: &Input, windows: &RangeSet, published: &RefreshState) -> RangeSet {
         let reading = self.artifact.reading(input, &input.changes(windows));
         match input.on_change {
             OnChange::Ignore => reading.subtract(&published.windows.subtract(&published.forced)),

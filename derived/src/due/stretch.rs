@@ -1,7 +1,7 @@
 //! How far the answers for one window hold for those after it: since 1970 there may be millions, and one look at each would
 //! take seconds.
 
-use crate::window::Windows;
+use crate::time::window::Windows;
 use common::time::Micros;
 use common::version::RangeSet;
 

@@ -7,13 +7,13 @@ mod whole;
 use super::group::{self, Marks};
 use super::inputs::Inputs;
 use super::{Decision, Facts, Failure, LATE_DATA, Soon, State, Wait, stretch, why_frozen};
+use crate::artifact::{Artifact, Input, OutputWindow, Strategy};
 use crate::definition::{Need, OnChange};
-use crate::document::{Artifact, Input, OutputWindow, Strategy};
-use common::catalog::Published;
-use common::environment::{self, is_chosen};
 use common::ids::TableId;
 use common::time::{Micros, TimeRange};
 use common::version::RangeSet;
+use protocol::catalog::RefreshState;
+use protocol::environment::{self, is_chosen};
 use sets::Sets;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use walked::{Held, Walked};
 
 pub(super) fn decide(facts: &Facts<'_>, artifact: &Artifact, states: &BTreeMap<String, State>) -> Option<(Decision, State)> {
     let id = facts.catalog.table(&artifact.name)?.id;
-    let blank = Published { table: id, ..Published::default() };
+    let blank = RefreshState { table: id, ..RefreshState::default() };
     let published = facts.catalog.published(id).unwrap_or(&blank);
     let inputs = Inputs { facts, artifact, states, own: None };
     let inputs = Inputs { own: itself(&inputs, published), ..inputs };
@@ -51,7 +51,7 @@ pub(super) fn holds(facts: &Facts<'_>, artifact: &Artifact) -> TimeRange {
 }
 
 /// What a table that reads itself may expect of its own earlier windows.
-fn itself(inputs: &Inputs<'_>, published: &Published) -> Option<State> {
+fn itself(inputs: &Inputs<'_>, published: &RefreshState) -> Option<State> {
     let window = inputs.artifact.window.as_ref().filter(|_| inputs.artifact.reads_itself())?;
     let (start, frozen) = (inputs.start(window), inputs.frozen(&published.windows));
     let before = start.map_or_else(RangeSet::empty, |s| RangeSet::of(Micros::MIN, s));
@@ -61,7 +61,7 @@ fn itself(inputs: &Inputs<'_>, published: &Published) -> Option<State> {
 struct Deciding<'a> {
     facts: &'a Facts<'a>,
     artifact: &'a Artifact,
-    published: &'a Published,
+    published: &'a RefreshState,
     /// See [`Inputs::held`].
     backfills: BTreeMap<String, RangeSet>,
     inputs: Inputs<'a>,

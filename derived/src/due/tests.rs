@@ -5,10 +5,10 @@ mod streams;
 
 use super::*;
 use crate::testing::{EVENTS, USERS, compiled};
-use common::catalog::{Definition, FollowedInput, Published};
 use common::ids::Seq;
 use common::schema::{Table, TableKind, TableSpec};
 use common::version::VersionMap;
+use protocol::catalog::{Definition, FollowedInput, RefreshState};
 use std::time::Duration;
 
 const EVENTS_ID: TableId = TableId(1);
@@ -101,14 +101,14 @@ impl World {
     }
 
     /// A table has published these windows, of which these are complete.
-    fn publish(&mut self, name: &str, windows: RangeSet, complete: RangeSet) -> &mut Published {
+    fn publish(&mut self, name: &str, windows: RangeSet, complete: RangeSet) -> &mut RefreshState {
         let table = self.id(name);
-        let published = Published { table, version: Seq(1), windows, complete, ..Published::default() };
+        let published = RefreshState { table, version: Seq(1), windows, complete, ..RefreshState::default() };
         self.catalog.published.insert(table, Arc::new(published));
         self.published(table)
     }
 
-    fn published(&mut self, table: TableId) -> &mut Published {
+    fn published(&mut self, table: TableId) -> &mut RefreshState {
         Arc::make_mut(self.catalog.published.get_mut(&table).unwrap())
     }
 

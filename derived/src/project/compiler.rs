@@ -7,10 +7,10 @@
 use super::files::Project;
 use super::graph::Graph;
 use super::nodes::{Compiled, Node, NodeState, Outline, sql_file};
+use crate::artifact::Artifact;
 use crate::compile::{Draft, Known, NewSession, Planner, keeps_rows};
-use crate::document::Artifact;
-use crate::problem::Problem;
-use crate::template::{Renderer, Templates};
+use crate::definition::problem::Problem;
+use crate::definition::template::{Renderer, Templates};
 use common::Result as CommonResult;
 use common::ids::TableId;
 use common::schema::{Table, TableKind};

@@ -1,10 +1,10 @@
+use crate::definition::problem::Problem;
+use crate::definition::template::Templates;
+use crate::definition::unit_test::UnitTest;
+use crate::definition::yaml;
 use crate::definition::{Seed, Source};
-use crate::problem::Problem;
-use crate::template::Templates;
-use crate::unit_test::UnitTest;
-use crate::yaml;
-use common::environment::{self, PRODUCTION};
 use common::{Error, Result};
+use protocol::environment::{self, PRODUCTION};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::Path;

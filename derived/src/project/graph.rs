@@ -1,10 +1,10 @@
 //! Definitions as a graph: who reads whom, who is broken, and who is blocked by that.
 
 use super::nodes::{Node, NodeState};
+use crate::analysis::graph::{cycle, order};
 use crate::compile::{Draft, Known, Tags, declared};
+use crate::definition::problem::Problem;
 use crate::definition::{Seed, Source};
-use crate::graph::{cycle, order};
-use crate::problem::Problem;
 use common::ids::TableId;
 use common::schema::{ColumnNote, Table, TableKind, TableSpec};
 use std::collections::{BTreeMap, BTreeSet};
@@ -142,7 +142,7 @@ impl Graph {
         let unknown = *missing.first()?;
         let last = |name: &str| name.rsplit('.').next().unwrap_or_default().to_owned();
         let near: Vec<&str> = self.known.keys().filter(|k| last(k) == last(unknown)).map(String::as_str).collect();
-        let meant = crate::yaml::nearest(unknown, self.known.keys().map(String::as_str));
+        let meant = crate::definition::yaml::nearest(unknown, self.known.keys().map(String::as_str));
         let hint = match (near.as_slice(), meant) {
             ([], None) => format!("there are {}", self.known.keys().take(NAMED).cloned().collect::<Vec<_>>().join(", ")),
             ([], Some(meant)) => format!("did you mean {meant}?"),

@@ -1,10 +1,10 @@
 use super::compiler::Compiler;
 use super::files::Project;
+use crate::artifact::Artifact;
 use crate::compile::{Draft, NewSession, Planner, asked, check_text, expected, sql_problem, test_problem};
+use crate::definition::problem::Problem;
+use crate::definition::template::{Origin, Renderer};
 use crate::definition::{self, Seed, Source};
-use crate::document::Artifact;
-use crate::problem::Problem;
-use crate::template::{Origin, Renderer};
 use common::ids::TableId;
 use common::schema::{Table, TableKind, TableSpec};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! What is found in plans, held against what DataFusion computes: no window that a change leaves clean
 //! may change, and a run that reads only what its windows read gives the same rows.
 
-use crate::document::Artifact;
+use crate::artifact::Artifact;
 use crate::testing::{compiled, session};
 use common::time::{Micros, TimeRange};
 use common::version::RangeSet;

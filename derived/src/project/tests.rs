@@ -2,10 +2,10 @@ mod plans;
 mod reach;
 
 use super::*;
-use crate::bounds::Reach;
+use crate::analysis::bounds::Reach;
+use crate::artifact::{Artifact, Strategy};
 use crate::definition::Need;
-use crate::document::{Artifact, Strategy};
-use crate::problem::Problem;
+use crate::definition::problem::Problem;
 use crate::testing::{compiled, session};
 use common::schema::TableSpec;
 use common::time::{Micros, TimeRange};
@@ -341,7 +341,7 @@ fn now_is_the_windows_end_or_the_scheduled_time_and_refused_without_either() {
     assert!(e.message.contains("write a schedule"), "{e}");
     let scheduled = one(counted, "schedule: every 1h").unwrap();
     assert!(scheduled.uses_run_time && !scheduled.is_by_key());
-    assert!(crate::explain::explain(&scheduled).contains("due work starts at every 1h in UTC; each makes it due"));
+    assert!(crate::artifact::explain::explain(&scheduled).contains("due work starts at every 1h in UTC; each makes it due"));
     let sql = crate::sql::at_run_time(&scheduled.queries(None)[0].sql, Micros::parse("2026-01-10").unwrap());
     assert!(!sql.contains('$') && sql.contains("'2026-01-10T00:00:00'"), "{sql}");
     let windowed = "select user_id, (current_date - interval '1 day')::date as day, count(*) as n from raw.events where at >= {{ window.start }} and at < now() group by 1, 2";
@@ -407,7 +407,7 @@ fn a_windowed_table_means_its_sql_over_the_whole_kept_to_the_windows() {
 #[test]
 fn explain_tells_what_is_read_and_why() {
     let artifact = daily("select e.user_id, e.at::date as day, u.country from raw.events e join raw.users u using (user_id)");
-    let text = crate::explain::explain(&artifact);
+    let text = crate::artifact::explain::explain(&artifact);
     for part in [
         "raw.events: day(at) ≥ start and day(at) < end",
         "raw.users: all of it, as a query leads from its changed rows to the windows that they reach",
@@ -464,7 +464,7 @@ fn the_examples_compile() {
         assert_eq!(compiled, again, "compiling is deterministic, fingerprints and all");
         for artifact in compiled.artifacts().filter(|a| a.window.is_some()) {
             let bounded = artifact.inputs.iter().all(|i| i.reach.is_bounded());
-            assert!(bounded, "{}", crate::explain::explain(artifact));
+            assert!(bounded, "{}", crate::artifact::explain::explain(artifact));
         }
     }
 }

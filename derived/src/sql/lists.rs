@@ -1,6 +1,6 @@
 //! Lists and functions that give lists in FROM: each element is a row, with the name that PostgreSQL gives it.
 
-use super::defined::{expand, plain_arg};
+use super::macros::{expand, plain_arg};
 use common::Result;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgumentList, FunctionArguments, Ident, ObjectName, TableAlias, TableAliasColumnDef, TableFactor,

@@ -2,7 +2,7 @@
 //! it has.
 
 use super::dialect::Warehouse;
-use super::{chains, defined, limits, lists, refused, times};
+use super::{chains, limits, lists, macros, times, unsupported};
 use common::{Error, Result};
 use datafusion::error::DataFusionError;
 use datafusion::execution::session_state::SessionState;
@@ -49,7 +49,7 @@ fn unread(error: &DataFusionError) -> Error {
         return limits::too_nested();
     }
     // Other databases have this join without the words that the parser waits for.
-    if refusal.message.contains("MATCH_CONDITION") { refusal.context(refused::ASOF) } else { refusal }
+    if refusal.message.contains("MATCH_CONDITION") { refusal.context(unsupported::ASOF) } else { refusal }
 }
 
 fn inner(statement: &mut Statement) -> Option<&mut SqlStatement> {
@@ -67,23 +67,23 @@ impl VisitorMut for Known {
     type Break = Error;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
-        refuse(refused::in_query(query))
+        refuse(unsupported::in_query(query))
     }
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
-        refuse(refused::in_select(select))
+        refuse(unsupported::in_select(select))
     }
 
     fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Error> {
         if let Err(wrong) = lists::in_from(table) {
             return ControlFlow::Break(wrong);
         }
-        refuse(refused::in_table(table))
+        refuse(unsupported::in_table(table))
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
-        refuse(refused::in_expr(expr))?;
-        match defined::written(expr).transpose().or_else(|| times::written(expr).transpose()).transpose() {
+        refuse(unsupported::in_expr(expr))?;
+        match macros::written(expr).transpose().or_else(|| times::written(expr).transpose()).transpose() {
             Ok(Some(written)) => *expr = written,
             Ok(None) => {}
             Err(wrong) => return ControlFlow::Break(wrong),

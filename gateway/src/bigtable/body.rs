@@ -1,4 +1,4 @@
-use crate::writes::{self, Admission, Held};
+use crate::admission::{self, Admission, Held};
 use axum::body::Body;
 use bytes::Bytes;
 use common::Result;
@@ -15,14 +15,14 @@ const CHECKED_BYTES: usize = 1 << 20;
 /// # Errors
 /// `ResourceExhausted` if there is no room, `InvalidArgument` for what is not one message, and the error of `check`.
 pub async fn take(body: Body, admission: &Admission, check: fn(&[u8]) -> Result<()>) -> Result<(Body, Held)> {
-    let (mut pieces, held) = writes::take(body, admission, length).await?;
+    let (mut pieces, held) = admission::take(body, admission, length).await?;
     let bytes = pieces.iter().map(Bytes::len).sum();
     if bytes >= CHECKED_BYTES {
         let checked = move || {
             let whole = Bytes::from(pieces.concat());
             check(&whole[PREFIX..]).map(|()| vec![whole])
         };
-        pieces = writes::offload(bytes, checked).await?;
+        pieces = admission::offload(bytes, checked).await?;
     }
     Ok((Body::from_stream(stream::iter(pieces.into_iter().map(Ok::<_, Infallible>))), held))
 }

@@ -16,11 +16,11 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-use crate::cluster::Cluster;
-use crate::writes::Admission;
+use crate::admission::Admission;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::routing::post;
+use cluster_client::Cluster;
 use common::{Error, limits};
 use server::bigtable_server::BigtableServer;
 use service::{Service, Turn};

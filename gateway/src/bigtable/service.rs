@@ -2,8 +2,8 @@ use super::messages::{MutateRowRequest, MutateRowResponse, MutateRowsRequest, Mu
 use super::mutations::Rows;
 use super::server::bigtable_server::Bigtable;
 use super::{counts, names, status};
-use crate::cluster::Cluster;
-use crate::writes::write_each;
+use crate::admission::write_each;
+use cluster_client::Cluster;
 use common::row::Committed;
 use common::{Error, Result};
 use futures::stream::{self, BoxStream, StreamExt};

@@ -1,5 +1,5 @@
 use super::messages::{Any, Duration, RetryInfo, RpcStatus};
-use crate::writes::abridge;
+use crate::admission::abridge;
 use common::Error;
 use prost::Message;
 use std::time;

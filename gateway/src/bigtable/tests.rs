@@ -2,20 +2,20 @@
 
 use super::BigtableClient;
 use super::messages::*;
-use crate::cluster::Cluster;
+use crate::admission::Admission;
 use crate::connections;
 use crate::rest::{App, router};
-use crate::sql::Sql;
-use crate::writes::Admission;
 use axum::body::Body;
 use bytes::Bytes;
-use common::config::{LogKind, MasterConfig, TabletServerConfig};
+use cluster_client::Cluster;
 use common::row::{ReadSpec, Row};
-use common::rpc::master::Command;
 use common::schema::{StoredQualifier, TableSpec};
 use common::time::SystemClock;
 use futures::{FutureExt, TryStreamExt};
 use prost::Message;
+use protocol::config::{LogKind, MasterConfig, TabletServerConfig};
+use protocol::rpc::master::Command;
+use query::Sql;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::sync::Arc;

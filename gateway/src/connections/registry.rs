@@ -1,8 +1,9 @@
 //! The open connections. At the limit, the one that has waited longest for its client is evicted.
 
 use super::activity::Activity;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -33,7 +34,7 @@ impl Registry {
     }
 
     fn open(&self) -> MutexGuard<'_, HashMap<u64, (Arc<Activity>, CancellationToken)>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 
     /// Registers the connection with this unique `id`. Waits while the gateway is working for all of the open connections.

@@ -1,10 +1,10 @@
 use super::problem::Refused;
-use crate::cluster;
+
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use common::catalog::Author;
 use common::{Error, Result};
+use protocol::catalog::Author;
 
 /// Who sends a request.
 pub const WHO: &str = "stele-user";
@@ -18,7 +18,7 @@ const LONGEST: usize = 2000;
 /// Has what a request changes of tables and definitions noted in `system.changes` as its sender's.
 pub async fn noted(request: Request, next: Next) -> Response {
     match author(&request) {
-        Ok(author) => cluster::noted(author, next.run(request)).await,
+        Ok(author) => cluster_client::noted(author, next.run(request)).await,
         Err(e) => Refused(e).into_response(),
     }
 }

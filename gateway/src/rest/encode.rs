@@ -3,10 +3,10 @@
 //! Times are RFC 3339, bytes base64, JSON columns and undeclared attributes the JSON that they are.
 
 use super::extract::accept_parameter;
-use crate::rows::values::{BASE64, day, is_json, write_document, write_float, write_string};
 use axum::http::HeaderMap;
 use base64::Engine;
 use chrono::{DateTime, SecondsFormat};
+use cluster_client::rows::values::{BASE64, day, is_json, write_document, write_float, write_string};
 use common::time::Micros;
 use common::{Error, Result, schema};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
@@ -261,7 +261,7 @@ mod tests {
 
     async fn batches(sql: &str) -> Vec<RecordBatch> {
         let session = SessionContext::new();
-        crate::sql::functions::register(&session).unwrap();
+        query::functions::register(&session).unwrap();
         session.sql(sql).await.unwrap().collect().await.unwrap()
     }
 

@@ -1,14 +1,15 @@
 //! The routes that evaluate user SQL or templates. A gateway forwards them to a query worker, which runs their handlers.
 
 use super::problem::Refused;
-use super::{App, author, deadline, definitions, derived, extract, sql};
-use crate::isolation::Workload;
+use super::routes::{definitions, derived, sql};
+use super::{App, author, deadline, extract};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::from_fn;
 use axum::response::Response;
 use axum::routing::{MethodRouter, post};
 use common::Error;
+use query::isolation::Workload;
 use std::sync::Arc;
 
 fn handlers() -> [(&'static str, Workload, MethodRouter<Arc<App>>); 9] {

@@ -2,7 +2,7 @@
 
 use super::json_limits::{self, Content};
 use super::problem::{Refused, reject};
-use crate::writes::{Admission, offload, receive};
+use crate::admission::{Admission, offload, receive};
 use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequest, Request, State};
 use axum::http::StatusCode;
@@ -12,8 +12,9 @@ use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
 use common::{Error, Result};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// Memory for the JSON bodies of all requests, as text and parsed. Row writes have their own budget.
@@ -45,12 +46,12 @@ impl Reservation {
     async fn receive(&self, body: Body) -> Result<Bytes> {
         let length = body.size_hint().exact().and_then(|bytes| usize::try_from(bytes).ok());
         let (pieces, permit) = receive(body, &self.budget, |_| length).await?;
-        *self.permit.lock().unwrap_or_else(PoisonError::into_inner) = permit;
+        *self.permit.lock() = permit;
         offload(pieces.iter().map(Bytes::len).sum(), move || Ok(pieces.concat().into())).await
     }
 
     fn widen(&self, bytes: usize) -> Result<()> {
-        self.budget.hold(&mut self.permit.lock().unwrap_or_else(PoisonError::into_inner), bytes)
+        self.budget.hold(&mut self.permit.lock(), bytes)
     }
 }
 

@@ -3,7 +3,7 @@
 //! A parsed value takes up to a hundred times the bytes of its text, and a map keeps only the last of two equal keys. The scan
 //! tolerates syntax errors and leaves them to the parser, which reports their position.
 
-use crate::writes::abridge;
+use crate::admission::abridge;
 use common::{Error, Result};
 use std::borrow::Cow;
 use std::collections::HashSet;

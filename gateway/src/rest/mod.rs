@@ -3,49 +3,37 @@
 //! Every error is a problem document. Parts, one way: `problem` → `author`, `deadline`, `lines`, `page`, `json_limits`,
 //! `openapi`, `origin` → `json` → `extract`, `query` → `encode`, `parameters` → the resources → [`router`].
 
-mod admin;
 mod author;
-mod batch;
-mod conditional;
 mod deadline;
-mod definitions;
-mod delete;
-mod derived;
 mod encode;
-mod environments;
 mod extract;
-mod health;
-mod ingest;
 pub(crate) mod isolated;
 mod json;
 mod json_limits;
 mod lines;
-mod mutate;
 mod openapi;
 mod origin;
 mod page;
 mod parameters;
 mod problem;
-mod query;
+mod routes;
+mod row_query;
 #[cfg(test)]
-mod query_tests;
-mod rows;
-mod runs;
-mod snapshots;
-mod sql;
-mod tables;
-mod tablets;
+mod row_query_tests;
 
-use crate::cluster::Cluster;
-use crate::runner::Runner;
-use crate::sql::Sql;
-use crate::writes::Admission;
+use crate::admission::Admission;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::routing::{delete, get, post, put};
+use cluster_client::Cluster;
 pub use origin::guard;
 pub use problem::{Problem, Refused};
+use query::Sql;
+use routes::{
+    admin, batch, conditional, definitions, derived, environments, health, ingest, mutate, rows, runs, snapshots, sql, tables, tablets,
+};
+use runner::Runner;
 use std::sync::Arc;
 use utoipa::OpenApi;
 use utoipa_swagger_ui::SwaggerUi;

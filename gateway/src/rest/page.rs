@@ -1,8 +1,8 @@
-use crate::rows::values::BASE64;
 use base64::Engine;
 use base64::engine::GeneralPurpose;
 use base64::engine::general_purpose::NO_PAD;
 use bytes::Bytes;
+use cluster_client::rows::values::BASE64;
 use common::ids::TableId;
 use common::version::VersionMap;
 use common::{Error, Result};

@@ -1,4 +1,4 @@
-use crate::writes::{abridge, is_upload_timeout};
+use crate::admission::{is_upload_timeout, abridge};
 use axum::body::{Body, to_bytes};
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{HeaderValue, StatusCode};

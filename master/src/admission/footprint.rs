@@ -8,11 +8,11 @@ use crate::state::{self, ClusterState, TableSnapshot, WHY_SCHEDULE};
 use common::envelope::AsJson;
 use common::ids::TableId;
 use common::limits::{MAX_RECORD_BYTES, MAX_RPC_MESSAGE_BYTES};
-use common::rpc::master::Command;
 use common::time::Micros;
 use common::{Error, Result};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
+use protocol::rpc::master::Command;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

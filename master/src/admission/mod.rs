@@ -14,9 +14,9 @@ mod tests;
 use crate::raft::Applied;
 use crate::{json, offload};
 use common::Result;
-use common::rpc::master::Command;
 use common::time::Micros;
 use footprint::Footprint;
+use protocol::rpc::master::Command;
 use std::sync::Arc;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 

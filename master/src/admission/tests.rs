@@ -4,11 +4,11 @@ use super::validate::{MAX_AUTHOR_BYTES, MAX_COMMAND_BYTES, validate};
 use super::*;
 use crate::entry::{Entry, What};
 use crate::state::{self, ClusterState};
-use common::catalog::{Author, CatalogChanges};
 use common::envelope::AsJson;
-use common::rpc::Json;
-use common::rpc::master::Schedule;
 use common::schema::{FamilySpec, GcRule, MAX_GC_RULE_DEPTH, TableSpec};
+use protocol::catalog::{Author, CatalogChanges};
+use protocol::rpc::Json;
+use protocol::rpc::master::Schedule;
 use serde_json::{Value, json};
 
 fn nested_rule(depth: usize) -> TableSpec {
@@ -82,7 +82,7 @@ async fn a_schedule_that_would_outgrow_the_state_is_refused() {
 
 /// The deepest specs that fit into a log entry, and a snapshot and a clone of one.
 fn unchecked_commands() -> Vec<Command> {
-    let source = common::rpc::master::TableSource::Table { table: "raw.rule".into() };
+    let source = protocol::rpc::master::TableSource::Table { table: "raw.rule".into() };
     vec![
         Command::CreateTable { spec: nested_rule(61) },
         Command::CreateTable { spec: nested_split(123) },

@@ -3,9 +3,9 @@
 use crate::json;
 use crate::state::{declared_specs, repair_backup};
 use common::limits::MAX_RPC_MESSAGE_BYTES;
-use common::rpc::master::Command;
 use common::schema::{MAX_GC_RULE_DEPTH, MAX_SPLIT_VALUE_DEPTH};
 use common::{Error, Result};
+use protocol::rpc::master::Command;
 
 /// Bytes of a command as JSON. A log entry is replicated in one RPC message.
 pub(super) const MAX_COMMAND_BYTES: usize = 64 << 20;

@@ -2,9 +2,9 @@
 
 use super::DOCUMENT;
 use super::location::Location;
-use common::config::MasterConfig;
 use common::store::SharedStore;
 use common::{Error, Result};
+use protocol::config::MasterConfig;
 
 /// Checks that a new backup can be written to `url`.
 ///

@@ -21,13 +21,13 @@ use bytes::Bytes;
 use common::ids::{ProcedureId, Seq, TabletId};
 use common::key::KeyRange;
 use common::objects::SstableName;
-use common::rpc::master::{BackupContents, BackupPart};
 use common::schema::Table;
 use common::store::{Creation, SharedStore, create_if_absent, get_opt};
 use common::time::Micros;
 use common::{Error, Result};
 use location::Location;
 use object_store::path::Path;
+use protocol::rpc::master::{BackupContents, BackupPart};
 use serde::{Deserialize, Serialize};
 
 const FORMAT: u32 = 1;
@@ -195,9 +195,9 @@ pub async fn finish(place: &SharedStore, backup: &Backup) -> Result<()> {
 mod tests {
     use super::*;
     use common::ErrorKind;
-    use common::config::MasterConfig;
     use common::ids::TableId;
     use common::schema::{TableKind, TableSpec};
+    use protocol::config::MasterConfig;
 
     fn backup() -> Backup {
         let stored = |path: &str| Stored { path: path.into(), size: 3, crc32c: 7 };

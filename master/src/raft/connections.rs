@@ -2,11 +2,12 @@
 
 use common::Result;
 use common::limits::MAX_RPC_MESSAGE_BYTES;
-use common::rpc::channel;
-use common::rpc::net::SharedNet;
-use common::rpc::raft_service::raft_client::RaftClient;
+use parking_lot::{Mutex, MutexGuard};
+use protocol::rpc::channel;
+use protocol::rpc::net::SharedNet;
+use protocol::rpc::raft_service::raft_client::RaftClient;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -71,7 +72,7 @@ impl Connections {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<(String, Lane), Connection>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 }
 

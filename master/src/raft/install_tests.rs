@@ -2,14 +2,15 @@
 
 use super::{Applied, Disk, LogStore, Machine, TypeConfig, start};
 use crate::state::ClusterState;
-use common::rpc::net::Tcp;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{CommittedLeaderId, LogId, RaftSnapshotBuilder, Snapshot, Vote};
+use parking_lot::Mutex;
+use protocol::rpc::net::Tcp;
 use redb::StorageBackend;
 use redb::backends::InMemoryBackend;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 /// A file in memory that keeps its content at each sync, and whose syncs can be blocked.
 #[derive(Clone, Debug, Default)]
@@ -37,7 +38,7 @@ impl StorageBackend for RecordingFile {
         let mut image = vec![0; self.file.len()? as usize];
         self.file.read(0, &mut image)?;
         self.syncing.store(true, Ordering::SeqCst);
-        self.images.lock().unwrap().push(image);
+        self.images.lock().push(image);
         self.syncing.store(false, Ordering::SeqCst);
         Ok(())
     }
@@ -66,10 +67,10 @@ async fn snapshot(index: u64) -> Snapshot<TypeConfig> {
 async fn no_crash_during_an_install_leaves_a_gap_between_snapshot_and_log() {
     let file = RecordingFile::default();
     let raft = start(&Disk::in_memory(file.clone()).unwrap(), 2, None, Tcp::shared()).await.unwrap().raft;
-    file.images.lock().unwrap().clear();
+    file.images.lock().clear();
     raft.install_full_snapshot(Vote::new_committed(1, 1), snapshot(100).await).await.unwrap();
     raft.wait(None).metrics(|m| m.purged.is_some(), "purge").await.unwrap();
-    let images = std::mem::take(&mut *file.images.lock().unwrap());
+    let images = std::mem::take(&mut *file.images.lock());
     assert!(images.len() >= 2);
     for disk in images.iter().map(|image| reopen(image)) {
         let purged = LogStore::new(disk.clone()).get_log_state().await.unwrap().last_purged_log_id;
@@ -89,7 +90,7 @@ fn a_late_build_does_not_replace_a_newer_installed_snapshot() {
     let older = installer.watch().borrow().clone();
     let references = Arc::strong_count(&older);
     std::thread::scope(|scope| {
-        let blocked = file.images.lock().unwrap();
+        let blocked = file.images.lock();
         scope.spawn(|| block_on(installer.install_snapshot(&newer.meta, newer.snapshot)).unwrap());
         spin_until(|| file.syncing.load(Ordering::SeqCst));
         scope.spawn(|| block_on(builder.build_snapshot()).unwrap());

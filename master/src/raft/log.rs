@@ -5,11 +5,12 @@ use super::{StorageResult, TypeConfig};
 use common::{Result, envelope};
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError, Vote};
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 const META: envelope::Magic = *b"STRM";
 /// The vote; its presence says that this node has taken part in a cluster.
@@ -39,7 +40,7 @@ struct Committed {
 
 impl Committed {
     fn newer(&self) -> MutexGuard<'_, Option<Vec<u8>>> {
-        self.newer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.newer.lock()
     }
 }
 

@@ -5,13 +5,13 @@ use crate::entry::{self, Outcome};
 use crate::json;
 use crate::state::{self, ClusterState};
 use common::envelope::AsJson;
-use common::rpc::master::Reply;
 use common::{Error, Result, envelope};
 use openraft::storage::RaftStateMachine;
 use openraft::{
     BasicNode, Entry, EntryPayload, LogId, Membership, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError,
     StorageIOError, StoredMembership,
 };
+use protocol::rpc::master::Reply;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Cursor;

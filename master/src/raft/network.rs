@@ -4,11 +4,11 @@ use super::TypeConfig;
 use super::connections::Connections;
 use super::transfer::{Append, Appended, Transfer};
 use super::transport::{Call, Failure, Transport};
-use common::rpc::net::SharedNet;
 use openraft::error::{InstallSnapshotError, RaftError};
 use openraft::network::{RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse, VoteRequest, VoteResponse};
 use openraft::{BasicNode, Vote};
+use protocol::rpc::net::SharedNet;
 use std::convert::Infallible;
 use std::time::Duration;
 

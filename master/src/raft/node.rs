@@ -1,8 +1,8 @@
 use super::network::Peers;
 use super::{Applied, Disk, LogStore, Machine, Raft, disk, log};
-use common::rpc::net::SharedNet;
 use common::{Error, Result};
 use openraft::{BasicNode, Config, SnapshotPolicy};
+use protocol::rpc::net::SharedNet;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

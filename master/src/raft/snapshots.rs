@@ -6,7 +6,8 @@
 
 use super::disk::{self, Disk};
 use common::{Error, Result};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tokio::sync::watch;
 
 /// Writes snapshots. Clones share the state.
@@ -35,7 +36,7 @@ impl SnapshotStore {
 
     /// Stores the snapshot that ends at `index`, unless a newer one is stored.
     pub(super) fn save(&self, index: u64, bytes: &[u8]) -> Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock();
         let stored = self.durable.borrow().clone()?;
         if index >= stored {
             self.disk.put(&[(disk::SNAPSHOT, bytes)])?;
@@ -46,7 +47,7 @@ impl SnapshotStore {
 
     /// Fails the purge that waits for an install.
     pub(super) fn fail(&self, error: &Error) {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock();
         self.durable.send_modify(|durable| *durable = Err(error.clone()));
     }
 

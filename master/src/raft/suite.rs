@@ -3,10 +3,10 @@
 use super::{Disk, LogStore, Machine, Started, StorageResult, TypeConfig, start};
 use crate::entry::{Entry, What};
 use common::envelope::AsJson;
-use common::rpc::master::Command;
-use common::rpc::net::Tcp;
 use common::time::Micros;
 use openraft::testing::{StoreBuilder, Suite};
+use protocol::rpc::master::Command;
+use protocol::rpc::net::Tcp;
 
 struct Builder;
 

@@ -2,9 +2,9 @@
 
 use super::connections::{Connections, Lane};
 use common::envelope;
-use common::rpc::Frame;
 use openraft::BasicNode;
 use openraft::error::{NetworkError, RPCError, RaftError, RemoteError, Unreachable};
+use protocol::rpc::Frame;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

@@ -1,14 +1,14 @@
 //! What operators see: the committed state together with what servers report.
 
 use super::node::Node;
-use crate::liveness::Memory;
+use crate::policy::Memory;
 use crate::state::{ClusterState, Step, TableProcedure, TableStep, Tablet, UnderWay};
 use bytes::Bytes;
 use common::ids::{ProcedureId, ServerId, TableId, TabletId};
-use common::rpc::master::{Load, ProcedureView, Reply, ServerView, TabletState, TabletView};
+use protocol::rpc::master::{Load, ProcedureView, Reply, ServerView, TabletState, TabletView};
 use std::collections::BTreeMap;
 
-/// See [`Command::ListServers`](common::rpc::master::Command::ListServers).
+/// See [`Command::ListServers`](protocol::rpc::master::Command::ListServers).
 pub(super) fn servers(node: &Node) -> Reply {
     let (applied, now) = (node.state(), node.now());
     let memory = node.memory();
@@ -44,7 +44,7 @@ pub(super) fn servers(node: &Node) -> Reply {
     Reply::Servers { servers: views.into_values().filter(|v| v.live || v.tablets > 0).collect() }
 }
 
-/// See [`Command::ListTablets`](common::rpc::master::Command::ListTablets).
+/// See [`Command::ListTablets`](protocol::rpc::master::Command::ListTablets).
 pub(super) fn tablets(node: &Node, table: Option<TableId>, after: Option<&(String, Bytes)>, limit: usize) -> Reply {
     let applied = node.state();
     let state = &applied.state;
@@ -84,7 +84,7 @@ fn tablet_view(state: &ClusterState, memory: &Memory, id: TabletId, tablet: &Tab
     }
 }
 
-/// See [`Command::ListProcedures`](common::rpc::master::Command::ListProcedures).
+/// See [`Command::ListProcedures`](protocol::rpc::master::Command::ListProcedures).
 pub(super) fn procedures(node: &Node) -> Reply {
     let applied = node.state();
     let state = &applied.state;
@@ -137,7 +137,7 @@ fn table_view(node: &Node, id: ProcedureId, p: &TableProcedure) -> ProcedureView
     }
 }
 
-/// See [`Command::ListSnapshots`](common::rpc::master::Command::ListSnapshots).
+/// See [`Command::ListSnapshots`](protocol::rpc::master::Command::ListSnapshots).
 pub(super) fn snapshots(node: &Node) -> Reply {
     let applied = node.state();
     let state = &applied.state;

@@ -4,8 +4,9 @@ use super::node::Node;
 use crate::entry::Change;
 use crate::state::Life;
 use common::ids::{Incarnation, ServerId};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use storage::format::LogName;
 
 /// The logs that are being ended, each with the nonce that names this master's fence over retries.
@@ -23,7 +24,7 @@ struct Attempt {
 impl Fencing {
     /// The nonce for ending a life's log; `None` if somebody is at it.
     fn begin(&self, life: &Life) -> Option<u128> {
-        let mut nonces = self.nonces.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut nonces = self.nonces.lock();
         let fresh = || Attempt { nonce: common::store::nonce(), under_way: false };
         let attempt = nonces.entry((life.server, life.incarnation)).or_insert_with(fresh);
         let free = !std::mem::replace(&mut attempt.under_way, true);
@@ -32,7 +33,7 @@ impl Fencing {
 
     /// The attempt has ended; after a success its nonce is of no use any more.
     fn end(&self, life: &Life, done: bool) {
-        let mut nonces = self.nonces.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut nonces = self.nonces.lock();
         let key = (life.server, life.incarnation);
         if done {
             nonces.remove(&key);

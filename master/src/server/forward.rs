@@ -1,18 +1,18 @@
 //! Calls that reach a follower go on to the leader, once: so any master's address will do.
 
 use super::node::Node;
+use common::grpc_status::{not_executed, was_not_executed};
 use common::limits::MAX_RPC_MESSAGE_BYTES;
-use common::rpc::Json;
-use common::rpc::channel;
-use common::rpc::master_service::master_client::MasterClient;
-use common::rpc::net::SharedNet;
-use common::rpc::peer_check::is_wrong_cluster;
-use common::rpc::status::{not_executed, was_not_executed};
 use common::{Error, Result};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
+use parking_lot::Mutex;
+use protocol::rpc::Json;
+use protocol::rpc::channel;
+use protocol::rpc::master_service::master_client::MasterClient;
+use protocol::rpc::net::SharedNet;
+use protocol::rpc::peer_check::is_wrong_cluster;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
@@ -40,7 +40,7 @@ impl Others {
     /// # Errors
     /// `InvalidArgument` if that is no address.
     pub(super) fn at(&self, address: &str) -> Result<MasterClient<Channel>> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         let channel = match open.get(address) {
             Some(channel) => channel.clone(),
             None => open.entry(address.to_owned()).or_insert(channel::lazy(&self.net, address)?).clone(),

@@ -1,14 +1,14 @@
 //! Three real masters in this process, over gRPC.
 
 use super::Master;
-use common::catalog::Catalog;
-use common::config::MasterConfig;
-use common::rpc::Json;
-use common::rpc::master::{Command, MasterNode, Reply, WatchRequest};
-use common::rpc::master_service::master_client::MasterClient;
 use common::schema::TableSpec;
 use common::time::SystemClock;
 use common::{Error, ErrorKind, Result};
+use protocol::catalog::Catalog;
+use protocol::config::MasterConfig;
+use protocol::rpc::Json;
+use protocol::rpc::master::{Command, MasterNode, Reply, WatchRequest};
+use protocol::rpc::master_service::master_client::MasterClient;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -185,10 +185,10 @@ async fn a_wiped_node_at_the_same_address_takes_the_place_of_who_was_there_and_i
     assert_eq!(after.iter().filter(|n| before.iter().any(|b| b.node == n.node)).count(), 2, "{after:?}");
     // What is asked of who was there before, it does not answer.
     let old = before.iter().find(|n| n.address == address.to_string()).unwrap().node;
-    let channel = common::rpc::channel::connect(&common::rpc::net::Tcp::shared(), &address.to_string()).await.unwrap();
+    let channel = protocol::rpc::channel::connect(&protocol::rpc::net::Tcp::shared(), &address.to_string()).await.unwrap();
     let vote = openraft::raft::VoteRequest::new(openraft::Vote::new(1_000, before[0].node), None);
     let question = crate::raft::Addressed { to: old, question: vote };
-    let mut peer = common::rpc::raft_service::raft_client::RaftClient::new(channel);
+    let mut peer = protocol::rpc::raft_service::raft_client::RaftClient::new(channel);
     let refused = peer.vote(crate::raft::frame(&question).unwrap()).await.unwrap_err();
     assert!(refused.code() == tonic::Code::Unavailable && refused.message().contains(&format!("not {old}")), "{refused}");
     // Three vote, so that another loss is survived.

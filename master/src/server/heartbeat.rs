@@ -1,8 +1,8 @@
+use super::assignment_stream::Told;
 use super::node::{Node, stopped};
-use super::orders::Told;
-use common::rpc::Json;
-use common::rpc::master::{Orders, Report};
 use common::{Error, Result};
+use protocol::rpc::Json;
+use protocol::rpc::master::{Assignments, Report};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
@@ -41,7 +41,7 @@ async fn exchange(node: &Node, reports: &mut Streaming<Json>, down: &Down) -> Re
 }
 
 /// The answer to a report, after a confirmation of leadership that began after the report came.
-async fn answer(node: &Node, report: Report, told: &mut Option<Told>) -> Result<Orders> {
+async fn answer(node: &Node, report: Report, told: &mut Option<Told>) -> Result<Assignments> {
     let (server, incarnation, sequence, has) = (report.server, report.incarnation, report.sequence, report.order_version);
     let heard = hear(node, report)?;
     node.confirm.leadership().await?;
@@ -76,7 +76,7 @@ fn hear(node: &Node, report: Report) -> Result<Option<u64>> {
 }
 
 /// Orders that nobody has asked for, if the change means anything to this server. They extend no lease.
-fn push(node: &Node, applied: &crate::raft::Applied, told: Option<&mut Told>) -> Option<Orders> {
+fn push(node: &Node, applied: &crate::raft::Applied, told: Option<&mut Told>) -> Option<Assignments> {
     let term = node.leads_in()?;
     let told = told?;
     told.is_news(applied).then(|| told.orders(applied, term))

@@ -4,10 +4,10 @@ use super::forward::Others;
 use super::node::{Node, stopped};
 use crate::identity::{self, Identity};
 use crate::raft::{Disk, NodeId};
-use common::rpc::Json;
-use common::rpc::master::{Command, Reply};
-use common::rpc::peer_check::master_error;
 use common::{Error, ErrorKind, Result};
+use protocol::rpc::Json;
+use protocol::rpc::master::{Command, Reply};
+use protocol::rpc::peer_check::master_error;
 use std::sync::Arc;
 use std::time::Duration;
 

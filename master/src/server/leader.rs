@@ -1,7 +1,7 @@
 use super::node::{Node, stopped};
 use super::{fencing, procedures};
 use crate::entry::Change;
-use crate::liveness::decide;
+use crate::policy::decide;
 use crate::timing::TICK;
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 use super::start::Running;
 use crate::raft::Disk;
-use common::config::MasterConfig;
-use common::surroundings::Surroundings;
 use common::time::SharedClock;
 use common::{Error, Result};
+use protocol::config::MasterConfig;
+use protocol::runtime::RuntimeEnv;
 use std::net::SocketAddr;
 use tokio::runtime::{Builder, Runtime};
 
@@ -30,14 +30,14 @@ impl Master {
     /// `FailedPrecondition` if the folder is in use, old, or belongs to another cluster than the object store, or the
     /// store ignores create-if-absent; `Unavailable` if the address or the store cannot be had; `Corrupt`.
     pub async fn start(config: MasterConfig, clock: SharedClock) -> Result<Self> {
-        Self::start_in(config, Surroundings::machine(clock)).await
+        Self::start_in(config, RuntimeEnv::machine(clock)).await
     }
 
     /// As [`Self::start`], in these surroundings.
     ///
     /// # Errors
     /// As there.
-    pub async fn start_in(config: MasterConfig, around: Surroundings) -> Result<Self> {
+    pub async fn start_in(config: MasterConfig, around: RuntimeEnv) -> Result<Self> {
         let threads = Threads::start()?;
         let running = threads.run(async move {
             let disk = Disk::open(&config.data_dir)?;

@@ -2,10 +2,10 @@
 
 use super::node::Node;
 use crate::raft::NodeId;
-use common::rpc::master::{Command, MasterNode, Reply};
 use common::{Error, Result};
 use openraft::error::{ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers};
+use protocol::rpc::master::{Command, MasterNode, Reply};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

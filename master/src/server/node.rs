@@ -1,19 +1,20 @@
-use super::confirm::Confirm;
-use super::copies::Progress;
 use super::fencing::Fencing;
 use super::forward::Others;
 use super::procedures::Working;
-use crate::copy::Copier;
+use super::read_index::Confirm;
+use super::table_procedures::Progress;
+use crate::checkpoint::Copier;
 use crate::entry::{Change, Entry, What};
-use crate::liveness::{Memory, Now};
+use crate::policy::{Memory, Now};
 use crate::raft::{Applied, NodeId, Raft};
-use common::config::MasterConfig;
-use common::rpc::master::Reply;
 use common::store::SharedStore;
 use common::time::SharedClock;
 use common::{Error, Result};
 use openraft::error::{ClientWriteError, RaftError};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use protocol::config::MasterConfig;
+use protocol::rpc::master::Reply;
+use std::sync::Arc;
 use tokio::sync::{Notify, watch};
 
 /// What the parts of a running master share.
@@ -93,7 +94,7 @@ impl Node {
 
     pub(super) fn memory(&self) -> MutexGuard<'_, Memory> {
         // Memory stays sound whatever panicked: each of its methods changes one thing.
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+        self.memory.lock()
     }
 
     /// The term this node leads in; `None` if another one leads.

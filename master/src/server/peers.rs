@@ -2,8 +2,8 @@
 
 use crate::offload;
 use crate::raft::{Addressed, NodeId, Raft, frame, read};
-use common::rpc::Frame;
-use common::rpc::raft_service::raft_server::Raft as Rpc;
+use protocol::rpc::Frame;
+use protocol::rpc::raft_service::raft_server::Raft as Rpc;
 use serde::de::DeserializeOwned;
 use tonic::{Request, Response, Status};
 

@@ -6,7 +6,7 @@ use common::Result;
 use common::envelope::AsJson;
 use common::ids::{Epoch, TabletId};
 use common::objects::{Referrer, SstableName};
-use common::rpc::master::Command;
+use protocol::rpc::master::Command;
 use std::fmt;
 use std::sync::{Arc, Weak};
 use storage::procedures::ObjectPins;

@@ -1,17 +1,18 @@
 //! The leader's own work on procedures: manifests of new tablets, deletion of ended ones. Each piece can be done twice, and
 //! by two leaders: manifests are created if absent, under epochs that Raft has given.
 
-use super::copies;
 use super::node::Node;
 use super::pins::NodePins;
+use super::table_procedures;
 use crate::entry::Change;
 use crate::state::{ClusterState, Step, UnderWay, parts};
 use common::ids::{Epoch, ProcedureId, TabletId};
 use common::objects::Referrer;
-use common::rpc::master::Procedure;
 use common::{Error, ErrorKind, Result};
+use parking_lot::Mutex;
+use protocol::rpc::master::Procedure;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use storage::procedures::{NewTablet, ObjectPins, Procedures};
 
@@ -39,15 +40,15 @@ enum Work {
 
 impl Working {
     fn is_full(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).len() >= AT_ONCE
+        self.0.lock().len() >= AT_ONCE
     }
 
     fn begin(&self, work: Work) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(work)
+        self.0.lock().insert(work)
     }
 
     fn end(&self, work: Work) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&work);
+        self.0.lock().remove(&work);
     }
 }
 
@@ -59,10 +60,10 @@ pub(super) fn start(node: &Arc<Node>) {
     let applied = node.state();
     let derive = applied.state.procedures.iter().filter(|(_, p)| p.step == Step::Deriving).map(|(id, _)| Work::Derive(*id));
     let end = applied.state.deletable_tablets().into_iter().map(|(tablet, epoch)| Work::End(tablet, epoch));
-    let parts = copies::flushed(node, &applied.state).into_iter().map(|(id, tablet)| Work::Part(id, tablet));
+    let parts = table_procedures::flushed(node, &applied.state).into_iter().map(|(id, tablet)| Work::Part(id, tablet));
     // They may take hours, splits and merges may not wait for them.
-    let tables = copies::waiting(&applied.state).into_iter().take(AT_ONCE / 2).map(Work::Table);
-    let drops = copies::dropped(&applied.state).into_iter().map(Work::Drop);
+    let tables = table_procedures::waiting(&applied.state).into_iter().take(AT_ONCE / 2).map(Work::Table);
+    let drops = table_procedures::dropped(&applied.state).into_iter().map(Work::Drop);
     for work in derive.chain(end).chain(parts).chain(tables).chain(drops) {
         if node.working.is_full() {
             return;
@@ -91,9 +92,9 @@ async fn carry_out(node: &Arc<Node>, work: Work) -> Result<()> {
         node.copier.wait(applied.index()).await?;
     }
     match work {
-        Work::Part(id, tablet) => copies::take_part(node, id, tablet).await,
-        Work::Table(id) => copies::carry_on(node, id).await,
-        Work::Drop(id) => copies::drop_snapshot(node, id).await,
+        Work::Part(id, tablet) => table_procedures::take_part(node, id, tablet).await,
+        Work::Table(id) => table_procedures::carry_on(node, id).await,
+        Work::Drop(id) => table_procedures::drop_snapshot(node, id).await,
         Work::Derive(id) => {
             let Some(under_way) = applied.state.procedures.get(&id) else { return Ok(()) };
             let change = match derive(&procedures, &applied.state, under_way).await {

@@ -2,10 +2,10 @@
 
 use super::members;
 use super::node::Node;
-use common::rpc::Json;
-use common::rpc::master::{Command, Reply};
-use common::rpc::readiness::Readiness;
 use common::{Error, Result};
+use protocol::rpc::Json;
+use protocol::rpc::master::{Command, Reply};
+use protocol::rpc::readiness::Readiness;
 use std::fmt;
 use std::sync::Weak;
 use std::time::Duration;

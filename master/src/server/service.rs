@@ -1,10 +1,10 @@
 use super::node::Node;
 use super::{forward, heartbeat, submit, watch};
-use common::rpc::Json;
-use common::rpc::master::WatchRequest;
-use common::rpc::master_service::master_server::Master as Rpc;
-use common::rpc::status::not_executed;
+use common::grpc_status::not_executed;
 use futures::stream::BoxStream;
+use protocol::rpc::Json;
+use protocol::rpc::master::WatchRequest;
+use protocol::rpc::master_service::master_server::Master as Rpc;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

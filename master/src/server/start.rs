@@ -4,20 +4,20 @@ use super::peers::PeerService;
 use super::readiness::MasterReadiness;
 use super::service::Service;
 use super::{join, leader};
-use crate::copy;
-use crate::identity::{self, Standing};
+use crate::checkpoint;
+use crate::identity::{self, WorkerPriority};
 use crate::raft::{self, Disk, Started};
-use common::config::MasterConfig;
 use common::identity::ClusterId;
 use common::limits::MAX_RPC_MESSAGE_BYTES;
-use common::rpc::here::Here;
-use common::rpc::ingress::IngressLayer;
-use common::rpc::master_service::master_server::MasterServer;
-use common::rpc::net::{Listening, SharedNet};
-use common::rpc::peer_check;
-use common::rpc::raft_service::raft_server::RaftServer;
-use common::surroundings::Surroundings;
 use common::{Error, Result, store};
+use protocol::config::MasterConfig;
+use protocol::rpc::in_process::LocalService;
+use protocol::rpc::ingress::IngressLayer;
+use protocol::rpc::master_service::master_server::MasterServer;
+use protocol::rpc::net::{Listening, SharedNet};
+use protocol::rpc::peer_check;
+use protocol::rpc::raft_service::raft_server::RaftServer;
+use protocol::runtime::RuntimeEnv;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,20 +45,20 @@ impl Running {
     ///
     /// # Errors
     /// As there.
-    pub async fn start(config: MasterConfig, disk: Disk, around: Surroundings) -> Result<Self> {
+    pub async fn start(config: MasterConfig, disk: Disk, around: RuntimeEnv) -> Result<Self> {
         if around.store.is_none() {
             identity::check_store_folder(&disk, &config).await?;
         }
         let store = around.open_store(&config.store)?;
-        let Surroundings { clock, net, .. } = around;
+        let RuntimeEnv { clock, net, .. } = around;
         store::prove_create_if_absent(&store).await?;
         let standing = identity::settle(&disk, &store, !config.masters.is_empty()).await?;
         let net = peer_check::bind(net, standing.cluster());
         peer_check::check_masters(&net, &config.masters, &standing.cluster()).await?;
         let others = Others::new(net.clone());
         let (identity, id) = match standing {
-            Standing::Member(identity, id) => (identity, id),
-            Standing::New(identity) => {
+            WorkerPriority::Member(identity, id) => (identity, id),
+            WorkerPriority::New(identity) => {
                 let id = join::number(&disk, &identity, &config.masters, &others).await?;
                 (identity, id)
             }
@@ -69,7 +69,7 @@ impl Running {
         let address = advertised(&config, bound)?;
         let founds = identity::is_founder(id).then_some(address.as_str());
         let Started { raft, machine, alone } = raft::start(&disk, id, founds, net.clone()).await?;
-        let (copier, copying) = copy::open(store.clone(), raft.clone(), id, machine.watch(), alone).await?;
+        let (copier, copying) = checkpoint::open(store.clone(), raft.clone(), id, machine.watch(), alone).await?;
         let over = copying.watch_over();
         let (stop, stopping) = watch::channel(false);
         let (watch, cluster) = (machine.watch(), identity.cluster.clone());
@@ -146,8 +146,9 @@ async fn serve(node: Arc<Node>, listening: Listening, net: SharedNet) {
     let service = MasterServer::new(Service { node })
         .max_decoding_message_size(MAX_RPC_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_RPC_MESSAGE_BYTES);
-    let offer =
-        net.offers().map(|offers| offers.offer(listening.address.to_string(), Here::new(service.clone()), ingress.readiness.clone()));
+    let offer = net
+        .offers()
+        .map(|offers| offers.offer(listening.address.to_string(), LocalService::new(service.clone()), ingress.readiness.clone()));
     let ended = async move {
         stopped(&mut stop).await;
         drop(offer);

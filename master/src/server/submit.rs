@@ -4,9 +4,9 @@ use crate::entry::{Change, What};
 use crate::{backup, state};
 use common::envelope::AsJson;
 use common::ids::{ClaimId, TableId};
-use common::rpc::master::{Command, INGEST_TTL, Reply};
 use common::schema::TableKind;
 use common::{Error, Result};
+use protocol::rpc::master::{Command, INGEST_TTL, Reply};
 
 /// Carries out one command.
 ///

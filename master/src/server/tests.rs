@@ -1,16 +1,16 @@
 //! A real master in this process, over gRPC, on a folder.
 
 use super::Master;
-use common::catalog::{Catalog, system_tables};
-use common::changes::{Changes, Replica};
-use common::config::{LogKind, MasterConfig};
+use common::delta_sync::{Changes, Replica};
 use common::ids::{Incarnation, Seq, ServerId};
-use common::rpc::Json;
-use common::rpc::master::{Command, Orders, Reply, Report, TabletReport, TabletState, WatchRequest};
-use common::rpc::master_service::master_client::MasterClient;
 use common::schema::TableSpec;
 use common::time::SystemClock;
 use common::{Error, ErrorKind, Result};
+use protocol::catalog::{Catalog, system_tables};
+use protocol::config::{LogKind, MasterConfig};
+use protocol::rpc::Json;
+use protocol::rpc::master::{Assignments, Command, Reply, Report, TabletReport, TabletState, WatchRequest};
+use protocol::rpc::master_service::master_client::MasterClient;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -53,7 +53,7 @@ struct Fake {
     server: ServerId,
     incarnation: Incarnation,
     sequence: u64,
-    list: Replica<common::rpc::master::Desired>,
+    list: Replica<protocol::rpc::master::DesiredTablet>,
     tables: Replica<Arc<common::schema::Table>>,
     held: Vec<TabletReport>,
     up: mpsc::Sender<Json>,
@@ -88,18 +88,18 @@ impl Fake {
         self.up.send(Json::of(&report).unwrap()).await.unwrap();
     }
 
-    async fn next(&mut self) -> Result<Orders> {
+    async fn next(&mut self) -> Result<Assignments> {
         let json = within(self.down.message()).await.map_err(Error::from)?;
         json.ok_or_else(|| Error::unavailable("ended"))?.parse()
     }
 
     /// Follows orders until it holds `count` tablets, and says so.
-    async fn hold(&mut self, count: usize) -> Orders {
+    async fn hold(&mut self, count: usize) -> Assignments {
         loop {
             let orders = self.next().await.unwrap();
             self.list.take(orders.desired.clone()).unwrap();
             self.tables.take(orders.tables.clone()).unwrap();
-            let open = |d: &common::rpc::master::Desired| TabletReport {
+            let open = |d: &protocol::rpc::master::DesiredTablet| TabletReport {
                 tablet: d.tablet,
                 epoch: d.epoch,
                 state: TabletState::Open,

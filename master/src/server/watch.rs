@@ -1,9 +1,9 @@
 use super::node::{Node, stopped};
 use crate::state::{self, ClusterState};
-use common::catalog::CatalogChanges;
-use common::rpc::Json;
-use common::rpc::master::WatchRequest;
 use common::{Error, Result};
+use protocol::catalog::CatalogChanges;
+use protocol::rpc::Json;
+use protocol::rpc::master::WatchRequest;
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;

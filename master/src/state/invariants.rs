@@ -1,11 +1,11 @@
 //! What holds in every state: tests call it after each entry.
 
 use super::{ClusterState, Step, Tablet};
-use common::environment;
 use common::ids::{TableId, TabletId};
 use common::key::KeyRange;
-use common::rpc::master::SnapshotStage;
 use common::schema::TableKind;
+use protocol::environment;
+use protocol::rpc::master::SnapshotStage;
 use std::collections::BTreeSet;
 
 /// The first invariant that `state` breaks, as a sentence.

@@ -7,9 +7,9 @@
 use super::{ClusterState, TableWork};
 use crate::entry::{Entry, What};
 use common::Result;
-use common::rpc::master::{Command, Reply};
 use common::schema::{GcRule, MAX_GC_RULE_DEPTH, MAX_SPLIT_VALUE_DEPTH, Table, TableSpec};
 use imbl::OrdMap;
+use protocol::rpc::master::{Command, Reply};
 use std::sync::Arc;
 
 /// As [`super::apply`], for an entry that any release may have written.

@@ -7,70 +7,49 @@
 //! derives what gateways and tablet servers see, `part` what one derived table depends on; `by_table` finds tablets and followers; `invariants`
 //! says what always holds; `legacy` repairs specs that are nested too deeply.
 
-mod alerts;
-mod by_table;
-mod changes;
-mod claims;
-mod clones;
-mod copies;
-mod copying;
-mod definitions;
-mod endings;
-mod environments;
-mod fences;
-mod graph;
-mod holds;
-mod ids;
+mod derived;
 pub mod invariants;
 mod legacy;
-mod names;
-mod orders;
-mod part;
-mod pins;
-mod procedures;
-mod publishing;
+mod model;
 mod restored;
-mod rows;
-mod seeds;
-mod servers;
-mod snapshots;
-mod splits;
-mod system;
 mod tables;
 mod tablets;
+mod upstream_closure;
 mod view;
-mod watermarks;
 
 #[cfg(test)]
 mod tests;
 
-pub use by_table::ByTable;
-pub use copying::{NewPart, TableProcedure, TableStep, TableWork};
-pub use endings::Ending;
-pub use environments::overdue as overdue_retired;
+pub use derived::environments::overdue as overdue_retired;
 pub use legacy::{apply_repaired, declared_specs, repair_backup, repair_state};
-pub use part::part_for;
-pub use pins::Pins;
-pub use procedures::{Past, Step, UnderWay, parts};
+pub use model::by_table::ByTable;
+pub use model::records::{Aborted, Claim, Definition, Derived, Fence, Life, Server, Tablet};
+pub use model::table_procedure::{NewPart, TableProcedure, TableStep, TableWork};
 pub use restored::{FAR, Found, FoundManifest, Restored, restore};
-pub use rows::{Aborted, Claim, Definition, Derived, Fence, Life, Server, Tablet};
-pub use snapshots::{TableSnapshot, WHY_SCHEDULE, object_name};
-pub use system::{chosen_environments, lacking_system};
+pub use tables::snapshots::{TableSnapshot, WHY_SCHEDULE, object_name};
+pub use tables::system::{chosen_environments, lacking_system};
+pub use tablets::pins::Pins;
+pub use tablets::procedures::{Past, Step, UnderWay, parts};
+pub use tablets::tablet_gc::Ending;
+pub use upstream_closure::part_for;
 pub use view::{catalog, catalog_changes, desired, desired_tablet, touched};
 
 use crate::entry::{Change, Entry, What};
-use common::catalog::{Alert, Author, ChangeRecord, Notice, RunRecord, Trouble};
 use common::ids::{ClaimId, ProcedureId, RunId, ServerId, TableId, TabletId};
-use common::rpc::master::{Command, Reply, Schedule};
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Result};
-use ids::Ids;
+use derived::{change_log, claims, commands, definitions, environments, publishing, seeds};
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, Vector};
+use model::ids::Ids;
+use protocol::catalog::{Alert, AlertKind, Author, ChangeRecord, Notice, RunRecord};
+use protocol::rpc::master::{Command, Reply, Schedule};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tables::{alerts, ddl, snapshots, system, table_procedures, watermarks};
+use tablets::{assignment, fences, procedures, servers, tablet_gc};
 
 /// Everything that Raft keeps.
 ///
@@ -134,16 +113,16 @@ pub struct ClusterState {
     /// Raw tables with an open bulk ingest.
     pub ingesting: BTreeSet<TableId>,
     /// Run records that are not yet in `system.runs`, oldest first.
-    #[serde(with = "common::changes::listed")]
+    #[serde(with = "common::delta_sync::as_list")]
     pub outbox: OrdMap<RunId, RunRecord>,
     /// Changes that are not yet in `system.changes`, oldest first.
     #[serde(default)]
     pub changes: Vector<ChangeRecord>,
     /// What is wrong with derived tables, if somebody is to be told.
-    #[serde(default, with = "common::changes::listed")]
-    pub alerts: OrdMap<(TableId, Trouble), Alert>,
+    #[serde(default, with = "common::delta_sync::as_list")]
+    pub alerts: OrdMap<(TableId, AlertKind), Alert>,
     /// What somebody is yet to be told, by its number: oldest first.
-    #[serde(default, with = "common::changes::listed")]
+    #[serde(default, with = "common::delta_sync::as_list")]
     pub notices: OrdMap<u64, Notice>,
 }
 
@@ -200,7 +179,7 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
             let nobody = Author::default();
             let author = if let Command::By { author, .. } = &command.0 { author } else { &nobody };
             let reply = run_command(&mut next, command.0.plain(), entry.at)?;
-            changes::note(state, &mut next, command.0.plain(), author, entry.at);
+            change_log::note(state, &mut next, command.0.plain(), author, entry.at);
             reply
         }
         What::Change(change) => {
@@ -217,14 +196,14 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
 
 fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Result<Reply> {
     match command {
-        Command::CreateTable { spec } => tables::create_raw(state, spec).map(|table| shown(&table)),
-        Command::ChangeTable { spec } => tables::change_raw(state, spec).map(|table| shown(&table)),
+        Command::CreateTable { spec } => ddl::create_raw(state, spec).map(|table| shown(&table)),
+        Command::ChangeTable { spec } => ddl::change_raw(state, spec).map(|table| shown(&table)),
         Command::CreateSeed { environment, spec } => {
             let table = seeds::create(state, environment, spec, at)?;
             definitions::follow_inputs(state, at);
             Ok(shown(&table))
         }
-        Command::DropTable { name } => tables::drop_raw(state, name, at).map(|()| done()),
+        Command::DropTable { name } => ddl::drop_raw(state, name, at).map(|()| done()),
         Command::ApplyDefinitions { sources, put, remove, base, seeds } => {
             definitions::change(state, &definitions::Wanted { sources, put, remove, base: *base, seeds }, at).map(|()| done())
         }
@@ -235,7 +214,7 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         Command::DropEnvironment { environment } => environments::drop(state, environment, at).map(|()| done()),
         Command::PauseDerived { name, paused } => definitions::pause(state, name, *paused).map(|()| done()),
         Command::MarkDirty { name, windows } => definitions::mark_dirty(state, name, windows).map(|()| done()),
-        Command::OrderRuns { name, order } => orders::order(state, name, order, at).map(|()| done()),
+        Command::OrderRuns { name, order } => commands::order(state, name, order, at).map(|()| done()),
         Command::Claim { table, fingerprint, windows, whole, runner } => {
             claims::claim(state, &claims::Wanted { table: *table, fingerprint, windows, whole: *whole, runner }, at)
         }
@@ -270,22 +249,24 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         Command::SetWatermark { name, at } => watermarks::set(state, name, *at).map(|()| done()),
         Command::RegisterServer => Ok(Reply::Registered { server: servers::register(state) }),
         Command::Begin { procedure } => procedures::begin(state, procedure, "operator", at).map(|procedure| Reply::Begun { procedure }),
-        Command::Cancel { procedure } => match copies::cancel(state, *procedure, at)? {
+        Command::Cancel { procedure } => match table_procedures::cancel(state, *procedure, at)? {
             true => Ok(done()),
             false => procedures::cancel(state, *procedure, "cancelled", at).map(|()| done()),
         },
-        Command::ProtectTable { name, protected } => tables::protect(state, name, *protected).map(|()| done()),
+        Command::ProtectTable { name, protected } => ddl::protect(state, name, *protected).map(|()| done()),
         Command::TakeSnapshot { table, name, expires_after } => {
-            copies::take_snapshot(state, table, name, *expires_after, "operator", at).map(|procedure| Reply::Begun { procedure })
+            table_procedures::take_snapshot(state, table, name, *expires_after, "operator", at).map(|procedure| Reply::Begun { procedure })
         }
-        Command::DropSnapshot { table, name } => copies::drop_snapshot(state, table, name, at).map(|()| done()),
+        Command::DropSnapshot { table, name } => table_procedures::drop_snapshot(state, table, name, at).map(|()| done()),
         Command::ScheduleSnapshots { table, schedule } => snapshots::schedule(state, table, *schedule).map(|()| done()),
-        Command::CloneTable { source, name } => copies::clone_table(state, source, name, at).map(|procedure| Reply::Begun { procedure }),
+        Command::CloneTable { source, name } => {
+            table_procedures::clone_table(state, source, name, at).map(|procedure| Reply::Begun { procedure })
+        }
         Command::BackupTable { source, location } => {
-            copies::backup_table(state, source, location, at).map(|procedure| Reply::Begun { procedure })
+            table_procedures::backup_table(state, source, location, at).map(|procedure| Reply::Begun { procedure })
         }
         Command::RestoreTable { location, name, contents } => {
-            copies::restore_table(state, location, name, contents.as_deref(), at).map(|procedure| Reply::Begun { procedure })
+            table_procedures::restore_table(state, location, name, contents.as_deref(), at).map(|procedure| Reply::Begun { procedure })
         }
         Command::Drain { server, drain } => servers::drain(state, *server, *drain).map(|()| done()),
         Command::PinHome { referrer, .. } | Command::NarrowPins { referrer, .. } if !state.may_hold(referrer) => {
@@ -326,18 +307,18 @@ fn run_change(state: &mut ClusterState, change: &Change, at: Micros) -> Result<(
         Change::SystemTables(specs) => system::follow_system(state, &specs.0)?,
         Change::ServerStarted { server, incarnation, address, log } => servers::started(state, (*server, *incarnation), address, *log, at)?,
         Change::ServerDead { server, incarnation } => servers::dead(state, *server, *incarnation, at),
-        Change::Assign(assignments) => assignments.iter().for_each(|a| tablets::assign(state, a, at)),
+        Change::Assign(assignments) => assignments.iter().for_each(|a| assignment::assign(state, a, at)),
         Change::LogFenced { server, incarnation, position } => {
             fences::fenced(state, Fence { server: *server, incarnation: *incarnation, position: *position });
         }
         Change::TabletsOpened(opened) => {
-            opened.iter().for_each(|(id, epoch)| tablets::opened(state, *id, *epoch));
+            opened.iter().for_each(|(id, epoch)| assignment::opened(state, *id, *epoch));
             fences::prune(state);
         }
         Change::TabletsClosed(closed) => {
             for (id, epoch) in closed {
                 procedures::closed(state, *id, *epoch, at);
-                endings::closed(state, *id);
+                tablet_gc::closed(state, *id);
             }
             fences::prune(state);
         }
@@ -348,13 +329,13 @@ fn run_change(state: &mut ClusterState, change: &Change, at: Micros) -> Result<(
         Change::DeriveFailed { procedure, error } => procedures::failed(state, *procedure, error, at),
         Change::GiveUp { procedure, error } => drop(procedures::cancel(state, *procedure, error, at)),
         // A schedule that asks for what cannot be was overtaken.
-        Change::TakeSnapshot { table, name } => drop(copies::take_snapshot(state, table, name, None, WHY_SCHEDULE, at)),
-        Change::SnapshotPart { procedure, part } => copies::part(state, *procedure, part, at),
-        Change::OutlivedSnapshots(outlived) => copies::drop_outlived(state, outlived),
+        Change::TakeSnapshot { table, name } => drop(table_procedures::take_snapshot(state, table, name, None, WHY_SCHEDULE, at)),
+        Change::SnapshotPart { procedure, part } => table_procedures::part(state, *procedure, part, at),
+        Change::OutlivedSnapshots(outlived) => table_procedures::drop_outlived(state, outlived),
         Change::SnapshotGone(id) => snapshots::gone(state, *id),
-        Change::TableDone { procedure } => copies::done(state, *procedure, at),
-        Change::TableFailed { procedure, error } => copies::fail(state, *procedure, error, at),
-        Change::TabletEnded(tablet) => endings::done(state, *tablet),
+        Change::TableDone { procedure } => table_procedures::done(state, *procedure, at),
+        Change::TableFailed { procedure, error } => table_procedures::fail(state, *procedure, error, at),
+        Change::TabletEnded(tablet) => tablet_gc::done(state, *tablet),
         Change::ForgetRetired => environments::forget_retired(state, at),
         Change::ExpireClaims(expired) => expired.iter().for_each(|c| claims::abort(state, *c, at)),
         Change::Verified { table, ahead: false } => restored::verified(state, *table),

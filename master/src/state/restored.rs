@@ -4,11 +4,14 @@
 //! (`server::procedures`), so every tablet that has served is in it, at least as one that a procedure makes. Epochs, logs and
 //! lives are newer in the manifests; numbers that the copy does not know of may have been given, so all go on far above.
 
-use super::{ClusterState, Life, Step, TableStep, claims, copies, endings, procedures};
-use common::config::LogKind;
+use super::derived::claims;
+use super::tables::table_procedures;
+use super::tablets::{procedures, tablet_gc};
+use super::{ClusterState, Life, Step, TableStep};
 use common::ids::{Epoch, Incarnation, ProcedureId, RunId, ServerId, TableId, TabletId};
 use common::objects::{Referrer, SstableName};
 use common::time::Micros;
+use protocol::config::LogKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Numbers and epochs go on so far above the highest that was found.
@@ -67,7 +70,7 @@ pub fn restore(state: &mut ClusterState, found: &Found, at: Micros) -> Restored 
     for (id, manifest) in &found.manifests {
         state.pins.hold_too(&Referrer::Tablet(*id), &manifest.sstables);
     }
-    super::fences::prune(state);
+    super::tablets::fences::prune(state);
     for derived in state.derived.iter().map(|(id, _)| *id).collect::<Vec<_>>() {
         if let Some(derived) = state.derived.get_mut(&derived) {
             derived.unverified = true;
@@ -96,7 +99,7 @@ fn end_lives(state: &mut ClusterState, found: &Found) {
         *there = life.max(*there);
     }
     for (id, incarnation) in newest {
-        let mut server = state.servers.get(&id).cloned().unwrap_or_else(super::servers::unknown);
+        let mut server = state.servers.get(&id).cloned().unwrap_or_else(super::tablets::servers::unknown);
         (server.live, server.incarnation) = (false, incarnation);
         state.servers.insert(id, server);
     }
@@ -143,7 +146,7 @@ fn settle_copies(state: &mut ClusterState, found: &Found, at: Micros) {
     let served = |p: &super::TableProcedure| p.makes().iter().any(|part| has_served(found, part.tablet));
     let under_way = state.copies.iter().filter(|(_, p)| p.is_under_way() && p.step == TableStep::Copying && served(p));
     for id in under_way.map(|(id, _)| *id).collect::<Vec<_>>() {
-        copies::done(state, id, at);
+        table_procedures::done(state, id, at);
     }
 }
 
@@ -169,7 +172,7 @@ fn settle_tablets(state: &mut ClusterState, found: &Found) -> Vec<(TabletId, Ser
     }
     for id in state.ended.iter().map(|(id, _)| *id).collect::<Vec<_>>() {
         let seen = found.manifests.get(&id).map_or(Epoch(0), |m| m.epoch);
-        endings::raise(state, id, |epoch| above(epoch.max(seen)));
+        tablet_gc::raise(state, id, |epoch| above(epoch.max(seen)));
     }
     on_volumes
 }

@@ -2,7 +2,6 @@
 
 mod alerts;
 mod clones;
-mod copies;
 mod definitions;
 mod environments;
 mod procedures;
@@ -11,19 +10,20 @@ mod publishing;
 mod restored;
 mod seeds;
 mod servers;
+mod table_procedures;
 mod tables;
 
 use super::{ClusterState, apply, invariants};
 use crate::entry::{Assignment, Change, Entry, What};
-use common::catalog::RunRecord;
-use common::config::LogKind;
 use common::envelope::{self, AsJson};
 use common::ids::{ClaimId, Incarnation, RunId, Seq, ServerId, TableId, TabletId};
-use common::rpc::master::{Command, Publish, PutDefinition, Reply};
 use common::schema::TableSpec;
 use common::time::Micros;
 use common::version::RangeSet;
 use common::{ErrorKind, Result};
+use protocol::catalog::RunRecord;
+use protocol::config::LogKind;
+use protocol::rpc::master::{Command, Publish, PutDefinition, Reply};
 use std::sync::Arc;
 
 /// A state with a clock, whose invariants are checked after each step.

@@ -2,12 +2,12 @@
 
 use super::{ByTable, ClusterState, Derived, Step, Tablet, UnderWay, differences};
 use crate::entry::WHY_LOAD;
-use common::catalog::{self, Catalog, CatalogChanges, Published};
-use common::changes::Part;
+use common::delta_sync::Part;
 use common::ids::{Incarnation, ProcedureId, Seq, ServerId, TableId, TabletId};
-use common::rpc::master::{Desired, SplitBy};
 use common::version::RangeSet;
 use imbl::OrdMap;
+use protocol::catalog::{self, Catalog, CatalogChanges, RefreshState};
+use protocol::rpc::master::{DesiredTablet, SplitBy};
 use std::collections::BTreeSet;
 
 /// The catalog that gateways watch.
@@ -50,7 +50,7 @@ fn part<K, V, T>(from: &OrdMap<K, V>, to: &OrdMap<K, V>, show: impl Fn(&K, &V) -
 where
     K: Ord + Clone,
     V: Clone + PartialEq,
-    T: common::changes::Keyed<Key = K>,
+    T: common::delta_sync::Keyed<Key = K>,
 {
     let mut part = Part::default();
     for (key, value) in differences(from, to) {
@@ -68,7 +68,7 @@ fn shown(id: TabletId, t: &Tablet) -> catalog::Tablet {
 }
 
 /// Where derived tables stand depends on their claims too.
-fn published_part(from: &ClusterState, to: &ClusterState) -> Part<Published> {
+fn published_part(from: &ClusterState, to: &ClusterState) -> Part<RefreshState> {
     let mut part = Part::default();
     for table in books_changed(from, to) {
         match to.derived.get(&table) {
@@ -98,10 +98,10 @@ fn definition(name: &str, d: &super::Definition) -> catalog::Definition {
     }
 }
 
-fn published(state: &ClusterState, table: TableId, d: &Derived) -> Published {
+fn published(state: &ClusterState, table: TableId, d: &Derived) -> RefreshState {
     let claims: Vec<_> = state.claims.values().filter(|c| c.table == table).collect();
     let under_way = |c: &&super::Claim| catalog::UnderWay { run: c.run, runner: c.runner.clone(), since: c.since };
-    Published {
+    RefreshState {
         table,
         version: d.version,
         published_at: d.published_at,
@@ -123,17 +123,17 @@ fn published(state: &ClusterState, table: TableId, d: &Derived) -> Published {
 
 /// The tablets that one life of a server should hold.
 #[must_use]
-pub fn desired(state: &ClusterState, server: ServerId, incarnation: Incarnation) -> Vec<Desired> {
+pub fn desired(state: &ClusterState, server: ServerId, incarnation: Incarnation) -> Vec<DesiredTablet> {
     let by_table = ByTable::of(state);
     state.tablets.keys().filter_map(|id| desired_tablet(state, &by_table, *id, (server, incarnation))).collect()
 }
 
 /// What one life of a server should know of a tablet; `None`: it should not hold it. `by_table` is of the same state.
 #[must_use]
-pub fn desired_tablet(state: &ClusterState, by_table: &ByTable, id: TabletId, life: (ServerId, Incarnation)) -> Option<Desired> {
+pub fn desired_tablet(state: &ClusterState, by_table: &ByTable, id: TabletId, life: (ServerId, Incarnation)) -> Option<DesiredTablet> {
     let tablet = state.tablets.get(&id).filter(|t| t.owner == Some(life) && !is_closing(state, t))?;
     let derived = state.derived.get(&tablet.table);
-    Some(Desired {
+    Some(DesiredTablet {
         tablet: id,
         range: tablet.range.clone(),
         epoch: tablet.epoch,

@@ -1,15 +1,15 @@
 //! A block as a scan works on it: which rows pass, and their columns as arrays, each made once and only if it is asked for.
 
 use super::block_column::BlockColumn;
-use super::clean::{Window, unclean};
 use super::column::ColumnBuilder;
 use super::filter::Filter;
 use super::gather::{Piece, gather};
 use super::key_parts::{key_parts, within};
 use super::mask::mask_column;
-use super::needs::{Binding, Needs, Output};
+use super::merge_free::{Window, unclean};
 use super::page::{Column, Form, Rows, page_rows, with_value};
 use super::projection::Projection;
+use super::required_columns::{Binding, Needs, Output};
 use super::value::wrong;
 use crate::read::Covers;
 use crate::sstable::{Bounds, ColumnPage, ColumnarBlock, OverflowCell, OverflowColumn, WidePage};

@@ -2,7 +2,7 @@
 
 use super::block::Shape;
 use super::check::{Check, total_order};
-use super::needs::Binding;
+use super::required_columns::Binding;
 use crate::sstable::{IndexEntry, PREFIX_BYTES, ValueBounds};
 use std::cmp::Ordering;
 

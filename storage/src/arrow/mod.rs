@@ -15,27 +15,27 @@
 //! A value that does not decode as its column's type is an error that names table, column and key, never null. Only
 //! columns that are shown or have a condition are looked at.
 
-mod ahead;
 mod assemble;
 mod block;
 mod block_column;
 mod bounds;
 mod builder;
 mod check;
-mod clean;
 mod column;
 mod filter;
 mod gather;
 mod groups;
 mod key_parts;
 mod mask;
-mod needs;
-mod others;
+mod merge_free;
+mod overlap;
 mod page;
 mod plan;
 mod position;
 mod projection;
-mod projections;
+mod projection_cache;
+mod readahead;
+mod required_columns;
 mod runs;
 mod scan;
 mod spec;
@@ -47,6 +47,6 @@ pub(crate) use groups::scan_groups;
 pub(crate) use plan::{Known, Plan};
 pub use position::ScanPosition;
 pub use projection::Projection;
-pub(crate) use projections::Projections;
+pub(crate) use projection_cache::Projections;
 pub(crate) use scan::scan;
 pub use spec::ScanSpec;

@@ -1,11 +1,11 @@
 //! A scan bound to a table and a moment.
 
 use super::block::Shape;
-use super::clean::Window;
 use super::filter::Filter;
-use super::needs::Needs;
+use super::merge_free::Window;
 use super::position::ScanPosition;
-use super::projections::Projections;
+use super::projection_cache::Projections;
+use super::required_columns::Needs;
 use super::spec::ScanSpec;
 use crate::event_time::{EventTimes, time_part};
 use crate::raw::{RawRow, Scan, normalize};

@@ -1,8 +1,8 @@
 //! The resume position of an ordered scan.
 
-use crate::sync::lock;
 use bytes::Bytes;
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 /// The key of the last row that an ordered scan has examined. Clones share it.
 ///
@@ -14,11 +14,11 @@ impl ScanPosition {
     /// The key; empty before the first row.
     #[must_use]
     pub fn key(&self) -> Bytes {
-        Bytes::copy_from_slice(&lock(&self.0))
+        Bytes::copy_from_slice(&self.0.lock())
     }
 
     pub(super) fn set(&self, key: &[u8]) {
-        key.clone_into(&mut lock(&self.0));
+        key.clone_into(&mut self.0.lock());
     }
 }
 

@@ -1,12 +1,12 @@
 //! Merging sources by key alone: where only one has rows, and they lie in a columnar block, they are handed on as a run
 //! of that block's rows, unread.
 
-use super::ahead::{begin, read_ahead};
 use super::block::{BlockState, ReadWide, Shape};
 use super::bounds::may_pass;
-use super::needs::Binding;
-use super::others::{Others, share_no_time};
+use super::overlap::{Others, share_no_time};
 use super::plan::Plan;
+use super::readahead::{begin, read_ahead};
+use super::required_columns::Binding;
 use crate::metrics::Metrics;
 use crate::raw::RawRow;
 use crate::read::{Covers, Source, Sources, sources_of};

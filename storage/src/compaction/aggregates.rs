@@ -4,7 +4,7 @@
 //! both or none, and nothing outside the merge is numbered between them: a delete there would hide the lower part alone, a
 //! value would replace it. The parts are those that stay anyway: what deletes in the merge hide is gone before.
 
-use super::points::Points;
+use super::snapshot_list::Points;
 use crate::format::{CellKind, integer, joined};
 use crate::raw::RawCell;
 use common::ids::Seq;

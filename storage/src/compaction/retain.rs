@@ -10,7 +10,7 @@
 //! - a delete goes once nothing outside the merge is numbered below it and no cell that it hides was kept.
 
 use super::aggregates::join_parts;
-use super::points::Points;
+use super::snapshot_list::Points;
 use crate::format::{CellKind, Delete};
 use crate::raw::{RawCell, RawDelete, RawRow};
 use crate::read::Deletes;

@@ -1,8 +1,8 @@
 //! Merging sources into SSTables.
 
 use super::outputs::{Output, Outputs, Target};
-use super::pace::Pace;
 use super::range_deletes::RangeDeletes;
+use super::rate_limiter::Pace;
 use super::retain::Retention;
 use crate::memtable::{Flushed, Memtable, MemtableCursor};
 use crate::raw::Scan;

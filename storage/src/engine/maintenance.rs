@@ -2,13 +2,13 @@
 //!
 //! Each is a task of its own. The scheduler never waits for the object store, so slow deletes cannot delay a flush.
 
-use super::dead_logs::DeadLogs;
+use super::wal_recovery::DeadLogs;
 use super::{Slot, open_tablets};
 use crate::shared::Shared;
-use crate::sync::lock;
 use common::ids::TabletId;
+use parking_lot::Mutex;
 use std::collections::{BinaryHeap, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Longest time between two rounds.
@@ -104,7 +104,7 @@ fn furthest_behind(needs: impl Iterator<Item = u64>, keep_from: impl Fn(usize) -
 /// The first segment that some tablet's manifest needs; `None` while that cannot be told.
 pub(super) fn needed_segment(shared: &Shared, tablets: &Tablets) -> Option<u64> {
     let mut needed = shared.log.newest();
-    for slot in lock(tablets).values() {
+    for slot in tablets.lock().values() {
         match slot {
             Slot::Opening => return None,
             Slot::Open(inner) => needed = needed.min(inner.log_from()),
@@ -114,7 +114,7 @@ pub(super) fn needed_segment(shared: &Shared, tablets: &Tablets) -> Option<u64> 
 }
 
 fn is_opening(tablets: &Tablets) -> bool {
-    lock(tablets).values().any(|slot| matches!(slot, Slot::Opening))
+    tablets.lock().values().any(|slot| matches!(slot, Slot::Opening))
 }
 
 #[cfg(test)]

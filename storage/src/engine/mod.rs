@@ -1,29 +1,29 @@
 //! The engine: one a tablet server process.
 
-mod dead_logs;
-mod graveyard;
 mod maintenance;
+mod sstable_gc;
+mod wal_recovery;
 
 use crate::compaction::{Pace, Pool};
 use crate::format::LogName;
-use crate::log::{DiskLog, DiskLogConfig, Log, ObjectLog};
 use crate::metrics::Metrics;
 use crate::procedures::Procedures;
 use crate::shared::{Budget, Shared};
 use crate::sstable::{BlockCache, DiskCache, ReaderContext};
 use crate::store::Counted;
-use crate::sync::lock;
 use crate::tablet::{self, Inner};
+use crate::wal::{DiskLog, DiskLogConfig, Log, ObjectLog};
 use crate::{EngineConfig, LogConfig, MetricsSnapshot, Tablet, TabletOpen};
 use common::ids::TabletId;
 use common::time::Micros;
 use common::{Error, Result};
-use dead_logs::DeadLogs;
+use parking_lot::Mutex;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex};
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::JoinSet;
+use wal_recovery::DeadLogs;
 
 /// A tablet's place here.
 #[derive(Clone, Debug)]
@@ -78,7 +78,7 @@ impl Engine {
         let tablets = Arc::default();
         let dead_logs = Arc::new(DeadLogs::new(shared.clone()).await?);
         let mut tasks = JoinSet::new();
-        tasks.spawn(graveyard::bury(shared.config.store.clone(), shared.config.pins.clone(), dead));
+        tasks.spawn(sstable_gc::bury(shared.config.store.clone(), shared.config.pins.clone(), dead));
         if shared.config.background {
             tasks.spawn(maintenance::run(shared.clone(), Arc::clone(&tablets)));
             tasks.spawn(maintenance::trim_log(shared.clone(), Arc::clone(&tablets)));
@@ -109,7 +109,7 @@ impl Engine {
         let id = open.tablet;
         self.begin_opening(id)?;
         let opened = tablet::open(self.shared.clone(), self.dead_logs.as_ref(), open, manifest_epoch).await;
-        let mut tablets = lock(&self.tablets);
+        let mut tablets = self.tablets.lock();
         match &opened {
             Ok(inner) => tablets.insert(id, Slot::Open(inner.clone())),
             Err(_) => tablets.remove(&id),
@@ -120,7 +120,7 @@ impl Engine {
     }
 
     fn begin_opening(&self, id: TabletId) -> Result<()> {
-        let mut tablets = lock(&self.tablets);
+        let mut tablets = self.tablets.lock();
         match tablets.get(&id) {
             Some(Slot::Opening) => return Err(Error::already_exists(format!("tablet {id} is being opened here"))),
             Some(Slot::Open(inner)) if !inner.has_ended() => return Err(Error::already_exists(format!("tablet {id} is open here"))),
@@ -135,12 +135,12 @@ impl Engine {
     /// # Errors
     /// `Unavailable` if the store does not answer; the tablet then stays closed for writes, and the call can be repeated.
     pub async fn close_tablet(&self, id: TabletId) -> Result<()> {
-        let inner = match lock(&self.tablets).get(&id) {
+        let inner = match self.tablets.lock().get(&id) {
             Some(Slot::Open(inner)) => inner.clone(),
             _ => return Ok(()),
         };
         inner.close().await?;
-        lock(&self.tablets).remove(&id);
+        self.tablets.lock().remove(&id);
         Ok(())
     }
 
@@ -149,7 +149,7 @@ impl Engine {
     /// # Errors
     /// `Unavailable` if the log cannot be closed.
     pub async fn shutdown(&self) -> Result<()> {
-        lock(&self.tasks).abort_all();
+        self.tasks.lock().abort_all();
         self.shared.compactions.close();
         for inner in open_tablets(&self.tablets) {
             inner.stop().await;
@@ -237,5 +237,5 @@ fn open_tablets(tablets: &Mutex<HashMap<TabletId, Slot>>) -> Vec<Arc<Inner>> {
         Slot::Open(inner) if !inner.has_ended() => Some(inner.clone()),
         _ => None,
     };
-    lock(tablets).values().filter_map(open).collect()
+    tablets.lock().values().filter_map(open).collect()
 }

@@ -4,7 +4,6 @@ use super::key::{Key, Keyed, Probe};
 use super::{Entry, Memtable, Rows, Versions};
 use crate::event_time::EventTimes;
 use crate::raw::{RawRow, Scan};
-use crate::sync::read;
 use bytes::Bytes;
 use common::ids::Seq;
 use common::key::KeyRange;
@@ -96,7 +95,7 @@ impl MemtableCursor {
     }
 
     fn fill(&mut self) {
-        let rows = read(&self.table.rows);
+        let rows = self.table.rows.read();
         while self.ready.len() < self.chunk {
             let Some(range) = self.scan.range(self.range) else {
                 self.done = true;

@@ -13,15 +13,15 @@ pub(crate) use times::WrittenTimes;
 pub(crate) use versions::{Newest, Versions};
 
 use crate::range_delete::RangeDelete;
-use crate::sync::{lock, read, write};
 use bytes::Bytes;
 use common::ids::Seq;
 use key::{Key, Keyed, Probe};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::collections::BTreeMap;
 use std::collections::btree_map;
 use std::ops::Bound;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 type Rows = BTreeMap<Key, Versions>;
 
@@ -66,7 +66,7 @@ impl Memtable {
         let mut entries: Vec<_> = entries.into_iter().map(|entry| (entry.key(), entry)).collect();
         // Neighbours one after the other find their way in the cache; those of one key keep their order.
         entries.sort_by(|(a, _), (b, _)| a.cmp(b));
-        let mut map = write(&self.rows);
+        let mut map = self.rows.write();
         for (key, entry) in entries {
             match map.entry(key) {
                 btree_map::Entry::Vacant(place) => {
@@ -81,7 +81,7 @@ impl Memtable {
     /// Inserts a row-range delete that the log holds from segment `log_from` on.
     pub(crate) fn insert_range_delete(&self, delete: RangeDelete, log_from: u64) {
         self.widen((delete.seq, delete.seq), RangeDelete::weight(&delete.range), log_from);
-        let mut list = write(&self.range_deletes);
+        let mut list = self.range_deletes.write();
         list.push(delete);
         self.ranges.store(list.len(), Ordering::Release);
     }
@@ -96,7 +96,7 @@ impl Memtable {
 
     /// As far as its tablet has noted them, before it made the rows visible.
     pub(crate) fn times(&self) -> MutexGuard<'_, WrittenTimes> {
-        lock(&self.times)
+        self.times.lock()
     }
 
     pub(crate) fn has_range_deletes(&self) -> bool {
@@ -108,13 +108,13 @@ impl Memtable {
         if self.ranges.load(Ordering::Acquire) == 0 {
             return Vec::new();
         }
-        read(&self.range_deletes).iter().filter(|d| d.seq <= at).cloned().collect()
+        self.range_deletes.read().iter().filter(|d| d.seq <= at).cloned().collect()
     }
 
     /// Adds the seqs of those up to `at` that cover the key.
     pub(crate) fn covers(&self, key: &[u8], at: Seq, out: &mut Vec<Seq>) {
         if self.ranges.load(Ordering::Acquire) > 0 {
-            out.extend(read(&self.range_deletes).iter().filter(|d| d.covers(key, at)).map(|d| d.seq));
+            out.extend(self.range_deletes.read().iter().filter(|d| d.covers(key, at)).map(|d| d.seq));
         }
     }
 
@@ -123,7 +123,7 @@ impl Memtable {
         if self.rows() == 0 {
             return None;
         }
-        read(&self.rows).get(&Probe::new(key) as &dyn Keyed).map(look)
+        self.rows.read().get(&Probe::new(key) as &dyn Keyed).map(look)
     }
 
     /// Keys along it, about `wanted`, each with the bytes that lie from it to the next. The lock is given back between two.
@@ -133,7 +133,7 @@ impl Memtable {
         let mut samples: Vec<(Bytes, u64)> = Vec::new();
         let mut from: Option<Bytes> = None;
         while samples.len() * step < rows {
-            let map = read(&self.rows);
+            let map = self.rows.read();
             let after = from.as_deref().map(Probe::new);
             let start = after.as_ref().map_or(Bound::Unbounded, |key| Bound::Excluded(key as &dyn Keyed));
             let mut keys = map.range::<dyn Keyed, _>((start, Bound::Unbounded)).map(|(key, _)| key);
@@ -156,7 +156,7 @@ impl Memtable {
     pub(crate) fn meets(&self, first: &[u8], last: &[u8]) -> bool {
         let (low, high) = (Probe::new(first), Probe::new(last));
         let bounds = (Bound::Included(&low as &dyn Keyed), Bound::Included(&high as &dyn Keyed));
-        first <= last && read(&self.rows).range::<dyn Keyed, _>(bounds).next().is_some()
+        first <= last && self.rows.read().range::<dyn Keyed, _>(bounds).next().is_some()
     }
 
     pub(crate) fn bytes(&self) -> usize {

@@ -4,9 +4,9 @@
 //! without a seq in between; then, a batch of keys at a time, the rows themselves, from all sources. Where one does, every
 //! row that there was is touched: they are read as they are.
 
-use super::covers::Covers;
 use super::merge::{Merge, Sources, clip};
-use super::resolve::View;
+use super::mvcc::View;
+use super::range_tombstones::Covers;
 use super::{BATCH_BYTES, BATCH_ROWS};
 use crate::raw::{RawRow, Scan};
 use crate::sstable::Reader;

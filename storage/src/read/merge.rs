@@ -1,7 +1,7 @@
 //! Merging memtables and SSTables by row key.
 
-use super::covers::Covers;
-use super::resolve::View;
+use super::mvcc::View;
+use super::range_tombstones::Covers;
 use crate::event_time::EventTimes;
 use crate::memtable::{Memtable, MemtableCursor};
 use crate::range_delete::RangeDelete;

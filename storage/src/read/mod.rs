@@ -2,17 +2,17 @@
 
 mod changes;
 mod combine;
-mod covers;
 mod merge;
+mod mvcc;
 mod point;
-mod resolve;
+mod range_tombstones;
 mod stream;
 
 pub(crate) use changes::{KeyTimes, changes};
-pub(crate) use covers::Covers;
 pub(crate) use merge::{Merge, Source, Sources, sources_of};
+pub(crate) use mvcc::{Deletes, Rules, View, rules};
 pub(crate) use point::{Now, row_now, stored, with_memory};
-pub(crate) use resolve::{Deletes, Rules, View, rules};
+pub(crate) use range_tombstones::Covers;
 pub(crate) use stream::rows;
 
 /// Rows of a batch at most.

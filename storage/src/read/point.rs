@@ -1,7 +1,7 @@
 //! One row: looked up in each source, judged once. Neither streams nor merges.
 
 use super::merge::overlaps;
-use super::resolve::{Deletes, View};
+use super::mvcc::{Deletes, View};
 use crate::memtable::{Memtable, Newest, Versions};
 use crate::raw::{RawCell, RawRow, Scan};
 use crate::sstable::{Clean, Found, KeyHash, Place, Reader};

@@ -1,7 +1,7 @@
 //! A read as a stream of batches.
 
 use super::merge::{Merge, Sources};
-use super::resolve::View;
+use super::mvcc::View;
 use super::{BATCH_BYTES, BATCH_ROWS};
 use crate::metrics::Metrics;
 use crate::raw::Scan;

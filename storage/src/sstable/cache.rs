@@ -11,11 +11,11 @@ use super::disk_cache::DiskCache;
 use super::filter::FilterPartition;
 use super::index::IndexEntry;
 use super::page::RawPage;
-use crate::sync::lock;
+use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 /// A reader's number and an offset: object names are not reused, but a reader's number is cheaper to hash.
 pub(super) type CacheKey = (u64, u64);
@@ -196,7 +196,7 @@ impl BlockCache {
 
     /// Leaves to rows what partitions do not have.
     fn balance(&self) {
-        let mut told = lock(&self.told);
+        let mut told = self.told.lock();
         let now = self.partitions.weight();
         if now.abs_diff(*told) > self.bytes / STEP {
             *told = now;

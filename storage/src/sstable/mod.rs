@@ -12,6 +12,7 @@ use common::ids::Seq;
 
 pub(crate) mod block;
 mod cache;
+mod cache_admission;
 mod cursor;
 mod disk_cache;
 mod encode;
@@ -27,14 +28,13 @@ mod properties;
 mod range_deletes;
 mod reader;
 mod rename;
-mod room;
 mod samples;
 mod section;
 mod statistics;
 mod stripe;
-mod survey;
-mod tally;
 mod upload;
+mod verify;
+mod verify_stats;
 mod warm;
 mod writer;
 
@@ -45,6 +45,7 @@ pub(crate) use block::column::{ColumnPage, Values};
 pub(crate) use block::columnar::{ColumnarBlock, WidePage};
 pub(crate) use block::overflow::{Overflow, OverflowCell, OverflowColumn};
 pub(crate) use cache::BlockCache;
+pub(crate) use cache_admission::Room;
 pub(crate) use cursor::{Beginning, BlockCursor, Partitions, Prefetch, Skip, Window};
 pub(crate) use disk_cache::DiskCache;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -62,8 +63,7 @@ pub(crate) use properties::Dictionary;
 pub use properties::{ColumnStats, Properties};
 pub(crate) use reader::{Clean, Found, Place, Reader, ReaderContext};
 pub use rename::RenamedEnd;
-pub(crate) use room::Room;
-pub use survey::Sstable;
+pub use verify::Sstable;
 pub(crate) use warm::{Fresh, Warm};
 pub(crate) use writer::{Finished, Writer};
 

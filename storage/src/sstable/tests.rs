@@ -329,10 +329,10 @@ async fn blocks_say_what_values_they_hold() {
     let store: SharedStore = Arc::new(InMemory::new());
     let finished = write(&store, &rows, Layout::small(1 << 20).with_kinds(kinds())).await;
     let reader = open(&store, &finished, 1 << 20);
-    let seen = Arc::new(std::sync::Mutex::new(Vec::new()));
+    let seen = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let into = seen.clone();
     let skip: Skip = Arc::new(move |entry, _| {
-        into.lock().unwrap().extend(entry.values.clone());
+        into.lock().extend(entry.values.clone());
         false
     });
     let mut cursor = BlockCursor::new(reader.clone(), Section::Cells, Arc::new(Scan::all(vec![KeyRange::ALL], Seq::MAX)));
@@ -345,7 +345,7 @@ async fn blocks_say_what_values_they_hold() {
     let of = |n: u8| {
         let (family, qualifier) = column(n);
         let place = dictionary.place(family, &qualifier).unwrap();
-        let found = seen.lock().unwrap().iter().find(|b| b.place == place).cloned().unwrap();
+        let found = seen.lock().iter().find(|b| b.place == place).cloned().unwrap();
         (found.nulls, found.values)
     };
     use super::index::ValueBounds::{Bool, Float, Int, Prefix};

@@ -1,53 +1,25 @@
 //! One tablet: the handle that everyone holds, and what it does.
 
-mod appended;
-mod backlog;
-mod changed_times;
-mod close;
-mod commit;
-mod compact;
-mod conditional;
-mod copy;
-mod delete_range;
-mod derived;
-mod edits;
-mod flush;
-mod hot;
-mod ingest;
-mod inner;
-mod maintain;
-mod memory;
-mod numbering;
-mod open;
-mod point;
-mod queue;
-mod replay;
-mod requests;
-mod samples;
-mod scan;
-mod settle;
-mod snapshots;
-mod sst;
-mod staging;
+mod lifecycle;
+mod maintenance;
+mod read;
 mod state;
-mod unnumbered;
-mod validate;
-mod visible;
+mod write;
 
-pub use ingest::Ingest;
-pub(crate) use inner::Inner;
-pub use samples::KeySample;
+pub use read::key_samples::KeySample;
+pub(crate) use state::inner::Inner;
+pub use write::ingest::Ingest;
 
-pub(crate) use open::{LogNeed, LogSource, open};
+pub(crate) use lifecycle::open::{LogNeed, LogSource, open};
 
 use crate::arrow::ScanSpec;
 use arrow_array::RecordBatch;
 use bytes::Bytes;
 use common::Result;
 use common::conditional::{CheckAndMutate, Checked, Modified, ReadModifyWrite};
-use common::grouping::Grouping;
 use common::ids::{Epoch, RunId, Seq, TabletId};
 use common::key::KeyRange;
+use common::partial_aggregate::Grouping;
 use common::row::{Committed, ReadSpec, Row, RowChange, RowMutation};
 use common::schema::Table;
 use common::time::{Micros, TimeRange};

@@ -121,7 +121,7 @@ async fn a_write_beyond_the_budget_is_refused_with_a_time_to_wait() {
     let mut world = World::new();
     world.tune = |config| {
         config.memtable_bytes = 1000;
-        config.write_patience = Duration::from_millis(20);
+        config.write_stall_timeout = Duration::from_millis(20);
     };
     let (engine, tablet) = world.start().await;
     write(&tablet, set("a", &"x".repeat(2000))).await;
@@ -178,7 +178,7 @@ async fn writes_of_an_append_only_table_wait_for_room_beside_each_other() {
     world.spec.append_only = true;
     world.tune = |config| {
         config.memtable_bytes = 1000;
-        config.write_patience = Duration::from_millis(100);
+        config.write_stall_timeout = Duration::from_millis(100);
     };
     let (_, tablet) = world.start().await;
     write(&tablet, set("a", &"x".repeat(2000))).await;

@@ -96,16 +96,16 @@ fn records() -> Vec<LogRecord> {
 
 #[tokio::test]
 async fn log_segment_bytes_are_as_released() {
-    let mut encoded = crate::log::EncodedRecords::default();
+    let mut encoded = crate::wal::EncodedRecords::default();
     records().iter().for_each(|r| encoded.push(r).unwrap());
-    let bytes = crate::log::segment_for_tests(LOG, 3, encoded);
+    let bytes = crate::wal::segment_for_tests(LOG, 3, encoded);
     golden("log-segment-v2", &bytes);
     let dir = tempfile::tempdir().unwrap();
     let folder = crate::format::names::log_folder(dir.path(), LOG);
     std::fs::create_dir_all(&folder).unwrap();
     std::fs::write(folder.join(crate::format::names::segment(3)), bytes).unwrap();
     let store: SharedStore = Arc::new(DurableLocal::open(dir.path()).unwrap());
-    let reader = Arc::new(crate::log::LogReader::files(store, LOG).await.unwrap());
+    let reader = Arc::new(crate::wal::LogReader::files(store, LOG).await.unwrap());
     let read: Vec<_> = reader.records((TabletId(9), Epoch(4))).map_ok(|(_, r)| r).try_collect().await.unwrap();
     assert_eq!((reader.oldest(), read), (Some(3), records()));
 }
@@ -189,11 +189,11 @@ async fn sstable_bytes_are_as_released() {
 async fn bytes_of_keys_by_parts_are_as_released() {
     let store: SharedStore = Arc::new(InMemory::new());
     let name = SstableName { home: TabletId(9), epoch: Epoch(3), number: 12 };
-    let keys = KeyParts::of(&super::arrow::table());
+    let keys = KeyParts::of(&super::scans::arrow::table());
     let mut writer = Writer::new(store.clone(), name, Arc::new(Layout { block_rows: 20, keys, ..Layout::small(4096) }));
     for i in 0..60 {
         let user = ["ann", "bob", "carol", "dan", "eve-of-the-long-name", "eve-of-the-long-nose"][i as usize / 10];
-        let key = super::arrow::key_of(user, 1_000_000 - 7000 * i, (i != 30).then_some(i * i));
+        let key = super::scans::arrow::key_of(user, 1_000_000 - 7000 * i, (i != 30).then_some(i * i));
         writer.add(&RawRow { key, cells: giant_row().cells[..1].to_vec(), ..RawRow::default() }).await.unwrap();
     }
     writer.finish().await.unwrap();
@@ -205,9 +205,9 @@ async fn bytes_of_keys_by_parts_are_as_released() {
 #[test]
 fn bytes_of_staged_sstables_are_as_released() {
     let body = LogBody::StageSstables { run: RunId(5), part: 2, sstables: vec![ingested()] };
-    let mut encoded = crate::log::EncodedRecords::default();
+    let mut encoded = crate::wal::EncodedRecords::default();
     encoded.push(&LogRecord { tablet: TabletId(9), epoch: Epoch(4), first: Seq(0), last: Seq(0), body }).unwrap();
-    golden("log-segment-v2-staged", &crate::log::segment_for_tests(LOG, 3, encoded));
+    golden("log-segment-v2-staged", &crate::wal::segment_for_tests(LOG, 3, encoded));
 }
 
 fn sstable_row(i: u64) -> RawRow {

@@ -58,7 +58,7 @@ async fn a_torn_tail_was_never_acknowledged_and_is_cut() {
 async fn first_log(world: &World) -> common::Result<Vec<crate::format::LogRecord>> {
     let log = crate::format::LogName { server: common::ids::ServerId(1), incarnation: common::ids::Incarnation(1) };
     let store = Arc::new(DurableLocal::open(&world.log_dir()).unwrap());
-    let reader = Arc::new(crate::log::LogReader::files(store, log).await?);
+    let reader = Arc::new(crate::wal::LogReader::files(store, log).await?);
     reader.records((common::ids::TabletId(9), Epoch(1))).map_ok(|(_, record)| record).try_collect().await
 }
 

@@ -1,14 +1,14 @@
 //! Finding a master that answers.
 
 use common::ids::ServerId;
-use common::rpc::Json;
-use common::rpc::channel;
-use common::rpc::master::{Command, Reply};
-use common::rpc::master_service::master_client::MasterClient;
-use common::rpc::net::SharedNet;
-use common::rpc::peer_check::master_error;
 use common::{Error, ErrorKind, Result, limits};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use protocol::rpc::Json;
+use protocol::rpc::channel;
+use protocol::rpc::master::{Command, Reply};
+use protocol::rpc::master_service::master_client::MasterClient;
+use protocol::rpc::net::SharedNet;
+use protocol::rpc::peer_check::master_error;
 use std::time::Duration;
 use tonic::transport::Channel;
 
@@ -70,7 +70,7 @@ impl Masters {
     }
 
     fn connected(&self) -> MutexGuard<'_, Option<MasterClient<Channel>>> {
-        self.connected.lock().unwrap_or_else(PoisonError::into_inner)
+        self.connected.lock()
     }
 
     /// Submits a command to the first master that answers; a refusal is an answer.

@@ -5,9 +5,9 @@ use crate::host::Host;
 use common::Result;
 use common::conditional::{CheckAndMutate, ReadModifyWrite};
 use common::row::{Mutation, RowMutation};
-use common::rpc::tablet::{Conditional, ConditionalRequest, ConditionalResponse};
 use common::schema::Table;
 use common::{Error, ids::FamilyId};
+use protocol::rpc::tablet::{Conditional, ConditionalRequest, ConditionalResponse};
 
 /// Decides and writes one row.
 pub async fn conditional(host: &Host, request: ConditionalRequest) -> Result<ConditionalResponse> {

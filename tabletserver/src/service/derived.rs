@@ -2,9 +2,10 @@
 
 use crate::host::Host;
 use common::ids::{RunId, Seq};
-use common::rpc::tablet::{ApplyRequest, Done, DropStagedRequest, StageRequest};
 use common::schema::Table;
-use common::{Error, Result, environment};
+use common::{Error, Result};
+use protocol::environment;
+use protocol::rpc::tablet::{ApplyRequest, Done, DropStagedRequest, StageRequest};
 
 /// Keeps rows of a run, all or none.
 pub async fn stage(host: &Host, request: StageRequest) -> Result<Done> {

@@ -3,14 +3,14 @@
 use crate::host::Host;
 use common::ids::{RunId, Seq};
 use common::row::{ReadSpec, Row};
-use common::rpc::tablet::{
-    ChangedTimes, ChangesRequest, ReadAt, ReadRequest, ReadResponse, StatusRequest, StatusResponse, WireReadSpec, required,
-};
 use common::schema::TableKind;
 use common::time::TimeRange;
 use common::{Error, Result, limits};
 use futures::StreamExt;
 use futures::stream::{BoxStream, unfold};
+use protocol::rpc::tablet::{
+    ChangedTimes, ChangesRequest, ReadAt, ReadRequest, ReadResponse, StatusRequest, StatusResponse, WireReadSpec, required,
+};
 use std::sync::Arc;
 use storage::{Requests, RowBatches, Tablet};
 use tonic::Status;

@@ -4,9 +4,9 @@ use crate::host::Host;
 use common::ids::FamilyId;
 use common::key::KeyRange;
 use common::row::{Committed, Mutation, RowMutation};
-use common::rpc::tablet::{DeleteRangeRequest, DeleteRangeResponse, RowResult, WireRowMutation, WriteRequest, WriteResponse, required};
 use common::schema::{Table, TableKind};
 use common::{Error, Result, limits};
+use protocol::rpc::tablet::{DeleteRangeRequest, DeleteRangeResponse, RowResult, WireRowMutation, WriteRequest, WriteResponse, required};
 
 /// Writes rows; the results are in the order of the request.
 pub async fn write(host: &Host, request: WriteRequest) -> Result<WriteResponse> {

@@ -3,8 +3,8 @@ use common::ErrorKind;
 use common::edit::{EditCell, RowEdit};
 use common::ids::{RunId, Seq};
 use common::row::{Mutation, RowMutation};
-use common::rpc::tablet::{ApplyRequest, DropStagedRequest, ReadAt, RunVersion, StageRequest};
 use common::schema::{Table, TableKind};
+use protocol::rpc::tablet::{ApplyRequest, DropStagedRequest, ReadAt, RunVersion, StageRequest};
 
 async fn stage(client: &mut Client, table: &Table, run: u64, rows: Vec<RowMutation>) {
     let mut edits = Vec::new();

@@ -2,23 +2,23 @@ use crate::TabletServer;
 use arrow::array::RecordBatch;
 use arrow::ipc::reader::StreamReader;
 use bytes::Bytes;
-use common::changes::{Changes, Replica};
-use common::config::{LogKind, TabletServerConfig};
+use common::delta_sync::{Changes, Replica};
 use common::ids::{Epoch, Seq, ServerId, TableId, TabletId};
 use common::key::KeyRange;
 use common::row::{Mutation, ReadSpec, Row, RowMutation};
-use common::rpc::master::{Command, Desired, Orders, Reply, Report, TabletReport, TabletState};
-use common::rpc::master_service::master_server::{Master, MasterServer};
-use common::rpc::net::Tcp;
-use common::rpc::tablet::{ArrowChunk, ChangesRequest, ReadAt, ReadRequest, RowResult, ScanRequest, Target, WriteRequest};
-use common::rpc::tablets_service::tablets_client::TabletsClient;
-use common::rpc::{Json, channel};
 use common::schema::{Table, TableKind};
 use common::time::{Micros, SharedClock, SystemClock};
 use common::value::Value;
 use common::{Error, Result};
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use protocol::config::{LogKind, TabletServerConfig};
+use protocol::rpc::master::{Assignments, Command, DesiredTablet, Reply, Report, TabletReport, TabletState};
+use protocol::rpc::master_service::master_server::{Master, MasterServer};
+use protocol::rpc::net::Tcp;
+use protocol::rpc::tablet::{ArrowChunk, ChangesRequest, ReadAt, ReadRequest, RowResult, ScanRequest, Target, WriteRequest};
+use protocol::rpc::tablets_service::tablets_client::TabletsClient;
+use protocol::rpc::{Json, channel};
 use std::io::Cursor;
 use std::path::Path;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub(super) type Client = TabletsClient<Channel>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Said {
     pub(super) version: u64,
-    pub(super) desired: Vec<Desired>,
+    pub(super) desired: Vec<DesiredTablet>,
     pub(super) tables: Vec<Table>,
     pub(super) fenced: bool,
     /// Reports are not answered.
@@ -68,11 +68,11 @@ impl std::ops::Deref for Heard {
 }
 
 impl FakeMaster {
-    fn orders(&self, answers: u64, heard: Option<u64>) -> Orders {
+    fn orders(&self, answers: u64, heard: Option<u64>) -> Assignments {
         let Said { version, desired, tables, fenced, .. } = self.said.borrow().clone();
         let desired = Changes::whole(version, desired);
         let tables = Changes::whole(version, tables.into_iter().map(Arc::new).collect());
-        Orders { answers, lease_ms: 2500, term: 1, applied: version, heard, desired, tables, fenced, others: false, assigning: false }
+        Assignments { answers, lease_ms: 2500, term: 1, applied: version, heard, desired, tables, fenced, others: false, assigning: false }
     }
 
     async fn answer(self, mut reports: Streaming<Json>, down: tokio::sync::mpsc::Sender<Result<Json, Status>>) {
@@ -212,8 +212,8 @@ pub(super) async fn client(server: &TabletServer) -> Client {
     Client::new(channel::connect(&Tcp::shared(), &server.local_addr().to_string()).await.unwrap())
 }
 
-pub(super) fn desired(table: &Table, epoch: u64) -> Desired {
-    Desired {
+pub(super) fn desired(table: &Table, epoch: u64) -> DesiredTablet {
+    DesiredTablet {
         tablet: TabletId(table.id.0),
         range: KeyRange::ALL,
         epoch: Epoch(epoch),

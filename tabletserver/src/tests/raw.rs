@@ -3,10 +3,10 @@ use common::ErrorKind;
 use common::ids::{FamilyId, Seq};
 use common::predicate::{Predicate, Test};
 use common::row::{Columns, Mutation, ReadSpec, RowMutation};
-use common::rpc::master::TabletState;
-use common::rpc::tablet::{ReadAt, ScanRequest, StatusRequest};
 use common::schema::TableKind;
 use common::value::Value;
+use protocol::rpc::master::TabletState;
+use protocol::rpc::tablet::{ReadAt, ScanRequest, StatusRequest};
 
 #[tokio::test]
 async fn rows_are_written_read_scanned_and_followed() {

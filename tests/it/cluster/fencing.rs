@@ -4,13 +4,13 @@
 
 use crate::support::direct::{Direct, Place};
 use crate::support::{Http, Many, wait_for};
-use common::changes::Changes;
-use common::config::LogKind;
+use common::delta_sync::Changes;
 use common::ids::{Incarnation, ServerId};
-use common::rpc::master::{Command, Reply, Report};
 use common::schema::TableSpec;
 use common::time::Micros;
 use common::{ErrorKind, Result};
+use protocol::config::LogKind;
+use protocol::rpc::master::{Command, Reply, Report};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -124,7 +124,7 @@ fn a_leading_master_that_slept_through_an_election_decides_nothing() {
     let cluster = Many::start(3, 1);
     let http = cluster.http();
     let sleeper = Direct::to(&cluster.masters[0].address);
-    let leads = |nodes: Vec<common::rpc::master::MasterNode>| nodes.into_iter().find(|n| n.leads).map(|n| n.address);
+    let leads = |nodes: Vec<protocol::rpc::master::MasterNode>| nodes.into_iter().find(|n| n.leads).map(|n| n.address);
     assert_eq!(sleeper.masters().ok().and_then(leads), Some(cluster.masters[0].address.clone()), "the founder leads until it is lost");
     let Ok(Reply::Registered { server }) = sleeper.call(sleeper.submit(&Command::RegisterServer)) else { panic!("no server id") };
     let (reports, mut orders) = sleeper.heartbeat();

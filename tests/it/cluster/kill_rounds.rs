@@ -9,7 +9,7 @@
 use crate::support::direct::Direct;
 use crate::support::marks::{self, ROWS, Watch};
 use crate::support::{DEADLINE, Http, Many, cpu, short_or_long, wait_for};
-use common::rpc::tablet::Target;
+use protocol::rpc::tablet::Target;
 use rand::distr::{Alphanumeric, SampleString};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

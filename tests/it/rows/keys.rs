@@ -2,7 +2,7 @@
 
 use super::server::Server;
 use crate::support::Finished;
-use gateway::rows::values::write_json;
+use cluster_client::rows::values::write_json;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};

@@ -2,8 +2,8 @@
 
 use super::Deciding;
 use super::walked::EARLIER;
+use crate::artifact::{OutputWindow, Strategy};
 use crate::definition::Late;
-use crate::document::{OutputWindow, Strategy};
 use crate::due::group::Marks;
 use crate::due::{ADDED_COLUMN, LATE_DATA};
 use common::time::Micros;

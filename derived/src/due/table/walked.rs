@@ -1,7 +1,7 @@
 //! What a walk over the windows of one table finds.
 
 use crate::due::group::Marks;
-use crate::window::Windows;
+use crate::time::window::Windows;
 use common::time::Micros;
 use common::version::RangeSet;
 use std::collections::BTreeMap;

@@ -150,7 +150,7 @@ fn a_backfill_that_holds_releases_its_readers_when_all_of_it_is_published() {
     w.publish("a", days(1, 3), days(1, 3)).forced = days(2, 3);
     w.change("b", a, days(1, 2));
     assert_eq!(w.runs("b"), days(1, 2), "only what is still to come would hold it");
-    let backfill = common::catalog::Backfill { windows: days(1, 3), hold: true, since: Micros(0) };
+    let backfill = protocol::catalog::Backfill { windows: days(1, 3), hold: true, since: Micros(0) };
     w.published(a).backfill = Some(backfill);
     assert_eq!((w.runs("b"), w.decide("a").runs[0].reason), (RangeSet::empty(), "backfill"));
     assert!(w.decide("b").waits[0].why.contains("g.a"));
@@ -168,7 +168,7 @@ fn a_backfill_holds_nobody_once_nothing_becomes_of_it_by_itself() {
             w.publish(name, days(1, 3), days(1, 3));
         }
         w.published(a).forced = days(2, 3);
-        w.published(a).backfill = Some(common::catalog::Backfill { windows: days(1, 3), hold: true, since: Micros(0) });
+        w.published(a).backfill = Some(protocol::catalog::Backfill { windows: days(1, 3), hold: true, since: Micros(0) });
         w.change("b", a, days(1, 2));
         w.change("c", b, days(1, 2));
         for name in ["b", "c"] {

@@ -4,9 +4,9 @@ use super::*;
 
 #[test]
 fn a_plan_says_what_applying_would_change() {
-    use crate::plan::{Change, Wanted, plan};
-    use common::catalog::{Catalog, Definition};
+    use crate::deploy::plan::{Change, PlanOptions, plan};
     use common::ids::TableId;
+    use protocol::catalog::{Catalog, Definition};
     let file =
         |name: &str, n: u32| format!("name: a.{name}\nkey: {{partition: [user_id]}}\nsql: select user_id, {n} as n from raw.events\n");
     let project = compiled(&[("derived/x.yaml", &file("x", 1)), ("derived/y.yaml", &file("y", 1)), ("derived/z.yaml", &file("z", 1))]);
@@ -23,7 +23,7 @@ fn a_plan_says_what_applying_would_change() {
         (a.name.clone(), std::sync::Arc::new(definition))
     };
     let catalog = Catalog { definitions: before.artifacts().map(applied).collect(), ..Catalog::default() };
-    let plan = plan(&project, &catalog, Wanted { prune: true, ..Wanted::default() }).unwrap();
+    let plan = plan(&project, &catalog, PlanOptions { prune: true, ..PlanOptions::default() }).unwrap();
     let changes: BTreeMap<_, _> = plan.entries.iter().map(|e| (e.name.as_str(), e.change)).collect();
     let want = [("a.old", Change::Removed), ("a.x", Change::Unchanged), ("a.y", Change::Changed), ("a.z", Change::Added)];
     assert_eq!(changes, BTreeMap::from(want));
@@ -35,13 +35,13 @@ fn a_plan_says_what_applying_would_change() {
 
 #[test]
 fn a_source_changes_its_table_where_no_row_has_to_be_written_anew() {
-    use crate::plan::{Change, Plan, Wanted, plan};
+    use crate::deploy::plan::{Change, Plan, PlanOptions, plan};
     use crate::testing::{EVENTS, cluster};
     let catalog = cluster(&compiled(&[]));
     let planned = |environment, from: &str, to: &str| {
         let events = EVENTS.replace(from, to);
         assert!(from.is_empty() || events != EVENTS, "{from}");
-        plan(&compiled(&[("sources/events.yaml", &events)]), &catalog, Wanted { environment, ..Wanted::default() }).unwrap()
+        plan(&compiled(&[("sources/events.yaml", &events)]), &catalog, PlanOptions { environment, ..PlanOptions::default() }).unwrap()
     };
     let changes = |plan: &Plan| plan.change.iter().map(|c| (c.keys.join(" "), c.change)).collect::<Vec<_>>();
     let same = |plan: &Plan| plan.change.is_empty() && plan.problems.is_empty();
@@ -62,10 +62,10 @@ fn a_source_changes_its_table_where_no_row_has_to_be_written_anew() {
 
 #[test]
 fn what_reads_a_seed_that_differs_is_built_in_the_environment_too() {
-    use crate::plan::{Change, Wanted, plan};
-    use common::catalog::{Catalog, Definition};
+    use crate::deploy::plan::{Change, PlanOptions, plan};
     use common::ids::TableId;
     use common::schema::{Table, TableKind};
+    use protocol::catalog::{Catalog, Definition};
     let file = |name: &str, sql: &str| format!("name: a.{name}\nkey: {{partition: [code]}}\nsql: {sql}\n");
     let files = [
         ("seeds/names.csv", "code,name\nde,Germany\n".to_owned()),
@@ -81,7 +81,7 @@ fn what_reads_a_seed_that_differs_is_built_in_the_environment_too() {
     };
     let mut catalog = Catalog { definitions: project.artifacts().map(applied).collect(), ..Catalog::default() };
     let planned = |project: &Compiled, catalog: &Catalog, seeds: &[String]| {
-        let plan = plan(project, catalog, Wanted { environment: "dev", seeds, ..Wanted::default() }).unwrap();
+        let plan = plan(project, catalog, PlanOptions { environment: "dev", seeds, ..PlanOptions::default() }).unwrap();
         assert!(plan.put.iter().all(|p| p.environment == "dev") && plan.create.iter().all(|s| s.name.starts_with("raw.")));
         let affected = plan.entries.iter().filter(|e| e.change == Change::Affected).map(|e| e.name.clone()).collect::<Vec<_>>();
         assert_eq!(plan.put.iter().map(|p| p.artifact.name.clone()).collect::<Vec<_>>(), affected);
@@ -101,10 +101,10 @@ fn what_reads_a_seed_that_differs_is_built_in_the_environment_too() {
 
 #[test]
 fn a_renamed_table_moves_without_a_rebuild_unless_it_gets_another_form() {
-    use crate::plan::{Change, Wanted, plan};
-    use common::catalog::{Catalog, Definition};
+    use crate::deploy::plan::{Change, PlanOptions, plan};
     use common::ids::TableId;
     use common::schema::{Table, TableKind};
+    use protocol::catalog::{Catalog, Definition};
     let file =
         |name: &str, more: &str| format!("name: a.{name}\nkey: {{partition: [user_id]}}\n{more}sql: select user_id from raw.events\n");
     let before = compiled(&[("derived/x.yaml", &file("x", ""))]);
@@ -117,7 +117,7 @@ fn a_renamed_table_moves_without_a_rebuild_unless_it_gets_another_form() {
         ..Catalog::default()
     };
     let planned = |text: &str| {
-        let plan = plan(&compiled(&[("derived/y.yaml", text)]), &catalog, Wanted { prune: true, ..Wanted::default() }).unwrap();
+        let plan = plan(&compiled(&[("derived/y.yaml", text)]), &catalog, PlanOptions { prune: true, ..PlanOptions::default() }).unwrap();
         (plan.entries[0].change, plan.put[0].renamed_from.clone(), plan.remove)
     };
     let renamed = file("y", "renamed_from: a.x\n");
@@ -125,14 +125,14 @@ fn a_renamed_table_moves_without_a_rebuild_unless_it_gets_another_form() {
     let other = renamed.replace("select user_id", "select user_id, device");
     assert_eq!(planned(&other), (Change::Added, None, vec!["a.x".into()]));
     let both = compiled(&[("derived/x.yaml", &file("x", "")), ("derived/y.yaml", &renamed)]);
-    let plan = plan(&both, &catalog, Wanted { prune: true, ..Wanted::default() }).unwrap();
+    let plan = plan(&both, &catalog, PlanOptions { prune: true, ..PlanOptions::default() }).unwrap();
     let put: Vec<_> = plan.put.iter().map(|p| (p.artifact.name.as_str(), p.renamed_from.as_deref())).collect();
     assert_eq!((put, plan.remove), (vec![("a.y", None)], Vec::new()), "who still has the name keeps the table");
 }
 
 #[test]
 fn a_table_keeps_its_name_as_long_as_a_wrong_definition_reads_it() {
-    use crate::plan::{Wanted, plan};
+    use crate::deploy::plan::{PlanOptions, plan};
     use crate::testing::cluster;
     let file = |name: &str, more: &str, from: &str| {
         format!("name: a.{name}\nkey: {{partition: [user_id]}}\n{more}sql: select user_id from {from}\n")
@@ -141,9 +141,10 @@ fn a_table_keeps_its_name_as_long_as_a_wrong_definition_reads_it() {
     let catalog = cluster(&compiled(&[("derived/x.yaml", &x), ("derived/reader.yaml", &reader)]));
     let moved = |reader: &str| {
         let y = file("y", "renamed_from: a.x\n", "raw.events");
-        let mut plan = plan(&compiled(&[("derived/y.yaml", &y), ("derived/reader.yaml", reader)]), &catalog, Wanted::default()).unwrap();
+        let mut plan =
+            plan(&compiled(&[("derived/y.yaml", &y), ("derived/reader.yaml", reader)]), &catalog, PlanOptions::default()).unwrap();
         if !plan.problems.is_empty() {
-            crate::sound::hold_back(&mut plan, &catalog);
+            crate::deploy::partial_apply::hold_back(&mut plan, &catalog);
         }
         plan.put.into_iter().map(|put| put.artifact.name).collect::<Vec<_>>()
     };
@@ -153,27 +154,27 @@ fn a_table_keeps_its_name_as_long_as_a_wrong_definition_reads_it() {
 
 #[test]
 fn what_does_not_read_a_wrong_definition_can_be_applied() {
-    use crate::plan::{Wanted, plan};
-    use common::catalog::Catalog;
+    use crate::deploy::plan::{PlanOptions, plan};
+    use protocol::catalog::Catalog;
     let file = |name: &str, from: &str| format!("name: a.{name}\nkey: {{partition: [user_id]}}\nsql: select user_id from {from}\n");
     let files = [("good", "raw.events"), ("better", "a.good"), ("bad", "raw.events where"), ("below", "a.bad"), ("lower", "a.below")];
     let files: Vec<_> = files.iter().map(|(name, from)| (format!("derived/{name}.yaml"), file(name, from))).collect();
     let project = compiled(&files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect::<Vec<_>>());
-    let mut some = plan(&project, &Catalog::default(), Wanted::default()).unwrap();
-    let mut none = crate::plan::Plan { remove: vec!["a.old".into()], ..some.clone() };
-    crate::sound::hold_back(&mut some, &Catalog::default());
+    let mut some = plan(&project, &Catalog::default(), PlanOptions::default()).unwrap();
+    let mut none = crate::deploy::plan::Plan { remove: vec!["a.old".into()], ..some.clone() };
+    crate::deploy::partial_apply::hold_back(&mut some, &Catalog::default());
     assert_eq!(some.put.iter().map(|p| p.artifact.name.as_str()).collect::<Vec<_>>(), ["a.good", "a.better"]);
-    crate::sound::hold_back(&mut none, &Catalog::default());
+    crate::deploy::partial_apply::hold_back(&mut none, &Catalog::default());
     assert!(none.is_empty(), "nothing is retired for a project that may lack something");
 }
 
 #[test]
 fn windows_that_cannot_be_computed_anew_stop_a_plan_until_somebody_decides() {
-    use crate::earlier::Frozen;
-    use crate::plan::{Change, Wanted, plan};
-    use common::catalog::{Catalog, Definition, Published};
+    use crate::artifact::retained_history::Frozen;
+    use crate::deploy::plan::{Change, PlanOptions, plan};
     use common::ids::{Seq, TableId};
     use common::schema::{GcRule, Table, TableKind};
+    use protocol::catalog::{Catalog, Definition, RefreshState};
     let file = |sql: &str| {
         format!(
             "name: a.x\nkey: {{partition: [user_id], cluster: [day], unique: [user_id, day]}}\n{DAILY}\nsql: {sql} from raw.events group by 1, 2\n"
@@ -189,7 +190,7 @@ fn windows_that_cannot_be_computed_anew_stop_a_plan_until_somebody_decides() {
     raw.families.iter_mut().for_each(|f| f.gc = GcRule::MaxAgeSeconds(3 * 86_400));
     let (document, fingerprint) = (old.to_document().unwrap(), old.fingerprint.clone());
     let definition = Definition { name: old.name.clone(), table: TableId(2), document, fingerprint, paused: false, applied_at: Micros(0) };
-    let published: Published = serde_json::from_value(serde_json::json!({
+    let published: RefreshState = serde_json::from_value(serde_json::json!({
         "table": 2, "version": 5, "published_at": 0, "windows": days(1, 8), "complete": days(1, 8), "forced": RangeSet::empty(), "inputs": [], "claimed": RangeSet::empty(), "runs": []
     }))
     .unwrap();
@@ -202,19 +203,19 @@ fn windows_that_cannot_be_computed_anew_stop_a_plan_until_somebody_decides() {
     };
     // What is kept of events begins at noon of the 5th.
     let now = Micros::parse("2026-01-08T12:00:00Z").unwrap();
-    let planned = |sql: &str, wanted: Wanted<'static>| {
-        plan(&compiled(&[("derived/x.yaml", &file(sql))]), &catalog, Wanted { now, ..wanted }).unwrap()
+    let planned = |sql: &str, wanted: PlanOptions<'static>| {
+        plan(&compiled(&[("derived/x.yaml", &file(sql))]), &catalog, PlanOptions { now, ..wanted }).unwrap()
     };
     let (doubled, more) =
         ("select user_id, at::date as day, count(*) * 2 as n", "select user_id, at::date as day, count(*) as n, max(cents) as most");
     for sql in [doubled, more] {
-        let asked = planned(sql, Wanted::default());
+        let asked = planned(sql, PlanOptions::default());
         let e = asked.check().unwrap_err().message;
         assert!(e.contains("a.x: 5 windows cannot be computed anew") && e.contains("--keep-frozen") && e.contains("--drop-frozen"), "{e}");
     }
-    assert!(planned(counted, Wanted::default()).check().is_ok(), "nothing is computed anew");
+    assert!(planned(counted, PlanOptions::default()).check().is_ok(), "nothing is computed anew");
     let put = |sql: &str, frozen: Option<Frozen>, forward_only: Option<Micros>| {
-        let plan = planned(sql, Wanted { frozen, forward_only, ..Wanted::default() });
+        let plan = planned(sql, PlanOptions { frozen, forward_only, ..PlanOptions::default() });
         let put = plan.check().unwrap().put[0].clone();
         (plan.entries[0].change, put.environment, put.artifact.earlier)
     };
@@ -224,7 +225,7 @@ fn windows_that_cannot_be_computed_anew_stop_a_plan_until_somebody_decides() {
     assert_eq!(earlier.sql, "SELECT \"user_id\", \"day\", \"n\", NULL AS \"most\" FROM a.x");
     assert_eq!(put(doubled, Some(Frozen::Drop), None), (Change::Changed, "next".into(), None));
     let new = file(counted).replace("a.x", "a.new").replace("sql:", "start: 2026-01-02\nsql:");
-    let added = plan(&compiled(&[("derived/new.yaml", &new)]), &catalog, Wanted { now, ..Wanted::default() }).unwrap();
+    let added = plan(&compiled(&[("derived/new.yaml", &new)]), &catalog, PlanOptions { now, ..PlanOptions::default() }).unwrap();
     let warned = &added.entries[0].warnings;
     assert!(warned.iter().any(|w| w.starts_with("windows before 2026-01-06T00:00:00Z: no run computes them")), "{warned:?}");
     let (_, environment, earlier) = put(doubled, None, Some(day(7)));
@@ -233,7 +234,7 @@ fn windows_that_cannot_be_computed_anew_stop_a_plan_until_somebody_decides() {
 
 #[test]
 fn a_sample_reaches_as_far_back_as_its_readers_read() {
-    use crate::plan::{Wanted, plan};
+    use crate::deploy::plan::{PlanOptions, plan};
     let file = |name: &str, more: &str, sql: &str| {
         (format!("derived/{name}.yaml"), format!("name: a.{name}\nkey: {{partition: [n]}}\n{more}\nsql: {sql}\n"))
     };
@@ -250,8 +251,8 @@ fn a_sample_reaches_as_far_back_as_its_readers_read() {
         file("total", "", "select sum(n) as n from a.other"),
     ];
     let project = compiled(&files.each_ref().map(|(path, text)| (path.as_str(), text.as_str())));
-    let wanted = Wanted { environment: "dev", sample_from: Micros::parse("2026-01-20T12:00:00Z").ok(), ..Wanted::default() };
-    let plan = plan(&project, &common::catalog::Catalog::default(), wanted).unwrap();
+    let wanted = PlanOptions { environment: "dev", sample_from: Micros::parse("2026-01-20T12:00:00Z").ok(), ..PlanOptions::default() };
+    let plan = plan(&project, &protocol::catalog::Catalog::default(), wanted).unwrap();
     let begins: BTreeMap<_, _> =
         plan.check().unwrap().put.iter().map(|put| (put.artifact.name.as_str(), put.artifact.sample_from())).collect();
     let day = |day: u32| Micros::parse(&format!("2026-01-{day}")).ok();

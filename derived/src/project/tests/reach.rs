@@ -78,7 +78,7 @@ fn range_joins_and_range_frames_reach_as_far_as_they_look() {
         assert_eq!(dirty_days(&artifact), days, "{sql}");
         assert_eq!(artifact.inputs[0].need, Need::Complete, "{sql}");
     }
-    let text = crate::explain::explain(&daily(&framed("range between interval '6 days' preceding and current row")));
+    let text = crate::artifact::explain::explain(&daily(&framed("range between interval '6 days' preceding and current row")));
     assert!(text.contains("day(at) + 6d ≥ start and day(at) < end, as conditions and frames tie"), "{text}");
     let after = daily(&framed("range between current row and unbounded following"));
     assert_eq!((dirty_days(&after), after.inputs[0].need), ((1..11).collect(), Need::Latest));
@@ -190,14 +190,14 @@ fn a_table_with_a_unique_key_and_no_window_is_incremental_by_key_or_says_why_not
     };
     let counts = by_key("select user_id, count(*) as n, max(at) as last from raw.events group by user_id");
     assert!(counts.is_by_key() && is_keys(&counts, "raw.events"));
-    assert!(crate::explain::explain(&counts).contains("computed by key"));
-    assert!(crate::explain::explain(&counts).contains(&format!("more than {} keys", crate::touched::MAX_KEYS)));
+    assert!(crate::artifact::explain::explain(&counts).contains("computed by key"));
+    assert!(crate::artifact::explain::explain(&counts).contains(&format!("more than {} keys", crate::analysis::affected_rows::MAX_KEYS)));
     let ranked = by_key("select user_id, rank() over (order by country) as r from raw.users");
     assert!(!ranked.is_by_key());
-    let text = crate::explain::explain(&ranked);
+    let text = crate::artifact::explain::explain(&ranked);
     assert!(text.contains("computed whole at every change") && text.contains("as a window function looks at all rows"), "{text}");
     let limited = by_key("select user_id, country from raw.users order by country, user_id limit 10");
-    assert!(crate::explain::explain(&limited).contains("a LIMIT looks at all rows"));
+    assert!(crate::artifact::explain::explain(&limited).contains("a LIMIT looks at all rows"));
     let doubled = "name: a.x\nkey: {partition: [user_id]}\nsql: select user_id, device from raw.events\n";
     assert!(!compiled(&[("derived/x.yaml", doubled)]).artifacts().next().unwrap().is_by_key(), "rows may be alike");
 }

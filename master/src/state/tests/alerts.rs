@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::state::catalog_changes;
-use common::catalog::{Alert, CatalogChanges, Trouble};
+use protocol::catalog::{Alert, AlertKind, CatalogChanges};
 
 fn raise(c: &mut Cluster, name: &str) {
-    let alert = Alert { table: c.id(name), trouble: Trouble::Failed, error: "no memory".into(), ..Alert::default() };
+    let alert = Alert { table: c.id(name), trouble: AlertKind::Failed, error: "no memory".into(), ..Alert::default() };
     c.command(Command::Raise { alert }).unwrap();
 }
 
@@ -27,7 +27,7 @@ fn each_trouble_is_sent_once_however_many_there_are() {
     let before = c.state.clone();
     raise(&mut c, "core.b");
     assert_eq!(c.state, before, "it is known");
-    let (table, trouble) = (c.id("core.b"), Trouble::Failed);
+    let (table, trouble) = (c.id("core.b"), AlertKind::Failed);
     let since = c.state.alerts[&(table, trouble)].since;
     c.command(Command::Settle { table, trouble, since: Micros(since.0 + 1) }).unwrap();
     assert_eq!(c.state, before, "a later one stays");

@@ -2,8 +2,8 @@
 
 use super::*;
 use common::ids::ProcedureId;
-use common::rpc::master::{InputProgress, SnapshotPartView};
 use common::version::VersionMap;
+use protocol::rpc::master::{InputProgress, SnapshotPartView};
 
 /// Publishes a run that has followed an input up to this version.
 fn follow(c: &mut Cluster, name: &str, input: (&str, u64), over: &[(i64, i64)]) -> Seq {
@@ -76,7 +76,10 @@ fn tablets_that_show_half_a_run_make_no_clone() {
     let mut c = beginning("f1", "f1");
     let begins = c.state.copies[&procedure(&c, "core__dev.b")].begins().unwrap();
     let part = |seq| SnapshotPartView { tablet: common::ids::TabletId(1), range: common::key::KeyRange::ALL, seq: Seq(seq), bytes: 1 };
-    assert_eq!([[3, 3], [2, 3]].map(|seqs| crate::state::clones::version(&seqs.map(part), begins)), [Some(Seq(3)), None]);
+    assert_eq!(
+        [[3, 3], [2, 3]].map(|seqs| crate::state::tables::environment_clones::version(&seqs.map(part), begins)),
+        [Some(Seq(3)), None]
+    );
     make(&mut c, "core__dev.b", "core.b", 1);
     let books = &c.state.derived[&c.id("core__dev.b")];
     assert!(books.version == Seq::ZERO && books.windows.is_empty(), "it is computed as any new table");

@@ -1,6 +1,6 @@
 use super::*;
-use common::catalog::Author;
-use common::environment;
+use protocol::catalog::Author;
+use protocol::environment;
 
 fn derived(c: &Cluster, name: &str) -> super::super::Derived {
     c.state.derived[&c.id(name)].clone()

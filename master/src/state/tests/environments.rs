@@ -1,6 +1,6 @@
 use super::*;
-use common::rpc::master::{InputProgress, RunOrder};
 use common::version::VersionMap;
+use protocol::rpc::master::{InputProgress, RunCommand};
 
 fn in_environment(environment: &str, name: &str, fingerprint: &str, inputs: &[&str]) -> PutDefinition {
     PutDefinition { environment: environment.into(), ..put(name, fingerprint, inputs) }
@@ -68,7 +68,7 @@ fn what_is_paused_stays_paused_when_another_takes_its_place() {
 fn a_promotion_is_undone_by_promoting_what_it_retired() {
     let mut c = with_dev();
     let (old, new) = (c.id("core.b"), c.id("core__dev.b"));
-    let order = RunOrder::Backfill { windows: windows(&[(0, 10)]), hold: true };
+    let order = RunCommand::Backfill { windows: windows(&[(0, 10)]), hold: true };
     c.command(Command::OrderRuns { name: "core.b".into(), order }).unwrap();
     c.command(promote("dev", &[("core__dev.b", "f2")])).unwrap();
     c.command(promote("undo3", &[("core__undo3.b", "f1")])).unwrap();
@@ -87,7 +87,7 @@ fn what_is_retired_goes_when_it_is_too_late_to_undo() {
     c.command(promote("dev", &[("core__dev.b", "f2")])).unwrap();
     c.change(Change::ForgetRetired);
     assert!(c.state.tables.contains_key(&old));
-    c.at += i64::try_from(common::rpc::master::UNDO_TTL.as_micros()).unwrap();
+    c.at += i64::try_from(protocol::rpc::master::UNDO_TTL.as_micros()).unwrap();
     assert_eq!(super::super::overdue_retired(&c.state, Micros(c.at)), ["core__undo3.b"]);
     c.change(Change::ForgetRetired);
     assert!(!c.state.tables.contains_key(&old) && c.state.retired.is_empty());

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use common::ids::{Epoch, ProcedureId};
 use common::key::KeyRange;
 use common::objects::{Referrer, SstableName};
-use common::rpc::master::Procedure;
+use protocol::rpc::master::Procedure;
 
 const TABLET: TabletId = TabletId(1);
 

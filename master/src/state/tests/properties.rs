@@ -1,12 +1,12 @@
 use super::*;
-use crate::liveness::Index;
+use crate::policy::Index;
 use crate::state::{ByTable, catalog, catalog_changes, desired, desired_tablet, touched};
-use common::catalog::{Alert, Catalog, Trouble};
-use common::environment::split;
 use common::ids::ProcedureId;
 use common::objects::Referrer;
-use common::rpc::master::{BackupContents, BackupPart, Desired, Procedure, Schedule, SnapshotPartView, TableSource};
 use proptest::prelude::*;
+use protocol::catalog::{Alert, AlertKind, Catalog};
+use protocol::environment::split;
+use protocol::rpc::master::{BackupContents, BackupPart, DesiredTablet, Procedure, Schedule, SnapshotPartView, TableSource};
 use std::collections::{BTreeMap, BTreeSet};
 
 const RAW: [&str; 2] = ["raw.a", "raw.b"];
@@ -306,7 +306,7 @@ fn what(state: &ClusterState, step: &Step) -> What {
         Step::TableFailed(p) => What::Change(Change::TableFailed { procedure: ProcedureId(p), error: "e".into() }),
         Step::Protect(t, protected) => command(Command::ProtectTable { name: RAW[t].into(), protected }),
         Step::Raise(t, stale) => {
-            let trouble = if stale { Trouble::Stale } else { Trouble::Failed };
+            let trouble = if stale { AlertKind::Stale } else { AlertKind::Failed };
             command(Command::Raise { alert: Alert { table: id(t), trouble, ..Alert::default() } })
         }
         Step::WellAgain => {
@@ -352,7 +352,7 @@ impl Given {
 #[derive(Default)]
 struct Following {
     catalog: Catalog,
-    lists: BTreeMap<(ServerId, Incarnation), BTreeMap<TabletId, Desired>>,
+    lists: BTreeMap<(ServerId, Incarnation), BTreeMap<TabletId, DesiredTablet>>,
     index: Index,
     by_table: ByTable,
 }

@@ -1,6 +1,6 @@
 use super::*;
-use common::rpc::master::{InputProgress, RunOrder};
 use common::version::VersionMap;
+use protocol::rpc::master::{InputProgress, RunCommand};
 
 fn one() -> (Cluster, TableId) {
     let mut c = Cluster::default();
@@ -166,7 +166,7 @@ fn a_published_run_cannot_be_called_failed_afterwards() {
 fn a_cancelled_run_is_never_published_and_its_table_rests() {
     let (mut c, id) = one();
     let (claim, run, _) = c.claim(id, windows(&[(0, 10)])).unwrap();
-    let cancel = |run, pause| Command::OrderRuns { name: "core.b".into(), order: RunOrder::Cancel { run, pause } };
+    let cancel = |run, pause| Command::OrderRuns { name: "core.b".into(), order: RunCommand::Cancel { run, pause } };
     assert_eq!(kind(c.command(cancel(Some(RunId(run.0 + 1)), true))), ErrorKind::NotFound);
     c.command(cancel(Some(run), true)).unwrap();
     assert_eq!(kind(c.publish(publish(claim, &[(0, 10)]))), ErrorKind::FailedPrecondition);
@@ -176,7 +176,7 @@ fn a_cancelled_run_is_never_published_and_its_table_rests() {
 #[test]
 fn a_run_is_cancelled_once_however_often_that_is_asked_for() {
     let (mut c, id) = one();
-    let cancel = |run| Command::OrderRuns { name: "core.b".into(), order: RunOrder::Cancel { run: Some(run), pause: true } };
+    let cancel = |run| Command::OrderRuns { name: "core.b".into(), order: RunCommand::Cancel { run: Some(run), pause: true } };
     let (_, run, _) = c.claim(id, windows(&[(0, 10)])).unwrap();
     c.command(cancel(run)).unwrap();
     c.command(Command::PauseDerived { name: "core.b".into(), paused: false }).unwrap();
@@ -197,15 +197,15 @@ fn a_backfill_lasts_until_all_that_was_published_of_it_is_again() {
     };
     run(&mut c, &[(0, 10)]);
     let order = |order| Command::OrderRuns { name: "core.b".into(), order };
-    c.command(order(RunOrder::Backfill { windows: windows(&[(4, 20)]), hold: true })).unwrap();
+    c.command(order(RunCommand::Backfill { windows: windows(&[(4, 20)]), hold: true })).unwrap();
     run(&mut c, &[(4, 6)]);
     let begun = c.state.derived[&id].backfill.clone().unwrap();
     assert_eq!((begun.windows, begun.hold), (windows(&[(4, 10)]), true));
-    c.command(order(RunOrder::Release)).unwrap();
+    c.command(order(RunCommand::Release)).unwrap();
     assert!(!c.state.derived[&id].backfill.as_ref().unwrap().hold);
     run(&mut c, &[(6, 10)]);
     assert_eq!(c.state.derived[&id].backfill, None);
-    c.command(order(RunOrder::Invalidate { windows: windows(&[(1, 2)]) })).unwrap();
+    c.command(order(RunCommand::Invalidate { windows: windows(&[(1, 2)]) })).unwrap();
     assert_eq!(c.state.derived[&id].inputs[0].dirty, windows(&[(1, 2)]));
 }
 
@@ -215,12 +215,12 @@ fn a_backfill_ends_when_no_run_computes_what_is_left_of_it() {
     let (claim, _, _) = c.claim(id, windows(&[(0, 10)])).unwrap();
     c.publish(publish(claim, &[(0, 10)])).unwrap();
     let order = |order| Command::OrderRuns { name: "core.b".into(), order };
-    c.command(order(RunOrder::Backfill { windows: windows(&[(0, 10)]), hold: true })).unwrap();
-    c.command(order(RunOrder::GiveUp { windows: windows(&[(-5, 4)]) })).unwrap();
+    c.command(order(RunCommand::Backfill { windows: windows(&[(0, 10)]), hold: true })).unwrap();
+    c.command(order(RunCommand::GiveUp { windows: windows(&[(-5, 4)]) })).unwrap();
     assert_eq!(c.state.derived[&id].backfill.as_ref().map(|b| b.windows.clone()), Some(windows(&[(4, 10)])));
     let (claim, _, _) = c.claim(id, windows(&[(4, 8)])).unwrap();
     c.publish(publish(claim, &[(4, 8)])).unwrap();
-    c.command(order(RunOrder::GiveUp { windows: windows(&[(-5, 10)]) })).unwrap();
+    c.command(order(RunCommand::GiveUp { windows: windows(&[(-5, 10)]) })).unwrap();
     assert_eq!(c.state.derived[&id].backfill, None);
     assert_eq!(c.state.changes.iter().filter(|r| r.kind != "apply").count(), 1, "it is nobody's order");
 }
@@ -231,7 +231,7 @@ fn invalid_windows_are_dirty_whichever_input_is_looked_at() {
     c.raw("raw.a");
     c.raw("raw.b");
     c.define(vec![put("core.b", "f1", &["raw.a", "raw.b"])]).unwrap();
-    let order = RunOrder::Invalidate { windows: windows(&[(1, 2)]) };
+    let order = RunCommand::Invalidate { windows: windows(&[(1, 2)]) };
     c.command(Command::OrderRuns { name: "core.b".into(), order }).unwrap();
     let inputs = &c.state.derived[&c.id("core.b")].inputs;
     assert!(inputs.len() == 2 && inputs.iter().all(|i| i.dirty == windows(&[(1, 2)])), "{inputs:?}");
@@ -240,7 +240,7 @@ fn invalid_windows_are_dirty_whichever_input_is_looked_at() {
 #[test]
 fn a_run_that_was_planned_before_an_order_does_not_carry_it_out() {
     let all = RangeSet::all;
-    for order in [RunOrder::Backfill { windows: all(), hold: false }, RunOrder::Invalidate { windows: all() }] {
+    for order in [RunCommand::Backfill { windows: all(), hold: false }, RunCommand::Invalidate { windows: all() }] {
         let (mut c, id) = one();
         let planned = c.state.derived[&id].resumed;
         c.command(Command::OrderRuns { name: "core.b".into(), order }).unwrap();

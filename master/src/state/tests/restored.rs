@@ -4,7 +4,7 @@ use bytes::Bytes;
 use common::ids::{Epoch, ProcedureId};
 use common::key::KeyRange;
 use common::objects::{Referrer, SstableName};
-use common::rpc::master::{Procedure, SnapshotPartView, TableSource};
+use protocol::rpc::master::{Procedure, SnapshotPartView, TableSource};
 
 const TABLET: TabletId = TabletId(1);
 

@@ -100,7 +100,7 @@ fn replaced_seeds_go_with_what_was_replaced_beside_them() {
     c.command(promote("dev", &[("core__dev.b", "f1")])).unwrap();
     c.change(Change::ForgetRetired);
     assert!(c.state.tables.contains_key(&old));
-    c.at += i64::try_from(common::rpc::master::UNDO_TTL.as_micros()).unwrap();
+    c.at += i64::try_from(protocol::rpc::master::UNDO_TTL.as_micros()).unwrap();
     assert_eq!(super::super::overdue_retired(&c.state, Micros(c.at)).len(), 2);
     c.change(Change::ForgetRetired);
     assert!(!c.state.tables.contains_key(&old) && c.state.seeds.is_empty() && c.state.retired.is_empty());
@@ -177,7 +177,7 @@ fn a_seed_that_was_loaded_whole_takes_the_place_of_one_of_its_form_at_once() {
 fn seeds_that_were_loaded_for_nothing_go_after_a_time() {
     let mut c = chain();
     c.command(seed("loading1", "raw.a")).unwrap();
-    c.at += i64::try_from(common::rpc::master::UNDO_TTL.as_micros()).unwrap();
+    c.at += i64::try_from(protocol::rpc::master::UNDO_TTL.as_micros()).unwrap();
     c.change(Change::ForgetRetired);
     assert!(c.state.table_named("raw__loading1.a").is_none() && c.state.seeds.is_empty());
 }

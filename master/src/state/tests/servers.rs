@@ -1,8 +1,8 @@
 use super::super::{catalog, desired};
 use super::*;
-use common::config::LogKind;
-use common::rpc::master::InputProgress;
 use common::version::VersionMap;
+use protocol::config::LogKind;
+use protocol::rpc::master::InputProgress;
 
 fn opened(c: &mut Cluster, tablet: TabletId) {
     let epoch = c.state.tablets[&tablet].epoch;

@@ -1,7 +1,7 @@
 use super::*;
 use crate::state::lacking_system;
-use common::catalog::system_tables;
 use common::schema::Table;
+use protocol::catalog::system_tables;
 use serde_json::json;
 
 fn create(c: &mut Cluster, spec: serde_json::Value) -> Result<Reply> {

@@ -19,7 +19,7 @@ use crate::read::Sources;
 use crate::sstable::Reader;
 use arrow_array::RecordBatch;
 use arrow_buffer::BooleanBufferBuilder;
-use common::grouping::Grouping;
+use common::partial_aggregate::Grouping;
 use common::{Error, Result};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt, try_unfold};
 use std::fmt::Debug;

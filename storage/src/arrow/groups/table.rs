@@ -6,7 +6,7 @@ use crate::arrow::page::internal;
 use arrow_array::{Array, Int64Array, RecordBatch};
 use arrow_schema::SchemaRef;
 use common::Result;
-use common::grouping::{Function, Grouping, Measure};
+use common::partial_aggregate::{Function, Grouping, Measure};
 use std::sync::Arc;
 
 /// Bytes of the texts of a batch at most, unless one group has more.

@@ -4,9 +4,9 @@
 //! into days and days into months, rewriting what is mostly dead) is chosen here, the rest within each group by the
 //! table's strategy. A group with a compaction under way is left alone.
 
-mod dead;
-mod joins;
+mod coalesce;
 mod leveled;
+mod obsolete;
 #[cfg(test)]
 mod simulation;
 mod size_tiered;
@@ -19,9 +19,9 @@ use common::schema::{CompactionKind, Table};
 use common::time::Micros;
 use std::collections::{BTreeMap, HashSet};
 
-pub(crate) use dead::keys_meet;
-pub(crate) use joins::{MAX_SLICES, months_until};
+pub(crate) use coalesce::{MAX_SLICES, months_until};
 pub(crate) use leveled::Leveled;
+pub(crate) use obsolete::keys_meet;
 pub(crate) use size_tiered::SizeTiered;
 
 /// SSTables merged at once at most: each takes a request and a read-ahead buffer.
@@ -109,7 +109,7 @@ impl Strategy {
 
     /// The next thing to do.
     pub(crate) fn choose(&self, at: &Situation<'_>) -> Choice {
-        let expired = dead::expired(self, at);
+        let expired = obsolete::expired(self, at);
         if !expired.is_empty() {
             return Choice::Drop(expired);
         }
@@ -118,7 +118,7 @@ impl Strategy {
         if let Some(choice) = within.into_iter().find(|choice| *choice != Choice::Nothing) {
             return choice;
         }
-        let rest = joins::join(&groups, at).or_else(|| dead::tombstones(at)).or_else(|| dead::aged(self, at));
+        let rest = coalesce::join(&groups, at).or_else(|| obsolete::tombstones(at)).or_else(|| obsolete::aged(self, at));
         match rest {
             // Its outputs need not fit between the others of a level.
             Some(merging) if self.kind == CompactionKind::Leveled && merging.trigger == Trigger::Tombstones => {

@@ -2,12 +2,12 @@
 
 use super::Column;
 use crate::codec::{Damaged, Result, Walk, put_bytes, put_u64};
-use crate::sync::lock;
 use bytes::Bytes;
 use common::ids::FamilyId;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 /// Columns above which they are looked for in a map.
 const FEW: usize = 16;
@@ -78,19 +78,19 @@ pub(crate) struct Shapes {
 impl Shapes {
     /// The columns that the next batch may begin with.
     pub(super) fn last(&self) -> Arc<Columns> {
-        lock(&self.last).clone()
+        self.last.lock().clone()
     }
 
     /// Notes the columns of a batch, of which it has used so many.
     pub(super) fn note(&self, columns: &Arc<Columns>, used: usize) {
         // What most rows do not have should not be listed for each batch.
         let next = if columns.len() <= MOST && used * 2 >= columns.len() { columns.clone() } else { Arc::default() };
-        *lock(&self.last) = next;
+        *self.last.lock() = next;
     }
 
     /// Replaces `columns` by the same of an earlier batch; else they are the next one's model. True if they were replaced.
     pub(super) fn share(&self, columns: &mut Arc<Columns>) -> bool {
-        let mut last = lock(&self.last);
+        let mut last = self.last.lock();
         let same = *last == *columns;
         if same {
             *columns = last.clone();

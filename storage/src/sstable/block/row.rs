@@ -1,10 +1,10 @@
 //! One row out of a columnar block.
 
 use super::super::properties::{ColumnStats, Dictionary};
-use super::clean::WideOfRows;
 use super::column::{ColumnPage, Values};
 use super::columnar::{ColumnSlot, ColumnarBlock, WidePage};
 use super::items::Wanted;
+use super::merge_free::WideOfRows;
 use super::overflow::{Overflow, OverflowCell, OverflowColumn};
 use crate::codec::{Damaged, Result};
 use crate::format::CellKind;

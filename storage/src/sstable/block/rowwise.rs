@@ -7,9 +7,9 @@
 //! unsure:  flags and length of the key u16, key
 //! ```
 
-use super::clean::{Shown, WideOfRows};
 use super::column::ColumnPage;
 use super::columnar::ColumnarBlock;
+use super::merge_free::{Shown, WideOfRows};
 use super::overflow::Overflow;
 use super::versions::Versions;
 use crate::sstable::filter::KeyHash;

@@ -3,10 +3,10 @@
 //! Steps are taken without a look at the store; a step that needs what is not in memory says so, what it needs is read, and
 //! the step is taken again.
 
-mod ahead;
-mod begin;
-mod clean;
+mod index_prefetch;
+mod merge_free;
 mod position;
+mod readahead;
 mod seek;
 mod window;
 
@@ -20,12 +20,12 @@ use super::index::{IndexEntry, PARTITION_ENTRIES};
 use super::meta::Meta;
 use super::reader::{Held, Need, Reader, Step, Stop};
 use crate::raw::{RawRow, Scan};
-use ahead::Pending;
-pub(crate) use ahead::Prefetch;
-pub(crate) use begin::{Beginning, Partitions};
 use common::Result;
 use common::key::KeyRange;
+pub(crate) use index_prefetch::{Beginning, Partitions};
 use position::{Columnar, Keyed, Position};
+use readahead::Pending;
+pub(crate) use readahead::Prefetch;
 use std::collections::{HashMap, VecDeque};
 use std::ops::Deref;
 use std::sync::Arc;

@@ -6,15 +6,15 @@
 //!
 //! Decoders are loops without branches, they check every length before they take memory for it, and no bytes make them panic.
 
-mod apart;
 mod booleans;
 mod choice;
+mod columnar_keys;
 mod decimals;
 mod integers;
 mod key_column;
 mod keys;
 mod pack;
-mod parted;
+mod prefix_compare;
 mod presence;
 mod spread;
 mod strings;
@@ -23,11 +23,11 @@ mod tests;
 mod words;
 
 pub(super) use booleans::{decode_bools, encode_bools};
+pub(super) use columnar_keys::{MAX_PARTS, PartedKeys};
 pub(crate) use integers::all_below;
 pub(super) use integers::{decode_ints, encode_ints};
 pub(crate) use key_column::KeyColumn;
 pub(super) use keys::{FrontCoded, decode_keys, encode_keys, front_coded_bytes};
-pub(super) use parted::{MAX_PARTS, PartedKeys};
 pub(super) use presence::{decode_presence, encode_presence};
 pub(super) use spread::{spread, spread_offsets};
 pub(super) use strings::{ByteColumn, decode_bytes, encode_bytes};

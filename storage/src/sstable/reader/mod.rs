@@ -1,12 +1,12 @@
 //! Reading an SSTable. Nothing is read before it is asked for; what lies at its end stays in memory then, parts of index and
 //! filter and blocks in the cache. Every checksum is verified on every read from the object store.
 
-mod ahead;
 mod end;
 mod fresh;
 mod load;
 mod lookup;
-mod place;
+mod readahead;
+mod row_location;
 mod rowwise;
 mod wide;
 
@@ -14,21 +14,21 @@ use super::Section;
 use super::block::Block;
 use super::block::column::ColumnPage;
 use super::cache::{BlockCache, Partition, Rows, next_number};
+use super::cache_admission::Keep;
 use super::filter::{Ask, FilterPartition, KeyHash};
 use super::index::IndexEntry;
 use super::meta::Meta;
 use super::object::Object;
-use super::room::Keep;
 use crate::format::{SstableRef, names};
 use crate::metrics::Metrics;
 use crate::range_delete::RangeDelete;
-pub(crate) use ahead::Ahead;
 use common::Result;
 use common::key::KeyRange;
 use common::store::SharedStore;
 pub(in crate::sstable) use load::Held;
 pub(crate) use lookup::Found;
-pub(crate) use place::{Clean, Place};
+pub(crate) use readahead::Ahead;
+pub(crate) use row_location::{Clean, Place};
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 

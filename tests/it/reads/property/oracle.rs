@@ -23,7 +23,7 @@ impl Oracle {
     /// An oracle without tables, for the server at `url`.
     pub fn new(url: &str) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let session = gateway::sql::session_with(Vec::new()).unwrap();
+        let session = query::session_with(Vec::new()).unwrap();
         let oracle = Self { runtime, client: reqwest::Client::new(), url: format!("{url}/v1/sql"), session };
         for sql in ["set datafusion.execution.target_partitions = 1", "create schema raw", "create schema app"] {
             oracle.runtime.block_on(oracle.session.sql(sql)).unwrap();
@@ -62,7 +62,7 @@ impl Oracle {
 
     fn in_memory(&self, sql: &str) -> anyhow::Result<Vec<RecordBatch>> {
         self.runtime.block_on(async {
-            let plan = gateway::sql::plan(&self.session.state(), sql).await?;
+            let plan = query::plan(&self.session.state(), sql).await?;
             Ok(self.session.execute_logical_plan(plan).await?.collect().await?)
         })
     }

@@ -102,7 +102,7 @@ impl Generator {
 
 pub fn json(value: &Value) -> String {
     let mut text = String::new();
-    gateway::rows::values::write_json(value, &mut text);
+    cluster_client::rows::values::write_json(value, &mut text);
     text
 }
 

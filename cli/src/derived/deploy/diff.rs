@@ -1,0 +1,155 @@
+//! `diff`: what two environments show differently.
+
+use crate::client::{Client, UrlArgs};
+use crate::derived::support::applied::TablesArgs;
+use crate::exit::CHANGES;
+use crate::print::count;
+use anyhow::{Result, bail};
+use clap::Args;
+use protocol::environment::split;
+use reqwest::Method;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::process::ExitCode;
+
+/// Options of `diff`.
+#[derive(Clone, Debug, Args)]
+pub struct DiffArgs {
+    /// An environment; `prod` is production.
+    first: String,
+    /// Another one.
+    second: String,
+    #[command(flatten)]
+    tables: TablesArgs,
+    /// Show the values of some rows that differ, not only their keys.
+    #[arg(long)]
+    values: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    url: UrlArgs,
+}
+
+/// How the tables of one name differ.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Differences {
+    /// `dataset.name`.
+    pub table: String,
+    /// Whether anything does.
+    pub differs: bool,
+    same: u64,
+    only_first: u64,
+    only_second: u64,
+    changed: u64,
+    columns: BTreeMap<String, u64>,
+    /// Privacy tags of columns that differ.
+    #[serde(default)]
+    tags: BTreeMap<String, Vec<String>>,
+    columns_only_first: Vec<String>,
+    columns_only_second: Vec<String>,
+    left_out: Value,
+    examples: Vec<Example>,
+    missing_in: Option<String>,
+    /// Why they cannot be compared.
+    pub incomparable: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Example {
+    key: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first: Option<Value>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    second: Option<Value>,
+}
+
+#[derive(Deserialize)]
+struct Found {
+    tables: Vec<Differences>,
+}
+
+/// Asks for what differs between two environments.
+pub async fn diff(client: &Client, first: &str, second: &str, table: Option<&str>, values: bool) -> Result<Vec<Differences>> {
+    let mut query = vec![("values", values.to_string())];
+    query.extend(table.map(|t| ("table", t.to_owned())));
+    let request = client.request(Method::GET, &["environments", first, "diff", second]).query(&query);
+    Ok(client.json::<Found>(request).await?.tables)
+}
+
+/// Does it: 2 if something differs, 1 if something cannot be compared.
+pub async fn run(args: DiffArgs) -> Result<ExitCode> {
+    let client = Client::new(&args.url.url)?;
+    let chosen = args.tables.chosen(&client).await?;
+    let mut found = Vec::new();
+    for table in &args.tables.tables {
+        found.extend(diff(&client, &args.first, &args.second, Some(table), args.values).await?);
+    }
+    if args.tables.tables.is_empty() {
+        found = diff(&client, &args.first, &args.second, None, args.values).await?;
+        // One that only an environment has is chosen under its name there.
+        found.retain(|d| chosen.is_empty() || chosen.iter().any(|name| split(name).1 == d.table));
+    }
+    if args.json {
+        println!("{}", serde_json::to_string_pretty(&found)?);
+    } else {
+        found.iter().for_each(|d| print!("{}", d.tell(&args.first, &args.second)));
+        if found.is_empty() {
+            println!("{} and {} have the same tables", args.first, args.second);
+        }
+    }
+    let incomparable = found.iter().filter(|d| d.incomparable.is_some()).count();
+    if incomparable > 0 {
+        bail!("{} cannot be compared", count(incomparable as u64, "table"));
+    }
+    Ok(if found.iter().any(|d| d.differs) { ExitCode::from(CHANGES) } else { ExitCode::SUCCESS })
+}
+
+impl Differences {
+    /// In a sentence.
+    pub fn summary(&self, first: &str, second: &str) -> String {
+        if let Some(why) = &self.incomparable {
+            return format!("cannot be compared: {why}");
+        }
+        match self.missing_in.as_deref() {
+            Some("first") => return format!("only in {second}"),
+            Some(_) => return format!("only in {first}"),
+            None => {}
+        }
+        let rows = |n: u64, what: String| (n > 0).then(|| format!("{} {what}", count(n, "row")));
+        let names =
+            |names: &[String], environment: &str| (!names.is_empty()).then(|| format!("{} only in {environment}", names.join(", ")));
+        let columns: Vec<_> = self.columns.iter().map(|(name, n)| format!("{name}: {n}")).collect();
+        let parts = [
+            rows(self.only_first, format!("only in {first}")),
+            rows(self.only_second, format!("only in {second}")),
+            rows(self.changed, format!("changed ({})", columns.join(", "))),
+            names(&self.columns_only_first, first),
+            names(&self.columns_only_second, second),
+            rows(self.same, "alike".into()),
+        ];
+        parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+    }
+
+    /// The windows that were not compared, for people.
+    pub fn left_out(&self) -> Option<String> {
+        let windows = Some(crate::print::windows(&self.left_out)).filter(|windows| !windows.is_empty())?;
+        Some(format!("not compared, being outside a sample or of inputs that have changed meanwhile: {}", windows.trim()))
+    }
+
+    fn tell(&self, first: &str, second: &str) -> String {
+        let mut out = format!("{}: {}\n", self.table, self.summary(first, second));
+        out.extend(self.tags.iter().map(|(column, tags)| format!("  {column} is tagged {}\n", tags.join(", "))));
+        for example in &self.examples {
+            let side = |name: &str, row: &Option<Value>| row.as_ref().map_or_else(String::new, |row| format!("\n    {name}: {row}"));
+            // Writing to a string cannot fail.
+            let _ = writeln!(out, "  ({}){}{}", example.key, side(first, &example.first), side(second, &example.second));
+        }
+        if let Some(left_out) = self.left_out() {
+            let _ = writeln!(out, "  {left_out}");
+        }
+        out
+    }
+}

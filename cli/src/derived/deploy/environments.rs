@@ -1,0 +1,193 @@
+//! Environments: tables beside those that serve.
+
+use crate::client::{ChangeArgs, Client, UrlArgs};
+use crate::derived::operate::status::wait_fresh;
+use crate::print::Grid;
+use anyhow::{Context, Result, bail};
+use clap::Subcommand;
+use protocol::environment::UNDO;
+use reqwest::{Method, StatusCode};
+use serde::{Deserialize, Serialize};
+use std::process::ExitCode;
+
+/// Work on environments.
+#[derive(Debug, Subcommand)]
+pub enum EnvironmentCommand {
+    /// List, show or drop environments; `stele derived apply --env NAME` makes one.
+    #[command(subcommand)]
+    Env(EnvCommand),
+    /// Put an environment's tables in the place of production's; windows that a sample has left out are computed first.
+    Promote {
+        /// Its name.
+        environment: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        url: ChangeArgs,
+    },
+    /// Take the last change of tables' rows or form back, or the one that is kept under this name.
+    Rollback {
+        /// As `stele derived env list` shows it, undo…
+        kept: Option<String>,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        url: ChangeArgs,
+    },
+}
+
+/// Environments one by one.
+#[derive(Debug, Subcommand)]
+pub enum EnvCommand {
+    /// List all environments.
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        url: UrlArgs,
+    },
+    /// Show the tables of one.
+    Show {
+        /// Its name.
+        environment: String,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        url: UrlArgs,
+    },
+    /// Drop one with its tables.
+    Drop {
+        /// Its name.
+        environment: String,
+        #[command(flatten)]
+        url: ChangeArgs,
+    },
+}
+
+#[derive(Debug, Deserialize)]
+struct Environments {
+    environments: Vec<Environment>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Environment {
+    name: String,
+    until: Option<String>,
+    tables: Vec<Table>,
+    /// Lookup tables of its own.
+    #[serde(default)]
+    seeds: Vec<Table>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Table {
+    name: String,
+    table: String,
+    since: String,
+}
+
+/// Does it.
+pub async fn run(command: EnvironmentCommand) -> Result<ExitCode> {
+    match command {
+        EnvironmentCommand::Env(EnvCommand::List { json, url }) => show_all(&all(&Client::new(&url.url)?).await?, json)?,
+        EnvironmentCommand::Env(EnvCommand::Show { environment, json, url }) => {
+            show_one(&named(all(&Client::new(&url.url)?).await?, &environment)?, json)?;
+        }
+        EnvironmentCommand::Env(EnvCommand::Drop { environment, url }) => {
+            let client = url.client()?;
+            client.done(client.request(Method::DELETE, &["environments", &environment])).await?;
+            println!("{environment} is dropped");
+        }
+        EnvironmentCommand::Promote { environment, json, url } => promote(&url.client()?, &environment, json).await?,
+        EnvironmentCommand::Rollback { kept, json, url } => {
+            let client = url.client()?;
+            let kept = match kept {
+                Some(kept) => kept,
+                None => newest(&all(&client).await?).context("nothing is kept that a change has replaced")?,
+            };
+            promote(&client, &kept, json).await?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn all(client: &Client) -> Result<Vec<Environment>> {
+    Ok(client.get::<Environments>(&["environments"]).await?.environments)
+}
+
+fn named(all: Vec<Environment>, name: &str) -> Result<Environment> {
+    let names: Vec<_> = all.iter().map(|e| e.name.clone()).collect();
+    match all.into_iter().find(|e| e.name == name) {
+        Some(found) => Ok(found),
+        None if names.is_empty() => bail!("there is no environment '{name}', nor any other beside production"),
+        None => bail!("there is no environment '{name}': there are {}", names.join(", ")),
+    }
+}
+
+/// The number behind `undo` grows with every change.
+fn newest(all: &[Environment]) -> Option<String> {
+    let number = |e: &Environment| e.name.strip_prefix(UNDO)?.parse::<u64>().ok();
+    all.iter().filter_map(|e| Some((number(e)?, e.name.clone()))).max().map(|(_, name)| name)
+}
+
+async fn promote(client: &Client, environment: &str, json: bool) -> Result<()> {
+    let found = all(client).await?.into_iter().filter(|e| e.name == environment);
+    let names: Vec<_> = found.flat_map(|e| e.seeds.into_iter().chain(e.tables)).map(|t| t.name).collect();
+    while client.send(client.request(Method::POST, &["environments", environment, "promote"])).await?.status() == StatusCode::ACCEPTED {
+        eprintln!("{environment} has a sample of its windows: the others are computed first");
+        let tables: Vec<_> = named(all(client).await?, environment)?.tables.into_iter().map(|t| t.table).collect();
+        if let Some(stuck) = wait_fresh(client, &tables).await? {
+            bail!("{environment} is not promoted: {stuck}");
+        }
+    }
+    match json {
+        true => println!("{:#}", serde_json::json!({ "promoted": environment, "tables": names })),
+        false if environment.starts_with(UNDO) => println!("as before the change: {}; another rollback takes that back", names.join(", ")),
+        false => println!("{environment} serves now; `stele derived rollback` puts back the tables that it has replaced"),
+    }
+    Ok(())
+}
+
+fn show_all(all: &[Environment], json: bool) -> Result<()> {
+    if json {
+        println!("{}", serde_json::to_string_pretty(all)?);
+        return Ok(());
+    }
+    let mut grid = Grid::with(&["environment", ">tables", "kept until"]);
+    for e in all {
+        grid.push(vec![e.name.clone(), (e.seeds.len() + e.tables.len()).to_string(), e.until.clone().unwrap_or_default()]);
+    }
+    print!("{}", grid.render("", 120));
+    Ok(())
+}
+
+fn show_one(environment: &Environment, json: bool) -> Result<()> {
+    if json {
+        println!("{}", serde_json::to_string_pretty(environment)?);
+        return Ok(());
+    }
+    let mut grid = Grid::with(&["table", "read it as", "since"]);
+    for t in environment.seeds.iter().chain(&environment.tables) {
+        grid.push(vec![t.name.clone(), t.table.clone(), t.since.clone()]);
+    }
+    print!("{}", grid.render("", 120));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_change_is_taken_back() {
+        let environment = |name: &str| Environment { name: name.into(), until: None, tables: Vec::new(), seeds: Vec::new() };
+        let all: Vec<_> = ["dev", "undo10", "undo9", "undone"].map(environment).into();
+        assert_eq!(newest(&all).as_deref(), Some("undo10"));
+        assert_eq!(newest(&all[..1]), None);
+        assert!(named(all, "test").unwrap_err().to_string().contains("dev, undo10"));
+    }
+}

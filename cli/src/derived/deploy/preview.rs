@@ -1,0 +1,44 @@
+//! `preview`: what a definition of the working folder would give over a cluster's data.
+
+use crate::client::{ARROW, Client};
+use crate::derived::local::show::TableArgs;
+use crate::print::{Grid, count};
+use crate::project::Project;
+use anyhow::{Context, Result};
+use clap::Args;
+use reqwest::Method;
+use reqwest::header::ACCEPT;
+use serde_json::json;
+use std::process::ExitCode;
+
+/// Options of `preview`.
+#[derive(Clone, Debug, Args)]
+pub struct PreviewArgs {
+    #[command(flatten)]
+    table: TableArgs,
+    /// Rows at most.
+    #[arg(long, default_value_t = 20)]
+    limit: u32,
+    /// Only these windows: `2026-01-01`, or `2026-01-01..2026-01-03`.
+    #[arg(long, value_name = "TIME")]
+    window: Option<String>,
+}
+
+/// Does it.
+pub async fn run(args: PreviewArgs) -> Result<ExitCode> {
+    let files = Project::folder(&args.table.dir)?.definitions()?;
+    let body =
+        json!({ "files": files, "variables_of": args.table.env, "table": args.table.table, "window": args.window, "limit": args.limit });
+    let client = Client::new(&args.table.url.url)?;
+    let accept = if args.table.json { "application/json" } else { ARROW };
+    let response = client.send(client.request(Method::POST, &["derived", "preview"]).header(ACCEPT, accept).json(&body)).await?;
+    if args.table.json {
+        crate::client::pipe(response).await?;
+        println!();
+        return Ok(ExitCode::SUCCESS);
+    }
+    let grid = Grid::from_ipc(&response.bytes().await.context("the answer broke off")?)?;
+    print!("{}", grid.render("", 80));
+    println!("({} of its SQL; nothing was written)", count(grid.rows.len() as u64, "row"));
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,98 @@
+//! `backfill`: marks times due, and shows how far the cluster is with them.
+
+use super::status::{Backfill, failed_for_good};
+use crate::client::{ChangeArgs, Client};
+use crate::derived::support::applied::{TablesArgs, TimesArgs};
+use crate::print;
+use anyhow::{Result, bail};
+use clap::Args;
+use common::time::Micros;
+use indicatif::{ProgressBar, ProgressStyle};
+use reqwest::Method;
+use serde::Deserialize;
+use serde_json::json;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+/// How often progress is asked for.
+const LOOK: Duration = Duration::from_millis(300);
+
+/// Options of `backfill`.
+#[derive(Clone, Debug, Args)]
+pub struct BackfillArgs {
+    #[command(flatten)]
+    tables: TablesArgs,
+    #[command(flatten)]
+    times: TimesArgs,
+    /// Let tables that read these times wait until all of them are published, or the table rests or fails for good.
+    #[arg(long)]
+    hold_downstream: bool,
+    /// Begin nothing: let tables that a backfill holds go on.
+    #[arg(long, conflicts_with_all = ["hold_downstream", "from", "to", "wait"])]
+    release: bool,
+    /// Show the progress until all is published; `stele derived status` shows it too.
+    #[arg(long)]
+    wait: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    url: ChangeArgs,
+}
+
+#[derive(Deserialize)]
+struct Applied {
+    backfill: Option<Backfill>,
+}
+
+/// Does it.
+pub async fn run(args: BackfillArgs) -> Result<ExitCode> {
+    let client = args.url.client()?;
+    let tables = args.tables.some(&client).await?;
+    let body = json!({
+        "from": args.times.from.map(Micros::to_rfc3339), "to": args.times.to.map(Micros::to_rfc3339), "hold_downstream": args.hold_downstream,
+    });
+    let (verb, outcome) = if args.release { ("release", "holds nobody") } else { ("backfill", "is due again") };
+    for table in &tables {
+        let request = client.request(Method::POST, &["derived", table, verb]);
+        client.done(if args.release { request } else { request.json(&body) }).await?;
+        if !args.json {
+            println!("{table} {outcome}");
+        }
+    }
+    let began = Instant::now();
+    let windows = if args.wait { Some(follow(&client, &tables).await?) } else { None };
+    if args.json {
+        println!("{:#}", json!({ "order": verb, "tables": tables, "windows_published": windows }));
+    } else if let Some(windows) = windows {
+        println!("{} published anew in {}", print::count(windows, "window"), print::time(began.elapsed()));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Shows progress until no backfill of these tables is left; how many windows they had.
+async fn follow(client: &Client, tables: &[String]) -> Result<u64> {
+    let bar = ProgressBar::new(0).with_style(ProgressStyle::with_template("  {bar:30} {pos}/{len} windows  {elapsed}  {msg}")?);
+    let mut all = 0;
+    loop {
+        let (mut windows, mut done) = (0, 0);
+        for table in tables {
+            let applied: Applied = client.get(&["derived", table]).await?;
+            windows += applied.backfill.as_ref().map_or(0, |b| b.windows);
+            done += applied.backfill.as_ref().map_or(0, |b| b.done);
+        }
+        all = all.max(windows);
+        if windows == 0 {
+            bar.finish_and_clear();
+            return Ok(all);
+        }
+        bar.set_length(all);
+        // Tables that are done are no longer told of.
+        bar.set_position(all - windows + done);
+        if let Some(sentence) = failed_for_good(client, tables).await? {
+            bar.finish_and_clear();
+            bail!("{done} of {windows} windows are published; {sentence}");
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}

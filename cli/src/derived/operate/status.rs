@@ -1,0 +1,299 @@
+//! Where derived tables stand.
+
+use crate::client::{Client, UrlArgs};
+use crate::derived::support::applied::TablesArgs;
+use crate::print::{self, Grid};
+use crate::sql;
+use anyhow::{Result, bail};
+use clap::Subcommand;
+use indicatif::{ProgressBar, ProgressStyle};
+use protocol::catalog::RUNS_TABLE;
+use protocol::environment::system_for;
+use reqwest::Method;
+use serde::Deserialize;
+use serde_json::Value;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+/// One request of a wait for freshness answers after this time at the latest, so that progress can be shown.
+const STATUS_WAIT: Duration = Duration::from_millis(500);
+/// For the run log to tell of a published run.
+const LOG_PATIENCE: Duration = Duration::from_secs(5);
+
+/// What goes on.
+#[derive(Debug, Subcommand)]
+pub enum StatusCommand {
+    /// Show where derived tables stand.
+    Status {
+        #[command(flatten)]
+        tables: TablesArgs,
+        /// Wait until they have all that was sent so far; fail if one cannot.
+        #[arg(long)]
+        wait: bool,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        url: UrlArgs,
+    },
+}
+
+/// Where all derived tables stand.
+#[derive(Clone, Debug, Deserialize)]
+struct Status {
+    /// Nothing goes on by itself: what is due rests, or has failed for good.
+    settled: bool,
+    tables: Vec<TableStatus>,
+}
+
+/// Where one stands.
+#[derive(Clone, Debug, Deserialize)]
+struct TableStatus {
+    table: String,
+    /// `fresh`, `due`, `waiting`, `running`, `failed`, `paused` or `broken`.
+    state: String,
+    /// Nothing becomes of it by itself, unless something becomes of what it reads.
+    #[serde(default)]
+    settled: bool,
+    /// It has every change that is older.
+    #[serde(default)]
+    lag_ms: Option<u64>,
+    version: u64,
+    #[serde(default)]
+    watermark: Option<String>,
+    /// Windows that work on what it reads is about to reach.
+    #[serde(default)]
+    awaited: Vec<Value>,
+    #[serde(default)]
+    waits: Vec<Wait>,
+    #[serde(default)]
+    late_rows: u64,
+    #[serde(default)]
+    failures: Vec<Failure>,
+    #[serde(default)]
+    backfill: Option<Backfill>,
+    #[serde(default)]
+    last_run: Option<LastRun>,
+    #[serde(default)]
+    broken: Option<String>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct Wait {
+    #[serde(default)]
+    windows: Value,
+    why: String,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct Failure {
+    error: String,
+}
+
+/// Windows that somebody has computed anew.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Backfill {
+    /// All of them.
+    pub windows: u64,
+    /// Those that are published.
+    pub done: u64,
+    /// Tables that read them wait until all are.
+    #[serde(default)]
+    holds_downstream: bool,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+struct LastRun {
+    run: u64,
+}
+
+impl Status {
+    /// A table that does not become fresh by itself, if so.
+    fn stuck(&self) -> Option<&TableStatus> {
+        let stale: Vec<&TableStatus> = self.tables.iter().filter(|t| t.state != "fresh").collect();
+        if self.settled {
+            return stale.first().copied();
+        }
+        // Other tables of the cluster may go on for ever.
+        let rest = stale.iter().all(|t| t.settled && t.awaited.is_empty());
+        stale.into_iter().find(|t| rest && matches!(t.state.as_str(), "failed" | "paused"))
+    }
+}
+
+impl TableStatus {
+    /// What is wrong with it.
+    fn trouble(&self) -> Option<&str> {
+        self.broken.as_deref().or_else(|| self.failures.first().map(|f| f.error.as_str()))
+    }
+
+    /// Whether it has all that was sent longer ago than this.
+    fn has_all_but(&self, last: Duration) -> bool {
+        self.lag_ms.is_some_and(|ms| Duration::from_millis(ms) <= last)
+    }
+
+    /// Why it is not fresh, if there is more to say than its state.
+    fn why(&self) -> Option<&str> {
+        self.trouble().or_else(|| self.waits.first().map(|w| w.why.as_str()))
+    }
+
+    /// What there is to say beside its state: what is wrong, else how far a backfill is, and which windows wait for what.
+    fn details(&self) -> String {
+        if let Some(trouble) = self.trouble() {
+            return trouble.to_owned();
+        }
+        let backfill = self.backfill.iter().map(|b| {
+            let holds = if b.holds_downstream { ", its readers are held" } else { "" };
+            format!("backfill: {} of {} windows{holds}", b.done, b.windows)
+        });
+        let waits = self.waits.iter().map(|w| match print::windows(&w.windows) {
+            windows if windows.is_empty() => w.why.clone(),
+            windows => format!("{windows}: {}", w.why),
+        });
+        let late = (self.late_rows > 0).then(|| format!("{} came too late", print::count(self.late_rows, "row")));
+        let lag = self.lag_ms.map(|ms| format!("{} behind", print::time(Duration::from_millis(ms))));
+        lag.into_iter().chain(backfill).chain(waits).chain(late).collect::<Vec<_>>().join("; ")
+    }
+}
+
+/// Does it.
+pub async fn run(command: StatusCommand) -> Result<ExitCode> {
+    let StatusCommand::Status { tables, wait, json, url } = command;
+    let client = Client::new(&url.url)?;
+    let tables = tables.chosen(&client).await?;
+    show_status(&client, &tables, wait, json).await
+}
+
+/// Waits until these tables (none: all) have everything that was sent before, and the run log tells it: they are fresh then, unless rows
+/// keep coming. A sentence if one cannot be.
+pub async fn wait_fresh(client: &Client, tables: &[String]) -> Result<Option<String>> {
+    let bar = ProgressBar::new_spinner().with_style(ProgressStyle::with_template("  {spinner} {msg}  {elapsed}")?);
+    bar.enable_steady_tick(Duration::from_millis(120));
+    let began = Instant::now();
+    loop {
+        let waited = began.elapsed();
+        let status = status(client, tables, Some(STATUS_WAIT)).await?;
+        let is_fresh = |t: &TableStatus| t.state == "fresh" && (t.awaited.is_empty() || status.settled);
+        let not_fresh: Vec<_> = status.tables.iter().filter(|t| !is_fresh(t) && !t.has_all_but(waited)).collect();
+        let Some(first) = not_fresh.first() else {
+            bar.finish_and_clear();
+            return wait_logged(client, &status).await.map(|()| None);
+        };
+        if let Some(stuck) = status.stuck() {
+            bar.finish_and_clear();
+            return Ok(Some(explain(stuck)));
+        }
+        bar.set_message(format!(
+            "{} of {} tables are fresh; {}: {}",
+            status.tables.len() - not_fresh.len(),
+            status.tables.len(),
+            first.table,
+            if first.state == "fresh" { "what it reads comes first" } else { &first.state }
+        ));
+    }
+}
+
+/// Why nothing becomes of these tables by itself any more, if so.
+pub async fn failed_for_good(client: &Client, tables: &[String]) -> Result<Option<String>> {
+    Ok(status(client, tables, Some(STATUS_WAIT)).await?.stuck().map(explain))
+}
+
+fn explain(table: &TableStatus) -> String {
+    let why = match (table.state.as_str(), table.why()) {
+        ("paused", _) => format!("it rests; `stele derived resume {}` ends that", table.table),
+        (state, Some(why)) => format!("{state}: {why}"),
+        (state, None) => state.to_owned(),
+    };
+    format!("{} is not fresh: {why}", table.table)
+}
+
+/// A run is in `system.runs` a moment after it is published.
+async fn wait_logged(client: &Client, status: &Status) -> Result<()> {
+    let newest = status.tables.iter().filter_map(|t| Some((t.last_run.as_ref()?.run, &t.table))).max();
+    let Some((run, table)) = newest else { return Ok(()) };
+    // Runs lie by their tables: of all others nothing is read.
+    let logged = format!("select run from {} where table_name = '{table}' and run = {run}", system_for(table, RUNS_TABLE));
+    let began = Instant::now();
+    while began.elapsed() < LOG_PATIENCE && sql::grid(client, &logged).await?.rows.is_empty() {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    Ok(())
+}
+
+/// Where these tables (none: all) stand; with `wait`, answered when nothing goes on any more, or after that time.
+async fn status(client: &Client, tables: &[String], wait: Option<Duration>) -> Result<Status> {
+    let mut request = client.request(Method::GET, &["derived"]);
+    if let Some(wait) = wait {
+        request = request.query(&[("wait", format!("{}ms", wait.as_millis()))]);
+    }
+    let mut all: Status = client.json(request).await?;
+    for name in tables {
+        if !all.tables.iter().any(|t| t.table == *name) {
+            bail!("there is no derived table '{name}'");
+        }
+    }
+    all.tables.retain(|t| tables.is_empty() || tables.contains(&t.table));
+    Ok(all)
+}
+
+async fn show_status(client: &Client, tables: &[String], wait: bool, json: bool) -> Result<ExitCode> {
+    let began = Instant::now();
+    let failed = if wait { wait_fresh(client, tables).await? } else { None };
+    if json {
+        // Refuses names that are none.
+        status(client, tables, None).await?;
+        let mut all: Value = client.get(&["derived"]).await?;
+        if let Some(found) = all["tables"].as_array_mut() {
+            found.retain(|t| tables.is_empty() || tables.iter().any(|name| t["table"] == name.as_str()));
+        }
+        println!("{}", serde_json::to_string_pretty(&all)?);
+        return failed.map_or(Ok(ExitCode::SUCCESS), |sentence| bail!(sentence));
+    }
+    let mut grid = Grid::with(&["table", "state", ">version", "complete until", "why"]);
+    for t in status(client, tables, None).await?.tables {
+        let details = t.details();
+        grid.push(vec![t.table, t.state, t.version.to_string(), t.watermark.unwrap_or_default(), details]);
+    }
+    print!("{}", grid.render("", 160));
+    if wait {
+        println!("(waited {})", print::time(began.elapsed()));
+    }
+    match failed {
+        Some(sentence) => bail!(sentence),
+        None => Ok(ExitCode::SUCCESS),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// What is stuck of these tables: names, states, and whether they rest.
+    fn stuck(settled: bool, tables: &[(&str, &str, bool)]) -> Option<String> {
+        let table =
+            |(table, state, settled): &(&str, &str, bool)| json!({ "table": table, "state": state, "settled": settled, "version": 0 });
+        let tables: Vec<_> = tables.iter().map(table).collect();
+        let status: Status = serde_json::from_value(json!({ "settled": settled, "tables": tables })).unwrap();
+        status.stuck().map(|t| t.table.clone())
+    }
+
+    #[test]
+    fn a_table_says_what_holds_and_what_is_never_computed_although_it_is_fresh() {
+        let waits = json!([{ "windows": [["2026-01-01T00:00:00Z", "2026-01-06T00:00:00Z"]], "why": "no run computes them" }]);
+        let backfill = json!({ "windows": 3, "done": 1, "holds_downstream": true });
+        let table = json!({ "table": "a", "state": "fresh", "version": 0, "waits": waits, "backfill": backfill });
+        let details = serde_json::from_value::<TableStatus>(table).unwrap().details();
+        assert_eq!(details, "backfill: 1 of 3 windows, its readers are held; 2026-01-01 … 2026-01-06: no run computes them");
+    }
+
+    #[test]
+    fn a_table_that_fails_for_good_is_told_of_while_others_go_on() {
+        let (failed, reader) = (("a", "failed", true), ("b", "waiting", true));
+        assert_eq!(stuck(false, &[reader, failed]).as_deref(), Some("a"));
+        assert_eq!(stuck(false, &[("a", "failed", false)]), None, "it is tried again");
+        assert_eq!(stuck(false, &[failed, ("c", "running", false)]), None);
+        assert_eq!(stuck(false, &[reader]), None, "what it waits for may come");
+        assert_eq!(stuck(true, &[reader]).as_deref(), Some("b"));
+        assert_eq!(stuck(true, &[("a", "fresh", true)]), None);
+    }
+}

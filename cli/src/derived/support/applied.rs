@@ -1,0 +1,73 @@
+//! Derived tables of a cluster, named or chosen.
+
+use crate::client::Client;
+use anyhow::{Result, bail};
+use clap::Args;
+use common::time::Micros;
+use derived::project::select::Selection;
+use reqwest::Method;
+use serde_json::Value;
+
+/// Which tables of a cluster.
+#[derive(Clone, Debug, Args)]
+pub struct TablesArgs {
+    /// dataset.name
+    pub tables: Vec<String>,
+    /// Choose tables: names (`app.*`), `tag:`, `owner:`, `path:`; `+t` with all it reads, `t+` with all that reads it.
+    #[arg(long, value_name = "TERMS", value_parser = terms, conflicts_with = "tables")]
+    pub select: Option<String>,
+}
+
+/// Times of tables.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct TimesArgs {
+    /// From here on [default: the beginning].
+    #[arg(long, value_parser = Micros::parse, value_name = "TIME")]
+    pub from: Option<Micros>,
+    /// Before this [default: the end].
+    #[arg(long, value_parser = Micros::parse, value_name = "TIME")]
+    pub to: Option<Micros>,
+}
+
+/// A selection that the gateway will read too.
+pub fn terms(text: &str) -> Result<String, String> {
+    Selection::parse(text).map(|_| text.to_owned())
+}
+
+impl TablesArgs {
+    /// The names of those that are named or chosen; of all, if none is.
+    pub async fn names(&self, client: &Client) -> Result<Vec<String>> {
+        if !self.tables.is_empty() {
+            return Ok(self.tables.clone());
+        }
+        let mut request = client.request(Method::GET, &["derived"]);
+        if let Some(select) = &self.select {
+            request = request.query(&[("select", select)]);
+        }
+        let found: Value = client.json(request).await?;
+        let names = found["tables"].as_array().into_iter().flatten().filter_map(|t| t["table"].as_str().map(str::to_owned));
+        let names: Vec<String> = names.collect();
+        // To callers, no name at all may mean every table.
+        if let Some(select) = self.select.as_ref().filter(|_| names.is_empty()) {
+            bail!("--select '{select}' chooses no derived table");
+        }
+        Ok(names)
+    }
+
+    /// As [`Self::names`], but none if none is named or chosen.
+    pub async fn chosen(&self, client: &Client) -> Result<Vec<String>> {
+        if self.select.is_some() { self.names(client).await } else { Ok(self.tables.clone()) }
+    }
+
+    /// As [`Self::names`], for what nobody does to all tables unasked.
+    pub async fn some(&self, client: &Client) -> Result<Vec<String>> {
+        if self.tables.is_empty() && self.select.is_none() {
+            bail!("say which tables: name them, or choose with --select; '*' chooses all");
+        }
+        // A wrong name among several must not leave the order half done.
+        for name in self.tables.iter().skip(1) {
+            client.get::<Value>(&["derived", name]).await?;
+        }
+        self.names(client).await
+    }
+}

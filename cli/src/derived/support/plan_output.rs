@@ -1,0 +1,199 @@
+//! A plan as the gateway makes it, on screen and in a file.
+
+use super::markdown::{cell, code_cell};
+use super::upload::Sent;
+use crate::print::{self, Grid};
+use anyhow::{Context, Result, bail};
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+
+/// What applying would change.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Plan {
+    /// Names the definitions that it is based on.
+    pub base: u64,
+    environment: String,
+    /// Whether anything differs.
+    pub changes: bool,
+    create: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    change: Vec<SourceChange>,
+    tables: Vec<Entry>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    seeds: Vec<SeedChange>,
+    problems: Vec<String>,
+}
+
+/// A source whose table gets another spec.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct SourceChange {
+    name: String,
+    /// `metadata`, `additive` or `changed`.
+    change: String,
+    /// The keys that differ.
+    keys: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
+/// What becomes of a lookup table that lies in the project.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct SeedChange {
+    name: String,
+    /// `created`, `changed`, `rebuilt` (it gets other columns, or another key) or `unchanged`.
+    status: String,
+    written: u64,
+    deleted: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Entry {
+    name: String,
+    file: String,
+    /// `added`, `breaking`, `additive`, `changed`, `metadata`, `affected`, `unchanged`, `removed`, `failed` or `blocked`.
+    change: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    renamed_from: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    columns_added: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    columns_lost: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    affects: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    blocked_by: Vec<String>,
+    windows: u64,
+    #[serde(default)]
+    frozen: u64,
+    rows: u64,
+    #[serde(default)]
+    bytes: u64,
+    inputs: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
+impl Entry {
+    /// How it differs, at its gravest: whoever reads a table by its old name finds nothing there any more.
+    fn gravest(&self) -> &str {
+        if self.renamed_from.is_some() { "renamed" } else { &self.change }
+    }
+
+    /// What there is to say of it, in words.
+    fn details(&self) -> String {
+        let listed = |what: &str, names: &[String]| (!names.is_empty()).then(|| format!("{what} {}", names.join(", ")));
+        let windows = (self.windows > 0).then(|| {
+            let (windows, rows) = (print::count(self.windows, "window"), print::count(self.rows, "row"));
+            format!("{windows} anew, {rows} now")
+        });
+        let bytes = (self.bytes > 0).then(|| format!("reads up to {}", indicatif::HumanBytes(self.bytes)));
+        let parts = [
+            self.renamed_from.as_ref().map(|old| format!("was {old}")),
+            listed("new:", &self.columns_added),
+            listed("lost or other:", &self.columns_lost),
+            windows,
+            (self.frozen > 0).then(|| format!("{} cannot be", print::count(self.frozen, "window"))),
+            bytes,
+            listed("read by", &self.affects),
+            listed("waits for", &self.blocked_by),
+        ];
+        parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+    }
+}
+
+impl Plan {
+    /// Refuses a plan of files that are wrong, with all that is.
+    pub fn check(&self) -> Result<()> {
+        if self.problems.is_empty() { Ok(()) } else { bail!(self.problems.join("\n")) }
+    }
+
+    /// Whether tables that serve get another form, or are retired.
+    pub fn is_grave(&self) -> bool {
+        let is_rebuilt = self.seeds.iter().any(|s| s.status == "rebuilt");
+        is_rebuilt || self.tables.iter().any(|t| matches!(t.change.as_str(), "breaking" | "removed"))
+    }
+
+    /// How each table, source and seed differs, with its name.
+    pub fn changes(&self) -> impl Iterator<Item = (&str, &str)> {
+        let created = self.created().map(|name| ("created", name.as_str()));
+        let seeds = self.seeds.iter().map(|s| (s.status.as_str(), s.name.as_str()));
+        let sources = self.change.iter().map(|s| (s.change.as_str(), s.name.as_str()));
+        created.chain(sources).chain(seeds).chain(self.tables.iter().map(|t| (t.gravest(), t.name.as_str())))
+    }
+
+    /// Sources that are created; tables of seeds are told of as such.
+    pub fn created(&self) -> impl Iterator<Item = &String> {
+        self.create.iter().filter(move |name| !self.seeds.iter().any(|s| s.name == **name))
+    }
+
+    /// Bytes that building reads at most.
+    pub fn bytes(&self) -> u64 {
+        self.tables.iter().map(|t| t.bytes).sum()
+    }
+
+    /// What differs: how, what, and what there is to say of it.
+    fn lines(&self) -> Vec<[String; 3]> {
+        let mut lines: Vec<_> = self.created().map(|source| ["created".into(), source.clone(), "source".into()]).collect();
+        let sources = self.change.iter().map(|s| [s.change.clone(), s.name.clone(), format!("source: other {}", s.keys.join(", "))]);
+        lines.extend(sources);
+        for seed in self.seeds.iter().filter(|s| s.status != "unchanged") {
+            let rows = format!("seed: {} written, {} deleted", print::count(seed.written, "row"), seed.deleted);
+            lines.push([seed.status.clone(), seed.name.clone(), rows]);
+        }
+        let differing = self.tables.iter().filter(|t| t.change != "unchanged");
+        lines.extend(differing.map(|entry| [entry.change.clone(), entry.name.clone(), entry.details()]));
+        lines
+    }
+
+    /// For a pull request: what differs, as a table of Markdown.
+    pub fn markdown(&self) -> String {
+        let line = |[change, table, what]: [String; 3]| format!("| {} | {} | {} |\n", cell(&change), code_cell(&table), cell(&what));
+        format!("| change | table | what |\n| --- | --- | --- |\n{}", self.lines().into_iter().map(line).collect::<String>())
+    }
+
+    /// For people: what differs, one a line.
+    pub fn render(&self) -> String {
+        if !self.changes {
+            return "nothing to do\n".into();
+        }
+        let mut grid = Grid::with(&["change", "table", "what"]);
+        self.lines().into_iter().for_each(|line| grid.push(line.into()));
+        let (unchanged, differing): (Vec<_>, Vec<_>) = self.tables.iter().partition(|t| t.change == "unchanged");
+        let warnings = differing.iter().flat_map(|t| t.warnings.iter().map(move |warning| format!("warning: {}: {warning}\n", t.name)));
+        let of_sources = self.change.iter().flat_map(|s| s.warnings.iter().map(move |warning| format!("warning: {}: {warning}\n", s.name)));
+        let warnings: String = of_sources.chain(warnings).collect();
+        format!("{}{warnings}{} unchanged\n", grid.render("", 160), print::count(unchanged.len() as u64, "table"))
+    }
+}
+
+/// A plan with the files that it was made of.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct PlanFile {
+    plan: Plan,
+    sent: Sent,
+}
+
+impl PlanFile {
+    /// This plan of these files.
+    pub fn new(plan: &Plan, sent: &Sent) -> Self {
+        Self { plan: plan.clone(), sent: sent.clone() }
+    }
+
+    /// Writes it.
+    pub fn write(&self, path: &Path) -> Result<()> {
+        let text = serde_json::to_string_pretty(self).context("the plan cannot be written")?;
+        std::fs::write(path, text + "\n").with_context(|| format!("cannot write '{}'", path.display()))
+    }
+
+    /// Reads it.
+    pub fn read(path: &Path) -> Result<Self> {
+        let text = std::fs::read_to_string(path).with_context(|| format!("cannot read '{}'", path.display()))?;
+        serde_json::from_str(&text)
+            .with_context(|| format!("'{}' is not a plan: make one with `stele derived plan --out FILE`", path.display()))
+    }
+
+    /// What to send, and the plan of it.
+    pub fn into_parts(self) -> (Sent, Plan) {
+        (self.sent, self.plan)
+    }
+}

@@ -1,0 +1,128 @@
+//! Definitions sent to a gateway, and what it found in them.
+
+use super::old_windows::Choice;
+use crate::client::Client;
+use crate::project::Definitions;
+use anyhow::{Result, bail};
+use common::time::Micros;
+use derived::deploy::dev_environment::Inputs;
+use reqwest::Method;
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Findings {
+    tables: Vec<Finding>,
+    #[serde(default)]
+    seeds: Vec<SeedFinding>,
+    /// Sources.
+    #[serde(default)]
+    created: Vec<String>,
+    /// Sources too.
+    #[serde(default)]
+    changed: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+    #[serde(default)]
+    problems: Vec<String>,
+}
+
+impl Findings {
+    /// Fails if something was wrong, with all that was.
+    pub fn check(&self) -> Result<()> {
+        if self.problems.is_empty() {
+            return Ok(());
+        }
+        bail!("{}\nthese definitions, and those that read them, stay as they were; all others are applied", self.problems.join("\n"))
+    }
+}
+
+/// What the gateway did with one seed.
+#[derive(Debug, Serialize, Deserialize)]
+struct SeedFinding {
+    name: String,
+    status: String,
+    written: u64,
+    deleted: u64,
+}
+
+/// What the gateway found in one definition.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Finding {
+    name: String,
+    /// `created`, `changed`, `rebuilt`, `updated`, `removed`, `unchanged`, `wrong` or `blocked`.
+    status: String,
+    #[serde(default)]
+    warnings: Vec<String>,
+}
+
+/// Definitions with where they belong.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Sent {
+    /// By path.
+    pub files: Definitions,
+    /// Empty: production.
+    pub environment: String,
+    /// The environment whose variables count, if not its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub variables_of: Option<String>,
+    /// Retire what is not among them.
+    pub prune: bool,
+    /// What becomes of windows that were computed before.
+    #[serde(flatten)]
+    pub old: Choice,
+    /// How an environment reads what it shares with production.
+    #[serde(default)]
+    pub inputs: Inputs,
+    /// An environment computes the windows from this time on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sample_from: Option<String>,
+    /// Only these definitions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub select: Option<String>,
+    /// Refused once definitions are others than a plan was based on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub base: Option<u64>,
+}
+
+/// Sends definitions to be validated or applied.
+pub async fn send(client: &Client, verb: &str, sent: &Sent) -> Result<Findings> {
+    client.put_json(Method::POST, &["derived", verb], sent).await
+}
+
+/// Applies definitions; gives the names of their tables.
+pub async fn apply(client: &Client, files: &Definitions) -> Result<Vec<String>> {
+    let sent = Sent { files: files.clone(), ..Sent::default() };
+    Ok(send(client, "apply", &sent).await?.tables.into_iter().map(|t| t.name).collect())
+}
+
+/// Prints what was found.
+pub fn report(found: &Findings) {
+    for source in &found.created {
+        println!("{source}: created");
+    }
+    for source in &found.changed {
+        println!("{source}: changed");
+    }
+    for warning in &found.warnings {
+        println!("  warning: {warning}");
+    }
+    for seed in &found.seeds {
+        println!("{}: {}, {} rows written, {} deleted", seed.name, seed.status, seed.written, seed.deleted);
+    }
+    for table in &found.tables {
+        println!("{}: {}", table.name, table.status);
+        for warning in &table.warnings {
+            println!("  warning: {warning}");
+        }
+    }
+}
+
+/// Reads the option `--sample-from`.
+pub fn time(text: &str) -> Result<String, String> {
+    Micros::parse(text).map(Micros::to_rfc3339).map_err(|e| e.to_string())
+}
+
+/// Reads the option `--inputs`.
+pub fn inputs(text: &str) -> Result<Inputs, String> {
+    serde_json::from_value(text.into()).map_err(|_| "write follow or clone".to_owned())
+}

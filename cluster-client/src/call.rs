@@ -1,0 +1,147 @@
+use super::Cluster;
+use super::view::View;
+use common::backoff::Backoff;
+use common::ids::{Epoch, ServerId, TableId, TabletId};
+use common::{Error, ErrorKind, Result};
+use protocol::rpc::in_process::Peer;
+use protocol::rpc::tablet::Target;
+use protocol::rpc::tablets_service::tablets_client::TabletsClient;
+use std::time::Duration;
+use tonic::{Code, Response, Status};
+
+/// How long a tablet that moves, restarts or pushes back is waited for.
+pub(super) const TRY_FOR: Duration = Duration::from_secs(10);
+
+/// One attempt. A server that is gone is noticed sooner, by its connection; this is for one that is stuck.
+const ATTEMPT: Duration = Duration::from_secs(30);
+
+/// After a tablet has moved, a live former owner gets this long to answer. A dead one gets no time.
+const MOVE_GRACE: Duration = Duration::from_secs(2);
+
+pub(super) type Client = TabletsClient<Peer>;
+
+/// The assignment of a tablet under which a request was sent.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Route {
+    table: TableId,
+    tablet: TabletId,
+    epoch: Epoch,
+    server: Option<ServerId>,
+}
+
+impl Route {
+    /// Whether the tablet has since been moved, split, merged or taken from its owner.
+    pub(super) fn is_stale(&self, view: &View) -> bool {
+        view.tablet(self.table, self.tablet).is_none_or(|now| (now.epoch, now.server) != (self.epoch, self.server))
+    }
+
+    fn server_is_live(&self, view: &View) -> bool {
+        self.server.is_some_and(|server| view.catalog().servers.contains_key(&server))
+    }
+}
+
+impl Cluster {
+    /// A client of the server that owns a tablet now.
+    pub(super) fn client(&self, table: TableId, tablet: TabletId) -> Result<(Client, Route)> {
+        self.client_on(table, tablet, false)
+    }
+
+    /// The same over another connection.
+    pub(super) fn spare_client(&self, table: TableId, tablet: TabletId) -> Result<(Client, Route)> {
+        self.client_on(table, tablet, true)
+    }
+
+    fn client_on(&self, table: TableId, tablet: TabletId, spare: bool) -> Result<(Client, Route)> {
+        let view = self.view();
+        let client = self.channels.tablets(view.address(table, tablet)?, spare)?;
+        let (epoch, server) = view.tablet(table, tablet).map(|t| (t.epoch, t.server)).unwrap_or_default();
+        Ok((client, Route { table, tablet, epoch, server }))
+    }
+
+    /// Waits for the answer of a tablet's server, until the attempt times out or the tablet has left that server.
+    ///
+    /// # Errors
+    /// The server's error; `Unavailable` if there is no answer, in which case the outcome is unknown.
+    pub(super) async fn answered<T>(&self, route: Route, call: impl Future<Output = Result<T, Status>>) -> Result<T> {
+        let tablet = route.tablet;
+        tokio::select! {
+            biased;
+            answer = call => answer.map_err(call_error),
+            () = self.abandoned(route) => Err(Error::unavailable(format!("tablet {tablet} has left its server, which does not answer"))),
+            () = tokio::time::sleep(ATTEMPT) => {
+                Err(Error::unavailable(format!("the server of tablet {tablet} has said nothing for {} s", ATTEMPT.as_secs())))
+            }
+        }
+    }
+
+    /// Resolves when an answer over `route` is no longer worth waiting for.
+    async fn abandoned(&self, route: Route) {
+        let mut view = self.view.clone();
+        let live = view.wait_for(|view| route.is_stale(view)).await.map(|view| route.server_is_live(&view));
+        match live {
+            Ok(true) => tokio::time::sleep(MOVE_GRACE).await,
+            Ok(false) => {}
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// Waits a little before another try, shorter if the catalog changes; false if the retry deadline has passed.
+    pub(super) async fn wait(&self, backoff: &mut Backoff, error: &Error) -> bool {
+        let mut view = self.view.clone();
+        view.mark_unchanged();
+        let sooner = async {
+            // A closed watch means that the process goes down: it says nothing new.
+            if error.kind == ErrorKind::ResourceExhausted || view.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        };
+        backoff.sleep_or_wake(error.retry_after, sooner).await
+    }
+
+    /// As [`Self::wait`] for a stream, whose retry period starts at its first failure since it last made progress.
+    pub(super) async fn wait_to_resume(&self, backoff: &mut Option<Backoff>, error: &Error) -> bool {
+        self.wait(backoff.get_or_insert_with(|| Backoff::with_timeout(TRY_FOR)), error).await
+    }
+
+    /// Calls the owner of a tablet until it answers, for as long as [`TRY_FOR`]. Only for calls that are harmless when repeated.
+    pub(super) async fn call<T, F>(&self, table: TableId, tablet: TabletId, send: impl Fn(Client, Target) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        self.call_routed(table, tablet, send).await.map(|(answer, _)| answer)
+    }
+
+    /// As [`Self::call`], with the route that a streamed answer continues on.
+    pub(super) async fn call_routed<T, F>(&self, table: TableId, tablet: TabletId, send: impl Fn(Client, Target) -> F) -> Result<(T, Route)>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let mut backoff = Backoff::with_timeout(TRY_FOR);
+        loop {
+            let error = match self.client(table, tablet) {
+                Ok((client, route)) => match self.answered(route, send(client, Target::new(table, tablet))).await {
+                    Ok(response) => return Ok((response.into_inner(), route)),
+                    Err(e) => e,
+                },
+                Err(e) => e,
+            };
+            let gone = self.view().tablet(table, tablet).is_none();
+            if gone || !may_pass(&error) || !self.wait(&mut backoff, &error).await {
+                return Err(error);
+            }
+        }
+    }
+}
+
+/// Errors of a tablet server carry details. Without them, these codes mean a broken connection or a reset stream.
+fn call_error(status: Status) -> Error {
+    if status.details().is_empty() && matches!(status.code(), Code::Internal | Code::Cancelled) {
+        return Error::unavailable(status.message());
+    }
+    status.into()
+}
+
+/// Whether the same call may succeed a little later.
+pub(super) fn may_pass(error: &Error) -> bool {
+    error.is_retryable() || error.kind == ErrorKind::Unavailable
+}

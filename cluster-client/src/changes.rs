@@ -1,0 +1,81 @@
+//! What has changed of a table between two versions: the rows, or only their event times.
+
+use super::call::Client;
+use super::ipc::BatchReader;
+use super::scan::Batches;
+use super::{Cluster, version};
+use common::Result;
+use common::ids::Seq;
+use common::schema::Table;
+use common::time::{Micros, TimeRange};
+use common::version::{RangeSet, VersionMap};
+use futures::stream::{self, StreamExt, TryStreamExt};
+use protocol::catalog::Tablet;
+use protocol::rpc::tablet::{ChangedTimes, ChangesRequest};
+use std::sync::Arc;
+
+/// A tablet with the seqs `(from, to]` of its changes.
+type Moved = (Tablet, Seq, Seq);
+
+/// The tablets that may have changes of rows which are not hidden.
+fn moved(cluster: &Cluster, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Vec<Moved>> {
+    let one = |tablet: &Tablet| {
+        let (from, to) = (from.lowest(&tablet.range), to.lowest(&tablet.range));
+        let range = table.key_schema().data_range().intersect(&tablet.range).filter(|_| from < to)?;
+        Some((Tablet { range, ..tablet.clone() }, from, to))
+    };
+    Ok(cluster.view().tablets(table)?.iter().filter_map(one).collect())
+}
+
+async fn request(cluster: &Cluster, table: &Table, (tablet, from, to): &Moved) -> Result<ChangesRequest> {
+    let to = version::read_at(cluster, table, Some(&VersionMap::whole(*to)), &tablet.range).await?;
+    Ok(ChangesRequest { from: from.0, to: Some(to), range: Some(tablet.range.clone().into()), ..ChangesRequest::default() })
+}
+
+pub(super) fn rows(
+    cluster: Arc<Cluster>,
+    table: Arc<Table>,
+    (columns, times): (Vec<String>, Option<TimeRange>),
+    from: &VersionMap,
+    to: &VersionMap,
+) -> Batches {
+    let tablets = moved(&cluster, &table, from, to);
+    let each = move |moved| rows_of(cluster.clone(), table.clone(), moved, columns.clone(), times);
+    stream::iter([tablets.map(|tablets| stream::iter(tablets).then(each).try_flatten())]).try_flatten().boxed()
+}
+
+async fn rows_of(
+    cluster: Arc<Cluster>,
+    table: Arc<Table>,
+    moved: Moved,
+    columns: Vec<String>,
+    times: Option<TimeRange>,
+) -> Result<Batches> {
+    let request = ChangesRequest { columns, times: times.map(Into::into), ..request(&cluster, &table, &moved).await? };
+    let send = |mut client: Client, target| {
+        let request = ChangesRequest { target: Some(target), ..request.clone() };
+        async move { client.changes(request).await }
+    };
+    let (chunks, route) = cluster.call_routed(table.id, moved.0.id, send).await?;
+    let next = |(mut reader, cluster, table): (BatchReader, Arc<Cluster>, Arc<Table>)| async move {
+        let batch = reader.next(&cluster).await.inspect_err(|e| cluster.suspect(&table, e))?;
+        Ok(batch.map(|batch| (batch.rows, (reader, cluster, table))))
+    };
+    Ok(stream::try_unfold((BatchReader::new(route, chunks), cluster, table), next).boxed())
+}
+
+pub(super) async fn times(cluster: &Cluster, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Option<RangeSet>> {
+    let asked: Vec<_> = moved(cluster, table, from, to)?.into_iter().map(|moved| times_of(cluster, table, moved)).collect();
+    let answers: Vec<_> = stream::iter(asked).buffer_unordered(version::AT_ONCE).try_collect().await?;
+    let all = answers.iter().flat_map(|answer| &answer.times).map(|times| (Micros(times.start), Micros(times.end)));
+    Ok(answers.iter().all(|answer| answer.known).then(|| all.collect()))
+}
+
+async fn times_of(cluster: &Cluster, table: &Table, moved: Moved) -> Result<ChangedTimes> {
+    let request = request(cluster, table, &moved).await?;
+    let send = |mut client: Client, target| {
+        let request = ChangesRequest { target: Some(target), ..request.clone() };
+        async move { client.changed_times(request).await }
+    };
+    cluster.call(table.id, moved.0.id, send).await
+}

@@ -1,0 +1,126 @@
+//! Reads rows over many tablets as one stream in key order.
+
+use super::Cluster;
+use super::call::{Client, Route, may_pass};
+use super::version;
+use crate::remaining_ranges::Remaining;
+use common::Result;
+use common::backoff::Backoff;
+use common::key::KeyRange;
+use common::row::{ReadSpec, Row};
+use common::schema::{Table, TableKind};
+use common::version::VersionMap;
+use futures::stream::{BoxStream, StreamExt, try_unfold};
+use protocol::rpc::tablet::{ReadRequest, ReadResponse, Target};
+use std::sync::Arc;
+use tonic::Streaming;
+
+pub(super) fn read(
+    cluster: Arc<Cluster>,
+    table: Arc<Table>,
+    spec: ReadSpec,
+    at: Option<VersionMap>,
+) -> BoxStream<'static, Result<Vec<Row>>> {
+    let left = if spec.row_limit == 0 { u64::MAX } else { spec.row_limit };
+    let remaining = Remaining::new(spec.ranges.clone(), &KeyRange::ALL, spec.reverse);
+    let cursor = Cursor { cluster, table, spec, at, remaining, left, open: None, backoff: None };
+    try_unfold(cursor, |mut cursor| async { Ok(cursor.next().await?.map(|rows| (rows, cursor))) }).boxed()
+}
+
+/// Where a read stands: what of its ranges is still to come, and the stream it comes from.
+struct Cursor {
+    cluster: Arc<Cluster>,
+    table: Arc<Table>,
+    spec: ReadSpec,
+    at: Option<VersionMap>,
+    remaining: Remaining,
+    /// Rows still wanted.
+    left: u64,
+    open: Option<Open>,
+    backoff: Option<Backoff>,
+}
+
+/// One tablet's rows as they come.
+struct Open {
+    route: Route,
+    range: KeyRange,
+    /// What came first, until it is taken.
+    first: Option<Option<ReadResponse>>,
+    stream: Streaming<ReadResponse>,
+}
+
+impl Open {
+    async fn message(&mut self, cluster: &Cluster) -> Result<Option<ReadResponse>> {
+        match self.first.take() {
+            Some(first) => Ok(first),
+            None => cluster.answered(self.route, self.stream.message()).await,
+        }
+    }
+}
+
+/// Sends a read of `range` and waits for the first message of the answer.
+async fn begin(cluster: &Cluster, (mut client, route): (Client, Route), range: KeyRange, request: ReadRequest) -> Result<Open> {
+    let mut stream = cluster.answered(route, client.read(request)).await?.into_inner();
+    let first = Some(cluster.answered(route, stream.message()).await?);
+    Ok(Open { route, range, first, stream })
+}
+
+impl Cursor {
+    async fn next(&mut self) -> Result<Option<Vec<Row>>> {
+        loop {
+            if self.left == 0 || (self.remaining.is_empty() && self.open.is_none()) {
+                return Ok(None);
+            }
+            match self.step().await {
+                Ok(Some(rows)) => return Ok(Some(rows)),
+                Ok(None) => {}
+                Err(e) if may_pass(&e) && self.cluster.wait_to_resume(&mut self.backoff, &e).await => self.open = None,
+                Err(e) => {
+                    self.cluster.suspect(&self.table, &e);
+                    return Err(e);
+                }
+            }
+        }
+    }
+
+    /// Opens the next tablet's stream, or takes rows from the open one; `None`: nothing yet.
+    async fn step(&mut self) -> Result<Option<Vec<Row>>> {
+        let Some(open) = &mut self.open else {
+            self.open = Some(self.open_next().await?);
+            return Ok(None);
+        };
+        match open.message(&self.cluster).await? {
+            Some(message) => {
+                self.backoff = None;
+                let rows: Vec<Row> = message.rows.into_iter().map(Into::into).collect();
+                self.cluster.traffic.add(rows.iter().map(Row::bytes).sum(), message.object_requests);
+                let Some(last) = rows.last() else { return Ok(None) };
+                self.remaining.skip_through(&last.key);
+                self.left = self.left.saturating_sub(rows.len() as u64);
+                Ok(Some(rows))
+            }
+            None => {
+                self.remaining.skip_range(&open.range);
+                self.open = None;
+                Ok(None)
+            }
+        }
+    }
+
+    async fn open_next(&mut self) -> Result<Open> {
+        if self.at.is_none() && self.table.kind == TableKind::Derived {
+            self.at = Some(VersionMap::whole(version::published(&self.cluster, &self.table)?));
+        }
+        let (tablet, range) = self.remaining.next_part(&self.cluster.view(), &self.table, self.at.as_ref())?;
+        let at = version::read_at(&self.cluster, &self.table, self.at.as_ref(), &range).await?;
+        let ranges = self.remaining.within(&range);
+        let row_limit = if self.left == u64::MAX { 0 } else { self.left };
+        let spec = ReadSpec { ranges, row_limit, ..self.spec.clone() };
+        let (cluster, table) = (&self.cluster, self.table.id);
+        let request = ReadRequest { target: Some(Target::new(table, tablet)), spec: Some(spec.into()), at: Some(at) };
+        let again = request.clone();
+        let first = begin(cluster, cluster.client(table, tablet)?, range.clone(), request);
+        let second = || async move { begin(cluster, cluster.spare_client(table, tablet)?, range, again).await };
+        cluster.hedge.read(first, second).await
+    }
+}

@@ -1,0 +1,200 @@
+//! Scans: Arrow batches from one tablet after the other, resumed at the same version when a tablet changes owner.
+//!
+//! - An ordered scan resumes after the key that came with its last batch.
+//! - An unordered scan or a partial aggregate has no such key. Its first batches are held back, and it starts over if it fails
+//!   before any is returned. A later failure is reported ([`is_interrupted_scan`]), so that the whole query can start over.
+
+use super::Cluster;
+use super::call::may_pass;
+use super::ipc::{Batch, BatchReader};
+use super::version;
+use crate::remaining_ranges::Remaining;
+use arrow::record_batch::RecordBatch;
+use bytes::Bytes;
+use common::backoff::Backoff;
+use common::key::KeyRange;
+use common::partial_aggregate::Grouping;
+use common::predicate::Predicate;
+use common::row::ReadSpec;
+use common::schema::{Table, TableKind};
+use common::version::VersionMap;
+use common::{Error, ErrorKind, Result};
+use futures::stream::{self, BoxStream, StreamExt, try_unfold};
+use protocol::rpc::tablet::{ScanRequest, Target};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Bytes of a tablet's unordered answer that are held back. As large as the HTTP/2 window of the stream.
+const HOLD_BACK_BYTES: usize = 1 << 20;
+/// How long a scan that is under way waits for a new owner. A failover takes up to 10 s on a store with high latency.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
+/// Starts the message of a scan that failed and cannot be resumed.
+const INTERRUPTED: &str = "a scan was interrupted and cannot resume; run the query again";
+
+pub(super) type Batches = BoxStream<'static, Result<RecordBatch>>;
+
+/// What of a tablet is scanned.
+#[derive(Clone, Debug, Default)]
+pub struct TabletScan {
+    /// Names of columns, in the order of the output.
+    pub columns: Vec<String>,
+    /// Which rows, as far as keys and versions tell.
+    pub spec: ReadSpec,
+    /// Conditions that all hold for each row given.
+    pub predicates: Vec<Predicate>,
+    /// Rows come as they lie, which costs less than in key order.
+    pub any_order: bool,
+    /// Its groups come in the place of rows, whatever `columns` says.
+    pub grouping: Option<Grouping>,
+}
+
+/// Whether a scan has failed in a way that a new scan at the same version may overcome.
+#[must_use]
+pub fn is_interrupted_scan(error: &Error) -> bool {
+    error.kind == ErrorKind::Unavailable && error.message.starts_with(INTERRUPTED)
+}
+
+/// Scans the wanted rows within `bounds`, from whichever tablets hold them when their turn comes.
+pub(super) fn scan(cluster: Arc<Cluster>, table: Arc<Table>, bounds: &KeyRange, mut wanted: TabletScan, at: Option<VersionMap>) -> Batches {
+    let Some(bounds) = table.key_schema().data_range().intersect(bounds) else { return stream::empty().boxed() };
+    let remaining = Remaining::new(std::mem::take(&mut wanted.spec.ranges), &bounds, wanted.spec.reverse);
+    let left = if wanted.spec.row_limit == 0 || wanted.grouping.is_some() { u64::MAX } else { wanted.spec.row_limit };
+    let cursor = Cursor { cluster, table, wanted, at, remaining, left, part: None, output: VecDeque::new(), backoff: None };
+    try_unfold(cursor, |mut cursor| async { Ok(cursor.next().await?.map(|batch| (batch, cursor))) }).boxed()
+}
+
+/// The progress of a scan.
+struct Cursor {
+    cluster: Arc<Cluster>,
+    table: Arc<Table>,
+    wanted: TabletScan,
+    at: Option<VersionMap>,
+    /// Includes the range of the open part.
+    remaining: Remaining,
+    /// Rows still wanted; `u64::MAX`: all.
+    left: u64,
+    part: Option<Part>,
+    /// Batches that are final and not yet returned.
+    output: VecDeque<RecordBatch>,
+    backoff: Option<Backoff>,
+}
+
+/// The open request to one tablet.
+struct Part {
+    range: KeyRange,
+    reader: BatchReader,
+    progress: Progress,
+}
+
+/// What a part has passed to the output.
+enum Progress {
+    /// Nothing. These batches are held back.
+    Holding(Vec<RecordBatch>),
+    /// All rows up to this key.
+    Through(Bytes),
+    /// Rows that no key range describes.
+    Unknown,
+}
+
+impl Part {
+    fn accept(&mut self, batch: Batch, output: &mut VecDeque<RecordBatch>) {
+        if let Progress::Holding(held) = &mut self.progress {
+            if batch.resume_after.is_none() && self.reader.received <= HOLD_BACK_BYTES {
+                return held.push(batch.rows);
+            }
+            output.extend(held.drain(..));
+        }
+        output.push_back(batch.rows);
+        self.progress = batch.resume_after.map_or(Progress::Unknown, Progress::Through);
+    }
+}
+
+impl Cursor {
+    async fn next(&mut self) -> Result<Option<RecordBatch>> {
+        while self.left > 0 {
+            if let Some(batch) = self.output.pop_front() {
+                self.backoff = None;
+                return Ok(Some(self.limit(batch)));
+            }
+            if self.remaining.is_empty() {
+                break;
+            }
+            if let Err(error) = self.step().await {
+                self.recover(error).await?;
+            }
+        }
+        Ok(None)
+    }
+
+    fn limit(&mut self, batch: RecordBatch) -> RecordBatch {
+        if self.left == u64::MAX {
+            return batch;
+        }
+        let rows = (batch.num_rows() as u64).min(self.left);
+        self.left -= rows;
+        batch.slice(0, rows as usize)
+    }
+
+    /// Opens the next part, or reads a batch of the open one.
+    async fn step(&mut self) -> Result<()> {
+        let Some(part) = &mut self.part else {
+            self.part = Some(self.open_next().await?);
+            return Ok(());
+        };
+        if let Some(batch) = part.reader.next(&self.cluster).await? {
+            part.accept(batch, &mut self.output);
+            return Ok(());
+        }
+        if let Progress::Holding(held) = &mut part.progress {
+            self.output.extend(held.drain(..));
+        }
+        self.remaining.skip_range(&part.range);
+        (self.part, self.backoff) = (None, None);
+        Ok(())
+    }
+
+    /// Prepares a retry after `error`, or returns the error that ends the scan.
+    async fn recover(&mut self, error: Error) -> Result<()> {
+        let part = self.part.take();
+        // A former owner can fail in any way, for example on an SSTable that the new owner has compacted and deleted.
+        let moved = part.as_ref().is_some_and(|part| part.reader.route.is_stale(&self.cluster.view()));
+        if !moved && !may_pass(&error) {
+            self.cluster.suspect(&self.table, &error);
+            return Err(error);
+        }
+        if part.is_some() {
+            self.backoff.get_or_insert_with(|| Backoff::with_timeout(RESUME_TIMEOUT));
+        }
+        match part.map(|part| part.progress) {
+            Some(Progress::Unknown) => return Err(Error::unavailable(format!("{INTERRUPTED}: table '{}': {error}", self.table.name))),
+            Some(Progress::Through(key)) => self.remaining.skip_through(&key),
+            Some(Progress::Holding(_)) | None => {}
+        }
+        if self.cluster.wait_to_resume(&mut self.backoff, &error).await { Ok(()) } else { Err(error) }
+    }
+
+    async fn open_next(&mut self) -> Result<Part> {
+        let (cluster, table) = (&self.cluster, &self.table);
+        if self.at.is_none() && table.kind == TableKind::Derived {
+            self.at = Some(VersionMap::whole(version::published(cluster, table)?));
+        }
+        let (tablet, range) = self.remaining.next_part(&cluster.view(), table, self.at.as_ref())?;
+        let at = version::read_at(cluster, table, self.at.as_ref(), &range).await?;
+        let row_limit = if self.left == u64::MAX { 0 } else { self.left };
+        let spec = ReadSpec { ranges: self.remaining.within(&range), row_limit, keep_empty_rows: true, ..self.wanted.spec.clone() };
+        let request = ScanRequest {
+            target: Some(Target::new(table.id, tablet)),
+            spec: Some(spec.into()),
+            at: Some(at),
+            columns: self.wanted.columns.clone(),
+            any_order: self.wanted.any_order,
+            conditions: ScanRequest::conditions_of(&self.wanted.predicates)?,
+            groups: ScanRequest::groups_of(self.wanted.grouping.as_ref())?,
+            ..ScanRequest::default()
+        };
+        let (mut client, route) = cluster.client(table.id, tablet)?;
+        let chunks = cluster.answered(route, client.scan(request)).await?.into_inner();
+        Ok(Part { range, reader: BatchReader::new(route, chunks), progress: Progress::Holding(Vec::new()) })
+    }
+}

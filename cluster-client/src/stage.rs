@@ -1,0 +1,71 @@
+//! Staging and publishing at the tablets of derived tables.
+
+use super::Cluster;
+use super::call::Client;
+use super::version::AT_ONCE;
+use bytes::Bytes;
+use common::Result;
+use common::edit::{RowEdit, length_while};
+use common::ids::{RunId, Seq, TabletId};
+use common::schema::Table;
+use futures::stream::{self, FuturesUnordered, StreamExt, TryStreamExt};
+use protocol::catalog::Tablet;
+use protocol::rpc::tablet::{ApplyRequest, DropStagedRequest, RunVersion, StageRequest};
+
+/// Bytes of edits at which a part is closed. Each large one becomes SSTables of its own, within the time of one call.
+pub(super) const PART_BYTES: usize = 24 << 20;
+/// Parts of a run that are on their way at a time.
+const PARTS_AT_ONCE: usize = 4;
+
+/// Who stages rows. Tablet servers take them only for tables that its environment owns.
+#[derive(Clone, Copy, Debug)]
+pub struct WriteToken<'a> {
+    /// The run.
+    pub run: RunId,
+    /// That of the definition which it computes; `""` is production.
+    pub environment: &'a str,
+}
+
+pub(super) async fn stage(cluster: &Cluster, table: &Table, token: WriteToken<'_>, mut rest: Bytes) -> Result<()> {
+    let view = cluster.view();
+    let mut calls = FuturesUnordered::new();
+    for part in 0.. {
+        let Some(first) = RowEdit::unpack(&rest).next().transpose()? else { break };
+        let tablet = view.tablet_at(table, first.key)?;
+        let edits = rest.split_to(length_while(&rest, |before, edit| before < PART_BYTES && tablet.range.contains(edit.key))?);
+        let request = StageRequest { target: None, run: token.run.0, part, edits, environment: token.environment.to_owned() };
+        calls.push(stage_at(cluster, table, tablet.id, request));
+        if calls.len() >= PARTS_AT_ONCE {
+            calls.try_next().await?;
+        }
+    }
+    calls.try_collect().await
+}
+
+async fn stage_at(cluster: &Cluster, table: &Table, tablet: TabletId, request: StageRequest) -> Result<()> {
+    let send = |mut client: Client, target| {
+        let request = StageRequest { target: Some(target), ..request.clone() };
+        async move { client.stage(request).await }
+    };
+    cluster.call(table.id, tablet, send).await.map(drop)
+}
+
+pub(super) async fn apply(cluster: &Cluster, table: &Table, runs: &[(RunId, Seq)]) -> Result<()> {
+    let versions: Vec<_> = runs.iter().map(|&(run, version)| RunVersion::new(run, version)).collect();
+    let send = |mut client: Client, target| {
+        let request = ApplyRequest { target: Some(target), runs: versions.clone() };
+        async move { client.apply(request).await }
+    };
+    let tablets = tablets(cluster, table)?;
+    stream::iter(tablets).map(Ok).try_for_each_concurrent(AT_ONCE, async |t| cluster.call(t.table, t.id, &send).await.map(drop)).await
+}
+
+pub(super) async fn drop_staged(cluster: &Cluster, table: &Table, run: RunId) -> Result<()> {
+    let send = |mut client: Client, target| async move { client.drop_staged(DropStagedRequest { target: Some(target), run: run.0 }).await };
+    let tablets = tablets(cluster, table)?;
+    stream::iter(tablets).map(Ok).try_for_each_concurrent(AT_ONCE, async |t| cluster.call(t.table, t.id, &send).await.map(drop)).await
+}
+
+fn tablets(cluster: &Cluster, table: &Table) -> Result<Vec<Tablet>> {
+    Ok(cluster.view().tablets(table)?.to_vec())
+}

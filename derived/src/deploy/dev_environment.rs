@@ -1,0 +1,91 @@
+//! Environments of somebody's choice: how they read production, and when they may take its place.
+
+use crate::artifact::Artifact;
+use crate::due::frozen;
+use common::time::Micros;
+use common::version::RangeSet;
+use common::{Error, Result};
+use protocol::catalog::{Catalog, Definition};
+use protocol::environment::split;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// How an environment reads the tables that it shares with production.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Inputs {
+    /// At their newest versions.
+    #[default]
+    Follow,
+    /// As they were when it was applied. Nothing is copied: tablets keep what the cursors of its tables pin.
+    Clone,
+}
+
+/// Whether the definitions of an environment may take the place of production's.
+///
+/// # Errors
+/// `FailedPrecondition`, with what to do: production has changed one of them since, or what they read; their inputs are clones; or
+/// windows would be lost.
+pub fn check_promotion(catalog: &Catalog, members: &[&Definition], now: Micros) -> Result<()> {
+    for member in members {
+        let artifact = Artifact::from_document(&member.document)?;
+        let Some(trial) = &artifact.trial else { continue };
+        let again = format!("apply environment '{}' again", member.environment());
+        if !trial.fixed.is_empty() {
+            return Err(Error::refused(format!("'{}' reads clones, and is behind production: {again} with --inputs follow", member.name)));
+        }
+        if let Some(moved) = upstream(catalog, member).into_iter().find(|d| d.applied_at > trial.base) {
+            let (name, at) = (&moved.name, moved.applied_at);
+            return Err(Error::refused(format!("production has changed '{name}' at {at}: bring that into your files, and {again}")));
+        }
+        if let Some((from, _)) = lost(catalog, member, &artifact, now).ranges().first().filter(|_| !trial.drops_frozen) {
+            return Err(Error::refused(format!(
+                "'{}' lacks frozen windows that production's table has, from {from} on: {again} with --keep-frozen or --drop-frozen",
+                member.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Production's definition of the same name, and all of production's that a member reads, through others too.
+fn upstream<'a>(catalog: &'a Catalog, member: &Definition) -> Vec<&'a Definition> {
+    let mut found = Vec::from_iter(catalog.definition(&split(&member.name).1));
+    let (mut left, mut seen) = (vec![member.table], BTreeSet::new());
+    while let Some(table) = left.pop() {
+        let inputs = catalog.published(table).into_iter().flat_map(|published| &published.inputs).filter(|f| seen.insert(f.input));
+        for input in inputs.filter_map(|f| catalog.definition(&catalog.table_by_id(f.input)?.name)).filter(|d| d.environment().is_empty()) {
+            found.push(input);
+            left.push(input.table);
+        }
+    }
+    found
+}
+
+/// Frozen windows that production's table has and a member has not, although it is meant to begin before them.
+fn lost(catalog: &Catalog, member: &Definition, artifact: &Artifact, now: Micros) -> RangeSet {
+    let windows = |table| catalog.published(table).map(|published| published.windows.clone()).unwrap_or_default();
+    let (Some(serving), Some(window)) = (catalog.definition(&artifact.name), &artifact.window) else { return RangeSet::empty() };
+    let meant = RangeSet::of(window.start.max(window.kept_from(now)).unwrap_or(Micros::MIN), Micros::MAX);
+    // Those that are kept are taken over when a sample is completed.
+    let coming = artifact.sample_from().map_or_else(RangeSet::empty, |_| artifact.kept(&RangeSet::all()));
+    windows(serving.table).subtract(&windows(member.table).union(&coming)).intersect(&frozen(artifact, catalog, now)).intersect(&meant)
+}
+
+/// Whether definitions that a change has replaced may be put back.
+///
+/// # Errors
+/// `FailedPrecondition`, with what to do: one counts on rows of a still earlier definition, which the change has overwritten.
+pub fn check_rollback(catalog: &Catalog, members: &[&Definition]) -> Result<()> {
+    let kept = |definition: &Definition| Ok::<_, Error>(Artifact::from_document(&definition.document)?.kept(&RangeSet::all()));
+    for member in members {
+        let name = split(&member.name).1;
+        let Some(serving) = catalog.definition(&name).filter(|serving| serving.table == member.table) else { continue };
+        if let Some((_, until)) = kept(member)?.subtract(&kept(serving)?).ranges().last() {
+            return Err(Error::refused(format!(
+                "'{name}' had rows of an earlier definition before {until}, which were computed anew since: apply its old files instead"
+            )));
+        }
+    }
+    Ok(())
+}

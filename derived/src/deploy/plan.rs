@@ -1,0 +1,436 @@
+//! What applying a compiled project would change in an environment of a cluster.
+//!
+//! A definition whose table keeps its form is changed in its place: its windows are computed anew one by one. One whose table gets
+//! another form is built beside what serves, in the environment [`NEXT`], together with the changed definitions that read it, and
+//! takes its place when it has caught up.
+
+mod frozen;
+mod sample;
+mod seeds;
+mod sources;
+mod widening;
+
+pub use sources::SourceChange;
+pub(crate) use sources::loses_tag;
+
+use crate::analysis::graph;
+use crate::artifact::retained_history::Frozen;
+use crate::artifact::{Artifact, Trial};
+use crate::definition::problem::Problem;
+use crate::project::{Compiled, NodeState};
+use common::ids::TableId;
+use common::schema::{Table, TableSpec};
+use common::time::Micros;
+use common::version::{RangeSet, VersionMap};
+use common::{Error, Result};
+use protocol::catalog::{Catalog, Definition};
+use protocol::environment::{NEXT, name_in, split};
+use sample::Sample;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What becomes of one definition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Change {
+    /// It is new: all of its windows are computed.
+    Added,
+    /// Columns go or change their type, rows change while columns come, or the key is another one: it is built beside what serves.
+    Breaking,
+    /// It gets more columns: it is built beside what serves.
+    Additive,
+    /// Its table keeps its form, its rows may differ: all of its windows are computed anew.
+    Changed,
+    /// Its rows stay; only what is said of them, its tests or its timing differ.
+    Metadata,
+    /// It is not changed itself, but reads what is: an environment has a table of its own for it.
+    Affected,
+    /// Nothing.
+    Unchanged,
+    /// The project has it no more: it is retired.
+    Removed,
+    /// It is wrong: it stays as it serves.
+    Failed,
+    /// It reads what is wrong: it stays as it serves.
+    Blocked,
+}
+
+/// A definition and what becomes of it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// `dataset.name`.
+    pub name: String,
+    /// Its file, relative to the project; empty if it is gone.
+    pub file: String,
+    /// What becomes of it.
+    pub change: Change,
+    /// The name that its table has so far, with which it moves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renamed_from: Option<String>,
+    /// Columns that are new.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub columns_added: Vec<String>,
+    /// Columns that go, or change their type or place in the key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub columns_lost: Vec<String>,
+    /// Tables that read it, through others too: they are compared anew when its rows change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub affects: Vec<String>,
+    /// Tables that it waits for, as they are wrong.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub blocked_by: Vec<String>,
+    /// Windows to compute anew; 1 for a table without windows. New tables have as many as their inputs have times.
+    #[serde(default)]
+    pub windows: u64,
+    /// Windows that cannot be computed anew, as an input no longer holds all that they read.
+    #[serde(default)]
+    pub frozen: u64,
+    /// Rows that its table has now, where they are computed anew. Who can ask the cluster fills it in.
+    #[serde(default)]
+    pub rows: u64,
+    /// Bytes of what it reads to compute them, at most; as `rows`.
+    #[serde(default)]
+    pub bytes: u64,
+    /// What it reads.
+    #[serde(default)]
+    pub inputs: Vec<String>,
+    /// What its author should know.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// What a plan is for.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PlanOptions<'a> {
+    /// `""` is production.
+    pub environment: &'a str,
+    /// Whether definitions that the project does not have are retired.
+    pub prune: bool,
+    /// Wall clock.
+    pub now: Micros,
+    /// What becomes of windows that cannot be computed anew; `None`: that is a problem.
+    pub frozen: Option<Frozen>,
+    /// Windows before it keep the rows that they have.
+    pub forward_only: Option<Micros>,
+    /// An environment computes the windows from this time on, and of earlier ones only what these read.
+    pub sample_from: Option<Micros>,
+    /// Seeds that are loaded into tables of their own, and not into production's: for another environment those whose rows differ,
+    /// for production those that get another form.
+    pub seeds: &'a [String],
+    /// Versions of production's tables at which an environment stays; empty: it follows.
+    pub fixed: &'a [(TableId, VersionMap)],
+}
+
+impl<'a> PlanOptions<'a> {
+    /// Where what does not go into production's tables is built.
+    fn aside(&self) -> &'a str {
+        if self.environment.is_empty() { NEXT } else { self.environment }
+    }
+}
+
+/// A definition to submit.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Put {
+    /// Where it is built.
+    pub environment: String,
+    /// The definition.
+    pub artifact: Artifact,
+    /// The definition whose table it takes over.
+    pub renamed_from: Option<String>,
+    /// Its table may begin as a clone of production's, so that only what differs is computed.
+    pub cloned: bool,
+    /// So it may although it has more columns, and only these are computed. Not to be trusted before [`Plan::doubt_additions`].
+    pub widens: bool,
+}
+
+/// The difference between a project and an environment.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Plan {
+    /// The definitions that it is based on, see [`Catalog::definitions_version`].
+    pub base: u64,
+    /// Every definition of either, inputs first, removed ones last.
+    pub entries: Vec<Entry>,
+    /// Raw tables to create first.
+    pub create: Vec<TableSpec>,
+    /// Raw tables that get another spec.
+    pub change: Vec<SourceChange>,
+    /// Definitions to submit, inputs first.
+    pub put: Vec<Put>,
+    /// Names of definitions to remove, and of seeds that the environment is not to have for itself any more, its mark included.
+    pub remove: Vec<String>,
+    /// What is wrong with the project; if anything is, only what [`hold_back`](super::partial_apply::hold_back) leaves may be applied.
+    pub problems: Vec<Problem>,
+}
+
+/// Compares a compiled project with an environment.
+///
+/// # Errors
+/// `Internal` if an artifact does not encode.
+pub fn plan(compiled: &Compiled, catalog: &Catalog, wanted: PlanOptions<'_>) -> Result<Plan> {
+    let mut plan = Plan {
+        base: catalog.definitions_version,
+        entries: Vec::new(),
+        create: Vec::new(),
+        change: Vec::new(),
+        put: Vec::new(),
+        remove: Vec::new(),
+        problems: compiled.problems().cloned().collect(),
+    };
+    if wanted.environment.is_empty() {
+        plan.create.extend(compiled.seeds.iter().map(|s| &s.spec).filter(|s| catalog.table(&s.name).is_none()).cloned());
+    }
+    sources::place(compiled, catalog, wanted, &mut plan);
+    let defined = compiled.nodes.iter().map(|node| node.name.as_str()).collect();
+    let beside = seeds::apart(compiled, catalog, wanted, &mut plan.remove);
+    let production = catalog.definitions.values().filter(|d| d.environment().is_empty());
+    let base = production.map(|d| d.applied_at).max().unwrap_or_default();
+    let sample = wanted.sample_from.map(|from| Sample::of(compiled, from)).unwrap_or_default();
+    let mut placing = Placing { catalog, wanted, defined, beside, base, sample };
+    for node in &compiled.nodes {
+        let mut entry = Entry::of(&node.name, &node.file);
+        match &node.state {
+            NodeState::Compiled(artifact) => placing.place(artifact, &mut entry, &mut plan)?,
+            NodeState::Failed(_) => entry.change = Change::Failed,
+            NodeState::Blocked(by) => (entry.change, entry.blocked_by) = (Change::Blocked, by.clone()),
+        }
+        plan.entries.push(entry);
+    }
+    placing.prune(compiled, &mut plan);
+    tell_affected(&mut plan, catalog);
+    Ok(plan)
+}
+
+impl Entry {
+    fn of(name: &str, file: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            file: file.to_owned(),
+            change: Change::Unchanged,
+            renamed_from: None,
+            columns_added: Vec::new(),
+            columns_lost: Vec::new(),
+            affects: Vec::new(),
+            blocked_by: Vec::new(),
+            windows: 0,
+            frozen: 0,
+            rows: 0,
+            bytes: 0,
+            inputs: Vec::new(),
+            warnings: Vec::new(),
+        }
+    }
+}
+
+/// Decides where each definition is built, inputs first.
+struct Placing<'a> {
+    catalog: &'a Catalog,
+    wanted: PlanOptions<'a>,
+    /// Names that the project has definitions of.
+    defined: BTreeSet<&'a str>,
+    /// Names of definitions that are not built in the place of what serves, and of seeds that differ there.
+    beside: BTreeSet<String>,
+    /// See [`Trial::base`].
+    base: Micros,
+    sample: Sample,
+}
+
+impl Placing<'_> {
+    fn place(&mut self, artifact: &Artifact, entry: &mut Entry, plan: &mut Plan) -> Result<()> {
+        let renamed = self.renamed(artifact);
+        entry.renamed_from = renamed.map(|old| old.name.clone());
+        let serving = self.catalog.definition(&artifact.name).or(renamed);
+        let aside = self.wanted.aside();
+        let name_aside = name_in(aside, &artifact.name);
+        let built = self.catalog.definition(&name_aside);
+        self.compare(artifact, serving, entry);
+        let stay = self.staying(artifact, (serving, built), entry, &mut plan.problems);
+        let artifact = &Artifact { earlier: stay.earlier, ..artifact.clone() };
+        let document = artifact.to_document()?;
+        if entry.change == Change::Unchanged && serving.is_some_and(|serving| !says_the_same(serving, &document)) {
+            entry.change = Change::Metadata;
+        }
+        entry.inputs = artifact.inputs.iter().map(|i| i.name.clone()).collect();
+        entry.warnings = artifact.warnings.clone();
+        entry.warnings.extend(serving.into_iter().flat_map(|serving| revised(serving, artifact)));
+        if entry.change == Change::Added {
+            entry.warnings.extend(self.never_built(artifact));
+        }
+        if self.is_beside(artifact, entry, stay.dropped) {
+            let widens = entry.change == Change::Additive && serving.is_some_and(|serving| self.may_widen(artifact, serving));
+            self.beside.insert(artifact.name.clone());
+            if entry.change == Change::Unchanged {
+                entry.change = Change::Affected;
+            }
+            entry.warnings.extend(self.sample.why_whole(artifact));
+            let artifact = Artifact { trial: self.trial(artifact), ..artifact.clone() };
+            if built.map(|built| &built.document) != Some(&artifact.to_document()?) {
+                let cloned = artifact.trial.is_some();
+                plan.put.push(Put { environment: aside.to_owned(), cloned, widens, artifact, renamed_from: None });
+            }
+            return Ok(());
+        }
+        // What was to take its place is not wanted any more.
+        plan.remove.extend(built.map(|_| name_aside));
+        if entry.change != Change::Unchanged {
+            let (environment, renamed_from) = (String::new(), entry.renamed_from.clone());
+            plan.put.push(Put { environment, artifact: artifact.clone(), renamed_from, cloned: false, widens: false });
+        }
+        Ok(())
+    }
+
+    /// What it is to remember of production; `None` for production itself.
+    fn trial(&self, artifact: &Artifact) -> Option<Trial> {
+        let is_read = |id: TableId| self.catalog.table_by_id(id).is_some_and(|table| artifact.input(&table.name).is_some());
+        let fixed = self.wanted.fixed.iter().filter(|(id, _)| is_read(*id)).cloned().collect();
+        let drops_frozen = self.wanted.frozen == Some(Frozen::Drop);
+        let sample_from = self.sample.from(artifact);
+        (!self.wanted.environment.is_empty()).then_some(Trial { base: self.base, fixed, drops_frozen, sample_from })
+    }
+
+    /// Whether a definition is built beside what serves.
+    fn is_beside(&self, artifact: &Artifact, entry: &Entry, dropped: bool) -> bool {
+        let reads_beside = artifact.inputs.iter().any(|i| self.beside.contains(&i.name));
+        match self.wanted.environment {
+            "" => {
+                dropped
+                    || matches!(entry.change, Change::Breaking | Change::Additive)
+                    || (reads_beside && entry.change != Change::Unchanged)
+            }
+            _ => reads_beside || entry.change != Change::Unchanged,
+        }
+    }
+
+    /// The definition whose table this one takes over. One that gets another form, or another environment, is built anew, and so is
+    /// one whose old name has a definition still, or again: that one goes on with the table.
+    fn renamed(&self, artifact: &Artifact) -> Option<&Definition> {
+        let old = artifact.renamed_from.as_ref().filter(|old| !self.defined.contains(old.as_str()))?;
+        let may = self.wanted.environment.is_empty() && self.catalog.definition(&artifact.name).is_none();
+        let old = self.catalog.definition(old).filter(|_| may)?;
+        let table = self.catalog.table_by_id(old.table)?;
+        table.spec.fits(&TableSpec { name: table.name.clone(), ..artifact.spec.clone() }).then_some(old)
+    }
+
+    fn compare(&self, artifact: &Artifact, serving: Option<&Definition>, entry: &mut Entry) {
+        let Some(serving) = serving else {
+            entry.change = Change::Added;
+            return;
+        };
+        let table = self.catalog.table_by_id(serving.table);
+        let same_form = table.is_none_or(|t| t.spec.fits(&TableSpec { name: t.name.clone(), ..artifact.spec.clone() }));
+        entry.change = match () {
+            () if !same_form => form(table.map(AsRef::as_ref), &artifact.spec, entry),
+            () if serving.fingerprint != artifact.fingerprint => Change::Changed,
+            () => Change::Unchanged,
+        };
+        if matches!(entry.change, Change::Breaking | Change::Additive | Change::Changed) {
+            entry.windows = self.windows(artifact, serving);
+        }
+    }
+
+    /// Windows that have been published, and so are computed anew.
+    fn windows(&self, artifact: &Artifact, serving: &Definition) -> u64 {
+        let Some(published) = self.catalog.published(serving.table) else { return 0 };
+        let wanted = published.windows.intersect(&RangeSet::of(self.sample.from(artifact).unwrap_or(Micros::MIN), Micros::MAX));
+        match &artifact.window {
+            Some(w) => wanted.ranges().iter().map(|(start, end)| w.windows.count(*start, *end)).sum(),
+            None => u64::from(published.version.0 > 0),
+        }
+    }
+
+    fn prune(&self, compiled: &Compiled, plan: &mut Plan) {
+        let environment = self.wanted.environment;
+        if !self.wanted.prune {
+            return;
+        }
+        let mut kept: BTreeSet<_> = compiled.nodes.iter().map(|n| name_in(environment, &n.name)).collect();
+        kept.extend(plan.entries.iter().filter_map(|e| e.renamed_from.clone()));
+        let members = self.catalog.definitions.values().filter(|d| d.environment() == environment);
+        for gone in members.filter(|d| !kept.contains(&d.name)) {
+            plan.remove.push(gone.name.clone());
+            plan.entries.push(Entry { change: Change::Removed, ..Entry::of(&split(&gone.name).1, "") });
+        }
+    }
+}
+
+/// Whether a definition that serves has this document, but for what it remembers of the environment that it has come from.
+fn says_the_same(serving: &Definition, document: &str) -> bool {
+    let plain = || Artifact { trial: None, ..Artifact::from_document(&serving.document).ok()? }.to_document().ok();
+    serving.document == document || plain().as_deref() == Some(document)
+}
+
+/// Functions that give other results than when the definition that serves was compiled, for people.
+fn revised(serving: &Definition, artifact: &Artifact) -> Vec<String> {
+    let old = (!artifact.functions.is_empty()).then(|| Artifact::from_document(&serving.document).ok()).flatten();
+    let is_other = |(name, version): &(&String, &u32)| old.as_ref().is_some_and(|old| old.functions.get(*name) != Some(version));
+    artifact.functions.iter().filter(is_other).map(|(name, _)| format!("{name}() gives other results since an upgrade")).collect()
+}
+
+/// How a table of another form differs: it only gets more columns, or more than that.
+fn form(old: Option<&Table>, new: &TableSpec, entry: &mut Entry) -> Change {
+    let Some(old) = old.map(|t| &t.spec) else { return Change::Breaking };
+    let (was, is) = (columns(old), columns(new));
+    entry.columns_added = is.iter().filter(|(name, _)| !was.iter().any(|(w, _)| w == name)).map(|(name, _)| name.clone()).collect();
+    entry.columns_lost = was.iter().filter(|column| !is.contains(column)).map(|(name, _)| name.clone()).collect();
+    let same = TableSpec { columns: old.columns.clone(), description: old.description.clone(), ..new.clone() };
+    // A table whose rows begin to go by their age loses no column.
+    let same_rest = TableSpec { families: old.families.clone(), ..same } == *old;
+    if entry.columns_lost.is_empty() && same_rest { Change::Additive } else { Change::Breaking }
+}
+
+/// Key parts and columns by name, each with its form.
+fn columns(spec: &TableSpec) -> Vec<(String, String)> {
+    let parts = spec.key.iter().map(|p| (p.name.clone(), format!("{p:?}")));
+    parts.chain(spec.columns.iter().map(|c| (c.name.clone(), format!("{c:?}")))).collect()
+}
+
+/// Notes who reads, through others too, what changes its rows.
+fn tell_affected(plan: &mut Plan, catalog: &Catalog) {
+    let mut reads: Vec<(String, Vec<String>)> = plan.entries.iter().map(|e| (e.name.clone(), e.inputs.clone())).collect();
+    let known: BTreeSet<_> = reads.iter().map(|(name, _)| name.clone()).collect();
+    let others = catalog.definitions.values().filter(|d| d.environment().is_empty() && !known.contains(&d.name));
+    reads.extend(others.filter_map(|d| {
+        let artifact = Artifact::from_document(&d.document).ok()?;
+        Some((d.name.clone(), artifact.inputs.into_iter().map(|i| i.name).collect()))
+    }));
+    let inputs: BTreeMap<&str, Vec<&str>> =
+        reads.iter().map(|(name, inputs)| (name.as_str(), inputs.iter().map(String::as_str).collect())).collect();
+    let readers = graph::readers(&inputs);
+    for entry in &mut plan.entries {
+        if matches!(entry.change, Change::Breaking | Change::Additive | Change::Changed | Change::Removed) {
+            let reached = graph::reached(&[entry.name.as_str()], &readers);
+            entry.affects = reached.into_iter().filter(|name| *name != entry.name).map(str::to_owned).collect();
+        }
+    }
+}
+
+impl Plan {
+    /// Calls breaking what gets more columns, if `keeps_rows` does not say of the old definition and the new one that all else stays.
+    pub fn doubt_additions(&mut self, compiled: &Compiled, catalog: &Catalog, keeps_rows: impl Fn(&Artifact, &Artifact) -> bool) {
+        for entry in self.entries.iter_mut().filter(|entry| entry.change == Change::Additive) {
+            let old = catalog.definition(&entry.name).and_then(|serving| Artifact::from_document(&serving.document).ok());
+            if !old.zip(compiled.artifacts().find(|new| new.name == entry.name)).is_some_and(|(old, new)| keeps_rows(&old, new)) {
+                entry.change = Change::Breaking;
+                self.put.iter_mut().filter(|put| put.artifact.name == entry.name).for_each(|put| put.widens = false);
+                entry.warnings.push("beside the new columns, its rows may be others".into());
+            }
+        }
+    }
+
+    /// Nothing differs.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.create.is_empty() && self.change.is_empty() && self.put.is_empty() && self.remove.is_empty()
+    }
+
+    /// The plan, if all of it may be applied.
+    ///
+    /// # Errors
+    /// `InvalidArgument`, with all that is wrong, one a line.
+    pub fn check(&self) -> Result<&Self> {
+        if self.problems.is_empty() {
+            return Ok(self);
+        }
+        let all: Vec<_> = self.problems.iter().map(ToString::to_string).collect();
+        Err(Error::invalid(all.join("\n")))
+    }
+}

@@ -1,0 +1,93 @@
+//! What becomes of the raw tables that a project declares.
+
+use super::{Change, Plan, PlanOptions};
+use crate::definition::problem::Problem;
+use crate::definition::{Seed, Source};
+use crate::project::Compiled;
+use common::schema::{Table, TableKind, TableSpec};
+use common::{Error, Result};
+use protocol::catalog::Catalog;
+
+/// A raw table that gets another spec; its rows stay as they are.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SourceChange {
+    /// As it is declared from now on.
+    pub spec: TableSpec,
+    /// The keys that differ.
+    pub keys: Vec<String>,
+    /// `Metadata` if only what is said of columns differs, `Additive` if all that anybody sees stays as it was, else `Changed`: rows may
+    /// go by another rule, or be late by another, or a column loses a privacy tag.
+    pub change: Change,
+    /// See [`TableSpec::change_warnings`].
+    pub warnings: Vec<String>,
+}
+
+/// Keys that take nothing from who reads or writes a table as it was.
+const HARMLESS: [&str; 6] = ["columns", "compaction", "description", "from", "notes", "split_at"];
+
+/// Puts into the plan which raw tables are created, which change, and which cannot.
+pub(super) fn place(compiled: &Compiled, catalog: &Catalog, wanted: PlanOptions<'_>, plan: &mut Plan) {
+    for source in &compiled.sources {
+        let Some(table) = catalog.table(&source.spec.name) else {
+            plan.create.push(source.spec.clone());
+            continue;
+        };
+        match changed(source, table, wanted) {
+            Ok(change) => plan.change.extend(change),
+            Err(e) => plan.problems.push(Problem::in_file(&source.file, e.message)),
+        }
+    }
+    let seeds = compiled.seeds.iter().filter(|_| wanted.environment.is_empty());
+    plan.change.extend(seeds.filter_map(|seed| noted(seed, catalog.table(&seed.spec.name)?)));
+}
+
+/// How the table of a seed changes if other things are said of its columns; one of another form is replaced.
+fn noted(seed: &Seed, table: &Table) -> Option<SourceChange> {
+    let (old, new) = (&table.spec, &seed.spec);
+    let differs = seed.fits(table) && old.notes != new.notes;
+    let change = if loses_tag(old, new) { Change::Changed } else { Change::Metadata };
+    let spec = || TableSpec { notes: new.notes.clone(), ..old.clone() };
+    differs.then(|| SourceChange { spec: spec(), keys: vec!["notes".into()], change, warnings: Vec::new() })
+}
+
+/// How a table that is there changes. One that an environment shares with production has to hold what is declared, and stays.
+fn changed(source: &Source, table: &Table, wanted: PlanOptions<'_>) -> Result<Option<SourceChange>> {
+    let (name, spec) = (&table.name, &source.spec);
+    if table.kind != TableKind::Raw {
+        return Err(Error::refused(format!("table '{name}' is there already and is no source: give this one another name")));
+    }
+    if table.spec == *spec {
+        return Ok(None);
+    }
+    let new = table.redeclared(spec)?;
+    if !wanted.environment.is_empty() {
+        // One on clones is never promoted.
+        if loses_tag(&table.spec, spec) && wanted.fixed.is_empty() {
+            return Err(Error::refused(format!(
+                "table '{name}' has privacy tags that this file lacks: `stele derived sources pull`, or apply it to production first"
+            )));
+        }
+        let lacking: Vec<_> = new.columns.iter().map(|c| c.name.as_str()).filter(|name| table.column(name).is_none()).collect();
+        return match lacking.join(", ") {
+            none if none.is_empty() => Ok(None),
+            lacking => Err(Error::refused(format!(
+                "table '{name}' does not have {lacking} yet, and environments read production's: `stele table change {}` first",
+                source.file
+            ))),
+        };
+    }
+    let keys = table.spec.differences(spec);
+    let is_harmless = keys.iter().all(|key| HARMLESS.contains(&key.as_str()));
+    let change = match () {
+        () if !is_harmless || loses_tag(&table.spec, spec) => Change::Changed,
+        () if keys == ["notes"] => Change::Metadata,
+        () => Change::Additive,
+    };
+    Ok(Some(SourceChange { spec: spec.clone(), keys, change, warnings: table.spec.change_warnings(spec) }))
+}
+
+/// Whether a column loses a privacy tag. That frees all who read it from the tag rule, so it should not pass for harmless.
+pub(crate) fn loses_tag(old: &TableSpec, new: &TableSpec) -> bool {
+    let stays = |column: &String, tag: &String| new.notes.get(column).is_some_and(|note| note.tags.contains(tag));
+    old.notes.iter().any(|(column, note)| note.tags.iter().any(|tag| !stays(column, tag)))
+}

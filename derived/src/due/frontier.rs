@@ -1,0 +1,223 @@
+//! How far tables have followed their inputs while rows keep coming.
+//!
+//! Under a steady stream a table is due again whenever it has run, and readers that waited for it to be done would never run. So its work
+//! is counted in *rounds*: what is due when a run begins is one, and once all of that is published, the table's *frontier* is where those
+//! of its inputs were then. A reader *overtakes* its inputs when their frontiers have passed its own: what it began to wait for is there.
+//! (Frontiers as in Murray et al., "Naiad", SOSP 2013, over the time at which changes were seen.)
+
+use super::{Decider, Decision};
+use crate::artifact::Artifact;
+use common::version::RangeSet;
+use protocol::catalog::Catalog;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How far behind a reader may fall before it overtakes: a short burst is waited out, and then all its inputs are of one moment.
+const PATIENCE: Duration = Duration::from_millis(300);
+
+/// Due windows that run now or soon. Those that are neither routine nor lasting wait for an ancestor's backfill or changed definition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Soon {
+    /// All of them.
+    pub all: RangeSet,
+    /// Due for new and changed rows: what a run lacks of these, the next one mends.
+    pub routine: RangeSet,
+    /// Due by force, or computed once and for all: they wait for every change that came before they were due.
+    pub lasting: RangeSet,
+}
+
+/// What is known when progress is looked at. Times are monotonic.
+pub struct Moment<'a> {
+    /// The clock.
+    pub now: Duration,
+    /// The decisions know of every change that was visible by then.
+    pub as_of: Duration,
+    /// What they were made from.
+    pub catalog: &'a Arc<Catalog>,
+    /// Compiled definitions by name.
+    pub artifacts: &'a BTreeMap<String, Arc<Artifact>>,
+    /// On all tables.
+    pub decisions: &'a Decider,
+    /// Whether a run of a table has begun and not ended.
+    pub is_running: &'a dyn Fn(&str) -> bool,
+}
+
+/// Monotonic times before which changes have been followed.
+#[derive(Clone, Copy, Debug)]
+struct Frontier {
+    /// In [routine](Soon::routine) windows.
+    routine: Duration,
+    /// In all windows; `None`: that is not known to have been so since definitions last changed.
+    all: Option<Duration>,
+}
+
+impl Frontier {
+    fn advance(&mut self, to: Self) {
+        *self = Self { routine: self.routine.max(to.routine), all: self.all.max(to.all) };
+    }
+
+    /// Where a table is once its routine windows are computed from inputs that have come so far.
+    fn after(self, decision: &Decision) -> Self {
+        let is_all = decision.blocked.is_empty() && decision.due == decision.soon.routine;
+        Self { all: self.all.filter(|_| is_all), ..self }
+    }
+}
+
+/// What was due when a run began.
+#[derive(Debug)]
+struct Round {
+    left: RangeSet,
+    leads_to: Frontier,
+}
+
+/// A table that has work to do, or will have.
+#[derive(Debug)]
+struct Behind {
+    own: Frontier,
+    /// The earliest of its inputs, when last looked at.
+    inputs: Frontier,
+    round: Option<Round>,
+    /// [Lasting](Soon::lasting) windows, with a time at which they were due.
+    lasting: (RangeSet, Duration),
+    /// Readers wait for it.
+    moves: bool,
+    /// It goes on after a rest.
+    rests: bool,
+}
+
+impl Behind {
+    fn new(own: Frontier) -> Self {
+        Self { own, inputs: own, round: None, lasting: (RangeSet::empty(), own.routine), moves: false, rests: false }
+    }
+
+    /// Ends its round if nothing is left of that.
+    fn shrink(&mut self, to: impl FnOnce(&RangeSet) -> RangeSet) {
+        if let Some(round) = &mut self.round {
+            round.left = to(&round.left);
+        }
+        if let Some(round) = self.round.take_if(|round| round.left.is_empty()) {
+            self.own.advance(round.leads_to);
+        }
+    }
+
+    /// Takes in how it stands now, and how its inputs do.
+    fn follow(&mut self, decision: &Decision, inputs: Frontier, is_running: bool, now: Duration) {
+        let soon = &decision.soon;
+        (self.inputs, self.rests) = (inputs, decision.rests);
+        self.moves = is_running || !soon.all.is_empty() || !decision.awaited.is_empty();
+        let still = self.lasting.0.intersect(&soon.lasting);
+        self.lasting = if still.is_empty() { (soon.lasting.clone(), now) } else { (still, self.lasting.1) };
+        if is_running {
+            return;
+        }
+        // What is left of a round may have been computed by others, or have failed for good.
+        if let Some(round) = self.round.as_mut().filter(|round| !round.left.subtract(&soon.routine).intersect(&decision.due).is_empty()) {
+            round.leads_to.all = None;
+        }
+        self.shrink(|left| left.intersect(&soon.routine));
+        if soon.routine.is_empty() {
+            self.own.advance(inputs.after(decision));
+        }
+    }
+
+    /// The windows for which its inputs have published what they began to wait for.
+    fn overtaking(&self, soon: &Soon, now: Duration) -> RangeSet {
+        let is_passed = |since: Duration| since < self.inputs.routine && since + PATIENCE <= now;
+        let waiting = [(&soon.routine, self.own.routine), (&self.lasting.0, self.lasting.1)];
+        waiting.into_iter().filter(|(_, since)| is_passed(*since)).fold(RangeSet::empty(), |all, (windows, _)| all.union(windows))
+    }
+
+    /// What it has may be of an ancestor's old definition.
+    fn doubt(&mut self) {
+        self.own.all = None;
+        self.round.iter_mut().for_each(|round| round.leads_to.all = None);
+    }
+}
+
+/// What the last look went by.
+#[derive(Debug, Default)]
+struct Looked {
+    catalog: Arc<Catalog>,
+    /// How many tables could be decided on.
+    tables: usize,
+    as_of: Option<Duration>,
+}
+
+/// The frontiers of all tables that are behind, by the runs of one runner.
+#[derive(Debug, Default)]
+pub struct Progress {
+    tables: HashMap<String, Behind>,
+    overtaking: BTreeMap<String, RangeSet>,
+    before: Looked,
+}
+
+impl Progress {
+    /// By table, the due windows that now wait only for backfills and changed definitions of their ancestors.
+    #[must_use]
+    pub fn overtaking(&self) -> &BTreeMap<String, RangeSet> {
+        &self.overtaking
+    }
+
+    /// Of tables that are behind, the monotonic time before which they have all changes, where there is one.
+    pub fn followed(&self) -> impl Iterator<Item = (&String, Duration)> {
+        self.tables.iter().filter_map(|(name, table)| Some((name, table.own.all?)))
+    }
+
+    /// A run begins, of this decision.
+    pub fn begun(&mut self, decision: &Decision) {
+        let Some(table) = self.tables.get_mut(&decision.table) else { return };
+        let leads_to = table.inputs.after(decision);
+        table.round.get_or_insert_with(|| Round { left: decision.soon.routine.clone(), leads_to });
+    }
+
+    /// A run has published these windows. The table is to be decided on anew.
+    pub fn published(&mut self, name: &str, windows: &RangeSet) {
+        if let Some(table) = self.tables.get_mut(name) {
+            table.shrink(|left| left.subtract(windows));
+            table.lasting.0 = table.lasting.0.subtract(windows);
+        }
+        if let Some(overtaking) = self.overtaking.get_mut(name) {
+            *overtaking = overtaking.subtract(windows);
+        }
+    }
+
+    /// Moves frontiers on; the tables that overtake with other windows than before, which are to be decided on anew.
+    pub fn look(&mut self, at: &Moment<'_>) -> Vec<String> {
+        let (mut known, overtook) = (std::mem::take(&mut self.tables), std::mem::take(&mut self.overtaking));
+        let looked = Looked { catalog: at.catalog.clone(), tables: at.artifacts.len(), as_of: Some(at.as_of) };
+        let mut before = std::mem::replace(&mut self.before, looked);
+        if (before.catalog.definitions_version, before.tables) != (at.catalog.definitions_version, at.artifacts.len()) {
+            let applied = |catalog: &Catalog, name: &str| catalog.definition(name).map(|d| (d.table, d.applied_at));
+            known.retain(|name, _| applied(&before.catalog, name) == applied(at.catalog, name));
+            known.values_mut().for_each(Behind::doubt);
+            before.as_of = None;
+        }
+        let is_behind = |d: &Decision| !(d.due.is_empty() && d.blocked.is_empty() && d.awaited.is_empty()) || (at.is_running)(&d.table);
+        for decision in at.decisions.ancestors_first(is_behind) {
+            let name = &decision.table;
+            // One that was not behind at the last look had all there was then.
+            let mut table = known.remove(name).unwrap_or_else(|| Behind::new(Frontier { routine: at.now, all: before.as_of }));
+            table.follow(decision, self.earliest_input(at, name), (at.is_running)(name), at.now);
+            let overtaking = table.overtaking(&decision.soon, at.now);
+            if !overtaking.is_empty() && self.inputs(at, name).any(|input| input.moves) {
+                self.overtaking.insert(name.clone(), overtaking);
+            }
+            self.tables.insert(name.clone(), table);
+        }
+        let names = overtook.keys().chain(self.overtaking.keys());
+        names.filter(|name| overtook.get(*name) != self.overtaking.get(*name)).cloned().collect()
+    }
+
+    /// The inputs of a table that are behind.
+    fn inputs<'a>(&'a self, at: &'a Moment<'_>, name: &str) -> impl Iterator<Item = &'a Behind> + use<'a> {
+        at.artifacts.get(name).into_iter().flat_map(|artifact| &artifact.inputs).filter_map(|input| self.tables.get(&input.name))
+    }
+
+    /// The earliest frontier among them. Those that are stuck have no say: nobody waits for them.
+    fn earliest_input(&self, at: &Moment<'_>, name: &str) -> Frontier {
+        let routine = self.inputs(at, name).filter(|input| input.moves).map(|input| input.own.routine).fold(at.now, Ord::min);
+        let going_on = self.inputs(at, name).filter(|input| input.moves || input.rests);
+        Frontier { routine, all: going_on.map(|input| input.own.all).fold(Some(at.as_of), Ord::min) }
+    }
+}

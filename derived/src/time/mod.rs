@@ -1,0 +1,4 @@
+//! TODO-DOC
+
+pub mod schedule;
+pub mod window;

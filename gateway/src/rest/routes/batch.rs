@@ -1,0 +1,175 @@
+//! Many rows of several tables by key, in one call: what a model asks for before it answers.
+
+use crate::rest::App;
+use crate::rest::extract::{JSON, Json};
+use crate::rest::problem::{Problem, Refused};
+use axum::extract::State;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use cluster_client::Cluster;
+use cluster_client::rows::bounded::list;
+use cluster_client::rows::json::{JsonRows, Shape};
+use cluster_client::rows::projection::Projection;
+use common::key::KeyRange;
+use common::row::{Columns, ReadSpec, Row};
+use common::schema::TableKind;
+use common::version::VersionMap;
+use common::{Error, Result, limits};
+use futures::TryStreamExt;
+use futures::future::try_join_all;
+use serde::Deserialize;
+use serde_json::json;
+use serde_json::value::RawValue;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use utoipa::ToSchema;
+
+/// Rows of one call at most.
+const MOST_KEYS: usize = 10_000;
+/// Names in the `columns` of one read.
+const MAX_COLUMNS: usize = 100_000;
+/// Bytes of the response, and of the rows that are fetched for it. Both are held in memory; the largest row must fit.
+const MAX_RESPONSE_BYTES: usize = limits::MAX_ROW_BYTES;
+/// Reads of one call that run concurrently.
+const CONCURRENT_READS: usize = 64;
+
+/// What to read.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Batch {
+    /// By table.
+    #[serde(deserialize_with = "list::<_, _, MOST_KEYS>")]
+    reads: Vec<TableKeys>,
+}
+
+/// Rows of one table.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TableKeys {
+    /// `dataset.name`.
+    table: String,
+    /// All key parts of each row by name, or its `row_key`, in the form in which rows are returned.
+    #[schema(value_type = Vec<Object>)]
+    #[serde(deserialize_with = "list::<_, _, MOST_KEYS>")]
+    keys: Vec<Box<RawValue>>,
+    /// Columns, families and undeclared attributes; left out: all.
+    #[serde(default, deserialize_with = "list::<_, _, MAX_COLUMNS>")]
+    columns: Vec<String>,
+}
+
+/// Read rows of several tables by key.
+///
+/// Answers with one entry a table, in order: its rows in the order of the keys, null where there is none, all of one version.
+/// `version` names it; `as_of` is when a derived table's was published, and the time of the read for others.
+/// A call reads at most 10,000 keys and 256 MiB.
+#[utoipa::path(post, path = "/v1/rows:batchGet", tag = "rows", request_body = Batch,
+    responses((status = 200, body = serde_json::Value, description = "`{tables: [{table, version, as_of, rows}]}`"),
+        (status = 400, body = Problem), (status = 404, body = Problem)))]
+pub async fn get(State(app): State<Arc<App>>, Json(batch): Json<Batch>) -> Result<Response, Refused> {
+    let keys: usize = batch.reads.iter().map(|r| r.keys.len()).sum();
+    if keys > MOST_KEYS {
+        return Err(Error::invalid(format!("{keys} keys; at most {MOST_KEYS} may be read in one call")).into());
+    }
+    let (schemas, fetched) = (schemas(&app.cluster, &batch)?, AtomicUsize::new(0));
+    let mut tables = Vec::with_capacity(batch.reads.len());
+    for chunk in batch.reads.chunks(CONCURRENT_READS) {
+        tables.extend(try_join_all(chunk.iter().map(|reads| read(&app.cluster, &schemas[reads.table.as_str()], reads, &fetched))).await?);
+    }
+    let mut out = String::from("{\"tables\":[");
+    for (i, table) in tables.iter().enumerate() {
+        out.push_str(if i > 0 { "," } else { "" });
+        table.write(&mut out)?;
+    }
+    out.push_str("]}");
+    Ok(([(CONTENT_TYPE, JSON)], out).into_response())
+}
+
+/// The JSON form of each table that a call reads, by name.
+fn schemas<'b>(cluster: &Cluster, batch: &'b Batch) -> Result<HashMap<&'b str, JsonRows>> {
+    let mut schemas = HashMap::new();
+    for name in batch.reads.iter().map(|reads| reads.table.as_str()) {
+        if !schemas.contains_key(name) {
+            schemas.insert(name, JsonRows::new(cluster.table(name)?));
+        }
+    }
+    Ok(schemas)
+}
+
+/// The answer for one table.
+struct Found<'r> {
+    rows: &'r JsonRows,
+    version: u64,
+    as_of: String,
+    /// For each key, the ranges in which its row may lie.
+    keys: Vec<Vec<KeyRange>>,
+    by_key: BTreeMap<Bytes, Row>,
+}
+
+/// `fetched` counts the bytes of all reads of the call.
+async fn read<'r>(cluster: &Arc<Cluster>, rows: &'r JsonRows, reads: &TableKeys, fetched: &AtomicUsize) -> Result<Found<'r>> {
+    let (table, keys) = (rows.table(), key_ranges(rows, reads)?);
+    let (spec, projection) = spec(rows, &keys, &reads.columns)?;
+    let version = cluster.snapshot_in(table, &spec.ranges).await?;
+    let (keep_empty, mut by_key) = (spec.keep_empty_rows, BTreeMap::new());
+    let mut found = cluster.read(table, spec, Some(version.clone()));
+    while let Some(some) = found.try_next().await? {
+        let bytes = some.iter().map(|row| row.bytes() + size_of_val(row.cells.as_slice())).sum();
+        check_size(fetched.fetch_add(bytes, Ordering::Relaxed) + bytes)?;
+        let project = |row| match &projection {
+            Some(projection) => projection.apply(row, keep_empty),
+            None => Some(row),
+        };
+        by_key.extend(some.into_iter().filter_map(project).map(|row| (row.key.clone(), row)));
+    }
+    let published = (table.kind == TableKind::Derived).then(|| cluster.catalog().published(table.id).map(|p| p.published_at)).flatten();
+    let as_of = published.unwrap_or_else(|| cluster.clock().now()).to_rfc3339();
+    Ok(Found { version: newest(&version), as_of, keys, by_key, rows })
+}
+
+fn key_ranges(rows: &JsonRows, reads: &TableKeys) -> Result<Vec<Vec<KeyRange>>> {
+    let located = |at: usize, e: Error| e.context(format!("table '{}', key {at}", reads.table));
+    reads.keys.iter().enumerate().map(|(at, key)| rows.lookup(key).map_err(|e| located(at, e))).collect()
+}
+
+/// The read of all keys of one table.
+fn spec(rows: &JsonRows, keys: &[Vec<KeyRange>], names: &[String]) -> Result<(ReadSpec, Option<Projection>)> {
+    let mut ranges = keys.concat();
+    ranges.sort_by(|a, b| (&a.start, &a.end).cmp(&(&b.start, &b.end)));
+    ranges.dedup();
+    let columns = if names.is_empty() { Ok(Columns::All) } else { rows.listed_columns(names) };
+    let (columns, projection) = Projection::split(columns.map_err(|e| e.context(format!("table '{}'", rows.table().name)))?);
+    Ok((ReadSpec { ranges, columns, keep_empty_rows: !rows.table().key.is_empty(), ..ReadSpec::default() }, projection))
+}
+
+fn check_size(bytes: usize) -> Result<()> {
+    if bytes > MAX_RESPONSE_BYTES {
+        return Err(Error::invalid(format!("the rows have more than {MAX_RESPONSE_BYTES} bytes: read fewer keys or columns in one call")));
+    }
+    Ok(())
+}
+
+fn newest(version: &VersionMap) -> u64 {
+    version.entries().iter().map(|(_, seq)| seq.0).max().unwrap_or_default()
+}
+
+impl Found<'_> {
+    fn write(&self, out: &mut String) -> Result<()> {
+        let head = json!({ "table": self.rows.table().name, "version": self.version, "as_of": self.as_of }).to_string();
+        out.push_str(head.trim_end_matches('}'));
+        out.push_str(",\"rows\":[");
+        for (i, key) in self.keys.iter().enumerate() {
+            out.push_str(if i > 0 { "," } else { "" });
+            // Of rows that are alike in all visible key parts, one.
+            let first = |range: &KeyRange| self.by_key.range(range.start.clone()..).next().filter(|(found, _)| range.contains(found));
+            match key.iter().find_map(first) {
+                Some((_, row)) => self.rows.write(row, Shape::Values, out)?,
+                None => out.push_str("null"),
+            }
+            check_size(out.len())?;
+        }
+        out.push_str("]}");
+        Ok(())
+    }
+}

@@ -1,0 +1,150 @@
+use crate::rest::App;
+use crate::rest::extract::buffered;
+use crate::rest::problem::{Problem, Refused};
+use crate::rest::row_query::{BOUNDS, RowParams, RowQuery};
+use axum::extract::{Path, RawQuery, Request, State};
+use cluster_client::rows::json::JsonRows;
+use common::key::KeyRange;
+use common::value::ValueType;
+use common::{Error, Result};
+use serde::Serialize;
+use std::sync::Arc;
+use utoipa::ToSchema;
+
+/// Parameters of a read that say nothing of which rows it reads.
+const NOT_RANGES: [&str; 7] = ["columns", "limit", "page_token", "order", "cells", "cells_from", "cells_to"];
+
+/// What was deleted.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Deleted {
+    /// Parts that the rows' range had by tablets. Each was deleted at once.
+    parts: usize,
+}
+
+/// Delete all rows of a key range.
+///
+/// Give the leading key parts by name; `prefix`, or `from` and `to`, bound the next one. The cost does not depend on the number
+/// of rows. Rows of one tablet go together, those of different tablets one after the other: an error may come after some of
+/// them, and the same request again deletes the others, and what was written into the range meanwhile.
+///
+/// Keys are written as for a read. A request without a key part or bound, an empty bound, and `from` after `to` are refused.
+#[utoipa::path(delete, path = "/v1/tables/{table}/rows", tag = "rows",
+    params(("table", Path, description = "`dataset.name`"),
+        ("from" = Option<String>, Query, description = "first value of the next key part; not empty"),
+        ("to" = Option<String>, Query, description = "first value that is not deleted any more; not empty"),
+        ("prefix" = Option<String>, Query, description = "how the next key part, a string, or the raw key begins; not empty")),
+    responses((status = 200, body = Deleted), (status = 400, body = Problem), (status = 404, body = Problem),
+        (status = 409, body = Problem, description = "a derived or an append-only table"), (status = 429, body = Problem),
+        (status = 503, body = Problem)))]
+pub async fn range(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    RawQuery(query): RawQuery,
+    request: Request,
+) -> Result<axum::Json<Deleted>, Refused> {
+    let (head, body) = request.into_parts();
+    if !matches!(buffered(&head, body).await?.trim_ascii(), b"" | b"{}" | b"null") {
+        return Err(Error::invalid("a delete takes no body, and would ignore it: give key parts and bounds in the URL").into());
+    }
+    let rows = JsonRows::new(app.cluster.writable(&name)?);
+    let ranges = ranges(&rows, &query.unwrap_or_default())?;
+    let parts = app.cluster.delete(rows.table(), ranges).await?;
+    Ok(axum::Json(Deleted { parts }))
+}
+
+/// The key ranges that a query string names.
+fn ranges(rows: &JsonRows, query: &str) -> Result<Vec<KeyRange>> {
+    let params = RowParams::parse(rows.table(), query)?;
+    check_selection(&params)?;
+    check_bounds(rows, &params)?;
+    let query = RowQuery::parse(rows, &params)?;
+    if query.filters() {
+        return Err(Error::invalid("'from' and 'to' are of a time that the key does not begin with here: give the key parts before it"));
+    }
+    let (from, to) = (params.option("from"), params.option("to"));
+    if from.is_some() && to.is_some() && from != to && query.spec.ranges.iter().all(KeyRange::is_empty) {
+        return Err(Error::invalid("'from' is not before 'to': give the lower value as 'from', also for a descending key part"));
+    }
+    Ok(query.spec.ranges)
+}
+
+/// Requires parameters that select rows, and no others.
+fn check_selection(params: &RowParams) -> Result<()> {
+    if let Some(option) = params.first_of(&NOT_RANGES) {
+        return Err(Error::invalid(format!("'{option}' does not go with a delete: name rows by key parts, 'prefix', 'from' and 'to'")));
+    }
+    if params.part_count() == 0 && params.first_of(&BOUNDS).is_none() {
+        return Err(Error::invalid("this would delete all rows: name key parts, 'prefix', 'from' or 'to', or drop the table"));
+    }
+    match params.ambiguous_empty() {
+        Some(name) => Err(Error::invalid(format!(
+            "'{name}' is empty, which is ambiguous for a nullable key part: write 'key.{name}=' for the empty value or 'null.{name}' for null"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Refuses bounds that bound nothing. They usually come from an unset variable.
+fn check_bounds(rows: &JsonRows, params: &RowParams) -> Result<()> {
+    let next = rows.table().key.iter().filter(|part| !part.hidden).nth(params.part_count());
+    let is_float = next.is_some_and(|part| part.codec.ty == ValueType::Float64);
+    for name in BOUNDS {
+        if params.option(name).is_some_and(<[u8]>::is_empty) {
+            return Err(Error::invalid(format!("'{name}' is empty, so this could delete all rows: give it a value, or leave it out")));
+        }
+        if is_float && params.text(name)?.is_some_and(|text| text.parse().is_ok_and(f64::is_nan)) {
+            return Err(Error::invalid(format!("'{name}' is NaN, so this could delete all rows: give it a number, or leave it out")));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::ids::TableId;
+    use common::schema::{Table, TableKind};
+    use serde_json::{Value, json};
+
+    fn parsed(spec: &Value, query: &str) -> Result<usize> {
+        let table = Table::create(TableId(1), TableKind::Raw, serde_json::from_value(spec.clone()).unwrap()).unwrap();
+        ranges(&JsonRows::new(Arc::new(table)), query).map(|ranges| ranges.len())
+    }
+
+    #[test]
+    fn only_ranges_of_keys_are_deleted() {
+        let spec = json!({ "name": "raw.e", "key": [{ "user": "string" }, { "at": "timestamp" }], "time_column": "at" });
+        assert_eq!(parsed(&spec, "user=u1&from=2026-01-01&to=2026-02-01"), Ok(1));
+        assert_eq!(parsed(&spec, "user=u1&from=2026-01-01&to=2026-01-01"), Ok(0));
+        assert_eq!(parsed(&spec, "prefix=u&table=raw.e"), Ok(1));
+        for (wrong, why) in [
+            ("", "all rows"),
+            ("&&", "all rows"),
+            ("table=raw.e", "all rows"),
+            ("user=u1&limit=3", "'limit' does not go"),
+            ("from=2026-01-01", "the key parts before it"),
+            ("usr=u1", "usr"),
+            ("user=u1&user=u2", "more than once"),
+            ("user=u1&from=2026-02-01&to=2026-01-01", "not before"),
+        ] {
+            let e = parsed(&spec, wrong).unwrap_err();
+            assert!(e.message.contains(why), "{wrong:?}: {e}");
+        }
+    }
+
+    #[test]
+    fn bounds_that_bound_nothing_are_refused() {
+        let keyed = |key: Value| json!({ "name": "raw.e", "key": key });
+        let specs = [json!({ "name": "raw.e" }), keyed(json!([{ "k": "string" }])), keyed(json!([{ "k": "int64 nullable" }]))];
+        for spec in &specs {
+            for query in ["prefix=", "prefix", "from=", "to=", "from=&to=9", "from=1&to=", "option.from="] {
+                assert!(parsed(spec, query).unwrap_err().message.contains("is empty"), "{spec} {query}");
+            }
+        }
+        assert!(parsed(&specs[0], "base64.prefix=").unwrap_err().message.contains("is empty"));
+        assert!(parsed(&specs[0], "from=b&to=a").unwrap_err().message.contains("not before"));
+        assert!(parsed(&keyed(json!([{ "a": "string" }, { "b": "string" }])), "a=x&prefix=").is_err());
+        assert!(parsed(&keyed(json!([{ "k": "float64" }])), "to=NaN").unwrap_err().message.contains("NaN"));
+        assert!(parsed(&keyed(json!([{ "k": "string nullable" }])), "k=").unwrap_err().message.contains("ambiguous"));
+    }
+}

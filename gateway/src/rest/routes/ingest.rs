@@ -1,0 +1,382 @@
+use crate::admission::{Going, MinThroughput, Upload, offload, abridge};
+use crate::rest::App;
+use crate::rest::extract::Params;
+use crate::rest::lines::{LONG_LINE_BYTES, Line, Lines};
+use crate::rest::problem::{Problem, ROW_DETAIL_BYTES, Refused, no_content};
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use cluster_client::rows::json::JsonRows;
+use common::row::{Committed, Mutation, RowMutation};
+use common::time::Micros;
+use common::{Error, ErrorKind, Result, limits};
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use protocol::rpc::master::{Command, INGEST_TTL};
+use serde::Serialize;
+use std::collections::HashSet;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+use utoipa::ToSchema;
+
+/// Rows and bytes of a batch: large enough that a commit is shared by many, small enough that several fit in memory.
+const BATCH_ROWS: usize = 1_000;
+const BATCH_BYTES: usize = 2 << 20;
+/// Batches of one request under way at a time.
+const IN_FLIGHT: usize = 4;
+/// A request keeps its turn while it waits for its body only if the body pauses for at most 5 ms and arrives at 10 MB/s.
+const KEEPS_TURN: MinThroughput = MinThroughput::new(Duration::from_millis(5), 10e6);
+/// A batch that is not full is written this long after its first row, if the body is slow.
+const LINGER: Duration = Duration::from_secs(1);
+/// Bytes of the name of a bulk ingest, which the masters keep in their state.
+const MAX_NAME_BYTES: usize = 256;
+/// Rows of a later time than this after now are counted: a clock is wrong, or time was read in the wrong unit.
+const AHEAD: Duration = Duration::from_secs(600);
+/// Failed lines that are told one by one.
+const SHOWN_ERRORS: usize = 100;
+
+/// What became of an ingest.
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub struct Ingested {
+    /// Rows stored, durably.
+    rows: u64,
+    /// Lines that were not stored.
+    failed: u64,
+    /// The first 100 of them.
+    errors: Vec<LineError>,
+    /// Rows whose event time lies more than 10 minutes after now. They move no watermark, and no window runs before its time.
+    ahead: u64,
+    /// Bytes of the body.
+    bytes: u64,
+}
+
+/// Why a line was not stored.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct LineError {
+    /// Counted from 1.
+    line: u64,
+    /// What is wrong, where, and what to write.
+    error: String,
+}
+
+/// Write rows, one JSON object a line.
+///
+/// The body is taken as a stream, as fast as rows are stored. A wrong line is named; all others are stored. Status 200
+/// if all rows were stored, 207 if some lines are wrong. If the cluster cannot take rows, the answer is a problem (429
+/// or 503): rows before it may be stored; sending all of them again does no harm. `ingest` names a bulk ingest, which
+/// is open until 10 s after the request, or until it is deleted: windowed readers wait for it. With `complete_until` those of a
+/// table that has no watermark yet wait until it has one.
+///
+/// A row that is there keeps the columns that a line leaves out or gives as null: delete it first to take values away.
+#[utoipa::path(post, path = "/v1/tables/{table}/ingest", tag = "rows",
+    params(("table", Path, description = "`dataset.name`"), ("ingest" = Option<String>, Query, description = "name of a bulk ingest to keep open"),
+        ("complete_until" = Option<String>, Query, description = "if all rows are stored, set the table's watermark to this time")),
+    request_body(content = String, content_type = "application/x-ndjson"),
+    responses((status = 200, body = Ingested), (status = 207, body = Ingested, description = "some lines are wrong"),
+        (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem), (status = 429, body = Problem)))]
+pub async fn ingest(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, body: Body) -> Result<Response, Refused> {
+    let rows = Arc::new(JsonRows::new(app.cluster.writable(&name)?));
+    let until = params.get("complete_until").map(Micros::parse).transpose().map_err(|e| Error::invalid(format!("complete_until: {e}")))?;
+    // Without a watermark a table counts as complete up to now: readers wait until it has this one.
+    let first = until.is_some() && !app.cluster.catalog().watermarks.contains_key(&rows.table().id);
+    let own = (first && params.get("ingest").is_none()).then(|| format!("complete-until-{:032x}", rand::random::<u128>()));
+    let held = match params.get("ingest").or(own.as_deref()) {
+        Some(id) => Some(hold(app.clone(), name.clone(), id.to_owned()).await?),
+        None => None,
+    };
+    let done = Ingest::new(&app, &rows, body).run().await?;
+    if let Some(at) = until.filter(|_| done.failed == 0) {
+        app.cluster.submit(Command::SetWatermark { name, at }).await?;
+    }
+    drop(held);
+    if let Some(ingest) = own
+        && let Err(e) = app.cluster.submit(Command::CloseIngest { ingest }).await
+    {
+        tracing::debug!(error = %e, "a bulk ingest could not be closed; it ends by itself");
+    }
+    let status = if done.failed == 0 { StatusCode::OK } else { StatusCode::MULTI_STATUS };
+    Ok((status, axum::Json(done)).into_response())
+}
+
+/// Open a bulk ingest, or keep it open for 10 s more.
+///
+/// While one is open, windowed readers of the table wait.
+#[utoipa::path(put, path = "/v1/tables/{table}/ingests/{ingest}", tag = "rows",
+    params(("table", Path, description = "`dataset.name`"), ("ingest", Path, description = "a name of the caller's choice")),
+    responses((status = 204), (status = 404, body = Problem)))]
+pub async fn open(State(app): State<Arc<App>>, Path((name, ingest)): Path<(String, String)>) -> Result<Response, Refused> {
+    app.cluster.writable(&name)?;
+    app.cluster.submit(open_command(name, ingest)?).await?;
+    Ok(no_content())
+}
+
+/// Close a bulk ingest.
+#[utoipa::path(delete, path = "/v1/tables/{table}/ingests/{ingest}", tag = "rows",
+    params(("table", Path, description = "`dataset.name`"), ("ingest", Path, description = "its name")),
+    responses((status = 204), (status = 404, body = Problem)))]
+pub async fn close(State(app): State<Arc<App>>, Path((name, ingest)): Path<(String, String)>) -> Result<Response, Refused> {
+    app.cluster.writable(&name)?;
+    app.cluster.submit(Command::CloseIngest { ingest }).await?;
+    Ok(no_content())
+}
+
+fn open_command(name: String, ingest: String) -> Result<Command> {
+    if ingest.len() > MAX_NAME_BYTES {
+        return Err(Error::invalid(format!("the name of the ingest has {} bytes: use at most {MAX_NAME_BYTES}", ingest.len())));
+    }
+    Ok(Command::OpenIngest { name, ingest })
+}
+
+/// Keeps a bulk ingest open until the handle is dropped, and a little longer.
+async fn hold(app: Arc<App>, name: String, ingest: String) -> Result<AbortOnDropHandle<()>> {
+    let command = open_command(name, ingest)?;
+    app.cluster.submit(command.clone()).await?;
+    Ok(AbortOnDropHandle::new(tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(INGEST_TTL / 4).await;
+            if let Err(e) = app.cluster.submit(command.clone()).await {
+                tracing::debug!(error = %e, "a bulk ingest could not be kept open");
+            }
+        }
+    })))
+}
+
+/// Rows that travel together, each with its line.
+#[derive(Default)]
+struct Batch {
+    lines: Vec<u64>,
+    rows: Vec<RowMutation>,
+    weight: usize,
+    /// When it is written even if it is not full.
+    due: Option<Instant>,
+    /// Room in the write buffer for its long lines.
+    room: Vec<OwnedSemaphorePermit>,
+}
+
+struct Written {
+    lines: Vec<u64>,
+    keys: Vec<Bytes>,
+    results: Result<Vec<Result<Committed>>>,
+}
+
+/// One ingest under way.
+struct Ingest<'a> {
+    app: &'a App,
+    rows: &'a Arc<JsonRows>,
+    upload: Upload,
+    lines: Lines,
+    /// Room in the write buffer for the line that is being received, if it is long.
+    room: Option<OwnedSemaphorePermit>,
+    turn: Option<OwnedSemaphorePermit>,
+    throughput: MinThroughput,
+    came: Instant,
+    batch: Batch,
+    writing: FuturesUnordered<BoxFuture<'a, Written>>,
+    /// Row keys in `writing`: of two rows with one key the later must win, so it waits.
+    keys: HashSet<Bytes>,
+    /// Event times from here on are [`AHEAD`].
+    ahead_from: Micros,
+    done: Ingested,
+}
+
+impl<'a> Ingest<'a> {
+    fn new(app: &'a App, rows: &'a Arc<JsonRows>, body: Body) -> Self {
+        Self {
+            app,
+            rows,
+            upload: Upload::streaming(body),
+            lines: Lines::new(limits::MAX_INGEST_LINE_BYTES),
+            room: None,
+            turn: None,
+            throughput: KEEPS_TURN,
+            came: Instant::now(),
+            batch: Batch::default(),
+            writing: FuturesUnordered::new(),
+            keys: HashSet::new(),
+            ahead_from: app.cluster.clock().now().after(AHEAD),
+            done: Ingested::default(),
+        }
+    }
+
+    async fn run(mut self) -> Result<Ingested> {
+        match self.app.admission.turn().await {
+            Ok(turn) => self.turn = Some(turn),
+            Err(refused) => {
+                self.upload.discard().await;
+                return Err(refused);
+            }
+        }
+        let mut number = 0;
+        while let Some(line) = self.next_line().await? {
+            number += 1;
+            self.take_line(number, line).await?;
+        }
+        self.send().await?;
+        self.settle_all().await?;
+        self.done.bytes = self.upload.received();
+        self.done.errors.sort_by_key(|e| e.line);
+        Ok(self.done)
+    }
+
+    async fn next_line(&mut self) -> Result<Option<Line>> {
+        loop {
+            let line = self.lines.cut();
+            if line.is_some() || self.lines.has_ended() {
+                return Ok(line);
+            }
+            self.hold_long_line().await?;
+            let began = Instant::now();
+            let chunk = self.next_chunk(began + self.throughput.credit()).await?;
+            self.throughput.record(began.elapsed(), chunk.as_ref().map_or(0, Bytes::len));
+            self.lines.push(chunk.as_deref());
+        }
+    }
+
+    /// Counts an unfinished long line against the write buffer. The request's own earlier rows may be what fills it.
+    async fn hold_long_line(&mut self) -> Result<()> {
+        let (admission, bytes) = (&self.app.admission, self.lines.buffered());
+        if bytes <= LONG_LINE_BYTES || admission.hold(&mut self.room, bytes).is_ok() {
+            return Ok(());
+        }
+        self.send().await?;
+        self.settle_all().await?;
+        admission.hold(&mut self.room, bytes)
+    }
+
+    /// Waits for the body. Writes go on meanwhile, so that a slow client holds neither its turn nor room on the way to the tablets.
+    async fn next_chunk(&mut self, turn_ends: Instant) -> Result<Option<Bytes>> {
+        if self.throughput.credit() < Duration::from_millis(1) {
+            self.turn = None;
+        }
+        loop {
+            let (holding, due) = (self.room.is_some().then_some(&*self.app.admission), self.batch.due);
+            tokio::select! {
+                biased;
+                Some(written) = self.writing.next() => self.settle(written)?,
+                chunk = self.upload.next(holding) => return chunk,
+                () = tokio::time::sleep_until(turn_ends), if self.turn.is_some() => self.turn = None,
+                () = tokio::time::sleep_until(due.unwrap_or(turn_ends)), if due.is_some() => self.send().await?,
+            }
+        }
+    }
+
+    async fn take_line(&mut self, number: u64, line: Line) -> Result<()> {
+        if self.turn.is_none() {
+            self.turn = self.app.admission.turn_again().await;
+        }
+        let room = self.room.take();
+        let parsed = match line {
+            Line::TooLong => Err(Error::invalid(format!("the line is longer than {} bytes", limits::MAX_INGEST_LINE_BYTES))),
+            Line::Text(text) => {
+                let rows = self.rows.clone();
+                offload(text.len(), move || Ok(parse(&rows, &text)?.map(|row| (row, room)))).await
+            }
+        };
+        match parsed {
+            Ok(None) => {}
+            Ok(Some((row, room))) => {
+                self.add(number, row);
+                self.batch.room.extend(room);
+            }
+            Err(e) => self.fail(number, &e.message),
+        }
+        if self.is_full() { self.send().await } else { Ok(()) }
+    }
+
+    fn fail(&mut self, line: u64, error: &str) {
+        self.done.failed += 1;
+        if self.done.errors.len() < SHOWN_ERRORS {
+            self.done.errors.push(LineError { line, error: abridge(error, ROW_DETAIL_BYTES) });
+        }
+    }
+
+    fn add(&mut self, line: u64, row: RowMutation) {
+        // All cells of a row that knows its event time carry it.
+        let is_ahead = matches!(row.mutations.first(), Some(Mutation::Set { timestamp: Some(at), .. }) if *at > self.ahead_from);
+        self.done.ahead += u64::from(is_ahead);
+        self.batch.weight += row.weight();
+        self.batch.due.get_or_insert_with(|| Instant::now() + LINGER);
+        self.batch.lines.push(line);
+        self.batch.rows.push(row);
+    }
+
+    fn is_full(&self) -> bool {
+        self.batch.rows.len() >= BATCH_ROWS || self.batch.weight >= BATCH_BYTES
+    }
+
+    /// Sends the batch; waits first while too many are under way, or one of them has a row of this one.
+    async fn send(&mut self) -> Result<()> {
+        // Others take their turns while this one waits for what it has sent.
+        self.turn = None;
+        let batch = std::mem::take(&mut self.batch);
+        if batch.rows.is_empty() {
+            return Ok(());
+        }
+        while self.writing.len() >= IN_FLIGHT || (!self.writing.is_empty() && batch.rows.iter().any(|r| self.keys.contains(&r.key))) {
+            let Some(written) = self.writing.next().await else { break };
+            self.settle(written)?;
+        }
+        let keys: Vec<_> = batch.rows.iter().map(|r| r.key.clone()).collect();
+        self.keys.extend(keys.iter().cloned());
+        let (cluster, table) = (&self.app.cluster, self.rows.table());
+        let going = self.go(batch.weight).await?;
+        self.writing.push(Box::pin(async move {
+            let results = cluster.write(table, batch.rows).await;
+            drop((going, batch.room));
+            Written { lines: batch.lines, keys, results }
+        }));
+        Ok(())
+    }
+
+    /// The right to have rows of `bytes` on their way; what is on its way goes on meanwhile. Only the first of a request are
+    /// refused: it has not done anything until then.
+    async fn go(&mut self, bytes: usize) -> Result<Going> {
+        let (app, came, is_first) = (self.app, self.came, self.writing.is_empty() && self.done.rows == 0);
+        let mut right = pin!(async move { if is_first { app.admission.go(bytes, came).await } else { app.admission.go_on(bytes).await } });
+        loop {
+            tokio::select! {
+                right = &mut right => return right,
+                Some(written) = self.writing.next() => self.settle(written)?,
+            }
+        }
+    }
+
+    async fn settle_all(&mut self) -> Result<()> {
+        while let Some(written) = self.writing.next().await {
+            self.settle(written)?;
+        }
+        Ok(())
+    }
+
+    /// Counts what was written. A refusal that is not the row's fault ends the ingest.
+    fn settle(&mut self, written: Written) -> Result<()> {
+        for key in &written.keys {
+            self.keys.remove(key);
+        }
+        for (line, result) in written.lines.into_iter().zip(written.results?) {
+            match result {
+                Ok(_) => self.done.rows += 1,
+                Err(e) if is_the_rows_fault(e.kind) => self.fail(line, &e.message),
+                Err(e) => return Err(e.context(format!("{} rows are stored, line {line} may not be", self.done.rows))),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A line's row; blank lines are none.
+fn parse(rows: &JsonRows, line: &[u8]) -> Result<Option<RowMutation>> {
+    let text = std::str::from_utf8(line).map_err(|e| Error::invalid(format!("not UTF-8 after {} bytes", e.valid_up_to())))?;
+    if text.trim().is_empty() { Ok(None) } else { rows.read(text).map(Some) }
+}
+
+fn is_the_rows_fault(kind: ErrorKind) -> bool {
+    matches!(kind, ErrorKind::InvalidArgument | ErrorKind::FailedPrecondition | ErrorKind::AlreadyExists)
+}

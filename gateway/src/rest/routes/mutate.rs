@@ -1,0 +1,111 @@
+use crate::admission::{offload, take, write_each};
+use crate::rest::App;
+use crate::rest::extract::parsed;
+use crate::rest::problem::{Problem, Refused, RowProblem};
+use axum::body::{Body, HttpBody};
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use cluster_client::rows::bounded::list;
+use cluster_client::rows::json::{Change, JsonRows};
+use common::limits::MAX_MUTATIONS_PER_REQUEST;
+use common::row::{Committed, RowMutation};
+use common::schema::Table;
+use common::{Error, Result};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use utoipa::ToSchema;
+
+/// Rows to change.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Changes {
+    /// Each row by itself is changed as a whole or not at all.
+    #[schema(value_type = Vec<Object>, example = json!([{"set": {"user_id": "u1", "at": "2026-01-15T18:00:00Z", "event_id": "e1", "price": 4.99}},
+        {"key": {"user_id": "u1", "at": "2026-01-15T18:00:00Z", "event_id": "e2"}, "delete": "row"},
+        {"key": {"user_id": "u1", "at": "2026-01-15T18:00:00Z", "event_id": "e3"}, "delete": {"columns": ["price"]}, "set": {"item_id": "sword"}}]))]
+    #[serde(deserialize_with = "list::<_, _, MAX_MUTATIONS_PER_REQUEST>")]
+    rows: Vec<Change>,
+}
+
+/// What became of each row.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Changed {
+    /// In the order of the request.
+    results: Vec<RowOutcome>,
+    /// Rows that were refused.
+    failed: usize,
+}
+
+/// What became of one row.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct RowOutcome {
+    /// Its place in the request, from 0.
+    index: usize,
+    /// Whether it was changed.
+    ok: bool,
+    /// The number of its change within its tablet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    seq: Option<u64>,
+    /// The server's time of the change. Cells carry it, unless the key has an event time or their column had a later cell.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timestamp: Option<String>,
+    /// Why it was not changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<RowProblem>,
+}
+
+/// Change rows.
+///
+/// For each row what to `delete` (`"row"`, or `columns`, `families`, cell timestamps `from`/`to` of columns), then what to
+/// `set`. Status 200 if all rows were changed, 207 if some were not; each has its own result. If the cluster has taken none of
+/// them for now, the answer is a problem (429 or 503) that says when to send all of them again.
+#[utoipa::path(post, path = "/v1/tables/{table}/rows", tag = "rows", params(("table", Path, description = "`dataset.name`")),
+    request_body = Changes, responses((status = 200, body = Changed), (status = 207, body = Changed, description = "some rows were refused"),
+        (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem, description = "only runs write derived tables"),
+        (status = 429, body = Problem), (status = 503, body = Problem)))]
+pub async fn mutate(State(app): State<Arc<App>>, Path(name): Path<String>, body: Body) -> Result<Response, Refused> {
+    let table = app.cluster.writable(&name)?;
+    let length = body.size_hint().exact().and_then(|bytes| usize::try_from(bytes).ok());
+    let (pieces, _held) = take(body, &app.admission, |_| length).await?;
+    let turn = app.admission.turn_again().await;
+    let (bytes, schema) = (pieces.iter().map(Bytes::len).sum(), table.clone());
+    let convert = move || {
+        let _turn = turn;
+        changed(schema, &pieces.concat())
+    };
+    let rows = offload(bytes, convert).await?;
+    let results = write_each(&app.cluster, &table, rows).await?;
+    let results: Vec<_> = results.into_iter().enumerate().map(|(index, result)| RowOutcome::of(index, result)).collect();
+    let failed = results.iter().filter(|r| !r.ok).count();
+    let status = if failed == 0 { StatusCode::OK } else { StatusCode::MULTI_STATUS };
+    Ok((status, axum::Json(Changed { results, failed })).into_response())
+}
+
+/// The rows that a body changes, each by itself right or wrong.
+fn changed(table: Arc<Table>, body: &[u8]) -> Result<Vec<Result<RowMutation>>> {
+    let (changes, rows) = (parsed::<Changes>(body)?, JsonRows::new(table));
+    let (mut changed, mut count) = (Vec::with_capacity(changes.rows.len()), 0);
+    for change in &changes.rows {
+        let row = rows.change(change);
+        count += row.as_ref().map_or(0, |row| row.mutations.len());
+        if count > MAX_MUTATIONS_PER_REQUEST {
+            return Err(Error::invalid(format!(
+                "too many changes in one request; at most {MAX_MUTATIONS_PER_REQUEST} are allowed: send them in parts"
+            )));
+        }
+        changed.push(row);
+    }
+    Ok(changed)
+}
+
+impl RowOutcome {
+    fn of(index: usize, result: Result<Committed>) -> Self {
+        let (seq, timestamp, error) = match result {
+            Ok(c) => (Some(c.seq.0), Some(c.timestamp.to_rfc3339()), None),
+            Err(e) => (None, None, Some(e.into())),
+        };
+        Self { index, ok: error.is_none(), seq, timestamp, error }
+    }
+}

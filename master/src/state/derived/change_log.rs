@@ -1,0 +1,110 @@
+//! What is changed of tables and definitions is noted in the entry that changes it, with whose change it is and why.
+
+use crate::state::{ClusterState, Definition, differences};
+use common::ids::TableId;
+use common::schema::TableSpec;
+use common::time::Micros;
+use common::version::RangeSet;
+use imbl::OrdMap;
+use protocol::catalog::{Author, ChangeRecord};
+use protocol::environment::{self, UNDO};
+use protocol::rpc::master::{Command, RunCommand};
+use std::collections::BTreeSet;
+
+/// Records that wait for `system.changes`; past it the oldest are lost, so that an unwritable table stops no change.
+const MAX_WAITING: usize = 10_000;
+
+/// What a command has changed, by the names that are shown.
+struct Changed {
+    kind: &'static str,
+    /// With their environments' marks.
+    tables: BTreeSet<String>,
+    windows: RangeSet,
+}
+
+impl Changed {
+    fn of(kind: &'static str, tables: impl IntoIterator<Item = String>) -> Self {
+        Self { kind, tables: tables.into_iter().collect(), windows: RangeSet::empty() }
+    }
+}
+
+/// Notes what a command has changed between two states, if it is of the kind that people ask after. One that changes nothing
+/// (it came twice) is not noted.
+pub(crate) fn note(before: &ClusterState, after: &mut ClusterState, command: &Command, author: &Author, at: Micros) {
+    let Some(found) = changed(before, after, command).filter(|c| !c.tables.is_empty()) else { return };
+    let record = ChangeRecord {
+        change: before.version + 1,
+        at,
+        kind: found.kind.into(),
+        environment: environment_of(command, &found.tables),
+        tables: found.tables.iter().map(|name| environment::split(name).1).collect::<BTreeSet<_>>().into_iter().collect(),
+        windows: found.windows,
+        author: author.clone(),
+    };
+    after.changes.push_back(record);
+    while after.changes.len() > MAX_WAITING {
+        after.changes.pop_front();
+    }
+}
+
+fn changed(before: &ClusterState, after: &ClusterState, command: &Command) -> Option<Changed> {
+    let differing = || differing(&before.definitions, &after.definitions);
+    Some(match command {
+        Command::ApplyDefinitions { sources, .. } => {
+            let is_same = |spec: &TableSpec| before.table_named(&spec.name).is_some_and(|t| t.spec == *spec);
+            let declared = sources.iter().filter(|spec| !is_same(spec)).map(|spec| spec.name.clone());
+            Changed::of("apply", differing().chain(declared).chain(seeds(before, after)))
+        }
+        Command::ChangeTable { spec } => {
+            let differs = before.table_named(&spec.name) != after.table_named(&spec.name);
+            Changed::of("apply", differs.then(|| spec.name.clone()))
+        }
+        Command::Promote { environment, .. } => {
+            let kind = if environment.starts_with(UNDO) { "rollback" } else { "promote" };
+            Changed::of(kind, differing().chain(seeds(before, after)).filter(|name| environment::of(name).is_empty()))
+        }
+        Command::DropEnvironment { .. } => {
+            Changed::of("drop", differing().chain(self::differing(&before.retired, &after.retired)).chain(seeds(before, after)))
+        }
+        Command::DropTable { name } => Changed::of("drop", [name.clone()]),
+        Command::PauseDerived { name, paused } => {
+            let moved = before.definitions != after.definitions;
+            Changed::of(if *paused { "pause" } else { "resume" }, moved.then(|| name.clone()))
+        }
+        Command::MarkDirty { name, windows } => {
+            let moved = before.derived != after.derived;
+            Changed { windows: windows.clone(), ..Changed::of("backfill", moved.then(|| name.clone())) }
+        }
+        Command::OrderRuns { name, order } => {
+            let (kind, windows) = match order {
+                RunCommand::Backfill { windows, .. } => ("backfill", windows.clone()),
+                RunCommand::Invalidate { windows } => ("invalidate", windows.clone()),
+                RunCommand::Cancel { .. } => ("cancel", RangeSet::empty()),
+                RunCommand::Release => ("release", RangeSet::empty()),
+                // Nobody has asked for it.
+                RunCommand::GiveUp { .. } => return None,
+            };
+            let moved = before.derived != after.derived || before.definitions != after.definitions;
+            Changed { windows, ..Changed::of(kind, moved.then(|| name.clone())) }
+        }
+        _ => return None,
+    })
+}
+
+fn differing<'a>(before: &'a OrdMap<String, Definition>, after: &'a OrdMap<String, Definition>) -> impl Iterator<Item = String> + 'a {
+    differences(before, after).map(|(name, _)| name.clone())
+}
+
+/// Seeds that have left an environment or come into one.
+fn seeds<'a>(before: &'a ClusterState, after: &'a ClusterState) -> impl Iterator<Item = String> + 'a {
+    let table = move |id: &TableId| after.tables.get(id).or_else(|| before.tables.get(id));
+    differences(&before.seeds, &after.seeds).filter_map(move |(id, _)| table(id).map(|t| t.name.clone()))
+}
+
+/// What is built beside production to take its place, and what makes way for it, belongs to production.
+fn environment_of(command: &Command, tables: &BTreeSet<String>) -> String {
+    match command {
+        Command::Promote { environment, .. } | Command::DropEnvironment { environment } => environment.clone(),
+        _ => tables.iter().map(|name| environment::of(name)).find(|e| environment::is_chosen(e)).unwrap_or_default().to_owned(),
+    }
+}

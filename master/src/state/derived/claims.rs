@@ -1,0 +1,141 @@
+use crate::state::tables::environment_clones;
+use crate::state::{Aborted, Claim, ClusterState, Definition};
+use common::ids::{ClaimId, Seq, TableId};
+use common::time::Micros;
+use common::version::RangeSet;
+use common::{Error, Result};
+use protocol::catalog::RunRecord;
+use protocol::rpc::master::Reply;
+
+/// Run records that wait for `system.runs`; past it the oldest are lost, so that an unwritable log stops no run.
+const MAX_OUTBOX: usize = 10_000;
+
+/// What a runner asks for.
+pub(crate) struct Wanted<'a> {
+    pub(crate) table: TableId,
+    pub(crate) fingerprint: &'a str,
+    pub(crate) windows: &'a RangeSet,
+    pub(crate) whole: bool,
+    pub(crate) runner: &'a str,
+}
+
+/// Gives a claim with its run and base version.
+///
+/// # Errors
+/// `NotFound`, `InvalidArgument` for a claim of nothing, `FailedPrecondition` if the definition is another one or
+/// rests, if the table waits for its clone, or another live claim overlaps.
+pub(crate) fn claim(state: &mut ClusterState, wanted: &Wanted<'_>, at: Micros) -> Result<Reply> {
+    check_fingerprint(state, wanted.table, wanted.fingerprint)?;
+    if !wanted.whole && wanted.windows.is_empty() {
+        return Err(Error::invalid(format!("a claim of no windows of table {}", wanted.table)));
+    }
+    if let Some((name, _)) = definition_of(state, wanted.table).filter(|(_, d)| d.paused) {
+        return Err(Error::refused(format!("table '{name}' is paused")));
+    }
+    if state.derived.get(&wanted.table).is_some_and(|d| d.unverified) {
+        return Err(Error::refused(format!(
+            "table {} waits until all its tablets are open: the masters' state was restored",
+            wanted.table
+        )));
+    }
+    environment_clones::check_made(state, wanted.table)?;
+    let mut others = state.claims.iter().filter(|(_, c)| c.table == wanted.table);
+    if let Some((id, other)) = others.find(|(_, c)| c.overlaps(wanted.windows, wanted.whole)) {
+        return Err(Error::refused(format!("windows are claimed already: claim {id} of run {} by '{}'", other.run, other.runner)));
+    }
+    let base = state.derived.get(&wanted.table).map(|d| d.version).unwrap_or_default();
+    let (id, run) = (state.ids.claim(), state.ids.run());
+    let claim = Claim {
+        table: wanted.table,
+        run,
+        fingerprint: wanted.fingerprint.to_owned(),
+        windows: if wanted.whole { RangeSet::all() } else { wanted.windows.clone() },
+        whole: wanted.whole,
+        base,
+        runner: wanted.runner.to_owned(),
+        since: at,
+    };
+    state.claims.insert(id, claim);
+    Ok(Reply::Claimed { claim: id, run, base })
+}
+
+/// The definition that makes a table, under the table's name.
+fn definition_of(state: &ClusterState, table: TableId) -> Option<(&str, &Definition)> {
+    let name = state.tables.get(&table)?.name.as_str();
+    Some((name, state.definitions.get(name).filter(|d| d.table == table)?))
+}
+
+/// Refuses work on another definition than the applied one.
+///
+/// # Errors
+/// `NotFound` if no definition makes the table (any more), `FailedPrecondition` for another fingerprint.
+pub(crate) fn check_fingerprint(state: &ClusterState, table: TableId, fingerprint: &str) -> Result<()> {
+    match definition_of(state, table) {
+        None => Err(Error::not_found(format!("no definition makes table {table}: it was replaced or removed"))),
+        Some((_, d)) if d.fingerprint == fingerprint => Ok(()),
+        Some((name, d)) => Err(Error::refused(format!(
+            "the definition of '{name}' has changed: its fingerprint is {}, not {fingerprint}; compile it again",
+            d.fingerprint
+        ))),
+    }
+}
+
+/// Takes out a claim whose run was published.
+pub(crate) fn end(state: &mut ClusterState, id: ClaimId) {
+    if let Some(claim) = state.claims.remove(&id) {
+        forget_before_bases(state, claim.table);
+    }
+}
+
+/// Forgets what was published up to the oldest base of the table's live claims: no check needs it.
+fn forget_before_bases(state: &mut ClusterState, table: TableId) {
+    let oldest = state.claims.values().filter(|c| c.table == table).map(|c| c.base).min().unwrap_or(Seq::MAX);
+    if let Some(derived) = state.derived.get_mut(&table) {
+        derived.since_base.retain(|(_, version)| *version > oldest);
+    }
+}
+
+/// Ends a claim and aborts its run, so that tablets drop its staged rows; nothing if it has ended.
+pub(crate) fn abort(state: &mut ClusterState, id: ClaimId, at: Micros) {
+    let Some(claim) = state.claims.get(&id) else { return };
+    let (table, run) = (claim.table, claim.run);
+    if let Some(derived) = state.derived.get_mut(&table) {
+        derived.aborted.push(Aborted { run, at });
+    }
+    end(state, id);
+}
+
+/// Aborts every run of a table.
+pub(crate) fn abort_all(state: &mut ClusterState, table: TableId, at: Micros) {
+    let of_table: Vec<_> = state.claims.iter().filter(|(_, c)| c.table == table).map(|(id, _)| *id).collect();
+    of_table.into_iter().for_each(|id| abort(state, id, at));
+}
+
+/// Ends a claim at its runner's wish. Repeating it, also after the claim has expired, only adds the record.
+///
+/// # Errors
+/// `InvalidArgument` for the record of a run that was never given.
+pub(crate) fn abandon(state: &mut ClusterState, id: ClaimId, record: Option<&RunRecord>, at: Micros) -> Result<()> {
+    let run = state.claims.get(&id).map(|c| c.run);
+    abort(state, id, at);
+    let Some(record) = record else { return Ok(()) };
+    let run = run.unwrap_or(record.run);
+    if !state.ids.has_run(run) {
+        return Err(Error::invalid(format!("run {run} was never given")));
+    }
+    log_run(state, RunRecord { run, ..record.clone() });
+    Ok(())
+}
+
+/// Queues a run record, once a run: what is said first counts, so a runner that does not know that its
+/// publish arrived cannot call it failed.
+pub(crate) fn log_run(state: &mut ClusterState, record: RunRecord) {
+    if state.outbox.contains_key(&record.run) {
+        return;
+    }
+    state.outbox.insert(record.run, record);
+    while state.outbox.len() > MAX_OUTBOX {
+        let Some(oldest) = state.outbox.keys().next().copied() else { return };
+        state.outbox.remove(&oldest);
+    }
+}

@@ -1,0 +1,83 @@
+use super::definitions::of_name;
+use super::{claims, publishing};
+use crate::state::{Claim, ClusterState, Derived};
+use common::ids::{RunId, TableId};
+use common::time::Micros;
+use common::version::RangeSet;
+use common::{Error, Result};
+use protocol::catalog::Backfill;
+use protocol::rpc::master::RunCommand;
+
+/// Cancelled runs of a table that are remembered.
+const CANCELLED: usize = 20;
+
+/// Does what somebody wants of the runs of a derived table.
+///
+/// # Errors
+/// `NotFound` for a table that no definition makes, and for a run that is not under way, unless it was cancelled lately.
+pub(crate) fn order(state: &mut ClusterState, name: &str, order: &RunCommand, at: Micros) -> Result<()> {
+    let table = of_name(state, name)?.table;
+    if let RunCommand::Cancel { run, pause } = order {
+        // It comes again where its answer was lost; its table may go on by then.
+        if run.is_some_and(|run| state.derived.get(&table).is_some_and(|d| d.cancelled.contains(&run))) {
+            return Ok(());
+        }
+        cancel(state, name, table, *run, at)?;
+        of_name(state, name)?.paused |= pause;
+        return Ok(());
+    }
+    let Some(derived) = state.derived.get_mut(&table) else { return Ok(()) };
+    match order {
+        RunCommand::Backfill { windows, hold } => backfill(derived, windows, *hold, at),
+        RunCommand::Invalidate { windows } => invalidate(derived, windows),
+        RunCommand::Release => derived.backfill.iter_mut().for_each(|b| b.hold = false),
+        RunCommand::GiveUp { windows } => {
+            derived.backfill.iter_mut().for_each(|b| b.windows = b.windows.subtract(windows));
+            publishing::end_backfill(derived);
+        }
+        RunCommand::Cancel { .. } => {}
+    }
+    Ok(())
+}
+
+/// Makes windows due by force. Runs that are planned by now do not count for that; the same order again changes nothing.
+pub(crate) fn force(derived: &mut Derived, windows: &RangeSet) {
+    derived.resumed += u64::from(!windows.subtract(&derived.forced).is_empty());
+    derived.forced = derived.forced.union(windows);
+}
+
+/// What was never published is due by itself and no part of the backfill.
+fn backfill(derived: &mut Derived, windows: &RangeSet, hold: bool, at: Micros) {
+    force(derived, windows);
+    let begun = derived.backfill.take();
+    let hold = hold || begun.as_ref().is_some_and(|b| b.hold);
+    let since = begun.as_ref().map_or(at, |b| b.since);
+    let windows = windows.intersect(&derived.windows).union(&begun.map_or_else(RangeSet::empty, |b| b.windows));
+    derived.backfill = (!windows.is_empty()).then_some(Backfill { windows, hold, since });
+}
+
+/// As if all inputs had changed: changes of one that is read only as far as it is complete wait until more of it is.
+fn invalidate(derived: &mut Derived, windows: &RangeSet) {
+    if derived.inputs.is_empty() {
+        force(derived, windows);
+    }
+    derived.resumed += u64::from(derived.inputs.iter().any(|input| !windows.subtract(&input.dirty).is_empty()));
+    derived.inputs.iter_mut().for_each(|input| input.dirty = input.dirty.union(windows));
+}
+
+/// The runner sees it in the catalog, stops and logs the run.
+fn cancel(state: &mut ClusterState, name: &str, table: TableId, run: Option<RunId>, at: Micros) -> Result<()> {
+    let is_meant = |c: &Claim| c.table == table && run.is_none_or(|run| c.run == run);
+    let meant: Vec<_> = state.claims.iter().filter(|(_, c)| is_meant(c)).map(|(id, c)| (*id, c.run)).collect();
+    if let (Some(run), true) = (run, meant.is_empty()) {
+        return Err(Error::not_found(format!("run {run} of '{name}' is not under way")));
+    }
+    for (claim, run) in meant {
+        claims::abort(state, claim, at);
+        if let Some(derived) = state.derived.get_mut(&table) {
+            derived.cancelled.push(run);
+            derived.cancelled.drain(..derived.cancelled.len().saturating_sub(CANCELLED));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! What is wrong with derived tables and their sources, and what people are yet to be told of it: each beginning and each end makes one notice,
+//! whoever sees it first.
+
+use crate::state::ClusterState;
+use common::delta_sync::Keyed;
+use common::ids::TableId;
+use common::time::Micros;
+use common::{Error, Result};
+use protocol::catalog::{Alert, AlertKind, Notice};
+
+/// Notices that wait to be told; past it the oldest are lost.
+const MAX_WAITING: usize = 1_000;
+
+/// Notes that something is wrong with a table, unless that is known.
+///
+/// # Errors
+/// `NotFound` if a definition neither makes nor reads it any more.
+pub(crate) fn raise(state: &mut ClusterState, alert: &Alert, at: Micros) -> Result<()> {
+    let name = state.tables.get(&alert.table).map(|t| &t.name);
+    let is_made = name.is_some_and(|name| state.definitions.contains_key(name));
+    if !is_made && !state.definitions.values().any(|d| d.inputs.iter().any(|input| Some(input) == name)) {
+        return Err(Error::not_found(format!("no definition makes or reads table {}", alert.table)));
+    }
+    if !state.alerts.contains_key(&alert.key()) {
+        let alert = Alert { since: at, ..alert.clone() };
+        state.alerts.insert(alert.key(), alert.clone());
+        tell(state, alert, false, at);
+    }
+    Ok(())
+}
+
+/// Notes that it is over, unless that is known.
+pub(crate) fn settle(state: &mut ClusterState, of: (TableId, AlertKind), since: Micros, at: Micros) {
+    if state.alerts.get(&of).is_some_and(|alert| alert.since == since)
+        && let Some(alert) = state.alerts.remove(&of)
+    {
+        tell(state, alert, true, at);
+    }
+}
+
+fn tell(state: &mut ClusterState, alert: Alert, over: bool, at: Micros) {
+    let name = state.tables.get(&alert.table).map(|t| t.name.clone()).unwrap_or_default();
+    let id = state.version + 1;
+    state.notices.insert(id, Notice { id, at, over, name, alert, taken: None });
+    while state.notices.len() > MAX_WAITING {
+        let Some(oldest) = state.notices.keys().next().copied() else { return };
+        state.notices.remove(&oldest);
+    }
+}
+
+/// Gives a notice to who sets out to tell it.
+///
+/// # Errors
+/// `FailedPrecondition` if it was told, or somebody else has taken it since `taken`.
+pub(crate) fn take(state: &mut ClusterState, notice: u64, taken: Option<Micros>, at: Micros) -> Result<()> {
+    let found = state.notices.get_mut(&notice).filter(|n| n.taken == taken);
+    let found = found.ok_or_else(|| Error::refused(format!("notice {notice} is told by somebody else")))?;
+    found.taken = Some(at);
+    Ok(())
+}
+
+/// Forgets what is wrong with a table that serves no more: nobody waits for it to be well again.
+pub(crate) fn forget(state: &mut ClusterState, table: TableId) {
+    for trouble in [AlertKind::Failed, AlertKind::Stale] {
+        state.alerts.remove(&(table, trouble));
+    }
+}

@@ -1,0 +1,165 @@
+use super::{alerts, snapshots, table_procedures};
+use crate::state::ClusterState;
+use crate::state::model::names;
+use crate::state::tablets::{assignment, presplit, procedures, tablet_gc};
+use common::ids::TableId;
+use common::schema::{Table, TableKind, TableSpec};
+use common::time::Micros;
+use common::{Error, Result};
+use std::sync::Arc;
+
+/// Creates a raw table, or answers with the one that the same spec has created.
+///
+/// # Errors
+/// `InvalidArgument` for a bad spec, `AlreadyExists` for a table of this name with another spec or kind.
+pub(crate) fn create_raw(state: &mut ClusterState, spec: &TableSpec) -> Result<Arc<Table>> {
+    names::check_dataset(&spec.name)?;
+    match state.table_named(&spec.name) {
+        None => create(state, spec, TableKind::Raw),
+        Some(table) if table.kind == TableKind::Raw && table.spec == *spec => Ok(table.clone()),
+        Some(table) if table.kind == TableKind::Raw => {
+            let keys = table.spec.differences(spec).join(", ");
+            Err(Error::already_exists(format!(
+                "table '{}' exists already and differs in {keys}: `stele table change` changes it",
+                spec.name
+            )))
+        }
+        Some(_) => Err(Error::already_exists(format!("table '{}' exists already and is made by a definition", spec.name))),
+    }
+}
+
+/// Gives a raw table another spec; its rows stay as they are.
+///
+/// # Errors
+/// `NotFound`; `FailedPrecondition` for a table that clients do not declare; as [`Table::redeclared`].
+pub(crate) fn change_raw(state: &mut ClusterState, spec: &TableSpec) -> Result<Arc<Table>> {
+    let table = state.existing(&spec.name)?;
+    if table.kind != TableKind::Raw {
+        return Err(Error::refused(format!("table '{}' is not declared by clients: it is as Stele makes it", spec.name)));
+    }
+    if table.spec == *spec {
+        return Ok(table.clone());
+    }
+    let table = Arc::new(table.redeclared(spec)?);
+    state.tables.insert(table.id, table.clone());
+    // Who has planned on the old one has to plan again.
+    state.definitions_version += 1;
+    Ok(table)
+}
+
+/// Creates a raw table, or gives the one of this name this spec.
+///
+/// # Errors
+/// As [`create_raw`] and [`change_raw`].
+pub(crate) fn declare_raw(state: &mut ClusterState, spec: &TableSpec) -> Result<()> {
+    let is_there = state.table_named(&spec.name).is_some_and(|t| t.kind == TableKind::Raw);
+    if is_there { change_raw(state, spec) } else { create_raw(state, spec) }.map(drop)
+}
+
+/// Creates a table and its tablets.
+///
+/// # Errors
+/// `InvalidArgument`, for the spec or its split points; `AlreadyExists` if a procedure is making one of this name.
+pub(crate) fn create(state: &mut ClusterState, spec: &TableSpec, kind: TableKind) -> Result<Arc<Table>> {
+    table_procedures::check_free(state, &spec.name)?;
+    let table = Arc::new(Table::create(state.ids.table(), kind, spec.clone())?);
+    let ranges = presplit::ranges(&table)?;
+    state.tables.insert(table.id, table.clone());
+    assignment::create(state, table.id, ranges);
+    Ok(table)
+}
+
+/// Creates a derived table of the form of another one, in whose files it can begin: those hold the ids of families and columns.
+///
+/// # Errors
+/// As [`create`].
+pub(crate) fn create_like(state: &mut ClusterState, other: &Table, spec: &TableSpec) -> Result<Arc<Table>> {
+    table_procedures::check_free(state, &spec.name)?;
+    spec.check_consistency()?;
+    let named = Table { id: state.ids.table(), name: spec.name.clone(), ..other.clone() };
+    let table = Arc::new(named.respecified(spec.clone()));
+    state.tables.insert(table.id, table.clone());
+    assignment::create(state, table.id, presplit::ranges(&table)?);
+    Ok(table)
+}
+
+/// Gives a table another name, which nothing has.
+pub(crate) fn rename(state: &mut ClusterState, id: TableId, name: &str) {
+    if let Some(table) = state.tables.get_mut(&id) {
+        let spec = TableSpec { name: name.to_owned(), ..table.spec.clone() };
+        *table = Arc::new(Table { name: name.to_owned(), spec, ..Table::clone(table) });
+    }
+}
+
+/// Refuses to drop a table from now on, or allows it again.
+///
+/// # Errors
+/// `NotFound`.
+pub(crate) fn protect(state: &mut ClusterState, name: &str, protected: bool) -> Result<()> {
+    let id = state.existing(name)?.id;
+    if protected {
+        state.protected.insert(id);
+    } else {
+        state.protected.remove(&id);
+    }
+    Ok(())
+}
+
+/// Whether a table may be dropped.
+///
+/// # Errors
+/// `FailedPrecondition` if it is protected.
+pub(crate) fn check_unprotected(state: &ClusterState, id: TableId) -> Result<()> {
+    match state.tables.get(&id).filter(|_| state.protected.contains(&id)) {
+        None => Ok(()),
+        Some(table) => Err(Error::refused(format!(
+            "table '{}' is protected from being dropped: switch that off first, with `stele admin unprotect {}`",
+            table.name, table.name
+        ))),
+    }
+}
+
+/// Drops a raw table.
+///
+/// # Errors
+/// `NotFound`; `FailedPrecondition` if it is protected, or a definition makes or reads it; `InvalidArgument` for a system table.
+pub(crate) fn drop_raw(state: &mut ClusterState, name: &str, at: Micros) -> Result<()> {
+    let table = state.existing(name)?.clone();
+    match table.kind {
+        TableKind::Raw => {}
+        TableKind::Derived => {
+            return Err(Error::refused(format!("table '{name}' is made by a definition: remove the definition instead")));
+        }
+        TableKind::System => return Err(Error::invalid(format!("table '{name}' belongs to Stele and stays"))),
+    }
+    check_unprotected(state, table.id)?;
+    let follows = |reader: TableId| state.derived.get(&reader).is_some_and(|d| d.inputs.iter().any(|f| f.input == table.id));
+    let readers: Vec<_> = state.definitions.iter().filter(|(_, d)| follows(d.table)).map(|(n, _)| n.as_str()).collect();
+    if !readers.is_empty() {
+        return Err(Error::refused(format!("table '{name}' is read by {}: remove those definitions first", readers.join(", "))));
+    }
+    remove(state, table.id, at);
+    Ok(())
+}
+
+/// Takes out a table with all that belongs to it but its definition. Its servers see it leave their orders.
+pub(crate) fn remove(state: &mut ClusterState, id: TableId, at: Micros) {
+    table_procedures::table_dropped(state, id, at);
+    snapshots::table_dropped(state, id, at);
+    state.protected.remove(&id);
+    state.seeds.remove(&id);
+    let tablets: Vec<_> = state.tablets_of(id).map(|(tablet, _)| tablet).collect();
+    for tablet in tablets {
+        procedures::tablet_dropped(state, tablet, at);
+        if let Some(was) = state.tablets.remove(&tablet) {
+            tablet_gc::add(state, tablet, &was);
+        }
+    }
+    state.tables.remove(&id);
+    crate::state::retain(&mut state.claims, |_, c| c.table != id);
+    state.derived.remove(&id);
+    crate::state::retain(&mut state.retired, |_, d| d.table != id);
+    alerts::forget(state, id);
+    state.watermarks.remove(&id);
+    state.ingesting.remove(&id);
+}

@@ -1,0 +1,82 @@
+//! Tables that only Stele writes: production's, and those that each chosen environment has while it has definitions.
+
+use super::ddl::{create, remove};
+use crate::state::ClusterState;
+use common::Result;
+use common::schema::{ColumnSpec, Table, TableKind, TableSpec};
+use common::time::Micros;
+use protocol::catalog::{system_tables, system_tables_of};
+use protocol::environment;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The chosen environments that have definitions.
+#[must_use]
+pub fn chosen_environments(state: &ClusterState) -> BTreeSet<String> {
+    state.definitions.keys().map(|name| environment::of(name)).filter(|e| environment::is_chosen(e)).map(str::to_owned).collect()
+}
+
+/// Creates the first system tables, as they were when entries did not say how they are: a log gives the same state whatever build
+/// reads it.
+///
+/// # Errors
+/// As [`create`].
+pub(crate) fn create_first_system(state: &mut ClusterState) -> Result<()> {
+    let columns = [19, 7, 7];
+    for (mut spec, columns) in system_tables().into_iter().zip(columns) {
+        if state.table_named(&spec.name).is_none() {
+            spec.columns.truncate(columns);
+            create(state, &spec, TableKind::System)?;
+        }
+    }
+    Ok(())
+}
+
+/// The system tables of this build that the state does not have, or not with all of their columns. `environments`: its
+/// [`chosen_environments`].
+#[must_use]
+pub fn lacking_system(state: &ClusterState, environments: &BTreeSet<String>) -> Vec<TableSpec> {
+    let lacks = |spec: &TableSpec| state.table_named(&spec.name).is_none_or(|table| !lacking_columns(table, spec).is_empty());
+    system_tables().into_iter().chain(environments.iter().flat_map(|e| system_tables_of(e))).filter(lacks).collect()
+}
+
+fn lacking_columns(table: &Table, spec: &TableSpec) -> Vec<ColumnSpec> {
+    spec.columns.iter().filter(|c| table.column(&c.name).is_none()).cloned().collect()
+}
+
+/// Creates those of these system tables that are missing, and gives the others the columns that they lack. What a table has beyond
+/// them, a newer build has given it.
+///
+/// # Errors
+/// As [`create`] and [`Table::redeclared`].
+pub(crate) fn follow_system(state: &mut ClusterState, specs: &[TableSpec]) -> Result<()> {
+    // One may have been dropped since the leader looked.
+    let environments = chosen_environments(state);
+    for spec in specs.iter().filter(|spec| is_wanted(&spec.name, &environments)) {
+        let Some(table) = state.table_named(&spec.name) else {
+            create(state, spec, TableKind::System)?;
+            continue;
+        };
+        let lacking = lacking_columns(table, spec);
+        if !lacking.is_empty() {
+            let mut wanted = table.spec.clone();
+            wanted.columns.extend(lacking);
+            let table = Arc::new(table.redeclared(&wanted)?);
+            state.tables.insert(table.id, table);
+        }
+    }
+    Ok(())
+}
+
+/// Drops those of environments that are no more.
+pub(crate) fn forget_system(state: &mut ClusterState, at: Micros) {
+    let environments = chosen_environments(state);
+    let is_left = |table: &&Arc<Table>| table.kind == TableKind::System && !is_wanted(&table.name, &environments);
+    for table in state.tables.values().filter(is_left).map(|table| table.id).collect::<Vec<_>>() {
+        remove(state, table, at);
+    }
+}
+
+fn is_wanted(name: &str, environments: &BTreeSet<String>) -> bool {
+    environment::of(name).is_empty() || environments.contains(environment::of(name))
+}

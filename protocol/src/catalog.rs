@@ -1,0 +1,175 @@
+//! The cluster as gateways see it: tables, tablets, servers, definitions and published versions.
+//! The master's state machine makes it; nobody else changes it.
+
+mod changes;
+mod cost;
+mod notices;
+mod refresh_state;
+mod runs;
+mod system;
+mod tables;
+mod tablets;
+mod wire;
+
+pub use changes::{Author, CHANGES_TABLE, ChangeRecord};
+pub use cost::{Cost, RunStage};
+pub use notices::{Alert, AlertKind, Notice};
+pub use refresh_state::{Backfill, FollowedInput, MissingColumns, RefreshState, UnderWay};
+pub use runs::RunRecord;
+pub use system::{RUNS_TABLE, STAGES_TABLE, system_tables, system_tables_of};
+pub use tables::Tables;
+pub use tablets::Tablets;
+pub use wire::CatalogChanges;
+
+use crate::environment::{self, name_in};
+use common::identity::ClusterId;
+use common::ids::{Epoch, RunId, ServerId, TableId, TabletId};
+use common::key::KeyRange;
+use common::schema::Table;
+use common::time::Micros;
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Everything at one catalog version. Copying one is cheap: what two versions have alike is shared. On the
+/// wire it is the changes from nothing.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(from = "CatalogChanges", into = "CatalogChanges")]
+pub struct Catalog {
+    /// The cluster that it describes. Masters of release 0.1.0 do not send it.
+    pub cluster: Option<ClusterId>,
+    /// Grows with every change.
+    pub version: u64,
+    /// All tables that exist.
+    pub tables: Tables,
+    /// All tablets of those tables.
+    pub tablets: Arc<Tablets>,
+    /// Tablet servers that have a live incarnation.
+    pub servers: OrdMap<ServerId, Arc<Server>>,
+    /// Applied definitions, by the names of their tables.
+    pub definitions: OrdMap<String, Arc<Definition>>,
+    /// Definitions that others have taken the place of, with tables that rest until the time to undo is over.
+    pub retired: OrdMap<String, Arc<Definition>>,
+    /// Grows with every change of definitions: what a plan of changes is based on.
+    pub definitions_version: u64,
+    /// Where each derived table stands.
+    pub published: OrdMap<TableId, Arc<RefreshState>>,
+    /// Watermarks set by loaders.
+    pub watermarks: OrdMap<TableId, Micros>,
+    /// Raw tables with an open bulk ingest.
+    pub ingesting: OrdSet<TableId>,
+    /// Tables that cannot be dropped.
+    pub protected: OrdSet<TableId>,
+    /// Lookup tables that environments have for themselves, and those that they have taken the place of; each with since when.
+    pub seeds: OrdMap<TableId, Micros>,
+    /// Run records that are not yet in `system.runs`.
+    pub run_records: OrdMap<RunId, Arc<RunRecord>>,
+    /// Changes that are not yet in `system.changes`.
+    pub change_records: Arc<Vec<ChangeRecord>>,
+    /// What is wrong with derived tables, if somebody is to be told.
+    pub alerts: OrdMap<(TableId, AlertKind), Arc<Alert>>,
+    /// What somebody is yet to be told, by its number: oldest first.
+    pub notices: OrdMap<u64, Arc<Notice>>,
+}
+
+impl Catalog {
+    /// The table of this name.
+    #[must_use]
+    pub fn table(&self, name: &str) -> Option<&Arc<Table>> {
+        self.tables.named(name)
+    }
+
+    /// The table of this id.
+    #[must_use]
+    pub fn table_by_id(&self, id: TableId) -> Option<&Arc<Table>> {
+        self.tables.get(id)
+    }
+
+    /// The tablets of a table, in key order.
+    #[must_use]
+    pub fn tablets_of(&self, table: TableId) -> &[Tablet] {
+        self.tablets.of(table)
+    }
+
+    /// Where the RPC of the tablet's owner listens.
+    #[must_use]
+    pub fn address_of(&self, tablet: &Tablet) -> Option<&str> {
+        self.servers.get(&tablet.server?).map(|s| s.address.as_str())
+    }
+
+    /// Where a derived table stands.
+    #[must_use]
+    pub fn published(&self, table: TableId) -> Option<&RefreshState> {
+        self.published.get(&table).map(AsRef::as_ref)
+    }
+
+    /// The definition that makes this table.
+    #[must_use]
+    pub fn definition(&self, name: &str) -> Option<&Definition> {
+        self.definitions.get(name).map(AsRef::as_ref)
+    }
+
+    /// The table that a definition of an environment means by a name: the environment's own, else that of production.
+    #[must_use]
+    pub fn resolve(&self, environment: &str, name: &str) -> Option<&Arc<Table>> {
+        let own = (!environment.is_empty()).then(|| self.table(&name_in(environment, name))).flatten();
+        own.or_else(|| self.table(name))
+    }
+
+    /// The lookup tables that an environment has for itself, each with since when.
+    pub fn seeds_of<'a>(&'a self, environment: &'a str) -> impl Iterator<Item = (&'a Arc<Table>, Micros)> {
+        let tables = self.seeds.iter().filter_map(|(id, since)| Some((self.table_by_id(*id)?, *since)));
+        tables.filter(move |(table, _)| environment::of(&table.name) == environment)
+    }
+}
+
+/// A contiguous row range of one table, with one owner.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tablet {
+    /// Never reused.
+    pub id: TabletId,
+    /// Its table.
+    pub table: TableId,
+    /// Its rows.
+    pub range: KeyRange,
+    /// Of its owner.
+    pub epoch: Epoch,
+    /// Its owner; `None` while it waits for one.
+    pub server: Option<ServerId>,
+    /// Whether the owner has reported it open at this epoch.
+    pub open: bool,
+}
+
+/// A live tablet server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Server {
+    /// Its id.
+    pub id: ServerId,
+    /// Where its RPC listens, `host:port`.
+    pub address: String,
+}
+
+/// An applied definition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Definition {
+    /// Name of its table, the environment's mark included (see [`crate::environment`]).
+    pub name: String,
+    /// Its table.
+    pub table: TableId,
+    /// As the compiler wrote it, under the name that it has in production.
+    pub document: String,
+    /// Of its resolved plan.
+    pub fingerprint: String,
+    /// Whether it rests.
+    pub paused: bool,
+    /// When it was applied; when it was retired.
+    pub applied_at: Micros,
+}
+
+impl Definition {
+    /// Its environment; `""` is production.
+    #[must_use]
+    pub fn environment(&self) -> &str {
+        environment::of(&self.name)
+    }
+}

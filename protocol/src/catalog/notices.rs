@@ -1,0 +1,58 @@
+//! What people are told of derived tables.
+
+use common::delta_sync::Keyed;
+use common::ids::TableId;
+use common::time::Micros;
+use common::version::RangeSet;
+use serde::{Deserialize, Serialize};
+
+/// What can be wrong with a derived table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AlertKind {
+    /// Windows have failed and are not tried again by themselves, or the definition cannot be run at all.
+    #[default]
+    Failed,
+    /// Something is due, and no run was published for longer than the declared `freshness`; of a source: no row has come for so long.
+    Stale,
+}
+
+/// Something that is wrong with a derived table or a source; one a table and trouble.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Alert {
+    /// The table.
+    pub table: TableId,
+    /// What is wrong.
+    pub trouble: AlertKind,
+    /// When it was noticed.
+    pub since: Micros,
+    /// The output times that it is about; everything for a table without windows.
+    pub windows: RangeSet,
+    /// Why, for people.
+    pub error: String,
+}
+
+impl Keyed for Alert {
+    type Key = (TableId, AlertKind);
+
+    fn key(&self) -> Self::Key {
+        (self.table, self.trouble)
+    }
+}
+
+/// An alert that has begun or is over, which nobody has been told of yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Notice {
+    /// Its number; grows.
+    pub id: u64,
+    /// When it was noticed.
+    pub at: Micros,
+    /// The alert is over.
+    pub over: bool,
+    /// `dataset.name` of the table.
+    pub name: String,
+    /// What it is about.
+    pub alert: Alert,
+    /// When somebody last set out to tell it.
+    pub taken: Option<Micros>,
+}

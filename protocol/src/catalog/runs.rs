@@ -1,0 +1,61 @@
+//! What is kept of runs.
+
+use super::cost::{Cost, RunStage};
+use common::ids::{RunId, Seq};
+use common::time::Micros;
+use common::version::RangeSet;
+use serde::{Deserialize, Serialize};
+
+/// One run, as `system.runs` shows it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RunRecord {
+    /// The run.
+    pub run: RunId,
+    /// `dataset.name` of the derived table.
+    pub table: String,
+    /// `published`, `unchanged`, `failed`, `abandoned` or `cancelled`.
+    pub status: String,
+    /// Why it ran: `first build`, `new data`, `late data`, `backfill`, `changed definition`, `added column`.
+    pub reason: String,
+    /// For a table without windows: whether it computed only changed keys, and why not; else empty.
+    #[serde(default)]
+    pub path: String,
+    /// Output times computed; empty for a table without windows.
+    pub windows: RangeSet,
+    /// Version it published; 0 if none.
+    pub version: Seq,
+    /// When it began.
+    pub started_at: Micros,
+    /// When it ended.
+    pub ended_at: Micros,
+    /// Rows its SQL gave.
+    pub rows_out: u64,
+    /// Rows read from inputs.
+    pub rows_in: u64,
+    /// Rows of the published difference.
+    pub rows_changed: u64,
+    /// Inputs with the versions read, as `name@version`.
+    pub inputs: Vec<String>,
+    /// Ancestors that had due windows which this run did not wait for.
+    pub mixed_with: Vec<String>,
+    /// What its windows had waited for, for people.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waited_for: Vec<String>,
+    /// Of the definition.
+    pub fingerprint: String,
+    /// Who ran it.
+    pub runner: String,
+    /// Why it failed.
+    pub error: Option<String>,
+    /// Its parts, as far as it came, with what each has cost.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stages: Vec<RunStage>,
+}
+
+impl RunRecord {
+    /// What all of it has cost.
+    #[must_use]
+    pub fn cost(&self) -> Cost {
+        self.stages.iter().fold(Cost::default(), |all, stage| all + stage.cost)
+    }
+}

@@ -1,0 +1,65 @@
+//! How every role connects to another one.
+
+use super::net::{Io, SharedNet};
+use common::{Error, Result};
+use hyper_util::rt::TokioIo;
+use std::time::Duration;
+use tonic::transport::{Channel, Endpoint, Uri};
+use tower::Service;
+
+/// Bytes that one unread response stream may have in flight.
+const STREAM_WINDOW: u32 = 1 << 20;
+/// Bytes that all streams of one connection may have in flight: far above any number of unread streams,
+/// because a query that waits for one stream while the others fill this window would wait for ever.
+const CONNECTION_WINDOW: u32 = 1 << 30;
+/// Bytes that travel in one piece. In those of HTTP/2 by default, of 16 KiB, a message with rows is hundreds.
+pub const FRAME: u32 = 256 << 10;
+/// Time for name resolution and the TCP handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A peer that answers no ping for this long is gone.
+const KEEP_ALIVE: Duration = Duration::from_secs(5);
+
+/// A connection to the role that listens at `address` (`host:port`): made when first used, and again whenever it is lost.
+///
+/// # Errors
+/// `InvalidArgument` if that is not an address.
+pub fn lazy(net: &SharedNet, address: &str) -> Result<Channel> {
+    Ok(endpoint(net, address)?.connect_with_connector_lazy(connector(net)))
+}
+
+/// A connection to the role that listens at `address`, made now.
+///
+/// # Errors
+/// `InvalidArgument` if that is not an address, `Unavailable` if nobody answers there.
+pub async fn connect(net: &SharedNet, address: &str) -> Result<Channel> {
+    let made = endpoint(net, address)?.connect_with_connector(connector(net)).await;
+    made.map_err(|e| Error::unavailable(format!("{address} is out of reach: {e}")))
+}
+
+fn connector(net: &SharedNet) -> impl Service<Uri, Response = TokioIo<Io>, Error = std::io::Error, Future: Send> + Send + use<> {
+    let net = net.clone();
+    tower::service_fn(move |to: Uri| {
+        let dialled = net.dial(to.authority().map(ToString::to_string).unwrap_or_default());
+        // The timeout is inside the connector, so that tonic reports it as a `ConnectError` like every other failure to connect.
+        async move {
+            let timed_out = |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "connect timed out");
+            tokio::time::timeout(CONNECT_TIMEOUT, dialled).await.map_err(timed_out)?.map(TokioIo::new)
+        }
+    })
+}
+
+fn endpoint(net: &SharedNet, address: &str) -> Result<Endpoint> {
+    let mut endpoint =
+        Endpoint::from_shared(format!("http://{address}")).map_err(|e| Error::invalid(format!("'{address}' is not host:port: {e}")))?;
+    if let Some(agent) = net.user_agent() {
+        endpoint = endpoint.user_agent(&agent).map_err(|e| Error::corrupt(format!("'{agent}' is not a valid user agent: {e}")))?;
+    }
+    Ok(endpoint
+        .tcp_nodelay(true)
+        .http2_keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_timeout(KEEP_ALIVE)
+        .keep_alive_while_idle(true)
+        .max_frame_size(FRAME)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW))
+}

@@ -1,0 +1,119 @@
+//! Calls among roles of one process, without a connection between them.
+
+use super::readiness::SharedReadiness;
+use futures::future::BoxFuture;
+use futures::{FutureExt, TryFutureExt};
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tonic::body::Body;
+use tonic::codegen::{Service, StdError, http};
+use tonic::transport::Channel;
+use tower::util::BoxCloneSyncService;
+
+/// A role's service, whichever it is.
+pub type LocalService = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Infallible>;
+
+type ByAddress = HashMap<String, (LocalService, SharedReadiness)>;
+
+/// The services that roles of one process offer each other.
+#[derive(Clone, Debug, Default)]
+pub struct ServiceRegistry(Arc<Mutex<ByAddress>>);
+
+/// A service that is offered, until this is dropped.
+#[derive(Debug)]
+pub struct Registration {
+    all: ServiceRegistry,
+    address: String,
+}
+
+impl ServiceRegistry {
+    fn all(&self) -> MutexGuard<'_, ByAddress> {
+        // Held for one look or change, so nothing is left half done.
+        self.0.lock()
+    }
+
+    /// Has those who look for the role at this address (`host:port`) call its service.
+    #[must_use]
+    pub fn offer(&self, address: String, service: LocalService, readiness: SharedReadiness) -> Registration {
+        self.all().insert(address.clone(), (service, readiness));
+        Registration { all: self.clone(), address }
+    }
+
+    /// The service of the role at this address, if it is of this process.
+    #[must_use]
+    pub fn find(&self, address: &str) -> Option<LocalService> {
+        self.all().get(address).map(|(service, _)| service.clone())
+    }
+
+    /// The readiness checks of the roles in this process.
+    #[must_use]
+    pub fn readiness(&self) -> Vec<SharedReadiness> {
+        self.all().values().map(|(_, readiness)| readiness.clone()).collect()
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.all.all().remove(&self.address);
+    }
+}
+
+/// Another role, as generated clients call it.
+#[derive(Clone, Debug)]
+pub enum Peer {
+    /// Of this process: it answers on the caller's task.
+    Here(LocalService),
+    /// At the other end of a connection.
+    There(Channel),
+}
+
+impl Service<http::Request<Body>> for Peer {
+    type Response = http::Response<Body>;
+    type Error = StdError;
+    type Future = BoxFuture<'static, Result<Self::Response, StdError>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StdError>> {
+        match self {
+            Self::Here(service) => service.poll_ready(cx).map_err(Into::into),
+            Self::There(channel) => channel.poll_ready(cx).map_err(Into::into),
+        }
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        match self {
+            Self::Here(service) => service.call(request).map_err(Into::into).boxed(),
+            Self::There(channel) => channel.call(request).map_err(Into::into).boxed(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tower::{ServiceExt, service_fn};
+
+    #[derive(Debug)]
+    struct Ready;
+
+    #[async_trait::async_trait]
+    impl crate::rpc::readiness::Readiness for Ready {
+        async fn check(&self) -> common::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[tokio::test]
+    async fn a_service_is_found_as_long_as_it_is_offered() {
+        let offers = ServiceRegistry::default();
+        let service = service_fn(|_| async { Ok(http::Response::new(Body::empty())) });
+        let offer = offers.offer("localhost:1".into(), LocalService::new(service), Arc::new(Ready));
+        assert!(offers.find("localhost:2").is_none());
+        let peer = Peer::Here(offers.find("localhost:1").unwrap());
+        assert_eq!(peer.oneshot(http::Request::new(Body::empty())).await.unwrap().status(), 200);
+        drop(offer);
+        assert!(offers.find("localhost:1").is_none());
+    }
+}

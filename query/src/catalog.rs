@@ -1,0 +1,134 @@
+use super::error::into_datafusion;
+use super::system;
+use super::table::TabletTable;
+use async_trait::async_trait;
+use cluster_client::{Cluster, near};
+use common::Error;
+use common::ids::TableId;
+use common::schema::{Table, TableKind};
+use common::version::VersionMap;
+use datafusion::catalog::{CatalogProvider, SchemaProvider, TableProvider};
+use datafusion::error::DataFusionError;
+use datafusion::execution::SessionStateDefaults;
+use parking_lot::Mutex;
+use protocol::catalog::{CHANGES_TABLE, Catalog};
+use protocol::environment;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use tokio::sync::OnceCell;
+
+/// The version of each table that a session reads: given, or taken at its first use and kept.
+#[derive(Debug)]
+pub(super) struct Versions {
+    cluster: Arc<Cluster>,
+    pins: HashMap<TableId, VersionMap>,
+    /// A plain lock for finding the cell; taking the snapshot waits on the cell alone.
+    taken: Mutex<HashMap<TableId, Arc<OnceCell<VersionMap>>>>,
+}
+
+impl Versions {
+    pub(super) fn new(cluster: Arc<Cluster>, pins: HashMap<TableId, VersionMap>) -> Self {
+        Self { cluster, pins, taken: Mutex::default() }
+    }
+
+    pub(super) fn cluster(&self) -> &Arc<Cluster> {
+        &self.cluster
+    }
+
+    pub(super) async fn of(&self, table: &Table) -> Result<VersionMap, Error> {
+        if let Some(pin) = self.pins.get(&table.id) {
+            return Ok(pin.clone());
+        }
+        let cell = self.taken.lock().entry(table.id).or_default().clone();
+        cell.get_or_try_init(|| self.cluster.snapshot(table)).await.cloned()
+    }
+}
+
+/// The datasets of the cluster as it was when the session began.
+#[derive(Debug)]
+pub(super) struct Datasets {
+    catalog: Arc<Catalog>,
+    versions: Arc<Versions>,
+}
+
+impl Datasets {
+    pub(super) fn new(catalog: Arc<Catalog>, versions: Arc<Versions>) -> Self {
+        Self { catalog, versions }
+    }
+}
+
+impl CatalogProvider for Datasets {
+    fn schema_names(&self) -> Vec<String> {
+        let names = self.catalog.tables.by_name().filter_map(|t| t.name.split_once('.'));
+        let names: BTreeSet<_> = names.map(|(dataset, _)| dataset.to_owned()).collect();
+        names.into_iter().collect()
+    }
+
+    fn schema(&self, name: &str) -> Option<Arc<dyn SchemaProvider>> {
+        // An unknown dataset is one without tables, so that a wrong name is met with near ones.
+        Some(Arc::new(Dataset { name: name.to_owned(), catalog: self.catalog.clone(), versions: self.versions.clone() }))
+    }
+}
+
+#[derive(Debug)]
+struct Dataset {
+    name: String,
+    catalog: Arc<Catalog>,
+    versions: Arc<Versions>,
+}
+
+impl Dataset {
+    fn find(&self, name: &str) -> Option<&Arc<Table>> {
+        self.catalog.table(&format!("{}.{name}", self.name))
+    }
+
+    /// The environment whose system tables lie here; `""` is production, whose tables tell of all.
+    fn system_of(&self) -> Option<&str> {
+        self.find("runs").filter(|runs| runs.kind == TableKind::System).map(|runs| environment::of(&runs.name))
+    }
+
+    /// Names of its tables that are not stored.
+    fn made(&self) -> impl Iterator<Item = &'static str> + use<> {
+        let changes = self.system_of().filter(|environment| !environment.is_empty()).map(|_| system::CHANGES);
+        self.system_of().map(|_| system::NAMES).into_iter().flatten().chain(changes)
+    }
+
+    fn make(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, DataFusionError> {
+        let (Some(environment), Some(changes)) = (self.system_of(), self.catalog.table(CHANGES_TABLE)) else { return Ok(None) };
+        Ok(Some(match system::Made::named(name, environment, self.versions.cluster()).map_err(into_datafusion)? {
+            Some(made) => Arc::new(made),
+            None => Arc::new(system::changes_in(environment, Arc::new(TabletTable::new(changes.clone(), self.versions.clone())))?),
+        }))
+    }
+}
+
+#[async_trait]
+impl SchemaProvider for Dataset {
+    fn table_names(&self) -> Vec<String> {
+        let mine = self.catalog.tables.by_name().filter_map(|t| t.name.split_once('.')).filter(|(dataset, _)| *dataset == self.name);
+        mine.map(|(_, name)| name.to_owned()).chain(self.made().map(str::to_owned)).collect()
+    }
+
+    async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, DataFusionError> {
+        if let Some(table) = self.find(name) {
+            return Ok(Some(Arc::new(TabletTable::new(table.clone(), self.versions.clone()))));
+        }
+        if self.made().any(|made| made == name)
+            && let Some(made) = self.make(name)?
+        {
+            return Ok(Some(made));
+        }
+        // The planner asks for each name after FROM, also for what it then calls.
+        if self.name == super::NO_DATASET && SessionStateDefaults::default_table_functions().iter().any(|f| f.name() == name) {
+            return Ok(None);
+        }
+        let full = if self.name == super::NO_DATASET { name.to_owned() } else { format!("{}.{name}", self.name) };
+        let near = near(&full, self.catalog.tables.by_name().map(|t| t.name.as_str()));
+        let hint = if near.is_empty() { "write dataset.name".to_owned() } else { format!("did you mean {}?", near.join(" or ")) };
+        Err(into_datafusion(Error::not_found(format!("there is no table '{full}': {hint}"))))
+    }
+
+    fn table_exist(&self, name: &str) -> bool {
+        self.find(name).is_some() || self.made().any(|made| made == name)
+    }
+}

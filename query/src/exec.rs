@@ -1,0 +1,174 @@
+mod restart;
+
+pub use restart::execute_with_restart;
+
+use super::error::into_datafusion;
+use cluster_client::{Cluster, TabletScan};
+use common::partial_aggregate::Grouping;
+use common::schema::Table;
+use common::time::Micros;
+use common::version::VersionMap;
+use datafusion::arrow::array::{AsArray, RecordBatch, RecordBatchOptions};
+use datafusion::arrow::compute::{SortOptions, sum};
+use datafusion::arrow::datatypes::{Int64Type, SchemaRef};
+use datafusion::common::Statistics;
+use datafusion::common::stats::Precision;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::error::Result;
+use datafusion::execution::TaskContext;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr, PhysicalSortExpr};
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricBuilder, MetricsSet};
+use datafusion::physical_plan::statistics::StatisticsArgs;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, SendableRecordBatchStream};
+use futures::StreamExt;
+use protocol::catalog::Tablet;
+use std::fmt;
+use std::sync::Arc;
+
+/// The metric of a scan that counts the rows that passed its conditions, whether they came singly or in groups.
+pub const ROWS_SCANNED: &str = "rows_scanned";
+
+/// Scans the tablets of a table, one partition a tablet, each in key order.
+#[derive(Debug)]
+pub(super) struct TabletScanExec {
+    cluster: Arc<Cluster>,
+    table: Arc<Table>,
+    tablets: Vec<Tablet>,
+    wanted: TabletScan,
+    at: VersionMap,
+    /// About how many rows the tablets have, if somebody has asked.
+    rows: Option<u64>,
+    schema: SchemaRef,
+    properties: Arc<PlanProperties>,
+    metrics: ExecutionPlanMetricsSet,
+}
+
+impl TabletScanExec {
+    pub(super) fn new(
+        cluster: Arc<Cluster>,
+        table: Arc<Table>,
+        tablets: Vec<Tablet>,
+        wanted: TabletScan,
+        at: VersionMap,
+        schema: SchemaRef,
+    ) -> Self {
+        let ordering = if wanted.any_order { Vec::new() } else { ordering(&table, &schema) };
+        let equivalence = EquivalenceProperties::new_with_orderings(schema.clone(), (!ordering.is_empty()).then_some(ordering));
+        let partitioning = Partitioning::UnknownPartitioning(tablets.len());
+        let properties = PlanProperties::new(equivalence, partitioning, EmissionType::Incremental, Boundedness::Bounded);
+        let metrics = ExecutionPlanMetricsSet::new();
+        Self { cluster, table, tablets, wanted, at, rows: None, schema, properties: Arc::new(properties), metrics }
+    }
+
+    /// The same where its tablets have about so many rows.
+    pub(super) fn of_rows(self, rows: Option<u64>) -> Self {
+        Self { rows, ..self }
+    }
+}
+
+/// The order of rows as far as the scanned columns show it: by the leading key parts.
+fn ordering(table: &Table, schema: &SchemaRef) -> Vec<PhysicalSortExpr> {
+    let columns = table.key.iter().map(|p| (schema.index_of(&p.name), p)).take_while(|(at, p)| at.is_ok() && !p.hidden);
+    let sorted = |(at, part): (std::result::Result<usize, _>, &common::schema::KeyPart)| {
+        // Nulls sort last, so a descending part has them first.
+        let options = SortOptions { descending: part.codec.descending, nulls_first: part.codec.descending };
+        at.ok().map(|at| PhysicalSortExpr::new(Arc::new(Column::new(&part.name, at)), options))
+    };
+    columns.filter_map(sorted).collect()
+}
+
+impl DisplayAs for TabletScanExec {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter) -> fmt::Result {
+        let columns: Vec<_> = self.schema.fields().iter().map(|f| f.name().as_str()).collect();
+        let spec = &self.wanted.spec;
+        let whole = spec.ranges.as_slice() == [self.table.key_schema().data_range()];
+        let ranges = if whole { "all".to_owned() } else { spec.ranges.len().to_string() };
+        write!(f, "TabletScanExec: table={}, tablets={}, key ranges={ranges}", self.table.name, self.tablets.len())?;
+        write!(f, ", columns=[{}]", columns.join(", "))?;
+        if let Some(times) = spec.event_time {
+            let end = |t: Micros, open| if t == open { "…".to_owned() } else { t.to_rfc3339() };
+            write!(f, ", event time=[{}, {})", end(times.start, Micros::MIN), end(times.end, Micros::MAX))?;
+        }
+        for predicate in &self.wanted.predicates {
+            write!(f, ", {predicate}")?;
+        }
+        if let Some(grouping) = &self.wanted.grouping {
+            write!(f, ", {grouping}")?;
+        }
+        if self.wanted.any_order {
+            write!(f, ", in any order")?;
+        }
+        if spec.row_limit > 0 { write!(f, ", limit={}", spec.row_limit) } else { Ok(()) }
+    }
+}
+
+impl ExecutionPlan for TabletScanExec {
+    fn name(&self) -> &str {
+        "TabletScanExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        Vec::new()
+    }
+
+    fn apply_expressions(&self, _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, _: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(self)
+    }
+
+    fn execute(&self, partition: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let tablet = &self.tablets[partition];
+        let batches = self.cluster.scan_tablet(&self.table, tablet, self.wanted.clone(), Some(self.at.clone()));
+        let (schema, metrics) = (self.schema.clone(), BaselineMetrics::new(&self.metrics, partition));
+        let scanned = MetricBuilder::new(&self.metrics).counter(ROWS_SCANNED, partition);
+        let batches = batches.map(move |batch| {
+            let batch = batch.map_err(into_datafusion)?;
+            metrics.record_output(batch.num_rows());
+            let grouped = batch.column_by_name(Grouping::ROWS).and_then(|rows| sum(rows.as_primitive_opt::<Int64Type>()?));
+            scanned.add(grouped.map_or(batch.num_rows(), |rows| rows as usize));
+            // What crossed the wire may differ in field metadata.
+            let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+            Ok(RecordBatch::try_new_with_options(schema.clone(), batch.columns().to_vec(), &options)?)
+        });
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema.clone(), batches)))
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+
+    fn statistics_from_inputs(&self, _: &[Arc<Statistics>], args: &StatisticsArgs) -> Result<Arc<Statistics>> {
+        let mut known = Statistics::new_unknown(&self.schema);
+        if let Some(rows) = self.rows {
+            let parts = args.partition().map_or(1, |_| self.tablets.len().max(1));
+            known.num_rows = Precision::Inexact(usize::try_from(rows).unwrap_or(usize::MAX) / parts);
+        }
+        Ok(Arc::new(known))
+    }
+
+    fn supports_limit_pushdown(&self) -> bool {
+        // No: a limit here counts for each partition alone, and `with_fetch` says so.
+        false
+    }
+
+    fn with_fetch(&self, limit: Option<usize>) -> Option<Arc<dyn ExecutionPlan>> {
+        let mut wanted = self.wanted.clone();
+        wanted.spec.row_limit = limit.map_or(0, |n| n as u64);
+        let (cluster, table, tablets) = (self.cluster.clone(), self.table.clone(), self.tablets.clone());
+        Some(Arc::new(Self::new(cluster, table, tablets, wanted, self.at.clone(), self.schema.clone()).of_rows(self.rows)))
+    }
+
+    fn fetch(&self) -> Option<usize> {
+        (self.wanted.spec.row_limit > 0).then(|| usize::try_from(self.wanted.spec.row_limit).unwrap_or(usize::MAX))
+    }
+}

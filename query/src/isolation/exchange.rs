@@ -1,0 +1,115 @@
+//! One request on a query worker: relays the response, and meanwhile keeps the worker's catalog and memory threshold current.
+
+use super::memory::Account;
+use super::wire::FromWorker;
+use super::worker::Worker;
+use crate::process::pipe::decode;
+use crate::process::{Exit, ExitCause};
+use axum::http::{HeaderMap, StatusCode};
+use bytes::Bytes;
+use bytesize::ByteSize;
+use cluster_client::Cluster;
+use common::{Error, Result};
+use futures::{SinkExt, Stream, StreamExt};
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+/// How often the memory of a busy worker is sampled. A process touches about 100 MiB of new pages in this time.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
+/// When a request that ran out of memory may be retried: other queries may have finished by then.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+/// A piece of a response. The head comes first.
+#[derive(Debug)]
+pub enum Piece {
+    Head(StatusCode, HeaderMap),
+    Chunk(Bytes),
+}
+
+/// What supervises a request.
+pub struct Exchange<'a> {
+    pub cluster: &'a Cluster,
+    /// The limit of the pool, for messages.
+    pub memory_bytes: u64,
+    /// Whether a worker must be stopped because the pool is out of memory.
+    pub must_stop: &'a (dyn Fn(&Account) -> bool + Sync),
+}
+
+impl Exchange<'_> {
+    /// Relays the response to the request that `worker` has been sent. After an error the worker must not be used again.
+    pub async fn relay(&self, worker: &mut Worker, pieces: &mpsc::Sender<Piece>) -> Result<()> {
+        let Worker { child, account, sent, .. } = worker;
+        let supervise = async {
+            loop {
+                tokio::select! {
+                    () = tokio::time::sleep(SAMPLE_INTERVAL) => {}
+                    _ = self.cluster.catalog_after(sent.catalog_version()) => {}
+                }
+                account.sample();
+                if (self.must_stop)(account) {
+                    return self.out_of_memory();
+                }
+                // A worker that cannot be written to has exited, which the other branch reports with its cause.
+                let _ = sent.update(&mut child.input, self.cluster.catalog(), account.spill_threshold()).await;
+                let _ = SinkExt::<Bytes>::flush(&mut child.input).await;
+            }
+        };
+        let completed = tokio::select! {
+            completed = self.copy(&mut child.output, pieces) => completed?,
+            error = supervise => return Err(error),
+        };
+        if completed { Ok(()) } else { Err(self.explain(&child.exit().await)) }
+    }
+
+    /// Copies a response to `pieces`; `false` if the worker exits before its end.
+    async fn copy<M: Into<Bytes>>(
+        &self,
+        output: &mut (impl Stream<Item = std::io::Result<M>> + Unpin),
+        pieces: &mpsc::Sender<Piece>,
+    ) -> Result<bool> {
+        while let Some(Ok(message)) = output.next().await {
+            let piece = match decode(&message.into())? {
+                FromWorker::Head { status, headers } => {
+                    Piece::Head(StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), headers.into_map()?)
+                }
+                FromWorker::Chunk => match output.next().await {
+                    Some(Ok(chunk)) => Piece::Chunk(chunk.into()),
+                    _ => break,
+                },
+                FromWorker::End { error, damaged } => {
+                    let catalog = self.cluster.catalog();
+                    for table in damaged.into_iter().filter_map(|id| catalog.table_by_id(id)) {
+                        self.cluster.suspect(table, &Error::corrupt("a query found a damaged object"));
+                    }
+                    return error.map_or(Ok(true), |message| Err(Error::internal(message)));
+                }
+            };
+            pieces.send(piece).await.map_err(|_| Error::unavailable("the client has disconnected"))?;
+        }
+        Ok(false)
+    }
+
+    fn explain(&self, exit: &Exit) -> Error {
+        match exit.cause() {
+            ExitCause::OutOfMemory => self.out_of_memory(),
+            ExitCause::Killed => Error::exhausted(
+                "the query worker was killed, probably because the machine or its container ran out of memory: retry, or lower \
+                 query_memory_bytes",
+                RETRY_AFTER,
+            ),
+            ExitCause::StackOverflow => {
+                Error::invalid("the SQL or its template is nested too deeply: split it into several queries or derived tables")
+            }
+            ExitCause::Finished | ExitCause::Crashed => Error::internal(format!("the query worker exited {exit}")),
+        }
+    }
+
+    fn out_of_memory(&self) -> Error {
+        let limit = ByteSize::b(self.memory_bytes).display().iec();
+        let message = format!(
+            "the query needs more memory than is free: all queries of a gateway share {limit}; make it smaller, retry later, or raise \
+             query_memory_bytes"
+        );
+        Error::exhausted(message, RETRY_AFTER)
+    }
+}

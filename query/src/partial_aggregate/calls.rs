@@ -1,0 +1,57 @@
+//! Aggregate functions over rows, as functions over groups of them.
+
+use super::pushdown_path::Way;
+use common::partial_aggregate::{Function, Grouping, Measure};
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::{DFSchema, Result};
+use datafusion::functions_aggregate::sum::sum_udaf;
+use datafusion::logical_expr::expr::AggregateFunction;
+use datafusion::logical_expr::{Expr, ExprSchemable, ident, when};
+
+/// Functions that do not mind how often a value comes, nor in which order.
+const OF_SETS: [&str; 7] = ["min", "max", "bool_and", "bool_or", "bit_and", "bit_or", "approx_distinct"];
+
+/// A call that merges what tablets give.
+pub(super) struct Merged {
+    pub(super) call: Expr,
+    /// What tablets work out for it.
+    pub(super) measure: Option<Measure>,
+    /// What must be the same in all rows of a group for it, [lowered](Way::lower).
+    pub(super) uses: Vec<Expr>,
+    /// It adds up counts, and gives null where 0 is meant.
+    pub(super) counts: bool,
+}
+
+/// What takes the place of a call over rows of this schema; `None` if it needs each of them.
+pub(super) fn merged(call: &Expr, schema: &DFSchema, way: &Way<'_>) -> Result<Option<Merged>> {
+    let Expr::AggregateFunction(AggregateFunction { func, mut params }) = call.clone().unalias_nested().data else { return Ok(None) };
+    let ([arg], []) = (params.args.as_slice(), params.order_by.as_slice()) else { return Ok(None) };
+    let (ty, lowered, rows) = (arg.get_type(schema)?, way.lower(arg)?, ident(Grouping::ROWS));
+    let function = function(func.name()).filter(|function| !params.distinct && function.takes(&ty));
+    let measure = function.zip(lowered.try_as_col()).map(|(function, column)| Measure { function, column: column.name.clone() });
+    let is_of_set =
+        OF_SETS.contains(&func.name()) || (params.distinct && (func.name() == "count" || (func.name() == "sum" && ty == DataType::Int64)));
+    params.args = vec![match (&measure, function) {
+        (Some(measure), _) => ident(measure.to_string()),
+        (None, Some(Function::Count)) if arg.as_literal().is_some_and(|value| !value.is_null()) => rows,
+        (None, Some(Function::Count)) => when(arg.clone().is_not_null(), rows).end()?,
+        (None, Some(Function::Sum)) => arg.clone() * rows,
+        _ if is_of_set => arg.clone(),
+        _ => return Ok(None),
+    }];
+    let filter = params.filter.as_deref().map(|filter| way.lower(filter)).transpose()?;
+    let uses = filter.into_iter().chain(measure.is_none().then_some(lowered)).collect();
+    let counts = function == Some(Function::Count);
+    let call = Expr::AggregateFunction(AggregateFunction { func: if counts { sum_udaf() } else { func }, params });
+    Ok(Some(Merged { call, measure, uses, counts }))
+}
+
+fn function(name: &str) -> Option<Function> {
+    match name {
+        "count" => Some(Function::Count),
+        "sum" => Some(Function::Sum),
+        "min" => Some(Function::Min),
+        "max" => Some(Function::Max),
+        _ => None,
+    }
+}

@@ -1,0 +1,110 @@
+//! Aggregates in two stages: tablets group the rows that a query cannot tell apart, and the query merges these groups.
+//!
+//! Whatever the query looks at on the way to its aggregate, in keys, filters and joins, tells groups apart, times only as closely as it
+//! looks at them; so all expressions stay as they are, and tablets need to know none. This is *eager aggregation* (Yan and Larson, VLDB 1995).
+//! Sums of floats and all else that hangs on the order of rows keep their rows.
+//!
+//! Parts, one way: `grain`, `way` → `calls` → this one.
+
+mod calls;
+mod grain;
+mod pushdown_path;
+
+use super::table::TabletTable;
+use calls::{Merged, merged};
+use common::ids::TableId;
+use common::partial_aggregate::{GroupKey, Grouping};
+use common::schema::Table;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::{DFSchema, Result};
+use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, Projection, TableScan, lit, when};
+use pushdown_path::Way;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// Has tablets group the largest input of each aggregate, where that changes no answer.
+pub(super) async fn group_at_tablets(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let mut rows = HashMap::new();
+    for (id, table) in rivals(&plan)? {
+        rows.insert(id, table.count(|_| true).await);
+    }
+    let rewritten = plan.transform_up(|node| {
+        let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
+        let largest = inputs(aggregate).into_iter().max_by_key(|(_, input)| rows.get(&input.table.id));
+        let staged = largest.map(|(way, input)| in_two_stages(aggregate, &way, &input)).transpose()?.flatten();
+        Ok(staged.map_or(Transformed::no(node), Transformed::yes))
+    });
+    Ok(rewritten?.data)
+}
+
+fn inputs(aggregate: &Aggregate) -> Vec<(Way<'_>, TabletTable)> {
+    Way::all(&aggregate.input).into_iter().filter_map(|way| TabletTable::behind(&way.scan.source).map(|table| (way, table))).collect()
+}
+
+/// The tables among which some aggregate has the choice.
+fn rivals(plan: &LogicalPlan) -> Result<HashMap<TableId, TabletTable>> {
+    let mut all = HashMap::new();
+    plan.apply(|node| {
+        if let LogicalPlan::Aggregate(aggregate) = node {
+            let several = Some(inputs(aggregate)).filter(|inputs| inputs.len() > 1);
+            all.extend(several.into_iter().flatten().map(|(_, input)| (input.table.id, input)));
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(all)
+}
+
+/// The aggregate over the groups of one of its inputs; `None` if that cannot be, or would save nothing.
+fn in_two_stages(aggregate: &Aggregate, way: &Way<'_>, input: &TabletTable) -> Result<Option<LogicalPlan>> {
+    if aggregate.group_expr.iter().chain(&aggregate.aggr_expr).any(|expr| expr.is_volatile() || matches!(expr, Expr::GroupingSet(_))) {
+        return Ok(None);
+    }
+    let calls = aggregate.aggr_expr.iter().map(|call| merged(call, aggregate.input.schema(), way));
+    let Some(calls) = calls.collect::<Result<Option<Vec<_>>>>()? else { return Ok(None) };
+    let mut uses = way.conditions()?;
+    uses.extend(aggregate.group_expr.iter().map(|key| way.lower(key)).collect::<Result<Vec<_>>>()?);
+    uses.extend(calls.iter().flat_map(|call| call.uses.clone()));
+    let Some(keys) = keys(&input.table, &uses)? else { return Ok(None) };
+    let mut measures: Vec<_> = calls.iter().filter_map(|call| call.measure.clone()).collect();
+    measures.sort_by_key(ToString::to_string);
+    measures.dedup();
+    let added: Vec<_> = measures.iter().map(ToString::to_string).chain([Grouping::ROWS.to_owned()]).collect();
+    let Some(source) = input.grouped(Grouping { keys, measures }) else { return Ok(None) };
+    let projected_schema = Arc::new(DFSchema::try_from_qualified_schema(way.scan.table_name.clone(), &source.schema())?);
+    let groups = way.over(TableScan { source, projection: None, projected_schema, ..way.scan.clone() }, &added)?;
+    merge(aggregate, groups, &calls).map(Some)
+}
+
+/// What tells groups apart for these expressions; `None` if hardly two rows would agree in it.
+fn keys(table: &Table, uses: &[Expr]) -> Result<Option<Vec<GroupKey>>> {
+    let (schema, mut keys) = (table.arrow_schema(), Vec::new());
+    for (column, grain) in grain::grains(uses)? {
+        // Tablets are quickest where the keys with few values come last.
+        let (rank, grain) = match schema.field_with_name(&column)?.data_type() {
+            DataType::Timestamp(..) if grain == 1 => return Ok(None),
+            DataType::Timestamp(..) => (0, grain),
+            _ if table.key_part(&column).is_some() => (1, 1),
+            ty => (if ty.is_numeric() { 2 } else { 3 }, 1),
+        };
+        keys.push((rank, GroupKey { column, grain }));
+    }
+    keys.sort_by_key(|(rank, _)| *rank);
+    let is_row_key = table.key.iter().all(|part| keys.iter().any(|(_, key)| key.column == part.name && key.grain == 1));
+    Ok((!is_row_key).then(|| keys.into_iter().map(|(_, key)| key).collect()))
+}
+
+/// The second stage, with the columns of the aggregate whose place it takes.
+fn merge(aggregate: &Aggregate, groups: LogicalPlan, calls: &[Merged]) -> Result<LogicalPlan> {
+    let mut columns: Vec<_> = aggregate.schema.columns().into_iter().map(Expr::Column).collect();
+    let (first, mut named) = (columns.len() - calls.len(), Vec::new());
+    for (column, merged) in columns[first..].iter_mut().zip(calls) {
+        let (relation, name) = column.qualified_name();
+        named.push(merged.call.clone().alias_qualified(relation.clone(), &name));
+        if merged.counts {
+            *column = when(column.clone().is_not_null(), column.clone()).otherwise(lit(0_i64))?.alias_qualified(relation, name);
+        }
+    }
+    let merged = Aggregate::try_new(Arc::new(groups), aggregate.group_expr.clone(), named)?;
+    Projection::try_new(columns, Arc::new(LogicalPlan::Aggregate(merged))).map(LogicalPlan::Projection)
+}

@@ -1,0 +1,136 @@
+//! The system tables that nobody writes: what the catalog says, made into rows when a query reads them.
+
+mod columns;
+mod constraints;
+mod lineage;
+mod tables;
+
+use super::error::into_datafusion;
+use async_trait::async_trait;
+use cluster_client::Cluster;
+use common::time::Micros;
+use common::{Error, Result};
+use datafusion::arrow::array::{ArrayRef, AsArray, BooleanArray, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
+use datafusion::arrow::compute::filter_record_batch;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::catalog::{MemTable, Session, TableProvider};
+use datafusion::datasource::{ViewTable, provider_as_source};
+use datafusion::error::Result as Answer;
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder, TableType, col, lit};
+use datafusion::physical_plan::ExecutionPlan;
+use derived::Artifact;
+use protocol::catalog::{CHANGES_TABLE, Catalog, Definition};
+use protocol::environment;
+use std::sync::Arc;
+
+/// In the system dataset of an environment: its part of production's table of this name.
+pub(super) const CHANGES: &str = "changes";
+/// Their names, in the datasets of those that runs write.
+pub(super) const NAMES: [&str; 4] = ["tables", "columns", "lineage", "tests"];
+
+/// One of them.
+#[derive(Debug)]
+pub(super) struct Made {
+    name: &'static str,
+    /// Whose tables it tells of; `""`: of all.
+    environment: String,
+    schema: SchemaRef,
+    cluster: Arc<Cluster>,
+}
+
+impl Made {
+    /// The one of this name, if it is one.
+    pub(super) fn named(name: &str, environment: &str, cluster: &Arc<Cluster>) -> Result<Option<Self>> {
+        let Some(name) = NAMES.into_iter().find(|n| *n == name) else { return Ok(None) };
+        let nothing = match name {
+            "tables" => tables::batch(&[]),
+            "columns" => columns::batch(&[]),
+            "lineage" => lineage::batch(&[]),
+            _ => constraints::batch(&[]),
+        };
+        Ok(Some(Self { name, environment: environment.to_owned(), schema: nothing?.schema(), cluster: cluster.clone() }))
+    }
+
+    async fn rows(&self) -> Result<RecordBatch> {
+        let all = self.all_rows().await?;
+        let is_own = |name: Option<&str>| Some(self.environment.is_empty() || name.map(environment::of) == Some(&self.environment));
+        // Each begins with the name of a table.
+        let own: BooleanArray = all.column(0).as_string::<i32>().iter().map(is_own).collect();
+        filter_record_batch(&all, &own).map_err(|e| Error::internal(format!("a system table cannot be made: {e}")))
+    }
+
+    async fn all_rows(&self) -> Result<RecordBatch> {
+        let catalog = self.cluster.catalog();
+        match self.name {
+            "tables" => tables::batch(&tables::rows(&catalog)),
+            "columns" => columns::batch(&columns::rows(&catalog)),
+            "lineage" => lineage::batch(&lineage::rows(&catalog)),
+            _ => constraints::batch(&constraints::rows(&self.cluster, &catalog).await?),
+        }
+    }
+}
+
+#[async_trait]
+impl TableProvider for Made {
+    fn schema(&self) -> SchemaRef {
+        self.schema.clone()
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::View
+    }
+
+    async fn scan(
+        &self,
+        session: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> Answer<Arc<dyn ExecutionPlan>> {
+        let rows = self.rows().await.map_err(into_datafusion)?;
+        MemTable::try_new(self.schema.clone(), vec![vec![rows]])?.scan(session, projection, filters, limit).await
+    }
+}
+
+/// Those of all changes that were made in an environment.
+pub(super) fn changes_in(environment: &str, all: Arc<dyn TableProvider>) -> Answer<ViewTable> {
+    let all = LogicalPlanBuilder::scan(CHANGES_TABLE, provider_as_source(all), None)?;
+    Ok(ViewTable::new(all.filter(col("environment").eq(lit(environment)))?.build()?, None))
+}
+
+/// A definition with what its compiler made of it, and the name of its table; those that do not decode are left out.
+fn definitions(catalog: &Catalog) -> impl Iterator<Item = (&Definition, Artifact)> {
+    catalog.definitions.values().filter_map(|d| Some((d.as_ref(), Artifact::from_document(&d.document).ok()?)))
+}
+
+/// The table that a definition reads by this name.
+fn meant(catalog: &Catalog, definition: &Definition, input: &str) -> String {
+    catalog.resolve(environment::of(&definition.name), input).map_or_else(|| input.to_owned(), |table| table.name.clone())
+}
+
+/// Columns of a batch, all of which may be null.
+fn sheet<const N: usize>(columns: [(&'static str, ArrayRef); N]) -> Result<RecordBatch> {
+    let columns = columns.into_iter().map(|(name, values)| (name, values, true));
+    RecordBatch::try_from_iter_with_nullable(columns).map_err(|e| Error::internal(format!("a system table cannot be made: {e}")))
+}
+
+fn texts<R>(rows: &[R], of: impl Fn(&R) -> Option<String>) -> ArrayRef {
+    Arc::new(rows.iter().map(of).collect::<StringArray>())
+}
+
+fn numbers<R>(rows: &[R], of: impl Fn(&R) -> Option<u64>) -> ArrayRef {
+    Arc::new(rows.iter().map(|r| of(r).and_then(|n| i64::try_from(n).ok())).collect::<Int64Array>())
+}
+
+fn times<R>(rows: &[R], of: impl Fn(&R) -> Option<Micros>) -> ArrayRef {
+    Arc::new(rows.iter().map(|r| of(r).map(|at| at.0)).collect::<TimestampMicrosecondArray>())
+}
+
+fn flags<R>(rows: &[R], of: impl Fn(&R) -> Option<bool>) -> ArrayRef {
+    Arc::new(rows.iter().map(of).collect::<BooleanArray>())
+}
+
+/// A list as JSON; nothing for an empty one.
+fn list(words: &[String]) -> Option<String> {
+    (!words.is_empty()).then(|| serde_json::Value::from(words.to_vec()).to_string())
+}

@@ -1,0 +1,152 @@
+//! `system.tests`: one row a test of a derived table, with how it went last. Runs hold all tests before they publish, so their
+//! records tell: a test fails while the newest failure that names it has windows that no run has published since.
+
+use super::{definitions, numbers, sheet, texts, times};
+use cluster_client::Cluster;
+use common::key::KeyRange;
+use common::row::ReadSpec;
+use common::schema::Table;
+use common::time::Micros;
+use common::value::Value;
+use common::version::RangeSet;
+use common::{Error, Result};
+use datafusion::arrow::array::{AsArray, RecordBatch};
+use datafusion::arrow::datatypes::{Int64Type, TimestampMicrosecondType};
+use derived::definition::row_test::RowTest;
+use futures::{StreamExt, TryStreamExt, stream};
+use protocol::catalog::{Catalog, RUNS_TABLE};
+use protocol::environment::system_for;
+use std::sync::Arc;
+
+/// The newest runs of a table that are looked at.
+const RUNS: u64 = 200;
+/// Tables whose runs are read at once.
+const AT_ONCE: usize = 16;
+const COLUMNS: [&str; 5] = ["run", "ended_at", "status", "windows", "error"];
+
+/// What of a run's record tells how tests went.
+#[derive(Clone, Debug, PartialEq)]
+struct Run {
+    run: u64,
+    ended_at: Micros,
+    /// `None`: it was published, so all tests held.
+    error: Option<String>,
+    windows: RangeSet,
+}
+
+pub(super) struct Row {
+    table: String,
+    /// `None`: it is of several.
+    column: Option<String>,
+    test: String,
+    last: Option<Run>,
+}
+
+pub(super) async fn rows(cluster: &Arc<Cluster>, catalog: &Catalog) -> Result<Vec<Row>> {
+    let tested =
+        definitions(catalog).filter(|(_, artifact)| !artifact.tests.is_empty()).map(|(d, artifact)| (d.name.clone(), artifact.tests));
+    let of_table = |(table, tests): (String, Vec<RowTest>)| {
+        // That of a new environment is there a moment later.
+        let log = catalog.table(&system_for(&table, RUNS_TABLE));
+        async move {
+            let runs = if let Some(log) = log { newest(cluster, log, &table).await? } else { Vec::new() };
+            let row = |test: &RowTest| {
+                let text = test.to_string();
+                let column = test.columns().first().filter(|_| test.columns().len() == 1).cloned();
+                Row { table: table.clone(), column, last: last(&runs, &text), test: text }
+            };
+            Ok::<_, Error>(tests.iter().map(row).collect::<Vec<_>>())
+        }
+    };
+    let found: Vec<_> = stream::iter(tested.collect::<Vec<_>>()).map(of_table).buffered(AT_ONCE).try_collect().await?;
+    Ok(found.into_iter().flatten().collect())
+}
+
+/// The failure that still counts, else the newest run in which the test held.
+fn last(runs: &[Run], test: &str) -> Option<Run> {
+    let mut published = RangeSet::empty();
+    for run in runs {
+        // A table without windows is published whole.
+        let windows = if run.windows.is_empty() { RangeSet::all() } else { run.windows.clone() };
+        match &run.error {
+            None => published = published.union(&windows),
+            Some(error) if error.contains(&format!("'{test}'")) && !windows.subtract(&published).is_empty() => return Some(run.clone()),
+            Some(_) => {}
+        }
+    }
+    runs.iter().find(|r| r.error.is_none()).cloned()
+}
+
+/// The newest runs of a table that were published or failed, newest first.
+async fn newest(cluster: &Arc<Cluster>, log: &Arc<Table>, table: &str) -> Result<Vec<Run>> {
+    let prefix = log.key_schema().encode_prefix(&[Some(Value::String(table.to_owned()))])?;
+    let spec = ReadSpec { ranges: vec![KeyRange::prefix(&prefix)], row_limit: RUNS, ..ReadSpec::default() };
+    let batches: Vec<_> = cluster.scan(log, COLUMNS.map(str::to_owned).to_vec(), spec, None).try_collect().await?;
+    Ok(batches.iter().flat_map(runs_of).collect())
+}
+
+fn runs_of(batch: &RecordBatch) -> Vec<Run> {
+    let [run, ended_at, status, windows, error] = COLUMNS.map(|name| batch.column_by_name(name));
+    let (Some(run), Some(ended_at), Some(status), Some(windows), Some(error)) = (run, ended_at, status, windows, error) else {
+        return Vec::new();
+    };
+    let (run, ended_at) = (run.as_primitive::<Int64Type>(), ended_at.as_primitive::<TimestampMicrosecondType>());
+    let (status, windows, error) = (status.as_string::<i32>(), windows.as_string::<i32>(), error.as_string::<i32>());
+    let tells = |row: &usize| matches!(status.value(*row), "published" | "unchanged" | "failed");
+    let one = |row: usize| Run {
+        run: run.value(row).unsigned_abs(),
+        ended_at: Micros(ended_at.value(row)),
+        error: (status.value(row) == "failed").then(|| error.value(row).to_owned()),
+        windows: ranges(windows.value(row)),
+    };
+    (0..batch.num_rows()).filter(tells).map(one).collect()
+}
+
+/// Windows as a record has them: pairs of times, an open end is null.
+fn ranges(text: &str) -> RangeSet {
+    let pairs: Vec<[Option<String>; 2]> = serde_json::from_str(text).unwrap_or_default();
+    let end = |time: Option<String>, open| time.and_then(|t| Micros::parse(&t).ok()).unwrap_or(open);
+    pairs.into_iter().map(|[start, stop]| (end(start, Micros::MIN), end(stop, Micros::MAX))).collect()
+}
+
+pub(super) fn batch(rows: &[Row]) -> Result<RecordBatch> {
+    let last = |r: &Row| r.last.clone();
+    sheet([
+        ("table_name", texts(rows, |r| Some(r.table.clone()))),
+        ("column_name", texts(rows, |r| r.column.clone())),
+        ("test", texts(rows, |r| Some(r.test.clone()))),
+        ("result", texts(rows, |r| Some(if r.last.as_ref()?.error.is_none() { "holds" } else { "fails" }.to_owned()))),
+        ("run", numbers(rows, |r| Some(last(r)?.run))),
+        ("at", times(rows, |r| Some(last(r)?.ended_at))),
+        ("error", texts(rows, |r| last(r)?.error)),
+    ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn run(run: u64, windows: (i64, i64), error: Option<&str>) -> Run {
+        let windows = RangeSet::of(Micros(windows.0), Micros(windows.1));
+        Run { run, ended_at: Micros(0), error: error.map(str::to_owned), windows }
+    }
+
+    #[test]
+    fn a_test_fails_until_its_windows_are_published() {
+        let failed = run(1, (0, 10), Some("test 'a is unique' does not hold"));
+        let half = run(2, (0, 5), None);
+        let rest = run(3, (5, 10), None);
+        let result = |runs: &[&Run], test: &str| last(&runs.iter().copied().cloned().collect::<Vec<_>>(), test).map(|r| r.run);
+        assert_eq!(result(&[&half, &failed], "a is unique"), Some(1));
+        assert_eq!(result(&[&half, &failed], "b is unique"), Some(2));
+        assert_eq!(result(&[&rest, &half, &failed], "a is unique"), Some(3));
+        assert_eq!(result(&[&failed], "b is unique"), None);
+    }
+
+    #[test]
+    fn windows_are_read_as_they_are_written() {
+        let windows = RangeSet::of(Micros(0), Micros::MAX);
+        assert_eq!(ranges(r#"[["1970-01-01T00:00:00Z",null]]"#), windows);
+        assert!(ranges("").is_empty());
+    }
+}

@@ -1,0 +1,41 @@
+//! `system.lineage`: one row a column of an input that a column of a derived table is made of. Without `column_name`, the input's
+//! column decides which rows there are.
+
+use super::{definitions, meant, sheet, texts};
+use common::Result;
+use datafusion::arrow::array::RecordBatch;
+use derived::analysis::lineage::ColumnRef;
+use protocol::catalog::Catalog;
+
+pub(super) struct Row {
+    table: String,
+    column: Option<String>,
+    input: String,
+    input_column: String,
+}
+
+pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for (definition, artifact) in definitions(catalog) {
+        let mut add = |column: Option<&String>, from: &[ColumnRef]| {
+            rows.extend(from.iter().map(|r| Row {
+                table: definition.name.clone(),
+                column: column.cloned(),
+                input: meant(catalog, definition, &r.table),
+                input_column: r.column.clone(),
+            }));
+        };
+        artifact.columns.iter().for_each(|c| add(Some(&c.name), &c.from));
+        add(None, &artifact.conditions);
+    }
+    rows
+}
+
+pub(super) fn batch(rows: &[Row]) -> Result<RecordBatch> {
+    sheet([
+        ("table_name", texts(rows, |r| Some(r.table.clone()))),
+        ("column_name", texts(rows, |r| r.column.clone())),
+        ("input_table", texts(rows, |r| Some(r.input.clone()))),
+        ("input_column", texts(rows, |r| Some(r.input_column.clone()))),
+    ])
+}

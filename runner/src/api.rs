@@ -1,0 +1,152 @@
+//! What the REST routes of derived tables call.
+
+pub use crate::deploy::apply::{ApplyOptions, Finding, Findings, PlanView, apply, show_plan, validate};
+pub use crate::deploy::bounds_check::{BoundsChecked, check_bounds};
+pub use crate::deploy::environments::{EnvironmentView, Promotion, discard, list as environments, promote};
+pub use crate::deploy::lint_and_test::{Linted, Tested, lint, unit_tests};
+pub use crate::deploy::preview::{PreviewOptions, preview};
+pub use crate::ops::audit::{Audited, audit};
+pub use crate::ops::commands::{UnderWayView, backfill, cancel, invalidate, pause, release, table_of, under_way};
+pub use crate::ops::describe::{Rendered, explain, lineage, render};
+pub use crate::ops::table_diff::{Differences, diff, tables_apart};
+pub use crate::ops::verify::{Repair, Verified};
+
+use super::{Runner, Status};
+use crate::ops::commands::find;
+use crate::status::backfill_progress::BackfillStatus;
+use cluster_client::Cluster;
+use common::{Error, Result};
+use derived::artifact::{Artifact, Strategy};
+use derived::project::select::{Item, Selection};
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use utoipa::ToSchema;
+
+/// An applied definition.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct DefinitionView {
+    /// `dataset.name`.
+    pub name: String,
+    /// What it means, for people.
+    pub description: Option<String>,
+    /// Who answers for it.
+    pub owner: Option<String>,
+    /// Labels.
+    pub tags: Vec<String>,
+    /// The definition's file, relative to its project.
+    pub file: String,
+    /// The definition as written.
+    pub yaml: String,
+    /// Its SQL as written.
+    pub source: String,
+    /// `replace`, `append` or `merge`.
+    pub strategy: &'static str,
+    /// The output column that says which window a row lies in; none: the table has no windows.
+    pub time_column: Option<String>,
+    /// What it reads.
+    pub inputs: Vec<InputView>,
+    /// The columns that no two rows share.
+    pub unique: Vec<String>,
+    /// Of everything that decides its rows.
+    pub fingerprint: String,
+    /// Whether it rests.
+    pub paused: bool,
+    /// When it was last changed.
+    pub applied_at: String,
+    /// Windows that somebody has computed anew, until all are.
+    pub backfill: Option<BackfillStatus>,
+    /// What its author should know.
+    pub warnings: Vec<String>,
+}
+
+/// An input of a definition.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct InputView {
+    /// `dataset.name`.
+    pub name: String,
+    /// What of it a window reads, and so which windows its changes reach.
+    pub why: String,
+}
+
+/// Where all derived tables stand; with `wait`, answered when nothing goes on by itself any more, or after that time.
+///
+/// # Errors
+/// `Unavailable` if this gateway runs no derived tables, so that it cannot know.
+pub async fn status(runner: Option<&Arc<Runner>>, wait: Option<Duration>) -> Result<Arc<Status>> {
+    let runner = runner.ok_or_else(|| Error::unavailable("this gateway runs no derived tables: ask one that does"))?;
+    Ok(match wait {
+        None => runner.status(),
+        Some(wait) => runner.settled(wait).await,
+    })
+}
+
+/// An applied definition.
+///
+/// # Errors
+/// `NotFound`, with the names that come close.
+pub fn get(cluster: &Cluster, name: &str) -> Result<DefinitionView> {
+    let definition = find(cluster, name)?;
+    let artifact = Artifact::from_document(&definition.document)?;
+    let catalog = cluster.catalog();
+    let input = |i: &derived::artifact::Input| InputView { name: i.name.clone(), why: i.why.clone() };
+    Ok(DefinitionView {
+        backfill: catalog.published(definition.table).and_then(|p| BackfillStatus::of(&artifact, p, &catalog, cluster.clock().now())),
+        inputs: artifact.inputs.iter().map(input).collect(),
+        strategy: match artifact.strategy {
+            Strategy::Replace => "replace",
+            Strategy::Append { .. } => "append",
+            Strategy::Merge(_) => "merge",
+        },
+        name: artifact.name,
+        description: artifact.spec.description,
+        owner: artifact.owner,
+        tags: artifact.tags,
+        file: artifact.file,
+        yaml: artifact.yaml,
+        source: artifact.source,
+        time_column: artifact.window.map(|w| w.time_column),
+        unique: artifact.unique,
+        fingerprint: definition.fingerprint,
+        paused: definition.paused,
+        applied_at: definition.applied_at.to_rfc3339(),
+        warnings: artifact.warnings,
+    })
+}
+
+/// Reads all of a table and compares it with what its runs have published; has computed anew what is wrong, as `repair` says.
+///
+/// # Errors
+/// `NotFound`; `Unavailable` where it could not be read for now.
+pub async fn verify(cluster: &Arc<Cluster>, name: &str, repair: Repair) -> Result<Verified> {
+    crate::ops::verify::verify(cluster, &find(cluster, name)?, repair).await
+}
+
+/// The derived tables that a selection chooses, as `stele derived list --select` does it, by name.
+///
+/// # Errors
+/// `InvalidArgument`, quoting the term that cannot be read or chooses nothing.
+pub fn choose(cluster: &Cluster, select: &str) -> Result<BTreeSet<String>> {
+    let catalog = cluster.catalog();
+    let mut items: Vec<Item> = (catalog.tables.iter())
+        .filter(|t| catalog.definition(&t.name).is_none())
+        .map(|t| Item { name: t.name.clone(), ..Item::default() })
+        .collect();
+    for definition in catalog.definitions.values() {
+        let artifact = Artifact::from_document(&definition.document)?;
+        let input = |i: &derived::artifact::Input| catalog.resolve(definition.environment(), &i.name).map(|t| t.name.clone());
+        items.push(Item {
+            name: definition.name.clone(),
+            inputs: artifact.inputs.iter().filter_map(input).collect(),
+            file: artifact.file,
+            owner: artifact.owner,
+            tags: artifact.tags,
+            unread: false,
+        });
+    }
+    let wrong = |e: String| Error::invalid(format!("select: {e}"));
+    let mut chosen = Selection::parse(select).map_err(wrong)?.choose(&items, None).map_err(wrong)?;
+    chosen.retain(|name| catalog.definitions.contains_key(name));
+    Ok(chosen)
+}

@@ -1,0 +1,193 @@
+//! A run's queries, its tests, and its output as rows or parts.
+
+use super::lookback;
+use crate::encode::{Encoder, Output, TypedColumn, instant, time_type};
+use crate::run_spec::{PinnedInput, Work};
+use crate::target::merge_delta::Parts;
+use crate::target::merge_parts::{Fold, PartsEncoder};
+use crate::target::row_checks;
+use crate::target::window_records::holds;
+use crate::window_query::dirty_keys::Path;
+use crate::window_query::window_plan::{self, Restriction};
+use bytes::Bytes;
+use common::ids::RunId;
+use common::time::{Micros, TimeRange};
+use common::version::RangeSet;
+use common::{Error, Result};
+use datafusion::arrow::array::BooleanArray;
+use datafusion::arrow::compute::filter_record_batch;
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::execution::session_state::SessionState;
+use derived::artifact::{Query, Strategy};
+use derived::sql::at_run_time;
+use std::collections::{BTreeMap, HashMap};
+
+/// Queries of one run at most, unless its table means the union of its pieces.
+const MAX_QUERIES: usize = 2;
+/// The same if each reads little beside its own windows.
+const MAX_SHORT_QUERIES: usize = 8;
+
+/// What a run's SQL gave.
+pub struct Computed {
+    /// As its table stores it.
+    pub rows: Rows,
+    /// Rows that its scans gave.
+    pub rows_read: u64,
+    /// Rows that it gave.
+    pub rows_given: u64,
+    /// The earliest event time of its rows, if it had a [`lookback`].
+    pub earliest: Option<Micros>,
+}
+
+/// The output of a run.
+pub enum Rows {
+    /// Rows, sorted by key.
+    Plain(Output),
+    /// A merge's parts by row key.
+    Parts(BTreeMap<Bytes, Parts>),
+}
+
+/// Runs the queries of a work and checks what they give: all of it, or what the path asks for. The first query also covers the
+/// [`lookback`] range.
+///
+/// # Errors
+/// `InvalidArgument` for a query that fails, a test that does not hold and rows that do not fit the table.
+pub async fn compute(session: &SessionState, work: &Work, run: RunId, path: Option<&Path>, lookback: &RangeSet) -> Result<Computed> {
+    let mut sink = Sink::of(work);
+    if let (Some(Path::Appended(_)), Sink::Plain(rows)) = (path, &mut sink) {
+        rows.tell_apart(run);
+    }
+    let (mut rows_read, mut rows_given, mut earliest) = (0, 0, None);
+    let windows = work.windows().union(lookback);
+    for query in queries(work, lookback) {
+        let plan = window_plan::plan(session, &query.sql).await?;
+        let plan = window_plan::restrict_inputs(plan, &restrictions(work, query.windows))?;
+        let plan = match path {
+            Some(Path::Keys(keys)) => keys.restrict(plan)?,
+            Some(Path::Appended(new)) => new.in_place(plan)?,
+            _ => plan,
+        };
+        let output = window_plan::run(session, plan).await?;
+        rows_read += output.rows_read;
+        let batches = wanted(work, &windows, query.windows, output.batches)?;
+        if let Some(window) = work.artifact.window.as_ref().filter(|_| !lookback.is_empty() && earliest.is_none()) {
+            earliest = lookback::earliest_row(window, &batches)?;
+        }
+        rows_given += batches.iter().map(|b| b.num_rows() as u64).sum::<u64>();
+        // What an earlier definition made was held against its tests.
+        if !query.windows.is_some_and(|windows| work.artifact.is_earlier(windows)) {
+            row_checks::of_given(&work.artifact, &batches)?;
+        }
+        let piece = query.windows.map_or(TimeRange::ALL, |(start, end)| TimeRange { start, end });
+        sink.push(batches, piece)?;
+    }
+    let mut rows = sink.finish(work)?;
+    if let (Rows::Plain(rows), Some(Path::Keys(keys))) = (&mut rows, path) {
+        rows.retain(|key| keys.rows.contains(key));
+    }
+    Ok(Computed { rows, rows_read, rows_given, earliest })
+}
+
+/// The queries of a work.
+fn queries(work: &Work, lookback: &RangeSet) -> Vec<Query> {
+    let Some(windows) = &work.ranges else {
+        let bound = |q: Query| Query { sql: at_run_time(&q.sql, work.run_time.unwrap_or_default()), ..q };
+        return work.artifact.queries(None).into_iter().map(bound).collect();
+    };
+    let per_window = work.artifact.window.as_ref().is_some_and(|w| w.per_window);
+    let pieces = if per_window || windows.ranges().len() <= MAX_QUERIES { windows.clone() } else { pieces(work, windows) };
+    pieces.union(lookback).ranges().iter().flat_map(|range| work.artifact.queries(Some(*range))).collect()
+}
+
+/// What to query for many scattered windows, which are cut out of it: all that lies between them, for each query may have to
+/// read its inputs in full, unless some queries read less than half of that.
+fn pieces(work: &Work, windows: &RangeSet) -> RangeSet {
+    let (some, one) = (windows.joined(MAX_SHORT_QUERIES), windows.joined(1));
+    match (time_read(work, &some), time_read(work, &one)) {
+        (Some(by_some), Some(by_one)) if by_some < by_one / 2 => some,
+        _ => one,
+    }
+}
+
+/// µs of event time that a query for each of these ranges reads, all inputs together; `None` if one of them is read without an end.
+fn time_read(work: &Work, ranges: &RangeSet) -> Option<u128> {
+    let mut all = 0;
+    for range in ranges.ranges() {
+        for pinned in &work.inputs {
+            let times = work.artifact.reads(work.artifact.input(&pinned.table.name)?, Some(*range))?;
+            if times.start == Micros::MIN || times.end == Micros::MAX {
+                return None;
+            }
+            all += u128::from(times.end.0.abs_diff(times.start.0));
+        }
+    }
+    Some(all)
+}
+
+/// The rows of a query's output that lie in the windows to compute, or in none (which fails the run later).
+fn wanted(work: &Work, windows: &RangeSet, queried: Option<(Micros, Micros)>, batches: Vec<RecordBatch>) -> Result<Vec<RecordBatch>> {
+    let (Some(window), Some((start, end))) = (&work.artifact.window, queried) else { return Ok(batches) };
+    if windows.covers(start, end) {
+        return Ok(batches);
+    }
+    let keep = |batch: RecordBatch| {
+        let times = TypedColumn::of(&batch, &window.time_column, time_type(window), 1)?;
+        let at = |row| times.value(row).and_then(|v| instant(window, &v));
+        let mask: BooleanArray = (0..batch.num_rows()).map(|row| Some(at(row).is_none_or(|at| holds(windows, at)))).collect();
+        filter_record_batch(&batch, &mask).map_err(|e| Error::internal(format!("an output cannot be cut to its windows: {e}")))
+    };
+    batches.into_iter().map(keep).collect()
+}
+
+/// What some windows read of each input, where that is not everything.
+fn restrictions(work: &Work, windows: Option<(Micros, Micros)>) -> HashMap<String, Restriction> {
+    let one = |pinned: &PinnedInput| {
+        let table = &pinned.table;
+        let input = work.artifact.input(&table.name)?;
+        let (time, reads) = (input.time.as_ref()?, work.artifact.reads(input, windows)?);
+        let times = TimeRange { end: pinned.read_until.map_or(reads.end, |until| until.min(reads.end)), ..reads };
+        let nullable = table.key_part(&time.column).is_none_or(|(_, part)| part.codec.nullable);
+        Some((table.name.clone(), Restriction { column: time.column.clone(), date: time.date, nullable, times }))
+    };
+    work.inputs.iter().filter_map(one).collect()
+}
+
+enum Sink<'a> {
+    Plain(Encoder<'a>),
+    Parts(PartsEncoder<'a>),
+}
+
+impl<'a> Sink<'a> {
+    fn of(work: &'a Work) -> Self {
+        match &work.artifact.strategy {
+            Strategy::Merge(rules) => Self::Parts(PartsEncoder::new(&work.table, &work.artifact, rules)),
+            _ => Self::Plain(Encoder::new(&work.table, work.artifact.window.as_ref(), &work.artifact.unique)),
+        }
+    }
+
+    /// Each batch is given up as soon as it is taken.
+    fn push(&mut self, batches: Vec<RecordBatch>, piece: TimeRange) -> Result<()> {
+        let mut left: usize = batches.iter().map(RecordBatch::num_rows).sum();
+        batches.into_iter().try_for_each(|batch| match self {
+            Self::Plain(rows) => {
+                rows.expect(left);
+                left -= batch.num_rows();
+                rows.push(&batch, piece)
+            }
+            Self::Parts(parts) => parts.push(&batch, piece),
+        })
+    }
+
+    fn finish(self, work: &Work) -> Result<Rows> {
+        Ok(match (self, &work.artifact.strategy) {
+            (Self::Plain(rows), _) => Rows::Plain(rows.finish()?),
+            // Without windows a key has one part, which is its row.
+            (Self::Parts(parts), Strategy::Merge(rules)) if work.artifact.window.is_none() => {
+                let rows = Fold { table: &work.table, rules }.rows(&parts.finish()?)?;
+                row_checks::of_folded(&work.artifact, &work.table, &rows)?;
+                Rows::Plain(rows)
+            }
+            (Self::Parts(parts), _) => Rows::Parts(parts.finish()?),
+        })
+    }
+}

@@ -1,0 +1,57 @@
+//! The parts of a run with what each costs.
+
+use cluster_client::Cluster;
+use cpu_time::ProcessTime;
+use protocol::catalog::{Cost, RunStage};
+use std::mem::replace;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Measures one stage after the other. What the process does beside the run counts too: a worker does nothing.
+pub struct Stages {
+    cluster: Arc<Cluster>,
+    ended: Vec<RunStage>,
+    now: RunStage,
+    /// What the process had cost when the stage began.
+    before: Cost,
+}
+
+impl Stages {
+    /// Begins the first stage.
+    #[must_use]
+    pub fn begin(cluster: &Arc<Cluster>, name: &str) -> Self {
+        let now = RunStage { name: name.into(), started_at: cluster.clock().now(), ..RunStage::default() };
+        Self { cluster: cluster.clone(), ended: Vec::new(), now, before: so_far(cluster) }
+    }
+
+    /// Ends the stage, which has given so many rows, and begins the next one.
+    pub fn next(&mut self, rows: u64, name: &str) {
+        let (at, cost) = (self.cluster.clock().now(), so_far(&self.cluster));
+        let next = RunStage { name: name.into(), started_at: at, ..RunStage::default() };
+        let ended = replace(&mut self.now, next);
+        let before = replace(&mut self.before, cost);
+        self.ended.push(RunStage { ended_at: at, rows, cost: since(before, cost), ..ended });
+    }
+
+    /// All stages, of which the last one has ended now, with so many rows.
+    #[must_use]
+    pub fn end(mut self, rows: u64) -> Vec<RunStage> {
+        self.next(rows, "");
+        self.ended
+    }
+}
+
+/// What this process has cost since its start.
+fn so_far(cluster: &Cluster) -> Cost {
+    // A machine that does not say has none.
+    let cpu = ProcessTime::try_now().map_or(Duration::ZERO, |t| t.as_duration());
+    Cost { cpu_us: u64::try_from(cpu.as_micros()).unwrap_or(u64::MAX), ..cluster.received() }
+}
+
+fn since(before: Cost, now: Cost) -> Cost {
+    Cost {
+        cpu_us: now.cpu_us.saturating_sub(before.cpu_us),
+        bytes_read: now.bytes_read.saturating_sub(before.bytes_read),
+        object_requests: now.object_requests.saturating_sub(before.object_requests),
+    }
+}

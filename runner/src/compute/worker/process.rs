@@ -1,0 +1,112 @@
+//! One worker as its gateway sees it.
+
+use super::wire::{Made, Message, Order, part_for};
+use bytesize::ByteSize;
+use cluster_client::Cluster;
+use common::{Error, Result};
+use futures::{SinkExt, StreamExt};
+use query::process::pipe::{decode, encode};
+use query::process::{Child, Exit, ExitCause};
+use std::ffi::OsStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The subcommand that is a worker.
+const COMMAND: &str = "worker";
+/// Says to Tokio how many threads it has; else as many as the machine has processors.
+const THREADS: &str = "TOKIO_WORKER_THREADS";
+/// After a run that died for want of memory, a smaller one may follow soon.
+const RETRY: Duration = Duration::from_secs(5);
+
+/// A running worker. Dropped, its process is killed, whatever it does.
+pub struct Worker {
+    child: Child,
+}
+
+impl Worker {
+    /// Starts a process; one for `small` works has a single thread for them, as handing few rows from one to another costs more than it
+    /// saves: an eighth of what it took to build 1,000 small tables.
+    ///
+    /// # Errors
+    /// `Unavailable` if the system gives none.
+    pub fn start(small: bool) -> Result<Self> {
+        let one_thread = [(THREADS, OsStr::new("1"))];
+        Ok(Self { child: Child::spawn(COMMAND, if small { &one_thread } else { &[] })? })
+    }
+
+    /// Whether the process runs, as far as one knows.
+    #[must_use]
+    pub fn is_alive(&self) -> bool {
+        self.child.is_alive()
+    }
+
+    /// Has a work made; `None` if the process had ended before it took it.
+    ///
+    /// # Errors
+    /// `ResourceExhausted` if the process ended for want of memory, `Internal` if it ended otherwise.
+    pub async fn make(&mut self, cluster: &Arc<Cluster>, order: Order) -> Result<Option<Made>> {
+        let (memory, work) = (order.memory, order.work.clone());
+        let answer = match self.send(&Message::Make(Box::new(order))).await {
+            Ok(()) => self.answer(cluster, &work).await?,
+            Err(_) => None,
+        };
+        match answer {
+            Some(made) => Ok(Some(made)),
+            None => match self.child.exit().await {
+                exit if exit.cause() == ExitCause::Finished => Ok(None),
+                exit => Err(why(&exit, memory)),
+            },
+        }
+    }
+
+    /// Waits for the answer, and tells the worker meanwhile where tablets are; `None` if there is none.
+    async fn answer(&mut self, cluster: &Arc<Cluster>, work: &crate::run_spec::Work) -> Result<Option<Made>> {
+        let mut told = cluster.catalog();
+        loop {
+            tokio::select! {
+                answer = self.child.output.next() => return answer.and_then(std::result::Result::ok).map(|made| decode(&made)).transpose(),
+                newer = cluster.catalog_after(told.version) => {
+                    if !Arc::ptr_eq(&told.tablets, &newer.tablets) || !told.servers.ptr_eq(&newer.servers) {
+                        // If it cannot be told any more, there is no answer either.
+                        let _ = self.send(&Message::Moved(Box::new(part_for(work, &newer)))).await;
+                    }
+                    told = newer;
+                }
+            }
+        }
+    }
+
+    async fn send(&mut self, message: &Message) -> Result<()> {
+        self.child.input.send(encode(message)?).await.map_err(|e| Error::unavailable(format!("a worker takes nothing more: {e}")))
+    }
+}
+
+fn why(exit: &Exit, memory: u64) -> Error {
+    let limit = format!("its limit is {} (`memory` in its definition)", ByteSize::b(memory).display().iec());
+    match exit.cause() {
+        ExitCause::OutOfMemory => Error::exhausted(format!("the run needed more memory than it may have: {limit}"), RETRY),
+        ExitCause::Killed => Error::exhausted(
+            format!("the run's process was killed, as happens when its cgroup or the machine has no more memory: {limit}"),
+            RETRY,
+        ),
+        _ => Error::internal(format!("the run's process ended {exit}; {limit}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::ErrorKind;
+    use std::os::unix::process::ExitStatusExt;
+    use std::process::ExitStatus;
+
+    #[test]
+    fn an_end_names_its_cause_and_the_limit() {
+        let of = |raw, last: &str| why(&Exit { status: Some(ExitStatus::from_raw(raw)), last_line: last.into() }, 2 << 30);
+        let oom = of(6, "memory allocation of 99 bytes failed");
+        assert!(oom.kind == ErrorKind::ResourceExhausted && oom.message.contains("2.0 GiB (`memory`"), "{oom}");
+        assert!(of(9, "").message.contains("was killed"));
+        let crash = of(101 << 8, "index out of bounds");
+        assert!(crash.kind == ErrorKind::Internal && crash.message.contains("exit status: 101: index out of bounds"), "{crash}");
+    }
+}

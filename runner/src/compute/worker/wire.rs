@@ -1,0 +1,137 @@
+//! What a gateway and its workers say to each other: JSON documents behind their length, over the worker's stdin and stdout.
+
+use crate::run_spec::Work;
+use common::Result;
+use common::ids::{Seq, TableId};
+use common::version::RangeSet;
+use protocol::catalog::{Catalog, RunRecord};
+use query::process::Cgroup;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// To a worker.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Message {
+    /// Make this, and answer with [`Made`].
+    Make(Box<Order>),
+    /// Tablets of the work under way have moved.
+    Moved(Box<Catalog>),
+}
+
+/// A work for a worker.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Order {
+    /// What of the catalog it needs, without the tables that the work has with it.
+    catalog: Catalog,
+    /// Bytes that the process may take.
+    pub memory: u64,
+    /// Where it makes the cgroup that sees to that.
+    pub cgroup: Option<Cgroup>,
+    /// What to make.
+    pub work: Work,
+    /// See [`crate::compute::pipeline::Maker::make`].
+    pub base: Seq,
+    /// See there.
+    pub record: RunRecord,
+}
+
+impl Order {
+    /// To make a work on top of `base`, in a process that knows nothing yet.
+    #[must_use]
+    pub fn new(work: Work, catalog: &Catalog, memory: u64, base: Seq, record: RunRecord) -> Self {
+        let mut part = part_for(&work, catalog);
+        part.tables = part.tables.iter().filter(|table| work.tables().all(|own| own.id != table.id)).cloned().collect();
+        Self { catalog: part, memory, cgroup: None, work, base, record }
+    }
+
+    /// Takes out all that it needs of the catalog.
+    pub fn take_catalog(&mut self) -> Catalog {
+        let mut catalog = std::mem::take(&mut self.catalog);
+        self.work.tables().for_each(|table| catalog.tables.insert(table.clone()));
+        catalog
+    }
+}
+
+/// What has become of a work.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Made {
+    /// The record as it was given, with what was done.
+    pub record: RunRecord,
+    /// Whether there is something to publish.
+    pub result: Result<bool>,
+}
+
+/// What of a catalog a work needs: its tables, where their tablets are, and the versions that can be read.
+#[must_use]
+pub fn part_for(work: &Work, catalog: &Catalog) -> Catalog {
+    let taken_over = work.artifact.earlier.as_ref().and_then(|earlier| catalog.table(&earlier.table)).map(|table| table.id);
+    let ids: BTreeSet<TableId> = work.tables().map(|table| table.id).chain(taken_over).collect();
+    let tablets: Vec<_> = ids.iter().flat_map(|id| catalog.tablets_of(*id)).cloned().collect();
+    let version = |id: &TableId| {
+        let mut published = catalog.published(*id)?.clone();
+        // Which windows are due does not concern a run.
+        for windows in [&mut published.windows, &mut published.complete, &mut published.forced, &mut published.claimed] {
+            *windows = RangeSet::empty();
+        }
+        published.inputs.clear();
+        published.lacking = None;
+        Some((*id, Arc::new(published)))
+    };
+    Catalog {
+        cluster: catalog.cluster.clone(),
+        version: catalog.version,
+        tables: ids.iter().filter_map(|id| catalog.table_by_id(*id)).cloned().collect(),
+        tablets: Arc::new(tablets.into()),
+        servers: catalog.servers.clone(),
+        published: ids.iter().filter_map(version).collect(),
+        ..Catalog::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::compiled;
+    use common::schema::{Table, TableKind, TableSpec};
+    use derived::Artifact;
+    use derived::artifact::retained_history::RetainedHistory;
+
+    #[test]
+    fn a_work_comes_with_the_table_whose_rows_it_takes_over() {
+        let source = ("sources/a.yaml", "name: raw.a\nkey: [n: int64]\ncolumns: {m: int64}\n");
+        let project = compiled(&[source, ("derived/x.yaml", "name: app.x\nkey: {partition: [n]}\nsql: select n from raw.a\n")]);
+        let artifact = project.artifacts().next().unwrap();
+        let table = |id, name: &str| {
+            let spec = TableSpec { name: name.to_owned(), ..artifact.spec.clone() };
+            Arc::new(Table::create(TableId(id), TableKind::Derived, spec).unwrap())
+        };
+        let (old, new, other) = (table(1, "app.x"), table(2, "app__next.x"), table(3, "app.y"));
+        let earlier = RetainedHistory { windows: RangeSet::all(), table: "app.x".into(), sql: "SELECT n FROM app.x".into() };
+        let work = Work {
+            artifact: Arc::new(Artifact { earlier: Some(earlier), ..artifact.clone() }),
+            fingerprint: String::new(),
+            table: new.clone(),
+            seen: Seq::ZERO,
+            ranges: None,
+            first: false,
+            added: Vec::new(),
+            frozen_until: common::time::Micros::MIN,
+            whole: false,
+            complete: RangeSet::all(),
+            reason: String::new(),
+            mixed_with: Vec::new(),
+            waited_for: Vec::new(),
+            resumed: 0,
+            run_time: None,
+            small: true,
+            inputs: Vec::new(),
+        };
+        let catalog = Catalog { tables: [old, new, other].into_iter().collect(), ..Catalog::default() };
+        let part = part_for(&work, &catalog);
+        assert!(part.table("app.x").is_some() && part.table("app__next.x").is_some() && part.table("app.y").is_none());
+        let mut order = Order::new(work, &catalog, 0, Seq::ZERO, RunRecord::default());
+        assert!(order.catalog.table("app__next.x").is_none(), "it is sent once, with the work");
+        assert_eq!(order.take_catalog(), part);
+    }
+}

@@ -1,0 +1,394 @@
+//! Compiling, planning and applying the definitions of a project.
+
+use super::cost_estimate::estimate;
+use super::seeds::{self, SeedFinding};
+use cluster_client::Cluster;
+use common::ids::TableId;
+use common::schema::{Table, TableKind, TableSpec};
+use common::time::Micros;
+use common::version::VersionMap;
+use common::{Error, Result};
+use derived::Project;
+use derived::artifact::retained_history::Frozen;
+use derived::definition::Seed;
+use derived::deploy::dev_environment::Inputs;
+use derived::deploy::partial_apply::hold_back;
+use derived::deploy::plan::{Change, Entry, Plan, PlanOptions, Put, SourceChange, plan};
+use derived::deploy::selected_subgraph::only;
+use derived::project::Compiled;
+use derived::project::select::Selection;
+use protocol::catalog::Catalog;
+use protocol::environment;
+use protocol::rpc::master::{Command, PutDefinition};
+use query::Sql;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use utoipa::ToSchema;
+
+/// The folders of a project, and its settings: paths that begin otherwise lie within `derived/`.
+const PLACES: [&str; 6] = ["sources/", "seeds/", "derived/", "macros/", "tests/", "stele.yaml"];
+
+/// What applying does, or has done, to one definition.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct Finding {
+    /// `dataset.name`.
+    pub name: String,
+    /// The definition's file.
+    pub file: String,
+    /// `created`, `changed` (its rows are computed anew, in their place), `rebuilt` (its rows are computed anew beside what serves
+    /// until they have caught up), `updated` (nothing is computed), `removed`, `unchanged`; or `wrong` and `blocked` (it reads a
+    /// wrong one), which stay as they were.
+    pub status: &'static str,
+    /// What it reads.
+    pub inputs: Vec<String>,
+    /// What its author should know.
+    pub warnings: Vec<String>,
+}
+
+/// What applying a project does, or has done.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+pub struct Findings {
+    /// Definitions, inputs first.
+    pub tables: Vec<Finding>,
+    /// Lookup tables that lie in the project.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub seeds: Vec<SeedFinding>,
+    /// Sources whose tables are created.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub created: Vec<String>,
+    /// Sources whose tables get another spec.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changed: Vec<String>,
+    /// What is wrong, by file and line: these definitions, and those that read them, stay as they serve.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<String>,
+    /// Warnings about changed sources, each starting with the table's name.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// A raw table that gets another spec.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct SourceView {
+    /// `dataset.name`.
+    pub name: String,
+    /// `metadata`, `additive`, or `changed` if rows may go or be late by another rule, or a column loses a privacy tag.
+    #[schema(value_type = String)]
+    pub change: Change,
+    /// The keys that differ.
+    pub keys: Vec<String>,
+    /// Effects on existing rows.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+impl From<SourceChange> for SourceView {
+    fn from(change: SourceChange) -> Self {
+        Self { name: change.spec.name, change: change.change, keys: change.keys, warnings: change.warnings }
+    }
+}
+
+/// What applying a project would change.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct PlanView {
+    /// Names the definitions that it is based on; applying with it is refused once they are others.
+    pub base: u64,
+    /// Where; `""` is production.
+    pub environment: String,
+    /// Whether anything differs.
+    pub changes: bool,
+    /// Raw tables to create.
+    pub create: Vec<String>,
+    /// Raw tables that get another spec.
+    pub change: Vec<SourceView>,
+    /// Every definition, inputs first.
+    #[schema(value_type = Vec<Object>)]
+    pub tables: Vec<Entry>,
+    /// Lookup tables that lie in the project.
+    pub seeds: Vec<SeedFinding>,
+    /// Everything that is wrong, each with its file and line; nothing can be applied unless this is empty.
+    pub problems: Vec<String>,
+}
+
+/// What to apply and where.
+#[derive(Clone, Debug, Default)]
+pub struct ApplyOptions {
+    /// The project's files by their path.
+    pub files: BTreeMap<String, String>,
+    /// `""` is production.
+    pub environment: String,
+    /// The environment whose variables count, if not its own.
+    pub variables_of: Option<String>,
+    /// Retire what the project does not have.
+    pub prune: bool,
+    /// Only these definitions, see [`Selection`]; `None`: all.
+    pub select: Option<String>,
+    /// See [`PlanView::base`]; `None`: whatever there is.
+    pub base: Option<u64>,
+    /// What becomes of windows that cannot be computed anew.
+    pub frozen: Option<Frozen>,
+    /// Windows before it keep the rows that they have.
+    pub forward_only: Option<Micros>,
+    /// See [`PlanOptions::sample_from`].
+    pub sample_from: Option<Micros>,
+    /// How an environment reads what it shares with production.
+    pub inputs: Inputs,
+}
+
+/// Compiles definitions against the tables of the cluster and says what applying them would do.
+///
+/// # Errors
+/// `InvalidArgument` with everything that is wrong, each with its file and line.
+pub async fn validate(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &ApplyOptions) -> Result<Findings> {
+    let planned = planned(cluster, sql, order).await?;
+    planned.plan.check()?;
+    planned.found(cluster, order).await
+}
+
+/// Says what applying would change.
+///
+/// # Errors
+/// `InvalidArgument` for the name of the environment.
+pub async fn show_plan(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &ApplyOptions) -> Result<PlanView> {
+    let mut planned = planned(cluster, sql, order).await?;
+    let mut seeds = Vec::new();
+    if planned.plan.problems.is_empty() {
+        estimate(cluster, &mut planned.plan.entries).await?;
+        seeds = planned.compared(cluster, order).await?;
+    }
+    let plan = planned.plan;
+    Ok(PlanView {
+        base: plan.base,
+        environment: order.environment.clone(),
+        changes: !plan.is_empty() || seeds.iter().any(|s| s.status != "unchanged"),
+        create: plan.create.iter().map(|s| s.name.clone()).collect(),
+        problems: plan.problems.iter().map(ToString::to_string).collect(),
+        change: plan.change.into_iter().map(Into::into).collect(),
+        tables: plan.entries,
+        seeds,
+    })
+}
+
+/// Applies definitions, creates the sources that are missing, and gives those that are there the specs that they have here. Those that are wrong, and those that read them, stay as they serve;
+/// nothing else is held up by them, but for seeds that get another form. Applied ones that are not among them stay, unless they are to be
+/// retired. Seeds are loaded first, as the difference to what their tables hold; an environment has tables of its own for those that
+/// differ from production's, and production's are replaced by new ones if they get another form.
+///
+/// # Errors
+/// As [`validate`] if nothing can be applied for what is wrong, and the master's refusals: `FailedPrecondition` if definitions have changed since `base`.
+pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &ApplyOptions) -> Result<Findings> {
+    let mut planned = planned(cluster, sql, order).await?;
+    if !planned.plan.problems.is_empty() {
+        hold_back(&mut planned.plan, &cluster.catalog());
+        // What is wrong may, as it serves now, read columns that a seed loses.
+        let reshapes = order.environment.is_empty() && planned.seeds.iter().any(|seed| planned.is_apart(seed));
+        if planned.plan.put.is_empty() || reshapes {
+            planned.plan.check()?;
+        }
+    }
+    // Before anything is written, so that nothing is half applied for a seed that does not fit.
+    let mut found = planned.found(cluster, order).await?;
+    let plan = &planned.plan;
+    if let Some(base) = order.base.filter(|base| *base != plan.base) {
+        let now = plan.base;
+        return Err(Error::refused(format!("definitions have changed since this was planned (then {base}, now {now}): plan again")));
+    }
+    let beside = load(cluster, order, &planned.seeds, &mut found.seeds).await?;
+    let put = plan.put.iter().map(definition).collect::<Result<Vec<_>>>()?;
+    // Those of seeds are there by now, or come whole.
+    let created = plan.create.iter().filter(|spec| !planned.is_seed(spec));
+    let sources = created.chain(plan.change.iter().map(|change| &change.spec)).cloned().collect();
+    let remove = plan.remove.clone();
+    if !plan.is_empty() || !beside.is_empty() {
+        cluster.submit(Command::ApplyDefinitions { sources, put, remove, base: Some(plan.base), seeds: beside }).await?;
+    }
+    Ok(found)
+}
+
+/// Loads the seeds that differ. The environment in which those lie that get another form, or more other rows than are seen at once;
+/// `""`: there are none.
+async fn load(cluster: &Arc<Cluster>, order: &ApplyOptions, seeds: &[Seed], found: &mut [SeedFinding]) -> Result<String> {
+    // Of its own, so that nobody else writes there.
+    let beside = environment::loading(rand::random(), &order.environment);
+    let differ = seeds.iter().zip(found).filter(|(_, f)| f.status != "unchanged");
+    let (new, others): (Vec<_>, Vec<_>) = differ.partition(|(_, f)| f.status == "rebuilt" || !f.is_small);
+    // First, as nobody reads them yet.
+    for (seed, _) in &new {
+        seeds::load(cluster, seed, &beside).await?;
+    }
+    for (seed, found) in others {
+        *found = seeds::load(cluster, seed, &order.environment).await?;
+    }
+    Ok(if new.is_empty() { String::new() } else { beside })
+}
+
+/// What an order comes to.
+struct Planned {
+    plan: Plan,
+    seeds: Vec<Seed>,
+    /// Names of seeds that do not go into production's tables, see [`PlanOptions::seeds`].
+    apart: Vec<String>,
+}
+
+impl Planned {
+    async fn found(&self, cluster: &Arc<Cluster>, order: &ApplyOptions) -> Result<Findings> {
+        let created = self.plan.create.iter().filter(|spec| !self.is_seed(spec)).map(|spec| spec.name.clone()).collect();
+        let problems = self.plan.problems.iter().map(ToString::to_string).collect();
+        let changed = self.plan.change.iter().map(|change| change.spec.name.clone()).collect();
+        let warnings = self.plan.change.iter().flat_map(|c| c.warnings.iter().map(|w| format!("{}: {w}", c.spec.name))).collect();
+        Ok(Findings { tables: findings(&self.plan), seeds: self.compared(cluster, order).await?, created, changed, problems, warnings })
+    }
+
+    /// What loading the seeds would do.
+    async fn compared(&self, cluster: &Arc<Cluster>, order: &ApplyOptions) -> Result<Vec<SeedFinding>> {
+        let mut found = Vec::new();
+        for seed in &self.seeds {
+            found.push(match (order.environment.as_str(), self.is_apart(seed)) {
+                ("", true) => seeds::compare_reshaped(cluster, seed).await?,
+                ("", false) | (_, true) => seeds::compare(cluster, seed, &order.environment).await?,
+                (_, false) => seeds::unchanged(seed),
+            });
+        }
+        Ok(found)
+    }
+
+    fn is_seed(&self, spec: &TableSpec) -> bool {
+        self.seeds.iter().any(|seed| seed.spec.name == spec.name)
+    }
+
+    fn is_apart(&self, seed: &Seed) -> bool {
+        self.apart.contains(&seed.spec.name)
+    }
+}
+
+async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &ApplyOptions) -> Result<Planned> {
+    if !order.environment.is_empty() {
+        environment::check(&order.environment).map_err(Error::invalid)?;
+    } else if order.sample_from.is_some() {
+        return Err(Error::invalid("production has all its windows: name an environment for the sample, or leave it out"));
+    }
+    let variables_of = order.variables_of.as_ref().unwrap_or(&order.environment);
+    let compiled = compile(cluster, sql, project(&order.files, variables_of)).await?;
+    let apart = match order.environment.as_str() {
+        "" => seeds::reshaped(&cluster.catalog(), &compiled.seeds)?,
+        _ => seeds::apart(cluster, &compiled.seeds).await?,
+    };
+    let select = order.select.as_deref().map(Selection::parse).transpose().map_err(|e| Error::invalid(format!("select: {e}")))?;
+    let differing = match select.as_ref().is_some_and(Selection::asks_for_changes) {
+        true => seeds::apart(cluster, &compiled.seeds).await?,
+        false => Vec::new(),
+    };
+    let fixed = fixed(cluster, order, &compiled).await?;
+    let (catalog, order, sql) = (cluster.catalog(), order.clone(), sql.clone());
+    let now = cluster.clock().now();
+    // Planning is work for a thread of its own.
+    let planned = tokio::task::spawn_blocking(move || {
+        let wanted = PlanOptions {
+            environment: &order.environment,
+            prune: order.prune,
+            now,
+            frozen: order.frozen,
+            forward_only: order.forward_only,
+            sample_from: order.sample_from,
+            seeds: &apart,
+            fixed: &fixed,
+        };
+        let compiled = match &select {
+            None => compiled,
+            Some(select) => selected(&compiled, &catalog, wanted, select, &differing)?,
+        };
+        let mut plan = plan(&compiled, &catalog, wanted)?;
+        plan.doubt_additions(&compiled, &catalog, |old, new| sql.keeps_rows(old, new));
+        Ok(Planned { plan, seeds: compiled.seeds, apart })
+    });
+    planned.await.map_err(|e| Error::internal(format!("a planner ended: {e}")))?
+}
+
+/// See [`PlanOptions::fixed`].
+async fn fixed(cluster: &Cluster, order: &ApplyOptions, compiled: &Compiled) -> Result<Vec<(TableId, VersionMap)>> {
+    if order.inputs == Inputs::Follow {
+        return Ok(Vec::new());
+    }
+    if order.environment.is_empty() {
+        return Err(Error::invalid("production follows its inputs: name an environment, or leave inputs out"));
+    }
+    let read: BTreeSet<_> = compiled.artifacts().flat_map(|a| &a.inputs).map(|input| &input.name).collect();
+    let (catalog, mut fixed) = (cluster.catalog(), Vec::new());
+    for table in read.into_iter().filter_map(|name| catalog.table(name)) {
+        fixed.push((table.id, cluster.snapshot(table).await?));
+    }
+    Ok(fixed)
+}
+
+fn selected(compiled: &Compiled, catalog: &Catalog, wanted: PlanOptions<'_>, select: &Selection, seeds: &[String]) -> Result<Compiled> {
+    if wanted.prune {
+        return Err(Error::invalid("what a project does not have cannot be selected: retire it without a selection"));
+    }
+    only(compiled, catalog, wanted, select, seeds)
+}
+
+/// The project of files that were sent, with the variables of an environment.
+pub(crate) fn project(files: &BTreeMap<String, String>, environment: &str) -> Project {
+    let place = |path: &String| if PLACES.iter().any(|p| path.starts_with(p)) { path.clone() } else { format!("derived/{path}") };
+    Project::from_files(files.iter().map(|(path, text)| (place(path), text.clone())).collect()).in_environment(environment)
+}
+
+/// Compiles a project against the raw tables of the cluster.
+///
+/// # Errors
+/// `Internal` if no session can be set up.
+pub(crate) async fn compile(cluster: &Arc<Cluster>, sql: &Arc<Sql>, project: Project) -> Result<Compiled> {
+    let (tables, sql) = (raw_tables(cluster), sql.clone());
+    // Compiling is work for a thread of its own.
+    let compiled = tokio::task::spawn_blocking(move || sql.compile(&project, &tables));
+    compiled.await.map_err(|e| Error::internal(format!("a compiler ended: {e}")))?
+}
+
+/// The tables that a project may read without declaring them.
+pub(crate) fn raw_tables(cluster: &Cluster) -> Vec<Table> {
+    let catalog = cluster.catalog();
+    // Those of environments are read by the names that they have in production.
+    let is_known = |t: &&Arc<Table>| t.kind == TableKind::Raw && !catalog.seeds.contains_key(&t.id);
+    catalog.tables.iter().filter(is_known).map(|t| Table::clone(t)).collect()
+}
+
+fn findings(plan: &Plan) -> Vec<Finding> {
+    let finding = |e: &Entry| Finding {
+        name: e.name.clone(),
+        file: e.file.clone(),
+        status: match e.change {
+            Change::Added => "created",
+            Change::Breaking | Change::Additive | Change::Affected => "rebuilt",
+            Change::Changed => "changed",
+            Change::Metadata => "updated",
+            Change::Removed => "removed",
+            Change::Unchanged => "unchanged",
+            Change::Failed => "wrong",
+            Change::Blocked => "blocked",
+        },
+        inputs: e.inputs.clone(),
+        warnings: e.warnings.clone(),
+    };
+    plan.entries.iter().map(finding).collect()
+}
+
+/// A definition as the master takes it.
+pub(crate) fn definition(put: &Put) -> Result<PutDefinition> {
+    let artifact = &put.artifact;
+    let document = artifact.to_document()?;
+    // Runners decode it with a nesting limit that encoding does not have.
+    derived::Artifact::from_document(&document)
+        .map_err(|e| Error::invalid(format!("{}: the compiled definition cannot be stored: {e}; simplify it", artifact.file)))?;
+    Ok(PutDefinition {
+        environment: put.environment.clone(),
+        spec: artifact.spec.clone(),
+        document,
+        fingerprint: artifact.fingerprint.clone(),
+        inputs: artifact.inputs.iter().map(|i| i.name.clone()).collect(),
+        renamed_from: put.renamed_from.clone(),
+        cloned: put.cloned,
+        widens: put.widens,
+        anew: false,
+    })
+}

@@ -1,0 +1,78 @@
+//! Lint and unit tests of files that were sent. Of the cluster only the specs of raw tables are read.
+
+use super::apply::{compile, project, raw_tables};
+use super::preview::find;
+use super::unit_tests::faults;
+use cluster_client::Cluster;
+use common::Result;
+use derived::definition::unit_test::UnitTest;
+use derived::project::lint::{Finding, check_off};
+use query::Sql;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use utoipa::ToSchema;
+
+/// What is worth a look in a project.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct Linted {
+    /// Each with `file`, `table`, `rule` and `message`, in order of files.
+    #[schema(value_type = Vec<Object>)]
+    pub findings: Vec<Finding>,
+    /// What is wrong, by file and line: these definitions were not looked at.
+    pub problems: Vec<String>,
+}
+
+/// How the unit tests of a project ended.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct Tested {
+    /// Whether all of them hold.
+    pub holds: bool,
+    /// In order of files.
+    pub tests: Vec<TestOutcome>,
+}
+
+/// How a unit test ended.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct TestOutcome {
+    /// Relative to the project.
+    pub file: String,
+    /// `dataset.name`.
+    pub table: String,
+    /// Whether it holds.
+    pub holds: bool,
+    /// The rows that differ, or why there are none; empty if it holds.
+    pub faults: String,
+}
+
+/// Finds what is not wrong and still worth a look, with the variables of an environment.
+///
+/// # Errors
+/// `InvalidArgument` for what is wrong with `stele.yaml`.
+pub async fn lint(cluster: &Arc<Cluster>, sql: &Arc<Sql>, files: &BTreeMap<String, String>, environment: &str) -> Result<Linted> {
+    let project = project(files, environment);
+    check_off(&project).map_err(|problem| problem.to_error())?;
+    let compiled = compile(cluster, sql, project.clone()).await?;
+    let problems = compiled.problems().map(ToString::to_string).collect();
+    Ok(Linted { findings: derived::project::lint::lint(&project, &compiled), problems })
+}
+
+/// Runs the unit tests among the files, with the variables of an environment.
+///
+/// # Errors
+/// `InvalidArgument` for a test that cannot be read.
+pub async fn unit_tests(cluster: &Arc<Cluster>, sql: &Arc<Sql>, files: &BTreeMap<String, String>, environment: &str) -> Result<Tested> {
+    let project = project(files, environment);
+    let read: Vec<UnitTest> = project.tests().map(|test| test.map_err(|problem| problem.to_error())).collect::<Result<_>>()?;
+    let compiled = compile(cluster, sql, project).await?;
+    let (tables, mut tests) = (raw_tables(cluster), Vec::new());
+    for test in read {
+        let found = match find(&compiled, &test.words.table) {
+            Ok(artifact) => faults(&compiled, &tables, artifact, &test).await,
+            Err(e) => Err(e),
+        };
+        let found = found.unwrap_or_else(|e| e.message);
+        tests.push(TestOutcome { file: test.file, table: test.words.table, holds: found.is_empty(), faults: found });
+    }
+    Ok(Tested { holds: tests.iter().all(|t| t.holds), tests })
+}

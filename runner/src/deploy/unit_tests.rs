@@ -1,0 +1,81 @@
+//! Unit tests of derived tables: rows in, rows out, without a cluster.
+
+mod diff;
+
+pub use diff::diff;
+
+use crate::compute::in_memory::{InMemoryRun, ShownRow, expected};
+use common::ids::TableId;
+use common::schema::{Table, TableKind};
+use common::time::Micros;
+use common::{Error, Result};
+use derived::Artifact;
+use derived::definition::unit_test::UnitTest;
+use derived::project::Compiled;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// What differs between the rows that a definition gives and those that its test expects; nothing if the test holds. `cluster`: the raw
+/// tables that the project was compiled with.
+///
+/// # Errors
+/// `InvalidArgument` for rows that do not fit their tables, and as runs fail.
+pub async fn faults(compiled: &Compiled, cluster: &[Table], artifact: &Artifact, test: &UnitTest) -> Result<String> {
+    let table = Arc::new(made_by(artifact)?);
+    let want = wanted(&table, test)?;
+    let inputs = rehearsal(compiled, cluster, artifact, test)?;
+    let mut got = inputs.compute(artifact, &table, range(artifact, test), true).await?;
+    let named: BTreeSet<&String> = test.words.expect.iter().flat_map(serde_json::Map::keys).collect();
+    for row in &mut got {
+        row.retain(|name, _| !test.words.partial || named.contains(name));
+    }
+    let key: Vec<String> = table.key.iter().filter(|p| !p.hidden).map(|p| p.name.clone()).collect();
+    Ok(diff(&key, want, got))
+}
+
+fn wanted(table: &Arc<Table>, test: &UnitTest) -> Result<Vec<ShownRow>> {
+    let rows = test.words.expect.iter().enumerate();
+    rows.map(|(at, row)| expected(table, row).map_err(|e| Error::invalid(format!("{}: expect: row {}: {e}", test.file, at + 1)))).collect()
+}
+
+/// The table that a definition makes.
+///
+/// # Errors
+/// `InvalidArgument` if its spec does not check.
+pub fn made_by(artifact: &Artifact) -> Result<Table> {
+    Table::create(TableId(0), TableKind::Derived, artifact.spec.clone())
+}
+
+/// The inputs of a test in memory.
+///
+/// # Errors
+/// `InvalidArgument` for a table that the definition does not read, and for rows that do not fit.
+pub fn rehearsal(compiled: &Compiled, cluster: &[Table], artifact: &Artifact, test: &UnitTest) -> Result<InMemoryRun> {
+    if let Some(name) = test.words.inputs.keys().find(|name| artifact.input(name).is_none()) {
+        let reads = artifact.inputs.iter().map(|i| i.name.as_str()).collect::<Vec<_>>().join(", ");
+        return Err(Error::invalid(format!("{}: inputs: '{}' does not read '{name}'; it reads {reads}", test.file, artifact.name)));
+    }
+    let mut tables = Vec::new();
+    for input in &artifact.inputs {
+        let table = compiled.table(&input.name, cluster).ok_or_else(|| Error::invalid(format!("table '{}' is not known", input.name)))?;
+        let seeded = compiled.seeds.iter().find(|s| s.spec.name == input.name).map(|s| s.rows.as_slice());
+        // A seed that a test does not give is as it is in the project.
+        let rows = test.words.inputs.get(&input.name).map(Vec::as_slice).or(seeded).unwrap_or_default();
+        tables.push((Arc::new(table), rows));
+    }
+    InMemoryRun::new(&tables).map_err(|e| Error::invalid(format!("{}: inputs: {e}", test.file)))
+}
+
+/// The times that a test computes.
+fn range(artifact: &Artifact, test: &UnitTest) -> Option<(Micros, Micros)> {
+    let (start, end) = test.window?;
+    let Some(window) = &artifact.window else { return Some((start, end.unwrap_or(start))) };
+    let words = test.words.window.as_ref()?;
+    let instant = |text: &str, at: Micros| if text.trim().len() == "2026-01-01".len() { window.windows.instant(at) } else { at };
+    let start = instant(&words.start, start);
+    let end = match (end, words.end.as_deref()) {
+        (Some(end), Some(text)) => instant(text, end),
+        _ => window.windows.ceil(Micros(start.0 + 1)),
+    };
+    Some((start, end))
+}

@@ -1,0 +1,66 @@
+//! How far inputs were followed, said to the master where no run says it.
+
+use super::input_tracker::Follower;
+use common::ids::TableId;
+use common::version::RangeSet;
+use derived::due::Decision;
+use protocol::catalog::{Catalog, FollowedInput};
+use protocol::rpc::master::{Command, InputProgress};
+use std::collections::HashMap;
+use std::time::Duration;
+
+/// How far a cursor may lag where nothing is due: a restart scans that much again, and tablets keep old images for it.
+const LAG: Duration = Duration::from_secs(30);
+
+/// When the cursors of each table were moved last, or found to be where they should, on the monotonic clock.
+#[derive(Debug, Default)]
+pub struct Cursors(HashMap<TableId, Duration>);
+
+impl Cursors {
+    /// A run has moved those of its table.
+    pub fn moved(&mut self, table: TableId, now: Duration) {
+        self.0.insert(table, now);
+    }
+
+    /// Moves those of tables at rest that have lagged for long.
+    pub fn overdue<'a>(
+        &mut self,
+        catalog: &Catalog,
+        follower: &Follower,
+        resting: impl Iterator<Item = &'a Decision>,
+        now: Duration,
+    ) -> Vec<Command> {
+        let mut commands = Vec::new();
+        for decision in resting {
+            let Some(definition) = catalog.definition(&decision.table) else { continue };
+            let moved = *self.0.entry(definition.table).or_insert(now);
+            if now < moved + LAG {
+                continue;
+            }
+            let mut inputs = lagging(catalog, follower, definition.table);
+            if follower.artifacts().get(&decision.table).is_some_and(|a| a.follows_rows()) {
+                // Which rows are new or touched is known only as long as their changes are ahead of the cursor.
+                inputs.retain(|i| i.newly_dirty.is_empty());
+            }
+            // Where nothing lags, the next look is as far away.
+            self.moved(definition.table, now);
+            if inputs.is_empty() {
+                continue;
+            }
+            let version = catalog.published(definition.table).map(|published| published.version);
+            commands.push(Command::MoveCursors { table: definition.table, fingerprint: definition.fingerprint.clone(), inputs, version });
+        }
+        commands
+    }
+}
+
+/// The inputs of a table that were followed further than the catalog says.
+fn lagging(catalog: &Catalog, follower: &Follower, table: TableId) -> Vec<InputProgress> {
+    let followed = catalog.published(table).map(|p| p.inputs.as_slice()).unwrap_or_default();
+    let one = |f: &FollowedInput| {
+        let pin = follower.pin(table, f.input).filter(|pin| !f.cursor.is_empty() && **pin != f.cursor)?;
+        let newly_dirty: RangeSet = follower.pending().get(&(table, f.input)).cloned().unwrap_or_default();
+        Some(InputProgress { input: f.input, cursor: pin.clone(), newly_dirty, late_rows: follower.late_rows(table, f.input) })
+    };
+    followed.iter().filter_map(one).collect()
+}

@@ -1,0 +1,157 @@
+//! The definitions of a catalog, compiled, with what following their inputs takes.
+
+use super::change_scan::columns_of;
+use super::probe;
+use crate::window_query::window_plan;
+use common::Result;
+use common::ids::TableId;
+use common::schema::Table;
+use common::time::Micros;
+use derived::artifact::{Artifact, Input};
+use derived::sql::at_run_time;
+use protocol::catalog::{Catalog, Definition};
+use protocol::environment::NEXT;
+use query::Sql;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use tokio::sync::OnceCell;
+
+/// A compiled definition with what following its inputs takes.
+pub struct Compiled {
+    /// As in the catalog.
+    pub fingerprint: String,
+    /// As in the catalog.
+    applied_at: Micros,
+    /// Its inputs as its SQL names them, each with the table that it finds: that depends on what else its environment has.
+    found: Vec<(String, String)>,
+    /// The definition.
+    pub artifact: Arc<Artifact>,
+    /// The columns of each input whose changes count.
+    columns: HashMap<String, Vec<String>>,
+    /// Names of the inputs that have a sieve. Found on first use, which takes as long as a small run.
+    sieved: OnceCell<Vec<String>>,
+}
+
+impl Compiled {
+    /// The columns of an input whose changes count.
+    #[must_use]
+    pub fn columns(&self, input: &str) -> &[String] {
+        self.columns.get(input).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// Whether the definition has constant conditions that some rows of an input may fail.
+    pub async fn has_sieve(&self, sql: &Sql, input: &str) -> bool {
+        // What cannot be planned fails in its runs.
+        let sieved = self.sieved.get_or_init(|| async { probe::sieved_inputs(sql, &self.artifact).await.unwrap_or_default() });
+        sieved.await.iter().any(|name| name == input)
+    }
+
+    /// Whether the earliest row of its inputs says where it begins.
+    #[must_use]
+    pub fn begins_with_its_inputs(&self) -> bool {
+        self.artifact.window.as_ref().is_some_and(|window| window.start.is_none())
+    }
+
+    async fn of(sql: &Sql, catalog: &Catalog, definition: &Definition) -> Result<Self> {
+        let written = Artifact::from_document(&definition.document)?;
+        let find = |input: &str| found_in(catalog, definition.environment(), input);
+        let found = written.inputs.iter().map(|i| (i.name.clone(), find(&i.name))).collect();
+        let artifact = written.placed(&definition.name, find)?;
+        let columns = match columns_said(&artifact) {
+            Some(columns) => columns,
+            None => columns_planned(sql, &artifact).await?,
+        };
+        let (fingerprint, applied_at) = (definition.fingerprint.clone(), definition.applied_at);
+        Ok(Self { fingerprint, applied_at, found, artifact: Arc::new(artifact), columns, sieved: OnceCell::new() })
+    }
+
+    fn is_of(&self, definition: &Definition, catalog: &Catalog) -> bool {
+        let environment = definition.environment();
+        let same = self.fingerprint == definition.fingerprint && self.applied_at == definition.applied_at;
+        // In production names are what they say: nothing need be looked for.
+        same && (environment.is_empty() || self.finds_the_same(environment, catalog))
+    }
+
+    fn finds_the_same(&self, environment: &str, catalog: &Catalog) -> bool {
+        self.found.iter().all(|(input, found)| *found == found_in(catalog, environment, input))
+    }
+}
+
+/// The columns of each input whose changes count, as the compiler has found them; `None`: it has not for all.
+fn columns_said(artifact: &Artifact) -> Option<HashMap<String, Vec<String>>> {
+    let one = |input: &Input| {
+        let mut columns: BTreeSet<String> = input.columns.as_ref()?.iter().cloned().collect();
+        columns.extend(input.time.as_ref().map(|t| t.column.clone()));
+        Some((input.name.clone(), columns.into_iter().collect()))
+    };
+    artifact.inputs.iter().map(one).collect()
+}
+
+/// The same by a plan of the SQL, which takes far longer.
+async fn columns_planned(sql: &Sql, artifact: &Artifact) -> Result<HashMap<String, Vec<String>>> {
+    let session = sql.session(HashMap::new())?;
+    let some_window = artifact.window.as_ref().map(|w| (w.windows.floor(Micros(0)), w.windows.next(Micros(0))));
+    let Some(query) = artifact.queries(some_window).into_iter().next() else { return Ok(HashMap::new()) };
+    let plan = window_plan::plan(&session, &at_run_time(&query.sql, Micros(0))).await?;
+    columns_of(&session, &plan, &artifact.inputs)
+}
+
+/// The table that a definition of an environment finds for an input.
+fn found_in(catalog: &Catalog, environment: &str, input: &str) -> String {
+    catalog.resolve(environment, input).map_or_else(|| input.to_owned(), |t| t.name.clone())
+}
+
+/// All definitions of a catalog.
+#[derive(Default)]
+pub struct Definitions {
+    /// Those that decode, by table name.
+    pub compiled: BTreeMap<String, Arc<Compiled>>,
+    /// Why the others do not.
+    pub broken: BTreeMap<String, String>,
+    /// The tables that definitions read and that have no windows, with the names of those that read each.
+    pub unwindowed: Vec<(Arc<Table>, Vec<String>)>,
+    /// Who reads each table.
+    readers: HashMap<TableId, Vec<String>>,
+    /// Changes are being built that are to take the place of others.
+    pub promoting: bool,
+}
+
+impl Definitions {
+    /// Compiles those that are new or changed, and keeps the others.
+    pub async fn renew(&mut self, sql: &Sql, catalog: &Catalog) {
+        let mut known = std::mem::take(&mut self.compiled);
+        let promoting = catalog.definitions.values().any(|d| d.environment() == NEXT) || catalog.seeds_of(NEXT).next().is_some();
+        *self = Self { promoting, ..Self::default() };
+        for (name, definition) in &catalog.definitions {
+            let compiled = match known.remove(name).filter(|c| c.is_of(definition, catalog)) {
+                Some(compiled) => Ok(compiled),
+                None => Compiled::of(sql, catalog, definition).await.map(Arc::new),
+            };
+            match compiled {
+                Ok(compiled) => drop(self.compiled.insert(name.clone(), compiled)),
+                Err(e) => drop(self.broken.insert(name.clone(), e.message)),
+            }
+        }
+        self.relate(catalog);
+    }
+
+    fn relate(&mut self, catalog: &Catalog) {
+        let mut unwindowed = BTreeSet::new();
+        for (name, compiled) in &self.compiled {
+            for table in compiled.artifact.inputs.iter().filter_map(|i| catalog.table(&i.name)) {
+                self.readers.entry(table.id).or_default().push(name.clone());
+                if self.compiled.get(&table.name).is_none_or(|c| c.artifact.window.is_none()) {
+                    unwindowed.insert(table.id);
+                }
+            }
+        }
+        let with_readers = |id: TableId| Some((catalog.table_by_id(id)?.clone(), self.readers_of(id).to_vec()));
+        self.unwindowed = unwindowed.into_iter().filter_map(with_readers).collect();
+    }
+
+    /// The names of the definitions that read a table.
+    #[must_use]
+    pub fn readers_of(&self, table: TableId) -> &[String] {
+        self.readers.get(&table).map(Vec::as_slice).unwrap_or_default()
+    }
+}

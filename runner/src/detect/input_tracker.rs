@@ -1,0 +1,480 @@
+//! What decisions depend on, kept from tick to tick: nothing is read twice, and what did not move is not looked at.
+//!
+//! Order within a tick: first the catalog and the clock, then the inputs' snapshots, then their changes. So a
+//! watermark seen is covered by the snapshot taken after it, and what is pending is what lies between the
+//! published cursor and the pin: exactly that of all windows that were ever computed.
+
+use super::change_scan::{Changed, Followed, SharedScans, computed_since};
+use super::confirm_ranges::{Doubt, Stakes};
+use super::definition_cache::{Compiled, Definitions};
+use super::input_versions::Looks;
+use super::lookup_windows::Leads;
+use super::probe;
+use crate::compute::lookback;
+use cluster_client::Cluster;
+use common::Result;
+use common::ids::TableId;
+use common::schema::{Table, TableKind};
+use common::time::Micros;
+use common::version::{RangeSet, VersionMap};
+use derived::artifact::{Artifact, Input, Strategy};
+use derived::definition::OnChange;
+use derived::due::{self, Decider, Decision};
+use imbl::ordmap::DiffItem;
+use protocol::catalog::{Catalog, FollowedInput};
+use query::Sql;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// What lies between a published cursor and a pin.
+#[derive(Clone, Debug)]
+struct Scan {
+    from: VersionMap,
+    to: VersionMap,
+    windows: RangeSet,
+    /// Rows that came for windows which no change makes due.
+    late_rows: u64,
+}
+
+/// One input that one table follows.
+struct Follows<'a> {
+    key: (TableId, TableId),
+    compiled: &'a Compiled,
+    input: &'a Input,
+    table: &'a Arc<Table>,
+    cursor: &'a FollowedInput,
+    /// Of the tick before.
+    decision: &'a Decision,
+}
+
+/// A scan that was brought up to a pin.
+struct Scanned {
+    scan: Scan,
+    /// Windows that no earlier tick had seen.
+    new: RangeSet,
+    /// More of them are to be found by a query.
+    leads: bool,
+}
+
+/// Changes found by a tick that no earlier tick had seen.
+pub struct News {
+    /// The derived table.
+    pub table: TableId,
+    /// Its windows that they reach.
+    pub windows: RangeSet,
+    /// Of its definition.
+    pub retries: u32,
+}
+
+/// What one tick found.
+pub struct Tick {
+    /// Wall clock before anything was read.
+    pub now: Micros,
+    /// Tables, published versions, watermarks.
+    pub catalog: Arc<Catalog>,
+    /// The tables some fact of which is other than in the tick before; `None`: any may be.
+    pub touched: Option<BTreeSet<String>>,
+    /// What is new.
+    pub news: Vec<News>,
+}
+
+/// Follows the inputs of all definitions.
+pub struct Follower {
+    cluster: Arc<Cluster>,
+    sql: Arc<Sql>,
+    sifts: bool,
+    /// As of the last tick.
+    catalog: Arc<Catalog>,
+    definitions: Definitions,
+    looks: Looks,
+    /// Monotonic: every change that was visible by then is taken into account.
+    as_of: Duration,
+    scans: HashMap<(TableId, TableId), Scan>,
+    /// To be followed again: their inputs could not be read, or a run was under way.
+    again: BTreeSet<String>,
+    /// Why inputs of definitions could not be followed.
+    lost: BTreeMap<String, String>,
+    artifacts: BTreeMap<String, Arc<Artifact>>,
+    earliest: BTreeMap<TableId, Micros>,
+    pending: BTreeMap<(TableId, TableId), RangeSet>,
+    pins: BTreeMap<(TableId, TableId), VersionMap>,
+}
+
+impl Follower {
+    /// A follower that knows nothing yet. Unless it `sifts`, changed rows count also where the SQL of their reader filters them out.
+    #[must_use]
+    pub fn new(cluster: Arc<Cluster>, sql: Arc<Sql>, sifts: bool) -> Self {
+        Self {
+            cluster,
+            sql,
+            sifts,
+            catalog: Arc::default(),
+            definitions: Definitions::default(),
+            looks: Looks::default(),
+            as_of: Duration::ZERO,
+            scans: HashMap::new(),
+            again: BTreeSet::new(),
+            lost: BTreeMap::new(),
+            artifacts: BTreeMap::new(),
+            earliest: BTreeMap::new(),
+            pending: BTreeMap::new(),
+            pins: BTreeMap::new(),
+        }
+    }
+
+    /// The definition of this table.
+    #[must_use]
+    pub fn compiled(&self, name: &str) -> Option<&Arc<Compiled>> {
+        self.definitions.compiled.get(name)
+    }
+
+    /// Whether changes are being built that are to take the place of others.
+    #[must_use]
+    pub fn promoting(&self) -> bool {
+        self.definitions.promoting
+    }
+
+    /// Definitions that decode and whose inputs could be read.
+    #[must_use]
+    pub fn artifacts(&self) -> &BTreeMap<String, Arc<Artifact>> {
+        &self.artifacts
+    }
+
+    /// Why a definition cannot be run.
+    #[must_use]
+    pub fn broken(&self, name: &str) -> Option<&String> {
+        self.definitions.broken.get(name).or_else(|| self.lost.get(name))
+    }
+
+    /// See [`derived::due::Facts::earliest`].
+    #[must_use]
+    pub fn earliest(&self) -> &BTreeMap<TableId, Micros> {
+        &self.earliest
+    }
+
+    /// See [`derived::due::Facts::pinned_watermarks`].
+    #[must_use]
+    pub fn watermarks(&self) -> &BTreeMap<TableId, Micros> {
+        self.looks.watermarks()
+    }
+
+    /// See [`derived::due::Facts::pending`].
+    #[must_use]
+    pub fn pending(&self) -> &BTreeMap<(TableId, TableId), RangeSet> {
+        &self.pending
+    }
+
+    /// The version of an input that a run of a derived table reads now.
+    #[must_use]
+    pub fn pin(&self, table: TableId, input: TableId) -> Option<&VersionMap> {
+        self.pins.get(&(table, input))
+    }
+
+    /// Rows of an input past the cursor of a table that came for its [closed](Decision::closed) windows.
+    #[must_use]
+    pub fn late_rows(&self, table: TableId, input: TableId) -> u64 {
+        self.scans.get(&(table, input)).map_or(0, |scan| scan.late_rows)
+    }
+
+    /// See [`Looks::rows`].
+    #[must_use]
+    pub fn rows(&self, table: TableId) -> Option<u64> {
+        self.looks.rows(table)
+    }
+
+    /// Monotonic: every change that was visible by then is taken into account.
+    #[must_use]
+    pub fn as_of(&self) -> Duration {
+        self.as_of
+    }
+
+    /// Looks at what may have moved: at the catalog, and with `inputs` at tables that others write. Inputs of tables in `busy` are
+    /// left as they were. `decisions` are those of the tick before.
+    pub async fn collect(&mut self, busy: &BTreeSet<TableId>, inputs: bool, decisions: &Decider) -> Tick {
+        let (now, as_of, catalog) = (self.cluster.clock().now(), self.cluster.clock().monotonic(), self.cluster.catalog());
+        let (before, followed_until) = (std::mem::replace(&mut self.catalog, catalog.clone()), self.as_of);
+        let renewed = !before.definitions.ptr_eq(&catalog.definitions) || !before.tables.is_same(&catalog.tables);
+        if renewed {
+            self.definitions.renew(&self.sql, &catalog).await;
+            self.forget();
+        }
+        let mut follow = if renewed { self.definitions.compiled.keys().cloned().collect() } else { self.moved(&before) };
+        // What a loader calls complete is so only at a version that is fixed afterwards.
+        let marks = before.watermarks == catalog.watermarks && before.ingesting == catalog.ingesting;
+        if inputs || renewed || !marks {
+            follow.extend(self.look(as_of).await);
+        }
+        follow.extend(self.again.iter().filter(|name| !self.is_busy(name, busy)).cloned());
+        let lost: Vec<String> = self.lost.keys().cloned().collect();
+        let news = self.follow_all(&follow, busy, decisions).await;
+        if let Err(e) = self.refresh_earliest().await {
+            tracing::warn!(error = %e, "cannot find the earliest row of an input");
+            self.as_of = followed_until;
+        }
+        let same_artifacts = !renewed && self.lost.keys().eq(&lost);
+        if !same_artifacts {
+            let compiled = self.definitions.compiled.iter().filter(|(name, _)| !self.lost.contains_key(*name));
+            self.artifacts = compiled.map(|(name, c)| (name.clone(), c.artifact.clone())).collect();
+        }
+        let earliest = std::mem::replace(&mut self.earliest, self.looks.earliest());
+        let same = same_artifacts && marks && earliest == self.earliest;
+        Tick { now, catalog, touched: same.then_some(follow), news }
+    }
+
+    fn is_busy(&self, name: &str, busy: &BTreeSet<TableId>) -> bool {
+        self.catalog.definition(name).is_some_and(|d| busy.contains(&d.table))
+    }
+
+    /// The definitions that may be due for other windows since `before`: their own books are others, or an input has a new version.
+    fn moved(&self, before: &Catalog) -> BTreeSet<String> {
+        let mut names = BTreeSet::new();
+        for item in before.published.diff(&self.catalog.published) {
+            let (id, has_moved) = match item {
+                DiffItem::Add(id, _) | DiffItem::Remove(id, _) => (*id, true),
+                DiffItem::Update { old, new } => (*new.0, old.1.version != new.1.version),
+            };
+            names.extend(self.catalog.table_by_id(id).map(|t| t.name.clone()));
+            if has_moved {
+                names.extend(self.definitions.readers_of(id).iter().cloned());
+            }
+        }
+        names
+    }
+
+    /// Looks at each table without windows that a definition reads; the readers of those that are other than before.
+    async fn look(&mut self, begun: Duration) -> BTreeSet<String> {
+        let (mut names, mut as_of) = (BTreeSet::new(), begun);
+        for (table, readers) in &self.definitions.unwindowed {
+            let unknown = !self.looks.knows_earliest(table.id);
+            // Nobody else asks for the earliest row, and to find it rows are read.
+            let compiled = &self.definitions.compiled;
+            let mut led = readers.iter().filter(|name| compiled.get(*name).is_some_and(|c| c.begins_with_its_inputs()));
+            // A reader that follows no changes so far has yet to learn where to begin.
+            let first = table.time_column.is_some() && led.any(|name| unknown || cursor(&self.catalog, name, table.id).is_none());
+            match self.looks.look(&self.cluster, &self.catalog, table, first).await {
+                Ok(true) => names.extend(readers.iter().cloned()),
+                Ok(false) => {}
+                Err(e) => tracing::warn!(table = %table.name, error = %e, "an input cannot be looked at"),
+            }
+            as_of = as_of.min(self.looks.at(table.id));
+        }
+        self.as_of = as_of;
+        names
+    }
+
+    /// Finds the earliest row again in the inputs whose changes did not tell it. This happens before any decision is made, because
+    /// a table would count as fresh while windows before its known start are due.
+    async fn refresh_earliest(&mut self) -> Result<()> {
+        let compiled = &self.definitions.compiled;
+        for (table, readers) in &self.definitions.unwindowed {
+            let is_needed = || readers.iter().any(|name| compiled.get(name).is_some_and(|c| c.begins_with_its_inputs()));
+            if self.looks.is_earliest_stale(table.id) && is_needed() {
+                self.looks.refresh_earliest(&self.cluster, table).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn follow_all(&mut self, names: &BTreeSet<String>, busy: &BTreeSet<TableId>, decisions: &Decider) -> Vec<News> {
+        let (mut news, mut scans, undecided) = (Vec::new(), SharedScans::default(), Decision::default());
+        for name in names {
+            self.again.remove(name);
+            let Some(compiled) = self.definitions.compiled.get(name).cloned() else { continue };
+            let is_busy = self.is_busy(name, busy);
+            match self.follow(&compiled, is_busy, decisions.of(name).unwrap_or(&undecided), &mut scans).await {
+                Ok(found) => {
+                    self.lost.remove(name);
+                    news.extend(found);
+                    if is_busy {
+                        self.again.insert(name.clone());
+                    }
+                }
+                Err(e) => {
+                    // Tried again at each tick, and told once.
+                    if self.lost.get(name) != Some(&e.message) {
+                        tracing::warn!(table = %name, error = %e, "inputs could not be followed");
+                    }
+                    self.lost.insert(name.clone(), e.message);
+                    self.again.insert(name.clone());
+                }
+            }
+        }
+        news
+    }
+
+    /// Turns what changed of a definition's inputs since its cursors into windows.
+    async fn follow(&mut self, compiled: &Compiled, busy: bool, decision: &Decision, scans: &mut SharedScans) -> Result<Vec<News>> {
+        let (catalog, name) = (self.catalog.clone(), &compiled.artifact.name);
+        let Some(own) = catalog.table(name).map(|t| t.id) else { return Ok(Vec::new()) };
+        let (mut leads, mut found, mut pins) = (Leads::default(), Vec::new(), HashMap::new());
+        for input in &compiled.artifact.inputs {
+            let Some(table) = catalog.table(&input.name) else { continue };
+            let key = (own, table.id);
+            let Some(newest) = compiled.artifact.fixed(table.id).cloned().or_else(|| self.newest(table)) else { continue };
+            let cursor = cursor(&catalog, name, table.id);
+            let to = match (cursor, self.scans.get(&key)) {
+                (Some(cursor), Some(scan)) if busy && scan.from == cursor.cursor => scan.to.clone(),
+                // Its run has just been published: what came since is looked at when it has ended here too.
+                (Some(cursor), _) if busy => cursor.cursor.clone(),
+                // It still waits for the clone whose rows its reader, a clone too, has followed already.
+                (Some(cursor), _) if is_older(&newest, &cursor.cursor) => cursor.cursor.clone(),
+                _ => newest,
+            };
+            self.pins.insert(key, to.clone());
+            pins.insert(table.id, to.clone());
+            let Some(cursor) = cursor else {
+                // Nothing was computed yet, or everything is due by force.
+                self.scans.remove(&key);
+                self.pending.remove(&key);
+                continue;
+            };
+            let follows = Follows { key, compiled, input, table, cursor, decision };
+            found.push((key, self.scan(&follows, to, &mut leads, scans).await?));
+        }
+        let reached = match found.iter().any(|(_, s)| s.leads) {
+            true => leads.windows(&self.sql, &compiled.artifact, pins).await?,
+            false => RangeSet::empty(),
+        };
+        let reached = lookback::with_first_window(&compiled.artifact, catalog.published(own), reached);
+        let mut news = Vec::new();
+        for (key, Scanned { mut scan, mut new, leads }) in found {
+            if leads {
+                scan.windows = scan.windows.union(&reached);
+                new = reached.clone();
+            }
+            if !new.is_empty() {
+                news.push(News { table: key.0, windows: new, retries: compiled.artifact.timing.retries });
+            }
+            self.pending.insert(key, scan.windows.clone());
+            self.scans.insert(key, scan);
+        }
+        Ok(news)
+    }
+
+    fn newest(&self, table: &Table) -> Option<VersionMap> {
+        match self.looks.pin(table.id) {
+            Some(pin) if table.kind != TableKind::Derived => Some(pin.clone()),
+            None if table.kind != TableKind::Derived => None,
+            _ => Some(VersionMap::whole(self.catalog.published(table.id).map(|p| p.version).unwrap_or_default())),
+        }
+    }
+
+    async fn scan(&mut self, follows: &Follows<'_>, to: VersionMap, leads: &mut Leads, scans: &mut SharedScans) -> Result<Scanned> {
+        let Follows { key, compiled, input, table, cursor, decision } = *follows;
+        let known = self.scans.get(&key).filter(|scan| scan.from == cursor.cursor).cloned();
+        let blank = || Scan { from: cursor.cursor.clone(), to: cursor.cursor.clone(), windows: RangeSet::empty(), late_rows: 0 };
+        let mut scanned = Scanned { scan: known.unwrap_or_else(blank), new: RangeSet::empty(), leads: false };
+        if scanned.scan.to == to {
+            return Ok(scanned);
+        }
+        if input.on_change == OnChange::Exact {
+            let followed = Followed { table, input, columns: compiled.columns(&input.name) };
+            let between = (&scanned.scan.to, &to);
+            let (changed, leading) = match Leads::are_wanted(&compiled.artifact, input) {
+                true => leads.changed(&self.cluster, &compiled.artifact, &followed, between).await?,
+                false => (self.changed(follows, &followed, &scanned.scan.windows, between, scans).await?, false),
+            };
+            self.looks.lower_earliest(table.id, changed.earliest);
+            scanned.leads = leading;
+            if !leading {
+                scanned.scan.late_rows += changed.rows_for(&compiled.artifact, input, &decision.closed);
+                let read_until = decision.read_until.get(&input.name).copied();
+                scanned.new = due::pending(&compiled.artifact, input, &changed.times, read_until, &cursor.dirty);
+                scanned.scan.windows = scanned.scan.windows.union(&scanned.new);
+            }
+        }
+        scanned.scan.to = to;
+        Ok(scanned)
+    }
+
+    /// What changed of an input, as exactly as it matters to a reader of which the `pending` windows are due already.
+    async fn changed(
+        &self,
+        follows: &Follows<'_>,
+        followed: &Followed<'_>,
+        pending: &RangeSet,
+        between: (&VersionMap, &VersionMap),
+        scans: &mut SharedScans,
+    ) -> Result<Changed> {
+        let Follows { key: (reader, _), compiled, input, table, decision, .. } = *follows;
+        if let Some(changed) = self.changed_ahead(follows, between.0, between.1) {
+            return Ok(changed);
+        }
+        let Some(told) = scans.times(&self.cluster, followed, between).await? else {
+            return self.sifted(follows, followed, None, between, scans).await;
+        };
+        let computed = self.catalog.published(reader).map(|p| p.windows.subtract(pending)).unwrap_or_default();
+        let stakes =
+            Stakes { at_rest: computed.union(&decision.failed), closed: decision.closed.clone(), earliest: self.looks.begin(table.id) };
+        let Some(doubt) = Doubt::of(&compiled.artifact, input, &told, &stakes) else {
+            return Ok(Changed::default().and(input, &told));
+        };
+        Ok(self.sifted(follows, followed, Some(&doubt), between, scans).await?.and(input, &told.subtract(&doubt.times)))
+    }
+
+    /// The changes without the rows that its SQL filters out, where that may spare a table a run. Readers share their first look
+    /// at changes, and most of these reach only windows that are due anyway.
+    async fn sifted(
+        &self,
+        follows: &Follows<'_>,
+        followed: &Followed<'_>,
+        doubt: Option<&Doubt>,
+        between: (&VersionMap, &VersionMap),
+        scans: &mut SharedScans,
+    ) -> Result<Changed> {
+        let Follows { key: (reader, _), compiled, input, .. } = *follows;
+        let changed = scans.changed(&self.cluster, followed, doubt, between).await?;
+        let reached = compiled.artifact.dirty(input, &changed.times);
+        let is_computed = self.catalog.published(reader).is_some_and(|p| !p.windows.intersect(&reached).is_empty());
+        if self.sifts
+            && is_computed
+            && compiled.has_sieve(&self.sql, &input.name).await
+            && let Some(sifted) = probe::sift(&self.sql, &compiled.artifact, followed, doubt, between).await?
+        {
+            // Where the reader begins does not depend on its conditions.
+            return Ok(Changed { earliest: changed.earliest, ..sifted });
+        }
+        Ok(changed)
+    }
+
+    /// What changed of a derived input in `(from, to]` at most, where that reaches no window that its reader has computed: all of those
+    /// are due whichever rows it was, so no tablet need be asked. `None`: it may reach one.
+    fn changed_ahead(&self, follows: &Follows<'_>, from: &VersionMap, to: &VersionMap) -> Option<Changed> {
+        let Follows { key: (reader, _), compiled, input, table, .. } = *follows;
+        // A run writes rows of its own windows, unless it folds them into those of others.
+        let is_cut = input.time.as_ref().is_some_and(|time| time.windows.is_some());
+        let folds = matches!(self.definitions.compiled.get(&table.name)?.artifact.strategy, Strategy::Merge(_));
+        if !is_cut || folds || compiled.artifact.window.is_none() {
+            return None;
+        }
+        let times = input.changes(&computed_since(&self.catalog, table.id, from, to)?);
+        let reached = compiled.artifact.dirty(input, &times);
+        let is_ahead = reached.intersect(&self.catalog.published(reader)?.windows).is_empty();
+        is_ahead.then(|| Changed { earliest: times.ranges().first().map(|range| range.0), times, written: Vec::new() })
+    }
+
+    /// Forgets what belongs to tables that are no more, and to inputs that nobody follows any more.
+    fn forget(&mut self) {
+        self.looks.forget(&self.catalog);
+        let compiled = &self.definitions.compiled;
+        self.lost.retain(|name, _| compiled.contains_key(name));
+        self.again.retain(|name| compiled.contains_key(name));
+        let inputs = compiled.values().flat_map(|c| c.artifact.inputs.iter().map(|i| (&c.artifact.name, &i.name)));
+        let id = |name: &String| self.catalog.table(name).map(|t| t.id);
+        let followed: HashSet<(TableId, TableId)> = inputs.filter_map(|(table, input)| Some((id(table)?, id(input)?))).collect();
+        self.scans.retain(|key, _| followed.contains(key));
+        self.pending.retain(|key, _| followed.contains(key));
+        self.pins.retain(|key, _| followed.contains(key));
+    }
+}
+
+fn is_older(version: &VersionMap, than: &VersionMap) -> bool {
+    version.entries().iter().any(|(range, seq)| *seq < than.lowest(range))
+}
+
+/// How far a derived table has followed an input; `None` if it has not begun to.
+fn cursor<'a>(catalog: &'a Catalog, name: &str, input: TableId) -> Option<&'a FollowedInput> {
+    let published = catalog.published(catalog.definition(name)?.table)?;
+    published.inputs.iter().find(|f| f.input == input && !f.cursor.is_empty())
+}

@@ -1,0 +1,181 @@
+//! The versions of tables without windows, raw and derived, as last looked at.
+
+use super::min_event_time;
+use cluster_client::{Cluster, TabletScan};
+use common::Result;
+use common::ids::TableId;
+use common::partial_aggregate::{Function, Grouping, Measure};
+use common::row::ReadSpec;
+use common::schema::{Table, TableKind};
+use common::time::Micros;
+use common::version::VersionMap;
+use futures::{StreamExt, TryStreamExt, stream};
+use protocol::catalog::{Catalog, Tablet};
+use protocol::rpc::tablet::StatusResponse;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// While a definition waits for its first build, its raw inputs are looked at this often: each look reads the oldest rows, if not all.
+const FIRST_LOOK: Duration = Duration::from_secs(1);
+
+/// A table as last looked at.
+#[derive(Clone, Debug)]
+struct Looked {
+    pin: VersionMap,
+    /// `Some` once it was looked for at `pin` or before and lowered by all changes since.
+    earliest: Option<Option<Micros>>,
+    /// Rows changed at unknown times since `earliest` was found, so an earlier row may exist.
+    stale: bool,
+    /// At most at `pin`; `Some` if somebody had yet to learn where to begin then.
+    rows: Option<u64>,
+    /// Monotonic.
+    at: Duration,
+    /// What its loader had said by then: the watermark, and whether a bulk ingest is open.
+    told: (Option<Micros>, bool),
+}
+
+/// What was seen of all of them.
+#[derive(Default)]
+pub struct Looks {
+    seen: HashMap<TableId, Looked>,
+    watermarks: BTreeMap<TableId, Micros>,
+}
+
+impl Looks {
+    /// The newest version seen.
+    #[must_use]
+    pub fn pin(&self, table: TableId) -> Option<&VersionMap> {
+        self.seen.get(&table).map(|l| &l.pin)
+    }
+
+    /// Monotonic: when a table was looked at last; zero if never.
+    #[must_use]
+    pub fn at(&self, table: TableId) -> Duration {
+        self.seen.get(&table).map_or(Duration::ZERO, |l| l.at)
+    }
+
+    /// See [`derived::due::Facts::earliest`].
+    #[must_use]
+    pub fn earliest(&self) -> BTreeMap<TableId, Micros> {
+        self.seen.iter().filter_map(|(id, looked)| Some((*id, looked.earliest??))).collect()
+    }
+
+    /// See [`derived::due::Facts::pinned_watermarks`].
+    #[must_use]
+    pub fn watermarks(&self) -> &BTreeMap<TableId, Micros> {
+        &self.watermarks
+    }
+
+    /// How many rows a table has at most; known while somebody has yet to begin with it.
+    #[must_use]
+    pub fn rows(&self, table: TableId) -> Option<u64> {
+        self.seen.get(&table).and_then(|l| l.rows)
+    }
+
+    /// The time before which a new row changes where readers of a table begin.
+    #[must_use]
+    pub fn begin(&self, table: TableId) -> Micros {
+        self.seen.get(&table).filter(|l| !l.stale).and_then(|l| l.earliest).map_or(Micros::MIN, |earliest| earliest.unwrap_or(Micros::MAX))
+    }
+
+    /// Whether it is known where readers of a table begin.
+    #[must_use]
+    pub fn knows_earliest(&self, table: TableId) -> bool {
+        self.seen.get(&table).is_some_and(|l| l.earliest.is_some())
+    }
+
+    /// Whether [`Self::refresh_earliest`] may find an earlier row than the known one.
+    #[must_use]
+    pub fn is_earliest_stale(&self, table: TableId) -> bool {
+        self.seen.get(&table).is_some_and(|l| l.stale)
+    }
+
+    /// Looks at a table; whether something is other than before. `first`: somebody has yet to learn where to begin.
+    ///
+    /// # Errors
+    /// `Unavailable` and the like.
+    pub async fn look(&mut self, cluster: &Arc<Cluster>, catalog: &Catalog, table: &Arc<Table>, first: bool) -> Result<bool> {
+        let at = cluster.clock().monotonic();
+        let watermark = derived::due::watermark(catalog, table, cluster.clock().now());
+        let loading = |catalog: &Catalog| (catalog.watermarks.get(&table.id).copied(), catalog.ingesting.contains(&table.id));
+        let told = loading(catalog);
+        let known = self.seen.get(&table.id);
+        let is_raw = table.kind != TableKind::Derived;
+        if is_raw && first && known.is_some_and(|l| l.earliest.is_some() && l.told == told && at < l.at + FIRST_LOOK) {
+            return Ok(false);
+        }
+        let pin = match is_raw {
+            true => cluster.snapshot(table).await?,
+            false => VersionMap::whole(catalog.published(table.id).map(|p| p.version).unwrap_or_default()),
+        };
+        // A load began after `catalog` was read. Its rows may be in the snapshot, and must not count as complete up to the wall clock.
+        if told == (None, false) && loading(&cluster.catalog()) != told {
+            return Ok(false);
+        }
+        let mut earliest = known.and_then(|l| l.earliest);
+        let mut rows = known.filter(|l| l.pin == pin).and_then(|l| l.rows);
+        if first && (earliest.is_none() || rows.is_none()) {
+            let tablets = cluster.status(table).await?;
+            rows = Some(tablets.iter().map(|(_, tablet)| tablet.row_estimate).sum());
+            earliest = Some(find_earliest(cluster, table, &tablets, &pin).await?);
+        }
+        let is_same = known.is_some_and(|l| l.pin == pin && l.earliest == earliest);
+        let stale = known.is_some_and(|l| l.stale);
+        self.seen.insert(table.id, Looked { pin, earliest, stale, rows, at, told });
+        self.watermarks.extend(is_raw.then_some((table.id, watermark)));
+        Ok(!is_same)
+    }
+
+    /// A changed row may be earlier than all before it.
+    pub fn lower_earliest(&mut self, table: TableId, changed: Option<Micros>) {
+        let (Some(looked), Some(changed)) = (self.seen.get_mut(&table), changed) else { return };
+        match &mut looked.earliest {
+            Some(_) if changed == Micros::MIN => looked.stale = true,
+            Some(known) => *known = Some(known.map_or(changed, |known| known.min(changed))),
+            None => {}
+        }
+    }
+
+    /// Finds the earliest row of a table at the version last seen, and lowers the known one to it.
+    ///
+    /// # Errors
+    /// `Unavailable` and the like.
+    pub async fn refresh_earliest(&mut self, cluster: &Arc<Cluster>, table: &Arc<Table>) -> Result<()> {
+        let Some(looked) = self.seen.get_mut(&table.id) else { return Ok(()) };
+        let found = find_earliest(cluster, table, &cluster.status(table).await?, &looked.pin).await?;
+        looked.earliest = Some(looked.earliest.flatten().into_iter().chain(found).min());
+        looked.stale = false;
+        Ok(())
+    }
+
+    /// Forgets tables that are no more.
+    pub fn forget(&mut self, catalog: &Catalog) {
+        self.seen.retain(|id, _| catalog.table_by_id(*id).is_some());
+        self.watermarks.retain(|id, _| self.seen.contains_key(id));
+    }
+}
+
+/// The earliest event time of a table at `pin`; `None` if it is empty. If no row has a time it is the present, so that readers
+/// still get a first window.
+async fn find_earliest(
+    cluster: &Arc<Cluster>,
+    table: &Arc<Table>,
+    tablets: &[(Tablet, StatusResponse)],
+    pin: &VersionMap,
+) -> Result<Option<Micros>> {
+    let stored = tablets.iter().filter_map(|(_, tablet)| tablet.earliest).min();
+    let has_rows = AtomicBool::new(false);
+    let scan = |times| {
+        let spec = ReadSpec { event_time: Some(times), ..ReadSpec::range(table.key_schema().data_range()) };
+        let measures = table.time_column.iter().map(|time| Measure { function: Function::Min, column: time.clone() }).collect();
+        let wanted = TabletScan { spec, grouping: Some(Grouping { keys: Vec::new(), measures }), ..TabletScan::default() };
+        let each = tablets.iter().map(|(tablet, _)| cluster.scan_tablet(table, tablet, wanted.clone(), Some(pin.clone())));
+        stream::iter(each.collect::<Vec<_>>()).flatten().inspect_ok(|groups| {
+            has_rows.fetch_or(groups.num_rows() > 0, Ordering::Relaxed);
+        })
+    };
+    let found = min_event_time::earliest(stored.map(Micros), scan).await?;
+    Ok(found.or_else(|| has_rows.into_inner().then(|| cluster.clock().now())))
+}

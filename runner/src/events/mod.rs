@@ -1,0 +1,4 @@
+//! TODO-DOC
+
+pub(crate) mod outbox;
+pub(crate) mod webhook;

@@ -1,0 +1,138 @@
+//! What is to be logged waits in the catalog; here it moves into the system tables.
+
+mod changes;
+mod stages;
+
+use cluster_client::Cluster;
+use common::row::{Mutation, RowMutation};
+use common::schema::Table;
+use common::time::Micros;
+use common::value::Value;
+use common::version::RangeSet;
+use common::{Error, Result};
+use protocol::catalog::{CHANGES_TABLE, Cost, RUNS_TABLE, RunRecord, STAGES_TABLE};
+use protocol::environment::{self, name_in, system_for};
+use protocol::rpc::master::Command;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Records moved at once.
+const BATCH: usize = 500;
+
+/// Writes the catalog's records of runs and changes, then clears them. A repetition writes the same rows again.
+///
+/// # Errors
+/// `Unavailable` and the like: the records stay where they are.
+pub async fn drain(cluster: &Arc<Cluster>) -> Result<()> {
+    let catalog = cluster.catalog();
+    let mut logs: BTreeMap<String, Vec<Arc<RunRecord>>> = BTreeMap::new();
+    for run in catalog.run_records.values().take(BATCH) {
+        logs.entry(system_for(&run.table, RUNS_TABLE)).or_default().push(run.clone());
+    }
+    for (log, runs) in logs {
+        let environment = environment::of(&log);
+        if catalog.table(&log).is_some() {
+            // Who finds a run finds its stages.
+            let stages: Vec<_> = runs.iter().flat_map(|run| stages::of(run)).collect();
+            write(cluster, &name_in(environment, STAGES_TABLE), &stages, stages::row_of).await?;
+            write(cluster, &log, &runs, |table, run| row_of(table, run)).await?;
+        } else if environment.is_empty() || catalog.definitions.values().any(|d| d.environment() == environment) {
+            // The leader is about to create it. That of an environment which is no more has gone with all records.
+            continue;
+        }
+        cluster.submit(Command::ClearRunRecords { runs: runs.iter().map(|r| r.run).collect() }).await?;
+    }
+    let changed = &catalog.change_records[..catalog.change_records.len().min(BATCH)];
+    if let Some(newest) = changed.last() {
+        write(cluster, CHANGES_TABLE, changed, changes::row_of).await?;
+        cluster.submit(Command::ClearChangeRecords { upto: newest.change }).await?;
+    }
+    Ok(())
+}
+
+async fn write<T>(cluster: &Arc<Cluster>, table: &str, records: &[T], row_of: fn(&Table, &T) -> Result<RowMutation>) -> Result<()> {
+    let table = cluster.table(table)?;
+    let rows = records.iter().map(|r| row_of(&table, r)).collect::<Result<Vec<_>>>()?;
+    cluster.write_internal(&table, rows).await?.into_iter().try_for_each(|result| result.map(drop))
+}
+
+fn count(n: u64) -> Option<Value> {
+    Some(Value::Int64(i64::try_from(n).unwrap_or(i64::MAX)))
+}
+
+fn text(s: &str) -> Option<Value> {
+    Some(Value::String(s.to_owned()))
+}
+
+fn json(v: serde_json::Value) -> Option<Value> {
+    Some(Value::Json(v.to_string()))
+}
+
+/// Processor time in ms.
+#[allow(clippy::cast_precision_loss, reason = "2^53 µs are 285 years")]
+fn cpu(cost: Cost) -> Option<Value> {
+    Some(Value::Float64(cost.cpu_us as f64 / 1000.0))
+}
+
+/// A row that is kept for as long as its table keeps what was at `at`; columns that the table does not have are left out.
+fn row<const N: usize>(table: &Table, key: &[Option<Value>], at: Micros, values: [(&str, Option<Value>); N]) -> Result<RowMutation> {
+    let set = |(name, value): (&str, Option<Value>)| {
+        let (column, value) = (table.column(name)?, value?);
+        Some(Mutation::Set { family: column.family, qualifier: column.stored(), timestamp: Some(at), value: value.to_cell() })
+    };
+    Ok(RowMutation { key: table.key_schema().encode(key)?, mutations: values.into_iter().filter_map(set).collect() })
+}
+
+/// A record as a row of `system.runs`.
+fn row_of(table: &Table, record: &RunRecord) -> Result<RowMutation> {
+    let run = i64::try_from(record.run.0).map_err(|_| Error::internal("a run number beyond 2^63"))?;
+    let key = [text(&record.table), Some(Value::Timestamp(record.started_at)), Some(Value::Int64(run))];
+    let values = [
+        ("status", text(&record.status)),
+        ("reason", text(&record.reason)),
+        ("path", text(&record.path)),
+        ("windows", json(windows_json(&record.windows))),
+        ("version", count(record.version.0)),
+        ("ended_at", Some(Value::Timestamp(record.ended_at))),
+        ("duration_ms", Some(Value::Int64((record.ended_at.0 - record.started_at.0) / 1000))),
+        ("rows_in", count(record.rows_in)),
+        ("rows_out", count(record.rows_out)),
+        ("rows_changed", count(record.rows_changed)),
+        ("inputs", json(record.inputs.clone().into())),
+        ("mixed_with", json(record.mixed_with.clone().into())),
+        ("waited_for", json(record.waited_for.clone().into())),
+        ("fingerprint", text(&record.fingerprint)),
+        ("runner", text(&record.runner)),
+        ("error", record.error.as_deref().and_then(text)),
+        ("cpu_ms", cpu(record.cost())),
+        ("bytes_read", count(record.cost().bytes_read)),
+        ("object_requests", count(record.cost().object_requests)),
+    ];
+    row(table, &key, record.ended_at, values)
+}
+
+/// `[["2026-01-01T00:00:00Z", "2026-01-02T00:00:00Z"], …]`; an open end is null.
+#[must_use]
+pub fn windows_json(windows: &RangeSet) -> serde_json::Value {
+    let end = |t: Micros, open: Micros| if t == open { serde_json::Value::Null } else { t.to_rfc3339().into() };
+    windows.ranges().iter().map(|&(s, e)| serde_json::Value::from(vec![end(s, Micros::MIN), end(e, Micros::MAX)])).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::ids::{RunId, TableId};
+    use common::schema::TableKind;
+    use protocol::catalog::system_tables;
+
+    #[test]
+    fn a_record_becomes_a_row_with_every_column() {
+        let table = Table::create(TableId(1), TableKind::System, system_tables().remove(0)).unwrap();
+        let windows = RangeSet::of(Micros(0), Micros::MAX);
+        let record = RunRecord { run: RunId(7), table: "a.b".into(), error: Some("x".into()), windows, ..RunRecord::default() };
+        let row = row_of(&table, &record).unwrap();
+        assert_eq!(row.mutations.len(), table.columns.len());
+        assert_eq!(row, row_of(&table, &record).unwrap());
+        assert_eq!(windows_json(&record.windows).to_string(), r#"[["1970-01-01T00:00:00Z",null]]"#);
+    }
+}

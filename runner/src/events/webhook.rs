@@ -1,0 +1,216 @@
+//! Tells a webhook what is wrong with derived tables, beside all runs: one notice after the other, each by the gateway that has
+//! taken it, again and again until it is received or too old.
+
+use super::outbox::windows_json;
+use cluster_client::Cluster;
+use common::version::RangeSet;
+use common::{Error, Result};
+use derived::Artifact;
+use protocol::catalog::{AlertKind, Notice};
+use protocol::environment;
+use protocol::rpc::master::Command;
+use reqwest::{Client, Url, header, redirect};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+/// One attempt.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
+/// After a first attempt that failed; doubled after each further one.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+/// Less than [`HELD`] with an attempt, so that who goes on trying keeps what it has taken.
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// A notice that was taken so long ago goes to another gateway: the first one has ended.
+const HELD: Duration = Duration::from_secs(60);
+/// A notice that is so old helps nobody.
+const TOO_OLD: Duration = Duration::from_secs(86_400);
+
+/// Where notices go.
+#[derive(Clone, Debug)]
+pub struct Webhook {
+    url: Url,
+    client: Client,
+}
+
+impl Webhook {
+    /// One at this address.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if it is none.
+    pub fn new(url: &str) -> Result<Self> {
+        let wrong = |why: &str| Error::invalid(format!("webhook '{url}': {why}: write https://host/path"));
+        let url = Url::parse(url).map_err(|e| wrong(&e.to_string()))?;
+        if !["http", "https"].contains(&url.scheme()) {
+            return Err(wrong("its scheme is neither http nor https"));
+        }
+        // Following a redirect would turn the POST into a GET without the notice.
+        let client = Client::builder().timeout(ANSWERS_WITHIN).redirect(redirect::Policy::none()).build();
+        Ok(Self { url, client: client.map_err(|e| Error::internal(format!("no HTTP client: {e}")))? })
+    }
+
+    async fn post(&self, body: &Value) -> std::result::Result<(), String> {
+        let request = self.client.post(self.url.clone()).header(header::CONTENT_TYPE, "application/json").body(body.to_string());
+        // The URL may hold a secret.
+        match request.send().await.map_err(|e| e.without_url().to_string())?.status() {
+            status if status.is_success() => Ok(()),
+            status if status.is_redirection() => Err(format!("it answered {status}; redirects are not followed: configure the final URL")),
+            status => Err(format!("it answered {status}")),
+        }
+    }
+}
+
+/// Tells the master of what begins and ends, as it is seen.
+pub async fn report(cluster: Arc<Cluster>, mut seen: mpsc::Receiver<Vec<Command>>) {
+    while let Some(commands) = seen.recv().await {
+        for command in commands {
+            if let Err(e) = cluster.submit(command).await {
+                tracing::debug!(error = %e, "an alert waits");
+            }
+        }
+    }
+}
+
+/// Tells the webhook what the master has noted, until it is dropped.
+pub async fn tell(cluster: Arc<Cluster>, webhook: Webhook) {
+    let (mut pause, mut mine) = (FIRST_PAUSE, None);
+    loop {
+        let catalog = cluster.catalog();
+        let Some(notice) = catalog.notices.values().next() else {
+            cluster.catalog_after(catalog.version).await;
+            continue;
+        };
+        let is_mine = mine == Some((notice.id, notice.taken));
+        let held = notice.taken.filter(|_| !is_mine).map(|taken| taken.after(HELD)).filter(|until| *until > cluster.clock().now());
+        if let Some(until) = held {
+            let left = Duration::from_micros((until.0 - cluster.clock().now().0).unsigned_abs());
+            let _ = tokio::time::timeout(left, cluster.catalog_after(catalog.version)).await;
+            continue;
+        }
+        if let Err(e) = cluster.submit(Command::TakeNotice { notice: notice.id, taken: notice.taken }).await {
+            tracing::debug!(error = %e, "a notice is left to others");
+            mine = None;
+            let _ = tokio::time::timeout(FIRST_PAUSE, cluster.catalog_after(catalog.version)).await;
+            continue;
+        }
+        mine = cluster.catalog().notices.get(&notice.id).map(|n| (n.id, n.taken));
+        if told(&cluster, &webhook, notice).await {
+            end(&cluster, notice.id).await;
+            pause = FIRST_PAUSE;
+        } else {
+            tokio::time::sleep(pause).await;
+            pause = LONGEST_PAUSE.min(pause * 2);
+        }
+    }
+}
+
+/// Whether nothing is left to do for a notice.
+async fn told(cluster: &Cluster, webhook: &Webhook, notice: &Notice) -> bool {
+    let Err(error) = webhook.post(&body(cluster, notice)).await else { return true };
+    let is_too_old = notice.at.after(TOO_OLD) < cluster.clock().now();
+    tracing::warn!(table = %notice.name, %error, given_up = is_too_old, "the webhook was not told of a table");
+    is_too_old
+}
+
+/// Nobody else tells it while the master is away, so this goes on.
+async fn end(cluster: &Cluster, notice: u64) {
+    while let Err(e) = cluster.submit(Command::EndNotice { notice }).await {
+        tracing::debug!(error = %e, "that a notice was told waits");
+        tokio::time::sleep(FIRST_PAUSE).await;
+    }
+}
+
+fn body(cluster: &Cluster, notice: &Notice) -> Value {
+    let catalog = cluster.catalog();
+    let definition = catalog.definitions.values().find(|d| d.table == notice.alert.table);
+    let owner = definition.and_then(|d| Artifact::from_document(&d.document).ok()).and_then(|a| a.owner);
+    document(notice, owner)
+}
+
+fn document(notice: &Notice, owner: Option<String>) -> Value {
+    let alert = &notice.alert;
+    let trouble = match alert.trouble {
+        AlertKind::Failed => "failed",
+        AlertKind::Stale => "stale",
+    };
+    let (environment, table) = environment::split(&notice.name);
+    let text = match notice.over {
+        true => format!("{} is well again: it was {trouble} since {}", notice.name, alert.since),
+        false => format!(
+            "{} {}: {}",
+            notice.name,
+            if alert.trouble == AlertKind::Failed { "has failed" } else { "is stale" },
+            chat_text(&alert.error)
+        ),
+    };
+    json!({
+        "id": notice.id,
+        "event": if notice.over { "recovered" } else { trouble },
+        "trouble": trouble,
+        "table": table,
+        "environment": environment,
+        "owner": owner,
+        "at": notice.at.to_rfc3339(),
+        "since": alert.since.to_rfc3339(),
+        "windows": if alert.windows == RangeSet::all() { Value::Null } else { windows_json(&alert.windows) },
+        "error": alert.error,
+        "text": text,
+    })
+}
+
+/// Chat services render `text` as markup. An error may quote row values, so one with markup characters becomes a code span.
+fn chat_text(error: &str) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || " ,:;()'\"-".contains(c);
+    if error.chars().all(is_plain) {
+        return error.to_owned();
+    }
+    let escape = |c: char| match c {
+        '&' => "&amp;".to_owned(),
+        '<' => "&lt;".to_owned(),
+        '>' => "&gt;".to_owned(),
+        '`' => "'".to_owned(),
+        '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => " ".to_owned(),
+        c if c.is_control() => " ".to_owned(),
+        c => c.to_string(),
+    };
+    format!("`{}`", error.chars().map(escape).collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::time::Micros;
+    use protocol::catalog::Alert;
+
+    #[test]
+    fn an_address_is_checked_and_a_notice_says_it_all() {
+        for wrong in ["hooks.example.com", "ftp://x/y", ""] {
+            assert!(Webhook::new(wrong).unwrap_err().message.contains("https://"), "{wrong}");
+        }
+        let alert = Alert { error: "no memory".into(), windows: RangeSet::of(Micros(0), Micros(1)), ..Alert::default() };
+        let notice = Notice { id: 7, name: "app__next.days".into(), alert, ..Notice::default() };
+        let begun = document(&notice, Some("ann".into()));
+        assert_eq!([&begun["event"], &begun["table"], &begun["environment"], &begun["owner"]], ["failed", "app.days", "next", "ann"]);
+        assert_eq!(begun["text"], "app__next.days has failed: no memory");
+        let over = document(&Notice { over: true, ..notice }, None);
+        assert_eq!((&over["event"], &over["trouble"]), (&"recovered".into(), &"failed".into()));
+    }
+
+    #[test]
+    fn an_error_cannot_become_chat_markup() {
+        assert_eq!(chat_text("bad '<!channel>\n`[x](y)'"), "`bad '&lt;!channel&gt; '[x](y)'`");
+    }
+
+    #[tokio::test]
+    async fn a_redirect_is_no_delivery() {
+        use axum::routing::any;
+        let router =
+            axum::Router::new().route("/hook", any(async || axum::response::Redirect::to("/login"))).route("/login", any(async || "ok"));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let _server = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(axum::serve(listener, router).into_future()));
+        let post = async |path: &str| Webhook::new(&format!("http://{address}{path}")).unwrap().post(&json!({})).await;
+        assert!(post("/hook").await.unwrap_err().contains("303"));
+        assert_eq!(post("/login").await, Ok(()));
+    }
+}

@@ -1,0 +1,218 @@
+//! One run: claim, make, publish.
+//!
+//! The order is the protocol: the inputs' versions were pinned (and their changes scanned up to them) before the
+//! claim; the claim's base must be the version that the decision saw, else somebody has published meanwhile and the
+//! decision is void; everything is staged before the publish; a publish that is refused leaves nothing behind.
+
+use super::backend::Place;
+use super::claims::{Claim, Claims};
+use super::concurrency::{Turns, is_batched, until_beat};
+use crate::compute::lookback;
+use crate::run_spec::{PinnedInput, Work};
+use cluster_client::Cluster;
+use common::ids::Seq;
+use common::schema::Table;
+use common::time::Micros;
+use common::version::RangeSet;
+use common::{Error, ErrorKind, Result};
+use protocol::catalog::RunRecord;
+use protocol::rpc::master::{Command, InputProgress, Publish, Reply};
+use std::sync::Arc;
+
+/// How the run log calls a run that somebody has ended.
+const CANCELLED: &str = "cancelled";
+
+/// What all runs of one gateway share.
+pub struct Executor {
+    /// The way to the cluster.
+    pub cluster: Arc<Cluster>,
+    /// Where runs are made.
+    pub place: Place,
+    /// When they are made.
+    pub turns: Turns,
+    /// The claims of this gateway.
+    pub claims: Arc<Claims>,
+    /// The runner's name in run records.
+    pub name: String,
+}
+
+/// What a run has just done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Step {
+    /// Its windows are its own.
+    Claimed,
+    /// All rows that it changes lie at their tablets.
+    Staged,
+    /// The master has made them a version; no tablet was told.
+    Published,
+}
+
+/// How a run ended.
+#[derive(Debug)]
+pub enum Outcome {
+    /// It was published, at this version.
+    Published(Box<RunRecord>),
+    /// Another run, or another definition, came before it: decide anew.
+    Outdated(Error),
+    /// It failed.
+    Failed(Error),
+}
+
+impl Executor {
+    /// Does a run, with this [`lookback`] range. Dropped before its end, it leaves nothing visible.
+    pub async fn run(&self, work: &Work, lookback: &RangeSet) -> Outcome {
+        let started_at = self.cluster.clock().now();
+        let claim = match self.claim(work, lookback).await {
+            Ok(claim) => claim,
+            Err(e) if e.kind == ErrorKind::FailedPrecondition || e.kind == ErrorKind::NotFound => return Outcome::Outdated(e),
+            Err(e) => return Outcome::Failed(e),
+        };
+        tracing::debug!(table = %work.table.name, run = %claim.run, "windows are claimed");
+        self.pass(Step::Claimed).await;
+        let mut record = RunRecord { run: claim.run, started_at, ..self.record(work) };
+        record.windows = record.windows.union(lookback);
+        let done = tokio::select! {
+            done = self.make_and_publish(work, &claim, &mut record) => done,
+            () = claim.cancelled() => match self.is_wanted(work) {
+                true => {
+                    record.status = CANCELLED.into();
+                    Err(Error::refused("it was cancelled"))
+                }
+                false => Err(Error::refused("its definition, or a table that it reads, was replaced")),
+            }
+        };
+        match done {
+            Ok(()) => {
+                claim.settle();
+                Outcome::Published(Box::new(record))
+            }
+            Err(e) => self.abandon(claim, RunRecord { windows: record.windows.subtract(lookback), ..record }, e).await,
+        }
+    }
+
+    /// Where tests end a run.
+    #[cfg(test)]
+    async fn pass(&self, step: Step) {
+        crate::tests::gates::pass(&self.name, step).await;
+    }
+
+    #[cfg(not(test))]
+    async fn pass(&self, _: Step) {}
+
+    /// Whether the definition and what it reads are still those of a work. A change of either ends runs as a person does.
+    fn is_wanted(&self, work: &Work) -> bool {
+        let (catalog, id) = (self.cluster.catalog(), work.table.id);
+        let follows = |input: &PinnedInput| catalog.published(id).is_some_and(|p| p.inputs.iter().any(|f| f.input == input.table.id));
+        catalog.definitions.values().any(|d| d.table == id && d.fingerprint == work.fingerprint) && work.inputs.iter().all(follows)
+    }
+
+    async fn make_and_publish(&self, work: &Work, claim: &Claim, record: &mut RunRecord) -> Result<()> {
+        // A worker's reads are not this gateway's, and its error does not say of which table they were.
+        let suspect = |e: &Error| work.tables().for_each(|table| self.cluster.suspect(table, e));
+        let changed = self.turns.take(is_batched(work), self.place.make(work, claim.base, record)).await.inspect_err(suspect)?;
+        if let Some(wait) = until_beat(self.cluster.clock().monotonic(), self.claims.live().len()).filter(|_| is_batched(work)) {
+            tokio::time::sleep(wait).await;
+        }
+        self.publish(work, claim, changed, record).await
+    }
+
+    async fn claim(&self, work: &Work, lookback: &RangeSet) -> Result<Claim> {
+        let command = Command::Claim {
+            table: work.table.id,
+            fingerprint: work.fingerprint.clone(),
+            windows: work.windows().union(lookback),
+            whole: work.whole,
+            runner: self.name.clone(),
+        };
+        let claim = self.claims.claim(work.table.id, command).await?;
+        // Dropping the claim ends it.
+        if claim.base == work.seen { Ok(claim) } else { Err(Error::refused(format!("version {} was published meanwhile", claim.base))) }
+    }
+
+    fn record(&self, work: &Work) -> RunRecord {
+        let input = |i: &PinnedInput| match i.version.single() {
+            Some(version) => format!("{}@{version}", i.table.name),
+            None => {
+                let seqs: Vec<_> = i.version.entries().iter().map(|(_, seq)| seq.to_string()).collect();
+                format!("{}@{}", i.table.name, seqs.join("+"))
+            }
+        };
+        RunRecord {
+            table: work.table.name.clone(),
+            reason: work.reason.clone(),
+            windows: work.ranges.clone().unwrap_or_default(),
+            inputs: work.inputs.iter().map(input).collect(),
+            mixed_with: work.mixed_with.clone(),
+            waited_for: work.waited_for.clone(),
+            fingerprint: work.fingerprint.clone(),
+            runner: self.name.clone(),
+            ..RunRecord::default()
+        }
+    }
+
+    async fn publish(&self, work: &Work, claim: &Claim, changed: bool, record: &mut RunRecord) -> Result<()> {
+        record.ended_at = self.cluster.clock().now();
+        let windows = work.windows().union(&record.windows);
+        let progress = |i: &PinnedInput| InputProgress {
+            input: i.table.id,
+            cursor: i.version.clone(),
+            newly_dirty: i.still_dirty(&work.artifact, &windows),
+            late_rows: i.late_rows,
+        };
+        let publish = Publish {
+            claim: claim.id,
+            fingerprint: work.fingerprint.clone(),
+            changed,
+            complete: match work.run_time {
+                // Up to there it is not due by its schedule.
+                Some(at) => RangeSet::of(Micros::MIN, at),
+                None => lookback::complete(work, &windows),
+            },
+            inputs: work.inputs.iter().map(progress).collect(),
+            windows: windows.clone(),
+            resumed: Some(work.resumed),
+            record: Box::new(record.clone()),
+        };
+        self.pass(Step::Staged).await;
+        claim.publishing();
+        let Reply::Published { version, .. } = self.cluster.submit(Command::Publish(Box::new(publish))).await? else {
+            return Err(Error::internal("a publish was answered with something else"));
+        };
+        self.pass(Step::Published).await;
+        record.status = if changed { "published" } else { "unchanged" }.into();
+        record.version = version;
+        if changed {
+            self.apply(&work.table, version).await;
+        }
+        Ok(())
+    }
+
+    /// Readers bring the new version with them, so this only saves the first of them the wait.
+    async fn apply(&self, table: &Table, version: Seq) {
+        let catalog = self.cluster.catalog();
+        let runs: Vec<_> = catalog.published(table.id).map(|p| p.runs.clone()).unwrap_or_default();
+        let runs: Vec<_> = runs.into_iter().filter(|(_, v)| *v <= version).collect();
+        if let Err(e) = self.cluster.apply(table, &runs).await {
+            tracing::debug!(table = %table.name, error = %e, "a published version is not applied everywhere yet");
+        }
+    }
+
+    async fn abandon(&self, claim: Claim, record: RunRecord, error: Error) -> Outcome {
+        let outdated = error.kind == ErrorKind::FailedPrecondition;
+        let status = match record.status.as_str() {
+            CANCELLED => CANCELLED,
+            _ if outdated => "abandoned",
+            _ => "failed",
+        };
+        let ended_at = self.cluster.clock().now();
+        let record = RunRecord { status: status.into(), ended_at, error: Some(error.message.clone()), ..record };
+        tracing::warn!(table = %record.table, run = %record.run, status, error = %error, "a run was not published");
+        let command = Command::Abandon { claim: claim.id, record: Some(Box::new(record)) };
+        match self.cluster.submit(command).await {
+            Ok(_) => claim.settle(),
+            // Dropping the claim tries once more; at worst it ends by itself.
+            Err(e) => tracing::warn!(error = %e, "a failed run could not be logged"),
+        }
+        if outdated { Outcome::Outdated(error) } else { Outcome::Failed(error) }
+    }
+}

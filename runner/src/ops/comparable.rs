@@ -1,0 +1,139 @@
+//! Whether two tables were computed from the same rows, and where they were not.
+//!
+//! Raw inputs go on changing while tables are compared. Both are fresh, so they have followed all changes up to a moment; what has
+//! changed since then, up to the versions that are compared, reaches windows that are left out. Where an environment reads
+//! clones, that moment is when it was applied. Windows before a sample are left out too.
+
+use crate::Runner;
+use crate::detect::change_scan::{Followed, changed};
+use cluster_client::Cluster;
+use common::ids::TableId;
+use common::schema::{Table, TableKind};
+use common::time::Micros;
+use common::version::{RangeSet, VersionMap};
+use common::{Error, Result};
+use derived::artifact::{Artifact, Input};
+use protocol::catalog::Catalog;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// For tables to have followed all changes so far.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Two tables at versions that were computed from the same rows, but for some windows.
+pub struct Alike {
+    /// The catalog that has both versions.
+    pub catalog: Arc<Catalog>,
+    /// Windows that were not.
+    pub moved: RangeSet,
+}
+
+/// Waits until these tables have followed all changes so far.
+///
+/// # Errors
+/// `FailedPrecondition`, saying why they cannot be compared.
+pub async fn alike(cluster: &Arc<Cluster>, runner: &Arc<Runner>, tables: [&Arc<Table>; 2]) -> Result<Alike> {
+    let family = Family::of(&cluster.catalog(), tables)?;
+    let mut before = Vec::new();
+    for table in family.raw.iter().chain(family.derived.iter().map(|(table, _)| table)) {
+        match family.derived.iter().find_map(|(_, artifact)| artifact.fixed(table.id)) {
+            Some(version) => before.push((table, version.clone())),
+            None if table.kind != TableKind::Derived => before.push((table, cluster.snapshot(table).await?)),
+            None => {}
+        }
+    }
+    let derived: Vec<_> = family.derived.iter().map(|(table, _)| table.name.as_str()).collect();
+    let lagging = runner.lagging(&derived, PATIENCE).await;
+    if let Some(stale) = derived.iter().find_map(|name| lagging.iter().find(|t| t.table == *name)) {
+        return Err(Error::refused(format!("'{}' is {}: its rows are of other versions of its inputs", stale.table, stale.state)));
+    }
+    let catalog = cluster.catalog();
+    let (mut moved, mut names) = (RangeSet::empty(), Vec::new());
+    for (table, before) in &before {
+        let after = cluster.snapshot(table).await?;
+        if *before != after {
+            names.push(table.name.as_str());
+            let reached = family.reached(cluster, table, (before, &after)).await?;
+            let of_both = tables.iter().filter_map(|t| reached.get(t.name.as_str()));
+            moved = of_both.fold(moved, |all, windows| all.union(windows));
+        }
+    }
+    if moved.covers(Micros::MIN, Micros::MAX) {
+        let names = names.join(", ");
+        return Err(Error::refused(format!("{names} changed meanwhile, and any row may follow from that: try again")));
+    }
+    let unsampled = family.spread(|artifact| artifact.sample_from().map_or_else(RangeSet::empty, |from| RangeSet::of(Micros::MIN, from)));
+    let moved = tables.iter().filter_map(|t| unsampled.get(t.name.as_str())).fold(moved, |all, windows| all.union(windows));
+    if moved.covers(Micros::MIN, Micros::MAX) {
+        return Err(Error::refused("any row may follow from windows that a sample has left out: apply all of the environment again"));
+    }
+    Ok(Alike { catalog, moved })
+}
+
+/// Two tables and all that they are made of.
+struct Family {
+    /// Definitions, inputs first.
+    derived: Vec<(Arc<Table>, Artifact)>,
+    raw: Vec<Arc<Table>>,
+}
+
+impl Family {
+    fn of(catalog: &Catalog, tables: [&Arc<Table>; 2]) -> Result<Self> {
+        let (mut family, mut seen) = (Self { derived: Vec::new(), raw: Vec::new() }, BTreeSet::new());
+        tables.into_iter().try_for_each(|table| family.add(catalog, table, &mut seen))?;
+        Ok(family)
+    }
+
+    fn add(&mut self, catalog: &Catalog, table: &Arc<Table>, seen: &mut BTreeSet<TableId>) -> Result<()> {
+        if !seen.insert(table.id) {
+            return Ok(());
+        }
+        if table.kind != TableKind::Derived {
+            self.raw.push(table.clone());
+            return Ok(());
+        }
+        let definition =
+            catalog.definition(&table.name).ok_or_else(|| Error::refused(format!("'{}' is kept, but follows nothing", table.name)))?;
+        let artifact = Artifact::from_document(&definition.document)?.placed(&table.name, |input| {
+            catalog.resolve(definition.environment(), input).map_or_else(|| input.to_owned(), |t| t.name.clone())
+        })?;
+        for input in artifact.inputs.iter().filter_map(|i| catalog.table(&i.name)) {
+            self.add(catalog, input, seen)?;
+        }
+        self.derived.push((table.clone(), artifact));
+        Ok(())
+    }
+
+    /// The windows of each definition that changes of one table reach.
+    async fn reached(
+        &self,
+        cluster: &Arc<Cluster>,
+        origin: &Arc<Table>,
+        (from, to): (&VersionMap, &VersionMap),
+    ) -> Result<BTreeMap<&str, RangeSet>> {
+        let columns: Vec<String> = origin.arrow_schema().fields().iter().map(|f| f.name().clone()).collect();
+        let mut first = BTreeMap::new();
+        for (_, artifact) in &self.derived {
+            if let Some(input) = artifact.input(&origin.name) {
+                let times = changed(cluster, &Followed { table: origin, input, columns: &columns }, from, to).await?.times;
+                first.insert(&artifact.name, artifact.dirty(input, &times));
+            }
+        }
+        Ok(self.spread(|artifact| first.remove(&artifact.name).unwrap_or_default()))
+    }
+
+    /// Some windows of each definition, and those that they reach of its readers.
+    fn spread(&self, mut own: impl FnMut(&Artifact) -> RangeSet) -> BTreeMap<&str, RangeSet> {
+        let mut reached: BTreeMap<&str, RangeSet> = BTreeMap::new();
+        for (table, artifact) in &self.derived {
+            let through = |input: &Input| Some(artifact.dirty(input, &input.changes(reached.get(input.name.as_str())?)));
+            let mut windows = artifact.inputs.iter().filter_map(through).fold(own(artifact), |all, more| all.union(&more));
+            if let Some(&(first, _)) = windows.ranges().first().filter(|_| artifact.reads_itself()) {
+                windows = RangeSet::of(first, Micros::MAX);
+            }
+            reached.insert(&table.name, windows);
+        }
+        reached
+    }
+}

@@ -1,0 +1,73 @@
+//! What applied definitions say of themselves: their explanation, their SQL, their lineage.
+
+use super::commands::find;
+use crate::deploy::preview::queries;
+use cluster_client::Cluster;
+use common::Result;
+use derived::artifact::Artifact;
+use derived::artifact::ancestry::{self, Ancestry, Edges};
+use protocol::catalog::Catalog;
+use protocol::environment::split;
+use serde::Serialize;
+use serde_json::Value;
+use utoipa::ToSchema;
+
+/// The SQL of a definition as it runs.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct Rendered {
+    /// `dataset.name`.
+    pub name: String,
+    /// One, or one a window for a table that is the union of its windows.
+    pub queries: Vec<String>,
+}
+
+/// What a table reads per window, what it waits for, and how its rows get in.
+///
+/// # Errors
+/// `NotFound`, with the names that come close.
+pub fn explain(cluster: &Cluster, name: &str) -> Result<Value> {
+    Ok(derived::artifact::explain::explained(&applied(cluster, name)?))
+}
+
+/// A table's SQL; with `window`, the queries that compute these windows.
+///
+/// # Errors
+/// `NotFound`; `InvalidArgument` for windows that it does not have, or too many.
+pub fn render(cluster: &Cluster, name: &str, window: Option<&str>) -> Result<Rendered> {
+    let artifact = applied(cluster, name)?;
+    let queries = match window {
+        None => vec![artifact.sql],
+        Some(_) => queries(&artifact, window, cluster.clock().now())?.into_iter().map(|q| q.sql).collect(),
+    };
+    Ok(Rendered { name: name.to_owned(), queries })
+}
+
+/// What a table or one of its columns comes from, or with `down` what comes from it. Tables are called as definitions call them, and
+/// are those that the table's environment sees.
+///
+/// # Errors
+/// `NotFound` for the table or the column.
+pub fn lineage(cluster: &Cluster, name: &str, column: Option<&str>, down: bool) -> Result<Ancestry> {
+    let table = cluster.table(name)?;
+    let (environment, plain) = split(name);
+    let artifacts = seen_in(&cluster.catalog(), environment)?;
+    let (edges, root): (Edges, String) = match column {
+        Some(column) => (ancestry::columns(artifacts.iter()), ancestry::column(&plain, Some(table.as_ref()), column)?),
+        None => (artifacts.into_iter().map(|a| (a.name, a.inputs.into_iter().map(|i| i.name).collect())).collect(), plain),
+    };
+    Ok(Ancestry::of(&edges, &root, !down, down))
+}
+
+/// A definition with the tables that it finds in its environment.
+fn applied(cluster: &Cluster, name: &str) -> Result<Artifact> {
+    let (definition, catalog) = (find(cluster, name)?, cluster.catalog());
+    let found = |input: &str| catalog.resolve(definition.environment(), input).map_or_else(|| input.to_owned(), |t| t.name.clone());
+    Artifact::from_document(&definition.document)?.placed(name, found)
+}
+
+/// The definitions of an environment, and those of production of which it has none.
+fn seen_in(catalog: &Catalog, environment: &str) -> Result<Vec<Artifact>> {
+    let all = catalog.definitions.values();
+    let seen = all.filter(|d| catalog.resolve(environment, &split(&d.name).1).is_some_and(|t| t.id == d.table));
+    seen.map(|d| Artifact::from_document(&d.document)).collect()
+}

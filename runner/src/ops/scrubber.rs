@@ -1,0 +1,100 @@
+//! Looks after derived tables without being asked: one whose read has come upon damage is verified and repaired at once, and each one
+//! once a day.
+
+use super::verify::{Repair, verify};
+use cluster_client::{Cluster, noted};
+use common::Result;
+use common::ids::TableId;
+use common::time::{DAY_MICROS, Micros};
+use protocol::catalog::{Author, Definition};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often it is looked whose time of the day has come.
+const LOOK: Duration = Duration::from_secs(60);
+/// A table is verified for failed reads no more often: they go on failing until its repair is done.
+const REST: Duration = Duration::from_secs(60);
+/// Of a table with more rows, the objects of one tablet are verified a day.
+const DAILY_ROWS: u64 = 5_000_000;
+const DAY: Duration = Duration::from_micros(DAY_MICROS.cast_unsigned());
+
+/// Repairs the tables that reads at this gateway find damaged, until it is dropped.
+pub async fn repair_suspects(cluster: Arc<Cluster>) {
+    // Monotonic.
+    let mut rest_until: HashMap<TableId, Duration> = HashMap::new();
+    loop {
+        let suspects = cluster.take_suspects().await;
+        rest_until.retain(|_, until| *until > cluster.clock().monotonic());
+        for definition in cluster.catalog().definitions.values().filter(|d| suspects.contains(&d.table)) {
+            if !rest_until.contains_key(&definition.table) {
+                told(definition, repair(&cluster, definition, "a read has come upon damage").await);
+                rest_until.entry(definition.table).or_insert(cluster.clock().monotonic() + REST);
+            }
+        }
+    }
+}
+
+/// Verifies each table at its time of the day, one after the other, until it is dropped.
+pub async fn verify_daily(cluster: Arc<Cluster>) {
+    let mut looked = cluster.clock().now();
+    loop {
+        tokio::time::sleep(LOOK).await;
+        let (catalog, now) = (cluster.catalog(), cluster.clock().now());
+        for definition in catalog.definitions.values().filter(|d| is_due(d, looked, now)) {
+            told(definition, daily(&cluster, definition, now).await);
+        }
+        looked = now;
+    }
+}
+
+/// Whether a table's time of the day lies in `(after, until]`, and it is a day old. Its id says that time, so no restart forgets it;
+/// steps of the golden ratio spread neighbours over the day (Knuth, TAOCP 6.4).
+fn is_due(definition: &Definition, after: Micros, until: Micros) -> bool {
+    let time = (u128::from(definition.table.0.wrapping_mul(0x9E37_79B9_7F4A_7C15)) * DAY.as_micros()) >> u64::BITS;
+    let days = |at: Micros| (at.0 - i64::try_from(time).unwrap_or_default()).div_euclid(DAY_MICROS);
+    days(after) < days(until) && definition.applied_at.after(DAY) <= until
+}
+
+async fn daily(cluster: &Arc<Cluster>, definition: &Definition, now: Micros) -> Result<()> {
+    let table = cluster.table(&definition.name)?;
+    let tablets = cluster.status(&table).await?;
+    if tablets.iter().map(|(_, status)| status.row_estimate).sum::<u64>() <= DAILY_ROWS {
+        return repair(cluster, definition, "the daily verification has found it unsound").await;
+    }
+    let turn = usize::try_from(now.0 / DAY_MICROS).unwrap_or_default() % tablets.len();
+    cluster.survey(&tablets[turn].0).await.inspect_err(|e| cluster.suspect(&table, e))
+}
+
+async fn repair(cluster: &Arc<Cluster>, definition: &Definition, why: &str) -> Result<()> {
+    let author = Author { who: "stele".into(), why: why.into(), ..Author::default() };
+    let found = noted(author, verify(cluster, definition, Repair::Yes)).await?;
+    if let Some(error) = found.error {
+        tracing::error!(table = %found.table, error, lost = %found.lost, repair = found.repair, "a derived table is {}", found.state);
+    }
+    Ok(())
+}
+
+fn told(definition: &Definition, verified: Result<()>) {
+    if let Err(e) = verified {
+        tracing::warn!(table = %definition.name, error = %e, "a derived table could not be verified, or not repaired");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_table_is_due_once_a_day_and_few_at_a_time() {
+        let definition = |id| {
+            let text = String::new;
+            Definition { name: text(), table: TableId(id), document: text(), fingerprint: text(), paused: false, applied_at: Micros(0) }
+        };
+        let hour = |n: i64| Micros(n * DAY_MICROS / 24);
+        let due = |n: i64| (1..=240).filter(|id| is_due(&definition(*id), hour(n), hour(n + 1))).count();
+        assert_eq!((0..23).map(due).sum::<usize>(), 0, "they are new");
+        assert_eq!((24..48).map(due).sum::<usize>(), 240);
+        assert!((24..48).all(|n| due(n) <= 12));
+    }
+}

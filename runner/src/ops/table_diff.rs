@@ -1,0 +1,377 @@
+//! Two tables, row by row and column by column.
+
+use super::comparable::alike;
+use crate::Runner;
+use crate::encode::key_text;
+use crate::events::outbox::windows_json;
+use crate::target::stored_row::StoredRow;
+use crate::target::window_records::holds;
+use bytes::Bytes;
+use cluster_client::Cluster;
+use cluster_client::rows::json::{JsonRows, Shape};
+use common::ids::FamilyId;
+use common::row::{ReadSpec, Row};
+use common::schema::{Column, Table};
+use common::value::{Value as Stored, ValueType};
+use common::version::{RangeSet, VersionMap};
+use common::{Error, Result};
+use derived::artifact::{Artifact, OutputWindow};
+use futures::TryStreamExt;
+use futures::stream::BoxStream;
+use protocol::catalog::Catalog;
+use protocol::environment::split;
+use serde::Serialize;
+use serde_json::Value;
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::vec::IntoIter;
+use utoipa::ToSchema;
+
+/// Rows that are shown of those that differ.
+const EXAMPLES: usize = 10;
+
+/// How the tables of one name differ between two environments.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+pub struct Differences {
+    /// `dataset.name`, as in production.
+    pub table: String,
+    /// Whether anything does.
+    pub differs: bool,
+    /// Rows that are alike.
+    pub same: u64,
+    /// Rows whose keys only the first has.
+    pub only_first: u64,
+    /// Rows whose keys only the second has.
+    pub only_second: u64,
+    /// Rows that both have, with other values.
+    pub changed: u64,
+    /// Columns that differ, with the number of those rows.
+    #[schema(value_type = Object)]
+    pub columns: BTreeMap<String, u64>,
+    /// The privacy tags, in either environment, of columns that differ or that only one has.
+    #[schema(value_type = Object)]
+    pub tags: BTreeMap<String, BTreeSet<String>>,
+    /// Columns that only the first has, or that have another type there.
+    pub columns_only_first: Vec<String>,
+    /// Columns that only the second has, or that have another type there.
+    pub columns_only_second: Vec<String>,
+    /// Windows that were left out: they are of other versions of their inputs by now, or lie before a sample.
+    #[schema(value_type = Vec<Vec<Option<String>>>)]
+    pub left_out: Value,
+    /// Some rows that differ.
+    pub examples: Vec<Example>,
+    /// `first` or `second`, if that one has no such table.
+    pub missing_in: Option<&'static str>,
+    /// Why they cannot be compared.
+    pub incomparable: Option<String>,
+}
+
+/// A row that differs.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct Example {
+    /// Its key.
+    pub key: String,
+    /// In the first environment; only if values were asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first: Option<Value>,
+    /// In the second.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub second: Option<Value>,
+}
+
+/// Compares the tables of this name in two environments (`""`: production) as they follow from the same rows. `values`: give those of
+/// the examples; they may be private.
+///
+/// # Errors
+/// `NotFound`; `FailedPrecondition`, saying why they cannot be compared.
+pub async fn diff(
+    cluster: &Arc<Cluster>,
+    runner: Option<&Arc<Runner>>,
+    name: &str,
+    environments: [&str; 2],
+    values: bool,
+) -> Result<Differences> {
+    let runner = runner.ok_or_else(|| Error::unavailable("this gateway runs no derived tables: ask one that does"))?;
+    let catalog = cluster.catalog();
+    let [first, second] = environments.map(|environment| catalog.resolve(environment, name).cloned());
+    let (first, second) = match (first, second) {
+        (Some(first), Some(second)) => (first, second),
+        (None, None) => return Err(cluster.table(name).err().unwrap_or_else(|| Error::not_found(format!("there is no table '{name}'")))),
+        (first, _) => {
+            let missing_in = Some(if first.is_some() { "second" } else { "first" });
+            return Ok(Differences { table: name.to_owned(), differs: true, missing_in, ..Differences::default() });
+        }
+    };
+    if first.spec.key != second.spec.key {
+        return Err(Error::refused(format!("the keys of '{}' and '{}' differ: their rows cannot be matched", first.name, second.name)));
+    }
+    let alike = alike(cluster, runner, [&first, &second]).await?;
+    let window = |table: &Table| -> Result<Option<OutputWindow>> {
+        let artifact = alike.catalog.definition(&table.name).map(|d| Artifact::from_document(&d.document)).transpose()?;
+        Ok(artifact.and_then(|a| a.window))
+    };
+    let windows = window(&first)?.zip(window(&second)?);
+    let mut comparing = Comparing::new([&first, &second], windows.as_ref().map(|(a, b)| ([a, b], &alike.moved)), values);
+    comparing.found.table = name.to_owned();
+    comparing.found.tags = tags(&alike.catalog, [&first, &second])?;
+    comparing.found.left_out = windows_json(&alike.moved);
+    let rows = |table: &Arc<Table>| {
+        // A seed has no versions of its own: it is read as it is now.
+        let version = alike.catalog.published(table.id).map(|p| VersionMap::whole(p.version));
+        Rows::new(cluster.read(table, ReadSpec::range(table.key_schema().data_range()), version))
+    };
+    let (mut first, mut second) = (rows(&first), rows(&second));
+    let (mut a, mut b) = (first.next().await?, second.next().await?);
+    loop {
+        let order = match (&a, &b) {
+            (None, None) => break,
+            (Some(a), Some(b)) => a.key.cmp(&b.key),
+            (Some(_), None) => Ordering::Less,
+            (None, Some(_)) => Ordering::Greater,
+        };
+        let left = if order.is_le() { a.take() } else { None };
+        let right = if order.is_ge() { b.take() } else { None };
+        if left.is_some() {
+            a = first.next().await?;
+        }
+        if right.is_some() {
+            b = second.next().await?;
+        }
+        comparing.add(left, right)?;
+    }
+    Ok(comparing.finish())
+}
+
+/// The privacy tags that columns have in one of two tables.
+fn tags(catalog: &Catalog, tables: [&Arc<Table>; 2]) -> Result<BTreeMap<String, BTreeSet<String>>> {
+    let mut found: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for table in tables {
+        let artifact = catalog.definition(&table.name).map(|d| Artifact::from_document(&d.document)).transpose()?;
+        let computed = artifact.into_iter().flat_map(|a| a.columns).map(|c| (c.name, c.tags));
+        let declared = table.spec.notes.iter().map(|(name, note)| (name.clone(), note.tags.clone()));
+        for (name, tags) in computed.chain(declared).filter(|(_, tags)| !tags.is_empty()) {
+            found.entry(name).or_default().extend(tags);
+        }
+    }
+    Ok(found)
+}
+
+/// The rows of a table, one by one.
+struct Rows {
+    batches: BoxStream<'static, Result<Vec<Row>>>,
+    batch: IntoIter<Row>,
+}
+
+impl Rows {
+    fn new(batches: BoxStream<'static, Result<Vec<Row>>>) -> Self {
+        Self { batches, batch: Vec::new().into_iter() }
+    }
+
+    async fn next(&mut self) -> Result<Option<Row>> {
+        loop {
+            if let Some(row) = self.batch.next() {
+                return Ok(Some(row));
+            }
+            match self.batches.try_next().await? {
+                Some(batch) => self.batch = batch.into_iter(),
+                None => return Ok(None),
+            }
+        }
+    }
+}
+
+/// Where a column lies in a table.
+type Place = (FamilyId, Bytes);
+
+/// Takes rows of two tables that have one key.
+struct Comparing<'a> {
+    tables: [&'a Arc<Table>; 2],
+    /// Columns that both have, and where.
+    columns: Vec<(String, ValueType, Place, Place)>,
+    /// How each table is cut, and the windows.
+    left_out: Option<([&'a OutputWindow; 2], &'a RangeSet)>,
+    values: Option<[JsonRows; 2]>,
+    found: Differences,
+}
+
+impl<'a> Comparing<'a> {
+    fn new(tables: [&'a Arc<Table>; 2], left_out: Option<([&'a OutputWindow; 2], &'a RangeSet)>, values: bool) -> Self {
+        let [first, second] = tables;
+        let lacks = |table: &Table, other: &Table| -> Vec<String> {
+            let is_there = |c: &&Column| !other.column(&c.name).is_some_and(|o| o.ty == c.ty);
+            table.columns.iter().filter(is_there).map(|c| c.name.clone()).collect()
+        };
+        let both = |c: &Column| {
+            let other = second.column(&c.name).filter(|o| o.ty == c.ty)?;
+            Some((c.name.clone(), c.ty, (c.family, c.stored()), (other.family, other.stored())))
+        };
+        let found =
+            Differences { columns_only_first: lacks(first, second), columns_only_second: lacks(second, first), ..Differences::default() };
+        let columns = first.columns.iter().filter_map(both).collect();
+        let values = values.then(|| tables.map(|t| JsonRows::new(t.clone())));
+        Self { tables, columns, left_out: left_out.filter(|(_, windows)| !windows.is_empty()), values, found }
+    }
+
+    /// At least one of them; both have one key.
+    fn add(&mut self, first: Option<Row>, second: Option<Row>) -> Result<()> {
+        if self.is_left_out(0, first.as_ref())? || self.is_left_out(1, second.as_ref())? {
+            return Ok(());
+        }
+        let found = &mut self.found;
+        match (&first, &second) {
+            (Some(_), None) => found.only_first += 1,
+            (None, Some(_)) => found.only_second += 1,
+            (Some(a), Some(b)) => {
+                let mut alike = true;
+                for (name, ..) in self.columns.iter().filter(|(_, ty, left, right)| !same(*ty, value(a, left), value(b, right))) {
+                    *found.columns.entry(name.clone()).or_default() += 1;
+                    alike = false;
+                }
+                if alike {
+                    found.same += 1;
+                    return Ok(());
+                }
+                found.changed += 1;
+            }
+            (None, None) => return Ok(()),
+        }
+        if self.found.examples.len() < EXAMPLES {
+            let example = self.example(first, second)?;
+            self.found.examples.push(example);
+        }
+        Ok(())
+    }
+
+    fn is_left_out(&self, which: usize, row: Option<&Row>) -> Result<bool> {
+        let (Some((cut, windows)), Some(row)) = (self.left_out, row) else { return Ok(false) };
+        let table = self.tables[which];
+        Ok(holds(windows, StoredRow::of(table, row.clone()).time(table, cut[which])?))
+    }
+
+    fn example(&self, first: Option<Row>, second: Option<Row>) -> Result<Example> {
+        let key = first.as_ref().or(second.as_ref()).map(|row| key_text(self.tables[0], &row.key)).unwrap_or_default();
+        let shown = |which: usize, row: Option<Row>| -> Result<Option<Value>> {
+            let (Some(json), Some(row)) = (&self.values, row) else { return Ok(None) };
+            let mut text = String::new();
+            json[which].write(&row, Shape::Values, &mut text)?;
+            serde_json::from_str(&text).map(Some).map_err(|e| Error::internal(format!("a row is written as what is no JSON: {e}")))
+        };
+        Ok(Example { key, first: shown(0, first)?, second: shown(1, second)? })
+    }
+
+    fn finish(mut self) -> Differences {
+        let found = &mut self.found;
+        let rows = found.only_first + found.only_second + found.changed;
+        found.differs = rows > 0 || !found.columns_only_first.is_empty() || !found.columns_only_second.is_empty();
+        let apart = [&found.columns_only_first, &found.columns_only_second];
+        found.tags.retain(|name, _| found.columns.contains_key(name) || apart.iter().any(|names| names.contains(name)));
+        self.found
+    }
+}
+
+/// Whether two cells of a column count as the same.
+fn same(ty: ValueType, a: Option<&Bytes>, b: Option<&Bytes>) -> bool {
+    let float = |cell: Option<&Bytes>| match Stored::from_cell(ty, cell?) {
+        Ok(Stored::Float64(number)) => Some(number),
+        _ => None,
+    };
+    a == b || (ty == ValueType::Float64 && float(a).zip(float(b)).is_some_and(|(a, b)| derived::definition::floats::alike(a, b)))
+}
+
+fn value<'a>(row: &'a Row, (family, qualifier): &Place) -> Option<&'a Bytes> {
+    row.cells.iter().find(|c| c.family == *family && c.qualifier == *qualifier).map(|c| &c.value)
+}
+
+/// Tables that two environments (`""`: production) do not share, by their names in production.
+///
+/// # Errors
+/// `NotFound` for an environment that has no tables.
+pub fn tables_apart(catalog: &Catalog, environments: [&str; 2]) -> Result<Vec<String>> {
+    let has_definitions = |environment: &str| catalog.definitions.values().any(|d| d.environment() == environment);
+    let has_tables = |e: &&str| e.is_empty() || has_definitions(e) || catalog.seeds_of(e).next().is_some();
+    if let Some(missing) = environments.iter().find(|e| !has_tables(e)) {
+        return Err(Error::not_found(format!("there is no environment '{missing}'")));
+    }
+    let id = |environment: &str, name: &str| catalog.resolve(environment, name).map(|t| t.id);
+    let members = catalog.definitions.values().filter(|d| environments.contains(&d.environment())).map(|d| split(&d.name).1);
+    let seeds = environments.iter().flat_map(|e| catalog.seeds_of(e)).map(|(table, _)| split(&table.name).1);
+    let names: BTreeSet<String> = members.chain(seeds).collect();
+    Ok(names.into_iter().filter(|name| id(environments[0], name) != id(environments[1], name)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::ids::TableId;
+    use common::row::Cell;
+    use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, TableKind, TableSpec};
+    use common::time::Micros;
+    use derived::time::window::Windows;
+
+    fn table(id: u64, time: &str) -> Arc<Table> {
+        let spec = TableSpec {
+            key: vec![KeyPartSpec {
+                name: "id".into(),
+                ty: ValueType::Int64,
+                descending: false,
+                nullable: false,
+                hidden: false,
+                role: PartRole::Declared,
+            }],
+            columns: vec![ColumnSpec { name: time.into(), ty: ValueType::Timestamp, family: DATA_FAMILY.into(), qualifier: None }],
+            ..TableSpec::named("a.x")
+        };
+        Arc::new(Table::create(TableId(id), TableKind::Derived, spec).unwrap())
+    }
+
+    fn row(table: &Table, id: i64, at: i64) -> Row {
+        let column = &table.columns[0];
+        let value = Stored::Timestamp(Micros(at)).to_cell();
+        let cell = Cell { family: column.family, qualifier: column.stored(), timestamp: Micros(0), value };
+        Row { key: table.key_schema().encode(&[Some(Stored::Int64(id))]).unwrap(), cells: vec![cell] }
+    }
+
+    #[test]
+    fn each_table_says_by_its_own_time_column_what_is_left_out() {
+        let (first, second) = (table(1, "day"), table(2, "at"));
+        let cut = |time: &str| OutputWindow {
+            windows: Windows::daily_utc(),
+            time_column: time.into(),
+            date: false,
+            per_window: false,
+            start: None,
+            keep: None,
+        };
+        let (day, at, moved) = (cut("day"), cut("at"), RangeSet::of(Micros(0), Micros(10)));
+        let mut comparing = Comparing::new([&first, &second], Some(([&day, &at], &moved)), false);
+        for (id, time) in [(1, 5), (2, 20)] {
+            comparing.add(Some(row(&first, id, time)), None).unwrap();
+            comparing.add(None, Some(row(&second, id, time))).unwrap();
+        }
+        let found = comparing.finish();
+        assert_eq!((found.only_first, found.only_second), (1, 1));
+    }
+
+    #[test]
+    fn floats_are_compared_with_a_tolerance_and_what_differs_has_its_tags() {
+        let mut spec = table(1, "x").spec.clone();
+        spec.columns[0].ty = ValueType::Float64;
+        spec.notes.entry("x".into()).or_default().tags.push("money".into());
+        let floats = Arc::new(Table::create(TableId(1), TableKind::Raw, spec).unwrap());
+        let compared = |a: f64, b: f64| {
+            let [a, b] = [a, b].map(|number| {
+                let mut row = row(&floats, 1, 0);
+                row.cells[0].value = Stored::Float64(number).to_cell();
+                row
+            });
+            let mut comparing = Comparing::new([&floats, &floats], None, false);
+            comparing.found.tags = tags(&Catalog::default(), [&floats, &floats]).unwrap();
+            comparing.add(Some(a), Some(b)).unwrap();
+            comparing.finish()
+        };
+        let (near, far) = (compared(0.1 + 0.2, 0.3), compared(0.4, 0.3));
+        assert!(!near.differs && near.tags.is_empty(), "{near:?}");
+        assert!(far.differs && far.tags["x"].contains("money"), "{far:?}");
+    }
+}

@@ -1,0 +1,286 @@
+//! Whether a derived table still holds what its runs have published, and its repair where it does not.
+//!
+//! Every run leaves a record of how many rows its windows hold and of the sum of their checksums. A table whose rows do not add up
+//! is computed anew in the windows concerned. One that cannot be read any more, because an object of it is lost or damaged, is
+//! built anew beside it, and takes its place: no run could compare itself with rows that nobody can read.
+
+use crate::encode::OutputCell;
+use crate::events::outbox::windows_json;
+use crate::target::snapshot::Base;
+use crate::target::stored_row::{StoredRow, checksum};
+use crate::target::window_records::WindowRecord;
+use cluster_client::{Cluster, is_damage};
+use common::ids::FamilyId;
+use common::key::KeyRange;
+use common::row::Row;
+use common::schema::Table;
+use common::time::Micros;
+use common::version::RangeSet;
+use common::{Error, Result};
+use derived::artifact::{Artifact, Input, OutputWindow, Strategy};
+use derived::definition::fold::Part;
+use derived::due::{frozen, frozen_until};
+use futures::TryStreamExt;
+use protocol::catalog::{Catalog, Definition};
+use protocol::environment::{NEXT, name_in};
+use protocol::rpc::master::{Command, PutDefinition};
+use serde::Serialize;
+use std::sync::Arc;
+use utoipa::ToSchema;
+
+const BUILT_ANEW: &str = "it is built anew beside this table, and takes its place when it has caught up";
+const WOULD_LOSE: &str = "none: built anew, it would lose its frozen windows, the sound ones too; verify --repair --drop-frozen does that";
+
+/// What was found in a derived table.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct Verified {
+    /// `dataset.name`.
+    pub table: String,
+    /// The version that was looked at.
+    pub version: u64,
+    /// `sound`, `altered` (rows do not add up to what runs have published) or `unreadable`.
+    pub state: &'static str,
+    /// Rows (merge: parts) that were read.
+    pub rows: u64,
+    /// Windows that are altered, as pairs of times; an open end is null.
+    #[schema(value_type = Vec<Vec<Option<String>>>)]
+    pub windows: serde_json::Value,
+    /// Frozen windows that are altered, or that the table would not have if it were built anew: no run can compute them.
+    #[schema(value_type = Vec<Vec<Option<String>>>)]
+    pub lost: serde_json::Value,
+    /// What is wrong.
+    pub error: Option<String>,
+    /// What was begun to repair it.
+    pub repair: Option<String>,
+}
+
+/// What is done about a table that is not sound.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Repair {
+    /// Nothing.
+    No,
+    /// What is wrong is computed anew, unless rows of frozen windows would go by that.
+    Yes,
+    /// Also then.
+    DropFrozen,
+}
+
+/// Verifies the stored objects of a table, reads all of it and adds its rows up; has computed anew what is wrong, as `repair` says.
+///
+/// # Errors
+/// `Unavailable` and the like, where it could not be read for now; the master's refusals of a repair.
+pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Repair) -> Result<Verified> {
+    let artifact = Artifact::from_document(&definition.document)?.placed(&definition.name, str::to_owned)?;
+    let (table, catalog, now) = (cluster.table(&definition.name)?, cluster.catalog(), cluster.clock().now());
+    let published = catalog.published(definition.table).cloned().unwrap_or_default();
+    let frozen = irreplaceable(&artifact, &catalog, now).intersect(&published.windows);
+    let mut found = Verified::sound(&definition.name, published.version.0);
+    match add_up(&Base { cluster, table: &table, version: published.version }, &artifact).await {
+        Ok(sums) => {
+            found.rows = sums.rows;
+            // Not all that was published is there of what has begun to go by its age, nor of parts that were folded.
+            let kept = artifact.window.as_ref().and_then(|w| w.kept_from(now));
+            let folded = matches!(artifact.strategy, Strategy::Merge(_)).then(|| frozen_until(&artifact, &catalog, now));
+            // Without windows all is computed anew or nothing, so consent decides.
+            let frozen = if repair == Repair::DropFrozen && artifact.window.is_none() { RangeSet::empty() } else { frozen };
+            found.altered(cluster, &sums.altered(kept.max(folded).unwrap_or(Micros::MIN)), &frozen, repair).await?;
+        }
+        Err(e) if is_damage(&e) => {
+            (found.state, found.error, found.lost) = ("unreadable", Some(e.message), windows_json(&frozen));
+            found.repair = match repair {
+                Repair::No => None,
+                Repair::Yes if !frozen.is_empty() => Some(WOULD_LOSE.into()),
+                Repair::Yes | Repair::DropFrozen => Some(rebuild(cluster, definition, repair).await?.into()),
+            };
+        }
+        Err(e) => return Err(e),
+    }
+    Ok(found)
+}
+
+/// Windows with rows that no run would give again: frozen ones, and those of an earlier definition. A table without windows that follows
+/// the rows of an input has kept what came of those that have gone by their age.
+fn irreplaceable(artifact: &Artifact, catalog: &Catalog, now: Micros) -> RangeSet {
+    let ages = |input: &Input| catalog.table(&input.name).is_some_and(|table| table.max_age().is_some());
+    if artifact.follows_rows() && artifact.inputs.iter().any(ages) {
+        return RangeSet::all();
+    }
+    frozen(artifact, catalog, now).union(&artifact.kept(&RangeSet::all()))
+}
+
+impl Verified {
+    fn sound(table: &str, version: u64) -> Self {
+        let none = || windows_json(&RangeSet::empty());
+        Self { table: table.into(), version, state: "sound", rows: 0, windows: none(), lost: none(), error: None, repair: None }
+    }
+
+    /// Takes in that these windows are altered, if there are any.
+    async fn altered(&mut self, cluster: &Cluster, altered: &RangeSet, frozen: &RangeSet, repair: Repair) -> Result<()> {
+        if altered.is_empty() {
+            return Ok(());
+        }
+        (self.state, self.windows, self.lost) = ("altered", windows_json(altered), windows_json(&altered.intersect(frozen)));
+        self.error = Some("rows do not add up to what runs have published".into());
+        let windows = altered.subtract(frozen);
+        if repair != Repair::No && !windows.is_empty() {
+            let which = if windows == *altered { "these windows" } else { "those that are not frozen" };
+            cluster.submit(Command::MarkDirty { name: self.table.clone(), windows }).await?;
+            self.repair = Some(format!("{which} are computed anew"));
+        }
+        Ok(())
+    }
+}
+
+async fn add_up(base: &Base<'_>, artifact: &Artifact) -> Result<Sums> {
+    // Rows may come from a cache long after their object is gone.
+    for tablet in base.cluster.tablets_in(base.table, &[KeyRange::ALL])? {
+        base.cluster.survey(&tablet).await?;
+    }
+    let parts = base.table.family(Part::FAMILY).filter(|_| matches!(artifact.strategy, Strategy::Merge(_))).map(|f| f.id);
+    let window = artifact.window.as_ref();
+    let mut sums = Sums::new(base.records(&RangeSet::all()).await?);
+    let mut rows = base.rows(None);
+    while let Some(some) = rows.try_next().await? {
+        for row in some {
+            sums.add(base.table, window, parts, row)?;
+        }
+    }
+    Ok(sums)
+}
+
+/// Has a table built anew beside itself; what is done, for people. One that is being built, as a clone of a damaged one, begins again.
+async fn rebuild(cluster: &Arc<Cluster>, damaged: &Definition, repair: Repair) -> Result<&'static str> {
+    if !["", NEXT].contains(&damaged.environment()) {
+        return Err(Error::refused(format!("table '{}' is not of production: drop its environment and apply it again", damaged.name)));
+    }
+    let catalog = cluster.catalog();
+    let definition = match catalog.definition(&name_in(NEXT, &damaged.name)).filter(|_| damaged.environment().is_empty()) {
+        None => damaged,
+        // It may be about to keep the very rows that are lost.
+        Some(next) if repair == Repair::DropFrozen => next,
+        Some(_) => return Ok(BUILT_ANEW),
+    };
+    let (mut artifact, is_next) = (Artifact::from_document(&definition.document)?, definition.environment() == NEXT);
+    // Those of one that is being built come from the table that serves.
+    artifact.earlier = artifact.earlier.filter(|_| is_next && repair != Repair::DropFrozen);
+    let put = PutDefinition {
+        renamed_from: None,
+        // What is damaged is not to be taken over.
+        cloned: false,
+        widens: false,
+        anew: is_next,
+        environment: NEXT.into(),
+        spec: artifact.spec.clone(),
+        document: artifact.to_document()?,
+        fingerprint: definition.fingerprint.clone(),
+        inputs: artifact.inputs.iter().map(|i| i.name.clone()).collect(),
+    };
+    // To read a table takes its time, and the definition may be another one by now.
+    if catalog.definition(&definition.name) != Some(definition) {
+        return Err(Error::refused(format!("table '{}' was changed meanwhile: verify it again", definition.name)));
+    }
+    let (put, base) = (vec![put], Some(catalog.definitions_version));
+    cluster.submit(Command::ApplyDefinitions { sources: Vec::new(), put, remove: Vec::new(), base, seeds: String::new() }).await?;
+    Ok(BUILT_ANEW)
+}
+
+/// What records say, less what was read.
+struct Sums {
+    records: Vec<WindowRecord>,
+    /// The records' windows with their places in `records`, rising.
+    windows: Vec<(Micros, Micros, usize)>,
+    /// Times of rows that no record knows.
+    unknown: RangeSet,
+    rows: u64,
+}
+
+impl Sums {
+    fn new(records: Vec<WindowRecord>) -> Self {
+        let ranges =
+            |(i, r): (usize, &WindowRecord)| r.windows.ranges().iter().map(move |(start, end)| (*start, *end, i)).collect::<Vec<_>>();
+        let mut windows: Vec<_> = records.iter().enumerate().flat_map(ranges).collect();
+        windows.sort_unstable();
+        Self { records, windows, unknown: RangeSet::empty(), rows: 0 }
+    }
+
+    fn add(&mut self, table: &Table, window: Option<&OutputWindow>, parts: Option<FamilyId>, row: Row) -> Result<()> {
+        let stored = StoredRow::of(table, row);
+        let Some(family) = parts else {
+            let time = window.map_or(Ok(Micros::default()), |w| stored.time(table, w))?;
+            self.take(time, checksum(&stored.key, &OutputCell::pack(&stored.shown)));
+            return Ok(());
+        };
+        for part in
+            stored.hidden.iter().filter(|c| c.family == family && c.qualifier != crate::target::merge_delta::qualifier_of(Part::BASE))
+        {
+            self.take(
+                crate::target::merge_delta::window_of(&part.qualifier)?,
+                checksum(&stored.key, &OutputCell::pack(std::slice::from_ref(part))),
+            );
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, time: Micros, checksum: u64) {
+        self.rows += 1;
+        let after = self.windows.partition_point(|(start, ..)| *start <= time);
+        let found = after.checked_sub(1).and_then(|at| self.windows.get(at)).filter(|(_, end, _)| time < *end);
+        let Some(record) = found.and_then(|(.., record)| self.records.get_mut(*record)) else {
+            self.unknown.insert(time, Micros(time.0.saturating_add(1)));
+            return;
+        };
+        record.rows = record.rows.wrapping_sub(1);
+        record.checksum = record.checksum.map(|sum| sum.wrapping_sub(checksum));
+    }
+
+    /// Windows in which there is not what runs have published, of those that lie after a time with all that their run made.
+    fn altered(&self, from: Micros) -> RangeSet {
+        let is_kept = |r: &&WindowRecord| r.windows.ranges().first().is_none_or(|(start, _)| *start >= from);
+        let wrong = self.records.iter().filter(|r| r.rows != 0 || r.checksum.is_some_and(|sum| sum != 0)).filter(is_kept);
+        wrong.fold(self.unknown.intersect(&RangeSet::of(from, Micros::MAX)), |all, r| all.union(&r.windows))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::target::window_records::Item;
+    use common::ids::RunId;
+
+    fn record(run: u64, from: i64, to: i64, items: &[(i64, u64)]) -> WindowRecord {
+        let items: Vec<_> = items.iter().map(|&(at, checksum)| Item { time: Micros(at), checksum }).collect();
+        WindowRecord::of(RunId(run), RangeSet::of(Micros(from), Micros(to)), "f", &items)
+    }
+
+    fn altered(read: &[(i64, u64)]) -> RangeSet {
+        altered_from(read, Micros::MIN)
+    }
+
+    fn altered_from(read: &[(i64, u64)], from: Micros) -> RangeSet {
+        let mut sums = Sums::new(vec![record(1, 0, 10, &[(1, 5), (9, 6)]), record(2, 20, 30, &[(20, 7)]), record(3, 10, 20, &[])]);
+        read.iter().for_each(|&(at, checksum)| sums.take(Micros(at), checksum));
+        sums.altered(from)
+    }
+
+    #[test]
+    fn rows_with_the_checksum_of_an_earlier_build_are_counted() {
+        let earlier = serde_json::to_string(&record(1, 0, 10, &[(1, 5)])).unwrap().replace("xxh3", "checksum");
+        let mut sums = Sums::new(vec![serde_json::from_str(&earlier).unwrap()]);
+        assert!(!sums.altered(Micros::MIN).is_empty(), "its row is missing");
+        sums.take(Micros(1), 77);
+        assert!(sums.altered(Micros::MIN).is_empty());
+    }
+
+    #[test]
+    fn rows_add_up_or_their_windows_are_named() {
+        let of = |from, to| RangeSet::of(Micros(from), Micros(to));
+        assert!(altered(&[(9, 6), (20, 7), (1, 5)]).is_empty());
+        assert_eq!(altered(&[(1, 5), (20, 7)]), of(0, 10), "a row is missing");
+        assert_eq!(altered(&[(1, 5), (9, 6), (20, 8)]), of(20, 30), "a row is another one");
+        assert_eq!(altered(&[(1, 5), (9, 6), (20, 7), (15, 1)]), of(10, 20), "a row too many");
+        assert_eq!(altered(&[(1, 5), (9, 6), (20, 7), (40, 1)]), of(40, 41), "a row that no run knows");
+        assert_eq!(altered(&[(1, 5), (9, 6), (20, 7), (-1, 1)]), of(-1, 0));
+        assert!(altered_from(&[(9, 6), (20, 7), (-1, 1)], Micros(5)).is_empty(), "the row went by its age");
+        assert_eq!(altered_from(&[(9, 6)], Micros(5)), of(20, 30));
+    }
+}

@@ -1,0 +1,89 @@
+//! What a run is given: all that it depends on, so that any process can do it.
+
+use common::ids::Seq;
+use common::schema::Table;
+use common::time::Micros;
+use common::version::{RangeSet, VersionMap};
+use derived::artifact::Artifact;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// A run to do, with everything fixed that it depends on.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Work {
+    /// The definition.
+    pub artifact: Arc<Artifact>,
+    /// Its fingerprint in the catalog.
+    pub fingerprint: String,
+    /// The table it makes.
+    pub table: Arc<Table>,
+    /// The version that the decision saw.
+    pub seen: Seq,
+    /// See [`protocol::rpc::master::Publish::resumed`].
+    pub resumed: u64,
+    /// What to compute; `None`: the table has no windows.
+    pub ranges: Option<RangeSet>,
+    /// No run has computed any of its windows before, so the table has no rows in them.
+    pub first: bool,
+    /// Columns that the table's rows in its windows lack, which are right in all others; empty: that is not known.
+    pub added: Vec<String>,
+    /// No run computes the windows before this time any more: an input has dropped what they read.
+    pub frozen_until: Micros,
+    /// It may write any row: it must claim the whole table.
+    pub whole: bool,
+    /// Windows for which all inputs are complete and settled; others than its own may be among them.
+    pub complete: RangeSet,
+    /// Why it runs, as the run log calls it.
+    pub reason: String,
+    /// Ancestors with due windows that it does not wait for.
+    pub mixed_with: Vec<String>,
+    /// What its windows have waited for, for people.
+    pub waited_for: Vec<String>,
+    /// The scheduled time that its SQL uses.
+    pub run_time: Option<Micros>,
+    /// It surely reads few rows.
+    pub small: bool,
+    /// The inputs at fixed versions.
+    pub inputs: Vec<PinnedInput>,
+}
+
+/// An input at a fixed version.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PinnedInput {
+    /// The input.
+    pub table: Arc<Table>,
+    /// What the run reads of it.
+    pub version: VersionMap,
+    /// Windows that changes from the published cursor up to this version reach.
+    pub pending: RangeSet,
+    /// Rows among these changes that came for windows which no change makes due.
+    pub late_rows: u64,
+    /// The version that all of the table was computed from, but for changes since; `None`: parts of it are due anyway.
+    pub since: Option<VersionMap>,
+    /// The columns whose changes count.
+    pub columns: Vec<String>,
+    /// Rows from this value of its time column on are not read: they are not complete yet.
+    pub read_until: Option<Micros>,
+}
+
+impl PinnedInput {
+    /// The windows of a run over `windows` that are dirty once the run is published.
+    #[must_use]
+    pub fn still_dirty(&self, artifact: &Artifact, windows: &RangeSet) -> RangeSet {
+        let unread = self.read_until.zip(artifact.input(&self.table.name)).map(|(until, input)| artifact.unread(input, until));
+        self.pending.subtract(windows).union(&unread.map_or_else(RangeSet::empty, |unread| unread.intersect(windows)))
+    }
+}
+
+impl Work {
+    /// The tables that it comes with: its own and those that it reads.
+    pub fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.inputs.iter().map(|input| &input.table).chain([&self.table])
+    }
+
+    /// The windows it computes; everything for a table without windows.
+    #[must_use]
+    pub fn windows(&self) -> RangeSet {
+        self.ranges.clone().unwrap_or_else(RangeSet::all)
+    }
+}

@@ -1,0 +1,139 @@
+//! Up to when tables with a schedule have computed what was due: from then on they wait for their next scheduled time.
+//!
+//! Where rows come in all the time something is due all the time. So what was due when a scheduled time let a table begin is kept; once
+//! it is computed, the table has caught up, whatever came meanwhile.
+
+use common::ids::TableId;
+use common::time::Micros;
+use common::version::RangeSet;
+use derived::time::schedule::Schedule;
+use protocol::catalog::RefreshState;
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+/// Of schedules with shorter periods the masters are not told: a restart begins little too early, and a cluster at rest writes nothing.
+const TOLD_PERIOD: Duration = Duration::from_secs(600);
+
+/// See the module's page.
+#[derive(Debug, Default)]
+pub struct Schedules {
+    caught_up: BTreeMap<TableId, Micros>,
+    behind: HashMap<TableId, Behind>,
+}
+
+/// What is still to be computed of all that was due at one time.
+#[derive(Debug)]
+struct Behind {
+    since: Micros,
+    left: RangeSet,
+}
+
+impl Schedules {
+    /// See [`derived::due::Facts::idle`].
+    #[must_use]
+    pub fn caught_up(&self) -> &BTreeMap<TableId, Micros> {
+        &self.caught_up
+    }
+
+    /// Takes in how far an earlier runner, or another one, has come with a table.
+    pub fn hear(&mut self, published: &RefreshState) {
+        if let Some(at) = published.caught_up.filter(|at| self.caught_up.get(&published.table) < Some(at)) {
+            self.caught_up.insert(published.table, at);
+        }
+    }
+
+    /// Up to when a table has caught up, if the masters do not know that it has since its last scheduled time.
+    #[must_use]
+    pub fn untold(&self, published: &RefreshState, schedule: &Schedule) -> Option<Micros> {
+        let at = *self.caught_up.get(&published.table)?;
+        let (last, next) = (schedule.last(at)?, schedule.next(at)?);
+        (published.caught_up < Some(last) && last.after(TOLD_PERIOD) <= next).then_some(at)
+    }
+
+    /// Takes in what is due, or [about to be](derived::due::Decision::coming), of a table of which nothing runs.
+    pub fn note(&mut self, table: TableId, schedule: &Schedule, due: &RangeSet, now: Micros) {
+        if due.is_empty() {
+            self.behind.remove(&table);
+            self.caught_up.insert(table, now);
+            return;
+        }
+        match self.behind.get(&table).filter(|behind| schedule.last(now).is_none_or(|at| at <= behind.since)) {
+            // What was about to be due may never be, and another runner may have computed some.
+            Some(behind) => self.done(table, &behind.left.subtract(due), now),
+            None => drop(self.behind.insert(table, Behind { since: now, left: due.clone() })),
+        }
+    }
+
+    /// A run that began at `begun` has computed these windows of a table.
+    pub fn done(&mut self, table: TableId, windows: &RangeSet, begun: Micros) {
+        // An earlier one has not seen all that was due.
+        let Some(behind) = self.behind.get_mut(&table).filter(|behind| behind.since <= begun) else { return };
+        behind.left = behind.left.subtract(windows);
+        if behind.left.is_empty() {
+            self.caught_up.insert(table, behind.since);
+            self.behind.remove(&table);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TABLE: TableId = TableId(1);
+
+    fn at(minute: i64) -> Micros {
+        Micros(minute * 60_000_000)
+    }
+
+    fn windows(from: i64, to: i64) -> RangeSet {
+        RangeSet::of(Micros(from), Micros(to))
+    }
+
+    #[test]
+    fn a_table_that_always_has_something_due_has_caught_up_once_it_has_computed_what_was() {
+        let hourly = Schedule::parse("every 1h", "UTC").unwrap().unwrap();
+        let mut schedules = Schedules::default();
+        let caught_up = |schedules: &Schedules| schedules.caught_up().get(&TABLE).copied();
+        schedules.note(TABLE, &hourly, &RangeSet::empty(), at(10));
+        schedules.note(TABLE, &hourly, &windows(0, 1), at(20));
+        // The schedule lets it begin at 60, with more due by then.
+        schedules.note(TABLE, &hourly, &windows(0, 3), at(61));
+        schedules.done(TABLE, &windows(0, 3), at(59));
+        schedules.done(TABLE, &windows(2, 3), at(61));
+        schedules.note(TABLE, &hourly, &windows(0, 3), at(62));
+        assert_eq!(caught_up(&schedules), Some(at(10)), "not all of it was computed");
+        schedules.done(TABLE, &windows(0, 2), at(62));
+        assert_eq!(caught_up(&schedules), Some(at(61)));
+        // What came meanwhile waits for the next time.
+        schedules.note(TABLE, &hourly, &windows(2, 3), at(63));
+        assert_eq!(caught_up(&schedules), Some(at(61)));
+        schedules.note(TABLE, &hourly, &windows(2, 3), at(121));
+        schedules.done(TABLE, &windows(2, 3), at(121));
+        assert_eq!(caught_up(&schedules), Some(at(121)));
+    }
+
+    #[test]
+    fn what_was_about_to_be_due_and_never_is_keeps_no_table_behind() {
+        let (hourly, mut schedules) = (Schedule::parse("every 1h", "UTC").unwrap().unwrap(), Schedules::default());
+        schedules.note(TABLE, &hourly, &windows(0, 2), at(61));
+        schedules.done(TABLE, &windows(0, 1), at(62));
+        assert_eq!(schedules.caught_up().get(&TABLE), None);
+        schedules.note(TABLE, &hourly, &windows(5, 6), at(63));
+        assert_eq!(schedules.caught_up().get(&TABLE), Some(&at(61)));
+    }
+
+    #[test]
+    fn the_next_runner_hears_once_a_period_how_far_a_table_has_come() {
+        let (hourly, mut schedules) = (Schedule::parse("every 1h", "UTC").unwrap().unwrap(), Schedules::default());
+        let mut published = RefreshState { table: TABLE, ..RefreshState::default() };
+        for (minute, untold) in [(10, Some(at(10))), (20, None), (61, Some(at(61)))] {
+            schedules.note(TABLE, &hourly, &RangeSet::empty(), at(minute));
+            assert_eq!(schedules.untold(&published, &hourly), untold);
+            published.caught_up = untold.or(published.caught_up);
+        }
+        let mut next = Schedules::default();
+        next.hear(&published);
+        assert_eq!(next.caught_up(), schedules.caught_up());
+    }
+}

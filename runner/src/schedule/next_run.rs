@@ -1,0 +1,128 @@
+//! Which of a table's planned runs begins next, and which windows it takes along.
+
+use common::time::Micros;
+use common::version::RangeSet;
+use derived::artifact::OutputWindow;
+use derived::due::{Decision, PlannedRun};
+use derived::time::window::Windows;
+use protocol::catalog::RunRecord;
+
+/// Windows that are planned together, and of a first run: enough that a backfill of years is few queries, few enough to begin serving soon.
+pub const PLANNED_WINDOWS: usize = 10_000;
+/// Rows that one run should give: it holds all of them, some hundred bytes each, until they are staged.
+const RUN_ROWS: u64 = 2_000_000;
+/// Scattered ranges of windows of one run.
+const MAX_RANGES: usize = 1_000;
+
+/// The run of the newest windows; but if those are among the `last` ones that the table began with, that of the oldest. Where rows come
+/// in all the time the newest windows are due all the time, and nothing else would ever begin.
+#[must_use]
+pub fn next<'a>(decision: &'a Decision, last: Option<&RangeSet>) -> Option<&'a PlannedRun> {
+    let newest = decision.runs.first()?;
+    let again = newest.range.zip(last).is_some_and(|((start, end), last)| last.meets(start, end));
+    // After the newest come the oldest.
+    decision.runs.get(1).filter(|_| again).or(Some(newest))
+}
+
+/// How many windows the next run of a table may have: as many as give [`RUN_ROWS`] if they are like those of its `last` one.
+#[must_use]
+pub fn room(window: &OutputWindow, last: Option<&RunRecord>) -> u64 {
+    let had: u64 = last.iter().flat_map(|run| run.windows.ranges()).map(|range| count(&window.windows, *range)).sum();
+    let Some(last) = last.filter(|_| had > 0) else { return PLANNED_WINDOWS as u64 };
+    // There each window is a query of its own, whatever it gives.
+    let most = if window.per_window { PLANNED_WINDOWS as u64 } else { RUN_ROWS };
+    (had.saturating_mul(RUN_ROWS) / last.rows_out.max(1)).clamp(1, most)
+}
+
+/// Near enough for months and days of other lengths: to count them would take a look at each.
+fn count(windows: &Windows, (start, end): (Micros, Micros)) -> u64 {
+    end.0.abs_diff(start.0) / windows.next(start).0.abs_diff(start.0).max(1)
+}
+
+/// The newest windows of a planned run, and those of runs that are like it, as far as there is `room`: scattered windows are one run, for
+/// one claim, one look at the table and one publish. Where `rows_move`, all are alike: a row could not come to one window while it is
+/// still in another.
+#[must_use]
+pub fn alike(decision: &Decision, planned: &PlannedRun, windows: &Windows, room: u64, rows_move: bool) -> RangeSet {
+    let Some((start, end)) = planned.range else { return RangeSet::empty() };
+    let Some(mut room) = room.checked_sub(count(windows, (start, end))) else {
+        let first = (0..room).fold(end, |at, _| windows.floor(Micros(at.0 - 1)));
+        return RangeSet::of(first.max(start), end);
+    };
+    let is_like = |other: &&PlannedRun| {
+        let (a, b) = (planned, *other);
+        (rows_move || (a.whole, a.complete, a.reason, &a.mixed_with) == (b.whole, b.complete, b.reason, &b.mixed_with))
+            && a.range != b.range
+    };
+    let others = decision.runs.iter().filter(is_like).filter_map(|r| r.range).take(MAX_RANGES - 1).filter(|range| {
+        let more = count(windows, *range);
+        let fits = more <= room;
+        room -= if fits { more } else { 0 };
+        fits
+    });
+    planned.range.into_iter().chain(others).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY: i64 = 86_400_000_000;
+
+    fn days(from: i64, to: i64) -> (Micros, Micros) {
+        (Micros(from * DAY), Micros(to * DAY))
+    }
+
+    /// Runs of these days, in this order.
+    fn decision(runs: &[(i64, i64, &'static str)]) -> Decision {
+        let run = |&(from, to, reason): &(i64, i64, &'static str)| PlannedRun {
+            range: Some(days(from, to)),
+            whole: false,
+            complete: true,
+            reason,
+            mixed_with: Vec::new(),
+            run_time: None,
+        };
+        Decision { table: "a.b".into(), runs: runs.iter().map(run).collect(), ..Decision::default() }
+    }
+
+    #[test]
+    fn windows_that_are_always_due_take_turns_with_the_oldest() {
+        let due = decision(&[(9, 10, "new data"), (1, 3, "backfill"), (7, 8, "backfill")]);
+        let after = |last: RangeSet| next(&due, Some(&last)).unwrap().range;
+        assert_eq!(next(&due, None).unwrap().range, Some(days(9, 10)));
+        assert_eq!(after([days(9, 10)].into_iter().collect()), Some(days(1, 3)));
+        assert_eq!(after([days(1, 3)].into_iter().collect()), Some(days(9, 10)));
+        let alone = decision(&[(9, 10, "new data")]);
+        assert_eq!(next(&alone, Some(&RangeSet::all())).unwrap().range, Some(days(9, 10)));
+    }
+
+    #[test]
+    fn runs_are_bounded_by_the_rows_that_they_give() {
+        let daily = OutputWindow {
+            windows: Windows::daily_utc(),
+            time_column: "at".into(),
+            date: false,
+            per_window: false,
+            start: None,
+            keep: None,
+        };
+        let ran = |rows_out| RunRecord { rows_out, windows: [days(0, 10)].into_iter().collect(), ..RunRecord::default() };
+        assert_eq!([0, RUN_ROWS / 2, RUN_ROWS * 50].map(|rows| room(&daily, Some(&ran(rows)))), [RUN_ROWS, 20, 1]);
+        assert_eq!(room(&daily, None), PLANNED_WINDOWS as u64);
+        let due = decision(&[(10, 100, "backfill"), (0, 1, "backfill")]);
+        assert_eq!(alike(&due, &due.runs[0], &daily.windows, 20, false), [days(80, 100)].into_iter().collect());
+        assert_eq!(room(&OutputWindow { per_window: true, ..daily }, Some(&ran(0))), PLANNED_WINDOWS as u64);
+    }
+
+    #[test]
+    fn a_run_takes_windows_along_until_it_is_full() {
+        let most = PLANNED_WINDOWS as i64;
+        let runs = [(most, most + 50, "backfill"), (0, 1, "backfill"), (3, 4, "new data"), (7, 9, "backfill"), (10, most, "backfill")];
+        let due = decision(&runs);
+        let taken = |run: usize| alike(&due, &due.runs[run], &Windows::daily_utc(), most as u64, false);
+        assert_eq!(taken(0), [days(0, 1), days(7, 9), days(most, most + 50)].into_iter().collect());
+        assert_eq!(taken(2), [days(3, 4)].into_iter().collect());
+        assert_eq!(taken(4), [days(0, 1), days(7, 9), days(10, most)].into_iter().collect());
+    }
+}

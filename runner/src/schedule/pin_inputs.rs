@@ -1,0 +1,112 @@
+//! A table's next run with everything fixed that it depends on.
+
+use super::next_run;
+use super::size_estimate::is_small;
+use crate::detect::definition_cache::Compiled;
+use crate::detect::input_tracker::Follower;
+use crate::run_spec::{PinnedInput, Work};
+use crate::status::shared_state::Shared;
+use crate::status::wait_reasons::Waited;
+use common::ids::{Seq, TableId};
+use common::schema::Table;
+use common::time::Micros;
+use common::version::{RangeSet, VersionMap};
+use derived::due::{Decision, frozen_until};
+use protocol::catalog::{Catalog, RefreshState, RunRecord};
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+/// What a tick knows of all tables.
+pub struct Pinning<'a> {
+    /// Wall clock.
+    pub now: Micros,
+    /// Tables and published versions.
+    pub catalog: &'a Catalog,
+    /// Definitions, and the versions of inputs that were looked at.
+    pub follower: &'a Follower,
+    /// What has failed.
+    pub shared: &'a Shared,
+    /// The last run of each table, by its name.
+    pub last: &'a HashMap<String, RunRecord>,
+    /// What windows have waited for.
+    pub waited: &'a Waited,
+}
+
+impl Pinning<'_> {
+    /// The next run of a table whose last one began with the windows `begun`; `None` if an input was not looked at yet, or it may be a
+    /// large one and those may not begin.
+    #[must_use]
+    pub fn work(&self, decision: &Decision, begun: Option<&RangeSet>, may_be_large: bool) -> Option<Work> {
+        let planned = next_run::next(decision, begun)?;
+        let compiled = self.follower.compiled(&decision.table)?;
+        let Compiled { artifact, fingerprint, .. } = compiled.as_ref();
+        let table = self.catalog.table(&decision.table)?.clone();
+        let window = planned.range.and(artifact.window.as_ref());
+        let room = |window| next_run::room(window, self.last.get(&decision.table));
+        let ranges = window.map(|w| next_run::alike(decision, planned, &w.windows, room(w), artifact.rows_move()));
+        let ranges = ranges.map(|ranges| self.shared.failures(|f| f.narrow(table.id, &ranges)));
+        let rows = |input: &str| self.follower.rows(self.catalog.table(input)?.id);
+        let small = is_small(artifact, ranges.as_ref(), self.last, rows);
+        if !small && !may_be_large {
+            return None;
+        }
+        let inputs = artifact.inputs.iter().map(|i| self.input(decision, compiled, &table, self.catalog.table(&i.name)?));
+        let windows = ranges.clone().unwrap_or_else(RangeSet::all);
+        let taken = || decision.runs.iter().filter(|run| run.range.is_none_or(|(start, end)| windows.meets(start, end)));
+        let inputs: Vec<_> = inputs.collect::<Option<_>>()?;
+        Some(Work {
+            added: self.added(table.id, &windows, &inputs),
+            inputs,
+            artifact: artifact.clone(),
+            fingerprint: fingerprint.clone(),
+            seen: self.catalog.published(table.id).map(|p| p.version).unwrap_or_default(),
+            resumed: self.catalog.published(table.id).map_or(0, |p| p.resumed),
+            waited_for: self.waited.of(&decision.table, &windows),
+            first: self.is_first(table.id, ranges.as_ref()),
+            frozen_until: frozen_until(artifact, self.catalog, self.now),
+            table,
+            ranges,
+            whole: planned.whole,
+            complete: taken().filter(|run| run.complete).map(|run| run.range.unwrap_or((Micros::MIN, Micros::MAX))).collect(),
+            reason: planned.reason.into(),
+            mixed_with: taken().flat_map(|run| &run.mixed_with).collect::<BTreeSet<_>>().into_iter().cloned().collect(),
+            run_time: planned.run_time,
+            small,
+        })
+    }
+
+    /// Whether no run has computed any of these windows; not while anything is due by force, as what an earlier definition made may lie
+    /// in other ones.
+    fn is_first(&self, table: TableId, windows: Option<&RangeSet>) -> bool {
+        let published = self.catalog.published(table).filter(|p| p.forced.is_empty());
+        published.zip(windows).is_some_and(|(published, windows)| published.windows.intersect(windows).is_empty())
+    }
+
+    /// See [`Work::added`].
+    fn added(&self, table: TableId, windows: &RangeSet, inputs: &[PinnedInput]) -> Vec<String> {
+        let Some(RefreshState { lacking: Some(lacking), inputs: followed, .. }) = self.catalog.published(table) else { return Vec::new() };
+        let mut changed = followed.iter().map(|f| &f.dirty).chain(inputs.iter().map(|i| &i.pending));
+        let stand = windows.subtract(&lacking.windows).is_empty() && changed.all(|dirty| dirty.intersect(windows).is_empty());
+        if stand { lacking.columns.clone() } else { Vec::new() }
+    }
+
+    fn input(&self, decision: &Decision, compiled: &Compiled, own: &Table, input: &Arc<Table>) -> Option<PinnedInput> {
+        Some(PinnedInput {
+            version: self.follower.pin(own.id, input.id)?.clone(),
+            pending: self.follower.pending().get(&(own.id, input.id)).cloned().unwrap_or_default(),
+            late_rows: self.follower.late_rows(own.id, input.id),
+            since: computed_from(self.catalog, own.id, input.id),
+            columns: compiled.columns(&input.name).to_vec(),
+            read_until: decision.read_until.get(&input.name).copied(),
+            table: input.clone(),
+        })
+    }
+}
+
+/// The version of an input that all of a table was computed from; `None`: parts of the table are due whatever changed since.
+fn computed_from(catalog: &Catalog, table: TableId, input: TableId) -> Option<VersionMap> {
+    let published = catalog.published(table).filter(|p| p.version != Seq::ZERO && p.forced.is_empty())?;
+    let clean = published.inputs.iter().all(|i| i.dirty.is_empty());
+    let followed = published.inputs.iter().find(|i| i.input == input && !i.cursor.is_empty())?;
+    clean.then(|| followed.cursor.clone())
+}

@@ -1,0 +1,435 @@
+//! The loop: look, decide, start what is due, as many runs at a time as `pace` says, of them [`LARGE_AT_ONCE`] large ones, and one of
+//! each table.
+
+use super::cron::Schedules;
+use super::cutover;
+use super::next_run::PLANNED_WINDOWS;
+use super::pin_inputs::Pinning;
+use super::promotion;
+use super::size_estimate::LARGE_AT_ONCE;
+use crate::compute::lookback;
+use crate::detect::cursors::Cursors;
+use crate::detect::input_tracker::{Follower, Tick};
+use crate::execute::concurrency::{AT_ONCE, IN_BATCHES, is_batched};
+use crate::execute::executor::{Executor, Outcome};
+use crate::run_spec::Work;
+use crate::status::alerts::{self, Watch};
+use crate::status::backfill_progress;
+use crate::status::failure_bisect::{FailedRun, Held};
+use crate::status::report::{Running, Seen, Sources};
+use crate::status::shared_state::Shared;
+use crate::status::wait_reasons::Waited;
+use common::ids::TableId;
+use common::time::Micros;
+use common::version::RangeSet;
+use derived::Artifact;
+use derived::due::{Decider, Facts, LastRun, Moment, Progress};
+use protocol::catalog::{Catalog, Definition, RunRecord};
+use protocol::rpc::master::Command;
+use query::Sql;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::MissedTickBehavior;
+use tokio_util::task::AbortOnDropHandle;
+
+/// With so many under way there is always one that ends, and with each the catalog moves: what comes within a moment is looked at together.
+const MANY: usize = 4;
+const TOGETHER: Duration = Duration::from_millis(8);
+/// How often raw inputs are looked at.
+const LOOK: Duration = Duration::from_millis(100);
+/// How often it is looked for what becomes of time alone.
+const DECIDE_ALL: Duration = Duration::from_secs(1);
+/// After a run that was outdated, so that two gateways do not race in lockstep.
+const AFTER_OUTDATED: Duration = Duration::from_millis(500);
+
+/// The state of the loop.
+pub struct Scheduler {
+    executor: Arc<Executor>,
+    shared: Arc<Shared>,
+    /// The one table whose runs it starts; `None`: all.
+    only: Option<String>,
+    follower: Follower,
+    decider: Decider,
+    /// Monotonic: when it was last looked for what becomes of time alone.
+    decided_all: Duration,
+    /// Tables whose runs have ended since the last tick.
+    touched: BTreeSet<String>,
+    /// Tables with something to run.
+    ready: BTreeSet<String>,
+    waited: Waited,
+    progress: Progress,
+    seen: Seen,
+    tasks: JoinSet<(Box<Work>, bool, Outcome)>,
+    running: HashMap<String, (TableId, Running)>,
+    /// Those of them that may be large.
+    large: BTreeSet<String>,
+    last: HashMap<String, RunRecord>,
+    /// The windows of the run that each table began last.
+    begun: HashMap<String, RangeSet>,
+    last_run: BTreeMap<TableId, LastRun>,
+    schedules: Schedules,
+    /// Monotonic: tables that start nothing before.
+    resting: HashMap<TableId, Duration>,
+    cursors: Cursors,
+    watch: Watch,
+    /// Lets changed definitions take their place; it may have tables to compare first.
+    promoting: Option<AbortOnDropHandle<()>>,
+}
+
+impl Scheduler {
+    /// A loop that has not begun.
+    #[must_use]
+    pub fn new(executor: Arc<Executor>, sql: Arc<Sql>, shared: Arc<Shared>, only: Option<String>) -> Self {
+        // A process for one table would plan SQL only to sift, which delays each run by more than it spares some.
+        let follower = Follower::new(executor.cluster.clone(), sql, only.is_none());
+        Self {
+            executor,
+            shared,
+            only,
+            follower,
+            decider: Decider::default(),
+            decided_all: Duration::ZERO,
+            touched: BTreeSet::new(),
+            ready: BTreeSet::new(),
+            waited: Waited::default(),
+            progress: Progress::default(),
+            seen: Seen::default(),
+            tasks: JoinSet::new(),
+            running: HashMap::new(),
+            large: BTreeSet::new(),
+            last: HashMap::new(),
+            begun: HashMap::new(),
+            last_run: BTreeMap::new(),
+            schedules: Schedules::default(),
+            resting: HashMap::new(),
+            cursors: Cursors::default(),
+            watch: Watch::default(),
+            promoting: None,
+        }
+    }
+
+    /// Runs until it is dropped; runs under way are then abandoned.
+    pub async fn run(mut self) {
+        let mut look = tokio::time::interval(LOOK);
+        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut inputs = true;
+        loop {
+            let version = self.tick(inputs).await;
+            let cluster = self.executor.cluster.clone();
+            inputs = tokio::select! {
+                Some(done) = self.tasks.join_next() => { self.finished(done); false }
+                _ = cluster.catalog_after(version) => false,
+                _ = look.tick() => true,
+                () = self.shared.wake.notified() => true,
+            };
+            if self.tasks.len() >= MANY {
+                tokio::time::sleep(TOGETHER * (self.tasks.len() / MANY) as u32).await;
+            }
+            while let Some(done) = self.tasks.try_join_next() {
+                self.finished(done);
+            }
+        }
+    }
+
+    /// Looks, decides and starts; the version of the catalog that it looked at. `inputs`: look at tables that others write, too.
+    async fn tick(&mut self, inputs: bool) -> u64 {
+        let busy: BTreeSet<_> = self.running.values().map(|(id, _)| *id).collect();
+        let tick = self.follower.collect(&busy, inputs, &self.decider).await;
+        let clock = self.executor.cluster.clock().monotonic();
+        let all = self.shared.take_all() || clock >= self.decided_all + DECIDE_ALL;
+        let ended = std::mem::take(&mut self.touched);
+        let touched = tick.touched.as_ref().map(|t| t.union(&ended).cloned().collect::<BTreeSet<_>>());
+        let failures = self.refresh_failures(&tick, touched.as_ref().filter(|_| !all));
+        if all || touched.is_none() {
+            tick.catalog.published.values().for_each(|published| self.schedules.hear(published));
+        }
+        let may_have_moved = inputs || touched.is_none();
+        let mut decided = self.decide(&tick, &failures, touched, all);
+        if may_have_moved {
+            let others = self.look_at_progress(&tick, clock);
+            decided.extend(self.decide(&tick, &failures, Some(others), false));
+        }
+        if all {
+            self.note_due(&tick);
+        }
+        self.seen.promoting = self.only.is_none() && self.follower.promoting() && self.promote(&tick.catalog);
+        let started = self.start(&tick);
+        if all {
+            self.decided_all = clock;
+            self.tell_master(&tick).await;
+            self.watch_for(&tick, &failures);
+        }
+        self.show(&tick, &failures, decided.iter().chain(&started));
+        tick.catalog.version
+    }
+
+    /// Moves the frontiers of tables on; those that are to be decided on anew for it.
+    fn look_at_progress(&mut self, tick: &Tick, now: Duration) -> BTreeSet<String> {
+        let others = self.progress.look(&Moment {
+            now,
+            as_of: self.follower.as_of(),
+            catalog: &tick.catalog,
+            artifacts: self.follower.artifacts(),
+            decisions: &self.decider,
+            is_running: &|name| self.running.contains_key(name),
+        });
+        self.seen.followed = Arc::new(self.progress.followed().map(|(name, at)| (name.clone(), at)).collect());
+        others.into_iter().collect()
+    }
+
+    /// What has failed and is held back, without what is worth another attempt by now.
+    fn refresh_failures(&self, tick: &Tick, touched: Option<&BTreeSet<String>>) -> Arc<Held> {
+        let catalog = &tick.catalog;
+        self.shared.failures(|failures| {
+            if failures.is_empty() {
+                return Arc::default();
+            }
+            let refresh = |definition: &Definition| {
+                if let Some(published) = catalog.published(definition.table) {
+                    failures.refresh(published, &definition.fingerprint);
+                }
+            };
+            match touched {
+                None => catalog.definitions.values().map(AsRef::as_ref).for_each(refresh),
+                Some(names) => names.iter().filter_map(|name| catalog.definition(name)).for_each(refresh),
+            }
+            tick.news.iter().for_each(|n| failures.inputs_changed(n.table, &n.windows, n.retries));
+            failures.held()
+        })
+    }
+
+    /// Decides on what was touched (`None`: on everything, of other definitions), and with `all` on what time may have changed, and
+    /// notes what may run. The names of what may be shown otherwise.
+    fn decide(&mut self, tick: &Tick, failures: &Held, touched: Option<BTreeSet<String>>, all: bool) -> Vec<String> {
+        let facts = Facts {
+            now: tick.now,
+            catalog: &tick.catalog,
+            artifacts: self.follower.artifacts(),
+            earliest: self.follower.earliest(),
+            pinned_watermarks: self.follower.watermarks(),
+            pending: self.follower.pending(),
+            failures,
+            last_run: &self.last_run,
+            idle: self.schedules.caught_up(),
+            overtaking: self.progress.overtaking(),
+            max_windows: PLANNED_WINDOWS,
+        };
+        let mut decided: Vec<String> = match touched {
+            Some(touched) => {
+                let mut others = self.decider.decide(&facts, &touched);
+                if all {
+                    others.extend(self.decider.decide_again(&facts));
+                }
+                touched.into_iter().chain(others).collect()
+            }
+            None => {
+                self.decider.decide_all(&facts);
+                self.ready.clear();
+                self.waited.retain(|name| tick.catalog.definitions.contains_key(name));
+                tick.catalog.definitions.keys().cloned().collect()
+            }
+        };
+        for name in &decided {
+            let Some(decision) = self.decider.of(name) else { continue };
+            self.waited.note(decision, tick.now);
+            if decision.runs.is_empty() {
+                self.ready.remove(name)
+            } else {
+                self.ready.insert(name.clone())
+            };
+        }
+        decided.retain(|name| tick.catalog.definitions.contains_key(name));
+        decided
+    }
+
+    /// Notes what is due of the tables that have a schedule and no run under way. All that time may have changed is decided on: a
+    /// scheduled time has come for their ancestors too.
+    fn note_due(&mut self, tick: &Tick) {
+        let scheduled: Vec<_> = self.follower.artifacts().values().filter(|a| a.timing.schedule.is_some()).cloned().collect();
+        scheduled.iter().for_each(|artifact| self.note_due_of(tick, artifact));
+    }
+
+    fn note_due_of(&mut self, tick: &Tick, artifact: &Artifact) {
+        let name = &artifact.name;
+        let Some(schedule) = artifact.timing.schedule.as_ref().filter(|_| !self.running.contains_key(name)) else { return };
+        let (Some(decision), Some(definition)) = (self.decider.of(name), tick.catalog.definition(name)) else { return };
+        self.schedules.note(definition.table, schedule, &decision.due.union(&decision.coming), tick.now);
+    }
+
+    /// Lets changed definitions take their place if they have caught up; whether they have.
+    fn promote(&mut self, catalog: &Arc<Catalog>) -> bool {
+        if self.promoting.as_ref().is_some_and(|task| !task.is_finished()) {
+            return true;
+        }
+        let Some(ready) = promotion::ready(catalog, &self.decider) else { return false };
+        let readers = self.follower.artifacts().keys().filter_map(|name| self.follower.compiled(name)).cloned().collect();
+        let (cluster, runner) = (self.executor.cluster.clone(), self.executor.name.clone());
+        self.promoting = Some(AbortOnDropHandle::new(tokio::spawn(cutover::promote(cluster, catalog.clone(), ready, readers, runner))));
+        true
+    }
+
+    /// Hands on what people are to be told; what finds no room is found again a second later.
+    fn watch_for(&mut self, tick: &Tick, failures: &Held) {
+        let Some(to) = self.shared.alerts.get() else { return };
+        let broken = |name: &str| self.follower.broken(name).cloned();
+        let pin = |table, input| self.follower.pin(table, input).cloned();
+        let facts = alerts::Facts {
+            now: tick.now,
+            catalog: &tick.catalog,
+            artifacts: self.follower.artifacts(),
+            decisions: &self.decider,
+            failures,
+            last: &self.last,
+            broken: &broken,
+            pin: &pin,
+        };
+        let found = self.watch.look(&facts);
+        if !found.is_empty() {
+            let _ = to.try_send(found);
+        }
+    }
+
+    /// Brings what people see up to date for these tables.
+    fn show<'a>(&mut self, tick: &Tick, failures: &Held, names: impl Iterator<Item = &'a String>) {
+        let broken = |name: &str| self.follower.broken(name).cloned();
+        let sources = Sources {
+            now: tick.now,
+            catalog: &tick.catalog,
+            decisions: &self.decider,
+            failures,
+            artifacts: self.follower.artifacts(),
+            running: &self.running,
+            last: &self.last,
+            broken: &broken,
+            late_rows: &|table, input| self.follower.late_rows(table, input),
+        };
+        self.seen.retain(&tick.catalog);
+        names.for_each(|name| self.seen.update(name, &sources));
+        self.seen.as_of = self.follower.as_of();
+        self.shared.seen.send_replace(self.seen.clone());
+    }
+
+    /// Starts runs of tables that have waited longest; the names of those tables.
+    fn start(&mut self, tick: &Tick) -> Vec<String> {
+        let (mut started, is_full) = (Vec::new(), self.tasks.len() >= *AT_ONCE);
+        let now = self.executor.cluster.clock().monotonic();
+        let waiting = self.ready.iter().filter(|name| !(is_full && self.last.contains_key(*name)) && self.may_start(name));
+        // Mostly one begins where hundreds wait, so they are not sorted.
+        let mut waiting: BinaryHeap<_> = waiting.map(|name| Reverse((self.last.get(name).map(|run| run.ended_at), name.clone()))).collect();
+        while self.tasks.len() < IN_BATCHES
+            && let Some(Reverse((ran, name))) = waiting.pop()
+            && (self.tasks.len() < *AT_ONCE || ran.is_none())
+        {
+            let Some(work) = self.work(tick, &name) else { continue };
+            if self.resting.get(&work.table.id).is_some_and(|until| now < *until) {
+                continue;
+            }
+            if self.tasks.len() >= *AT_ONCE && !is_batched(&work) {
+                break;
+            }
+            self.spawn(tick, work);
+            started.push(name);
+        }
+        started
+    }
+
+    fn may_start(&self, name: &String) -> bool {
+        !self.running.contains_key(name) && self.only.as_ref().is_none_or(|only| only == name)
+    }
+
+    fn spawn(&mut self, tick: &Tick, work: Work) {
+        self.note_due_of(tick, &work.artifact);
+        self.decider.of(&work.table.name).into_iter().for_each(|decision| self.progress.begun(decision));
+        let running = Running { windows: work.windows(), reason: work.reason.clone(), since: tick.now };
+        let published = tick.catalog.published(work.table.id);
+        let forced = published.is_some_and(|p| !p.forced.intersect(&running.windows).is_empty());
+        self.begun.insert(work.table.name.clone(), running.windows.clone());
+        self.running.insert(work.table.name.clone(), (work.table.id, running));
+        if !work.small {
+            self.large.insert(work.table.name.clone());
+        }
+        let executor = self.executor.clone();
+        let decision = self.decider.of(&work.table.name);
+        let lookback = decision.map_or_else(RangeSet::empty, |decision| lookback::range(&work, decision, tick.now));
+        self.tasks.spawn(async move {
+            let outcome = executor.run(&work, &lookback).await;
+            (Box::new(work), forced, outcome)
+        });
+    }
+
+    /// A table's next run with everything fixed; `None` if an input was not looked at yet, or no more large runs may begin.
+    fn work(&self, tick: &Tick, name: &str) -> Option<Work> {
+        let Tick { now, catalog, .. } = tick;
+        let pinning =
+            Pinning { now: *now, catalog, follower: &self.follower, shared: &self.shared, last: &self.last, waited: &self.waited };
+        pinning.work(self.decider.of(name)?, self.begun.get(name), self.large.len() < LARGE_AT_ONCE)
+    }
+
+    fn finished(&mut self, done: Result<(Box<Work>, bool, Outcome), tokio::task::JoinError>) {
+        let (work, forced, outcome) = match done {
+            Ok(done) => done,
+            Err(e) => {
+                tracing::error!(error = %e, "a run ended in a panic");
+                // Which one is not said: those that still run are found busy by their claims.
+                self.touched.extend(self.running.drain().map(|(name, _)| name));
+                self.large.clear();
+                return;
+            }
+        };
+        let (id, computed, clock) = (work.table.id, work.windows(), self.executor.cluster.clock().clone());
+        let running = self.running.remove(&work.table.name);
+        self.large.remove(&work.table.name);
+        self.touched.insert(work.table.name.clone());
+        self.cursors.moved(id, clock.monotonic());
+        match outcome {
+            Outcome::Published(record) => {
+                self.ran(&work, record.ended_at);
+                self.shared.failures(|f| f.succeeded(id, &computed));
+                if let Some((_, running)) = running {
+                    self.schedules.done(id, &computed, running.since);
+                }
+                self.progress.published(&work.table.name, &computed);
+                self.waited.done(&work.table.name, &computed);
+                self.last.insert(work.table.name.clone(), *record);
+            }
+            Outcome::Outdated(error) => {
+                tracing::info!(table = %work.table.name, %error, "a run was outdated and is decided anew");
+                self.resting.insert(id, clock.monotonic() + AFTER_OUTDATED);
+            }
+            Outcome::Failed(error) => {
+                let windows = work.artifact.window.as_ref().map(|w| &w.windows);
+                let resumed = self.executor.cluster.catalog().published(id).map_or(0, |p| p.resumed);
+                let failed = FailedRun { table: id, computed, windows, fingerprint: &work.fingerprint, forced, resumed };
+                self.shared.failures(|f| f.failed(&failed, &error, clock.now()));
+                self.ran(&work, clock.now());
+            }
+        }
+    }
+
+    fn ran(&mut self, work: &Work, ended: Micros) {
+        self.last_run.entry(work.table.id).or_insert(LastRun::at(ended)).note(&work.reason, ended);
+    }
+
+    /// Tells the master what no run tells it: how far inputs and schedules were followed, and that nothing more becomes of a backfill.
+    async fn tell_master(&mut self, tick: &Tick) {
+        let cluster = &self.executor.cluster;
+        let resting = self.decider.decisions().filter(|d| d.runs.is_empty() && !self.running.contains_key(&d.table));
+        let mut commands = self.cursors.overdue(&tick.catalog, &self.follower, resting, cluster.clock().monotonic());
+        commands.extend(backfill_progress::given_up(&tick.catalog, self.follower.artifacts(), tick.now));
+        let untold = |artifact: &Arc<Artifact>| {
+            let schedule = artifact.timing.schedule.as_ref()?;
+            let published = tick.catalog.published(tick.catalog.definition(&artifact.name)?.table)?;
+            Some((published.table, self.schedules.untold(published, schedule)?))
+        };
+        let tables: Vec<_> = self.follower.artifacts().values().filter_map(untold).collect();
+        commands.extend((!tables.is_empty()).then_some(Command::CatchUp { tables }));
+        for command in commands {
+            if let Err(e) = cluster.submit(command).await {
+                tracing::debug!(error = %e, "the books of a table were not moved on");
+            }
+        }
+    }
+}

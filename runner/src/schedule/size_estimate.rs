@@ -1,0 +1,75 @@
+//! How large a run will be, as far as earlier ones tell.
+
+use common::version::RangeSet;
+use derived::artifact::Artifact;
+use protocol::catalog::RunRecord;
+use std::collections::HashMap;
+
+/// Large runs that go on at a time; they share the processors.
+pub const LARGE_AT_ONCE: usize = 2;
+/// Rows that a small run reads at most. Such a run costs mostly what surrounds it: planning, and commits, which several share.
+const SMALL: u128 = 100_000;
+
+/// Whether a run of these windows (`None`: of a table without any) surely reads few rows; `last` has the last run of each table by
+/// its name, and `all` says how many rows an input has at most, if that is known.
+///
+/// A table that ran before reads about as much for each window again, or without windows for what has changed since; one that did not,
+/// what the last runs of its inputs gave, or all of those that no run makes.
+#[must_use]
+pub fn is_small(
+    artifact: &Artifact,
+    windows: Option<&RangeSet>,
+    last: &HashMap<String, RunRecord>,
+    all: impl Fn(&str) -> Option<u64>,
+) -> bool {
+    let rows = match (last.get(&artifact.name), windows) {
+        (Some(own), Some(windows)) => expected(own, own.rows_in, windows),
+        (Some(own), None) => Some(u128::from(own.rows_in)),
+        (None, _) => {
+            let given = |name: &String| match last.get(name) {
+                Some(input) => expected(input, input.rows_out, windows?),
+                None => all(name).map(u128::from),
+            };
+            artifact.inputs.iter().map(|input| given(&input.name)).sum()
+        }
+    };
+    rows.is_some_and(|rows| rows <= SMALL)
+}
+
+/// Rows of `windows` if they are like those of an earlier run; `None` if that says nothing.
+fn expected(run: &RunRecord, rows: u64, windows: &RangeSet) -> Option<u128> {
+    let had = length(&run.windows);
+    (had > 0).then(|| u128::from(rows) * length(windows).div_ceil(had))
+}
+
+fn length(windows: &RangeSet) -> u128 {
+    windows.ranges().iter().map(|(start, end)| u128::from(end.0.abs_diff(start.0))).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::compiled;
+    use common::time::Micros;
+
+    #[test]
+    fn a_run_is_expected_to_be_like_the_last_one() {
+        let days = |from: i64, to: i64| RangeSet::of(Micros(from * 86_400), Micros(to * 86_400));
+        let run = RunRecord { windows: days(0, 2), ..RunRecord::default() };
+        assert_eq!(expected(&run, 1000, &days(5, 6)), Some(1000));
+        assert_eq!(expected(&run, 1000, &days(5, 105)), Some(50_000));
+        assert_eq!(expected(&run, 1000, &days(5, 6).union(&days(7, 106))), Some(50_000), "scattered windows count together");
+        assert_eq!(expected(&RunRecord::default(), 1000, &days(5, 6)), None);
+    }
+
+    #[test]
+    fn a_first_run_reads_no_more_than_its_inputs_have() {
+        let source = ("sources/a.yaml", "name: raw.a\nkey: [n: int64]\ncolumns: {m: int64}\n");
+        let project = compiled(&[source, ("derived/x.yaml", "name: app.x\nkey: {partition: [n]}\nsql: select n from raw.a\n")]);
+        let artifact = project.artifacts().next().unwrap();
+        let with = |rows: Option<u64>| is_small(artifact, None, &HashMap::new(), |input| rows.filter(|_| input == "raw.a"));
+        assert_eq!([None, Some(100), Some(1 << 20)].map(with), [false, true, false]);
+        let ran = RunRecord { rows_in: 1 << 20, ..RunRecord::default() };
+        assert!(!is_small(artifact, None, &HashMap::from([("app.x".to_owned(), ran)]), |_| Some(100)), "what it has read counts more");
+    }
+}

@@ -1,0 +1,466 @@
+//! What people and programs see of the runner.
+
+use super::backfill_progress::BackfillStatus;
+use super::failure_bisect::Held;
+use crate::events::outbox::windows_json;
+use common::ids::TableId;
+use common::time::Micros;
+use common::version::RangeSet;
+use derived::Artifact;
+use derived::due::{Decider, Decision, Failure};
+use imbl::{OrdMap, OrdSet};
+use protocol::catalog::{Catalog, Definition, RefreshState, RunRecord};
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+use utoipa::ToSchema;
+
+/// All derived tables, as one tick of the runner saw them.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+pub struct Status {
+    /// Nothing is due or running anywhere, and all changes of inputs are followed up.
+    pub fresh: bool,
+    /// Nothing runs and nothing will by itself: what is due is paused or has failed for good.
+    pub settled: bool,
+    /// Monotonic clock: every change that was visible by then is taken into account.
+    #[serde(skip)]
+    pub as_of: Duration,
+    /// By name.
+    // Shared: there may be thousands, and whoever waits asks for all of them twice a second.
+    #[schema(value_type = Vec<TableStatus>)]
+    pub tables: Vec<Arc<TableStatus>>,
+}
+
+/// Where one derived table stands.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct TableStatus {
+    /// `dataset.name`.
+    pub table: String,
+    /// `fresh`, `due`, `waiting`, `running`, `failed`, `paused` or `broken`.
+    pub state: &'static str,
+    /// Nothing becomes of it by itself, unless something becomes of what it reads.
+    pub settled: bool,
+    /// It has every change of what it reads that is older than so many ms: under a steady stream of rows a table is never `fresh`. Null
+    /// if nothing is due or on its way, and until it has had all changes once.
+    pub lag_ms: Option<u64>,
+    /// Its newest version; 0: nothing published.
+    pub version: u64,
+    /// Everything before it is complete, from the start on.
+    pub watermark: Option<String>,
+    /// Nothing before it is computed.
+    pub start: Option<String>,
+    /// Windows that are due, or would be if what they read were complete there, as pairs of times; an open end is null.
+    #[schema(value_type = Vec<Vec<Option<String>>>)]
+    pub due: serde_json::Value,
+    /// Windows that work on what it reads is about to reach: until there are none, it may be fresh only as changes are still on their way.
+    #[schema(value_type = Vec<Vec<Option<String>>>)]
+    pub awaited: serde_json::Value,
+    /// What windows wait for.
+    pub waits: Vec<WaitStatus>,
+    /// Rows that have come for frozen windows, or were left out by `late: ignore`.
+    pub late_rows: u64,
+    /// The run under way.
+    pub running: Option<RunningStatus>,
+    /// Windows that somebody has computed anew, until all are.
+    pub backfill: Option<BackfillStatus>,
+    /// Windows whose last run failed.
+    pub failures: Vec<FailureStatus>,
+    /// The last run of this gateway.
+    pub last_run: Option<RunStatus>,
+    /// Why the definition cannot be run at all.
+    pub broken: Option<String>,
+}
+
+/// Windows that do not run yet, or never.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct WaitStatus {
+    /// The windows.
+    #[schema(value_type = Vec<Vec<Option<String>>>)]
+    pub windows: serde_json::Value,
+    /// For people.
+    pub why: String,
+}
+
+/// A run under way.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct RunningStatus {
+    /// Its number; null until it has its windows claimed.
+    pub run: Option<u64>,
+    /// Who runs it.
+    pub runner: Option<String>,
+    /// Its windows.
+    #[schema(value_type = Vec<Vec<Option<String>>>)]
+    pub windows: serde_json::Value,
+    /// Why it runs; null if another gateway runs it.
+    pub reason: Option<String>,
+    /// Since when.
+    pub since: String,
+}
+
+/// Windows whose last run failed.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct FailureStatus {
+    /// The windows.
+    #[schema(value_type = Vec<Vec<Option<String>>>)]
+    pub windows: serde_json::Value,
+    /// Attempts in a row.
+    pub attempts: u32,
+    /// When the last one ended.
+    pub at: String,
+    /// What went wrong.
+    pub error: String,
+}
+
+/// A run that has ended.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct RunStatus {
+    /// Its number.
+    pub run: u64,
+    /// `published`, `unchanged`, `failed` or `abandoned`.
+    pub status: String,
+    /// Why it ran.
+    pub reason: String,
+    /// For a table without windows: whether it computed only changed keys, and why not; else empty.
+    pub path: String,
+    /// Its windows.
+    #[schema(value_type = Vec<Vec<Option<String>>>)]
+    pub windows: serde_json::Value,
+    /// When it ended.
+    pub ended_at: String,
+    /// How long it took, ms.
+    pub duration_ms: i64,
+    /// Rows its SQL gave.
+    pub rows_out: u64,
+    /// Rows of the published difference.
+    pub rows_changed: u64,
+}
+
+/// A run under way, as the scheduler knows it.
+#[derive(Clone, Debug)]
+pub struct Running {
+    /// Its windows.
+    pub windows: RangeSet,
+    /// Why it runs.
+    pub reason: String,
+    /// Since when.
+    pub since: Micros,
+}
+
+impl Status {
+    /// This status for somebody who asks about changes that it may not have seen: nothing counts as fresh.
+    #[must_use]
+    pub fn outdated(&self, catalog: &Catalog) -> Self {
+        let mut status = self.clone().with_new(catalog);
+        (status.fresh, status.settled) = (false, false);
+        for table in &mut status.tables {
+            let table = Arc::make_mut(table);
+            (table.settled, table.lag_ms) = (false, None);
+            if table.state == "fresh" {
+                table.state = "waiting";
+                table.waits.push(looking());
+            }
+        }
+        status
+    }
+
+    /// This status with the definitions of a catalog that no tick has seen yet.
+    #[must_use]
+    pub fn with_new(mut self, catalog: &Catalog) -> Self {
+        let known: BTreeSet<&str> = self.tables.iter().map(|t| t.table.as_str()).collect();
+        let new = catalog.definitions.values().filter(|d| !known.contains(d.name.as_str()));
+        let new: Vec<_> = new.map(|d| Arc::new(TableStatus::unseen(&d.name))).collect();
+        if !new.is_empty() {
+            (self.fresh, self.settled) = (false, false);
+            self.tables.extend(new);
+            self.tables.sort_by(|a, b| a.table.cmp(&b.table));
+        }
+        self
+    }
+}
+
+impl TableStatus {
+    /// Whether it lacks only new changes, and is getting them.
+    #[must_use]
+    pub fn keeps_up(&self) -> bool {
+        let goes_on = !self.settled || self.awaited.as_array().is_some_and(|windows| !windows.is_empty());
+        self.lag_ms.is_some() && goes_on && self.failures.is_empty() && self.backfill.is_none()
+    }
+
+    fn unseen(name: &str) -> Self {
+        Self {
+            table: name.to_owned(),
+            state: "waiting",
+            settled: false,
+            lag_ms: None,
+            version: 0,
+            watermark: None,
+            start: None,
+            due: serde_json::Value::Array(Vec::new()),
+            awaited: serde_json::Value::Array(Vec::new()),
+            waits: vec![looking()],
+            late_rows: 0,
+            running: None,
+            backfill: None,
+            failures: Vec::new(),
+            last_run: None,
+            broken: None,
+        }
+    }
+}
+
+fn looking() -> WaitStatus {
+    WaitStatus { windows: serde_json::Value::Array(Vec::new()), why: "changes of its inputs are being looked at".into() }
+}
+
+/// What the newest tick saw: cheap to bring up to date table by table, and to hand on.
+#[derive(Clone, Debug, Default)]
+pub struct Seen {
+    /// See [`Status::as_of`].
+    pub as_of: Duration,
+    /// Definitions are about to take the place of others, whose readers are then due.
+    pub promoting: bool,
+    /// See [`derived::due::Progress::followed`].
+    pub followed: Arc<HashMap<String, Duration>>,
+    tables: OrdMap<String, Arc<TableStatus>>,
+    /// Of the catalog whose tables these are.
+    definitions: OrdMap<String, Arc<Definition>>,
+    /// Those that are not fresh.
+    stale: OrdSet<String>,
+    /// Those of which something will become by itself.
+    moving: OrdSet<String>,
+}
+
+impl Seen {
+    /// Nothing is due or running anywhere.
+    #[must_use]
+    pub fn fresh(&self) -> bool {
+        !self.promoting && self.stale.is_empty()
+    }
+
+    /// Nothing runs and nothing will by itself.
+    #[must_use]
+    pub fn settled(&self) -> bool {
+        self.fresh() || (!self.promoting && self.moving.is_empty())
+    }
+
+    /// Nothing of this table is due or running.
+    #[must_use]
+    pub fn is_fresh(&self, name: &str) -> bool {
+        self.tables.get(name).is_some_and(|t| t.state == "fresh")
+    }
+
+    /// Whether a table is fresh, or has every change that was visible at this monotonic time.
+    #[must_use]
+    pub fn has_followed(&self, name: &str, until: Duration) -> bool {
+        self.is_fresh(name) || self.followed.get(name).is_some_and(|at| *at >= until)
+    }
+
+    /// How a table stands of which nothing runs or can begin now; `None`: it is unknown, or something does.
+    #[must_use]
+    pub fn resting(&self, name: &str) -> Option<&Arc<TableStatus>> {
+        self.tables.get(name).filter(|t| !matches!(t.state, "due" | "running"))
+    }
+
+    /// For people and programs. Of a table that `catalog` defines otherwise by now, no more is known than what it serves.
+    #[must_use]
+    pub fn status(&self, catalog: &Catalog) -> Status {
+        let tables = self.tables.values().cloned().collect();
+        let mut status = Status { fresh: self.fresh(), settled: self.settled(), as_of: self.as_of, tables };
+        for table in &mut status.tables {
+            if let Some(at) = self.followed.get(&table.table).filter(|_| !self.promoting) {
+                Arc::make_mut(table).lag_ms = u64::try_from(self.as_of.saturating_sub(*at).as_micros().div_ceil(1000)).ok();
+            }
+        }
+        for table in status.tables.iter_mut().filter(|table| self.is_redefined(&table.table, catalog)) {
+            *table =
+                Arc::new(TableStatus { version: table.version, last_run: table.last_run.clone(), ..TableStatus::unseen(&table.table) });
+            (status.fresh, status.settled) = (false, false);
+        }
+        status.with_new(catalog)
+    }
+
+    fn is_redefined(&self, name: &str, catalog: &Catalog) -> bool {
+        let differs = || Some(self.definitions.get(name)?.fingerprint != catalog.definition(name)?.fingerprint);
+        !self.definitions.ptr_eq(&catalog.definitions) && differs() == Some(true)
+    }
+
+    /// Takes in how one table stands now.
+    pub fn update(&mut self, name: &str, sources: &Sources<'_>) {
+        let table = sources.table(name);
+        mark(&mut self.stale, name, table.state != "fresh");
+        mark(&mut self.moving, name, !sources.is_settled(name));
+        self.tables.insert(name.to_owned(), Arc::new(table));
+    }
+
+    /// Forgets tables that have no definition any more.
+    pub fn retain(&mut self, catalog: &Catalog) {
+        if self.definitions.ptr_eq(&catalog.definitions) {
+            return;
+        }
+        self.definitions = catalog.definitions.clone();
+        let gone: Vec<String> = self.tables.keys().filter(|name| !catalog.definitions.contains_key(*name)).cloned().collect();
+        for name in gone {
+            self.tables.remove(&name);
+            self.stale.remove(&name);
+            self.moving.remove(&name);
+        }
+    }
+}
+
+fn mark(names: &mut OrdSet<String>, name: &str, is: bool) {
+    if is && !names.contains(name) {
+        names.insert(name.to_owned());
+    } else if !is {
+        names.remove(name);
+    }
+}
+
+/// What the status of a table is made of.
+pub struct Sources<'a> {
+    /// Wall clock.
+    pub now: Micros,
+    /// Definitions and published versions.
+    pub catalog: &'a Catalog,
+    /// Of all tables.
+    pub decisions: &'a Decider,
+    /// All that are known.
+    pub failures: &'a Held,
+    /// Definitions by name.
+    pub artifacts: &'a BTreeMap<String, Arc<Artifact>>,
+    /// Runs under way, by table name.
+    pub running: &'a HashMap<String, (TableId, Running)>,
+    /// The last run of each table, by its name.
+    pub last: &'a HashMap<String, RunRecord>,
+    /// Why a definition cannot be run.
+    pub broken: &'a dyn Fn(&str) -> Option<String>,
+    /// The late rows of a table that its books do not count yet, by input.
+    pub late_rows: &'a dyn Fn(TableId, TableId) -> u64,
+}
+
+impl Sources<'_> {
+    /// Whether nothing becomes of a table by itself: no run is under way, planned, claimed elsewhere or only a matter of time.
+    fn is_settled(&self, name: &str) -> bool {
+        if self.running.contains_key(name) {
+            return false;
+        }
+        let (Some(artifact), Some(decision)) = (self.artifacts.get(name), self.decisions.of(name)) else { return true };
+        let claimed = self.published(name).is_some_and(|p| !p.claimed.is_empty());
+        if decision.due.is_empty() || self.is_paused(name) {
+            return !claimed;
+        }
+        let tried_again = self.failures_of(name).iter().any(|f| f.attempts <= artifact.timing.retries);
+        decision.runs.is_empty() && !claimed && !tried_again && !decision.rests
+    }
+
+    fn published(&self, table: &str) -> Option<&RefreshState> {
+        self.catalog.published(self.catalog.definition(table)?.table)
+    }
+
+    fn failures_of(&self, table: &str) -> &[Failure] {
+        let definition = self.catalog.definition(table);
+        definition.and_then(|d| self.failures.get(&d.table)).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    fn is_paused(&self, table: &str) -> bool {
+        self.catalog.definition(table).is_some_and(|d| d.paused)
+    }
+
+    fn table(&self, name: &str) -> TableStatus {
+        let decision = self.decisions.of(name);
+        let broken = (self.broken)(name);
+        TableStatus {
+            table: name.to_owned(),
+            state: self.state(name, decision, broken.is_some()),
+            settled: self.is_settled(name),
+            lag_ms: None,
+            version: self.published(name).map_or(0, |p| p.version.0),
+            watermark: decision.and_then(|d| d.watermark).map(Micros::to_rfc3339),
+            start: decision.and_then(|d| d.start).map(Micros::to_rfc3339),
+            due: windows_json(&decision.map_or_else(RangeSet::empty, |d| d.due.union(&d.blocked))),
+            awaited: windows_json(decision.map_or(&RangeSet::empty(), |d| &d.awaited)),
+            waits: decision
+                .into_iter()
+                .flat_map(|d| &d.waits)
+                .map(|w| WaitStatus { windows: windows_json(&w.windows), why: w.why.clone() })
+                .collect(),
+            late_rows: self
+                .published(name)
+                .map_or(0, |p| p.late_rows + p.inputs.iter().map(|f| (self.late_rows)(p.table, f.input)).sum::<u64>()),
+            running: running(self.running.get(name).map(|(_, r)| r), self.published(name)),
+            backfill: self.published(name).and_then(|p| BackfillStatus::of(self.artifacts.get(name)?, p, self.catalog, self.now)),
+            failures: self.failures_of(name).iter().map(failure).collect(),
+            last_run: self.last.get(name).map(run),
+            broken,
+        }
+    }
+
+    fn state(&self, name: &str, decision: Option<&Decision>, broken: bool) -> &'static str {
+        match decision {
+            _ if broken => "broken",
+            _ if self.running.contains_key(name) || self.published(name).is_some_and(|p| !p.under_way.is_empty()) => "running",
+            // The tick that knows the definition has yet to come.
+            None => "waiting",
+            _ if self.is_paused(name) => "paused",
+            Some(_) if self.failures_of(name).iter().any(|f| f.attempts > 0) => "failed",
+            Some(d) if d.due.is_empty() && d.blocked.is_empty() => "fresh",
+            Some(d) if d.runs.is_empty() => "waiting",
+            Some(_) => "due",
+        }
+    }
+}
+
+/// A run of this gateway, or of any other.
+fn running(here: Option<&Running>, published: Option<&RefreshState>) -> Option<RunningStatus> {
+    let claimed = published.and_then(|p| Some((p.under_way.first()?, &p.claimed)));
+    if here.is_none() && claimed.is_none() {
+        return None;
+    }
+    let (windows, since) = here.map(|r| (&r.windows, r.since)).or(claimed.map(|(u, windows)| (windows, u.since)))?;
+    Some(RunningStatus {
+        run: claimed.map(|(u, _)| u.run.0),
+        runner: claimed.map(|(u, _)| u.runner.clone()),
+        windows: windows_json(windows),
+        reason: here.map(|r| r.reason.clone()),
+        since: since.to_rfc3339(),
+    })
+}
+
+fn failure(failure: &Failure) -> FailureStatus {
+    let (windows, at) = (windows_json(&failure.windows), failure.at.to_rfc3339());
+    FailureStatus { windows, attempts: failure.attempts, at, error: failure.error.clone() }
+}
+
+fn run(record: &RunRecord) -> RunStatus {
+    RunStatus {
+        run: record.run.0,
+        status: record.status.clone(),
+        reason: record.reason.clone(),
+        path: record.path.clone(),
+        windows: windows_json(&record.windows),
+        ended_at: record.ended_at.to_rfc3339(),
+        duration_ms: (record.ended_at.0 - record.started_at.0) / 1000,
+        rows_out: record.rows_out,
+        rows_changed: record.rows_changed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn catalog(fingerprint: &str) -> Catalog {
+        let (name, fingerprint) = ("app.x".to_owned(), fingerprint.to_owned());
+        let definition = Definition { name, table: TableId(1), document: String::new(), fingerprint, paused: false, applied_at: Micros(0) };
+        Catalog { definitions: OrdMap::unit(definition.name.clone(), Arc::new(definition)), ..Catalog::default() }
+    }
+
+    #[test]
+    fn what_was_seen_of_one_definition_is_not_said_of_the_next() {
+        let mut seen = Seen::default();
+        seen.retain(&catalog("old"));
+        seen.tables.insert("app.x".into(), Arc::new(TableStatus { state: "failed", version: 3, ..TableStatus::unseen("app.x") }));
+        let shown = ["old", "new"].map(|fingerprint| seen.status(&catalog(fingerprint)));
+        assert_eq!(shown.map(|s| (s.settled, s.tables[0].state, s.tables[0].version)), [(true, "failed", 3), (false, "waiting", 3)]);
+    }
+}

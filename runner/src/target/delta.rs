@@ -1,0 +1,141 @@
+//! A run's output against what its table holds: only what differs is staged.
+
+use super::stored_row::{StoredRow, checksum};
+use super::window_records::{Item, holds};
+use crate::encode::{Output, OutputCell, OutputRow, key_text};
+use common::edit::RowEdit;
+use common::row::Row;
+use common::schema::Table;
+use common::time::Micros;
+use common::version::RangeSet;
+use common::{Error, Result};
+use derived::artifact::OutputWindow;
+
+/// Bytes of an edit beside key and cells, about.
+const EDIT_BYTES: usize = 18;
+
+/// What to stage, and what it replaces.
+#[derive(Debug, Default)]
+pub struct Difference {
+    /// [Packed](RowEdit::pack), in key order.
+    pub edits: Vec<u8>,
+    /// How many these are.
+    pub changed: u64,
+    /// Rows (merge: parts) that the windows held before.
+    pub before: Vec<Item>,
+    /// Those they hold afterwards.
+    pub after: Vec<Item>,
+    /// Of a merge with windows: what readers see of the rows that change.
+    pub folded: Output,
+}
+
+impl Difference {
+    /// Adds the edit of a row behind all so far.
+    pub fn push(&mut self, edit: RowEdit<'_>) {
+        edit.pack(&mut self.edits);
+        self.changed += 1;
+    }
+}
+
+/// Which rows of its table a run computes anew.
+#[derive(Clone, Copy, Debug)]
+pub enum Scope<'a> {
+    /// All of them.
+    Whole,
+    /// Those with a time in these windows.
+    Windows(&'a RangeSet, &'a OutputWindow),
+}
+
+/// Compares a sorted output with the table's rows, which are given in key order.
+pub struct Comparison<'a> {
+    table: &'a Table,
+    scope: Scope<'a>,
+    timestamp: Micros,
+    output: &'a Output,
+    found: Difference,
+}
+
+impl<'a> Comparison<'a> {
+    /// `output` is sorted by key; changed cells get `timestamp`, or the time of their row where rows are dropped by their age.
+    #[must_use]
+    pub fn new(table: &'a Table, scope: Scope<'a>, output: &'a Output, timestamp: Micros) -> Self {
+        Self {
+            table,
+            scope,
+            timestamp,
+            output,
+            found: Difference { after: Vec::with_capacity(output.rows().len()), ..Difference::default() },
+        }
+    }
+
+    /// Takes the table's next row.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the output has a row of the same key, but this one lies in a window that is not computed.
+    pub fn stored(&mut self, row: Row) -> Result<()> {
+        let stored = StoredRow::of(self.table, row);
+        self.insert_while(|key| key < stored.key.as_ref());
+        let time = match self.scope {
+            Scope::Whole => Micros::default(),
+            Scope::Windows(_, window) => stored.time(self.table, window)?,
+        };
+        let computed = self.next_if(|key| key == stored.key);
+        if let Scope::Windows(windows, _) = self.scope
+            && !holds(windows, time)
+        {
+            return if computed.is_some() { Err(self.elsewhere(&stored, time)) } else { Ok(()) };
+        }
+        let shown = OutputCell::pack(&stored.shown);
+        self.found.before.push(Item { time, checksum: checksum(&stored.key, &shown) });
+        match computed {
+            None => self.found.push(RowEdit::delete(&stored.key)),
+            Some(new) if new.cells != shown => self.put(new, true),
+            Some(_) => {}
+        }
+        Ok(())
+    }
+
+    /// All that differs.
+    #[must_use]
+    pub fn finish(mut self) -> Difference {
+        if self.found.after.is_empty() {
+            // All rows are new.
+            self.found.edits.reserve(self.output.bytes() + self.output.rows().len() * EDIT_BYTES);
+        }
+        self.insert_while(|_| true);
+        self.found
+    }
+
+    fn insert_while(&mut self, is_new: impl Fn(&[u8]) -> bool) {
+        while let Some(new) = self.next_if(&is_new) {
+            self.put(new, false);
+        }
+    }
+
+    /// Takes the output's next row, if its key is wanted.
+    fn next_if(&mut self, wanted: impl Fn(&[u8]) -> bool) -> Option<OutputRow<'a>> {
+        let row = self.output.get(self.found.after.len()).filter(|row| wanted(row.key))?;
+        self.found.after.push(Item { time: row.time, checksum: checksum(row.key, row.cells) });
+        Some(row)
+    }
+
+    /// A new row deletes nothing: scans have to judge each row with a delete by itself. The cells of rows that are dropped by their age
+    /// carry their time.
+    fn put(&mut self, row: OutputRow<'_>, replaces: bool) {
+        let ages = matches!(self.scope, Scope::Windows(_, window) if window.keep.is_some());
+        let timestamp = if ages { row.time } else { self.timestamp };
+        // What its age hides now would show again in a table that is then kept for longer.
+        self.found.push(RowEdit { key: row.key, clears: replaces || ages, deletes: &[], sets: row.cells, timestamp });
+    }
+
+    fn elsewhere(&self, stored: &StoredRow, time: Micros) -> Error {
+        Error::invalid(format!(
+            "table '{}': the key ({}) is already taken by a row at {time}, in a window of its own; add the time column to the key",
+            self.table.name,
+            key_text(self.table, &stored.key)
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests;

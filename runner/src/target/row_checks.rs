@@ -1,0 +1,75 @@
+//! The tests of a definition that look at one row at a time.
+//!
+//! Those of columns that a merge folds are held against what is published: a sum may leave its range although none of its rows does,
+//! and `coalesce` has a value although some of them lack one.
+
+use super::stored_row::value_in;
+use super::test_failures::Failing;
+use crate::encode::{Output, OutputRow, type_of};
+use common::schema::{Table, arrow_type};
+use common::value::Value;
+use common::{Error, Result};
+use datafusion::arrow::array::{ArrayRef, RecordBatch};
+use datafusion::common::ScalarValue;
+use derived::artifact::{Artifact, Strategy};
+use derived::definition::row_test::RowTest;
+use query::from_datafusion;
+
+/// Holds a definition's tests against rows that its SQL gives.
+///
+/// # Errors
+/// `InvalidArgument`, naming the first that fails, for how many rows, and the keys of some.
+pub fn of_given(artifact: &Artifact, batches: &[RecordBatch]) -> Result<()> {
+    artifact.tests.iter().filter(|test| !is_of_fold(artifact, test)).try_for_each(|test| hold(artifact, test, batches))
+}
+
+/// Holds the other ones against rows that a merge has folded.
+///
+/// # Errors
+/// As [`of_given`].
+pub fn of_folded(artifact: &Artifact, table: &Table, rows: &Output) -> Result<()> {
+    for test in artifact.tests.iter().filter(|test| is_of_fold(artifact, test) && rows.rows().len() > 0) {
+        let names =
+            table.key.iter().filter(|part| !part.hidden).map(|part| part.name.as_str()).chain(test.columns().iter().map(String::as_str));
+        let columns = names.map(|name| Ok((name, array(table, name, rows)?))).collect::<Result<Vec<_>>>()?;
+        let batch = RecordBatch::try_from_iter(columns).map_err(|e| Error::internal(format!("folded rows are no batch: {e}")))?;
+        hold(artifact, test, &[batch])?;
+    }
+    Ok(())
+}
+
+fn is_of_fold(artifact: &Artifact, test: &RowTest) -> bool {
+    let Strategy::Merge(rules) = &artifact.strategy else { return false };
+    let is_of_value = matches!(test, RowTest::NotNull { .. } | RowTest::AcceptedValues { .. } | RowTest::Range { .. });
+    is_of_value && rules.columns.iter().any(|column| test.columns().contains(&column.name))
+}
+
+fn hold(artifact: &Artifact, test: &RowTest, batches: &[RecordBatch]) -> Result<()> {
+    let mut failing = Failing::default();
+    for batch in batches {
+        failing.add(artifact, batch, &test.failing(batch)?)?;
+    }
+    match failing.rows {
+        0 => Ok(()),
+        _ => Err(Error::invalid(format!("table '{}': test '{test}' does not hold for {failing}", artifact.name))),
+    }
+}
+
+/// A key part or column of at least one row.
+fn array(table: &Table, name: &str, rows: &Output) -> Result<ArrayRef> {
+    let null = ScalarValue::try_new_null(&arrow_type(type_of(table, name)?)).map_err(|e| from_datafusion(&e))?;
+    let one = |OutputRow { key, cells, .. }| Ok(value_in(table, name, key, cells)?.map_or_else(|| null.clone(), scalar));
+    ScalarValue::iter_to_array(rows.rows().map(one).collect::<Result<Vec<_>>>()?).map_err(|e| from_datafusion(&e))
+}
+
+fn scalar(value: Value) -> ScalarValue {
+    match value {
+        Value::Int64(n) => n.into(),
+        Value::Float64(f) => f.into(),
+        Value::Bool(b) => b.into(),
+        Value::String(text) | Value::Json(text) => text.into(),
+        Value::Timestamp(at) => ScalarValue::TimestampMicrosecond(Some(at.0), None),
+        Value::Date(day) => ScalarValue::Date32(Some(day)),
+        Value::Bytes(bytes) => ScalarValue::Binary(Some(bytes.into())),
+    }
+}

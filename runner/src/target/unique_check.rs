@@ -1,0 +1,144 @@
+//! What no two rows may agree in, held for the rows that a run changes: among each other, and against all that it leaves as they are.
+
+use super::delta::Difference;
+use super::snapshot::Base;
+use super::stored_row::value_in;
+use crate::encode::{TypedColumn, describe, key_text, type_of};
+use cluster_client::TabletScan;
+use cluster_client::rows::ranges::{KeyPartConstraint, key_ranges};
+use common::edit::RowEdit;
+use common::ids::Seq;
+use common::key::PartCodec;
+use common::predicate::{Predicate, Test};
+use common::row::ReadSpec;
+use common::schema::Table;
+use common::value::{Value, ValueType};
+use common::version::VersionMap;
+use common::{Error, Result};
+use datafusion::arrow::array::RecordBatch;
+use derived::artifact::Artifact;
+use derived::definition::row_test::RowTest;
+use futures::TryStreamExt;
+use std::collections::{HashMap, HashSet};
+
+/// Values that tablets are asked for by name; of more they give all.
+const MOST_VALUES: usize = 1_000;
+
+/// Columns in all of which no two rows may agree.
+struct Rule<'a> {
+    columns: Vec<&'a str>,
+    /// The test that says so, for which null is no value; `None`: it is the unique key.
+    test: Option<&'a RowTest>,
+}
+
+/// By their [encoded](Rule::encode) values: the keys of changed rows, with these values.
+type Taken<'a> = HashMap<Vec<u8>, (&'a [u8], Vec<Option<Value>>)>;
+
+/// Holds the unique key of a definition, and its tests that compare rows with each other.
+///
+/// # Errors
+/// `InvalidArgument`, naming the rule and the keys of two rows that break it.
+pub async fn check(base: &Base<'_>, artifact: &Artifact, found: &Difference) -> Result<()> {
+    for rule in rules(base.table, artifact) {
+        let changes = RowEdit::unpack(&found.edits).collect::<Result<Vec<_>>>()?;
+        let taken = rule.taken(base.table, &changes)?;
+        if !taken.is_empty() && base.version > Seq::ZERO {
+            rule.against_others(base, &taken, &changes.iter().map(|row| row.key).collect()).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Those that neither the row key sees to, nor the run by itself: it has all rows of a unique key unless these may lie in other windows.
+fn rules<'a>(table: &Table, artifact: &'a Artifact) -> Vec<Rule<'a>> {
+    let tests = artifact.tests.iter().filter(|test| matches!(test, RowTest::Unique { .. }));
+    let mut rules: Vec<_> =
+        tests.map(|test| Rule { columns: test.columns().iter().map(String::as_str).collect(), test: Some(test) }).collect();
+    if artifact.rows_move() {
+        rules.push(Rule { columns: artifact.unique.iter().map(String::as_str).collect(), test: None });
+    }
+    rules.retain(|rule| !table.key_schema().unsalted().iter().all(|part| rule.columns.contains(&part.name.as_str())));
+    rules
+}
+
+impl Rule<'_> {
+    fn taken<'a>(&self, table: &Table, changes: &[RowEdit<'a>]) -> Result<Taken<'a>> {
+        let mut taken = Taken::new();
+        for row in changes.iter().filter(|row| !row.sets.is_empty()) {
+            let values = self.columns.iter().map(|column| value_in(table, column, row.key, row.sets)).collect::<Result<Vec<_>>>()?;
+            if self.test.is_some() && values.contains(&None) {
+                continue;
+            }
+            if let Some((other, values)) = taken.insert(Self::encode(&values)?, (row.key, values)) {
+                return Err(self.broken(table, [row.key, other], &values));
+            }
+        }
+        Ok(taken)
+    }
+
+    /// Looks for rows with such values among those that are not `touched`.
+    async fn against_others(&self, base: &Base<'_>, taken: &Taken<'_>, touched: &HashSet<&[u8]>) -> Result<()> {
+        let (table, wanted) = (base.table, self.scan(base.table, taken)?);
+        for tablet in base.cluster.tablets_in(table, &wanted.spec.ranges)? {
+            let mut batches = base.cluster.scan_tablet(table, &tablet, wanted.clone(), Some(VersionMap::whole(base.version)));
+            while let Some(batch) = batches.try_next().await? {
+                self.check_batch(table, &batch, taken, touched)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_batch(&self, table: &Table, batch: &RecordBatch, taken: &Taken<'_>, touched: &HashSet<&[u8]>) -> Result<()> {
+        let typed = |name: &str| TypedColumn::of(batch, name, type_of(table, name)?, 1);
+        let columns = self.columns.iter().map(|name| typed(name)).collect::<Result<Vec<_>>>()?;
+        let parts = table.key.iter().map(|part| typed(&part.name)).collect::<Result<Vec<_>>>()?;
+        for row in 0..batch.num_rows() {
+            let values_in = |columns: &[TypedColumn]| columns.iter().map(|column| column.value(row)).collect::<Vec<_>>();
+            let Some((other, values)) = taken.get(&Self::encode(&values_in(&columns))?) else { continue };
+            let key = table.key_schema().encode(&values_in(&parts))?;
+            if !touched.contains(key.as_ref()) {
+                return Err(self.broken(table, [&key, other], values));
+            }
+        }
+        Ok(())
+    }
+
+    /// The keys and values of all rows that may have one of the taken values, and of few others where these are few.
+    fn scan(&self, table: &Table, taken: &Taken<'_>) -> Result<TabletScan> {
+        let listed = |(at, column): (usize, &&str)| {
+            let values = taken.values().map(|(_, values)| values[at].clone().filter(|value| value.ty() != ValueType::Float64));
+            Some(Predicate { column: (*column).to_owned(), test: Test::In(values.collect::<Option<_>>()?) })
+        };
+        let predicates: Vec<_> = self.columns.iter().enumerate().filter(|_| taken.len() <= MOST_VALUES).filter_map(listed).collect();
+        let keys = table.key_schema();
+        let leading = predicates.iter().find(|p| keys.unsalted().first().is_some_and(|part| part.name == p.column));
+        let ranges = match leading.map(|p| &p.test) {
+            Some(Test::In(values)) => key_ranges(keys, &[KeyPartConstraint::OneOf(values.iter().cloned().map(Some).collect())])?,
+            _ => vec![keys.data_range()],
+        };
+        let others = self.columns.iter().copied().filter(|column| table.key_part(column).is_none());
+        let columns = table.key.iter().map(|part| part.name.as_str()).chain(others).map(str::to_owned).collect();
+        Ok(TabletScan { columns, spec: ReadSpec { ranges, ..ReadSpec::default() }, predicates, any_order: true, grouping: None })
+    }
+
+    fn encode(values: &[Option<Value>]) -> Result<Vec<u8>> {
+        let mut encoded = Vec::new();
+        for value in values {
+            let ty = value.as_ref().map_or(ValueType::Bytes, Value::ty);
+            PartCodec { ty, descending: false, nullable: true }.encode(value.as_ref(), &mut encoded)?;
+        }
+        Ok(encoded)
+    }
+
+    fn broken(&self, table: &Table, keys: [&[u8]; 2], values: &[Option<Value>]) -> Error {
+        let (name, [a, b]) = (&table.name, keys.map(|key| key_text(table, key)));
+        Error::invalid(match self.test {
+            Some(test) => format!("table '{name}': test '{test}' does not hold: the rows ({a}) and ({b}) have the same value"),
+            None => format!(
+                "table '{name}': the rows ({a}) and ({b}) have the same unique key: {}; make the query give one row for it, or declare \
+                 another unique key",
+                describe(&self.columns, values)
+            ),
+        })
+    }
+}

@@ -1,0 +1,37 @@
+//! All roles in this process, on real storage: what the runner keeps must equal the same SQL run at once.
+
+mod added_columns;
+mod append;
+mod atomic_publish;
+mod environments;
+mod equivalence;
+pub(super) mod gates;
+mod grammar;
+mod harness;
+mod keys;
+mod lifecycle;
+mod merges;
+mod notices;
+mod partial_aggregates;
+mod random_projects;
+mod reach;
+mod repairs;
+mod rules;
+mod scans;
+mod seeds;
+mod self_reference;
+mod system;
+mod unique;
+
+use derived::Project;
+use derived::project::Compiled;
+use query::session_without_tables;
+
+/// A project of files that must be valid: paths with their texts.
+pub(super) fn compiled(files: &[(&str, &str)]) -> Compiled {
+    let files = files.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned())).collect();
+    let compiled = Project::from_files(files).compile(&session_without_tables, &[]);
+    let problems: Vec<_> = compiled.problems().map(ToString::to_string).collect();
+    assert!(problems.is_empty(), "{problems:#?}");
+    compiled
+}

@@ -1,0 +1,85 @@
+//! Blocks for a reader of columns, with what lies apart from them.
+
+use super::Reader;
+use crate::sstable::block::Block;
+use crate::sstable::block::column::ColumnPage;
+use crate::sstable::block::columnar::{ColumnarBlock, WidePage};
+use crate::sstable::cache_admission::{Keep, Room};
+use crate::sstable::index::IndexEntry;
+use common::Result;
+use std::sync::Arc;
+
+/// What was read ahead: blocks in the order of the object, and pages of their wide columns by offset.
+#[derive(Debug)]
+pub(crate) struct Ahead {
+    pub(in crate::sstable) blocks: Vec<Block>,
+    pub(in crate::sstable) pages: Vec<(u64, Arc<ColumnPage>)>,
+}
+
+impl Reader {
+    /// Whether the metadata is in memory.
+    pub(crate) fn is_open(&self) -> bool {
+        self.meta.get().is_some()
+    }
+
+    /// Bytes that the cache of all readers may hold in memory.
+    pub(crate) fn cache_bytes(&self) -> u64 {
+        self.context.cache.capacity()
+    }
+
+    /// Whether one of its blocks has a row key in common with one of another SSTable. Events are hardly ever written twice, but
+    /// to be sure takes longer than to scan both, so the answer outlives the blocks in the cache.
+    pub(crate) fn shares_a_key(&self, block: &ColumnarBlock, (other, theirs): (&Self, &ColumnarBlock)) -> bool {
+        self.context.cache.share_a_key([(self.number, block.offset()), (other.number, theirs.offset())], || block.shares_a_key(theirs))
+    }
+
+    /// Reads blocks at rising offsets and decodes their columns at `places` of the dictionary, the pages of wide ones
+    /// included; each page is shown to `look` with the number of its place in the list. With `keys`, theirs are put together too. Of
+    /// pages that do not decode nothing is said: whoever asks for them is told. What was read is decoded in one go, for as long as that
+    /// takes: were windows decoded in turns, the one that is waited for would be done with the last. Blocks `fill`
+    /// the cache on disk, and memory as far as there is `room`.
+    ///
+    /// # Errors
+    /// `Corrupt` naming object and offset, `NotFound`, `Unavailable`.
+    pub(crate) async fn read_ahead(
+        &self,
+        entries: &[IndexEntry],
+        (keys, places): (bool, &[Option<u32>]),
+        (fill, room): (bool, &Room),
+        look: impl Fn(usize, &ColumnPage) + Send,
+    ) -> Result<Ahead> {
+        let blocks = self.blocks_of_scan(entries, fill, room).await?;
+        let mut wide: Vec<(&WidePage, usize)> = Vec::new();
+        for block in &blocks {
+            let Block::Columnar(block) = block else { continue };
+            if keys {
+                block.put_keys_together();
+            }
+            for (i, place) in places.iter().enumerate() {
+                let Some(place) = place else { continue };
+                wide.extend(block.wide(*place).iter().map(|page| (page, i)));
+                if let Ok(Some(page)) = block.column(*place) {
+                    look(i, &page);
+                }
+            }
+        }
+        let places: Vec<_> = wide.iter().map(|(page, _)| *page).collect();
+        let mut pages = Vec::with_capacity(places.len());
+        for ((place, i), page) in wide.iter().zip(self.wide_pages(&places, fill).await.unwrap_or_default()) {
+            look(*i, &page);
+            pages.push((place.offset, page));
+        }
+        Ok(Ahead { blocks, pages })
+    }
+
+    /// Reads only those that memory lacks: scans of the same rows often go side by side.
+    async fn blocks_of_scan(&self, entries: &[IndexEntry], fill: bool, room: &Room) -> Result<Vec<Block>> {
+        let keep = |entry: &IndexEntry| if fill { room.take(entry.length) } else { Keep::Not };
+        let cached: Vec<_> = entries.iter().map(|entry| self.block_kept(entry, || keep(entry))).collect();
+        let missing: Vec<_> = entries.iter().zip(&cached).filter_map(|(entry, block)| block.is_none().then_some(entry)).collect();
+        let read = self.read_blocks(&missing, fill).await?;
+        missing.iter().zip(&read).for_each(|(entry, block)| self.keep_block(entry, block, keep(entry)));
+        let mut read = read.into_iter();
+        Ok(cached.into_iter().filter_map(|block| block.or_else(|| read.next())).collect())
+    }
+}

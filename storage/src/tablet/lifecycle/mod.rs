@@ -1,0 +1,5 @@
+//! TODO-DOC
+
+pub(super) mod close;
+pub(super) mod open;
+pub(super) mod replay;

@@ -1,0 +1,154 @@
+//! What a log's records make of a manifest: the same as if they had never been in a memtable that was lost.
+
+use crate::format::{LogBody, LogRecord, Manifest, Remembered, Shapes, SstableRef};
+use crate::memtable::{Batch, Memtable};
+use crate::range_delete::RangeDelete;
+use crate::tablet::state::request_dedup::{Requests, is_recent, joined, of_record};
+use crate::tablet::state::sstable_handle::Warmth;
+use crate::tablet::state::staging::{Part, Staged};
+use crate::wal::RecordStream;
+use common::Result;
+use common::ids::{RunId, Seq};
+use common::time::{Clock, Micros};
+use futures::TryStreamExt;
+use std::sync::Arc;
+
+/// A tablet's state in memory after replay.
+#[derive(Debug)]
+pub(crate) struct Replayed {
+    /// Rows above the manifest's flushed seq.
+    pub(crate) memtable: Arc<Memtable>,
+    /// SSTables ingested or published above it.
+    pub(crate) ingested: Vec<SstableRef>,
+    pub(crate) staged: Staged,
+    pub(crate) staged_bytes: usize,
+    /// Requests to copy to the new log, and the same as a book.
+    pub(crate) remembered: Vec<Remembered>,
+    pub(crate) requests: Requests,
+    pub(crate) visible: Seq,
+    pub(crate) highest: Micros,
+    pub(crate) shapes: Shapes,
+}
+
+impl Replayed {
+    /// Replays a tablet's records, given with their segments, over its manifest; of the tablets that it was made of, what
+    /// they have `inherited` to it counts for requests only.
+    ///
+    /// # Errors
+    /// What the streams give.
+    pub(crate) async fn read(
+        manifest: &Manifest,
+        mut records: RecordStream,
+        inherited: Vec<RecordStream>,
+        clock: &dyn Clock,
+    ) -> Result<Self> {
+        let mut this = Self::of(manifest);
+        while let Some((segment, record)) = records.try_next().await? {
+            this.record(manifest, segment, record);
+        }
+        let mut known = vec![std::mem::take(&mut this.remembered)];
+        for records in inherited {
+            known.push(requests(records).await?);
+        }
+        known.iter_mut().for_each(|of_one| of_one.retain(|r| is_recent(r.timestamp, clock.now())));
+        this.remembered = joined(known);
+        // Restored ids are remembered for a whole minute more: longer never hurts.
+        this.remembered.iter().for_each(|r| this.requests.restore(r, clock.monotonic()));
+        Ok(this)
+    }
+
+    fn of(manifest: &Manifest) -> Self {
+        Self {
+            memtable: Memtable::new(),
+            ingested: Vec::new(),
+            staged: Staged::of(manifest),
+            staged_bytes: 0,
+            remembered: Vec::new(),
+            requests: Requests::default(),
+            visible: manifest.flushed,
+            highest: manifest.highest_timestamp,
+            shapes: Shapes::default(),
+        }
+    }
+
+    /// Forgets everything but request ids.
+    fn restart(&mut self, manifest: &Manifest) {
+        let (remembered, highest) = (std::mem::take(&mut self.remembered), self.highest);
+        *self = Self { remembered, highest, ..Self::of(manifest) };
+    }
+
+    fn stage(&mut self, run: RunId, part: u32, content: Part, segment: u64) {
+        if !self.staged.is_applied(run) && !self.staged.is_sealed(run) {
+            self.staged_bytes += content.weight();
+            self.staged_bytes -= self.staged.add(run, part, content, segment).map_or(0, |replaced| replaced.weight());
+        }
+    }
+
+    fn record(&mut self, manifest: &Manifest, segment: u64, record: LogRecord) {
+        let above = record.last > manifest.flushed;
+        self.remembered.extend(of_record(&record));
+        match record.body {
+            LogBody::Write { timestamp, mut rows, .. } => {
+                self.highest = self.highest.max(timestamp);
+                // A batch enters a memtable whole: it is flushed whole or not at all.
+                if above {
+                    rows.share(&self.shapes);
+                    self.memtable.insert(Batch::rising(record.first, timestamp, rows), segment);
+                    self.visible = record.last;
+                }
+            }
+            LogBody::Conditional { timestamp, row, .. } => {
+                self.highest = self.highest.max(timestamp);
+                if let Some(row) = row.filter(|_| above) {
+                    self.memtable.insert(Batch::at(record.last, &[row]), segment);
+                    self.visible = record.last;
+                }
+            }
+            LogBody::DeleteRange { timestamp, range, .. } => {
+                self.highest = self.highest.max(timestamp);
+                if above {
+                    self.memtable.insert_range_delete(RangeDelete { range, seq: record.last }, segment);
+                    self.visible = record.last;
+                }
+            }
+            LogBody::Ingest { timestamp, sstables, .. } => {
+                self.highest = self.highest.max(timestamp);
+                if above {
+                    self.ingested.extend(sstables.into_iter().map(|s| s.numbered(record.last)));
+                    self.visible = record.last;
+                }
+            }
+            LogBody::Stage { run, part, timestamp, rows } => {
+                self.highest = self.highest.max(timestamp);
+                self.stage(run, part, Part::Rows(rows.iter(timestamp).map(|row| row.to_stored()).collect()), segment);
+            }
+            LogBody::StageSstables { run, part, sstables } => self.stage(run, part, Part::Sstables(sstables, Warmth::new()), segment),
+            LogBody::Apply { runs } => {
+                let taken = self.staged.take(&runs);
+                self.staged_bytes -= taken.weight;
+                if above {
+                    self.memtable.insert(Batch::at(record.last, &taken.rows), taken.log_from.min(segment));
+                    self.ingested.extend(taken.sstables.into_iter().map(|s| s.numbered(record.last)));
+                    self.staged.remember(&runs, record.last);
+                    self.visible = record.last;
+                }
+            }
+            LogBody::DropStaged { run } => self.staged_bytes -= self.staged.take(&[run]).weight,
+            LogBody::Requests(remembered) => self.remembered.extend(remembered),
+            LogBody::Restart => self.restart(manifest),
+            LogBody::ClosedTablet => {}
+        }
+    }
+}
+
+/// The requests that records answer.
+async fn requests(mut records: RecordStream) -> Result<Vec<Remembered>> {
+    let mut all = Vec::new();
+    while let Some((_, record)) = records.try_next().await? {
+        all.extend(of_record(&record));
+        if let LogBody::Requests(remembered) = record.body {
+            all.extend(remembered);
+        }
+    }
+    Ok(all)
+}

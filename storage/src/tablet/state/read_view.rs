@@ -1,0 +1,132 @@
+//! What reads of a tablet see: the memtables, the SSTables and the table, as one value that is replaced as a whole.
+
+use super::sstable_handle::Sst;
+use crate::arrow::Projections;
+use crate::compaction::Points;
+use crate::event_time::EventTimes;
+use crate::format::{SstableName, SstableRef};
+use crate::memtable::Memtable;
+use crate::read::{Rules, Sources, rules};
+use crate::sstable::Reader;
+use common::ids::Seq;
+use common::schema::Table;
+use common::time::Micros;
+use std::borrow::Cow;
+use std::ops::Deref;
+use std::sync::Arc;
+
+/// What is known of the table: replaced with the state.
+#[derive(Clone, Debug)]
+pub(crate) struct Known {
+    pub(crate) table: Arc<Table>,
+    /// Its GC rules, as reads want them.
+    pub(crate) rules: Rules,
+    /// Whether some rule looks at the age of cells.
+    pub(crate) ages: bool,
+    pub(crate) projections: Arc<Projections>,
+}
+
+impl From<Arc<Table>> for Known {
+    fn from(table: Arc<Table>) -> Self {
+        let ages = table.families.iter().any(|f| f.gc.looks_at_age());
+        Self { rules: rules(&table), ages, projections: Arc::default(), table }
+    }
+}
+
+/// A memtable on its way to an SSTable.
+#[derive(Clone, Debug)]
+pub(crate) struct Frozen {
+    pub(crate) table: Arc<Memtable>,
+    /// Once it is flushed, every seq up to here is.
+    pub(crate) upto: Seq,
+    /// SSTables that came right after it, at `upto`.
+    pub(crate) ingested: Option<Ingested>,
+}
+
+/// SSTables that can be read and that no manifest lists yet: the log does.
+#[derive(Clone, Debug)]
+pub(crate) struct Ingested {
+    pub(crate) files: Arc<[SstableRef]>,
+    /// The first log segment that may hold the record of them.
+    pub(crate) log_from: u64,
+}
+
+impl Frozen {
+    /// The first log segment that it needs until it is flushed.
+    pub(crate) fn log_from(&self) -> u64 {
+        self.table.log_from().min(self.ingested.as_ref().map_or(u64::MAX, |i| i.log_from))
+    }
+
+    /// What was ingested right after it.
+    pub(crate) fn ingested(&self) -> &[SstableRef] {
+        self.ingested.as_ref().map_or(&[], |i| &i.files)
+    }
+}
+
+/// What reads see; replaced, never changed.
+#[derive(Clone, Debug)]
+pub(crate) struct State {
+    /// Counts the memtables that were frozen, and twice those that SSTables were ingested after: who holds a state and the active
+    /// memtable of the next misses nothing.
+    pub(crate) generation: u64,
+    pub(crate) active: Arc<Memtable>,
+    /// Oldest first.
+    pub(crate) frozen: Vec<Frozen>,
+    /// In any order; those too that were ingested after some frozen memtable, and are listed with it.
+    pub(crate) sstables: Vec<SstHandle>,
+    /// Which seqs can be read.
+    pub(crate) readable: Points,
+    /// The table as last set.
+    pub(crate) known: Known,
+}
+
+/// An SSTable as a source of reads.
+#[derive(Clone, Debug)]
+pub(crate) struct SstHandle(pub(crate) Arc<Sst>);
+
+impl Deref for SstHandle {
+    type Target = Reader;
+
+    fn deref(&self) -> &Reader {
+        &self.0
+    }
+}
+
+impl SstHandle {
+    /// Whether a row with this event time may lie in it.
+    pub(crate) fn may_hold(&self, time: Micros) -> bool {
+        self.0.entry.event_times.is_none_or(|(low, high)| low <= time && time <= high)
+    }
+}
+
+impl State {
+    /// Those that rows of these event times may lie in.
+    pub(crate) fn sources_of(&self, times: Option<&EventTimes>) -> Sources<SstHandle> {
+        let sstables = self.sstables.iter().filter(|s| times.is_none_or(|times| times.meet(s.0.entry.event_times)));
+        Sources { memtables: self.memtables().cloned().collect(), sstables: sstables.cloned().collect() }
+    }
+
+    /// SSTables that a row with this event time may lie in.
+    pub(crate) fn sstables_at(&self, time: Option<Micros>) -> Cow<'_, [SstHandle]> {
+        let Some(time) = time else { return Cow::Borrowed(&self.sstables) };
+        Cow::Owned(self.sstables.iter().filter(|s| s.may_hold(time)).cloned().collect())
+    }
+
+    /// Oldest first.
+    pub(crate) fn memtables(&self) -> impl Iterator<Item = &Arc<Memtable>> + Clone {
+        self.frozen.iter().map(|f| &f.table).chain([&self.active])
+    }
+
+    /// SSTables that no manifest lists yet. They may be numbered above what a frozen memtable holds.
+    pub(crate) fn unlisted(&self) -> impl Iterator<Item = SstableName> {
+        self.frozen.iter().flat_map(Frozen::ingested).map(|f| f.name)
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = SstableName> {
+        self.sstables.iter().map(|s| s.0.entry.name)
+    }
+
+    pub(crate) fn memtable_bytes(&self) -> usize {
+        self.active.bytes() + self.frozen.iter().map(|f| f.table.bytes()).sum::<usize>()
+    }
+}

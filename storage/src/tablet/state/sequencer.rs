@@ -1,0 +1,30 @@
+//! Seqs and timestamps are given here.
+
+use super::request_dedup::Requests;
+use common::ids::Seq;
+use common::time::Micros;
+use common::{Error, Result};
+
+/// A tablet's counters.
+#[derive(Debug)]
+pub(crate) struct Numbering {
+    /// The next seq; one above the highest version of a derived table.
+    pub(crate) next: Seq,
+    /// The highest timestamp given. A given timestamp never falls, whatever the clock does.
+    pub(crate) highest: Micros,
+    pub(crate) requests: Requests,
+    /// The log has failed: what was appended last may be durable or not, so nothing more is numbered.
+    pub(crate) broken: Option<Error>,
+}
+
+impl Numbering {
+    /// The timestamp of a write that begins at `now`.
+    pub(crate) fn timestamp(&mut self, now: Micros) -> Micros {
+        self.highest = self.highest.max(now);
+        self.highest
+    }
+
+    pub(crate) fn check(&self) -> Result<()> {
+        self.broken.clone().map_or(Ok(()), Err)
+    }
+}

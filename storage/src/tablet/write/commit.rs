@@ -1,0 +1,136 @@
+//! The commit path of rows up to the log: validate → number → append. What follows is the same for all that is appended: `settle`.
+
+use super::append_only::Held;
+use super::commit_apply::{Acknowledge, Numbered, Step};
+use crate::format::{Draft, LogBody, Outcome, Remembered};
+use crate::memtable;
+use crate::tablet::RequestId;
+use crate::tablet::state::commit_queue::Effect;
+use crate::tablet::state::inner::Inner;
+use crate::tablet::state::memory_reservation::Reserved;
+use crate::tablet::state::request_dedup::{Results, answered, results};
+use crate::tablet::state::sequencer::Numbering;
+use crate::tablet::state::validate::check_row;
+use crate::wal::EncodedRecords;
+use common::envelope::AsJson;
+use common::ids::Seq;
+use common::row::RowMutation;
+use common::time::Micros;
+use common::{Error, Result, limits};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A request after validation.
+struct Batch {
+    rows: Draft,
+    /// Rows that were refused, by position among all.
+    refused: Vec<(u32, AsJson<Error>)>,
+    /// Bytes of the accepted mutations.
+    bytes: usize,
+}
+
+impl Inner {
+    pub(crate) async fn write(self: &Arc<Self>, rows: Vec<RowMutation>, request: Option<RequestId>) -> Result<Results> {
+        self.check_open()?;
+        self.check_kind(false)?;
+        if let Some(answer) = self.repeated(request) {
+            return results(&*answered(answer).await?);
+        }
+        let Held { refused, reserved, alone } = self.hold(&rows).await?;
+        let batch = self.validate(rows, refused)?;
+        if batch.rows.is_empty() {
+            // What they were held against may still be on its way to the log.
+            if let Some(seen) = alone.map(|_| Seq(self.numbering.lock().next.0 - 1)) {
+                self.wait_visible(seen).await?;
+            }
+            return Ok(batch.refused.into_iter().map(|(_, AsJson(e))| Err(e)).collect());
+        }
+        let (reserved, weight) = match reserved {
+            Some(reserved) => reserved,
+            None => self.reserve(batch.rows.weight()).await?,
+        };
+        let step = self.number(batch, request, weight)?;
+        drop(alone);
+        match step {
+            Step::New(numbered) => {
+                reserved.keep();
+                results(&*Acknowledge::new(self, numbered).done().await?)
+            }
+            Step::Repeated(answer) => {
+                drop(reserved);
+                results(&*answered(answer).await?)
+            }
+        }
+    }
+
+    /// `held`: rows that are refused as they are, by position.
+    fn validate(&self, rows: Vec<RowMutation>, mut held: BTreeMap<usize, Error>) -> Result<Batch> {
+        let mutations: usize = rows.iter().map(|r| r.mutations.len()).sum();
+        if mutations > limits::MAX_MUTATIONS_PER_REQUEST {
+            let most = limits::MAX_MUTATIONS_PER_REQUEST;
+            return Err(Error::invalid(format!("a request with {mutations} changes; at most {most} are allowed")));
+        }
+        let table = self.table();
+        let mut batch = Batch { rows: Draft::for_rows(&rows, &self.shapes), refused: Vec::new(), bytes: 0 };
+        for (i, row) in rows.into_iter().enumerate() {
+            match check_row(&row, &self.range, &table).and_then(|()| held.remove(&i).map_or(Ok(()), Err)) {
+                Ok(()) => {
+                    batch.bytes += row.weight();
+                    batch.rows.push(row);
+                }
+                Err(e) => batch.refused.push((i as u32, AsJson(e))),
+            }
+        }
+        Ok(batch)
+    }
+
+    /// Room in memory for so many bytes, once there is some.
+    pub(crate) async fn reserve(&self, weight: usize) -> Result<(Reserved<'_>, usize)> {
+        self.admit(weight).await?;
+        Ok((Reserved::new(&self.shared.memory, weight), weight))
+    }
+
+    pub(crate) async fn admit(&self, weight: usize) -> Result<()> {
+        self.shared.log.ready().inspect_err(|_| self.shared.metrics.writes_refused.add(1))?;
+        let memory = &self.shared.memory;
+        if memory.used() >= memory.limit() / 2 {
+            self.shared.wake.notify_one();
+        }
+        self.admit_backlog().await?;
+        if let Some(pause) = memory.pace() {
+            self.shared.metrics.writes_delayed.add(1);
+            tokio::time::sleep(pause).await;
+        }
+        memory.admit(weight, self.shared.config.write_stall_timeout).await.inspect_err(|_| self.shared.metrics.writes_refused.add(1))
+    }
+
+    fn number(&self, batch: Batch, request: Option<RequestId>, weight: usize) -> Result<Step> {
+        let clock = &self.shared.config.clock;
+        let mut numbering = self.begin_numbering()?;
+        if let Some(answer) = request.and_then(|id| numbering.requests.find(&id)) {
+            return Ok(Step::Repeated(answer));
+        }
+        let timestamp = numbering.timestamp(clock.now());
+        let first = numbering.next;
+        let count = batch.rows.len() as u64;
+        let rows = batch.rows.finish(timestamp);
+        rows.hand_on(&self.shapes);
+        let total = (count + batch.refused.len() as u64) as u32;
+        let (refused, outcome) = (batch.refused.clone(), Outcome::Written);
+        let remembered = Remembered { request: request.unwrap_or_default(), first, rows: total, timestamp, refused, outcome };
+        let body = LogBody::Write { request, timestamp, refused: batch.refused, rows };
+        let record = self.record(first, Seq(first.0 + count - 1), body);
+        let encoded = EncodedRecords::one(&record)?;
+        let LogBody::Write { rows, .. } = record.body else { return Err(Error::internal("a write is no write")) };
+        numbering.next = Seq(first.0 + count);
+        let effect = Effect::Write(memtable::Batch::rising(first, timestamp, rows));
+        let (ticket, durable) = self.submit(&mut numbering, encoded, effect, weight);
+        let answer = request.map(|id| numbering.requests.begin(id, clock.monotonic()));
+        Ok(Step::New(Numbered { ticket, durable, answer, remembered, bytes: batch.bytes }))
+    }
+
+    /// The timestamp given to what begins now.
+    pub(crate) fn timestamp(&self, numbering: &mut Numbering) -> Micros {
+        numbering.timestamp(self.shared.config.clock.now())
+    }
+}

@@ -1,0 +1,222 @@
+//! The commit path from the log on: durable → memtable → visible → acknowledge.
+
+use crate::format::Remembered;
+use crate::memtable::Batch;
+use crate::tablet::state::commit_queue::{Effect, Pending, Queue, Version};
+use crate::tablet::state::inner::{Inner, Status};
+use crate::tablet::state::request_dedup::{Answer, Told};
+use crate::tablet::state::sequencer::Numbering;
+use crate::tablet::state::sstable_handle::Warmth;
+use crate::tablet::state::staging::Taken;
+use crate::wal::{Durable, EncodedRecords};
+use common::ids::{RunId, Seq};
+use common::{Error, Result};
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// A numbered batch that the log has.
+pub(crate) struct Numbered {
+    pub(crate) ticket: u64,
+    pub(crate) durable: Durable,
+    pub(crate) answer: Option<watch::Sender<Told>>,
+    pub(crate) remembered: Remembered,
+    /// Bytes of its mutations.
+    pub(crate) bytes: usize,
+}
+
+/// What numbering came to.
+pub(crate) enum Step {
+    New(Numbered),
+    Repeated(Answer),
+}
+
+/// Waits until a batch is durable, then lets it take effect. A caller that goes away must not leave a durable write
+/// without effect: what is left is then done by a task.
+pub(crate) struct Acknowledge {
+    inner: Arc<Inner>,
+    numbered: Option<Numbered>,
+}
+
+impl Acknowledge {
+    pub(crate) fn new(inner: &Arc<Inner>, numbered: Numbered) -> Self {
+        Self { inner: inner.clone(), numbered: Some(numbered) }
+    }
+
+    pub(crate) async fn done(mut self) -> Result<Arc<Remembered>> {
+        let durable = match &mut self.numbered {
+            Some(numbered) => outcome((&mut numbered.durable).await),
+            None => Ok(()),
+        };
+        match self.numbered.take() {
+            Some(numbered) => self.inner.acknowledge(numbered, durable),
+            None => Err(Error::internal("a write was acknowledged twice")),
+        }
+    }
+}
+
+impl Drop for Acknowledge {
+    fn drop(&mut self) {
+        let (Some(mut numbered), Ok(runtime)) = (self.numbered.take(), tokio::runtime::Handle::try_current()) else { return };
+        let inner = self.inner.clone();
+        // Not another one of these: a runtime that ends drops its tasks, and new ones at once.
+        runtime.spawn(async move {
+            let durable = outcome((&mut numbered.durable).await);
+            inner.acknowledge(numbered, durable)
+        });
+    }
+}
+
+fn outcome<T, E>(durable: std::result::Result<Result<T>, E>) -> Result<()> {
+    match durable {
+        Ok(done) => done.map(|_| ()),
+        Err(_) => Err(Error::unavailable("the log has ended: the outcome of the write is unknown")),
+    }
+}
+
+impl Inner {
+    /// Hands records to the log. Under the numbering lock, so that the log's order is the queue's.
+    pub(crate) fn submit(&self, _: &mut Numbering, records: EncodedRecords, effect: Effect, reserved: usize) -> (u64, Durable) {
+        let log_from = self.shared.log.newest();
+        let ticket = self.queue.lock().push(log_from, effect, reserved);
+        (ticket, self.shared.log.append(records))
+    }
+
+    fn acknowledge(&self, numbered: Numbered, durable: Result<()>) -> Result<Arc<Remembered>> {
+        let settled = self.settled_as(numbered.ticket, durable);
+        let remembered = Arc::new(numbered.remembered);
+        if settled.is_ok() {
+            let accepted = remembered.rows as usize - remembered.refused.len();
+            self.shared.metrics.rows_written.add(accepted as u64);
+            self.shared.metrics.bytes_written.add(numbered.bytes as u64);
+        }
+        if let Some(answer) = numbered.answer {
+            let _ = answer.send(Some(settled.clone().map(|()| remembered.clone())));
+        }
+        settled.map(|()| remembered)
+    }
+
+    /// Waits until an append is durable, then lets it and everything before it take effect.
+    pub(crate) async fn settle(&self, ticket: u64, durable: Durable) -> Result<()> {
+        self.settled_as(ticket, outcome(durable.await))
+    }
+
+    /// Lets an append that has become durable, and everything before it, take effect.
+    fn settled_as(&self, ticket: u64, durable: Result<()>) -> Result<()> {
+        let settled = self.settle_queue(ticket, durable);
+        // Not every effect moves `visible`, but whoever drains waits for all of them.
+        self.visible.wake();
+        settled
+    }
+
+    fn settle_queue(&self, ticket: u64, durable: Result<()>) -> Result<()> {
+        if let Err(e) = durable {
+            self.break_log(ticket, &e);
+            return Err(e);
+        }
+        let mut queue = self.queue.lock();
+        // A fence may have come while the log was written. What is durable then belongs to the next owner to judge.
+        if let Status::Ended(e) = &*self.status.read() {
+            while let Some(pending) = queue.pop_up_to(ticket) {
+                self.give_back(&pending);
+            }
+            return Err(e.clone());
+        }
+        while let Some(pending) = queue.pop_up_to(ticket) {
+            self.take_effect(&mut queue, pending);
+        }
+        self.snapshots.note(self.shared.config.clock.monotonic(), self.visible());
+        Ok(())
+    }
+
+    fn take_effect(&self, queue: &mut Queue, pending: Pending) {
+        let Pending { log_from, effect, reserved, .. } = pending;
+        match effect {
+            Effect::Write(batch) => {
+                let (last, bytes) = (batch.last().unwrap_or_default(), batch.bytes);
+                // What was reserved goes over to the memtable.
+                self.shared.memory.take(bytes.saturating_sub(reserved));
+                self.insert(batch, log_from);
+                self.shared.memory.release(reserved.saturating_sub(bytes));
+                self.visible.set(last);
+            }
+            Effect::DeleteRange(delete) => {
+                // What was reserved is what the memtable counts.
+                let (seq, active) = (delete.seq, self.state().active.clone());
+                active.times().add_untold((seq, seq));
+                active.insert_range_delete(delete, log_from);
+                self.visible.set(seq);
+            }
+            Effect::Ingest { seq, files } => self.show(seq, files, &Warmth::new(), log_from),
+            Effect::Note => self.shared.memory.release(reserved),
+            Effect::Stage { run, part, content } => {
+                queue.staged_bytes += reserved;
+                if let Some(replaced) = queue.staged.add(run, part, content, log_from) {
+                    queue.staged_bytes -= replaced.weight();
+                    self.shared.staged.release(replaced.weight());
+                    self.bury(replaced.sstables().iter().map(|s| s.name));
+                }
+            }
+            Effect::Drop { run } => self.bury(self.unstage(queue, &[run]).sstables.iter().map(|s| s.name)),
+            Effect::Apply { versions } => {
+                self.show_versions(queue, &versions, log_from);
+                queue.logged = versions.last().map_or(queue.logged, |(_, version)| *version);
+            }
+        }
+    }
+
+    /// Makes those of these versions visible that are not yet.
+    pub(crate) fn show_versions(&self, queue: &mut Queue, versions: &[Version], log_from: u64) {
+        for (runs, version) in versions.iter().filter(|(_, version)| *version > self.visible()) {
+            self.show_runs(queue, runs, *version, log_from);
+        }
+    }
+
+    /// Makes what runs have staged visible, all at once. Their SSTables go the way of ingested ones from here on.
+    fn show_runs(&self, queue: &mut Queue, runs: &[RunId], version: Seq, log_from: u64) {
+        let taken = self.unstage(queue, runs);
+        let log_from = taken.log_from.min(log_from);
+        let batch = Batch::at(version, &taken.rows);
+        if !batch.entries.is_empty() {
+            self.shared.memory.take(batch.bytes);
+            self.insert(batch, log_from);
+        }
+        queue.staged.remember(runs, version);
+        if taken.sstables.is_empty() {
+            self.visible.set(version);
+        } else {
+            self.show(version, taken.sstables.into_iter().map(|s| s.numbered(version)).collect(), &taken.warmth, log_from);
+        }
+    }
+
+    fn unstage(&self, queue: &mut Queue, runs: &[RunId]) -> Taken {
+        let taken = queue.staged.take(runs);
+        queue.staged_bytes -= taken.weight;
+        self.shared.staged.release(taken.weight);
+        taken
+    }
+
+    /// Inserts into the active memtable. Under the queue's lock, so that it is not frozen meanwhile.
+    fn insert(&self, batch: Batch, log_from: u64) {
+        let state = self.state();
+        self.note_times(&state.active, &batch);
+        state.active.insert(batch, log_from);
+    }
+
+    fn give_back(&self, pending: &Pending) {
+        match &pending.effect {
+            Effect::Write(_) | Effect::DeleteRange(_) | Effect::Note => self.shared.memory.release(pending.reserved),
+            Effect::Stage { .. } => self.shared.staged.release(pending.reserved),
+            Effect::Ingest { .. } | Effect::Apply { .. } | Effect::Drop { .. } => {}
+        }
+    }
+
+    /// The log has failed: this append's outcome is unknown, and nothing may be numbered after it.
+    fn break_log(&self, ticket: u64, e: &Error) {
+        self.numbering.lock().broken.get_or_insert_with(|| e.clone());
+        let mut queue = self.queue.lock();
+        while let Some(pending) = queue.pop_up_to(ticket) {
+            self.give_back(&pending);
+        }
+        self.visible.wake();
+    }
+}

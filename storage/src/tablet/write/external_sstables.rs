@@ -1,0 +1,100 @@
+//! SSTables that are written beside all that goes on, before they have a seq: those of ingests, and of large runs.
+//!
+//! Who owns the objects: until a record that names them is handed to the log, their writer, which buries them when it goes without one;
+//! from then on the record, whatever becomes of it, so that nobody deletes what the log may hold. What a dead owner left is
+//! found by the scrub, which leaves epochs alone whose log is not recovered.
+
+use crate::compaction::{Names, Outputs, Target};
+use crate::format::{Draft, SstableName, SstableRef};
+use crate::memtable::Batch;
+use crate::sstable::{UNNUMBERED, Warm};
+use crate::tablet::state::inner::Inner;
+use crate::tablet::state::sstable_handle::{Warmth, reference};
+use common::Result;
+use common::row::RowMutation;
+use common::time::Micros;
+use parking_lot::Mutex;
+use std::sync::Arc;
+
+/// Bytes at which an SSTable is closed and the next begun: an upload holds at most 160 GiB.
+const FILE_BYTES: u64 = 32 << 30;
+
+/// Writes them; its place is the pool for flushes.
+pub(crate) struct Builder {
+    inner: Arc<Inner>,
+    outputs: Outputs,
+    names: Given,
+}
+
+/// Finished SSTables.
+pub(crate) struct Made {
+    pub(crate) files: Vec<SstableRef>,
+    pub(crate) warmth: Warmth,
+    names: Given,
+}
+
+impl Made {
+    /// They belong to a log record now.
+    pub(crate) fn hand_over(&self) {
+        self.names.names.lock().clear();
+    }
+}
+
+/// The names that were given to a builder: buried when it goes, unless they were [handed over](Made::hand_over).
+struct Given {
+    inner: Arc<Inner>,
+    names: Arc<Mutex<Vec<SstableName>>>,
+}
+
+impl Drop for Given {
+    fn drop(&mut self) {
+        self.inner.bury(self.names.lock().drain(..));
+    }
+}
+
+impl Builder {
+    pub(crate) fn new(inner: &Arc<Inner>, warm: Option<Warm>) -> Self {
+        let names: Arc<Mutex<Vec<SstableName>>> = Arc::default();
+        let (next, given) = (inner.sstable_names(), names.clone());
+        let named: Names = Arc::new(move || {
+            let name = next();
+            given.lock().push(name);
+            name
+        });
+        let target = Target { names: named, ..inner.target(FILE_BYTES, warm) };
+        Self { inner: inner.clone(), outputs: Outputs::new(target), names: Given { inner: inner.clone(), names } }
+    }
+
+    /// Adds [rows](Inner::unnumbered) whose keys rise.
+    pub(crate) async fn add(&mut self, batch: Batch) -> Result<()> {
+        let _building = self.inner.building.read().await;
+        self.inner.check_open()?;
+        self.outputs.add_batch(batch, self.inner.shared.config.ingest_bytes).await
+    }
+
+    pub(crate) async fn finish(self) -> Result<Made> {
+        let Self { inner, outputs, names } = self;
+        let _building = inner.building.read().await;
+        inner.check_open()?;
+        let made = outputs.finish().await?;
+        let files: Vec<_> = made.iter().map(|output| reference(output, 0, &inner.range)).collect();
+        let bytes = files.iter().map(|f| f.size).sum();
+        inner.shared.metrics.sstable_bytes_written.add(bytes);
+        inner.shared.metrics.ingest_bytes_written.add(bytes);
+        let warmth = made.into_iter().filter_map(|output| Some((output.finished.name, output.finished.fresh?))).collect();
+        Ok(Made { files, warmth, names })
+    }
+
+    pub(crate) async fn abort(self) {
+        self.outputs.abort().await;
+    }
+}
+
+impl Inner {
+    /// Rows for a [`Builder`]; cells without a timestamp get this one.
+    pub(crate) fn unnumbered(&self, rows: Vec<RowMutation>, timestamp: Micros) -> Batch {
+        let mut draft = Draft::for_rows(&rows, &self.shapes);
+        rows.into_iter().for_each(|row| draft.push(row));
+        Batch::of(UNNUMBERED, timestamp, draft.finish(timestamp))
+    }
+}

@@ -1,0 +1,199 @@
+//! Ingest: many rows become SSTables past log and memtable, and rows of the tablet all at once.
+//!
+//! The SSTables are written while other writes go on, so they have no seq yet: each says [`UNNUMBERED`](crate::sstable::UNNUMBERED) of all that it has.
+//! Then one log record names them and takes the next seq, like a write of one row. Its place in the log, in the queue and in
+//! the order of effects makes all the rest true that holds for writes: what is numbered before lies below, what is numbered
+//! after above, no reader sees a later seq without it, a repetition is known, a fenced owner's does not count. When it takes
+//! effect the memtable is frozen, so everything in memory stays either below all of it or above. The next flush lists the
+//! SSTables in the manifest, in one put with what lies below; until then the log is kept, and recovery lists what it finds
+//! there. No seq is given out before that record, and none is ever inserted below a visible one.
+
+use super::commit_apply::{Acknowledge, Numbered, Step};
+use super::external_sstables::{Builder, Made};
+use crate::format::{LogBody, SstableRef};
+use crate::memtable::{Batch, Memtable};
+use crate::tablet::RequestId;
+use crate::tablet::state::commit_queue::Effect;
+use crate::tablet::state::inner::Inner;
+use crate::tablet::state::read_view::{Frozen, Ingested, SstHandle};
+use crate::tablet::state::request_dedup::{Answer, answered, result, single};
+use crate::tablet::state::sstable_handle::{Sst, Warmth};
+use crate::tablet::state::validate::check_rising;
+use crate::wal::EncodedRecords;
+use bytes::Bytes;
+use common::ids::Seq;
+use common::row::{Committed, RowMutation};
+use common::time::Micros;
+use common::{Error, Result};
+use std::sync::{Arc, OnceLock};
+use tokio::sync::{mpsc, oneshot};
+
+/// Batches of rows that wait for the writer.
+const WAITING: usize = 2;
+
+/// Rows on their way into a tablet, see [`Tablet::ingest`](crate::tablet::Tablet::ingest). Without [`Self::commit`] nothing of it stays.
+#[derive(Debug)]
+pub struct Ingest {
+    inner: Arc<Inner>,
+    request: Option<RequestId>,
+    /// The answer to an earlier one of this request.
+    repeated: Option<Answer>,
+    timestamp: Micros,
+    last: Option<Bytes>,
+    work: mpsc::Sender<Work>,
+    failed: Arc<OnceLock<Error>>,
+}
+
+/// What the writer is told.
+enum Work {
+    Rows(Batch),
+    Finish(oneshot::Sender<Made>),
+}
+
+impl Ingest {
+    pub(crate) async fn begin(inner: &Arc<Inner>, request: Option<RequestId>) -> Result<Self> {
+        inner.check_open()?;
+        inner.check_kind(false)?;
+        inner.shared.log.ready()?;
+        let table = inner.table();
+        if table.spec.append_only {
+            let name = &table.name;
+            return Err(Error::refused(format!(
+                "table '{name}' is append-only: its rows are written, so that each is held against those that are there"
+            )));
+        }
+        let repeated = inner.repeated(request);
+        if repeated.is_none() {
+            inner.admit_backlog().await?;
+        }
+        let timestamp = inner.timestamp(&mut inner.numbering.lock());
+        let (work, todo) = mpsc::channel(WAITING);
+        let failed = Arc::default();
+        // What is loaded in bulk is not what is read next: it displaces nothing in the caches.
+        inner.shared.pool.spawn(build(Builder::new(inner, None), todo, Arc::clone(&failed)));
+        Ok(Self { inner: inner.clone(), request, repeated, timestamp, last: None, work, failed })
+    }
+
+    /// The timestamp of cells that come without one: as high as every one that the tablet has given before this began. Cells of
+    /// writes that came meanwhile may have higher ones, and then lie before these where the newest are asked for.
+    #[must_use]
+    pub fn timestamp(&self) -> Micros {
+        self.timestamp
+    }
+
+    /// Adds rows, each with a key above the one before; waits while the store takes them slower than they come.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a row out of order, one that comes twice and one that a write would be refused for, `NotMine` for
+    /// one outside the tablet, `FailedPrecondition` for what an append-only table does not take: nothing of this call is
+    /// added, the ingest can go on. `Unavailable`, and `NotMine` and `Fenced` once the tablet has ended here: it has failed.
+    pub async fn add(&mut self, rows: Vec<RowMutation>) -> Result<()> {
+        if let Some(e) = self.failed.get() {
+            return Err(e.clone());
+        }
+        check_rising(self.last.as_deref(), &rows, &self.inner.range, &self.inner.table())?;
+        let last = rows.last().map(|row| row.key.clone());
+        if last.is_none() || self.repeated.is_some() {
+            return Ok(());
+        }
+        let batch = self.inner.unnumbered(rows, self.timestamp);
+        self.work.send(Work::Rows(batch)).await.map_err(|_| self.failure())?;
+        self.last = last;
+        Ok(())
+    }
+
+    fn failure(&self) -> Error {
+        self.failed.get().cloned().unwrap_or_else(|| Error::unavailable("the engine is shutting down"))
+    }
+
+    /// Makes all rows durable and visible, at one seq.
+    ///
+    /// # Errors
+    /// `InvalidArgument` without rows, `Unavailable` when the log fails: outcome unknown; as for [`Self::add`], and as for
+    /// [`Tablet::write`](crate::tablet::Tablet::write): nothing is visible then, and its objects are deleted.
+    pub async fn commit(self) -> Result<Committed> {
+        if let Some(answer) = self.repeated {
+            return result(&*answered(answer).await?);
+        }
+        if self.last.is_none() {
+            return Err(Error::invalid("an ingest without rows"));
+        }
+        let (answer, made) = oneshot::channel();
+        self.work.send(Work::Finish(answer)).await.map_err(|_| self.failure())?;
+        let made = made.await.map_err(|_| self.failure())?;
+        fail::fail_point!("ingest-built", |_| Err(Error::unavailable("failpoint: ingest-built")));
+        let landed = self.inner.land(made, self.timestamp, self.request).await;
+        fail::fail_point!("ingest-landed");
+        landed
+    }
+}
+
+/// Writes until it is finished, given up or has failed: then it says why before it lets go of who waits.
+async fn build(mut builder: Builder, mut todo: mpsc::Receiver<Work>, failed: Arc<OnceLock<Error>>) {
+    while let Some(next) = todo.recv().await {
+        match next {
+            Work::Rows(batch) => {
+                if let Err(e) = builder.add(batch).await {
+                    let _ = failed.set(e);
+                    break;
+                }
+            }
+            Work::Finish(answer) => {
+                match builder.finish().await {
+                    // If nobody waits, what comes back is buried.
+                    Ok(made) => drop(answer.send(made)),
+                    Err(e) => drop(failed.set(e)),
+                }
+                return;
+            }
+        }
+    }
+    builder.abort().await;
+}
+
+impl Inner {
+    async fn land(self: &Arc<Self>, made: Made, timestamp: Micros, request: Option<RequestId>) -> Result<Committed> {
+        self.shared.log.ready()?;
+        match self.number_ingest(&made, timestamp, request)? {
+            Step::New(numbered) => result(&*Acknowledge::new(self, numbered).done().await?),
+            Step::Repeated(answer) => {
+                drop(made);
+                result(&*answered(answer).await?)
+            }
+        }
+    }
+
+    fn number_ingest(&self, made: &Made, timestamp: Micros, request: Option<RequestId>) -> Result<Step> {
+        let mut numbering = self.begin_numbering()?;
+        if let Some(answer) = request.and_then(|id| numbering.requests.find(&id)) {
+            return Ok(Step::Repeated(answer));
+        }
+        let seq = numbering.next;
+        let files: Vec<_> = made.files.iter().cloned().map(|f| f.numbered(seq)).collect();
+        let record = self.record(seq, seq, LogBody::Ingest { request, timestamp, sstables: files.clone() });
+        let encoded = EncodedRecords::one(&record)?;
+        made.hand_over();
+        numbering.next = seq.next();
+        let (ticket, durable) = self.submit(&mut numbering, encoded, Effect::Ingest { seq, files }, 0);
+        let answer = request.map(|id| numbering.requests.begin(id, self.shared.config.clock.monotonic()));
+        let remembered = single(request.unwrap_or_default(), seq, timestamp);
+        Ok(Step::New(Numbered { ticket, durable, answer, remembered, bytes: 0 }))
+    }
+
+    /// Lets reads see what was ingested. Under the queue's lock, so that nothing is inserted meanwhile.
+    pub(crate) fn show(&self, seq: Seq, files: Vec<SstableRef>, warmth: &Warmth, log_from: u64) {
+        let fresh = |file: &SstableRef| warmth.get(&file.name).map(|fresh| fresh.numbered(seq));
+        let new: Vec<_> = files.iter().map(|f| SstHandle(Sst::open_fresh(&self.shared, f.clone(), fresh(f).as_ref()))).collect();
+        self.shared.metrics.sstables_ingested.add(new.len() as u64);
+        let ingested = Some(Ingested { files: files.into(), log_from });
+        self.change_state(|state| {
+            state.generation += 2;
+            let table = std::mem::replace(&mut state.active, Memtable::new());
+            state.frozen.push(Frozen { table, upto: seq, ingested });
+            state.sstables.extend(new);
+        });
+        self.visible.set(seq);
+        // To be flushed soon, for what compaction may not touch.
+        self.shared.wake.notify_one();
+    }
+}

@@ -1,0 +1,113 @@
+//! Partial aggregates against the same worked out value by value from the rows of a scan.
+
+use super::arrow::{Run, key_of, op, scan_spec, table};
+use crate::arrow::ScanSpec;
+use arrow_array::cast::AsArray;
+use arrow_array::types::{Date32Type, Int64Type, TimestampMicrosecondType};
+use arrow_array::{ArrayRef, RecordBatch};
+use common::ErrorKind;
+use common::ids::Seq;
+use common::partial_aggregate::{Function, GroupKey, Grouping, Measure};
+use common::row::{Mutation, RowMutation};
+use futures::TryStreamExt;
+use proptest::prelude::*;
+use std::collections::BTreeMap;
+
+/// By keys as text: the measures, then the rows.
+type Totals = BTreeMap<Vec<String>, Vec<Option<i64>>>;
+
+fn number(array: &ArrayRef, row: usize) -> Option<i64> {
+    let time = array.as_primitive_opt::<TimestampMicrosecondType>().map(|times| times.value(row));
+    let day = array.as_primitive_opt::<Date32Type>().map(|days| days.value(row).into());
+    array.as_primitive_opt::<Int64Type>().map(|numbers| numbers.value(row)).or(time).or(day).filter(|_| array.is_valid(row))
+}
+
+/// Of groups, or of rows as groups of one.
+fn totals(grouping: &Grouping, batches: &[RecordBatch], grouped: bool) -> Totals {
+    let mut totals = Totals::new();
+    for (batch, row) in batches.iter().flat_map(|batch| (0..batch.num_rows()).map(move |row| (batch, row))) {
+        let key = |key: &GroupKey| match number(&batch[&key.column], row) {
+            Some(n) => if grouped { n } else { n - n.rem_euclid(key.grain) }.to_string(),
+            None => format!("{:?}", batch[&key.column].slice(row, 1)),
+        };
+        let value = |measure: &Measure| match measure.function {
+            _ if grouped => number(&batch[&measure.to_string()], row),
+            Function::Count => Some(batch[&measure.column].is_valid(row).into()),
+            _ => number(&batch[&measure.column], row),
+        };
+        let rows = if grouped { number(&batch[Grouping::ROWS], row) } else { Some(1) };
+        let values = grouping.measures.iter().map(|measure| (measure.function, value(measure))).chain([(Function::Count, rows)]);
+        let so_far = totals.entry(grouping.keys.iter().map(key).collect()).or_insert(vec![None; grouping.measures.len() + 1]);
+        for (total, (function, value)) in so_far.iter_mut().zip(values) {
+            *total = total.iter().copied().chain(value).reduce(|a, b| match function {
+                Function::Count | Function::Sum => a.wrapping_add(b),
+                Function::Min => a.min(b),
+                Function::Max => a.max(b),
+            });
+        }
+    }
+    totals
+}
+
+/// How many groups came.
+async fn compare(run: &Run, spec: &ScanSpec, grouping: &Grouping) -> usize {
+    let rows = run.expected(&ScanSpec { columns: grouping.columns(), ..spec.clone() }, Seq::MAX).await;
+    let groups: Vec<_> = run.tablet.scan_groups(spec.clone(), grouping.clone(), Seq::MAX).unwrap().try_collect().await.unwrap();
+    assert_eq!(totals(grouping, &groups, true), totals(grouping, &[rows], false), "{grouping:?} of {spec:?}");
+    groups.iter().map(RecordBatch::num_rows).sum()
+}
+
+fn grouping() -> impl Strategy<Value = Grouping> {
+    let schema = table().full_arrow_schema();
+    let fields = || schema.fields().iter().filter(|field| !field.data_type().is_nested());
+    let measures = [Function::Count, Function::Sum, Function::Min, Function::Max].into_iter().flat_map(|function| {
+        fields().filter(move |field| function.takes(field.data_type())).map(move |field| Measure { function, column: field.name().clone() })
+    });
+    let keys = prop::sample::subsequence(fields().map(|field| field.name().clone()).collect::<Vec<_>>(), 0..5).prop_shuffle();
+    (keys, 1i64..200, prop::sample::subsequence(measures.collect::<Vec<_>>(), 0..4)).prop_map(|(keys, grain, measures)| {
+        let key = |column: String| GroupKey { grain: if column == "at" || column == "t" { grain } else { 1 }, column };
+        Grouping { keys: keys.into_iter().map(key).collect(), measures }
+    })
+}
+
+proptest! {
+    #![proptest_config(super::arrow::config())]
+    #[test]
+    fn groups_add_up_to_the_rows(steps in prop::collection::vec((op(), scan_spec(), grouping()), 1..30)) {
+        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+            let mut run = Run::new().await;
+            for (op, spec, grouping) in steps {
+                run.step(op).await;
+                compare(&run, &spec, &grouping).await;
+                compare(&run, &ScanSpec::default(), &grouping).await;
+            }
+        });
+    }
+}
+
+fn by(column: &str, grain: i64) -> Grouping {
+    Grouping { keys: vec![GroupKey { column: column.into(), grain }], measures: Vec::new() }
+}
+
+#[tokio::test]
+async fn groups_that_fill_their_memory_go_out_and_come_again() {
+    let (run, column) = (Run::new().await, table().column("s").unwrap().clone());
+    for at in 0..80 {
+        let value = format!("{:02}", at % 40).repeat(1 << 19).into();
+        let set = Mutation::Set { family: column.family, qualifier: column.stored(), timestamp: None, value };
+        run.tablet.write(vec![RowMutation { key: key_of("ann", at, None), mutations: vec![set] }], None).await.unwrap();
+        if at % 8 == 0 {
+            run.tablet.flush().await.unwrap();
+        }
+    }
+    assert!(compare(&run, &ScanSpec::default(), &by("s", 1)).await > 40);
+}
+
+#[tokio::test]
+async fn what_cannot_be_grouped_is_refused() {
+    let run = Run::new().await;
+    let floats = Grouping { keys: Vec::new(), measures: vec![Measure { function: Function::Sum, column: "f".into() }] };
+    for grouping in [by("at", 0), by("n", 2), by("attrs", 1), by("none", 1), floats] {
+        assert_eq!(run.tablet.scan_groups(ScanSpec::default(), grouping, Seq::MAX).err().unwrap().kind, ErrorKind::InvalidArgument);
+    }
+}
