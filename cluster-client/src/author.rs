@@ -13,7 +13,7 @@ pub async fn noted<T>(author: Author, work: impl Future<Output = T>) -> T {
 }
 
 /// The command with its author, if it changes what is noted and somebody has said who.
-pub(super) fn signed(command: Command) -> Command {
+pub(super) fn with_current_author(command: Command) -> Command {
     let is_noted = matches!(
         command,
         Command::ApplyDefinitions { .. }

@@ -10,10 +10,10 @@ use std::time::Duration;
 use tonic::{Code, Response, Status};
 
 /// How long a tablet that moves, restarts or pushes back is waited for.
-pub(super) const TRY_FOR: Duration = Duration::from_secs(10);
+pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One attempt. A server that is gone is noticed sooner, by its connection; this is for one that is stuck.
-const ATTEMPT: Duration = Duration::from_secs(30);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// After a tablet has moved, a live former owner gets this long to answer. A dead one gets no time.
 const MOVE_GRACE: Duration = Duration::from_secs(2);
@@ -68,8 +68,8 @@ impl Cluster {
             biased;
             answer = call => answer.map_err(call_error),
             () = self.abandoned(route) => Err(Error::unavailable(format!("tablet {tablet} has left its server, which does not answer"))),
-            () = tokio::time::sleep(ATTEMPT) => {
-                Err(Error::unavailable(format!("the server of tablet {tablet} has said nothing for {} s", ATTEMPT.as_secs())))
+            () = tokio::time::sleep(ATTEMPT_TIMEOUT) => {
+                Err(Error::unavailable(format!("the server of tablet {tablet} has said nothing for {} s", ATTEMPT_TIMEOUT.as_secs())))
             }
         }
     }
@@ -100,10 +100,10 @@ impl Cluster {
 
     /// As [`Self::wait`] for a stream, whose retry period starts at its first failure since it last made progress.
     pub(super) async fn wait_to_resume(&self, backoff: &mut Option<Backoff>, error: &Error) -> bool {
-        self.wait(backoff.get_or_insert_with(|| Backoff::with_timeout(TRY_FOR)), error).await
+        self.wait(backoff.get_or_insert_with(|| Backoff::with_timeout(RETRY_TIMEOUT)), error).await
     }
 
-    /// Calls the owner of a tablet until it answers, for as long as [`TRY_FOR`]. Only for calls that are harmless when repeated.
+    /// Calls the owner of a tablet until it answers, for as long as [`RETRY_TIMEOUT`]. Only for calls that are harmless when repeated.
     pub(super) async fn call<T, F>(&self, table: TableId, tablet: TabletId, send: impl Fn(Client, Target) -> F) -> Result<T>
     where
         F: Future<Output = Result<Response<T>, Status>>,
@@ -116,7 +116,7 @@ impl Cluster {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let mut backoff = Backoff::with_timeout(TRY_FOR);
+        let mut backoff = Backoff::with_timeout(RETRY_TIMEOUT);
         loop {
             let error = match self.client(table, tablet) {
                 Ok((client, route)) => match self.answered(route, send(client, Target::new(table, tablet))).await {
@@ -126,7 +126,7 @@ impl Cluster {
                 Err(e) => e,
             };
             let gone = self.view().tablet(table, tablet).is_none();
-            if gone || !may_pass(&error) || !self.wait(&mut backoff, &error).await {
+            if gone || !is_transient(&error) || !self.wait(&mut backoff, &error).await {
                 return Err(error);
             }
         }
@@ -142,6 +142,6 @@ fn call_error(status: Status) -> Error {
 }
 
 /// Whether the same call may succeed a little later.
-pub(super) fn may_pass(error: &Error) -> bool {
+pub(super) fn is_transient(error: &Error) -> bool {
     error.is_retryable() || error.kind == ErrorKind::Unavailable
 }

@@ -17,11 +17,11 @@ use tonic::Streaming;
 
 /// A leader sends a keepalive every 500 ms. After this much silence another master is tried, and the gateway is not ready.
 /// Tablet server leases (2.5 s) have expired by then.
-const SILENCE: Duration = Duration::from_secs(3);
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The state of the connection to the masters.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Contact {
+pub(super) struct MasterContact {
     /// When a leader was last heard.
     heard: Option<Instant>,
     /// The last message came from a master of release 0.1.0.
@@ -32,14 +32,14 @@ pub(super) struct Contact {
     pub(super) rejection: Option<Error>,
 }
 
-impl Contact {
+impl MasterContact {
     /// Fails unless a leader was heard recently.
     pub(super) fn check(&self) -> Result<()> {
-        if self.heard.is_some_and(|heard| heard.elapsed() <= SILENCE) {
+        if self.heard.is_some_and(|heard| heard.elapsed() <= KEEPALIVE_TIMEOUT) {
             return Ok(());
         }
         let cause = self.error.as_ref().map_or_else(String::new, |e| format!(": {e}"));
-        Err(Error::unavailable(format!("no master leader has answered for {} s{cause}", SILENCE.as_secs())))
+        Err(Error::unavailable(format!("no master leader has answered for {} s{cause}", KEEPALIVE_TIMEOUT.as_secs())))
     }
 }
 
@@ -60,16 +60,16 @@ pub(super) async fn bind_to_cluster(channels: &Channels, masters: &[String]) -> 
 }
 
 /// The task that keeps a view up to date.
-pub(super) struct Follower {
+pub(super) struct CatalogWatcher {
     pub(super) master: MasterClient,
     pub(super) channels: Channels,
     /// See [`WatchRequest::only`].
     pub(super) only: Option<String>,
     pub(super) views: watch::Sender<Arc<View>>,
-    pub(super) contact: watch::Sender<Contact>,
+    pub(super) contact: watch::Sender<MasterContact>,
 }
 
-impl Follower {
+impl CatalogWatcher {
     /// Runs until the view is dropped, or until all masters belong to other clusters.
     pub(super) async fn run(self) {
         let mut backoff = Backoff::unbounded().with_max_delay(MASTER_MAX_DELAY);
@@ -101,7 +101,7 @@ impl Follower {
         let known = self.views.borrow().catalog().version;
         let request = Json::of(&WatchRequest { known, only: self.only.clone(), keepalive: true })?;
         let mut client = self.channels.master(address)?;
-        let opened = timeout(SILENCE, client.watch(request)).await.map_err(|_| silent(address))?;
+        let opened = timeout(KEEPALIVE_TIMEOUT, client.watch(request)).await.map_err(|_| silent(address))?;
         let mut stream = opened.map_err(|status| peer_check::master_error(address, status))?.into_inner();
         let mut received = 0_usize;
         while let Some(message) = self.next_message(address, &mut stream, received).await? {
@@ -121,7 +121,7 @@ impl Follower {
             if legacy {
                 self.note_contact(legacy);
             }
-            match timeout(if legacy { SILENCE / 2 } else { SILENCE }, stream.message()).await {
+            match timeout(if legacy { KEEPALIVE_TIMEOUT / 2 } else { KEEPALIVE_TIMEOUT }, stream.message()).await {
                 Ok(message) => return Ok(message?),
                 // The message after the first keepalive may be the whole catalog, which takes long to encode if it is large.
                 Err(_) if !legacy && received >= 2 => return Err(silent(address)),

@@ -15,10 +15,10 @@ use protocol::rpc::tablet::{ChangedTimes, ChangesRequest};
 use std::sync::Arc;
 
 /// A tablet with the seqs `(from, to]` of its changes.
-type Moved = (Tablet, Seq, Seq);
+type ChangedTablet = (Tablet, Seq, Seq);
 
 /// The tablets that may have changes of rows which are not hidden.
-fn moved(cluster: &Cluster, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Vec<Moved>> {
+fn moved(cluster: &Cluster, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Vec<ChangedTablet>> {
     let one = |tablet: &Tablet| {
         let (from, to) = (from.lowest(&tablet.range), to.lowest(&tablet.range));
         let range = table.key_schema().data_range().intersect(&tablet.range).filter(|_| from < to)?;
@@ -27,7 +27,7 @@ fn moved(cluster: &Cluster, table: &Table, from: &VersionMap, to: &VersionMap) -
     Ok(cluster.view().tablets(table)?.iter().filter_map(one).collect())
 }
 
-async fn request(cluster: &Cluster, table: &Table, (tablet, from, to): &Moved) -> Result<ChangesRequest> {
+async fn request(cluster: &Cluster, table: &Table, (tablet, from, to): &ChangedTablet) -> Result<ChangesRequest> {
     let to = version::read_at(cluster, table, Some(&VersionMap::whole(*to)), &tablet.range).await?;
     Ok(ChangesRequest { from: from.0, to: Some(to), range: Some(tablet.range.clone().into()), ..ChangesRequest::default() })
 }
@@ -47,7 +47,7 @@ pub(super) fn rows(
 async fn rows_of(
     cluster: Arc<Cluster>,
     table: Arc<Table>,
-    moved: Moved,
+    moved: ChangedTablet,
     columns: Vec<String>,
     times: Option<TimeRange>,
 ) -> Result<Batches> {
@@ -66,12 +66,12 @@ async fn rows_of(
 
 pub(super) async fn times(cluster: &Cluster, table: &Table, from: &VersionMap, to: &VersionMap) -> Result<Option<RangeSet>> {
     let asked: Vec<_> = moved(cluster, table, from, to)?.into_iter().map(|moved| times_of(cluster, table, moved)).collect();
-    let answers: Vec<_> = stream::iter(asked).buffer_unordered(version::AT_ONCE).try_collect().await?;
+    let answers: Vec<_> = stream::iter(asked).buffer_unordered(version::MAX_CONCURRENT_CALLS).try_collect().await?;
     let all = answers.iter().flat_map(|answer| &answer.times).map(|times| (Micros(times.start), Micros(times.end)));
     Ok(answers.iter().all(|answer| answer.known).then(|| all.collect()))
 }
 
-async fn times_of(cluster: &Cluster, table: &Table, moved: Moved) -> Result<ChangedTimes> {
+async fn times_of(cluster: &Cluster, table: &Table, moved: ChangedTablet) -> Result<ChangedTimes> {
     let request = request(cluster, table, &moved).await?;
     let send = |mut client: Client, target| {
         let request = ChangesRequest { target: Some(target), ..request.clone() };

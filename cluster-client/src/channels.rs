@@ -18,12 +18,12 @@ pub(super) struct Channels {
     /// The cluster of the first catalog. From then on every call names it, and peers of other clusters reject the call.
     cluster: Arc<OnceLock<ClusterId>>,
     /// By line and `host:port`. A plain lock, as it is held for a look-up only and never across an await.
-    open: Arc<Mutex<HashMap<Line, HashMap<String, Channel>>>>,
+    open: Arc<Mutex<HashMap<PoolKey, HashMap<String, Channel>>>>,
 }
 
 /// Who shares a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Line {
+struct PoolKey {
     /// The threads that have made a connection carry all that goes over it: requests must not wait for those of the runner.
     threads: runtime::Id,
     /// A second one, which does not wait behind the first.
@@ -52,7 +52,7 @@ impl Channels {
 
     fn get(&self, address: &str, spare: bool) -> Result<Channel> {
         let mut open = self.open.lock();
-        let open = open.entry(Line { threads: Handle::current().id(), spare }).or_default();
+        let open = open.entry(PoolKey { threads: Handle::current().id(), spare }).or_default();
         if let Some(channel) = open.get(address) {
             return Ok(channel.clone());
         }

@@ -1,7 +1,7 @@
 //! Sends a write of one row that depends on what the row holds.
 
 use super::Cluster;
-use super::call::{TRY_FOR, may_pass};
+use super::call::{RETRY_TIMEOUT, is_transient};
 use super::router::unknown;
 use common::backoff::Backoff;
 use common::schema::Table;
@@ -13,14 +13,14 @@ use protocol::rpc::tablet::{Conditional, ConditionalRequest, ConditionalResponse
 pub(super) async fn write(cluster: &Cluster, table: &Table, wanted: &Conditional) -> Result<ConditionalResponse> {
     let (record, request_id) = (wanted.encode()?, rand::random::<[u8; 16]>().to_vec().into());
     let mut request = ConditionalRequest { target: None, request_id, record };
-    let (mut backoff, mut uncertain) = (Backoff::with_timeout(TRY_FOR), false);
+    let (mut backoff, mut uncertain) = (Backoff::with_timeout(RETRY_TIMEOUT), false);
     loop {
         let error = match send_once(cluster, table, wanted, &mut request).await {
             Ok(response) => return Ok(response),
             Err(e) => e,
         };
         uncertain |= matches!(error.kind, ErrorKind::Unavailable | ErrorKind::DeadlineExceeded);
-        let again = may_pass(&error) || error.kind == ErrorKind::DeadlineExceeded;
+        let again = is_transient(&error) || error.kind == ErrorKind::DeadlineExceeded;
         if !again || !cluster.wait(&mut backoff, &error).await {
             return Err(if uncertain && again { unknown(&error) } else { error });
         }

@@ -5,8 +5,8 @@
 //! and what was written into the range meanwhile goes with it.
 
 use super::Cluster;
-use super::call::{TRY_FOR, may_pass};
-use super::router::AT_ONCE;
+use super::call::{RETRY_TIMEOUT, is_transient};
+use super::router::MAX_CONCURRENT_WRITES;
 use common::backoff::Backoff;
 use common::ids::TabletId;
 use common::key::KeyRange;
@@ -24,10 +24,10 @@ struct Part {
 
 /// Deletes all rows of these ranges; how many parts of tablets that was.
 pub(super) async fn delete(cluster: &Cluster, table: &Table, mut left: Vec<KeyRange>) -> Result<usize> {
-    let (mut backoff, mut done) = (Backoff::with_timeout(TRY_FOR), 0);
+    let (mut backoff, mut done) = (Backoff::with_timeout(RETRY_TIMEOUT), 0);
     loop {
         let parts = parts(cluster, table, &left)?;
-        let mut sent = stream::iter(parts).map(|part| deliver(cluster, table, part)).buffer_unordered(AT_ONCE);
+        let mut sent = stream::iter(parts).map(|part| deliver(cluster, table, part)).buffer_unordered(MAX_CONCURRENT_WRITES);
         left.clear();
         let mut refused = None;
         while let Some((range, outcome)) = sent.next().await {
@@ -70,7 +70,7 @@ fn parts(cluster: &Cluster, table: &Table, ranges: &[KeyRange]) -> Result<Vec<Pa
 
 /// Sends a part until its outcome is known or the retry deadline has passed. A retryable error means: surely not deleted.
 async fn deliver(cluster: &Cluster, table: &Table, part: Part) -> (KeyRange, Result<()>) {
-    let (mut backoff, mut uncertain) = (Backoff::with_timeout(TRY_FOR), false);
+    let (mut backoff, mut uncertain) = (Backoff::with_timeout(RETRY_TIMEOUT), false);
     loop {
         let error = match send_once(cluster, table, &part).await {
             Ok(()) => return (part.range, Ok(())),
@@ -80,7 +80,7 @@ async fn deliver(cluster: &Cluster, table: &Table, part: Part) -> (KeyRange, Res
         // A tablet that was split or merged knows of a delete of more or fewer rows than this part has.
         let gone = cluster.view().tablet(table.id, part.tablet).is_none();
         let refused = error.is_retryable() && !uncertain;
-        let again = may_pass(&error) || error.kind == ErrorKind::DeadlineExceeded;
+        let again = is_transient(&error) || error.kind == ErrorKind::DeadlineExceeded;
         if !again || refused || gone || !cluster.wait(&mut backoff, &error).await {
             let error = if uncertain && again { unknown(&error) } else { error };
             return (part.range, Err(error));

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 /// One read in so many may be sent twice, so that a tablet server that is slow because it has too much to do is not given
 /// twice as much.
-const READS_A_HEDGE: u32 = 10;
+const READS_PER_HEDGE: u32 = 10;
 /// Hedges that may be saved up.
-const SAVED: u32 = 10;
+const MAX_SAVED_HEDGES: u32 = 10;
 
 /// When reads are sent twice.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub(super) struct Hedge {
 
 impl Hedge {
     pub(super) fn new(after: Option<Duration>) -> Self {
-        Self { after, reads: AtomicU32::new(READS_A_HEDGE * SAVED) }
+        Self { after, reads: AtomicU32::new(READS_PER_HEDGE * MAX_SAVED_HEDGES) }
     }
 
     /// What `first` gives, or `second` if that is begun and is sooner. One that fails leaves it to the other.
@@ -49,13 +49,13 @@ impl Hedge {
     }
 
     fn count(&self) {
-        let more = |reads: u32| (reads < READS_A_HEDGE * SAVED).then(|| reads + 1);
+        let more = |reads: u32| (reads < READS_PER_HEDGE * MAX_SAVED_HEDGES).then(|| reads + 1);
         // At the most already.
         let _ = self.reads.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
     }
 
     fn take(&self) -> bool {
-        let less = |reads: u32| reads.checked_sub(READS_A_HEDGE);
+        let less = |reads: u32| reads.checked_sub(READS_PER_HEDGE);
         self.reads.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
     }
 }
@@ -86,8 +86,8 @@ mod tests {
     async fn hedges_are_few() {
         let hedge = Hedge::new(Some(Duration::ZERO));
         let begun = (0..100).filter(|_| hedge.take()).count();
-        assert_eq!(begun, SAVED as usize);
-        for _ in 0..READS_A_HEDGE {
+        assert_eq!(begun, MAX_SAVED_HEDGES as usize);
+        for _ in 0..READS_PER_HEDGE {
             assert_eq!(hedge.read(ready(Ok(1)), || ready(Ok(2))).await, Ok(1));
         }
         assert!(hedge.take() && !hedge.take());

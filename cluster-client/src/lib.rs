@@ -2,7 +2,11 @@
 //!
 //! [`Cluster`] follows the master's catalog, routes by its tablets and hides moves, restarts and
 //! back-pressure for a bounded time. Parts, one way: `author`, `backoff`, `hedge`, `channels`, `traffic`, `view` → `master` →
-//! `follower`, `call` → `damage`, `readiness`, `remaining`, `version` → `ipc`, `router` → `conditional`, `delete`, `rows`, `scan`, `stage`.
+//! `watcher`, `call` → `damage`, `readiness`, `remaining`, `version` → `ipc`, `router` → `conditional`, `delete`, `rows`, `scan`, `stage`.
+
+// The fake cluster in `tests` names this crate as other crates do, so that their tests can include it.
+#[cfg(test)]
+extern crate self as cluster_client;
 
 mod author;
 mod call;
@@ -30,7 +34,7 @@ mod view;
 
 use arrow::record_batch::RecordBatch;
 pub use author::noted;
-use catalog_watch::{Contact, Follower};
+use catalog_watch::{MasterContact, CatalogWatcher};
 use channels::Channels;
 use common::ids::{RunId, Seq, TableId};
 use common::key::KeyRange;
@@ -61,9 +65,9 @@ use view::View;
 pub use view::near;
 
 /// How long a gateway that starts waits for its first catalog.
-const FIRST_CATALOG: Duration = Duration::from_secs(30);
+const FIRST_CATALOG_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a command's effect may take to show in the own catalog view.
-const VIEW_LAG: Duration = Duration::from_secs(10);
+const CATALOG_LAG_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection to all of a cluster. Cheap to share: hold it in an [`Arc`].
 #[derive(Debug)]
@@ -71,14 +75,14 @@ pub struct Cluster {
     /// `None`: somebody else speaks to the masters.
     master: Option<MasterClient>,
     view: watch::Receiver<Arc<View>>,
-    contact: watch::Receiver<Contact>,
+    contact: watch::Receiver<MasterContact>,
     channels: Channels,
     hedge: Hedge,
     clock: SharedClock,
     traffic: Traffic,
     /// Derived tables of which a read has come upon damage.
     suspects: watch::Sender<BTreeSet<TableId>>,
-    _follower: Option<AbortOnDropHandle<()>>,
+    _watcher: Option<AbortOnDropHandle<()>>,
 }
 
 /// Shows a [`Cluster`] its catalog.
@@ -109,8 +113,8 @@ impl Cluster {
     ///
     /// # Errors
     /// As there.
-    pub async fn connect_in(masters: &[String], around: &RuntimeEnv, hedge_after: Option<Duration>) -> Result<Arc<Self>> {
-        Self::follow(masters, around, hedge_after, None).await
+    pub async fn connect_in(masters: &[String], env: &RuntimeEnv, hedge_after: Option<Duration>) -> Result<Arc<Self>> {
+        Self::follow(masters, env, hedge_after, None).await
     }
 
     /// As [`Self::connect`], with a catalog that holds what this derived table depends on and nothing else.
@@ -121,15 +125,15 @@ impl Cluster {
         Self::follow(masters, &RuntimeEnv::machine(clock), None, Some(table.to_owned())).await
     }
 
-    async fn follow(masters: &[String], around: &RuntimeEnv, hedge_after: Option<Duration>, only: Option<String>) -> Result<Arc<Self>> {
-        let channels = Channels::new(around.net.clone());
+    async fn follow(masters: &[String], env: &RuntimeEnv, hedge_after: Option<Duration>, only: Option<String>) -> Result<Arc<Self>> {
+        let channels = Channels::new(env.net.clone());
         let master = MasterClient::new(masters, &channels)?;
         catalog_watch::bind_to_cluster(&channels, masters).await?;
         let (sender, mut view) = watch::channel(Arc::new(View::default()));
-        let (contact_sender, contact) = watch::channel(Contact::default());
-        let follower = Follower { master: master.clone(), channels: channels.clone(), only, views: sender, contact: contact_sender };
-        let follower = AbortOnDropHandle::new(tokio::spawn(follower.run()));
-        let seen = matches!(tokio::time::timeout(FIRST_CATALOG, view.wait_for(|v| v.catalog().version > 0)).await, Ok(Ok(_)));
+        let (contact_sender, contact) = watch::channel(MasterContact::default());
+        let watcher = CatalogWatcher { master: master.clone(), channels: channels.clone(), only, views: sender, contact: contact_sender };
+        let watcher = AbortOnDropHandle::new(tokio::spawn(watcher.run()));
+        let seen = matches!(tokio::time::timeout(FIRST_CATALOG_TIMEOUT, view.wait_for(|v| v.catalog().version > 0)).await, Ok(Ok(_)));
         if !seen {
             return Err(Error::unavailable(format!("no master at {} shows its catalog: is one running?", masters.join(", "))));
         }
@@ -139,26 +143,26 @@ impl Cluster {
             contact,
             channels,
             hedge: Hedge::new(hedge_after),
-            clock: around.clock.clone(),
+            clock: env.clock.clone(),
             traffic: Traffic::default(),
             suspects: watch::Sender::default(),
-            _follower: Some(follower),
+            _watcher: Some(watcher),
         }))
     }
 
     /// A way to the tablets of a catalog that somebody else follows: it has no way to the masters.
     #[must_use]
-    pub fn shown(around: &RuntimeEnv) -> (Arc<Self>, CatalogFeed) {
-        Self::without_follower(None, Channels::new(around.net.clone()), around)
+    pub fn shown(env: &RuntimeEnv) -> (Arc<Self>, CatalogFeed) {
+        Self::without_watcher(None, Channels::new(env.net.clone()), env)
     }
 
     /// As [`Self::shown`], but commands go to these masters.
     ///
     /// # Errors
     /// `InvalidArgument` for a malformed address.
-    pub fn shown_with_masters(masters: &[String], around: &RuntimeEnv) -> Result<(Arc<Self>, CatalogFeed)> {
-        let channels = Channels::new(around.net.clone());
-        Ok(Self::without_follower(Some(MasterClient::new(masters, &channels)?), channels, around))
+    pub fn shown_with_masters(masters: &[String], env: &RuntimeEnv) -> Result<(Arc<Self>, CatalogFeed)> {
+        let channels = Channels::new(env.net.clone());
+        Ok(Self::without_watcher(Some(MasterClient::new(masters, &channels)?), channels, env))
     }
 
     /// The masters' addresses; empty for [`Self::shown`].
@@ -167,18 +171,18 @@ impl Cluster {
         self.master.as_ref().map(|master| master.addresses().to_vec()).unwrap_or_default()
     }
 
-    fn without_follower(master: Option<MasterClient>, channels: Channels, around: &RuntimeEnv) -> (Arc<Self>, CatalogFeed) {
+    fn without_watcher(master: Option<MasterClient>, channels: Channels, env: &RuntimeEnv) -> (Arc<Self>, CatalogFeed) {
         let (sender, view) = watch::channel(Arc::new(View::default()));
         let cluster = Self {
             master,
             view,
-            contact: watch::channel(Contact::default()).1,
+            contact: watch::channel(MasterContact::default()).1,
             channels: channels.clone(),
             hedge: Hedge::new(None),
-            clock: around.clock.clone(),
+            clock: env.clock.clone(),
             traffic: Traffic::default(),
             suspects: watch::Sender::default(),
-            _follower: None,
+            _watcher: None,
         };
         (Arc::new(cluster), CatalogFeed(sender, channels))
     }
@@ -269,13 +273,13 @@ impl Cluster {
     pub async fn submit(&self, command: Command) -> Result<Reply> {
         let master =
             self.master.as_ref().ok_or_else(|| Error::internal("a process without a way to the masters has a command for them"))?;
-        let reply = master.submit(&author::signed(command)).await?;
+        let reply = master.submit(&author::with_current_author(command)).await?;
         let version = match &reply {
             Reply::Done { catalog } | Reply::Table { catalog, .. } | Reply::Published { catalog, .. } => *catalog,
             Reply::Catalog(catalog) => catalog.version,
             _ => return Ok(reply),
         };
-        match tokio::time::timeout(VIEW_LAG, self.catalog_at_least(version)).await {
+        match tokio::time::timeout(CATALOG_LAG_TIMEOUT, self.catalog_at_least(version)).await {
             Ok(_) => Ok(reply),
             Err(_) => Err(Error::unavailable(format!("the command was carried out, but catalog version {version} has not been seen yet"))),
         }

@@ -12,9 +12,9 @@ use tonic::Status;
 /// The longest backoff while looking for a new leader: few clients ask, and an election is over in seconds.
 pub(crate) const MASTER_MAX_DELAY: Duration = Duration::from_millis(200);
 /// How long a leader is looked for.
-const SUBMIT: Duration = Duration::from_secs(10);
+const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// One attempt.
-const ATTEMPT: Duration = Duration::from_secs(30);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sends commands to whichever master leads.
 #[derive(Clone, Debug)]
@@ -53,19 +53,19 @@ impl MasterClient {
 
     pub(super) async fn submit(&self, command: &Command) -> Result<Reply> {
         let request = Json::of(command)?;
-        let mut backoff = Backoff::with_timeout(SUBMIT).with_max_delay(MASTER_MAX_DELAY);
+        let mut backoff = Backoff::with_timeout(SUBMIT_TIMEOUT).with_max_delay(MASTER_MAX_DELAY);
         loop {
             let (at, address) = self.current();
             let mut client = self.channels.master(address)?;
-            let status = match tokio::time::timeout(ATTEMPT, client.submit(request.clone())).await {
+            let status = match tokio::time::timeout(ATTEMPT_TIMEOUT, client.submit(request.clone())).await {
                 Ok(Ok(reply)) => return reply.into_inner().parse(),
                 Ok(Err(status)) => status,
-                Err(_) => Status::deadline_exceeded(format!("master {address} has not answered for {} s", ATTEMPT.as_secs())),
+                Err(_) => Status::deadline_exceeded(format!("master {address} has not answered for {} s", ATTEMPT_TIMEOUT.as_secs())),
             };
             let unsent = was_not_executed(&status);
             let error = Error::from(status);
             let lost = matches!(error.kind, ErrorKind::Unavailable | ErrorKind::DeadlineExceeded);
-            if !(error.is_retryable() || lost && (unsent || is_harmless_twice(command))) {
+            if !(error.is_retryable() || lost && (unsent || is_idempotent(command))) {
                 return Err(error);
             }
             if error.kind != ErrorKind::ResourceExhausted {
@@ -79,7 +79,7 @@ impl MasterClient {
 }
 
 /// Whether a command whose outcome is unknown may be sent again.
-fn is_harmless_twice(command: &Command) -> bool {
+fn is_idempotent(command: &Command) -> bool {
     !matches!(
         command.plain(),
         Command::Claim { .. }

@@ -10,12 +10,12 @@ use common::{Error, Result};
 
 /// Sorted, disjoint ranges. A reverse read consumes them from the end.
 #[derive(Debug)]
-pub(super) struct Remaining {
+pub(super) struct RemainingRanges {
     ranges: Vec<KeyRange>,
     reverse: bool,
 }
 
-impl Remaining {
+impl RemainingRanges {
     /// The parts of `ranges` within `bounds`.
     pub(super) fn new(ranges: Vec<KeyRange>, bounds: &KeyRange, reverse: bool) -> Self {
         Self { ranges: clip(&merged(ranges), bounds), reverse }

@@ -9,7 +9,7 @@
 //! has not writes those of its own range and refuses the others. Each row's result is that of the tablet that holds it.
 
 use super::Cluster;
-use super::call::{TRY_FOR, may_pass};
+use super::call::{RETRY_TIMEOUT, is_transient};
 use common::backoff::Backoff;
 use common::ids::{Seq, TabletId};
 use common::row::{Committed, RowMutation};
@@ -23,14 +23,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Bytes of a piece, above which it is cut: several then travel at once, and none nears the message limit.
-const PIECE_BYTES: usize = 4 << 20;
+const MAX_PIECE_BYTES: usize = 4 << 20;
 /// Tablets that one batch is sent to at a time.
-pub(super) const AT_ONCE: usize = 8;
+pub(super) const MAX_CONCURRENT_WRITES: usize = 8;
 /// How long a tablet server that has too much to do is tried again. Then its refusal is passed on: the client has more room
 /// to wait than a gateway, where all clients' rows would gather.
-const BUSY_FOR: Duration = Duration::from_secs(1);
+const OVERLOAD_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
-const _: () = assert!(PIECE_BYTES + limits::MAX_CELL_BYTES < limits::MAX_RPC_MESSAGE_BYTES);
+const _: () = assert!(MAX_PIECE_BYTES + limits::MAX_CELL_BYTES < limits::MAX_RPC_MESSAGE_BYTES);
 
 type Results = Vec<Option<Result<Committed>>>;
 
@@ -44,18 +44,18 @@ struct Piece {
 }
 
 /// What a tablet has answered to a piece.
-type Answered = (Piece, Result<WriteResponse>);
+type PieceOutcome = (Piece, Result<WriteResponse>);
 
 pub(super) async fn write(cluster: &Cluster, table: &Table, rows: Vec<RowMutation>, internal: bool) -> Result<Vec<Result<Committed>>> {
     cluster.view().tablets(table)?;
     let mut results: Results = rows.iter().map(|r| r.check().err().map(Err)).collect();
-    let (mut backoff, mut busy) = (Backoff::with_timeout(TRY_FOR), Backoff::with_timeout(BUSY_FOR));
+    let (mut backoff, mut busy) = (Backoff::with_timeout(RETRY_TIMEOUT), Backoff::with_timeout(OVERLOAD_RETRY_TIMEOUT));
     loop {
         let pieces = cut(cluster, table, &rows, &results, internal)?;
-        let sent = stream::iter(pieces).map(|p| deliver_in_order(cluster, table, p)).buffer_unordered(AT_ONCE).collect::<Vec<_>>().await;
+        let sent = stream::iter(pieces).map(|p| deliver_in_order(cluster, table, p)).buffer_unordered(MAX_CONCURRENT_WRITES).collect::<Vec<_>>().await;
         let mut refused = None;
         for (piece, outcome) in sent.into_iter().flatten() {
-            settle(&mut results, &piece, outcome, &mut refused);
+            record_outcome(&mut results, &piece, outcome, &mut refused);
         }
         let Some(error) = refused else { return finish(results) };
         let backoff = if error.kind == ErrorKind::ResourceExhausted { &mut busy } else { &mut backoff };
@@ -105,7 +105,7 @@ fn pieces_of<'a>(rows: &[RowMutation], mut indices: &'a [usize]) -> Vec<&'a [usi
         let fits = |&&i: &&usize| {
             bytes += rows[i].weight();
             mutations += rows[i].mutations.len();
-            bytes <= PIECE_BYTES && mutations <= limits::MAX_MUTATIONS_PER_REQUEST
+            bytes <= MAX_PIECE_BYTES && mutations <= limits::MAX_MUTATIONS_PER_REQUEST
         };
         let count = indices.iter().take_while(fits).count().max(1);
         let (piece, rest) = indices.split_at(count);
@@ -116,7 +116,7 @@ fn pieces_of<'a>(rows: &[RowMutation], mut indices: &'a [usize]) -> Vec<&'a [usi
 }
 
 /// Sends the pieces of one tablet. Those behind one that was not written wait for another round.
-async fn deliver_in_order(cluster: &Cluster, table: &Table, pieces: Vec<Piece>) -> Vec<Answered> {
+async fn deliver_in_order(cluster: &Cluster, table: &Table, pieces: Vec<Piece>) -> Vec<PieceOutcome> {
     let mut outcomes = Vec::with_capacity(pieces.len());
     for piece in pieces {
         let from = outcomes.len();
@@ -130,8 +130,8 @@ async fn deliver_in_order(cluster: &Cluster, table: &Table, pieces: Vec<Piece>) 
 
 /// Sends a piece until its outcome is known or the retry deadline has passed; if its tablet is no more, to those that have its
 /// rows.
-async fn deliver(cluster: &Cluster, table: &Table, piece: Piece, outcomes: &mut Vec<Answered>) {
-    let mut backoff = Backoff::with_timeout(TRY_FOR);
+async fn deliver(cluster: &Cluster, table: &Table, piece: Piece, outcomes: &mut Vec<PieceOutcome>) {
+    let mut backoff = Backoff::with_timeout(RETRY_TIMEOUT);
     let mut open = vec![(piece, false)];
     while let Some((piece, uncertain)) = open.pop() {
         match deliver_to_one(cluster, table, &piece, uncertain, &mut backoff).await {
@@ -152,14 +152,14 @@ enum Delivered {
 async fn deliver_to_one(cluster: &Cluster, table: &Table, piece: &Piece, mut uncertain: bool, backoff: &mut Backoff) -> Delivered {
     loop {
         let gone = uncertain && cluster.view().tablet(table.id, piece.tablet).is_none();
-        let sent = if gone { heirs(cluster, table, piece).map(Delivered::Inherited) } else { send_once(cluster, table, piece).await };
+        let sent = if gone { for_successors(cluster, table, piece).map(Delivered::Inherited) } else { send_once(cluster, table, piece).await };
         let error = match sent {
             Ok(delivered) => return delivered,
             Err(e) => e,
         };
         uncertain |= matches!(error.kind, ErrorKind::Unavailable | ErrorKind::DeadlineExceeded);
         let refused = matches!(error.kind, ErrorKind::NotMine | ErrorKind::Fenced | ErrorKind::ResourceExhausted);
-        let again = may_pass(&error) || error.kind == ErrorKind::DeadlineExceeded;
+        let again = is_transient(&error) || error.kind == ErrorKind::DeadlineExceeded;
         if !again || (refused && !uncertain) || !cluster.wait(backoff, &error).await {
             return Delivered::Answered(Err(if uncertain && again { unknown(&error) } else { error }));
         }
@@ -167,7 +167,7 @@ async fn deliver_to_one(cluster: &Cluster, table: &Table, piece: &Piece, mut unc
 }
 
 /// The same request for each of the tablets that hold its rows now.
-fn heirs(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<Vec<Piece>> {
+fn for_successors(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<Vec<Piece>> {
     let view = cluster.view();
     let mut by_tablet: BTreeMap<TabletId, Vec<(usize, usize)>> = BTreeMap::new();
     for (at, row) in &piece.rows {
@@ -192,7 +192,7 @@ pub(super) fn unknown(error: &Error) -> Error {
 }
 
 /// Enters the outcome of a piece; rows that may be sent anew stay without a result, and `refused` says why.
-fn settle(results: &mut Results, piece: &Piece, outcome: Result<WriteResponse>, refused: &mut Option<Error>) {
+fn record_outcome(results: &mut Results, piece: &Piece, outcome: Result<WriteResponse>, refused: &mut Option<Error>) {
     let asked = piece.request.rows.len();
     let response = match outcome {
         Ok(response) if response.results.len() == asked => Ok(response),

@@ -1,9 +1,9 @@
 //! Reads rows over many tablets as one stream in key order.
 
 use super::Cluster;
-use super::call::{Client, Route, may_pass};
+use super::call::{Client, Route, is_transient};
 use super::version;
-use crate::remaining_ranges::Remaining;
+use crate::remaining_ranges::RemainingRanges;
 use common::Result;
 use common::backoff::Backoff;
 use common::key::KeyRange;
@@ -22,7 +22,7 @@ pub(super) fn read(
     at: Option<VersionMap>,
 ) -> BoxStream<'static, Result<Vec<Row>>> {
     let left = if spec.row_limit == 0 { u64::MAX } else { spec.row_limit };
-    let remaining = Remaining::new(spec.ranges.clone(), &KeyRange::ALL, spec.reverse);
+    let remaining = RemainingRanges::new(spec.ranges.clone(), &KeyRange::ALL, spec.reverse);
     let cursor = Cursor { cluster, table, spec, at, remaining, left, open: None, backoff: None };
     try_unfold(cursor, |mut cursor| async { Ok(cursor.next().await?.map(|rows| (rows, cursor))) }).boxed()
 }
@@ -33,15 +33,15 @@ struct Cursor {
     table: Arc<Table>,
     spec: ReadSpec,
     at: Option<VersionMap>,
-    remaining: Remaining,
+    remaining: RemainingRanges,
     /// Rows still wanted.
     left: u64,
-    open: Option<Open>,
+    open: Option<OpenRead>,
     backoff: Option<Backoff>,
 }
 
 /// One tablet's rows as they come.
-struct Open {
+struct OpenRead {
     route: Route,
     range: KeyRange,
     /// What came first, until it is taken.
@@ -49,7 +49,7 @@ struct Open {
     stream: Streaming<ReadResponse>,
 }
 
-impl Open {
+impl OpenRead {
     async fn message(&mut self, cluster: &Cluster) -> Result<Option<ReadResponse>> {
         match self.first.take() {
             Some(first) => Ok(first),
@@ -59,10 +59,10 @@ impl Open {
 }
 
 /// Sends a read of `range` and waits for the first message of the answer.
-async fn begin(cluster: &Cluster, (mut client, route): (Client, Route), range: KeyRange, request: ReadRequest) -> Result<Open> {
+async fn begin(cluster: &Cluster, (mut client, route): (Client, Route), range: KeyRange, request: ReadRequest) -> Result<OpenRead> {
     let mut stream = cluster.answered(route, client.read(request)).await?.into_inner();
     let first = Some(cluster.answered(route, stream.message()).await?);
-    Ok(Open { route, range, first, stream })
+    Ok(OpenRead { route, range, first, stream })
 }
 
 impl Cursor {
@@ -74,7 +74,7 @@ impl Cursor {
             match self.step().await {
                 Ok(Some(rows)) => return Ok(Some(rows)),
                 Ok(None) => {}
-                Err(e) if may_pass(&e) && self.cluster.wait_to_resume(&mut self.backoff, &e).await => self.open = None,
+                Err(e) if is_transient(&e) && self.cluster.wait_to_resume(&mut self.backoff, &e).await => self.open = None,
                 Err(e) => {
                     self.cluster.suspect(&self.table, &e);
                     return Err(e);
@@ -107,7 +107,7 @@ impl Cursor {
         }
     }
 
-    async fn open_next(&mut self) -> Result<Open> {
+    async fn open_next(&mut self) -> Result<OpenRead> {
         if self.at.is_none() && self.table.kind == TableKind::Derived {
             self.at = Some(VersionMap::whole(version::published(&self.cluster, &self.table)?));
         }

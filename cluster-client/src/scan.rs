@@ -5,10 +5,10 @@
 //!   before any is returned. A later failure is reported ([`is_interrupted_scan`]), so that the whole query can start over.
 
 use super::Cluster;
-use super::call::may_pass;
+use super::call::is_transient;
 use super::ipc::{Batch, BatchReader};
 use super::version;
-use crate::remaining_ranges::Remaining;
+use crate::remaining_ranges::RemainingRanges;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
 use common::backoff::Backoff;
@@ -58,7 +58,7 @@ pub fn is_interrupted_scan(error: &Error) -> bool {
 /// Scans the wanted rows within `bounds`, from whichever tablets hold them when their turn comes.
 pub(super) fn scan(cluster: Arc<Cluster>, table: Arc<Table>, bounds: &KeyRange, mut wanted: TabletScan, at: Option<VersionMap>) -> Batches {
     let Some(bounds) = table.key_schema().data_range().intersect(bounds) else { return stream::empty().boxed() };
-    let remaining = Remaining::new(std::mem::take(&mut wanted.spec.ranges), &bounds, wanted.spec.reverse);
+    let remaining = RemainingRanges::new(std::mem::take(&mut wanted.spec.ranges), &bounds, wanted.spec.reverse);
     let left = if wanted.spec.row_limit == 0 || wanted.grouping.is_some() { u64::MAX } else { wanted.spec.row_limit };
     let cursor = Cursor { cluster, table, wanted, at, remaining, left, part: None, output: VecDeque::new(), backoff: None };
     try_unfold(cursor, |mut cursor| async { Ok(cursor.next().await?.map(|batch| (batch, cursor))) }).boxed()
@@ -71,7 +71,7 @@ struct Cursor {
     wanted: TabletScan,
     at: Option<VersionMap>,
     /// Includes the range of the open part.
-    remaining: Remaining,
+    remaining: RemainingRanges,
     /// Rows still wanted; `u64::MAX`: all.
     left: u64,
     part: Option<Part>,
@@ -159,7 +159,7 @@ impl Cursor {
         let part = self.part.take();
         // A former owner can fail in any way, for example on an SSTable that the new owner has compacted and deleted.
         let moved = part.as_ref().is_some_and(|part| part.reader.route.is_stale(&self.cluster.view()));
-        if !moved && !may_pass(&error) {
+        if !moved && !is_transient(&error) {
             self.cluster.suspect(&self.table, &error);
             return Err(error);
         }

@@ -2,7 +2,7 @@
 
 use super::Cluster;
 use super::call::Client;
-use super::version::AT_ONCE;
+use super::version::MAX_CONCURRENT_CALLS;
 use bytes::Bytes;
 use common::Result;
 use common::edit::{RowEdit, length_while};
@@ -15,7 +15,7 @@ use protocol::rpc::tablet::{ApplyRequest, DropStagedRequest, RunVersion, StageRe
 /// Bytes of edits at which a part is closed. Each large one becomes SSTables of its own, within the time of one call.
 pub(super) const PART_BYTES: usize = 24 << 20;
 /// Parts of a run that are on their way at a time.
-const PARTS_AT_ONCE: usize = 4;
+const MAX_CONCURRENT_PARTS: usize = 4;
 
 /// Who stages rows. Tablet servers take them only for tables that its environment owns.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +35,7 @@ pub(super) async fn stage(cluster: &Cluster, table: &Table, token: WriteToken<'_
         let edits = rest.split_to(length_while(&rest, |before, edit| before < PART_BYTES && tablet.range.contains(edit.key))?);
         let request = StageRequest { target: None, run: token.run.0, part, edits, environment: token.environment.to_owned() };
         calls.push(stage_at(cluster, table, tablet.id, request));
-        if calls.len() >= PARTS_AT_ONCE {
+        if calls.len() >= MAX_CONCURRENT_PARTS {
             calls.try_next().await?;
         }
     }
@@ -57,13 +57,13 @@ pub(super) async fn apply(cluster: &Cluster, table: &Table, runs: &[(RunId, Seq)
         async move { client.apply(request).await }
     };
     let tablets = tablets(cluster, table)?;
-    stream::iter(tablets).map(Ok).try_for_each_concurrent(AT_ONCE, async |t| cluster.call(t.table, t.id, &send).await.map(drop)).await
+    stream::iter(tablets).map(Ok).try_for_each_concurrent(MAX_CONCURRENT_CALLS, async |t| cluster.call(t.table, t.id, &send).await.map(drop)).await
 }
 
 pub(super) async fn drop_staged(cluster: &Cluster, table: &Table, run: RunId) -> Result<()> {
     let send = |mut client: Client, target| async move { client.drop_staged(DropStagedRequest { target: Some(target), run: run.0 }).await };
     let tablets = tablets(cluster, table)?;
-    stream::iter(tablets).map(Ok).try_for_each_concurrent(AT_ONCE, async |t| cluster.call(t.table, t.id, &send).await.map(drop)).await
+    stream::iter(tablets).map(Ok).try_for_each_concurrent(MAX_CONCURRENT_CALLS, async |t| cluster.call(t.table, t.id, &send).await.map(drop)).await
 }
 
 fn tablets(cluster: &Cluster, table: &Table) -> Result<Vec<Tablet>> {

@@ -1,5 +1,5 @@
 use super::Cluster;
-use super::call::TRY_FOR;
+use super::call::RETRY_TIMEOUT;
 use common::backoff::Backoff;
 use common::ids::Seq;
 use common::key::KeyRange;
@@ -11,7 +11,7 @@ use protocol::catalog::Tablet;
 use protocol::rpc::tablet::{ReadAt, RunVersion, StatusRequest, StatusResponse};
 
 /// How many tablets are asked at once.
-pub(super) const AT_ONCE: usize = 16;
+pub(super) const MAX_CONCURRENT_CALLS: usize = 16;
 
 pub(super) async fn status(cluster: &Cluster, table: &Table) -> Result<Vec<(Tablet, StatusResponse)>> {
     status_of(cluster, table, &[KeyRange::ALL]).await
@@ -19,13 +19,13 @@ pub(super) async fn status(cluster: &Cluster, table: &Table) -> Result<Vec<(Tabl
 
 /// The state of those tablets that meet any of `ranges`.
 async fn status_of(cluster: &Cluster, table: &Table, ranges: &[KeyRange]) -> Result<Vec<(Tablet, StatusResponse)>> {
-    let mut backoff = Backoff::with_timeout(TRY_FOR);
+    let mut backoff = Backoff::with_timeout(RETRY_TIMEOUT);
     loop {
         let meets = |t: &&Tablet| ranges.iter().any(|r| r.intersect(&t.range).is_some());
         let tablets: Vec<_> = cluster.view().tablets(table)?.iter().filter(meets).cloned().collect();
         let mut found = Vec::with_capacity(tablets.len());
         let mut failed = None;
-        for some in tablets.chunks(AT_ONCE) {
+        for some in tablets.chunks(MAX_CONCURRENT_CALLS) {
             match try_join_all(some.iter().map(|t| ask(cluster, t))).await {
                 Ok(answers) => found.extend(answers),
                 Err(e) => failed = Some(e),
@@ -80,7 +80,7 @@ async fn derived_at(cluster: &Cluster, table: &Table, version: Seq) -> Result<Re
     let mut view = cluster.view.clone();
     // Another gateway may have seen a version that this one has yet to hear of.
     let known = view.wait_for(|v| v.catalog().published(table.id).map_or(Seq::ZERO, |p| p.version) >= version);
-    match tokio::time::timeout(TRY_FOR, known).await {
+    match tokio::time::timeout(RETRY_TIMEOUT, known).await {
         Ok(Ok(view)) => {
             let runs = view.catalog().published(table.id).map(|p| p.runs.as_slice()).unwrap_or_default();
             let runs = runs.iter().filter(|(_, v)| *v <= version).map(|&(run, v)| RunVersion::new(run, v)).collect();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use strsim::levenshtein;
 
 /// Names further apart than this are no typing mistakes of each other.
-const NEAR: usize = 3;
+const MAX_EDIT_DISTANCE: usize = 3;
 
 /// The catalog as this process last saw it, for routing.
 #[derive(Debug, Default)]
@@ -82,9 +82,9 @@ pub fn near<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Vec<String>
     let last = |n: &str| n.rsplit('.').next().unwrap_or_default().to_owned();
     let wanted = last(name);
     // The length check keeps the quadratic edit distance away from very long names.
-    let edits = |n: &str| if n.len().abs_diff(name.len()) > 4 * NEAR { usize::MAX } else { levenshtein(n, name) };
+    let edits = |n: &str| if n.len().abs_diff(name.len()) > 4 * MAX_EDIT_DISTANCE { usize::MAX } else { levenshtein(n, name) };
     let distance = |n: &str| if last(n) == wanted { 0 } else { edits(n) };
-    let mut found: Vec<_> = names.map(|n| (distance(n), n)).filter(|(d, _)| *d <= NEAR).collect();
+    let mut found: Vec<_> = names.map(|n| (distance(n), n)).filter(|(d, _)| *d <= MAX_EDIT_DISTANCE).collect();
     found.sort_unstable();
     found.into_iter().take(3).map(|(_, n)| format!("'{n}'")).collect()
 }

@@ -10,7 +10,7 @@ mod limits_tests;
 mod registry;
 mod socket;
 
-use crate::rest::Refused;
+use crate::rest::ApiError;
 use activity::{Activity, Timeouts};
 use axum::Router;
 use axum::body::{Body, HttpBody};
@@ -41,7 +41,7 @@ use tower::ServiceExt;
 /// Requests that a connection of HTTP/2 carries at a time. Further ones would wait at the client, which then cannot tell a slow
 /// gateway from one that has not heard of it yet. What they hold here is bounded apart: bodies by the connection's window, messages
 /// by what may be held of them.
-const REQUESTS: u32 = 10_000;
+const MAX_CONCURRENT_STREAMS: u32 = 10_000;
 /// Bytes of bodies that a connection of HTTP/2 may have sent and nobody has read yet. Many times what one request may have, or a few that
 /// are not read for now would hold up all others; and far above what comes until a busy gateway turns to the connection again, or senders
 /// would wait for that instead of being refused.
@@ -56,7 +56,7 @@ const SHARED_REQUESTS: usize = 30_000;
 /// The idle timeout is above that of common client pools and load balancers (60 to 90 s), so that they close first.
 const TIMEOUTS: Timeouts = Timeouts { header: Duration::from_secs(20), idle: Duration::from_secs(120), send: Duration::from_secs(60) };
 /// How often a watchdog checks its connection.
-const WATCHDOG_PERIOD: Duration = Duration::from_millis(500);
+const WATCHDOG_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug)]
 struct Limits {
@@ -100,7 +100,7 @@ async fn connection(stream: TcpStream, registration: Registration, shared: Arc<S
     let _ = stream.set_nodelay(true);
     let (socket, activity) = (Socket::new(stream, registration.activity.clone()), &registration.activity);
     let mut http = Builder::new(TokioExecutor::new());
-    http.http2().max_concurrent_streams(REQUESTS).initial_connection_window_size(CONNECTION_WINDOW).max_frame_size(FRAME);
+    http.http2().max_concurrent_streams(MAX_CONCURRENT_STREAMS).initial_connection_window_size(CONNECTION_WINDOW).max_frame_size(FRAME);
     let service = tower::service_fn({
         let (activity, shared) = (activity.clone(), shared.clone());
         move |request: axum::http::Request<_>| respond(request.map(Body::new), activity.clone(), shared.clone())
@@ -127,7 +127,7 @@ enum Alarm {
 
 async fn watchdog(socket: &Socket, activity: &Activity, timeouts: &Timeouts) -> Alarm {
     loop {
-        tokio::time::sleep(WATCHDOG_PERIOD).await;
+        tokio::time::sleep(WATCHDOG_INTERVAL).await;
         if socket.is_closed() {
             return Alarm::Disconnected;
         }
@@ -143,7 +143,7 @@ async fn respond(request: Request, activity: Arc<Activity>, shared: Arc<Shared>)
     let (version, is_read) = (request.version(), Arc::new(AtomicBool::new(request.body().is_end_stream())));
     let mut response = match slot {
         Ok(_) => shared.router.clone().oneshot(request.map(|body| Body::new(RequestBody::new(body, &open, is_read.clone())))).await?,
-        Err(_) => Refused(Error::exhausted("this gateway has too many concurrent requests: send fewer at a time", Duration::from_secs(1)))
+        Err(_) => ApiError(Error::exhausted("this gateway has too many concurrent requests: send fewer at a time", Duration::from_secs(1)))
             .into_response(),
     };
     // Hyper closes an HTTP/1 connection whose request body is left unread. Unless it is told, the client loses its next request.

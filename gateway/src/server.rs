@@ -22,13 +22,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 /// One that is busy must not keep the others' requests waiting.
-const LEAST_THREADS: usize = 2;
+const MIN_HTTP_THREADS: usize = 2;
 /// A worker maps this much before it has planned anything.
 const MIN_QUERY_MEMORY_BYTES: u64 = 128 << 20;
 /// How long requests under way may take to end.
-const DRAIN: Duration = Duration::from_secs(20);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the runner may take to give its claims back; they expire else.
-const END_RUNS: Duration = Duration::from_secs(5);
+const RUNNER_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running gateway.
 pub struct Gateway {
@@ -57,7 +57,7 @@ impl Gateway {
     ///
     /// # Errors
     /// As there.
-    pub async fn start_in(config: GatewayConfig, around: &RuntimeEnv) -> Result<Self> {
+    pub async fn start_in(config: GatewayConfig, env: &RuntimeEnv) -> Result<Self> {
         if config.query_memory_bytes < MIN_QUERY_MEMORY_BYTES {
             let given = config.query_memory_bytes;
             return Err(Error::invalid(format!("query_memory_bytes is {given}: a query worker needs at least {MIN_QUERY_MEMORY_BYTES}")));
@@ -65,13 +65,13 @@ impl Gateway {
         let webhook = config.webhook.as_deref().map(Webhook::new).transpose()?;
         let cgroup = config.run_cgroup.as_deref().map(Cgroup::open).transpose()?;
         let hedge_after = config.hedge_reads_after_ms.map(Duration::from_millis);
-        let cluster = Cluster::connect_in(&config.masters, around, hedge_after).await?;
-        let blank = Arc::new(SessionTemplate::new()?);
+        let cluster = Cluster::connect_in(&config.masters, env, hedge_after).await?;
+        let template = Arc::new(SessionTemplate::new()?);
         let timeout = Some(Duration::from_secs(config.query_timeout_seconds)).filter(|timeout| !timeout.is_zero());
         let limits = Limits { workers: config.query_workers, memory_bytes: config.query_memory_bytes, timeout };
-        let requests_sql = Sql::isolated(cluster.clone(), blank.clone(), limits);
+        let requests_sql = Sql::isolated(cluster.clone(), template.clone(), limits);
         // The runner has a pool of its own, so that it never queues behind clients.
-        let sql = Sql::isolated(cluster.clone(), blank, probe::limits(config.run_memory_bytes));
+        let sql = Sql::isolated(cluster.clone(), template, probe::limits(config.run_memory_bytes));
         let unable = |e| Error::unavailable(format!("cannot listen on {}: {e}", config.listen));
         let listener = TcpListener::bind(config.listen).await.map_err(unable)?;
         let address = listener.local_addr().map_err(unable)?;
@@ -93,8 +93,8 @@ impl Gateway {
         let rest = router(Arc::new(App { cluster: cluster.clone(), sql: requests_sql, runner: runner.clone(), admission }));
         let routes = crate::rest::guard(rest.merge(grpc), address, &config.allowed_hosts)?;
         let stop = CancellationToken::new();
-        let processors = std::thread::available_parallelism().map_or(LEAST_THREADS, std::num::NonZero::get);
-        let threads = Pool::new(around.threads, "http", processors.max(LEAST_THREADS))?;
+        let processors = std::thread::available_parallelism().map_or(MIN_HTTP_THREADS, std::num::NonZero::get);
+        let threads = Pool::new(env.threads, "http", processors.max(MIN_HTTP_THREADS))?;
         let server = threads.spawn(connections::serve(listener, routes, stop.clone()));
         Ok(Self { address, cluster, stop, server, runner, _guards: guards, _threads: threads })
     }
@@ -124,17 +124,17 @@ impl Gateway {
     pub async fn shutdown(self) -> Result<()> {
         self.stop.cancel();
         if let Some(runner) = &self.runner
-            && tokio::time::timeout(END_RUNS, runner.stop()).await.is_err()
+            && tokio::time::timeout(RUNNER_STOP_TIMEOUT, runner.stop()).await.is_err()
         {
             tracing::warn!("claimed windows could not be given back; their claims expire");
         }
         let abort = self.server.abort_handle();
-        match tokio::time::timeout(DRAIN, self.server).await {
+        match tokio::time::timeout(DRAIN_TIMEOUT, self.server).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(e)) => Err(Error::internal(format!("the HTTP server ended: {e}"))),
             // A client that holds its request open cannot hold the process.
             Err(_) => {
-                tracing::warn!("requests that have not ended for {} s are cut off", DRAIN.as_secs());
+                tracing::warn!("requests that have not ended for {} s are cut off", DRAIN_TIMEOUT.as_secs());
                 abort.abort();
                 Ok(())
             }

@@ -1,48 +1,21 @@
 use super::error::into_datafusion;
 use super::system;
 use super::table::TabletTable;
+use super::versions::Versions;
 use async_trait::async_trait;
-use cluster_client::{Cluster, near};
+use cluster_client::near;
 use common::Error;
-use common::ids::TableId;
 use common::schema::{Table, TableKind};
-use common::version::VersionMap;
 use datafusion::catalog::{CatalogProvider, SchemaProvider, TableProvider};
 use datafusion::error::DataFusionError;
 use datafusion::execution::SessionStateDefaults;
-use parking_lot::Mutex;
 use protocol::catalog::{CHANGES_TABLE, Catalog};
 use protocol::environment;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use tokio::sync::OnceCell;
 
-/// The version of each table that a session reads: given, or taken at its first use and kept.
-#[derive(Debug)]
-pub(super) struct Versions {
-    cluster: Arc<Cluster>,
-    pins: HashMap<TableId, VersionMap>,
-    /// A plain lock for finding the cell; taking the snapshot waits on the cell alone.
-    taken: Mutex<HashMap<TableId, Arc<OnceCell<VersionMap>>>>,
-}
-
-impl Versions {
-    pub(super) fn new(cluster: Arc<Cluster>, pins: HashMap<TableId, VersionMap>) -> Self {
-        Self { cluster, pins, taken: Mutex::default() }
-    }
-
-    pub(super) fn cluster(&self) -> &Arc<Cluster> {
-        &self.cluster
-    }
-
-    pub(super) async fn of(&self, table: &Table) -> Result<VersionMap, Error> {
-        if let Some(pin) = self.pins.get(&table.id) {
-            return Ok(pin.clone());
-        }
-        let cell = self.taken.lock().entry(table.id).or_default().clone();
-        cell.get_or_try_init(|| self.cluster.snapshot(table)).await.cloned()
-    }
-}
+/// The default schema, which receives table names without a dataset.
+pub(super) const NO_DATASET: &str = "public";
 
 /// The datasets of the cluster as it was when the session began.
 #[derive(Debug)]
@@ -95,7 +68,7 @@ impl Dataset {
 
     fn make(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, DataFusionError> {
         let (Some(environment), Some(changes)) = (self.system_of(), self.catalog.table(CHANGES_TABLE)) else { return Ok(None) };
-        Ok(Some(match system::Made::named(name, environment, self.versions.cluster()).map_err(into_datafusion)? {
+        Ok(Some(match system::VirtualTable::named(name, environment, self.versions.cluster()).map_err(into_datafusion)? {
             Some(made) => Arc::new(made),
             None => Arc::new(system::changes_in(environment, Arc::new(TabletTable::new(changes.clone(), self.versions.clone())))?),
         }))
@@ -119,10 +92,10 @@ impl SchemaProvider for Dataset {
             return Ok(Some(made));
         }
         // The planner asks for each name after FROM, also for what it then calls.
-        if self.name == super::NO_DATASET && SessionStateDefaults::default_table_functions().iter().any(|f| f.name() == name) {
+        if self.name == NO_DATASET && SessionStateDefaults::default_table_functions().iter().any(|f| f.name() == name) {
             return Ok(None);
         }
-        let full = if self.name == super::NO_DATASET { name.to_owned() } else { format!("{}.{name}", self.name) };
+        let full = if self.name == NO_DATASET { name.to_owned() } else { format!("{}.{name}", self.name) };
         let near = near(&full, self.catalog.tables.by_name().map(|t| t.name.as_str()));
         let hint = if near.is_empty() { "write dataset.name".to_owned() } else { format!("did you mean {}?", near.join(" or ")) };
         Err(into_datafusion(Error::not_found(format!("there is no table '{full}': {hint}"))))

@@ -1,7 +1,7 @@
 //! Plans for few rows, where to optimize them costs more than it saves: half of what a small run took was planning.
 
-use datafusion::config::ConfigOptions;
-use datafusion::error::Result;
+use datafusion::config::{ConfigEntry, ConfigExtension, ConfigOptions, ExtensionOptions};
+use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
 use datafusion::physical_optimizer::ensure_requirements::EnsureRequirements;
 use datafusion::physical_optimizer::join_selection::JoinSelection;
@@ -9,17 +9,49 @@ use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 use datafusion::physical_optimizer::{PhysicalOptimizerContext, PhysicalOptimizerRule};
 use datafusion::physical_plan::ExecutionPlan;
+use std::any::Any;
 use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// Logical plans are optimized so often in sessions that plan briefly, and only there.
-const PASSES: usize = 1;
+/// Passes of the logical optimizer on the fast path.
+const OPTIMIZER_PASSES: usize = 1;
+
+/// Marks a session as being on the fast path. It extends `ConfigOptions`, which physical optimizer rules receive.
+#[derive(Clone, Copy, Debug)]
+struct FastPath;
+
+impl ConfigExtension for FastPath {
+    const PREFIX: &'static str = "stele_fast_path";
+}
+
+impl ExtensionOptions for FastPath {
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+
+    fn as_any_mut(&mut self) -> &mut dyn Any {
+        self
+    }
+
+    fn cloned(&self) -> Box<dyn ExtensionOptions> {
+        Box::new(*self)
+    }
+
+    fn set(&mut self, key: &str, _: &str) -> Result<()> {
+        Err(DataFusionError::Configuration(format!("unknown option '{key}': the fast path has no options")))
+    }
+
+    fn entries(&self) -> Vec<ConfigEntry> {
+        Vec::new()
+    }
+}
 
 /// From now on plans of this session are made for few rows: in one part, and with no more than they need to run.
 pub fn plan_briefly(session: &mut SessionState) {
     let options = session.config_mut().options_mut();
-    (options.execution.target_partitions, options.optimizer.max_passes) = (1, PASSES);
+    (options.execution.target_partitions, options.optimizer.max_passes) = (1, OPTIMIZER_PASSES);
+    options.extensions.insert(FastPath);
     let optimizer = &mut options.optimizer;
     // Tablets take no such filters, and few rows are not worth looking for them.
     optimizer.enable_join_dynamic_filter_pushdown = false;
@@ -31,23 +63,23 @@ pub fn plan_briefly(session: &mut SessionState) {
 }
 
 /// Whether plans are made so.
-pub(super) fn is_brief(options: &ConfigOptions) -> bool {
-    options.optimizer.max_passes == PASSES
+pub(super) fn is_fast_path(options: &ConfigOptions) -> bool {
+    options.extensions.get::<FastPath>().is_some()
 }
 
 /// DataFusion's rules for physical plans, most of which rest where plans are made briefly.
 pub(super) fn with_rules(session: SessionStateBuilder) -> SessionStateBuilder {
-    let rules = PhysicalOptimizer::new().rules.into_iter().map(|rule| Arc::new(Resting(rule)) as _);
+    let rules = PhysicalOptimizer::new().rules.into_iter().map(|rule| Arc::new(SkippableRule(rule)) as _);
     session.with_physical_optimizer_rules(rules.collect())
 }
 
 /// A rule that is left out of brief plans which run without it.
 #[derive(Debug)]
-struct Resting(Arc<dyn PhysicalOptimizerRule + Send + Sync>);
+struct SkippableRule(Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 
-impl Resting {
-    fn rests(&self, plan: &Plan, options: &ConfigOptions) -> bool {
-        if !is_brief(options) || self.0.name() == JoinSelection::new().name() {
+impl SkippableRule {
+    fn is_skipped(&self, plan: &Plan, options: &ConfigOptions) -> bool {
+        if !is_fast_path(options) || self.0.name() == JoinSelection::new().name() {
             return false;
         }
         // It brings rows together and sorts them where an operator wants that.
@@ -55,13 +87,13 @@ impl Resting {
     }
 }
 
-impl PhysicalOptimizerRule for Resting {
+impl PhysicalOptimizerRule for SkippableRule {
     fn optimize(&self, plan: Plan, options: &ConfigOptions) -> Result<Plan> {
-        if self.rests(&plan, options) { Ok(plan) } else { self.0.optimize(plan, options) }
+        if self.is_skipped(&plan, options) { Ok(plan) } else { self.0.optimize(plan, options) }
     }
 
     fn optimize_with_context(&self, plan: Plan, context: &dyn PhysicalOptimizerContext) -> Result<Plan> {
-        if self.rests(&plan, context.config_options()) { Ok(plan) } else { self.0.optimize_with_context(plan, context) }
+        if self.is_skipped(&plan, context.config_options()) { Ok(plan) } else { self.0.optimize_with_context(plan, context) }
     }
 
     fn name(&self) -> &str {
@@ -70,5 +102,19 @@ impl PhysicalOptimizerRule for Resting {
 
     fn schema_check(&self) -> bool {
         self.0.schema_check()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_extension_selects_the_fast_path() {
+        let mut session = SessionStateBuilder::new().build();
+        session.config_mut().options_mut().optimizer.max_passes = OPTIMIZER_PASSES;
+        assert!(!is_fast_path(session.config().options()));
+        plan_briefly(&mut session);
+        assert!(is_fast_path(session.config().options()));
     }
 }

@@ -17,13 +17,13 @@ use std::ops::Bound;
 
 /// What one filter says about one column.
 #[derive(Clone, Debug, PartialEq)]
-struct Fact {
+struct ColumnConstraint {
     column: String,
-    allowed: Says,
+    allowed: Constraint,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-enum Says {
+enum Constraint {
     OneOf(Vec<Option<Value>>),
     AtLeast(Bound<Value>),
     AtMost(Bound<Value>),
@@ -33,9 +33,9 @@ enum Says {
 
 /// The filters of one scan as far as they are understood.
 #[derive(Debug)]
-pub(super) struct Pushed {
+pub(super) struct PushedFilters {
     /// One list of facts a filter; `None`: not understood.
-    facts: Vec<Option<Vec<Fact>>>,
+    facts: Vec<Option<Vec<ColumnConstraint>>>,
     /// For the leading key parts, in order.
     allowed: Vec<KeyPartConstraint>,
     /// Names of the key parts that `allowed` covers.
@@ -45,22 +45,22 @@ pub(super) struct Pushed {
     conditions: Vec<Option<Vec<Predicate>>>,
 }
 
-impl Pushed {
+impl PushedFilters {
     pub(super) fn of(table: &Table, filters: &[&Expr]) -> Self {
         let facts: Vec<_> = filters.iter().map(|f| facts(table, f)).collect();
-        let mut known: HashMap<&str, Known> = HashMap::new();
+        let mut known: HashMap<&str, ColumnBounds> = HashMap::new();
         for fact in facts.iter().flatten().flatten() {
             known.entry(&fact.column).or_default().learn(&fact.allowed);
         }
         let (allowed, covered) = leading(table, &known);
-        let event_time = table.time_column.as_deref().and_then(|c| known.get(c)).map(Known::times);
+        let event_time = table.time_column.as_deref().and_then(|c| known.get(c)).map(ColumnBounds::times);
         let conditions = filters.iter().map(|f| conditions(table, f)).collect();
         Self { allowed, covered, event_time, facts, conditions }
     }
 
     /// How far tablets do each filter.
     pub(super) fn support(&self) -> Vec<TableProviderFilterPushDown> {
-        let each = |(facts, conditions): (&Option<Vec<Fact>>, &Option<Vec<Predicate>>)| match facts {
+        let each = |(facts, conditions): (&Option<Vec<ColumnConstraint>>, &Option<Vec<Predicate>>)| match facts {
             _ if conditions.is_some() => TableProviderFilterPushDown::Exact,
             None => TableProviderFilterPushDown::Unsupported,
             Some(facts) if self.is_done(facts) => TableProviderFilterPushDown::Exact,
@@ -70,7 +70,7 @@ impl Pushed {
     }
 
     /// Whether no other key than those in the ranges passes.
-    fn is_done(&self, facts: &[Fact]) -> bool {
+    fn is_done(&self, facts: &[ColumnConstraint]) -> bool {
         facts.iter().all(|f| self.covered.contains(&f.column) && f.is_exact())
     }
 
@@ -94,52 +94,52 @@ impl Pushed {
     }
 }
 
-impl Fact {
+impl ColumnConstraint {
     /// Key order and SQL comparison agree on everything but floats (NaN, −0).
     fn is_exact(&self) -> bool {
         let float = |v: &Value| v.ty() == ValueType::Float64;
         match &self.allowed {
-            Says::OneOf(values) => !values.iter().flatten().any(float),
-            Says::AtLeast(Bound::Included(v) | Bound::Excluded(v)) | Says::AtMost(Bound::Included(v) | Bound::Excluded(v)) => !float(v),
-            Says::AtLeast(Bound::Unbounded) | Says::AtMost(Bound::Unbounded) => true,
-            Says::Within(_) => false,
+            Constraint::OneOf(values) => !values.iter().flatten().any(float),
+            Constraint::AtLeast(Bound::Included(v) | Bound::Excluded(v)) | Constraint::AtMost(Bound::Included(v) | Bound::Excluded(v)) => !float(v),
+            Constraint::AtLeast(Bound::Unbounded) | Constraint::AtMost(Bound::Unbounded) => true,
+            Constraint::Within(_) => false,
         }
     }
 }
 
 /// All that is known about one column.
 #[derive(Debug)]
-struct Known {
+struct ColumnBounds {
     one_of: Option<Vec<Option<Value>>>,
     lower: Bound<Value>,
     upper: Bound<Value>,
 }
 
-impl Default for Known {
+impl Default for ColumnBounds {
     fn default() -> Self {
         Self { one_of: None, lower: Bound::Unbounded, upper: Bound::Unbounded }
     }
 }
 
-impl Known {
-    fn learn(&mut self, says: &Says) {
+impl ColumnBounds {
+    fn learn(&mut self, says: &Constraint) {
         match says {
-            Says::OneOf(values) => match &mut self.one_of {
+            Constraint::OneOf(values) => match &mut self.one_of {
                 Some(known) => {
                     let values = distinct(values);
                     known.retain(|v| values.binary_search_by(|other| total_order(other, v)).is_ok());
                 }
                 None => self.one_of = Some(distinct(values)),
             },
-            Says::AtLeast(bound) if tighter(bound, &self.lower, true) => self.lower = bound.clone(),
-            Says::AtMost(bound) if tighter(bound, &self.upper, false) => self.upper = bound.clone(),
-            Says::AtLeast(_) | Says::AtMost(_) => {}
-            Says::Within(times) => {
+            Constraint::AtLeast(bound) if tighter(bound, &self.lower, true) => self.lower = bound.clone(),
+            Constraint::AtMost(bound) if tighter(bound, &self.upper, false) => self.upper = bound.clone(),
+            Constraint::AtLeast(_) | Constraint::AtMost(_) => {}
+            Constraint::Within(times) => {
                 if times.start != Micros::MIN {
-                    self.learn(&Says::AtLeast(Bound::Included(Value::Timestamp(times.start))));
+                    self.learn(&Constraint::AtLeast(Bound::Included(Value::Timestamp(times.start))));
                 }
                 if times.end != Micros::MAX {
-                    self.learn(&Says::AtMost(Bound::Excluded(Value::Timestamp(times.end))));
+                    self.learn(&Constraint::AtMost(Bound::Excluded(Value::Timestamp(times.end))));
                 }
             }
         }
@@ -246,11 +246,11 @@ fn passes(value: Option<&Value>, lower: &Bound<Value>, upper: &Bound<Value>) -> 
 }
 
 /// What is known of the leading key parts: values of the first ones, then bounds of one more.
-fn leading(table: &Table, known: &HashMap<&str, Known>) -> (Vec<KeyPartConstraint>, Vec<String>) {
+fn leading(table: &Table, known: &HashMap<&str, ColumnBounds>) -> (Vec<KeyPartConstraint>, Vec<String>) {
     let (mut allowed, mut covered, mut combinations) = (Vec::new(), Vec::new(), 1);
     let raw = table.key.is_empty().then_some(Table::ROW_KEY);
     for name in table.key_schema().unsalted().iter().map(|p| p.name.as_str()).chain(raw) {
-        let Some(next) = known.get(name).and_then(Known::allowed) else { break };
+        let Some(next) = known.get(name).and_then(ColumnBounds::allowed) else { break };
         if let KeyPartConstraint::OneOf(values) = &next {
             combinations *= values.len();
             if combinations > MAX_KEY_RANGES {
@@ -292,7 +292,7 @@ fn raw_ranges(allowed: &KeyPartConstraint) -> Vec<KeyRange> {
 }
 
 /// What a filter says; `None` if it says something else as well or nothing that is of use.
-fn facts(table: &Table, filter: &Expr) -> Option<Vec<Fact>> {
+fn facts(table: &Table, filter: &Expr) -> Option<Vec<ColumnConstraint>> {
     match filter {
         Expr::Alias(alias) => facts(table, &alias.expr),
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::And, right }) => {
@@ -312,7 +312,7 @@ fn facts(table: &Table, filter: &Expr) -> Option<Vec<Fact>> {
             let Expr::Column(column) = list.expr.as_ref() else { return within(table, time_predicates::listed(&list.expr, &list.list)?) };
             let ty = type_of(table, &column.name)?;
             let values = list.list.iter().map(|e| if let Expr::Literal(v, _) = e { value(v, ty).map(Some) } else { None });
-            one(&column.name, Says::OneOf(values.collect::<Option<_>>()?))
+            one(&column.name, Constraint::OneOf(values.collect::<Option<_>>()?))
         }
         Expr::Between(between) if !between.negated => {
             let (Expr::Column(c), Expr::Literal(low, _), Expr::Literal(high, _)) =
@@ -325,45 +325,45 @@ fn facts(table: &Table, filter: &Expr) -> Option<Vec<Fact>> {
             Some(both)
         }
         Expr::IsNull(inner) => match inner.as_ref() {
-            Expr::Column(c) if table.key_part(&c.name).is_some_and(|(_, p)| p.codec.nullable) => one(&c.name, Says::OneOf(vec![None])),
+            Expr::Column(c) if table.key_part(&c.name).is_some_and(|(_, p)| p.codec.nullable) => one(&c.name, Constraint::OneOf(vec![None])),
             _ => None,
         },
         _ => None,
     }
 }
 
-fn one(column: &str, allowed: Says) -> Option<Vec<Fact>> {
-    Some(vec![Fact { column: column.to_owned(), allowed }])
+fn one(column: &str, allowed: Constraint) -> Option<Vec<ColumnConstraint>> {
+    Some(vec![ColumnConstraint { column: column.to_owned(), allowed }])
 }
 
 /// What is said of the times of a column, if it is one of a time to the µs.
-fn within(table: &Table, (column, times): (&Column, TimeRange)) -> Option<Vec<Fact>> {
-    if type_of(table, &column.name)? == ValueType::Timestamp { one(&column.name, Says::Within(times)) } else { None }
+fn within(table: &Table, (column, times): (&Column, TimeRange)) -> Option<Vec<ColumnConstraint>> {
+    if type_of(table, &column.name)? == ValueType::Timestamp { one(&column.name, Constraint::Within(times)) } else { None }
 }
 
 /// `a = 1 or a = 2` is a list of values.
-fn either(left: Vec<Fact>, right: Vec<Fact>) -> Option<Vec<Fact>> {
+fn either(left: Vec<ColumnConstraint>, right: Vec<ColumnConstraint>) -> Option<Vec<ColumnConstraint>> {
     match (left.as_slice(), right.as_slice()) {
-        ([Fact { column: a, allowed: Says::Within(x) }], [Fact { column: b, allowed: Says::Within(y) }]) if a == b => {
-            one(a, Says::Within(TimeRange { start: x.start.min(y.start), end: x.end.max(y.end) }))
+        ([ColumnConstraint { column: a, allowed: Constraint::Within(x) }], [ColumnConstraint { column: b, allowed: Constraint::Within(y) }]) if a == b => {
+            one(a, Constraint::Within(TimeRange { start: x.start.min(y.start), end: x.end.max(y.end) }))
         }
-        ([Fact { column: a, allowed: Says::OneOf(x) }], [Fact { column: b, allowed: Says::OneOf(y) }]) if a == b => {
-            one(a, Says::OneOf(x.iter().chain(y).cloned().collect()))
+        ([ColumnConstraint { column: a, allowed: Constraint::OneOf(x) }], [ColumnConstraint { column: b, allowed: Constraint::OneOf(y) }]) if a == b => {
+            one(a, Constraint::OneOf(x.iter().chain(y).cloned().collect()))
         }
         _ => None,
     }
 }
 
-fn comparison(table: &Table, column: &str, op: Operator, literal: &ScalarValue) -> Option<Vec<Fact>> {
+fn comparison(table: &Table, column: &str, op: Operator, literal: &ScalarValue) -> Option<Vec<ColumnConstraint>> {
     let v = value(literal, type_of(table, column)?)?;
     one(
         column,
         match op {
-            Operator::Eq => Says::OneOf(vec![Some(v)]),
-            Operator::Gt => Says::AtLeast(Bound::Excluded(v)),
-            Operator::GtEq => Says::AtLeast(Bound::Included(v)),
-            Operator::Lt => Says::AtMost(Bound::Excluded(v)),
-            Operator::LtEq => Says::AtMost(Bound::Included(v)),
+            Operator::Eq => Constraint::OneOf(vec![Some(v)]),
+            Operator::Gt => Constraint::AtLeast(Bound::Excluded(v)),
+            Operator::GtEq => Constraint::AtLeast(Bound::Included(v)),
+            Operator::Lt => Constraint::AtMost(Bound::Excluded(v)),
+            Operator::LtEq => Constraint::AtMost(Bound::Included(v)),
             _ => return None,
         },
     )

@@ -1,6 +1,6 @@
 //! Pushed filters against the same query over all rows.
 
-use crate::filter_pushdown::Pushed;
+use crate::filter_pushdown::PushedFilters;
 use async_trait::async_trait;
 use common::ids::TableId;
 use common::predicate::Test;
@@ -46,7 +46,7 @@ impl TableProvider for Ranged {
     }
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
-        let support = Pushed::of(&self.table, filters).support();
+        let support = PushedFilters::of(&self.table, filters).support();
         self.support.lock().push(support.clone());
         Ok(support)
     }
@@ -58,7 +58,7 @@ impl TableProvider for Ranged {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let pushed = Pushed::of(&self.table, &filters.iter().collect::<Vec<_>>());
+        let pushed = PushedFilters::of(&self.table, &filters.iter().collect::<Vec<_>>());
         let ranges = pushed.ranges(&self.table).unwrap();
         let inside = |(key, at): &(bytes::Bytes, Micros)| {
             ranges.iter().any(|r| r.contains(key)) && pushed.event_time().is_none_or(|times| times.contains(*at))

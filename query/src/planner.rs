@@ -3,7 +3,7 @@
 use super::residual::restore_filters;
 use super::table::{Usage, used};
 use crate::day_truncation::DAYS;
-use crate::fast_path::is_brief;
+use crate::fast_path::is_fast_path;
 use crate::partial_aggregate::group_at_tablets;
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
@@ -19,7 +19,7 @@ use datafusion::physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner};
 use std::sync::Arc;
 
 /// Functions that give the same of the same rows in whatever order, to the last bit, unless they add floats.
-const ORDERLESS: [&str; 12] =
+const ORDER_INSENSITIVE: [&str; 12] =
     ["count", "min", "max", "sum", "avg", "bool_and", "bool_or", "bit_and", "bit_or", "bit_xor", "approx_distinct", "median"];
 
 /// Whoever plans with it does not mind in which order results come.
@@ -42,12 +42,12 @@ pub(super) struct Planner;
 #[async_trait]
 impl QueryPlanner for Planner {
     async fn create_physical_plan(&self, plan: &LogicalPlan, session: &dyn Session) -> Result<Arc<dyn ExecutionPlan>> {
-        let brief = is_brief(session.config_options());
-        let counted = !brief && plan.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
+        let fast_path = is_fast_path(session.config_options());
+        let counted = !fast_path && plan.exists(|node| Ok(matches!(node, LogicalPlan::Join(_))))?;
         let any_order = session.config().get_extension::<Unsorted>().is_some();
-        let mut plan = tell(restore_filters(plan.clone())?, Usage { any_order, counted })?;
+        let mut plan = annotate_scans(restore_filters(plan.clone())?, Usage { any_order, counted })?;
         // Few rows are not worth the look.
-        if !brief {
+        if !fast_path {
             plan = group_at_tablets(plan).await?.transform_up(count_days)?.data;
         }
         DefaultPhysicalPlanner::default().create_physical_plan(&plan, session).await
@@ -55,7 +55,7 @@ impl QueryPlanner for Planner {
 }
 
 /// Tells tables what is made of them.
-fn tell(plan: LogicalPlan, usage: Usage) -> Result<LogicalPlan> {
+fn annotate_scans(plan: LogicalPlan, usage: Usage) -> Result<LogicalPlan> {
     let any_order = match &plan {
         LogicalPlan::TableScan(scan) => {
             let usage = Usage { any_order: usage.any_order && scan.fetch.is_none(), ..usage };
@@ -69,20 +69,20 @@ fn tell(plan: LogicalPlan, usage: Usage) -> Result<LogicalPlan> {
         | LogicalPlan::SubqueryAlias(_)
         | LogicalPlan::Union(_)
         | LogicalPlan::Join(_) => usage.any_order,
-        LogicalPlan::Aggregate(aggregate) => !hangs_on_order(aggregate)?,
+        LogicalPlan::Aggregate(aggregate) => !depends_on_order(aggregate)?,
         // Who limits, sorts or numbers rows takes the first of equal ones.
         _ => false,
     };
-    Ok(plan.map_children(|child| tell(child, Usage { any_order, ..usage }).map(Transformed::yes))?.data)
+    Ok(plan.map_children(|child| annotate_scans(child, Usage { any_order, ..usage }).map(Transformed::yes))?.data)
 }
 
 /// Whether some function may give something else of the same rows in another order.
-fn hangs_on_order(aggregate: &Aggregate) -> Result<bool> {
+fn depends_on_order(aggregate: &Aggregate) -> Result<bool> {
     for expr in &aggregate.aggr_expr {
         let Expr::AggregateFunction(call) = expr.clone().unalias() else { return Ok(true) };
         let adds_floats = matches!(call.func.name(), "sum" | "avg")
             && call.params.args.iter().map(|arg| arg.get_type(aggregate.input.schema())).any(|ty| !ty.is_ok_and(|ty| !ty.is_floating()));
-        if adds_floats || !ORDERLESS.contains(&call.func.name()) {
+        if adds_floats || !ORDER_INSENSITIVE.contains(&call.func.name()) {
             return Ok(true);
         }
     }

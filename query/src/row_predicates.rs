@@ -8,7 +8,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 
 /// Values of a list that go to tablets at most.
-const MOST_VALUES: usize = 1000;
+const MAX_IN_LIST_VALUES: usize = 1000;
 
 /// Conditions that all hold where a filter does, and nowhere else; `None` if it says what they cannot.
 pub(super) fn conditions(table: &Table, filter: &Expr) -> Option<Vec<Predicate>> {
@@ -34,7 +34,7 @@ pub(super) fn conditions(table: &Table, filter: &Expr) -> Option<Vec<Predicate>>
             both.extend(one(&between.expr, &|ty| compared(Operator::LtEq, high, ty))?);
             Some(both)
         }
-        Expr::InList(list) if !list.negated && list.list.len() <= MOST_VALUES => one(&list.expr, &|ty| {
+        Expr::InList(list) if !list.negated && list.list.len() <= MAX_IN_LIST_VALUES => one(&list.expr, &|ty| {
             let values = list.list.iter().map(|e| if let Expr::Literal(v, _) = e { literal(v, ty) } else { None });
             values.collect::<Option<_>>().map(Test::In)
         }),

@@ -30,7 +30,7 @@ pub(super) const NAMES: [&str; 4] = ["tables", "columns", "lineage", "tests"];
 
 /// One of them.
 #[derive(Debug)]
-pub(super) struct Made {
+pub(super) struct VirtualTable {
     name: &'static str,
     /// Whose tables it tells of; `""`: of all.
     environment: String,
@@ -38,7 +38,7 @@ pub(super) struct Made {
     cluster: Arc<Cluster>,
 }
 
-impl Made {
+impl VirtualTable {
     /// The one of this name, if it is one.
     pub(super) fn named(name: &str, environment: &str, cluster: &Arc<Cluster>) -> Result<Option<Self>> {
         let Some(name) = NAMES.into_iter().find(|n| *n == name) else { return Ok(None) };
@@ -71,7 +71,7 @@ impl Made {
 }
 
 #[async_trait]
-impl TableProvider for Made {
+impl TableProvider for VirtualTable {
     fn schema(&self) -> SchemaRef {
         self.schema.clone()
     }
@@ -109,7 +109,7 @@ fn meant(catalog: &Catalog, definition: &Definition, input: &str) -> String {
 }
 
 /// Columns of a batch, all of which may be null.
-fn sheet<const N: usize>(columns: [(&'static str, ArrayRef); N]) -> Result<RecordBatch> {
+fn record_batch<const N: usize>(columns: [(&'static str, ArrayRef); N]) -> Result<RecordBatch> {
     let columns = columns.into_iter().map(|(name, values)| (name, values, true));
     RecordBatch::try_from_iter_with_nullable(columns).map_err(|e| Error::internal(format!("a system table cannot be made: {e}")))
 }

@@ -1,7 +1,7 @@
-use super::catalog::Versions;
 use super::error::into_datafusion;
 use super::exec::TabletScanExec;
-use crate::filter_pushdown::Pushed;
+use super::versions::Versions;
+use crate::filter_pushdown::PushedFilters;
 use async_trait::async_trait;
 use cluster_client::TabletScan;
 use common::ids::Seq;
@@ -74,7 +74,7 @@ impl TableProvider for TabletTable {
     }
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
-        Ok(Pushed::of(&self.table, filters).support())
+        Ok(PushedFilters::of(&self.table, filters).support())
     }
 
     async fn scan(
@@ -85,7 +85,7 @@ impl TableProvider for TabletTable {
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let schema = project_schema(&self.schema, projection)?;
-        let pushed = Pushed::of(&self.table, &filters.iter().collect::<Vec<_>>());
+        let pushed = PushedFilters::of(&self.table, &filters.iter().collect::<Vec<_>>());
         let ranges = pushed.ranges(&self.table).map_err(into_datafusion)?;
         let tablets = self.versions.cluster().tablets_in(&self.table, &ranges).map_err(into_datafusion)?;
         if tablets.is_empty() {

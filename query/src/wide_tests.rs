@@ -1,6 +1,6 @@
 //! Bundled queries give exactly what ordinary planning gives.
 
-use super::{plan, plan_bundled, run, session_with};
+use crate::session::{plan, plan_bundled, run, session_with};
 use datafusion::arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray};
 use datafusion::arrow::compute::concat_batches;
 use datafusion::datasource::MemTable;

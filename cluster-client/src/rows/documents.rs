@@ -57,7 +57,7 @@ impl<'de> Visitor<'de> for Member<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         let mut found = None;
-        while let Some(same) = map.next_key_seed(Is(self.0))? {
+        while let Some(same) = map.next_key_seed(NameEquals(self.0))? {
             if same {
                 found = Some(map.next_value()?);
             } else {
@@ -69,9 +69,9 @@ impl<'de> Visitor<'de> for Member<'_> {
 }
 
 /// Compares a name without a copy of it.
-struct Is<'n>(&'n str);
+struct NameEquals<'n>(&'n str);
 
-impl<'de> DeserializeSeed<'de> for Is<'_> {
+impl<'de> DeserializeSeed<'de> for NameEquals<'_> {
     type Value = bool;
 
     fn deserialize<D: Deserializer<'de>>(self, d: D) -> Result<bool, D::Error> {
@@ -79,7 +79,7 @@ impl<'de> DeserializeSeed<'de> for Is<'_> {
     }
 }
 
-impl Visitor<'_> for Is<'_> {
+impl Visitor<'_> for NameEquals<'_> {
     type Value = bool;
 
     fn expecting(&self, f: &mut fmt::Formatter) -> fmt::Result {

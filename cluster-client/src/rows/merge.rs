@@ -27,14 +27,14 @@ impl Order {
 }
 
 /// One of several reads, with what has come of it.
-struct Under {
+struct MergeInput {
     next: VecDeque<Row>,
     rest: Rows,
 }
 
-impl Under {
+impl MergeInput {
     /// Whether there is a next row.
-    async fn look(&mut self) -> Result<bool> {
+    async fn fill(&mut self) -> Result<bool> {
         while self.next.is_empty() {
             let Some(rows) = self.rest.try_next().await? else { return Ok(false) };
             self.next = rows.into();
@@ -49,15 +49,15 @@ pub fn merged(mut parts: Vec<Rows>, order: Order) -> Rows {
     if parts.len() == 1 {
         return parts.remove(0);
     }
-    let parts: Vec<_> = parts.into_iter().map(|rest| Under { next: VecDeque::new(), rest }).collect();
+    let parts: Vec<_> = parts.into_iter().map(|rest| MergeInput { next: VecDeque::new(), rest }).collect();
     try_unfold(parts, move |mut parts| async move { Ok(next_of(&mut parts, order).await?.map(|rows| (rows, parts))) }).boxed()
 }
 
 /// The next rows of all parts: as far as it is known that nothing comes between them.
-async fn next_of(parts: &mut Vec<Under>, order: Order) -> Result<Option<Vec<Row>>> {
+async fn next_of(parts: &mut Vec<MergeInput>, order: Order) -> Result<Option<Vec<Row>>> {
     let mut at = 0;
     while let Some(part) = parts.get_mut(at) {
-        if part.look().await? {
+        if part.fill().await? {
             at += 1;
         } else {
             parts.swap_remove(at);

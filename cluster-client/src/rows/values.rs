@@ -10,9 +10,9 @@ use serde_json::value::RawValue;
 use std::fmt::Write;
 
 /// Longer values are cut in messages.
-const SHOWN: usize = 80;
+const MAX_QUOTED_CHARS: usize = 80;
 /// Whole numbers up to here are exact as floats.
-const EXACT: f64 = 9_007_199_254_740_992.0;
+const MAX_EXACT_INTEGER: f64 = 9_007_199_254_740_992.0;
 
 /// Standard base64, read with or without padding.
 pub const BASE64: GeneralPurpose =
@@ -67,7 +67,7 @@ fn unwritable(text: &str) -> Option<f64> {
 fn integer(text: &str) -> Option<i64> {
     text.parse().ok().or_else(|| {
         let float: f64 = text.parse().ok()?;
-        (float.fract() == 0.0 && float.abs() < EXACT).then_some(float as i64)
+        (float.fract() == 0.0 && float.abs() < MAX_EXACT_INTEGER).then_some(float as i64)
     })
 }
 
@@ -115,7 +115,7 @@ fn expected(ty: ValueType, found: &str) -> &'static str {
 
 /// A text for messages: cut if it is long.
 pub fn shown(text: &str) -> String {
-    match text.char_indices().nth(SHOWN) {
+    match text.char_indices().nth(MAX_QUOTED_CHARS) {
         Some((cut, _)) => format!("{}… ({} bytes)", &text[..cut], text.len()),
         None => text.to_owned(),
     }

@@ -1,4 +1,4 @@
-use super::concurrency_limiter::Going;
+use super::concurrency_limiter::WritePermit;
 use super::controller::Admission;
 use super::upload::Upload;
 use axum::body::Body;
@@ -11,20 +11,20 @@ use tokio::time::Instant;
 const SMALL_PIECE_BYTES: usize = 4 << 10;
 
 /// The right to hold a body and to have its rows on their way; given back when dropped.
-pub struct Held {
+pub struct BodyPermit {
     _body: Option<OwnedSemaphorePermit>,
-    _rows: Going,
+    _rows: WritePermit,
 }
 
 /// Receives a body as [`receive`] does, and then waits until its rows can go.
 ///
 /// # Errors
 /// Those of [`receive`], and `ResourceExhausted` if the rows cannot go soon.
-pub async fn take(body: Body, admission: &Admission, length: impl Fn(&[Bytes]) -> Option<usize>) -> Result<(Vec<Bytes>, Held)> {
-    let came = Instant::now();
+pub async fn take(body: Body, admission: &Admission, length: impl Fn(&[Bytes]) -> Option<usize>) -> Result<(Vec<Bytes>, BodyPermit)> {
+    let arrived_at = Instant::now();
     let (pieces, room) = receive(body, admission, length).await?;
-    let rows = admission.go(pieces.iter().map(Bytes::len).sum(), came).await?;
-    Ok((pieces, Held { _body: room, _rows: rows }))
+    let rows = admission.acquire(pieces.iter().map(Bytes::len).sum(), arrived_at).await?;
+    Ok((pieces, BodyPermit { _body: room, _rows: rows }))
 }
 
 /// Receives a whole body, and holds room only for the bytes that have arrived. `length` may tell the announced length from the first

@@ -1,4 +1,4 @@
-use super::adaptive_limit::{FEW, PATIENCE, Pace};
+use super::adaptive_limit::{MIN_CONCURRENCY, QUEUE_TIMEOUT, AdaptiveLimit};
 use super::burst::Burst;
 use common::{Error, Result};
 use parking_lot::{Mutex, MutexGuard};
@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-/// The way to the tablets, with room for as much as [`Pace`] finds right. Who asks first goes first.
+/// The way to the tablets, with room for as much as [`AdaptiveLimit`] finds right. Who asks first goes first.
 #[derive(Debug)]
-pub struct Way {
+pub struct ConcurrencyLimiter {
     room: Arc<Semaphore>,
     /// A plain lock, held only to compute.
     state: Mutex<State>,
@@ -17,10 +17,10 @@ pub struct Way {
 
 #[derive(Debug)]
 struct State {
-    pace: Pace,
+    adaptive: AdaptiveLimit,
     burst: Burst,
     /// How many go now.
-    going: usize,
+    in_flight: usize,
     /// Permits to take out of those that come back, since the limit was lowered.
     owed: usize,
     /// How many have been refused.
@@ -29,20 +29,20 @@ struct State {
 
 /// The right to be on one's way; given back when dropped.
 #[derive(Debug)]
-pub struct Going {
-    way: Arc<Way>,
+pub struct WritePermit {
+    limiter: Arc<ConcurrencyLimiter>,
     /// `None`: one of few, who go whatever room there is, or a part of a burst.
     permit: Option<OwnedSemaphorePermit>,
     began: Instant,
     waited: bool,
 }
 
-impl Way {
-    /// With room for `least` to `most`, of any unit.
-    pub fn new(least: usize, most: usize) -> Arc<Self> {
+impl ConcurrencyLimiter {
+    /// With room for `min_limit` to `max_limit`, of any unit.
+    pub fn new(min_limit: usize, max_limit: usize) -> Arc<Self> {
         let now = Instant::now();
-        let state = State { pace: Pace::new(least, most, now), burst: Burst::new(0, now), going: 0, owed: 0, refused: 0 };
-        Arc::new(Self { room: Arc::new(Semaphore::new(least)), state: Mutex::new(state) })
+        let state = State { adaptive: AdaptiveLimit::new(min_limit, max_limit, now), burst: Burst::new(0, now), in_flight: 0, owed: 0, refused: 0 };
+        Arc::new(Self { room: Arc::new(Semaphore::new(min_limit)), state: Mutex::new(state) })
     }
 
     /// Adds a [`Burst`] allowance, in the same unit.
@@ -56,79 +56,79 @@ impl Way {
         self.state.lock()
     }
 
-    /// The right to go for a request that began to come at `came`.
+    /// The right to go for a request that began to come at `arrived_at`.
     ///
     /// # Errors
     /// `ResourceExhausted` if there is no room for it soon.
-    pub async fn go(self: &Arc<Self>, size: usize, came: Instant) -> Result<Going> {
-        let weight = match self.go_at_once(size) {
-            Ok(going) => return Ok(going),
+    pub async fn acquire(self: &Arc<Self>, size: usize, arrived_at: Instant) -> Result<WritePermit> {
+        let weight = match self.try_acquire(size) {
+            Ok(granted) => return Ok(granted),
             Err(weight) => weight,
         };
-        let until = self.state().pace.until(came, Instant::now());
-        match tokio::time::timeout_at(until, self.room.clone().acquire_many_owned(weight)).await {
-            Ok(Ok(permit)) => Ok(self.going(&mut self.state(), Some(permit), true)),
-            _ => Err(Error::exhausted("rows come faster than they are stored: others wait already", self.again())),
+        let queue_deadline = self.state().adaptive.queue_deadline(arrived_at, Instant::now());
+        match tokio::time::timeout_at(queue_deadline, self.room.clone().acquire_many_owned(weight)).await {
+            Ok(Ok(permit)) => Ok(self.grant(&mut self.state(), Some(permit), true)),
+            _ => Err(Error::exhausted("rows come faster than they are stored: others wait already", self.retry_delay())),
         }
     }
 
     /// When somebody who is refused may come again: after about a second, never two of them at the same time. Told the same, all who
     /// are refused together would come back together.
-    pub fn again(&self) -> Duration {
+    pub fn retry_delay(&self) -> Duration {
         const GOLDEN: u32 = 0x9E37_79B9;
         let mut state = self.state();
         state.refused = state.refused.wrapping_add(1);
         // The parts of the golden ratio's multiples lie evenly, however many there are.
         let part = f64::from(state.refused.wrapping_mul(GOLDEN)) / f64::from(u32::MAX);
-        PATIENCE.mul_f64(0.5 + part)
+        QUEUE_TIMEOUT.mul_f64(0.5 + part)
     }
 
     /// The same for a further part of a request of which something has gone already: it waits as long as it takes.
     ///
     /// # Errors
     /// None: its room is never closed.
-    pub async fn go_on(self: &Arc<Self>, size: usize) -> Result<Going> {
-        let weight = match self.go_at_once(size) {
-            Ok(going) => return Ok(going),
+    pub async fn acquire_waiting(self: &Arc<Self>, size: usize) -> Result<WritePermit> {
+        let weight = match self.try_acquire(size) {
+            Ok(granted) => return Ok(granted),
             Err(weight) => weight,
         };
         let permit = self.room.clone().acquire_many_owned(weight).await;
-        permit.map(|permit| self.going(&mut self.state(), Some(permit), true)).map_err(|e| Error::internal(format!("a closed way: {e}")))
+        permit.map(|permit| self.grant(&mut self.state(), Some(permit), true)).map_err(|e| Error::internal(format!("a closed way: {e}")))
     }
 
     /// If nobody is before it; else its weight.
-    fn go_at_once(self: &Arc<Self>, size: usize) -> std::result::Result<Going, u32> {
+    fn try_acquire(self: &Arc<Self>, size: usize) -> std::result::Result<WritePermit, u32> {
         let mut state = self.state();
-        let weight = u32::try_from(state.pace.weight(size)).unwrap_or(u32::MAX);
+        let weight = u32::try_from(state.adaptive.weight(size)).unwrap_or(u32::MAX);
         let permit = self.room.clone().try_acquire_many_owned(weight).ok();
         let now = Instant::now();
         if permit.is_some() {
             state.burst.admitted(now);
-        } else if state.going >= FEW && !state.burst.take(size, now) {
+        } else if state.in_flight >= MIN_CONCURRENCY && !state.burst.take(size, now) {
             return Err(weight);
         }
-        state.pace.flows(now);
-        Ok(self.going(&mut state, permit, false))
+        state.adaptive.record_unqueued(now);
+        Ok(self.grant(&mut state, permit, false))
     }
 
-    fn going(self: &Arc<Self>, state: &mut State, permit: Option<OwnedSemaphorePermit>, waited: bool) -> Going {
-        state.going += 1;
-        Going { way: self.clone(), permit, began: Instant::now(), waited }
+    fn grant(self: &Arc<Self>, state: &mut State, permit: Option<OwnedSemaphorePermit>, waited: bool) -> WritePermit {
+        state.in_flight += 1;
+        WritePermit { limiter: self.clone(), permit, began: Instant::now(), waited }
     }
 }
 
-impl Drop for Going {
+impl Drop for WritePermit {
     fn drop(&mut self) {
-        let mut state = self.way.state();
-        state.going -= 1;
+        let mut state = self.limiter.state();
+        state.in_flight -= 1;
         let Some(mut permit) = self.permit.take() else { return };
-        let before = state.pace.limit();
-        state.pace.answered(permit.num_permits(), (self.began, Instant::now()), self.waited);
-        let now = state.pace.limit();
+        let before = state.adaptive.limit();
+        state.adaptive.record_completion(permit.num_permits(), (self.began, Instant::now()), self.waited);
+        let now = state.adaptive.limit();
         state.owed += before.saturating_sub(now);
         let more = now.saturating_sub(before);
         let settled = more.min(state.owed);
-        self.way.room.add_permits(more - settled);
+        self.limiter.room.add_permits(more - settled);
         let kept_back = (state.owed - settled).min(permit.num_permits());
         state.owed -= settled + kept_back;
         if let Some(kept_back) = permit.split(kept_back) {
@@ -146,13 +146,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn few_requests_are_never_refused_for_their_own_slowness() {
-        let way = Way::new(8 << 10, 256 << 10);
+        let limiter = ConcurrencyLimiter::new(8 << 10, 256 << 10);
         let mut clients = JoinSet::new();
-        for _ in 0..FEW {
-            let way = way.clone();
+        for _ in 0..MIN_CONCURRENCY {
+            let limiter = limiter.clone();
             clients.spawn(async move {
                 for _ in 0..5 {
-                    let _going = way.go(1 << 20, Instant::now()).await.unwrap();
+                    let _granted = limiter.acquire(1 << 20, Instant::now()).await.unwrap();
                     tokio::time::sleep(60_000 * MS).await;
                 }
             });
@@ -162,18 +162,18 @@ mod tests {
 
     /// Offers a request each `every` for a while; how long each waited, or how soon it was refused.
     async fn offer<F: Future<Output = ()> + Send + 'static>(
-        way: &Arc<Way>,
+        limiter: &Arc<ConcurrencyLimiter>,
         (every, n): (Duration, u32),
         store: impl Fn() -> F,
     ) -> Vec<std::result::Result<Duration, Duration>> {
         let mut sent = JoinSet::new();
         for _ in 0..n {
             tokio::time::sleep(every).await;
-            let (way, storing, from) = (way.clone(), store(), Instant::now());
+            let (limiter, storing, from) = (limiter.clone(), store(), Instant::now());
             sent.spawn(async move {
-                let going = way.go(300, from).await.map_err(|_| from.elapsed())?;
+                let granted = limiter.acquire(300, from).await.map_err(|_| from.elapsed())?;
                 storing.await;
-                drop(going);
+                drop(granted);
                 Ok(from.elapsed())
             });
         }
@@ -182,7 +182,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn in_a_spike_as_much_is_stored_as_can_be_and_the_rest_is_told_soon() {
-        let (way, busy) = (Way::new(8 << 10, 256 << 10), Arc::new(tokio::sync::Mutex::new(())));
+        let (limiter, busy) = (ConcurrencyLimiter::new(8 << 10, 256 << 10), Arc::new(tokio::sync::Mutex::new(())));
         let store = || {
             let busy = busy.clone();
             async move {
@@ -190,44 +190,44 @@ mod tests {
                 tokio::time::sleep(6 * MS).await;
             }
         };
-        let ended = offer(&way, (3 * MS, 10_000), store).await;
+        let ended = offer(&limiter, (3 * MS, 10_000), store).await;
         let stored: Vec<_> = ended.iter().filter_map(|end| end.ok()).collect();
         assert!((4900..5400).contains(&stored.len()), "{} stored of 5,000 that could be", stored.len());
         assert!(stored.iter().all(|took| *took < 2000 * MS));
         let late = ended.iter().filter(|end| end.is_err_and(|told| told > 300 * MS)).count();
         assert!(late < 200, "{late} were refused late");
-        let after = offer(&way, (20 * MS, 50), store).await;
+        let after = offer(&limiter, (20 * MS, 50), store).await;
         assert!(after.iter().all(|end| end.is_ok_and(|took| took < 10 * MS)), "{after:?}");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_tablet_that_pauses_for_a_split_causes_no_rejection() {
-        let way = Way::new(8 << 10, 256 << 10).with_burst(96 << 10);
+        let limiter = ConcurrencyLimiter::new(8 << 10, 256 << 10).with_burst(96 << 10);
         for _split in 0..3 {
             let reopens = Instant::now() + 4000 * MS;
             let store = || async move {
                 tokio::time::sleep_until(reopens).await;
                 tokio::time::sleep(150 * MS).await;
             };
-            assert!(offer(&way, (20 * MS, 500), store).await.iter().all(std::result::Result::is_ok));
+            assert!(offer(&limiter, (20 * MS, 500), store).await.iter().all(std::result::Result::is_ok));
         }
     }
 
     #[test]
     fn who_is_refused_together_comes_again_apart() {
-        let way = Way::new(1, 1);
-        let mut waits: Vec<_> = (0..100).map(|_| way.again()).collect();
+        let limiter = ConcurrencyLimiter::new(1, 1);
+        let mut waits: Vec<_> = (0..100).map(|_| limiter.retry_delay()).collect();
         waits.sort_unstable();
-        assert!(waits[0] >= PATIENCE / 2 && waits[99] <= PATIENCE * 3 / 2);
+        assert!(waits[0] >= QUEUE_TIMEOUT / 2 && waits[99] <= QUEUE_TIMEOUT * 3 / 2);
         assert!(waits.windows(2).all(|two| (3 * MS..30 * MS).contains(&(two[1] - two[0]))), "{waits:?}");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_distant_store_is_given_as_much_at_a_time_as_it_takes() {
-        let way = Way::new(8 << 10, 256 << 10);
+        let limiter = ConcurrencyLimiter::new(8 << 10, 256 << 10);
         let store = || tokio::time::sleep(200 * MS);
-        offer(&way, (MS, 20_000), store).await;
-        let ended = offer(&way, (MS, 1000), store).await;
+        offer(&limiter, (MS, 20_000), store).await;
+        let ended = offer(&limiter, (MS, 1000), store).await;
         assert!(ended.iter().all(std::result::Result::is_ok), "60 MB on their way are right where an answer takes 200 ms");
     }
 }

@@ -1,27 +1,27 @@
-use super::adaptive_limit::{FEW, PATIENCE};
-use super::concurrency_limiter::{Going, Way};
+use super::adaptive_limit::{MIN_CONCURRENCY, QUEUE_TIMEOUT};
+use super::concurrency_limiter::{WritePermit, ConcurrencyLimiter};
 use common::{Error, Result};
 use std::sync::Arc;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 /// Requests that make rows of what they got at a time, for each processor: one computes while the other's body comes.
-const TURNS: usize = 2;
+const PARSE_SLOTS_PER_CORE: usize = 2;
 /// Bytes are counted in so many.
-const UNIT: usize = 1 << 10;
+const UNIT_BYTES: usize = 1 << 10;
 /// Bytes that may always be on their way to tablets, if the gateway may hold so many at all.
-const LEAST_BYTES: usize = 8 << 20;
-/// The burst allowance: about 6 s of 25,000 events a second of 400 bytes. It is at most half of the bytes above [`LEAST_BYTES`].
+const MIN_IN_FLIGHT_BYTES: usize = 8 << 20;
+/// The burst allowance: about 6 s of 25,000 events a second of 400 bytes. It is at most half of the bytes above [`MIN_IN_FLIGHT_BYTES`].
 const BURST_BYTES: usize = 96 << 20;
 
 /// Bounds what a gateway takes on, over all requests: messages that it holds, those that become rows at a time, and rows on their
 /// way to tablets. Taken on all at once, requests beyond what can be done would all end late, and together.
 #[derive(Debug)]
 pub struct Admission {
-    turns: Arc<Semaphore>,
+    parse_slots: Arc<Semaphore>,
     free: Arc<Semaphore>,
     units: usize,
-    way: Arc<Way>,
+    limiter: Arc<ConcurrencyLimiter>,
     /// Messages up to this size hold no permit.
     uncounted_bytes: Option<usize>,
     /// Notified whenever a message is rejected for lack of room.
@@ -32,12 +32,12 @@ impl Admission {
     /// For so many bytes: of messages that are held, and of rows on their way.
     #[must_use]
     pub fn of(bytes: usize) -> Self {
-        let units = (bytes / UNIT).clamp(FEW, Semaphore::MAX_PERMITS.min(u32::MAX as usize));
+        let units = (bytes / UNIT_BYTES).clamp(MIN_CONCURRENCY, Semaphore::MAX_PERMITS.min(u32::MAX as usize));
         let processors = std::thread::available_parallelism().map_or(2, std::num::NonZero::get);
-        let turns = Arc::new(Semaphore::new(TURNS * processors));
-        let (free, least) = (Arc::new(Semaphore::new(units)), units.min(LEAST_BYTES / UNIT));
-        let way = Way::new(least, units).with_burst(((units - least) / 2).min(BURST_BYTES / UNIT));
-        Self { turns, free, units, way, uncounted_bytes: None, contention: Notify::new() }
+        let parse_slots = Arc::new(Semaphore::new(PARSE_SLOTS_PER_CORE * processors));
+        let (free, least) = (Arc::new(Semaphore::new(units)), units.min(MIN_IN_FLIGHT_BYTES / UNIT_BYTES));
+        let limiter = ConcurrencyLimiter::new(least, units).with_burst(((units - least) / 2).min(BURST_BYTES / UNIT_BYTES));
+        Self { parse_slots, free, units, limiter, uncounted_bytes: None, contention: Notify::new() }
     }
 
     /// Always has room for messages of up to `bytes`.
@@ -50,20 +50,20 @@ impl Admission {
     ///
     /// # Errors
     /// `ResourceExhausted` if it cannot be had for a second.
-    pub async fn turn(&self) -> Result<OwnedSemaphorePermit> {
-        match tokio::time::timeout(PATIENCE, self.turns.clone().acquire_owned()).await {
-            Ok(Ok(turn)) => Ok(turn),
+    pub async fn parse_slot(&self) -> Result<OwnedSemaphorePermit> {
+        match tokio::time::timeout(QUEUE_TIMEOUT, self.parse_slots.clone().acquire_owned()).await {
+            Ok(Ok(parse_slot)) => Ok(parse_slot),
             _ => Err(Error::exhausted(
                 "this gateway is asked for more than it can do: requests wait for more than a second",
-                self.way.again(),
+                self.limiter.retry_delay(),
             )),
         }
     }
 
     /// A turn for a request that is admitted, or has had one before and gave it up: it waits its time.
-    pub async fn turn_again(&self) -> Option<OwnedSemaphorePermit> {
+    pub async fn wait_for_parse_slot(&self) -> Option<OwnedSemaphorePermit> {
         // The semaphore is never closed.
-        self.turns.clone().acquire_owned().await.ok()
+        self.parse_slots.clone().acquire_owned().await.ok()
     }
 
     /// Widens `held` to the right to hold a message of `bytes` in all. More bytes than there are at all take all.
@@ -100,30 +100,30 @@ impl Admission {
         if self.uncounted_bytes.is_some_and(|uncounted| bytes <= uncounted) {
             return 0;
         }
-        (bytes / UNIT + 1).min(self.units).saturating_sub(held.map_or(0, OwnedSemaphorePermit::num_permits))
+        (bytes / UNIT_BYTES + 1).min(self.units).saturating_sub(held.map_or(0, OwnedSemaphorePermit::num_permits))
     }
 
     fn no_room(&self) -> Error {
         self.contention.notify_waiters();
-        let most = self.units * UNIT;
-        Error::exhausted(format!("this gateway buffers up to {most} bytes of requests and has no room for more"), self.way.again())
+        let most = self.units * UNIT_BYTES;
+        Error::exhausted(format!("this gateway buffers up to {most} bytes of requests and has no room for more"), self.limiter.retry_delay())
     }
 
-    /// The right of a request that began to come at `came`, or of its first part, to have `bytes` on their way to tablets until it is
+    /// The right of a request that began to come at `arrived_at`, or of its first part, to have `bytes` on their way to tablets until it is
     /// dropped.
     ///
     /// # Errors
     /// `ResourceExhausted` if it cannot be had soon: at the latest after a second. Never where only few others are on their way.
-    pub async fn go(&self, bytes: usize, came: Instant) -> Result<Going> {
-        self.way.go(bytes.div_ceil(UNIT), came).await
+    pub async fn acquire(&self, bytes: usize, arrived_at: Instant) -> Result<WritePermit> {
+        self.limiter.acquire(bytes.div_ceil(UNIT_BYTES), arrived_at).await
     }
 
     /// The same for a further part of a request: it waits its time.
     ///
     /// # Errors
     /// `Internal`, which does not happen.
-    pub async fn go_on(&self, bytes: usize) -> Result<Going> {
-        self.way.go_on(bytes.div_ceil(UNIT)).await
+    pub async fn acquire_waiting(&self, bytes: usize) -> Result<WritePermit> {
+        self.limiter.acquire_waiting(bytes.div_ceil(UNIT_BYTES)).await
     }
 }
 
@@ -134,34 +134,34 @@ mod tests {
 
     #[tokio::test]
     async fn who_waits_too_long_for_a_turn_is_refused() {
-        let admission = Admission::of(UNIT);
-        let mut turns = Vec::new();
-        while let Ok(turn) = admission.turns.clone().try_acquire_owned() {
-            turns.push(turn);
+        let admission = Admission::of(UNIT_BYTES);
+        let mut parse_slots = Vec::new();
+        while let Ok(parse_slot) = admission.parse_slots.clone().try_acquire_owned() {
+            parse_slots.push(parse_slot);
         }
-        let refused = admission.turn().await.unwrap_err();
-        assert!(refused.kind == ErrorKind::ResourceExhausted && refused.retry_after >= Some(PATIENCE / 2));
-        turns.pop();
-        drop(admission.turn().await.unwrap());
+        let refused = admission.parse_slot().await.unwrap_err();
+        assert!(refused.kind == ErrorKind::ResourceExhausted && refused.retry_after >= Some(QUEUE_TIMEOUT / 2));
+        parse_slots.pop();
+        drop(admission.parse_slot().await.unwrap());
     }
 
     #[test]
     fn a_message_that_does_not_fit_is_refused_at_once() {
-        let admission = Admission::of(100 * UNIT);
+        let admission = Admission::of(100 * UNIT_BYTES);
         let hold = |bytes| {
             let mut held = None;
             admission.hold(&mut held, bytes).map(|()| held)
         };
         let large = hold(1 << 30).unwrap();
         let refused = hold(1).unwrap_err();
-        assert!(refused.kind == ErrorKind::ResourceExhausted && refused.retry_after >= Some(PATIENCE / 2));
+        assert!(refused.kind == ErrorKind::ResourceExhausted && refused.retry_after >= Some(QUEUE_TIMEOUT / 2));
         drop(large);
-        let mut some = hold(50 * UNIT).unwrap();
-        drop(hold(40 * UNIT).unwrap());
-        hold(60 * UNIT).unwrap_err();
-        admission.hold(&mut some, 80 * UNIT).unwrap();
-        admission.hold(&mut some, UNIT).unwrap();
-        hold(20 * UNIT).unwrap_err();
-        drop(hold(18 * UNIT).unwrap());
+        let mut some = hold(50 * UNIT_BYTES).unwrap();
+        drop(hold(40 * UNIT_BYTES).unwrap());
+        hold(60 * UNIT_BYTES).unwrap_err();
+        admission.hold(&mut some, 80 * UNIT_BYTES).unwrap();
+        admission.hold(&mut some, UNIT_BYTES).unwrap();
+        hold(20 * UNIT_BYTES).unwrap_err();
+        drop(hold(18 * UNIT_BYTES).unwrap());
     }
 }

@@ -2,7 +2,7 @@
 
 /// `text`, with its middle left out if it is longer than `max_bytes`. Both ends stay: they say what failed and what to do.
 #[must_use]
-pub fn abridge(text: &str, max_bytes: usize) -> String {
+pub fn truncate_middle(text: &str, max_bytes: usize) -> String {
     if text.len() <= max_bytes {
         return text.to_owned();
     }
@@ -17,7 +17,7 @@ mod tests {
 
     #[test]
     fn long_text_loses_its_middle_at_character_boundaries() {
-        assert_eq!(abridge("short", 5), "short");
-        assert_eq!(abridge(&"é".repeat(100), 6), "é… (196 bytes left out) …é");
+        assert_eq!(truncate_middle("short", 5), "short");
+        assert_eq!(truncate_middle(&"é".repeat(100), 6), "é… (196 bytes left out) …é");
     }
 }

@@ -16,8 +16,8 @@ const STREAMED: MinThroughput = MinThroughput::new(Duration::from_secs(600), 1e-
 /// While other requests are rejected for lack of memory, a body that holds some may pause for 1 s and must average 1 MiB/s.
 const CONTENDED: MinThroughput = MinThroughput::new(Duration::from_secs(1), 1024.0 * 1024.0);
 /// How much of a rejected body is read, and for how long, so that its connection can be reused.
-const DISCARD_BYTES: usize = 8 << 20;
-const DISCARD_FOR: Duration = Duration::from_secs(1);
+const MAX_DISCARD_BYTES: usize = 8 << 20;
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 const TIMED_OUT: &str = "the request body timed out";
 
 /// A request body that is being received.
@@ -72,13 +72,13 @@ impl Upload {
     pub async fn discard(&mut self) {
         let discarding = async {
             let mut discarded = 0;
-            while discarded < DISCARD_BYTES
+            while discarded < MAX_DISCARD_BYTES
                 && let Ok(Some(chunk)) = self.body.try_next().await
             {
                 discarded += chunk.len();
             }
         };
-        let _ = tokio::time::timeout(DISCARD_FOR, discarding).await;
+        let _ = tokio::time::timeout(DISCARD_TIMEOUT, discarding).await;
     }
 }
 

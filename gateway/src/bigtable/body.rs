@@ -1,4 +1,4 @@
-use crate::admission::{self, Admission, Held};
+use crate::admission::{self, Admission, BodyPermit};
 use axum::body::Body;
 use bytes::Bytes;
 use common::Result;
@@ -14,7 +14,7 @@ const CHECKED_BYTES: usize = 1 << 20;
 ///
 /// # Errors
 /// `ResourceExhausted` if there is no room, `InvalidArgument` for what is not one message, and the error of `check`.
-pub async fn take(body: Body, admission: &Admission, check: fn(&[u8]) -> Result<()>) -> Result<(Body, Held)> {
+pub async fn take(body: Body, admission: &Admission, check: fn(&[u8]) -> Result<()>) -> Result<(Body, BodyPermit)> {
     let (mut pieces, held) = admission::take(body, admission, length).await?;
     let bytes = pieces.iter().map(Bytes::len).sum();
     if bytes >= CHECKED_BYTES {

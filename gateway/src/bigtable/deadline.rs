@@ -4,7 +4,7 @@ use std::time::Duration;
 
 const HEADER: &str = "grpc-timeout";
 /// Digits that the protocol allows.
-const DIGITS: usize = 8;
+const MAX_DIGITS: usize = 8;
 
 /// How long the caller waits for an answer, if it says so.
 ///
@@ -12,10 +12,10 @@ const DIGITS: usize = 8;
 /// `InvalidArgument` for what is no time.
 pub fn of(headers: &HeaderMap) -> Result<Option<Duration>> {
     let Some(value) = headers.get(HEADER) else { return Ok(None) };
-    let wrong = || Error::invalid(format!("header {HEADER} is {value:?}: write up to {DIGITS} digits and one of H M S m u n"));
+    let wrong = || Error::invalid(format!("header {HEADER} is {value:?}: write up to {MAX_DIGITS} digits and one of H M S m u n"));
     let text = value.to_str().map_err(|_| wrong())?;
     let (digits, unit) = text.split_at_checked(text.len().saturating_sub(1)).ok_or_else(wrong)?;
-    if !(1..=DIGITS).contains(&digits.len()) || !digits.bytes().all(|b| b.is_ascii_digit()) {
+    if !(1..=MAX_DIGITS).contains(&digits.len()) || !digits.bytes().all(|b| b.is_ascii_digit()) {
         return Err(wrong());
     }
     let count: u64 = digits.parse().map_err(|_| wrong())?;

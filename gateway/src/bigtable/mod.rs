@@ -23,7 +23,7 @@ use axum::routing::post;
 use cluster_client::Cluster;
 use common::{Error, limits};
 use server::bigtable_server::BigtableServer;
-use service::{Service, Turn};
+use service::{Service, ParseSlot};
 use std::sync::Arc;
 use tonic::Status;
 
@@ -78,7 +78,7 @@ async fn answer(mut api: Api, request: Request) -> Answer {
         Ok(taken) => taken,
         Err(e) => return status::of_call(&e).into_http(),
     };
-    head.extensions.insert::<Turn>(Arc::new(api.admission.turn_again().await));
+    head.extensions.insert::<ParseSlot>(Arc::new(api.admission.wait_for_parse_slot().await));
     match tonic::codegen::Service::call(&mut api.server, Request::from_parts(head, body)).await {
         Ok(answer) => answer,
         Err(never) => match never {},

@@ -9,7 +9,7 @@ use common::{Error, Result};
 use std::collections::HashMap;
 
 /// The timestamp that leaves it to the server.
-const SERVERS: i64 = -1;
+const SERVER_TIMESTAMP: i64 = -1;
 /// Cell timestamps are whole milliseconds, as in Bigtable.
 const MILLISECOND: i64 = 1_000;
 
@@ -120,7 +120,7 @@ fn unknown(kind: &str) -> Error {
 /// A cell's timestamp; `own` is what the row says itself.
 fn timestamp(micros: i64, own: Option<Micros>) -> Result<Option<Micros>> {
     match micros {
-        SERVERS => Ok(own),
+        SERVER_TIMESTAMP => Ok(own),
         0.. if micros % MILLISECOND == 0 => Ok(Some(Micros(micros))),
         _ => Err(Error::invalid(format!(
             "timestamp_micros {micros}: write whole milliseconds (a multiple of 1000) from 0 on, or -1 for the server's time"

@@ -12,11 +12,11 @@ use tokio::sync::OwnedSemaphorePermit;
 use tonic::{Request, Response, Status};
 
 /// Rows whose outcomes are told in one message: clients take 4 MiB at most, and a refusal may have a long reason.
-const OUTCOMES: usize = 1_000;
+const MAX_OUTCOMES_PER_MESSAGE: usize = 1_000;
 
 /// The right to make rows of a message. It comes with the call: messages are decoded before a method begins, and of many that were at
 /// once, what else the gateway does, such as to read the next ones, would wait for all.
-pub type Turn = Arc<Option<OwnedSemaphorePermit>>;
+pub type ParseSlot = Arc<Option<OwnedSemaphorePermit>>;
 
 /// The methods that there are.
 pub struct Service {
@@ -28,10 +28,10 @@ impl Bigtable for Service {
     type MutateRowsStream = BoxStream<'static, Result<MutateRowsResponse, Status>>;
 
     async fn mutate_row(&self, mut request: Request<MutateRowRequest>) -> Result<Response<MutateRowResponse>, Status> {
-        let turn = request.extensions_mut().remove::<Turn>();
+        let parse_slot = request.extensions_mut().remove::<ParseSlot>();
         let MutateRowRequest { table_name, row_key, mutations, authorized_view_name } = request.into_inner();
         let entries = vec![RowEntry { row_key, mutations }];
-        let outcome = self.write(&table_name, &authorized_view_name, entries, turn).await.map(|mut all| all.pop());
+        let outcome = self.write(&table_name, &authorized_view_name, entries, parse_slot).await.map(|mut all| all.pop());
         match outcome {
             Ok(Some(Ok(_))) => Ok(Response::new(MutateRowResponse {})),
             Ok(Some(Err(e))) | Err(e) => Err(status::of_call(&e)),
@@ -40,22 +40,22 @@ impl Bigtable for Service {
     }
 
     async fn mutate_rows(&self, mut request: Request<MutateRowsRequest>) -> Result<Response<Self::MutateRowsStream>, Status> {
-        let turn = request.extensions_mut().remove::<Turn>();
+        let parse_slot = request.extensions_mut().remove::<ParseSlot>();
         let MutateRowsRequest { table_name, entries, authorized_view_name } = request.into_inner();
-        let outcomes = self.write(&table_name, &authorized_view_name, entries, turn).await.map_err(|e| status::of_call(&e))?;
-        Ok(Response::new(stream::iter(told(&outcomes).into_iter().map(Ok)).boxed()))
+        let outcomes = self.write(&table_name, &authorized_view_name, entries, parse_slot).await.map_err(|e| status::of_call(&e))?;
+        Ok(Response::new(stream::iter(responses(&outcomes).into_iter().map(Ok)).boxed()))
     }
 }
 
 impl Service {
     /// Writes rows, which are made in this turn; one result a row, in order. An error concerns all of them.
-    async fn write(&self, table: &str, view: &str, entries: Vec<RowEntry>, turn: Option<Turn>) -> Result<Vec<Result<Committed>>> {
+    async fn write(&self, table: &str, view: &str, entries: Vec<RowEntry>, parse_slot: Option<ParseSlot>) -> Result<Vec<Result<Committed>>> {
         names::no_view(view)?;
         let table = self.cluster.writable(names::table(table)?)?;
         check(&entries)?;
         let rows = Rows::of(&table);
         let rows: Vec<_> = entries.into_iter().map(|entry| rows.row(entry.row_key, entry.mutations)).collect();
-        drop(turn);
+        drop(parse_slot);
         write_each(&self.cluster, &table, rows).await
     }
 }
@@ -69,9 +69,9 @@ fn check(entries: &[RowEntry]) -> Result<()> {
 }
 
 /// What became of all rows, in messages of bounded size.
-fn told(outcomes: &[Result<Committed>]) -> Vec<MutateRowsResponse> {
+fn responses(outcomes: &[Result<Committed>]) -> Vec<MutateRowsResponse> {
     let row_status = |outcome: &Result<Committed>| outcome.as_ref().err().map_or_else(RpcStatus::default, status::of_row);
     let outcome = |(at, outcome)| RowOutcome { index: at as i64, status: Some(row_status(outcome)) };
     let all: Vec<_> = outcomes.iter().enumerate().map(outcome).collect();
-    all.chunks(OUTCOMES).map(|some| MutateRowsResponse { entries: some.to_vec() }).collect()
+    all.chunks(MAX_OUTCOMES_PER_MESSAGE).map(|some| MutateRowsResponse { entries: some.to_vec() }).collect()
 }

@@ -1,21 +1,21 @@
 use super::messages::{Any, Duration, RetryInfo, RpcStatus};
-use crate::admission::abridge;
+use crate::admission::truncate_middle;
 use common::Error;
 use prost::Message;
 use std::time;
 use tonic::{Code, Status};
 
 /// How long to wait after a refusal that does not say it itself.
-const USUAL: time::Duration = time::Duration::from_secs(1);
+const DEFAULT_RETRY_DELAY: time::Duration = time::Duration::from_secs(1);
 /// Bytes of an error message. A call sends it in headers, which clients limit to 8 KiB.
 const MAX_MESSAGE_BYTES: usize = 1024;
 
 /// An error as a row's part of an answer. What was surely not carried out says when to send it again.
 pub fn of_row(e: &Error) -> RpcStatus {
-    let wait = e.is_retryable().then(|| e.retry_after.unwrap_or(USUAL));
+    let wait = e.is_retryable().then(|| e.retry_after.unwrap_or(DEFAULT_RETRY_DELAY));
     // Google's clients retry a write only after `UNAVAILABLE` and `DEADLINE_EXCEEDED`.
     let code = if e.is_retryable() { Code::Unavailable as i32 } else { e.kind.row().grpc };
-    RpcStatus { code, message: abridge(&e.message, MAX_MESSAGE_BYTES), details: wait.map(retry_info).into_iter().collect() }
+    RpcStatus { code, message: truncate_middle(&e.message, MAX_MESSAGE_BYTES), details: wait.map(retry_info).into_iter().collect() }
 }
 
 /// An error as the answer to a call, in the form that Google's clients read.

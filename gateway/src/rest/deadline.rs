@@ -1,4 +1,4 @@
-use super::problem::Refused;
+use super::problem::ApiError;
 use axum::extract::Request;
 use axum::http::HeaderMap;
 use axum::middleware::Next;
@@ -8,15 +8,15 @@ use std::time::Duration;
 
 /// How long the sender of a request waits for its answer, in seconds. The response begins within this time, or is 504.
 /// A query or a compilation is also stopped then if its response has begun.
-pub const TIMEOUT: &str = "stele-timeout";
+pub const TIMEOUT_HEADER: &str = "stele-timeout";
 /// Nobody waits longer.
-const LONGEST: f64 = 3600.0;
+const MAX_TIMEOUT_SECONDS: f64 = 3600.0;
 
 /// The time that a request allows, if it has the header.
 pub fn allowed(headers: &HeaderMap) -> Result<Option<Duration>> {
-    let Some(given) = headers.get(TIMEOUT) else { return Ok(None) };
-    let seconds = given.to_str().ok().and_then(|text| text.parse::<f64>().ok()).filter(|s| *s > 0.0 && *s <= LONGEST);
-    let invalid = || Error::invalid(format!("header {TIMEOUT}: write seconds above 0 and up to {LONGEST}, such as 2.5"));
+    let Some(given) = headers.get(TIMEOUT_HEADER) else { return Ok(None) };
+    let seconds = given.to_str().ok().and_then(|text| text.parse::<f64>().ok()).filter(|s| *s > 0.0 && *s <= MAX_TIMEOUT_SECONDS);
+    let invalid = || Error::invalid(format!("header {TIMEOUT_HEADER}: write seconds above 0 and up to {MAX_TIMEOUT_SECONDS}, such as 2.5"));
     seconds.map(|seconds| Some(Duration::from_secs_f64(seconds))).ok_or_else(invalid)
 }
 
@@ -25,15 +25,15 @@ pub async fn within(request: Request, next: Next) -> Response {
     let limit = match allowed(request.headers()) {
         Ok(Some(limit)) => limit,
         Ok(None) => return next.run(request).await,
-        Err(e) => return Refused(e).into_response(),
+        Err(e) => return ApiError(e).into_response(),
     };
     let seconds = limit.as_secs_f64();
     match tokio::time::timeout(limit, next.run(request)).await {
         Ok(answer) => answer,
         Err(_) => {
             let text =
-                format!("there is no answer within the {seconds} s of {TIMEOUT}: the request was stopped; a write may have been applied");
-            Refused(Error::deadline(text)).into_response()
+                format!("there is no answer within the {seconds} s of {TIMEOUT_HEADER}: the request was stopped; a write may have been applied");
+            ApiError(Error::deadline(text)).into_response()
         }
     }
 }
@@ -54,7 +54,7 @@ mod tests {
             .layer(axum::middleware::from_fn(within));
         let mut request = Request::get(path);
         if let Some(timeout) = timeout {
-            request = request.header(TIMEOUT, timeout);
+            request = request.header(TIMEOUT_HEADER, timeout);
         }
         router.oneshot(request.body(Body::empty()).unwrap()).await.unwrap().status()
     }

@@ -1,7 +1,7 @@
 //! What handlers take from a request and how they stream an answer.
 
 pub use super::json::{Json, JsonOrDefault, buffered, parsed};
-use super::problem::Refused;
+use super::problem::ApiError;
 use axum::body::Body;
 use axum::extract::FromRequestParts;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
@@ -21,9 +21,9 @@ pub const JSON: &str = "application/json";
 pub struct Params(pub Vec<(String, String)>);
 
 impl<S: Send + Sync> FromRequestParts<S> for Params {
-    type Rejection = Refused;
+    type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refused> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
         Ok(Self::of(&parts.uri)?)
     }
 }
@@ -88,7 +88,7 @@ pub fn accepted<'a>(headers: &HeaderMap, offered: &[&'a str]) -> Result<&'a str>
 
 /// An answer that is sent as it is made. An error before its first piece is a problem document; a later one cuts the
 /// answer off, which every client notices.
-pub async fn streamed(kind: &'static str, pieces: impl Stream<Item = Result<Bytes>> + Send + 'static) -> Result<Response, Refused> {
+pub async fn streamed(kind: &'static str, pieces: impl Stream<Item = Result<Bytes>> + Send + 'static) -> Result<Response, ApiError> {
     let mut pieces = Box::pin(pieces.try_filter(|p| std::future::ready(!p.is_empty())));
     let first = pieces.next().await.transpose()?;
     let rest = stream::iter(first.map(Ok)).chain(pieces.inspect(|p| {

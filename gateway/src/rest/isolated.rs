@@ -1,6 +1,6 @@
 //! The routes that evaluate user SQL or templates. A gateway forwards them to a query worker, which runs their handlers.
 
-use super::problem::Refused;
+use super::problem::ApiError;
 use super::routes::{definitions, derived, sql};
 use super::{App, author, deadline, extract};
 use axum::Router;
@@ -39,7 +39,7 @@ pub fn in_worker(app: Arc<App>) -> Router {
     router.with_state(app).layer(from_fn(author::noted))
 }
 
-async fn forward(app: Arc<App>, request: Request, workload: Workload) -> Result<Response, Refused> {
+async fn forward(app: Arc<App>, request: Request, workload: Workload) -> Result<Response, ApiError> {
     let workers = app.sql.workers().ok_or_else(|| Error::internal("this gateway has no query workers"))?;
     let timeout = deadline::allowed(request.headers())?;
     // The whole body first: a slow upload must not occupy a worker.

@@ -1,7 +1,7 @@
 //! JSON request bodies, received and parsed within a memory budget.
 
 use super::json_limits::{self, Content};
-use super::problem::{Refused, reject};
+use super::problem::{ApiError, reject};
 use crate::admission::{Admission, offload, receive};
 use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequest, Request, State};
@@ -79,9 +79,9 @@ fn is_compression(encodings: &[u8]) -> bool {
 pub struct Json<T>(pub T);
 
 impl<S: Send + Sync, T: DeserializeOwned + Send + 'static> FromRequest<S> for Json<T> {
-    type Rejection = Refused;
+    type Rejection = ApiError;
 
-    async fn from_request(request: Request, _: &S) -> Result<Self, Refused> {
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
         Ok(Self(read(request, deserialize).await?))
     }
 }
@@ -90,9 +90,9 @@ impl<S: Send + Sync, T: DeserializeOwned + Send + 'static> FromRequest<S> for Js
 pub struct JsonOrDefault<T>(pub T);
 
 impl<S: Send + Sync, T: DeserializeOwned + Default + Send + 'static> FromRequest<S> for JsonOrDefault<T> {
-    type Rejection = Refused;
+    type Rejection = ApiError;
 
-    async fn from_request(request: Request, _: &S) -> Result<Self, Refused> {
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
         Ok(Self(read(request, |text| if text.is_empty() { Ok(T::default()) } else { deserialize(text) }).await?))
     }
 }

@@ -3,7 +3,7 @@
 //! A parsed value takes up to a hundred times the bytes of its text, and a map keeps only the last of two equal keys. The scan
 //! tolerates syntax errors and leaves them to the parser, which reports their position.
 
-use crate::admission::abridge;
+use crate::admission::truncate_middle;
 use common::{Error, Result};
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -92,7 +92,7 @@ impl<'a> Scanner<'a> {
             return Ok(());
         };
         if let Some(key) = seen.replace(key) {
-            let key = abridge(&String::from_utf8_lossy(&key), 200);
+            let key = truncate_middle(&String::from_utf8_lossy(&key), 200);
             return Err(Error::invalid(format!("the JSON body has the key '{key}' twice in one object (at byte {}): keep one", self.at)));
         }
         if is_raw {

@@ -9,7 +9,7 @@ pub struct Lines {
     /// Of `buffer`, what is known to hold no line end.
     searched: usize,
     /// Bytes of a line at most.
-    most: usize,
+    max_line_bytes: usize,
     /// In the rest of a line that is too long.
     skipping: bool,
     ended: bool,
@@ -25,9 +25,9 @@ pub enum Line {
 }
 
 impl Lines {
-    /// Lines of up to `most` bytes.
-    pub fn new(most: usize) -> Self {
-        Self { buffer: BytesMut::new(), searched: 0, most, skipping: false, ended: false }
+    /// Lines of up to `max_line_bytes` bytes.
+    pub fn new(max_line_bytes: usize) -> Self {
+        Self { buffer: BytesMut::new(), searched: 0, max_line_bytes, skipping: false, ended: false }
     }
 
     /// Appends the next chunk of the body; `None` is its end.
@@ -60,7 +60,7 @@ impl Lines {
             if std::mem::take(&mut self.skipping) {
                 return self.cut();
             }
-            if line.len() > self.most {
+            if line.len() > self.max_line_bytes {
                 return Some(Line::TooLong);
             }
             if line.last() == Some(&b'\r') {
@@ -69,7 +69,7 @@ impl Lines {
             return Some(Line::Text(line.freeze()));
         }
         self.searched = self.buffer.len();
-        if self.skipping || self.buffer.len() > self.most {
+        if self.skipping || self.buffer.len() > self.max_line_bytes {
             self.buffer = BytesMut::new();
             self.searched = 0;
             return if std::mem::replace(&mut self.skipping, true) { None } else { Some(Line::TooLong) };
@@ -86,8 +86,8 @@ impl Lines {
 mod tests {
     use super::*;
 
-    fn lines(pieces: &[&'static str], most: usize) -> Vec<Option<String>> {
-        let (mut lines, mut out) = (Lines::new(most), Vec::new());
+    fn lines(pieces: &[&'static str], max_line_bytes: usize) -> Vec<Option<String>> {
+        let (mut lines, mut out) = (Lines::new(max_line_bytes), Vec::new());
         for piece in pieces.iter().map(|p| Some(p.as_bytes())).chain([None]) {
             lines.push(piece);
             out.extend(std::iter::from_fn(|| lines.cut()).map(|line| match line {

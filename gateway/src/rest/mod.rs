@@ -3,6 +3,7 @@
 //! Every error is a problem document. Parts, one way: `problem` → `author`, `deadline`, `lines`, `page`, `json_limits`,
 //! `openapi`, `origin` → `json` → `extract`, `query` → `encode`, `parameters` → the resources → [`router`].
 
+mod app;
 mod author;
 mod deadline;
 mod encode;
@@ -21,43 +22,28 @@ mod row_query;
 #[cfg(test)]
 mod row_query_tests;
 
-use crate::admission::Admission;
+pub use app::App;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::routing::{delete, get, post, put};
-use cluster_client::Cluster;
 pub use origin::guard;
-pub use problem::{Problem, Refused};
-use query::Sql;
+pub use problem::{Problem, ApiError};
 use routes::{
-    admin, batch, conditional, definitions, derived, environments, health, ingest, mutate, rows, runs, snapshots, sql, tables, tablets,
+    admin, batch, conditional, definitions, delete, derived, environments, health, ingest, mutate, rows, runs, snapshots, sql, tables, tablets,
 };
-use runner::Runner;
 use std::sync::Arc;
 use utoipa::OpenApi;
 use utoipa_swagger_ui::SwaggerUi;
-
-/// What handlers share.
-pub struct App {
-    /// The cluster.
-    pub cluster: Arc<Cluster>,
-    /// Its SQL.
-    pub sql: Arc<Sql>,
-    /// The runner of derived tables, if this gateway has one.
-    pub runner: Option<Arc<Runner>>,
-    /// Rows on their way to tablets.
-    pub admission: Arc<Admission>,
-}
 
 /// The description of all routes.
 #[derive(OpenApi)]
 #[openapi(
     info(title = "Stele", description = "A wide-column store on object storage that keeps derived tables up to date.\n\n\
-        Every error is a problem document. 429 and 503 carry Retry-After. The header `stele-timeout: 2.5` asks for an answer within so \
-        many seconds, else 504.\n\n\
-        The headers `stele-user`, `stele-message` and `stele-commit` say who changes tables and definitions, why, and from which version \
-        of their files; `system.changes` shows it."),
+        Every error is a problem document (RFC 9457). Responses with status 429 or 503 carry `Retry-After`. The header \
+        `stele-timeout: 2.5` sets a deadline in seconds, after which the request fails with 504.\n\n\
+        The headers `stele-user`, `stele-message` and `stele-commit` give the author, reason and source version of a change to tables \
+        or definitions. `system.changes` records them."),
     paths(
         tables::create, tables::change, tables::list, tables::get, tables::delete, tables::set_watermark,
         rows::one, rows::range, mutate::mutate, delete::range, conditional::check, conditional::modify, ingest::ingest, ingest::open, ingest::close,
@@ -75,9 +61,9 @@ pub struct App {
         (name = "tables", description = "Tables and their watermarks"),
         (name = "rows", description = "Reading and writing rows, typed by their table's schema"),
         (name = "sql", description = "Queries over all tables"),
-        (name = "derived", description = "Tables that are defined by SQL and kept up to date"),
-        (name = "admin", description = "Servers, tablets, snapshots, backups, and what is done with them"),
-        (name = "cluster", description = "Health and layout"),
+        (name = "derived", description = "Derived tables: incremental materialized views defined by SQL"),
+        (name = "admin", description = "Administration of servers, tablets, snapshots and backups"),
+        (name = "cluster", description = "Health probes and cluster layout"),
     )
 )]
 struct Api;

@@ -1,7 +1,7 @@
 //! Validation of query parameters against the OpenAPI document: unknown and repeated ones are rejected before a handler runs.
 
 use super::extract::Params;
-use super::problem::Refused;
+use super::problem::ApiError;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::Method;
 use axum::middleware::Next;
@@ -18,7 +18,7 @@ const KEYED_ROUTES: [&str; 2] = ["/v1/tables/{table}/row", "/v1/tables/{table}/r
 pub async fn validate(State(api): State<Arc<Value>>, route: MatchedPath, request: Request, next: Next) -> Response {
     match check_request(&api, route.as_str(), &request) {
         Ok(()) => next.run(request).await,
-        Err(e) => Refused(e).into_response(),
+        Err(e) => ApiError(e).into_response(),
     }
 }
 

@@ -1,4 +1,6 @@
-use crate::admission::{is_upload_timeout, abridge};
+//! Error responses: converts errors to problem documents (RFC 9457), with bounded detail text and `Retry-After`.
+
+use crate::admission::{is_upload_timeout, truncate_middle};
 use axum::body::{Body, to_bytes};
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{HeaderValue, StatusCode};
@@ -10,40 +12,40 @@ use utoipa::ToSchema;
 
 /// Media type of [`Problem`].
 pub const PROBLEM: &str = "application/problem+json";
-/// Text of a foreign error that is taken over at most.
-const FOREIGN_BYTES: usize = 4096;
+/// The maximum size of a plain error body that is copied into a problem document.
+const MAX_PLAIN_ERROR_BYTES: usize = 4096;
 /// Bytes of a problem's detail. It may list every error of a project, one a line.
-const DETAIL_BYTES: usize = 32 << 10;
-/// Bytes of one line of it.
-const LINE_BYTES: usize = 2000;
+const MAX_DETAIL_BYTES: usize = 32 << 10;
+/// The maximum size of one line of a problem's detail.
+const MAX_DETAIL_LINE_BYTES: usize = 2000;
 /// Bytes of the error of one row. A response may hold thousands.
-pub const ROW_DETAIL_BYTES: usize = 600;
+pub const MAX_ROW_DETAIL_BYTES: usize = 600;
 
-/// Why a request was refused (RFC 9457).
+/// An error response: a problem document as defined by RFC 9457.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct Problem {
-    /// Always `about:blank`: `kind` tells problems apart.
+    /// Always `about:blank`. Use `kind` to distinguish errors.
     #[serde(rename = "type")]
     pub about: &'static str,
-    /// The kind in words.
+    /// A short description of the error kind.
     pub title: String,
-    /// The HTTP status.
+    /// The HTTP status code.
     pub status: u16,
-    /// What failed, with which value, what to do.
+    /// A message that says what failed, with which value, and what to do.
     pub detail: String,
-    /// What the caller should do next depends on this alone.
+    /// The machine-readable error kind. It alone determines how a client should react.
     #[schema(value_type = String, example = "invalid_argument")]
     pub kind: ErrorKind,
-    /// Seconds to wait before the same request is sent again.
+    /// The number of seconds to wait before retrying the request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retry_after: Option<f64>,
 }
 
-/// An error as HTTP answers it.
+/// An error that is sent as an HTTP problem document.
 #[derive(Clone, Debug)]
-pub struct Refused(pub Error);
+pub struct ApiError(pub Error);
 
-impl From<Error> for Refused {
+impl From<Error> for ApiError {
     fn from(e: Error) -> Self {
         Self(e)
     }
@@ -66,13 +68,13 @@ impl Problem {
     }
 }
 
-/// A message within [`DETAIL_BYTES`] and [`LINE_BYTES`].
+/// A message within [`MAX_DETAIL_BYTES`] and [`MAX_DETAIL_LINE_BYTES`].
 fn bounded(message: &str) -> String {
     let (mut detail, mut lines) = (String::new(), message.split_inclusive('\n'));
-    while detail.len() < DETAIL_BYTES
+    while detail.len() < MAX_DETAIL_BYTES
         && let Some(line) = lines.next()
     {
-        detail.push_str(&abridge(line, LINE_BYTES));
+        detail.push_str(&truncate_middle(line, MAX_DETAIL_LINE_BYTES));
     }
     match lines.count() {
         0 => detail,
@@ -91,7 +93,7 @@ fn retry_after(e: &Error) -> Option<Duration> {
     e.retry_after.or((e.is_retryable() || e.kind == ErrorKind::Unavailable).then_some(Duration::from_secs(1)))
 }
 
-impl IntoResponse for Refused {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         response(&Problem::of(&self.0))
     }
@@ -119,7 +121,7 @@ pub async fn normalise(answer: Response) -> Response {
         return answer;
     }
     let (parts, body) = answer.into_parts();
-    let text = to_bytes(body, FOREIGN_BYTES).await.unwrap_or_default();
+    let text = to_bytes(body, MAX_PLAIN_ERROR_BYTES).await.unwrap_or_default();
     let text = String::from_utf8_lossy(&text).trim().to_owned();
     let kind = match status {
         StatusCode::NOT_FOUND => ErrorKind::NotFound,
@@ -140,19 +142,19 @@ pub async fn normalise(answer: Response) -> Response {
     out
 }
 
-/// A refusal as one row's part of a larger answer.
+/// The error of one row in a batch.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct RowProblem {
-    /// See [`Problem::kind`].
+    /// The machine-readable error kind, as in a problem document.
     #[schema(value_type = String, example = "invalid_argument")]
     pub kind: ErrorKind,
-    /// See [`Problem::detail`].
+    /// A message that says what failed, with which value, and what to do.
     pub detail: String,
 }
 
 impl From<Error> for RowProblem {
     fn from(e: Error) -> Self {
-        Self { kind: e.kind, detail: abridge(&e.message, ROW_DETAIL_BYTES) }
+        Self { kind: e.kind, detail: truncate_middle(&e.message, MAX_ROW_DETAIL_BYTES) }
     }
 }
 
@@ -171,13 +173,13 @@ mod tests {
 
     #[tokio::test]
     async fn an_error_becomes_a_problem_document() {
-        let response = Refused(Error::exhausted("slow down", Duration::from_millis(250))).into_response();
+        let response = ApiError(Error::exhausted("slow down", Duration::from_millis(250))).into_response();
         assert_eq!((response.status(), &response.headers()[RETRY_AFTER]), (StatusCode::TOO_MANY_REQUESTS, &HeaderValue::from(1)));
         assert_eq!(response.headers()[CONTENT_TYPE], PROBLEM);
         let body = body(response).await;
         assert_eq!(body["kind"], "resource_exhausted");
         assert_eq!((&body["detail"], &body["retry_after"], &body["status"]), (&"slow down".into(), &0.25.into(), &429.into()));
-        let response = Refused(Error::not_found("x")).into_response();
+        let response = ApiError(Error::not_found("x")).into_response();
         assert!(response.headers().get(RETRY_AFTER).is_none());
     }
 

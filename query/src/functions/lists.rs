@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// Functions of one document that look at all its members or elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum What {
+enum ListFunction {
     /// `json_keys`: an object's names; none for other documents.
     Keys,
     /// `json_array_length`: the number of elements; 0 for other documents.
@@ -22,19 +22,19 @@ enum What {
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Lists {
-    what: What,
+    what: ListFunction,
     signature: Signature,
     aliases: Vec<String>,
 }
 
 pub(super) fn functions() -> Vec<ScalarUDF> {
-    let each = [What::Keys, What::Length, What::Elements, What::ElementTexts];
+    let each = [ListFunction::Keys, ListFunction::Length, ListFunction::Elements, ListFunction::ElementTexts];
     each.map(|what| ScalarUDF::from(Lists::new(what))).into()
 }
 
 impl Lists {
-    fn new(what: What) -> Self {
-        let aliases = if what == What::Keys { vec!["json_object_keys".to_owned()] } else { Vec::new() };
+    fn new(what: ListFunction) -> Self {
+        let aliases = if what == ListFunction::Keys { vec!["json_object_keys".to_owned()] } else { Vec::new() };
         Self { what, signature: Signature::user_defined(Volatility::Immutable), aliases }
     }
 }
@@ -42,10 +42,10 @@ impl Lists {
 impl ScalarUDFImpl for Lists {
     fn name(&self) -> &str {
         match self.what {
-            What::Keys => "json_keys",
-            What::Length => "json_array_length",
-            What::Elements => "json_array_elements",
-            What::ElementTexts => "json_array_elements_text",
+            ListFunction::Keys => "json_keys",
+            ListFunction::Length => "json_array_length",
+            ListFunction::Elements => "json_array_elements",
+            ListFunction::ElementTexts => "json_array_elements_text",
         }
     }
 
@@ -59,7 +59,7 @@ impl ScalarUDFImpl for Lists {
 
     fn return_type(&self, _: &[DataType]) -> Result<DataType> {
         Ok(match self.what {
-            What::Length => DataType::Int64,
+            ListFunction::Length => DataType::Int64,
             _ => DataType::List(Arc::new(Field::new_list_field(DataType::Utf8, true))),
         })
     }
@@ -80,7 +80,7 @@ impl ScalarUDFImpl for Lists {
         };
         let documents = document.to_array(args.number_rows)?;
         Ok(ColumnarValue::Array(match self.what {
-            What::Length => lengths(&documents),
+            ListFunction::Length => lengths(&documents),
             _ => self.lists(&documents),
         }))
     }
@@ -106,12 +106,12 @@ impl Lists {
             let maps = documents.as_map();
             let (from, to) = (maps.value_offsets()[row] as usize, maps.value_offsets()[row + 1] as usize);
             let keys = maps.keys().as_string::<i32>();
-            return (self.what == What::Keys).then(|| (from..to).map(|i| Some(Cow::Borrowed(keys.value(i)))).collect());
+            return (self.what == ListFunction::Keys).then(|| (from..to).map(|i| Some(Cow::Borrowed(keys.value(i)))).collect());
         }
         let document = documents.as_string::<i32>().value(row);
         match self.what {
-            What::Keys => Some(names(document).unwrap_or_default().into_iter().map(|n| Some(Cow::Owned(n))).collect()),
-            What::ElementTexts => Some(elements(document)?.into_iter().map(as_text).collect()),
+            ListFunction::Keys => Some(names(document).unwrap_or_default().into_iter().map(|n| Some(Cow::Owned(n))).collect()),
+            ListFunction::ElementTexts => Some(elements(document)?.into_iter().map(as_text).collect()),
             _ => Some(elements(document)?.into_iter().map(|e| Some(Cow::Borrowed(e))).collect()),
         }
     }

@@ -1,6 +1,6 @@
 //! Aggregate functions over rows, as functions over groups of them.
 
-use super::pushdown_path::Way;
+use super::pushdown_path::PushdownPath;
 use common::partial_aggregate::{Function, Grouping, Measure};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result};
@@ -9,7 +9,7 @@ use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Expr, ExprSchemable, ident, when};
 
 /// Functions that do not mind how often a value comes, nor in which order.
-const OF_SETS: [&str; 7] = ["min", "max", "bool_and", "bool_or", "bit_and", "bit_or", "approx_distinct"];
+const DUPLICATE_INSENSITIVE: [&str; 7] = ["min", "max", "bool_and", "bool_or", "bit_and", "bit_or", "approx_distinct"];
 
 /// A call that merges what tablets give.
 pub(super) struct Merged {
@@ -23,14 +23,14 @@ pub(super) struct Merged {
 }
 
 /// What takes the place of a call over rows of this schema; `None` if it needs each of them.
-pub(super) fn merged(call: &Expr, schema: &DFSchema, way: &Way<'_>) -> Result<Option<Merged>> {
+pub(super) fn merged(call: &Expr, schema: &DFSchema, path: &PushdownPath<'_>) -> Result<Option<Merged>> {
     let Expr::AggregateFunction(AggregateFunction { func, mut params }) = call.clone().unalias_nested().data else { return Ok(None) };
     let ([arg], []) = (params.args.as_slice(), params.order_by.as_slice()) else { return Ok(None) };
-    let (ty, lowered, rows) = (arg.get_type(schema)?, way.lower(arg)?, ident(Grouping::ROWS));
+    let (ty, lowered, rows) = (arg.get_type(schema)?, path.lower(arg)?, ident(Grouping::ROWS));
     let function = function(func.name()).filter(|function| !params.distinct && function.takes(&ty));
     let measure = function.zip(lowered.try_as_col()).map(|(function, column)| Measure { function, column: column.name.clone() });
     let is_of_set =
-        OF_SETS.contains(&func.name()) || (params.distinct && (func.name() == "count" || (func.name() == "sum" && ty == DataType::Int64)));
+        DUPLICATE_INSENSITIVE.contains(&func.name()) || (params.distinct && (func.name() == "count" || (func.name() == "sum" && ty == DataType::Int64)));
     params.args = vec![match (&measure, function) {
         (Some(measure), _) => ident(measure.to_string()),
         (None, Some(Function::Count)) if arg.as_literal().is_some_and(|value| !value.is_null()) => rows,
@@ -39,7 +39,7 @@ pub(super) fn merged(call: &Expr, schema: &DFSchema, way: &Way<'_>) -> Result<Op
         _ if is_of_set => arg.clone(),
         _ => return Ok(None),
     }];
-    let filter = params.filter.as_deref().map(|filter| way.lower(filter)).transpose()?;
+    let filter = params.filter.as_deref().map(|filter| path.lower(filter)).transpose()?;
     let uses = filter.into_iter().chain(measure.is_none().then_some(lowered)).collect();
     let counts = function == Some(Function::Count);
     let call = Expr::AggregateFunction(AggregateFunction { func: if counts { sum_udaf() } else { func }, params });

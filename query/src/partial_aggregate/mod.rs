@@ -4,7 +4,7 @@
 //! looks at them; so all expressions stay as they are, and tablets need to know none. This is *eager aggregation* (Yan and Larson, VLDB 1995).
 //! Sums of floats and all else that hangs on the order of rows keep their rows.
 //!
-//! Parts, one way: `grain`, `way` → `calls` → this one.
+//! Parts, one way: `grain`, `path` → `calls` → this one.
 
 mod calls;
 mod grain;
@@ -19,31 +19,31 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, Projection, TableScan, lit, when};
-use pushdown_path::Way;
+use pushdown_path::PushdownPath;
 use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Has tablets group the largest input of each aggregate, where that changes no answer.
 pub(super) async fn group_at_tablets(plan: LogicalPlan) -> Result<LogicalPlan> {
     let mut rows = HashMap::new();
-    for (id, table) in rivals(&plan)? {
+    for (id, table) in candidate_tables(&plan)? {
         rows.insert(id, table.count(|_| true).await);
     }
     let rewritten = plan.transform_up(|node| {
         let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
         let largest = inputs(aggregate).into_iter().max_by_key(|(_, input)| rows.get(&input.table.id));
-        let staged = largest.map(|(way, input)| in_two_stages(aggregate, &way, &input)).transpose()?.flatten();
+        let staged = largest.map(|(path, input)| in_two_stages(aggregate, &path, &input)).transpose()?.flatten();
         Ok(staged.map_or(Transformed::no(node), Transformed::yes))
     });
     Ok(rewritten?.data)
 }
 
-fn inputs(aggregate: &Aggregate) -> Vec<(Way<'_>, TabletTable)> {
-    Way::all(&aggregate.input).into_iter().filter_map(|way| TabletTable::behind(&way.scan.source).map(|table| (way, table))).collect()
+fn inputs(aggregate: &Aggregate) -> Vec<(PushdownPath<'_>, TabletTable)> {
+    PushdownPath::all(&aggregate.input).into_iter().filter_map(|path| TabletTable::behind(&path.scan.source).map(|table| (path, table))).collect()
 }
 
 /// The tables among which some aggregate has the choice.
-fn rivals(plan: &LogicalPlan) -> Result<HashMap<TableId, TabletTable>> {
+fn candidate_tables(plan: &LogicalPlan) -> Result<HashMap<TableId, TabletTable>> {
     let mut all = HashMap::new();
     plan.apply(|node| {
         if let LogicalPlan::Aggregate(aggregate) = node {
@@ -56,14 +56,14 @@ fn rivals(plan: &LogicalPlan) -> Result<HashMap<TableId, TabletTable>> {
 }
 
 /// The aggregate over the groups of one of its inputs; `None` if that cannot be, or would save nothing.
-fn in_two_stages(aggregate: &Aggregate, way: &Way<'_>, input: &TabletTable) -> Result<Option<LogicalPlan>> {
+fn in_two_stages(aggregate: &Aggregate, path: &PushdownPath<'_>, input: &TabletTable) -> Result<Option<LogicalPlan>> {
     if aggregate.group_expr.iter().chain(&aggregate.aggr_expr).any(|expr| expr.is_volatile() || matches!(expr, Expr::GroupingSet(_))) {
         return Ok(None);
     }
-    let calls = aggregate.aggr_expr.iter().map(|call| merged(call, aggregate.input.schema(), way));
+    let calls = aggregate.aggr_expr.iter().map(|call| merged(call, aggregate.input.schema(), path));
     let Some(calls) = calls.collect::<Result<Option<Vec<_>>>>()? else { return Ok(None) };
-    let mut uses = way.conditions()?;
-    uses.extend(aggregate.group_expr.iter().map(|key| way.lower(key)).collect::<Result<Vec<_>>>()?);
+    let mut uses = path.conditions()?;
+    uses.extend(aggregate.group_expr.iter().map(|key| path.lower(key)).collect::<Result<Vec<_>>>()?);
     uses.extend(calls.iter().flat_map(|call| call.uses.clone()));
     let Some(keys) = keys(&input.table, &uses)? else { return Ok(None) };
     let mut measures: Vec<_> = calls.iter().filter_map(|call| call.measure.clone()).collect();
@@ -71,8 +71,8 @@ fn in_two_stages(aggregate: &Aggregate, way: &Way<'_>, input: &TabletTable) -> R
     measures.dedup();
     let added: Vec<_> = measures.iter().map(ToString::to_string).chain([Grouping::ROWS.to_owned()]).collect();
     let Some(source) = input.grouped(Grouping { keys, measures }) else { return Ok(None) };
-    let projected_schema = Arc::new(DFSchema::try_from_qualified_schema(way.scan.table_name.clone(), &source.schema())?);
-    let groups = way.over(TableScan { source, projection: None, projected_schema, ..way.scan.clone() }, &added)?;
+    let projected_schema = Arc::new(DFSchema::try_from_qualified_schema(path.scan.table_name.clone(), &source.schema())?);
+    let groups = path.over(TableScan { source, projection: None, projected_schema, ..path.scan.clone() }, &added)?;
     merge(aggregate, groups, &calls).map(Some)
 }
 

@@ -6,13 +6,13 @@ use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, Projection, TableSca
 use std::sync::Arc;
 
 /// See the module's page.
-pub(super) struct Way<'a> {
+pub(super) struct PushdownPath<'a> {
     pub(super) scan: &'a TableScan,
     /// From the scan upward: a node, and by which of its inputs the rows come.
     steps: Vec<(&'a LogicalPlan, usize)>,
 }
 
-impl<'a> Way<'a> {
+impl<'a> PushdownPath<'a> {
     /// All that end in this node.
     pub(super) fn all(plan: &'a LogicalPlan) -> Vec<Self> {
         let sides: &[usize] = match plan {
@@ -30,9 +30,9 @@ impl<'a> Way<'a> {
         };
         let mut all = Vec::new();
         for &side in sides {
-            for mut way in Self::all(plan.inputs()[side]) {
-                way.steps.push((plan, side));
-                all.push(way);
+            for mut path in Self::all(plan.inputs()[side]) {
+                path.steps.push((plan, side));
+                all.push(path);
             }
         }
         all
@@ -45,8 +45,8 @@ impl<'a> Way<'a> {
 
     /// What filters and joins look at, [lowered](Self::lower).
     pub(super) fn conditions(&self) -> Result<Vec<Expr>> {
-        let judging = self.steps.iter().enumerate().filter(|(_, (node, _))| !matches!(node, LogicalPlan::Projection(_)));
-        judging.flat_map(|(at, (node, _))| node.expressions().into_iter().map(move |expr| lower(expr, &self.steps[..=at]))).collect()
+        let filtering = self.steps.iter().enumerate().filter(|(_, (node, _))| !matches!(node, LogicalPlan::Projection(_)));
+        filtering.flat_map(|(at, (node, _))| node.expressions().into_iter().map(move |expr| lower(expr, &self.steps[..=at]))).collect()
     }
 
     /// The same steps over another scan, whose `added` columns are handed up; what is made of columns that it lacks is left out.

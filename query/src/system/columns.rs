@@ -1,6 +1,6 @@
 //! `system.columns`: one row a column or key part, in the order of `select *`.
 
-use super::{definitions, list, numbers, sheet, texts};
+use super::{definitions, list, numbers, record_batch, texts};
 use common::Result;
 use common::schema::{ColumnNote, Table};
 use common::value::ValueType;
@@ -55,7 +55,7 @@ fn note_in(artifact: &Artifact, column: &str) -> ColumnNote {
 }
 
 pub(super) fn batch(rows: &[Row]) -> Result<RecordBatch> {
-    sheet([
+    record_batch([
         ("table_name", texts(rows, |r| Some(r.table.clone()))),
         ("column_name", texts(rows, |r| Some(r.column.clone()))),
         ("position", numbers(rows, |r| Some(r.position as u64))),

@@ -1,7 +1,7 @@
 //! `system.tests`: one row a test of a derived table, with how it went last. Runs hold all tests before they publish, so their
 //! records tell: a test fails while the newest failure that names it has windows that no run has published since.
 
-use super::{definitions, numbers, sheet, texts, times};
+use super::{definitions, numbers, record_batch, texts, times};
 use cluster_client::Cluster;
 use common::key::KeyRange;
 use common::row::ReadSpec;
@@ -19,9 +19,9 @@ use protocol::environment::system_for;
 use std::sync::Arc;
 
 /// The newest runs of a table that are looked at.
-const RUNS: u64 = 200;
+const MAX_RUNS: u64 = 200;
 /// Tables whose runs are read at once.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT_READS: usize = 16;
 const COLUMNS: [&str; 5] = ["run", "ended_at", "status", "windows", "error"];
 
 /// What of a run's record tells how tests went.
@@ -58,7 +58,7 @@ pub(super) async fn rows(cluster: &Arc<Cluster>, catalog: &Catalog) -> Result<Ve
             Ok::<_, Error>(tests.iter().map(row).collect::<Vec<_>>())
         }
     };
-    let found: Vec<_> = stream::iter(tested.collect::<Vec<_>>()).map(of_table).buffered(AT_ONCE).try_collect().await?;
+    let found: Vec<_> = stream::iter(tested.collect::<Vec<_>>()).map(of_table).buffered(MAX_CONCURRENT_READS).try_collect().await?;
     Ok(found.into_iter().flatten().collect())
 }
 
@@ -80,7 +80,7 @@ fn last(runs: &[Run], test: &str) -> Option<Run> {
 /// The newest runs of a table that were published or failed, newest first.
 async fn newest(cluster: &Arc<Cluster>, log: &Arc<Table>, table: &str) -> Result<Vec<Run>> {
     let prefix = log.key_schema().encode_prefix(&[Some(Value::String(table.to_owned()))])?;
-    let spec = ReadSpec { ranges: vec![KeyRange::prefix(&prefix)], row_limit: RUNS, ..ReadSpec::default() };
+    let spec = ReadSpec { ranges: vec![KeyRange::prefix(&prefix)], row_limit: MAX_RUNS, ..ReadSpec::default() };
     let batches: Vec<_> = cluster.scan(log, COLUMNS.map(str::to_owned).to_vec(), spec, None).try_collect().await?;
     Ok(batches.iter().flat_map(runs_of).collect())
 }
@@ -111,7 +111,7 @@ fn ranges(text: &str) -> RangeSet {
 
 pub(super) fn batch(rows: &[Row]) -> Result<RecordBatch> {
     let last = |r: &Row| r.last.clone();
-    sheet([
+    record_batch([
         ("table_name", texts(rows, |r| Some(r.table.clone()))),
         ("column_name", texts(rows, |r| r.column.clone())),
         ("test", texts(rows, |r| Some(r.test.clone()))),

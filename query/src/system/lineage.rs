@@ -1,7 +1,7 @@
 //! `system.lineage`: one row a column of an input that a column of a derived table is made of. Without `column_name`, the input's
 //! column decides which rows there are.
 
-use super::{definitions, meant, sheet, texts};
+use super::{definitions, meant, record_batch, texts};
 use common::Result;
 use datafusion::arrow::array::RecordBatch;
 use derived::analysis::lineage::ColumnRef;
@@ -32,7 +32,7 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
 }
 
 pub(super) fn batch(rows: &[Row]) -> Result<RecordBatch> {
-    sheet([
+    record_batch([
         ("table_name", texts(rows, |r| Some(r.table.clone()))),
         ("column_name", texts(rows, |r| r.column.clone())),
         ("input_table", texts(rows, |r| Some(r.input.clone()))),

@@ -1,6 +1,6 @@
 //! `system.tables`: one row a table, with what its definition says of it and where it stands.
 
-use super::{definitions, flags, list, numbers, sheet, texts, times};
+use super::{definitions, flags, list, numbers, record_batch, texts, times};
 use common::Result;
 use common::schema::{Table, TableKind};
 use datafusion::arrow::array::RecordBatch;
@@ -39,7 +39,7 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row<'_>> {
 }
 
 pub(super) fn batch(rows: &[Row<'_>]) -> Result<RecordBatch> {
-    sheet([
+    record_batch([
         ("table_name", texts(rows, |r| Some(r.table.name.clone()))),
         ("environment", texts(rows, |r| Some(environment::of(&r.table.name).to_owned()))),
         ("kind", texts(rows, |r| Some(kind(r.table.kind).to_owned()))),

@@ -78,7 +78,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Object<'a> {
 }
 
 /// A row under construction.
-struct Typed {
+struct PendingRow {
     parts: Vec<Option<Value>>,
     /// Values of declared columns, each with the position of its column.
     columns: Vec<(usize, Value)>,
@@ -113,9 +113,9 @@ impl JsonRows {
         sets.into_iter().map(cell).collect()
     }
 
-    fn typed(&self, object: &Object<'_>) -> Result<Typed> {
+    fn typed(&self, object: &Object<'_>) -> Result<PendingRow> {
         let (columns, sets) = (Vec::with_capacity(object.members.len()), Vec::with_capacity(object.members.len()));
-        let mut typed = Typed { parts: vec![None; self.table.key.len()], columns, sets };
+        let mut typed = PendingRow { parts: vec![None; self.table.key.len()], columns, sets };
         for (role, path) in &self.deep {
             if let Some(found) = path_value(object, path)? {
                 self.place(*role, &path.join("."), found, &mut typed)?;
@@ -132,7 +132,7 @@ impl JsonRows {
     }
 
     /// Adds the cells of the declared columns. A column that comes twice (under its name and by a path) must have one value.
-    fn encode_columns(&self, typed: &mut Typed) -> Result<()> {
+    fn encode_columns(&self, typed: &mut PendingRow) -> Result<()> {
         typed.columns.sort_unstable_by_key(|(position, _)| *position);
         for values in typed.columns.chunk_by(|a, b| a.0 == b.0) {
             let (column, value) = (&self.table.columns[values[0].0], &values[0].1);
@@ -147,7 +147,7 @@ impl JsonRows {
     }
 
     /// Puts a value where it belongs.
-    fn place(&self, role: Role, field: &str, json: &RawValue, typed: &mut Typed) -> Result<()> {
+    fn place(&self, role: Role, field: &str, json: &RawValue, typed: &mut PendingRow) -> Result<()> {
         match role {
             Role::Part(i) => self.place_part(i, field, json, &mut typed.parts),
             Role::Column(i) => {

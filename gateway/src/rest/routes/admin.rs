@@ -1,8 +1,8 @@
-//! What operators see and do: servers, procedures.
+//! Admin routes: masters, tablet servers and procedures. Each request becomes a command to the master leader.
 
 use crate::rest::App;
 use crate::rest::extract::Json;
-use crate::rest::problem::{Problem, Refused, no_content};
+use crate::rest::problem::{Problem, ApiError, no_content};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -15,166 +15,169 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// A tablet server.
+/// The status of a tablet server.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ServerStatus {
-    /// Its id.
+    /// The server id.
     id: u64,
-    /// Counts its lives.
+    /// The number of the server's latest incarnation (one run of its process).
     incarnation: u64,
-    /// Whether the newest goes on.
+    /// Whether that incarnation is live.
     live: bool,
-    /// Where its RPC listens.
+    /// The RPC address.
     address: String,
-    /// Whether it is being emptied, or kept empty.
+    /// Whether the server is being drained, or is kept empty after a drain.
     draining: bool,
-    /// Tablets that it owns.
+    /// The number of tablets that the server owns.
     tablets: u64,
-    /// Bytes in their SSTables and memtables.
+    /// The size of those tablets' SSTables and memtables, in bytes.
     bytes: u64,
-    /// Rows read a second, over the last seconds.
+    /// Rows read per second, over the last few seconds.
     reads: u64,
-    /// Rows written a second, over the last seconds.
+    /// Rows written per second, over the last few seconds.
     writes: u64,
-    /// Requests that this life has made to the object store.
+    /// The number of object store requests made by this incarnation.
     requests: u64,
-    /// Milliseconds since its last report; null: the leader has heard none.
+    /// Milliseconds since the server's last report. Null if the master leader has received none.
     silent_ms: Option<u64>,
 }
 
-/// A procedure.
+/// The status of a procedure: a long-running operation such as a split or a backup.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ProcedureStatus {
-    /// Its number.
+    /// The procedure id.
     id: u64,
-    /// What it does, in words.
+    /// A description of the operation.
     what: String,
-    /// What for: `operator`, `drain`, `balance`, `size`, `load`, `cold`, `schedule`.
+    /// The trigger: `operator`, `drain`, `balance`, `size`, `load`, `cold` or `schedule`.
     why: String,
-    /// `choosing`, `closing`, `deriving`, `flushing`, `copying`; `done` or `failed` when it has ended.
+    /// The current step: `choosing`, `closing`, `deriving`, `flushing` or `copying`. After the end, `done` or `failed`.
     step: String,
-    /// How far that step is, where that is known.
+    /// The progress of the current step, if known.
     progress: Option<String>,
-    /// Why it failed.
+    /// The reason for a failure.
     error: Option<String>,
-    /// When it began.
+    /// The start time.
     begun_at: String,
-    /// When it ended.
+    /// The end time.
     ended_at: Option<String>,
-    /// Ids of the tablets that it makes.
+    /// The ids of the tablets that the procedure creates.
     made: Vec<u64>,
 }
 
-/// A procedure to begin.
+/// A request to start a procedure.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(tag = "procedure", rename_all = "snake_case", deny_unknown_fields)]
-pub enum Wanted {
-    /// Give a tablet to another server.
+#[schema(as = Wanted)]
+pub enum ProcedureRequest {
+    /// Move a tablet to another server.
     Move {
-        /// Which.
+        /// The tablet id.
         tablet: u64,
-        /// To whom; absent: to whoever bears least.
+        /// The id of the target server. Default: the least loaded server.
         #[serde(default)]
         to: Option<u64>,
     },
-    /// Cut a tablet in two.
+    /// Split a tablet in two.
     Split {
-        /// Which.
+        /// The tablet id.
         tablet: u64,
-        /// First key part values of the upper part, as in a spec's `split_at`; absent: in the middle of its bytes.
+        /// The leading key part values at which the upper tablet starts, as in a spec's `split_at`. Default: the midpoint by
+        /// size.
         #[serde(default)]
         #[schema(value_type = Option<Vec<Object>>)]
         at: Option<Vec<serde_json::Value>>,
     },
-    /// Make one tablet of two neighbours.
+    /// Merge two adjacent tablets.
     Merge {
-        /// The one with the lower keys.
+        /// The id of the tablet with the lower keys.
         lower: u64,
-        /// The one that begins where it ends.
+        /// The id of the tablet that starts where `lower` ends.
         upper: u64,
     },
-    /// Make a table over the SSTables of another, without a copy. The other one may be dropped afterwards.
+    /// Create a table that shares the SSTables of another, without copying data. The source may be dropped afterwards.
     Clone {
-        /// A raw table; with `snapshot` or `at` it may be gone.
+        /// The source, a raw table. With `snapshot` or `at`, it may be a dropped table.
         table: String,
-        /// One of its snapshots; absent: the table as it is now.
+        /// The name of the snapshot to clone. Default: the table's current state.
         #[serde(default)]
         snapshot: Option<String>,
-        /// RFC 3339: the newest of its snapshots that shows nothing written after.
+        /// An RFC 3339 time. Selects the newest snapshot that contains no later write.
         #[serde(default)]
         at: Option<String>,
-        /// `dataset.name` of the new table.
+        /// The name of the new table, as `dataset.name`.
         name: String,
     },
-    /// Copy a table to a place outside the cluster.
+    /// Copy a table to a location outside the cluster.
     Backup {
-        /// A raw table; with `snapshot` or `at` it may be gone.
+        /// The source, a raw table. With `snapshot` or `at`, it may be a dropped table.
         table: String,
-        /// One of its snapshots; absent: the table as it is now.
+        /// The name of the snapshot to back up. Default: the table's current state.
         #[serde(default)]
         snapshot: Option<String>,
-        /// RFC 3339: the newest of its snapshots that shows nothing written after.
+        /// An RFC 3339 time. Selects the newest snapshot that contains no later write.
         #[serde(default)]
         at: Option<String>,
-        /// URL of a folder that holds no backup; the masters must reach it.
+        /// The URL of a folder that holds no backup yet. The masters must be able to reach it.
         location: String,
     },
-    /// Make a table of a backup, of this cluster or another one.
+    /// Create a table from a backup of this or another cluster.
     Restore {
-        /// URL of the backup's folder; the masters must reach it.
+        /// The URL of the backup's folder. The masters must be able to reach it.
         location: String,
-        /// `dataset.name` of the new table.
+        /// The name of the new table, as `dataset.name`.
         name: String,
     },
 }
 
-/// A number.
+/// A procedure that has started.
 #[derive(Debug, Serialize, ToSchema)]
-pub struct Begun {
-    /// The procedure's.
+#[schema(as = Begun)]
+pub struct StartedProcedure {
+    /// The procedure id.
     id: u64,
 }
 
-impl Begun {
-    /// Of this procedure.
+impl StartedProcedure {
+    /// The response for `procedure`.
     pub(crate) fn of(procedure: ProcedureId) -> Self {
         Self { id: procedure.0 }
     }
 }
 
-/// All tablet servers.
+/// A list of all tablet servers.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Servers {
-    /// By id.
+    /// The servers, ordered by id.
     servers: Vec<ServerStatus>,
 }
 
-/// A master node.
+/// The status of a master node.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct MasterStatus {
-    /// Its number.
+    /// The node id.
     node: u64,
-    /// Where the others reach it.
+    /// The address at which the other masters reach the node.
     address: String,
-    /// Whether it votes; else it is still catching up.
+    /// Whether the node is a Raft voter. A non-voter is still catching up.
     votes: bool,
-    /// Whether it leads.
+    /// Whether the node is the leader.
     leads: bool,
-    /// The newest entry that it is known to have; 0: unknown.
+    /// The index of the newest Raft log entry that the node is known to have, or 0 if unknown.
     matched: u64,
 }
 
-/// The masters.
+/// A list of the master nodes.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Masters {
-    /// By number.
+    /// The nodes, ordered by id.
     masters: Vec<MasterStatus>,
 }
 
-/// Procedures.
+/// A list of procedures.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Procedures {
-    /// Oldest first: those under way and the newest that have ended.
+    /// Running and recently finished procedures, oldest first.
     procedures: Vec<ProcedureStatus>,
 }
 
@@ -204,22 +207,22 @@ impl From<ProcedureView> for ProcedureStatus {
 }
 
 /// An answer of another kind than asked for.
-pub(crate) fn unexpected(reply: &Reply) -> Refused {
+pub(crate) fn unexpected(reply: &Reply) -> ApiError {
     Error::internal(format!("the master answered with {reply:?}")).into()
 }
 
-/// Tablet servers with what they hold and bear.
+/// List tablet servers with their size and load.
 #[utoipa::path(get, path = "/v1/admin/servers", tag = "admin", responses((status = 200, body = Servers), (status = 503, body = Problem)))]
-pub async fn servers(State(app): State<Arc<App>>) -> Result<axum::Json<Servers>, Refused> {
+pub async fn servers(State(app): State<Arc<App>>) -> Result<axum::Json<Servers>, ApiError> {
     match app.cluster.submit(Command::ListServers).await? {
         Reply::Servers { servers } => Ok(axum::Json(Servers { servers: servers.into_iter().map(Into::into).collect() })),
         other => Err(unexpected(&other)),
     }
 }
 
-/// The masters, as the one that leads knows them.
+/// List the master nodes, as the leader sees them.
 #[utoipa::path(get, path = "/v1/admin/masters", tag = "admin", responses((status = 200, body = Masters), (status = 503, body = Problem)))]
-pub async fn masters(State(app): State<Arc<App>>) -> Result<axum::Json<Masters>, Refused> {
+pub async fn masters(State(app): State<Arc<App>>) -> Result<axum::Json<Masters>, ApiError> {
     match app.cluster.submit(Command::ListMasters).await? {
         Reply::Masters { nodes } => {
             let status =
@@ -230,43 +233,43 @@ pub async fn masters(State(app): State<Arc<App>>) -> Result<axum::Json<Masters>,
     }
 }
 
-/// Take a master out of the group for good.
-#[utoipa::path(delete, path = "/v1/admin/masters/{node}", tag = "admin", params(("node" = u64, Path, description = "its number")),
+/// Remove a master from the Raft group permanently.
+#[utoipa::path(delete, path = "/v1/admin/masters/{node}", tag = "admin", params(("node" = u64, Path, description = "the node id")),
     responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem)))]
-pub async fn remove_master(State(app): State<Arc<App>>, Path(node): Path<u64>) -> Result<Response, Refused> {
+pub async fn remove_master(State(app): State<Arc<App>>, Path(node): Path<u64>) -> Result<Response, ApiError> {
     app.cluster.submit(Command::RemoveMaster { node }).await?;
     Ok(no_content())
 }
 
-/// Procedures under way and the newest that have ended.
+/// List running and recently finished procedures.
 #[utoipa::path(get, path = "/v1/admin/procedures", tag = "admin", responses((status = 200, body = Procedures), (status = 503, body = Problem)))]
-pub async fn procedures(State(app): State<Arc<App>>) -> Result<axum::Json<Procedures>, Refused> {
+pub async fn procedures(State(app): State<Arc<App>>) -> Result<axum::Json<Procedures>, ApiError> {
     match app.cluster.submit(Command::ListProcedures).await? {
         Reply::Procedures { procedures } => Ok(axum::Json(Procedures { procedures: procedures.into_iter().map(Into::into).collect() })),
         other => Err(unexpected(&other)),
     }
 }
 
-/// Move, split or merge tablets; clone, back up or restore a table.
+/// Start a procedure: move, split or merge tablets, or clone, back up or restore a table.
 ///
-/// Answered once the procedure has begun; follow it by its number.
-#[utoipa::path(post, path = "/v1/admin/procedures", tag = "admin", request_body(content = Wanted, example = json!({"procedure": "split", "tablet": 7, "at": ["user500"]})),
-    responses((status = 202, body = Begun), (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem)))]
-pub async fn begin(State(app): State<Arc<App>>, Json(wanted): Json<Wanted>) -> Result<Response, Refused> {
+/// The response is sent as soon as the procedure has started. Look for its id in `GET /v1/admin/procedures` to follow it.
+#[utoipa::path(post, path = "/v1/admin/procedures", tag = "admin", request_body(content = ProcedureRequest, example = json!({"procedure": "split", "tablet": 7, "at": ["user500"]})),
+    responses((status = 202, body = StartedProcedure), (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem)))]
+pub async fn begin(State(app): State<Arc<App>>, Json(wanted): Json<ProcedureRequest>) -> Result<Response, ApiError> {
     let begin = |procedure| Command::Begin { procedure };
     let command = match wanted {
-        Wanted::Move { tablet, to } => begin(Procedure::Move { tablet: TabletId(tablet), to: to.map(ServerId) }),
-        Wanted::Split { tablet, at } => {
+        ProcedureRequest::Move { tablet, to } => begin(Procedure::Move { tablet: TabletId(tablet), to: to.map(ServerId) }),
+        ProcedureRequest::Split { tablet, at } => {
             let at = at.map(|values| key(&app, TabletId(tablet), &values)).transpose()?;
             begin(Procedure::Split { tablet: TabletId(tablet), at })
         }
-        Wanted::Merge { lower, upper } => begin(Procedure::Merge { tablets: [TabletId(lower), TabletId(upper)] }),
-        Wanted::Clone { table, snapshot, at, name } => Command::CloneTable { source: source(table, snapshot, at)?, name },
-        Wanted::Backup { table, snapshot, at, location } => Command::BackupTable { source: source(table, snapshot, at)?, location },
-        Wanted::Restore { location, name } => Command::RestoreTable { location, name, contents: None },
+        ProcedureRequest::Merge { lower, upper } => begin(Procedure::Merge { tablets: [TabletId(lower), TabletId(upper)] }),
+        ProcedureRequest::Clone { table, snapshot, at, name } => Command::CloneTable { source: source(table, snapshot, at)?, name },
+        ProcedureRequest::Backup { table, snapshot, at, location } => Command::BackupTable { source: source(table, snapshot, at)?, location },
+        ProcedureRequest::Restore { location, name } => Command::RestoreTable { location, name, contents: None },
     };
     match app.cluster.submit(command).await? {
-        Reply::Begun { procedure } => Ok((StatusCode::ACCEPTED, axum::Json(Begun::of(procedure))).into_response()),
+        Reply::Begun { procedure } => Ok((StatusCode::ACCEPTED, axum::Json(StartedProcedure::of(procedure))).into_response()),
         other => Err(unexpected(&other)),
     }
 }
@@ -288,26 +291,26 @@ fn key(app: &App, tablet: TabletId, values: &[serde_json::Value]) -> Result<Byte
     table.key_prefix(values).map(Bytes::from).map_err(|e| e.context("at"))
 }
 
-/// End a procedure that has not closed its tablets yet.
-#[utoipa::path(delete, path = "/v1/admin/procedures/{procedure}", tag = "admin", params(("procedure" = u64, Path, description = "its number")),
+/// Cancel a procedure that has not closed its tablets yet.
+#[utoipa::path(delete, path = "/v1/admin/procedures/{procedure}", tag = "admin", params(("procedure" = u64, Path, description = "the procedure id")),
     responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem)))]
-pub async fn cancel(State(app): State<Arc<App>>, Path(id): Path<u64>) -> Result<Response, Refused> {
+pub async fn cancel(State(app): State<Arc<App>>, Path(id): Path<u64>) -> Result<Response, ApiError> {
     app.cluster.submit(Command::Cancel { procedure: ProcedureId(id) }).await?;
     Ok(no_content())
 }
 
-/// Move all tablets off a server, and give it none.
-#[utoipa::path(put, path = "/v1/admin/servers/{server}/drain", tag = "admin", params(("server" = u64, Path, description = "its id")),
+/// Drain a server: move all its tablets away and assign it no new ones.
+#[utoipa::path(put, path = "/v1/admin/servers/{server}/drain", tag = "admin", params(("server" = u64, Path, description = "the server id")),
     responses((status = 204), (status = 404, body = Problem)))]
-pub async fn drain(State(app): State<Arc<App>>, Path(id): Path<u64>) -> Result<Response, Refused> {
+pub async fn drain(State(app): State<Arc<App>>, Path(id): Path<u64>) -> Result<Response, ApiError> {
     app.cluster.submit(Command::Drain { server: ServerId(id), drain: true }).await?;
     Ok(no_content())
 }
 
-/// Let a server have tablets again.
-#[utoipa::path(delete, path = "/v1/admin/servers/{server}/drain", tag = "admin", params(("server" = u64, Path, description = "its id")),
+/// End a drain, so that the server can receive tablets again.
+#[utoipa::path(delete, path = "/v1/admin/servers/{server}/drain", tag = "admin", params(("server" = u64, Path, description = "the server id")),
     responses((status = 204), (status = 404, body = Problem)))]
-pub async fn undrain(State(app): State<Arc<App>>, Path(id): Path<u64>) -> Result<Response, Refused> {
+pub async fn undrain(State(app): State<Arc<App>>, Path(id): Path<u64>) -> Result<Response, ApiError> {
     app.cluster.submit(Command::Drain { server: ServerId(id), drain: false }).await?;
     Ok(no_content())
 }

@@ -1,8 +1,8 @@
-//! Many rows of several tables by key, in one call: what a model asks for before it answers.
+//! Batch point lookups: the rows of many keys in several tables, in one request. A typical use is fetching features for a model.
 
 use crate::rest::App;
 use crate::rest::extract::{JSON, Json};
-use crate::rest::problem::{Problem, Refused};
+use crate::rest::problem::{Problem, ApiError};
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
@@ -26,55 +26,57 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use utoipa::ToSchema;
 
-/// Rows of one call at most.
-const MOST_KEYS: usize = 10_000;
+/// The maximum number of keys in one request.
+const MAX_KEYS: usize = 10_000;
 /// Names in the `columns` of one read.
 const MAX_COLUMNS: usize = 100_000;
 /// Bytes of the response, and of the rows that are fetched for it. Both are held in memory; the largest row must fit.
 const MAX_RESPONSE_BYTES: usize = limits::MAX_ROW_BYTES;
 /// Reads of one call that run concurrently.
-const CONCURRENT_READS: usize = 64;
+const MAX_CONCURRENT_READS: usize = 64;
 
-/// What to read.
+/// A batch of point lookups.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Batch {
-    /// By table.
-    #[serde(deserialize_with = "list::<_, _, MOST_KEYS>")]
+    /// The lookups, grouped by table.
+    #[serde(deserialize_with = "list::<_, _, MAX_KEYS>")]
     reads: Vec<TableKeys>,
 }
 
-/// Rows of one table.
+/// The rows to read from one table.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TableKeys {
-    /// `dataset.name`.
+    /// The table name, as `dataset.name`.
     table: String,
-    /// All key parts of each row by name, or its `row_key`, in the form in which rows are returned.
+    /// One object per row, with all its key parts by name, or with `row_key`. Values have the same form as in returned rows.
     #[schema(value_type = Vec<Object>)]
-    #[serde(deserialize_with = "list::<_, _, MOST_KEYS>")]
+    #[serde(deserialize_with = "list::<_, _, MAX_KEYS>")]
     keys: Vec<Box<RawValue>>,
-    /// Columns, families and undeclared attributes; left out: all.
+    /// The columns, families and undeclared attributes to return. Default: all.
     #[serde(default, deserialize_with = "list::<_, _, MAX_COLUMNS>")]
     columns: Vec<String>,
 }
 
 /// Read rows of several tables by key.
 ///
-/// Answers with one entry a table, in order: its rows in the order of the keys, null where there is none, all of one version.
-/// `version` names it; `as_of` is when a derived table's was published, and the time of the read for others.
-/// A call reads at most 10,000 keys and 256 MiB.
+/// The response has one entry per element of `reads`, in request order. An entry's rows follow the order of its keys, with null
+/// for a missing row. All rows of an entry come from one version of the table, given in `version`. For a derived table, `as_of`
+/// is the time when that version was published. For other tables it is the time of the read.
+///
+/// One request reads at most 10,000 keys and 256 MiB.
 #[utoipa::path(post, path = "/v1/rows:batchGet", tag = "rows", request_body = Batch,
     responses((status = 200, body = serde_json::Value, description = "`{tables: [{table, version, as_of, rows}]}`"),
         (status = 400, body = Problem), (status = 404, body = Problem)))]
-pub async fn get(State(app): State<Arc<App>>, Json(batch): Json<Batch>) -> Result<Response, Refused> {
+pub async fn get(State(app): State<Arc<App>>, Json(batch): Json<Batch>) -> Result<Response, ApiError> {
     let keys: usize = batch.reads.iter().map(|r| r.keys.len()).sum();
-    if keys > MOST_KEYS {
-        return Err(Error::invalid(format!("{keys} keys; at most {MOST_KEYS} may be read in one call")).into());
+    if keys > MAX_KEYS {
+        return Err(Error::invalid(format!("{keys} keys; at most {MAX_KEYS} may be read in one call")).into());
     }
     let (schemas, fetched) = (schemas(&app.cluster, &batch)?, AtomicUsize::new(0));
     let mut tables = Vec::with_capacity(batch.reads.len());
-    for chunk in batch.reads.chunks(CONCURRENT_READS) {
+    for chunk in batch.reads.chunks(MAX_CONCURRENT_READS) {
         tables.extend(try_join_all(chunk.iter().map(|reads| read(&app.cluster, &schemas[reads.table.as_str()], reads, &fetched))).await?);
     }
     let mut out = String::from("{\"tables\":[");
@@ -97,8 +99,8 @@ fn schemas<'b>(cluster: &Cluster, batch: &'b Batch) -> Result<HashMap<&'b str, J
     Ok(schemas)
 }
 
-/// The answer for one table.
-struct Found<'r> {
+/// The rows that were read from one table.
+struct TableResult<'r> {
     rows: &'r JsonRows,
     version: u64,
     as_of: String,
@@ -108,7 +110,7 @@ struct Found<'r> {
 }
 
 /// `fetched` counts the bytes of all reads of the call.
-async fn read<'r>(cluster: &Arc<Cluster>, rows: &'r JsonRows, reads: &TableKeys, fetched: &AtomicUsize) -> Result<Found<'r>> {
+async fn read<'r>(cluster: &Arc<Cluster>, rows: &'r JsonRows, reads: &TableKeys, fetched: &AtomicUsize) -> Result<TableResult<'r>> {
     let (table, keys) = (rows.table(), key_ranges(rows, reads)?);
     let (spec, projection) = spec(rows, &keys, &reads.columns)?;
     let version = cluster.snapshot_in(table, &spec.ranges).await?;
@@ -125,7 +127,7 @@ async fn read<'r>(cluster: &Arc<Cluster>, rows: &'r JsonRows, reads: &TableKeys,
     }
     let published = (table.kind == TableKind::Derived).then(|| cluster.catalog().published(table.id).map(|p| p.published_at)).flatten();
     let as_of = published.unwrap_or_else(|| cluster.clock().now()).to_rfc3339();
-    Ok(Found { version: newest(&version), as_of, keys, by_key, rows })
+    Ok(TableResult { version: newest(&version), as_of, keys, by_key, rows })
 }
 
 fn key_ranges(rows: &JsonRows, reads: &TableKeys) -> Result<Vec<Vec<KeyRange>>> {
@@ -154,7 +156,7 @@ fn newest(version: &VersionMap) -> u64 {
     version.entries().iter().map(|(_, seq)| seq.0).max().unwrap_or_default()
 }
 
-impl Found<'_> {
+impl TableResult<'_> {
     fn write(&self, out: &mut String) -> Result<()> {
         let head = json!({ "table": self.rows.table().name, "version": self.version, "as_of": self.as_of }).to_string();
         out.push_str(head.trim_end_matches('}'));

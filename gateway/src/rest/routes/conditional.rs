@@ -1,8 +1,8 @@
-//! Writes of one row that depend on what the row holds.
+//! Atomic single-row writes: check-and-mutate and read-modify-write.
 
 use crate::rest::App;
 use crate::rest::extract::Json;
-use crate::rest::problem::{Problem, Refused};
+use crate::rest::problem::{Problem, ApiError};
 use axum::extract::{Path, State};
 use cluster_client::rows::json::{Check, JsonRows, ModifyRow, Shape};
 use common::row::Row;
@@ -14,28 +14,28 @@ use serde_json::value::RawValue;
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// What became of a conditional write.
+/// The result of a conditional write.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Checked {
-    /// Whether the row fitted.
+    /// Whether the row met the condition.
     matched: bool,
-    /// The number of its change within its tablet; absent: nothing was to be done.
+    /// The sequence number of the write within its tablet. Absent if nothing was written.
     #[serde(skip_serializing_if = "Option::is_none")]
     seq: Option<u64>,
-    /// The server's time of the change. Cells carry it, unless the key has an event time or their column had a later cell.
+    /// The server's time of the write. Cells get this timestamp, unless the key has an event time or the column had a later cell.
     #[serde(skip_serializing_if = "Option::is_none")]
     timestamp: Option<String>,
 }
 
-/// What became of a read-modify-write.
+/// The result of a read-modify-write.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Modified {
-    /// Key parts and the changed columns with their new values.
+    /// The key parts, and the changed columns with their new values.
     #[schema(value_type = Object)]
     row: Box<RawValue>,
-    /// The number of its change within its tablet.
+    /// The sequence number of the write within its tablet.
     seq: u64,
-    /// The timestamp of the new cells; the earliest if they differ.
+    /// The timestamp of the new cells, or the earliest one if they differ.
     timestamp: String,
 }
 
@@ -43,33 +43,34 @@ fn time(response: &ConditionalResponse) -> String {
     Micros(response.timestamp).to_rfc3339()
 }
 
-/// Change a row if it fits.
+/// Write a row conditionally (check-and-mutate).
 ///
-/// Columns under `if` must have these values, null for none; `exists` asks for the row itself. Then `then` is done, else
-/// `else`: each as in a change of rows. Decided and done in one step: no other write comes between.
-#[utoipa::path(post, path = "/v1/tables/{table}/row/check", tag = "rows", params(("table", Path, description = "`dataset.name`")),
+/// `if` lists the values that columns must have, with null for no value. `exists` tests whether the row exists. If all conditions
+/// hold, `then` is applied, otherwise `else`. Each takes `set` and `delete`, as in `POST /v1/tables/{table}/rows`. The check and
+/// the write are atomic.
+#[utoipa::path(post, path = "/v1/tables/{table}/row/check", tag = "rows", params(("table", Path, description = "the table name, as `dataset.name`")),
     request_body(content = Object, example = json!({"key": {"job": "j1"}, "if": {"owner": null}, "then": {"set": {"owner": "w7"}}})),
     responses((status = 200, body = Checked), (status = 400, body = Problem), (status = 404, body = Problem),
-        (status = 503, body = Problem, description = "it is not known whether it was done")))]
-pub async fn check(State(app): State<Arc<App>>, Path(name): Path<String>, Json(body): Json<Check>) -> Result<axum::Json<Checked>, Refused> {
+        (status = 503, body = Problem, description = "the outcome is unknown: the write may have been applied")))]
+pub async fn check(State(app): State<Arc<App>>, Path(name): Path<String>, Json(body): Json<Check>) -> Result<axum::Json<Checked>, ApiError> {
     let table = app.cluster.writable(&name)?;
     let wanted = Conditional::Check(JsonRows::new(table.clone()).check_and_mutate(body)?);
     let done = app.cluster.write_conditionally(&table, &wanted).await?;
     Ok(axum::Json(Checked { matched: done.matched, seq: done.seq, timestamp: done.seq.map(|_| time(&done)) }))
 }
 
-/// Add to numbers, append to texts.
+/// Increment numbers or append to strings (read-modify-write).
 ///
-/// Of each column the newest value is taken, changed and written, in one step.
-#[utoipa::path(post, path = "/v1/tables/{table}/row/modify", tag = "rows", params(("table", Path, description = "`dataset.name`")),
+/// The newest value of each column is read, changed and written back atomically.
+#[utoipa::path(post, path = "/v1/tables/{table}/row/modify", tag = "rows", params(("table", Path, description = "the table name, as `dataset.name`")),
     request_body(content = Object, example = json!({"key": {"page": "home"}, "increment": {"views": 1}, "append": {"log": "x"}})),
     responses((status = 200, body = Modified), (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem),
-        (status = 503, body = Problem, description = "it is not known whether it was done")))]
+        (status = 503, body = Problem, description = "the outcome is unknown: the write may have been applied")))]
 pub async fn modify(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     Json(body): Json<ModifyRow>,
-) -> Result<axum::Json<Modified>, Refused> {
+) -> Result<axum::Json<Modified>, ApiError> {
     let table = app.cluster.writable(&name)?;
     let rows = JsonRows::new(table.clone());
     let wanted = Conditional::Modify(rows.read_modify_write(&body, app.cluster.clock().now())?);

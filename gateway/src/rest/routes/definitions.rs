@@ -1,8 +1,8 @@
-//! What definitions say, applied or sent: nothing here changes a row.
+//! Read-only routes for definitions: explain, render, lineage, lint, unit tests and bounds checks. None of them changes a row.
 
 use crate::rest::App;
 use crate::rest::extract::{Json, Params};
-use crate::rest::problem::{Problem, Refused};
+use crate::rest::problem::{Problem, ApiError};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use runner::api::{self, BoundsChecked, Linted, Rendered, Tested};
@@ -11,81 +11,85 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// The files of a project, to be looked at.
+/// The files of a project to lint or test.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Reviewed {
-    /// Text by path: `derived/`, `sources/`, `seeds/`, `macros/`, `tests/`, `stele.yaml`.
+#[schema(as = Reviewed)]
+pub struct ProjectFiles {
+    /// File contents by path: `derived/`, `sources/`, `seeds/`, `macros/`, `tests/` and `stele.yaml`.
     #[schema(value_type = Object)]
     files: BTreeMap<String, String>,
-    /// The environment whose variables of `stele.yaml` count; left out: production.
+    /// The environment whose variables in `stele.yaml` apply. Default: production.
     #[serde(default)]
     variables_of: String,
 }
 
-/// Say what a table reads per window, what it waits for, and how its rows get in.
-#[utoipa::path(get, path = "/v1/derived/{table}/explain", tag = "derived", params(("table", description = "`dataset.name`")),
-    responses((status = 200, body = serde_json::Value, description = "strategy, window, inputs and tests; all of it for people as `text`"),
+/// Explain a derived table: the input that each window reads, the conditions that it waits for, and its write strategy.
+#[utoipa::path(get, path = "/v1/derived/{table}/explain", tag = "derived", params(("table", description = "the table name, as `dataset.name`")),
+    responses((status = 200, body = serde_json::Value, description = "the strategy, window, inputs and tests; `text` has the same as readable text"),
         (status = 404, body = Problem)))]
-pub async fn explain(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, Refused> {
+pub async fn explain(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, ApiError> {
     Ok(axum::Json(api::explain(&app.cluster, &name)?).into_response())
 }
 
-/// Give a table's SQL as it runs.
+/// Show the rendered SQL of a derived table.
 #[utoipa::path(get, path = "/v1/derived/{table}/render", tag = "derived",
-    params(("table", Path, description = "`dataset.name`"),
-        ("window" = Option<String>, Query, description = "with these window ends: `2026-01-01`, or `2026-01-01..2026-01-03`")),
+    params(("table", Path, description = "the table name, as `dataset.name`"),
+        ("window" = Option<String>, Query, description = "substitute the bounds of this window or range: `2026-01-01` or `2026-01-01..2026-01-03`")),
     responses((status = 200, body = Rendered), (status = 400, body = Problem), (status = 404, body = Problem)))]
-pub async fn render(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<axum::Json<Rendered>, Refused> {
+pub async fn render(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<axum::Json<Rendered>, ApiError> {
     params.only(&["window"])?;
     Ok(axum::Json(api::render(&app.cluster, &name, params.get("window"))?))
 }
 
-/// Say what a table or a column comes from, or what comes from it.
+/// Show the upstream or downstream lineage of a table or a column.
 ///
-/// The table may be a raw one. Names are those that definitions use, also for a table of an environment.
+/// The table may be a raw table. The result uses the names that definitions use, even for a table in an environment.
 #[utoipa::path(get, path = "/v1/derived/{table}/lineage", tag = "derived",
-    params(("table", Path, description = "`dataset.name`"), ("column" = Option<String>, Query, description = "of this column"),
-        ("down" = Option<bool>, Query, description = "what comes from it, not what it comes from")),
+    params(("table", Path, description = "the table name, as `dataset.name`"), ("column" = Option<String>, Query, description = "show the lineage of this column"),
+        ("down" = Option<bool>, Query, description = "show downstream instead of upstream lineage")),
     responses((status = 200, body = serde_json::Value, description = "`of`, and `edges` with `from` and `to`"), (status = 404, body = Problem)))]
-pub async fn lineage(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<Response, Refused> {
+pub async fn lineage(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<Response, ApiError> {
     params.only(&["column", "down"])?;
     Ok(axum::Json(api::lineage(&app.cluster, &name, params.get("column"), params.flag("down")?)?).into_response())
 }
 
-/// Find what is not wrong in a project and still worth a look.
-#[utoipa::path(post, path = "/v1/derived/lint", tag = "derived", request_body = Reviewed,
+/// Lint a project: report valid constructs that may be mistakes.
+#[utoipa::path(post, path = "/v1/derived/lint", tag = "derived", request_body = ProjectFiles,
     responses((status = 200, body = Linted), (status = 400, body = Problem)))]
-pub async fn lint(State(app): State<Arc<App>>, Json(body): Json<Reviewed>) -> Result<axum::Json<Linted>, Refused> {
+pub async fn lint(State(app): State<Arc<App>>, Json(body): Json<ProjectFiles>) -> Result<axum::Json<Linted>, ApiError> {
     Ok(axum::Json(api::lint(&app.cluster, &app.sql, &body.files, &body.variables_of).await?))
 }
 
-/// Run the unit tests of a project: rows in, rows out.
-#[utoipa::path(post, path = "/v1/derived/test", tag = "derived", request_body = Reviewed,
-    responses((status = 200, body = Tested, description = "whether they hold or not"), (status = 400, body = Problem)))]
-pub async fn unit_tests(State(app): State<Arc<App>>, Json(body): Json<Reviewed>) -> Result<axum::Json<Tested>, Refused> {
+/// Run the unit tests of a project, which compare the output for given input rows with the expected rows.
+#[utoipa::path(post, path = "/v1/derived/test", tag = "derived", request_body = ProjectFiles,
+    responses((status = 200, body = Tested, description = "the results, including failures"), (status = 400, body = Problem)))]
+pub async fn unit_tests(State(app): State<Arc<App>>, Json(body): Json<ProjectFiles>) -> Result<axum::Json<Tested>, ApiError> {
     Ok(axum::Json(api::unit_tests(&app.cluster, &app.sql, &body.files, &body.variables_of).await?))
 }
 
-/// A definition whose declared bounds are to be checked.
+/// A request to check the declared input bounds of a definition.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct Bounded {
-    /// See [`Reviewed`].
+#[schema(as = Bounded)]
+pub struct BoundsRequest {
+    /// File contents by path: `derived/`, `sources/`, `seeds/`, `macros/`, `tests/` and `stele.yaml`.
     #[schema(value_type = Object)]
     files: BTreeMap<String, String>,
-    /// See there.
+    /// The environment whose variables in `stele.yaml` apply. Default: production.
     #[serde(default)]
     variables_of: String,
-    /// `dataset.name` of one of its definitions.
+    /// The definition to check, as `dataset.name`.
     table: String,
-    /// Windows at most; each is computed twice, once from all rows of the inputs.
+    /// The maximum number of windows to check. Each is computed twice: from the bounded input, and from all input rows.
     samples: usize,
 }
 
-/// Check `inputs: {back, ahead}` of a definition on the cluster's rows: some windows must be as from all there is.
-#[utoipa::path(post, path = "/v1/derived/bounds", tag = "derived", request_body = Bounded,
-    responses((status = 200, body = BoundsChecked, description = "whether they hold or not"), (status = 400, body = Problem), (status = 404, body = Problem)))]
-pub async fn bounds(State(app): State<Arc<App>>, Json(body): Json<Bounded>) -> Result<axum::Json<BoundsChecked>, Refused> {
+/// Check a definition's `inputs: {back, ahead}` against the cluster's data.
+///
+/// Sampled windows must give the same rows from the bounded input as from the complete input.
+#[utoipa::path(post, path = "/v1/derived/bounds", tag = "derived", request_body = BoundsRequest,
+    responses((status = 200, body = BoundsChecked, description = "the results, including failures"), (status = 400, body = Problem), (status = 404, body = Problem)))]
+pub async fn bounds(State(app): State<Arc<App>>, Json(body): Json<BoundsRequest>) -> Result<axum::Json<BoundsChecked>, ApiError> {
     Ok(axum::Json(api::check_bounds(&app.cluster, &app.sql, (&body.files, &body.variables_of), &body.table, body.samples).await?))
 }

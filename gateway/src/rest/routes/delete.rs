@@ -1,6 +1,8 @@
+//! Range deletes: a query string with key parts and bounds goes in, and the matching key ranges are deleted.
+
 use crate::rest::App;
 use crate::rest::extract::buffered;
-use crate::rest::problem::{Problem, Refused};
+use crate::rest::problem::{Problem, ApiError};
 use crate::rest::row_query::{BOUNDS, RowParams, RowQuery};
 use axum::extract::{Path, RawQuery, Request, State};
 use cluster_client::rows::json::JsonRows;
@@ -11,37 +13,40 @@ use serde::Serialize;
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// Parameters of a read that say nothing of which rows it reads.
-const NOT_RANGES: [&str; 7] = ["columns", "limit", "page_token", "order", "cells", "cells_from", "cells_to"];
+/// Options of a read that do not select a key range, and that a delete rejects.
+const READ_ONLY_OPTIONS: [&str; 7] = ["columns", "limit", "page_token", "order", "cells", "cells_from", "cells_to"];
 
-/// What was deleted.
+/// The result of a range delete.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Deleted {
-    /// Parts that the rows' range had by tablets. Each was deleted at once.
+    /// The number of per-tablet parts of the range. Each part was deleted atomically.
     parts: usize,
 }
 
-/// Delete all rows of a key range.
+/// Delete all rows in a key range.
 ///
-/// Give the leading key parts by name; `prefix`, or `from` and `to`, bound the next one. The cost does not depend on the number
-/// of rows. Rows of one tablet go together, those of different tablets one after the other: an error may come after some of
-/// them, and the same request again deletes the others, and what was written into the range meanwhile.
+/// Give the leading key parts by name. `prefix`, or `from` and `to`, bound the next key part. The cost does not depend on the
+/// number of rows.
 ///
-/// Keys are written as for a read. A request without a key part or bound, an empty bound, and `from` after `to` are refused.
+/// The delete is atomic within a tablet, but not across tablets. After an error, some rows may already be deleted. Repeating the
+/// request deletes the rest, and also any rows written to the range in the meantime.
+///
+/// Keys have the same form as in a read. The request is rejected if it has no key part or bound, if a bound is empty, or if
+/// `from` is after `to`.
 #[utoipa::path(delete, path = "/v1/tables/{table}/rows", tag = "rows",
-    params(("table", Path, description = "`dataset.name`"),
-        ("from" = Option<String>, Query, description = "first value of the next key part; not empty"),
-        ("to" = Option<String>, Query, description = "first value that is not deleted any more; not empty"),
-        ("prefix" = Option<String>, Query, description = "how the next key part, a string, or the raw key begins; not empty")),
+    params(("table", Path, description = "the table name, as `dataset.name`"),
+        ("from" = Option<String>, Query, description = "inclusive lower bound of the next key part; must not be empty"),
+        ("to" = Option<String>, Query, description = "exclusive upper bound of the next key part; must not be empty"),
+        ("prefix" = Option<String>, Query, description = "prefix of the next key part (a string) or of the raw key; must not be empty")),
     responses((status = 200, body = Deleted), (status = 400, body = Problem), (status = 404, body = Problem),
-        (status = 409, body = Problem, description = "a derived or an append-only table"), (status = 429, body = Problem),
+        (status = 409, body = Problem, description = "the table is derived or append-only"), (status = 429, body = Problem),
         (status = 503, body = Problem)))]
 pub async fn range(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     RawQuery(query): RawQuery,
     request: Request,
-) -> Result<axum::Json<Deleted>, Refused> {
+) -> Result<axum::Json<Deleted>, ApiError> {
     let (head, body) = request.into_parts();
     if !matches!(buffered(&head, body).await?.trim_ascii(), b"" | b"{}" | b"null") {
         return Err(Error::invalid("a delete takes no body, and would ignore it: give key parts and bounds in the URL").into());
@@ -70,7 +75,7 @@ fn ranges(rows: &JsonRows, query: &str) -> Result<Vec<KeyRange>> {
 
 /// Requires parameters that select rows, and no others.
 fn check_selection(params: &RowParams) -> Result<()> {
-    if let Some(option) = params.first_of(&NOT_RANGES) {
+    if let Some(option) = params.first_of(&READ_ONLY_OPTIONS) {
         return Err(Error::invalid(format!("'{option}' does not go with a delete: name rows by key parts, 'prefix', 'from' and 'to'")));
     }
     if params.part_count() == 0 && params.first_of(&BOUNDS).is_none() {

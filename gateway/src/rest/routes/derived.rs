@@ -1,8 +1,10 @@
-use super::runs::logged;
+//! Routes for derived tables (incremental materialized views): status, validate, plan, preview, apply, verify and audit.
+
+use super::runs::query_objects;
 use super::sql::answer;
 use crate::rest::App;
 use crate::rest::extract::{Json, Params};
-use crate::rest::problem::{Problem, Refused};
+use crate::rest::problem::{Problem, ApiError};
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
@@ -22,46 +24,51 @@ use std::sync::Arc;
 use std::time::Duration;
 use utoipa::ToSchema;
 
-/// A request for freshness is answered after this time at the latest.
-const LONGEST_WAIT: Duration = Duration::from_secs(300);
+/// The longest that a status request waits for tables to become fresh.
+const MAX_WAIT: Duration = Duration::from_secs(300);
 /// The largest `limit` of a preview. More rows are read from the applied table.
 const MAX_PREVIEW_ROWS: usize = 1_000_000;
 
-/// The files of a project.
+/// The files of a project, with options for validating, planning or applying them.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Files {
-    /// Text by path: `derived/*.yaml` with the SQL files that they name, `sources/`, `seeds/`, `macros/`, `stele.yaml`.
+    /// File contents by path: `derived/*.yaml` and the SQL files that they name, `sources/`, `seeds/`, `macros/` and
+    /// `stele.yaml`.
     #[schema(value_type = Object)]
     files: BTreeMap<String, String>,
-    /// Where; left out: production.
+    /// The target environment. Default: production.
     #[serde(default)]
     environment: String,
-    /// The environment whose variables of `stele.yaml` count, `prod` for production; left out: those of `environment`.
+    /// The environment whose variables in `stele.yaml` apply, or `prod` for production. Default: `environment`.
     #[serde(default)]
     variables_of: Option<String>,
-    /// Whether definitions that the files do not have are retired.
+    /// Whether to retire applied definitions that are missing from the files.
     #[serde(default)]
     prune: bool,
-    /// Only these definitions: names (`app.*`), `tag:`, `owner:`, `path:`, `changed`; `+t` with all it reads, `t+` with all that reads it.
+    /// Selects definitions by name (`app.*`), `tag:`, `owner:`, `path:` or `changed`. `+t` adds everything upstream of `t`, and
+    /// `t+` everything downstream.
     #[serde(default)]
     select: Option<String>,
-    /// The plan's `base`: refused if definitions have changed since.
+    /// The `base` of an earlier plan. The request fails if the applied definitions have changed since that plan.
     #[serde(default)]
     base: Option<u64>,
-    /// What becomes of windows that cannot be computed anew, as an input no longer holds all that they read: `keep` or `drop`.
+    /// Whether to `keep` or `drop` frozen windows. These cannot be recomputed, because an input no longer holds all the rows that
+    /// they read.
     #[serde(default)]
     #[schema(value_type = Option<String>)]
     frozen: Option<Frozen>,
-    /// Windows before this time keep the rows that they have.
+    /// Windows before this time keep their current rows.
     #[serde(default, deserialize_with = "time")]
     #[schema(value_type = Option<String>)]
     forward_only: Option<Micros>,
-    /// An environment computes the windows from this time on, and of earlier ones only what these read; promoting it computes the rest.
+    /// An environment computes only the windows from this time on, and the earlier windows that those read. Promotion computes
+    /// the rest.
     #[serde(default, deserialize_with = "time")]
     #[schema(value_type = Option<String>)]
     sample_from: Option<Micros>,
-    /// How an environment reads what it shares with production: `follow` (the default), or `clone`, as it is now.
+    /// How an environment reads the tables that it shares with production: `follow` (the default) tracks changes, and `clone`
+    /// keeps their current state.
     #[serde(default)]
     #[schema(value_type = Option<String>)]
     inputs: Inputs,
@@ -71,27 +78,27 @@ fn time<'de, D: Deserializer<'de>>(d: D) -> std::result::Result<Option<Micros>, 
     Option::<String>::deserialize(d)?.map(|text| Micros::parse(&text)).transpose().map_err(serde::de::Error::custom)
 }
 
-/// A definition to look at.
+/// A request to preview a definition.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Preview {
-    /// See [`Files`].
+    /// File contents by path, as for `POST /v1/derived/apply`.
     #[schema(value_type = Object)]
     files: BTreeMap<String, String>,
-    /// The environment whose variables of `stele.yaml` count; left out: production.
+    /// The environment whose variables in `stele.yaml` apply. Default: production.
     #[serde(default)]
     variables_of: String,
-    /// `dataset.name` of one of its definitions.
+    /// The definition to preview, as `dataset.name`.
     table: String,
-    /// `2026-01-01` (the window that begins there) or `2026-01-01..2026-01-03`; left out: all there is.
+    /// The window that starts at a time (`2026-01-01`), or a range (`2026-01-01..2026-01-03`). Default: all data.
     #[serde(default)]
     window: Option<String>,
-    /// Rows at most; default 20, up to 1,000,000.
-    #[serde(default = "few")]
+    /// The maximum number of rows, up to 1,000,000. Default: 20.
+    #[serde(default = "default_preview_rows")]
     limit: usize,
 }
 
-fn few() -> usize {
+fn default_preview_rows() -> usize {
     20
 }
 
@@ -112,28 +119,28 @@ impl From<Files> for ApplyOptions {
     }
 }
 
-/// An applied definition and where its table stands.
+/// An applied definition and the status of its table.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct DerivedInfo {
     /// The definition.
     #[serde(flatten)]
     definition: DefinitionView,
-    /// `who` applied it, `why`, and from which `commit`; null if that is not known (yet).
+    /// The user (`who`), message (`why`) and `commit` of the apply. Null if unknown or not recorded yet.
     #[schema(value_type = Option<Object>)]
     applied_by: Option<Value>,
-    /// As this gateway's runner sees it; null if it has none.
+    /// The status as this gateway's runner sees it. Null if the gateway has no runner.
     status: Option<TableStatus>,
 }
 
-/// Where all derived tables stand.
+/// List the status of all derived tables.
 #[utoipa::path(get, path = "/v1/derived", tag = "derived",
-    params(("wait" = Option<String>, Query, description = "answer when all changes of inputs so far are followed up, or after this time (`500ms`, `1m`)"),
-        ("select" = Option<String>, Query, description = "only these tables: names (`app.*`), `tag:`, `owner:`, `path:`; `+t` with all it reads, `t+` with all that reads it")),
+    params(("wait" = Option<String>, Query, description = "wait up to this long (`500ms`, `1m`) until all input changes so far are processed"),
+        ("select" = Option<String>, Query, description = "select tables by name (`app.*`), `tag:`, `owner:` or `path:`; `+t` adds upstream tables, `t+` downstream tables")),
     responses((status = 200, body = Status), (status = 503, body = Problem, description = "this gateway runs no derived tables")))]
-pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<Response, Refused> {
+pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     params.only(&["wait", "select"])?;
     let wait = params.get("wait").map(parse_duration).transpose().map_err(|e| Error::invalid(format!("wait: {e}")))?;
-    let status = api::status(app.runner.as_ref(), wait.map(|w| w.min(LONGEST_WAIT))).await?;
+    let status = api::status(app.runner.as_ref(), wait.map(|w| w.min(MAX_WAIT))).await?;
     let mut status = Status::clone(&status);
     if let Some(select) = params.get("select") {
         let chosen = api::choose(&app.cluster, select)?;
@@ -144,10 +151,10 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<Respons
     Ok(written.map_err(|e| Error::internal(format!("where tables stand was not written down: {e}")))?)
 }
 
-/// Get one definition and where its table stands.
-#[utoipa::path(get, path = "/v1/derived/{table}", tag = "derived", params(("table", description = "`dataset.name`")),
+/// Get the definition and status of a derived table.
+#[utoipa::path(get, path = "/v1/derived/{table}", tag = "derived", params(("table", description = "the table name, as `dataset.name`")),
     responses((status = 200, body = DerivedInfo), (status = 404, body = Problem)))]
-pub async fn get(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<axum::Json<DerivedInfo>, Refused> {
+pub async fn get(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<axum::Json<DerivedInfo>, ApiError> {
     let definition = api::get(&app.cluster, &name)?;
     let status = app.runner.as_ref().map(|r| r.status());
     let status = status.and_then(|s| s.tables.iter().find(|t| t.table == name).cloned()).map(Arc::unwrap_or_clone);
@@ -165,7 +172,7 @@ async fn applied_by(app: &App, definition: &DefinitionView) -> Result<Option<Val
     let at = || vec![ScalarValue::from(definition.applied_at.trim_end_matches('Z'))];
     let author = "who, why, \"commit\"";
     let came = format!("select {author}, kind, environment from {CHANGES_TABLE} where at = cast($1 as timestamp) limit 1");
-    let Some(Value::Object(mut came)) = logged(app, &came, at()).await?.into_iter().next() else { return Ok(None) };
+    let Some(Value::Object(mut came)) = query_objects(app, &came, at()).await?.into_iter().next() else { return Ok(None) };
     let [kind, environment] = ["kind", "environment"].map(|key| came.remove(key).unwrap_or_default());
     if kind != "promote" {
         return Ok(Some(came.into()));
@@ -176,29 +183,30 @@ async fn applied_by(app: &App, definition: &DefinitionView) -> Result<Option<Val
     let applied = format!(
         "select {author} from {CHANGES_TABLE} where at <= cast($1 as timestamp) and kind = 'apply' and {of_table} order by at desc limit 1"
     );
-    Ok(logged(app, &applied, at()).await?.into_iter().next().or(Some(came.into())))
+    Ok(query_objects(app, &applied, at()).await?.into_iter().next().or(Some(came.into())))
 }
 
-/// Check definitions; nothing is changed.
+/// Validate definitions without applying them.
 #[utoipa::path(post, path = "/v1/derived/validate", tag = "derived", request_body = Files,
-    responses((status = 200, body = Findings), (status = 400, body = Problem, description = "everything that is wrong, by file and line")))]
-pub async fn validate(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Result<axum::Json<Findings>, Refused> {
+    responses((status = 200, body = Findings), (status = 400, body = Problem, description = "all errors, with file and line")))]
+pub async fn validate(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Result<axum::Json<Findings>, ApiError> {
     Ok(axum::Json(api::validate(&app.cluster, &app.sql, &body.into()).await?))
 }
 
-/// Say what applying definitions would change; nothing is changed.
+/// Show the changes that applying the definitions would make, without applying them.
 #[utoipa::path(post, path = "/v1/derived/plan", tag = "derived", request_body = Files,
     responses((status = 200, body = PlanView), (status = 400, body = Problem)))]
-pub async fn plan(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Result<axum::Json<PlanView>, Refused> {
+pub async fn plan(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Result<axum::Json<PlanView>, ApiError> {
     Ok(axum::Json(api::show_plan(&app.cluster, &app.sql, &body.into()).await?))
 }
 
-/// Show rows that a definition would give, over the cluster's data; nothing is written.
+/// Preview the rows that a definition would produce from the cluster's data.
 ///
-/// What it reads is as the files say: tables whose definitions differ there are computed along. Answers as `/v1/sql` does.
+/// Nothing is written. Upstream tables whose definitions differ in the files are computed from those files too. The response has
+/// the same formats as that of `/v1/sql`.
 #[utoipa::path(post, path = "/v1/derived/preview", tag = "derived", request_body = Preview,
     responses((status = 200, body = serde_json::Value), (status = 400, body = Problem), (status = 404, body = Problem)))]
-pub async fn preview(State(app): State<Arc<App>>, headers: HeaderMap, Json(body): Json<Preview>) -> Result<Response, Refused> {
+pub async fn preview(State(app): State<Arc<App>>, headers: HeaderMap, Json(body): Json<Preview>) -> Result<Response, ApiError> {
     if body.limit > MAX_PREVIEW_ROWS {
         return Err(Error::invalid(format!("limit {} is too large: a preview shows at most {MAX_PREVIEW_ROWS} rows", body.limit)).into());
     }
@@ -208,23 +216,24 @@ pub async fn preview(State(app): State<Arc<App>>, headers: HeaderMap, Json(body)
     answer(&app, &headers, api::preview(&app.cluster, &app.sql, &order).await?, began).await
 }
 
-/// Apply definitions; those that are wrong, and those that read them, stay as they serve.
+/// Apply definitions.
 ///
-/// Where a table gets another form it is built beside the one that serves, and takes its place when it has caught up.
+/// Invalid definitions and their dependents are skipped, and their tables keep serving unchanged. A table that must be rebuilt is
+/// built next to the serving table, and replaces it once it has caught up.
 #[utoipa::path(post, path = "/v1/derived/apply", tag = "derived", request_body = Files,
-    responses((status = 200, body = Findings), (status = 400, body = Problem, description = "everything that is wrong, by file and line")))]
-pub async fn apply(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Result<axum::Json<Findings>, Refused> {
+    responses((status = 200, body = Findings), (status = 400, body = Problem, description = "all errors, with file and line")))]
+pub async fn apply(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Result<axum::Json<Findings>, ApiError> {
     Ok(axum::Json(api::apply(&app.cluster, &app.sql, &body.into()).await?))
 }
 
-/// Read all of a table and compare it with what its runs have published.
+/// Verify a derived table: read all its rows and compare them with the results that its runs published.
 ///
-/// With `repair=true`, altered windows are computed anew, and a table that cannot be read any more is built anew beside it.
+/// With `repair=true`, altered windows are recomputed. An unreadable table is rebuilt next to the existing one.
 #[utoipa::path(post, path = "/v1/derived/{table}/verify", tag = "derived",
-    params(("table", Path, description = "`dataset.name`"), ("repair" = Option<bool>, Query, description = "have computed anew what is wrong"),
-        ("drop_frozen" = Option<bool>, Query, description = "with `repair`: also if frozen windows lose their rows by that")),
+    params(("table", Path, description = "the table name, as `dataset.name`"), ("repair" = Option<bool>, Query, description = "recompute damaged data"),
+        ("drop_frozen" = Option<bool>, Query, description = "with `repair`: repair even if frozen windows lose their rows")),
     responses((status = 200, body = Verified), (status = 404, body = Problem)))]
-pub async fn verify(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<axum::Json<Verified>, Refused> {
+pub async fn verify(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<axum::Json<Verified>, ApiError> {
     params.only(&["repair", "drop_frozen"])?;
     let repair = match (params.flag("repair")?, params.flag("drop_frozen")?) {
         (false, _) => api::Repair::No,
@@ -234,9 +243,9 @@ pub async fn verify(State(app): State<Arc<App>>, Path(name): Path<String>, param
     Ok(axum::Json(api::verify(&app.cluster, &name, repair).await?))
 }
 
-/// Hold the tests of a table's definition against what the table shows.
-#[utoipa::path(post, path = "/v1/derived/{table}/audit", tag = "derived", params(("table", description = "`dataset.name`")),
+/// Run the data tests of a definition against the current rows of its table.
+#[utoipa::path(post, path = "/v1/derived/{table}/audit", tag = "derived", params(("table", description = "the table name, as `dataset.name`")),
     responses((status = 200, body = Audited), (status = 404, body = Problem)))]
-pub async fn audit(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<axum::Json<Audited>, Refused> {
+pub async fn audit(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<axum::Json<Audited>, ApiError> {
     Ok(axum::Json(api::audit(&app.cluster, &app.sql, &name).await?))
 }

@@ -1,6 +1,8 @@
+//! Routes for environments of derived tables: list, promote, compare and drop.
+
 use crate::rest::App;
 use crate::rest::extract::Params;
-use crate::rest::problem::{Problem, Refused, no_content};
+use crate::rest::problem::{Problem, ApiError, no_content};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -10,48 +12,50 @@ use serde::Serialize;
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// Environments of derived tables.
+/// A list of environments.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Environments {
-    /// By name.
+    /// The environments, ordered by name.
     environments: Vec<EnvironmentView>,
 }
 
-/// List environments: those that were chosen, changes that are being built, and what changes have replaced.
+/// List environments.
+///
+/// The list has environments created by users, rebuilds in progress, and the environments that keep replaced tables.
 #[utoipa::path(get, path = "/v1/environments", tag = "derived", responses((status = 200, body = Environments)))]
 pub async fn list(State(app): State<Arc<App>>) -> axum::Json<Environments> {
     axum::Json(Environments { environments: api::environments(&app.cluster.catalog()) })
 }
 
-/// Put an environment's tables in the place of production's.
+/// Promote an environment: replace production's tables with the environment's tables.
 ///
-/// What they replace is kept for 7 days in an environment `undo…`; promoting that takes the change back.
-#[utoipa::path(post, path = "/v1/environments/{environment}/promote", tag = "derived", params(("environment", description = "its name")),
-    responses((status = 204), (status = 202, description = "it had a sample of its windows and computes the others now: ask again once its tables are fresh"),
+/// The replaced tables are kept for 7 days in an environment named `undo…`. Promote that environment to roll back.
+#[utoipa::path(post, path = "/v1/environments/{environment}/promote", tag = "derived", params(("environment", description = "the environment name")),
+    responses((status = 204), (status = 202, description = "the environment was sampled and is computing its other windows: retry once its tables are fresh"),
         (status = 404, body = Problem), (status = 409, body = Problem, description = "a table is not fresh")))]
-pub async fn promote(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, Refused> {
+pub async fn promote(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, ApiError> {
     Ok(match api::promote(&app.cluster, app.runner.as_ref(), &name).await? {
         Promotion::Done => no_content(),
         Promotion::Completing => StatusCode::ACCEPTED.into_response(),
     })
 }
 
-/// What differs between environments.
+/// The differences between two environments.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Diff {
-    /// Tables that they do not share, by name.
+    /// The tables that the environments do not share, ordered by name.
     tables: Vec<Differences>,
 }
 
-/// Compare the tables of two environments, as they follow from the same rows.
+/// Compare the tables of two environments, computed from the same input rows.
 ///
-/// Tables that have not followed all changes yet cannot be compared, and say so.
+/// A table that has not processed all input changes yet is reported as incomparable.
 #[utoipa::path(get, path = "/v1/environments/{environment}/diff/{other}", tag = "derived",
-    params(("environment", Path, description = "its name; `prod` is production"), ("other", Path, description = "as the first"),
-        ("table" = Option<String>, Query, description = "only this one: `dataset.name`, as in production"),
+    params(("environment", Path, description = "the first environment; `prod` is production"), ("other", Path, description = "the second environment; `prod` is production"),
+        ("table" = Option<String>, Query, description = "compare only this table, given by its production name"),
         ("values" = Option<bool>, Query, description = "show the values of rows that differ, not only their keys")),
     responses((status = 200, body = Diff), (status = 404, body = Problem)))]
-pub async fn diff(State(app): State<Arc<App>>, Path(names): Path<(String, String)>, params: Params) -> Result<axum::Json<Diff>, Refused> {
+pub async fn diff(State(app): State<Arc<App>>, Path(names): Path<(String, String)>, params: Params) -> Result<axum::Json<Diff>, ApiError> {
     params.only(&["table", "values"])?;
     let environments = [&names.0, &names.1].map(|name| if name == "prod" { "" } else { name.as_str() });
     let apart = api::tables_apart(&app.cluster.catalog(), environments)?;
@@ -69,10 +73,10 @@ pub async fn diff(State(app): State<Arc<App>>, Path(names): Path<(String, String
     Ok(axum::Json(Diff { tables }))
 }
 
-/// Drop an environment with its tables.
-#[utoipa::path(delete, path = "/v1/environments/{environment}", tag = "derived", params(("environment", description = "its name")),
+/// Drop an environment and its tables.
+#[utoipa::path(delete, path = "/v1/environments/{environment}", tag = "derived", params(("environment", description = "the environment name")),
     responses((status = 204), (status = 404, body = Problem)))]
-pub async fn discard(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, Refused> {
+pub async fn discard(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, ApiError> {
     api::discard(&app.cluster, &name).await?;
     Ok(no_content())
 }

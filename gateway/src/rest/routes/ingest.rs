@@ -1,8 +1,12 @@
-use crate::admission::{Going, MinThroughput, Upload, offload, abridge};
+//! Streaming ingest: an NDJSON body goes in, and is written in pipelined batches with backpressure.
+//!
+//! The response counts the stored rows and reports invalid lines. This module also opens and closes bulk ingests.
+
+use crate::admission::{WritePermit, MinThroughput, Upload, offload, truncate_middle};
 use crate::rest::App;
 use crate::rest::extract::Params;
 use crate::rest::lines::{LONG_LINE_BYTES, Line, Lines};
-use crate::rest::problem::{Problem, ROW_DETAIL_BYTES, Refused, no_content};
+use crate::rest::problem::{Problem, MAX_ROW_DETAIL_BYTES, ApiError, no_content};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -29,59 +33,62 @@ use utoipa::ToSchema;
 /// Rows and bytes of a batch: large enough that a commit is shared by many, small enough that several fit in memory.
 const BATCH_ROWS: usize = 1_000;
 const BATCH_BYTES: usize = 2 << 20;
-/// Batches of one request under way at a time.
-const IN_FLIGHT: usize = 4;
-/// A request keeps its turn while it waits for its body only if the body pauses for at most 5 ms and arrives at 10 MB/s.
-const KEEPS_TURN: MinThroughput = MinThroughput::new(Duration::from_millis(5), 10e6);
+/// The maximum number of batches that one request writes concurrently.
+const MAX_IN_FLIGHT_BATCHES: usize = 4;
+/// A request keeps its parse slot while waiting for its body only if the body pauses for at most 5 ms and arrives at 10 MB/s.
+const PARSE_SLOT_MIN_THROUGHPUT: MinThroughput = MinThroughput::new(Duration::from_millis(5), 10e6);
 /// A batch that is not full is written this long after its first row, if the body is slow.
 const LINGER: Duration = Duration::from_secs(1);
 /// Bytes of the name of a bulk ingest, which the masters keep in their state.
 const MAX_NAME_BYTES: usize = 256;
-/// Rows of a later time than this after now are counted: a clock is wrong, or time was read in the wrong unit.
-const AHEAD: Duration = Duration::from_secs(600);
-/// Failed lines that are told one by one.
-const SHOWN_ERRORS: usize = 100;
+/// Rows with an event time further in the future are counted in `ahead`. They indicate a wrong clock or time unit.
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(600);
+/// The maximum number of failed lines that a response lists.
+const MAX_REPORTED_ERRORS: usize = 100;
 
-/// What became of an ingest.
+/// The result of an ingest.
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub struct Ingested {
-    /// Rows stored, durably.
+    /// The number of rows stored durably.
     rows: u64,
-    /// Lines that were not stored.
+    /// The number of lines that were not stored.
     failed: u64,
-    /// The first 100 of them.
+    /// The errors of the first 100 failed lines.
     errors: Vec<LineError>,
-    /// Rows whose event time lies more than 10 minutes after now. They move no watermark, and no window runs before its time.
+    /// The number of rows whose event time is more than 10 minutes in the future. Such rows advance no watermark, and no window
+    /// runs early.
     ahead: u64,
-    /// Bytes of the body.
+    /// The size of the request body, in bytes.
     bytes: u64,
 }
 
-/// Why a line was not stored.
+/// The error of a line that was not stored.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct LineError {
-    /// Counted from 1.
+    /// The line number, starting at 1.
     line: u64,
-    /// What is wrong, where, and what to write.
+    /// The problem and how to fix it.
     error: String,
 }
 
-/// Write rows, one JSON object a line.
+/// Ingest rows as NDJSON, one JSON object per line.
 ///
-/// The body is taken as a stream, as fast as rows are stored. A wrong line is named; all others are stored. Status 200
-/// if all rows were stored, 207 if some lines are wrong. If the cluster cannot take rows, the answer is a problem (429
-/// or 503): rows before it may be stored; sending all of them again does no harm. `ingest` names a bulk ingest, which
-/// is open until 10 s after the request, or until it is deleted: windowed readers wait for it. With `complete_until` those of a
-/// table that has no watermark yet wait until it has one.
+/// The body is streamed, and is read as fast as rows are stored. Invalid lines are reported, and all other lines are stored. The
+/// status is 200 if all rows were stored, and 207 if some lines are invalid. If the cluster cannot accept rows, the response is a
+/// problem document (429 or 503). Some rows may then be stored already, and it is safe to send all of them again.
 ///
-/// A row that is there keeps the columns that a line leaves out or gives as null: delete it first to take values away.
+/// `ingest` names a bulk ingest, which stays open until 10 s after the request or until it is closed. Windowed derived tables
+/// that read this table wait while it is open. If `complete_until` is given and the table has no watermark yet, they wait until
+/// it has one.
+///
+/// An existing row keeps the columns that a line omits or sets to null. To remove values, delete the row first.
 #[utoipa::path(post, path = "/v1/tables/{table}/ingest", tag = "rows",
-    params(("table", Path, description = "`dataset.name`"), ("ingest" = Option<String>, Query, description = "name of a bulk ingest to keep open"),
+    params(("table", Path, description = "the table name, as `dataset.name`"), ("ingest" = Option<String>, Query, description = "the name of a bulk ingest to keep open"),
         ("complete_until" = Option<String>, Query, description = "if all rows are stored, set the table's watermark to this time")),
     request_body(content = String, content_type = "application/x-ndjson"),
-    responses((status = 200, body = Ingested), (status = 207, body = Ingested, description = "some lines are wrong"),
+    responses((status = 200, body = Ingested), (status = 207, body = Ingested, description = "some lines are invalid"),
         (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem), (status = 429, body = Problem)))]
-pub async fn ingest(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, body: Body) -> Result<Response, Refused> {
+pub async fn ingest(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, body: Body) -> Result<Response, ApiError> {
     let rows = Arc::new(JsonRows::new(app.cluster.writable(&name)?));
     let until = params.get("complete_until").map(Micros::parse).transpose().map_err(|e| Error::invalid(format!("complete_until: {e}")))?;
     // Without a watermark a table counts as complete up to now: readers wait until it has this one.
@@ -105,13 +112,13 @@ pub async fn ingest(State(app): State<Arc<App>>, Path(name): Path<String>, param
     Ok((status, axum::Json(done)).into_response())
 }
 
-/// Open a bulk ingest, or keep it open for 10 s more.
+/// Open a bulk ingest, or keep it open for another 10 s.
 ///
-/// While one is open, windowed readers of the table wait.
+/// Windowed derived tables that read this table wait while a bulk ingest is open.
 #[utoipa::path(put, path = "/v1/tables/{table}/ingests/{ingest}", tag = "rows",
-    params(("table", Path, description = "`dataset.name`"), ("ingest", Path, description = "a name of the caller's choice")),
+    params(("table", Path, description = "the table name, as `dataset.name`"), ("ingest", Path, description = "a name for the bulk ingest, chosen by the client")),
     responses((status = 204), (status = 404, body = Problem)))]
-pub async fn open(State(app): State<Arc<App>>, Path((name, ingest)): Path<(String, String)>) -> Result<Response, Refused> {
+pub async fn open(State(app): State<Arc<App>>, Path((name, ingest)): Path<(String, String)>) -> Result<Response, ApiError> {
     app.cluster.writable(&name)?;
     app.cluster.submit(open_command(name, ingest)?).await?;
     Ok(no_content())
@@ -119,9 +126,9 @@ pub async fn open(State(app): State<Arc<App>>, Path((name, ingest)): Path<(Strin
 
 /// Close a bulk ingest.
 #[utoipa::path(delete, path = "/v1/tables/{table}/ingests/{ingest}", tag = "rows",
-    params(("table", Path, description = "`dataset.name`"), ("ingest", Path, description = "its name")),
+    params(("table", Path, description = "the table name, as `dataset.name`"), ("ingest", Path, description = "the name of the bulk ingest")),
     responses((status = 204), (status = 404, body = Problem)))]
-pub async fn close(State(app): State<Arc<App>>, Path((name, ingest)): Path<(String, String)>) -> Result<Response, Refused> {
+pub async fn close(State(app): State<Arc<App>>, Path((name, ingest)): Path<(String, String)>) -> Result<Response, ApiError> {
     app.cluster.writable(&name)?;
     app.cluster.submit(Command::CloseIngest { ingest }).await?;
     Ok(no_content())
@@ -174,14 +181,14 @@ struct Ingest<'a> {
     lines: Lines,
     /// Room in the write buffer for the line that is being received, if it is long.
     room: Option<OwnedSemaphorePermit>,
-    turn: Option<OwnedSemaphorePermit>,
+    parse_slot: Option<OwnedSemaphorePermit>,
     throughput: MinThroughput,
-    came: Instant,
+    arrived_at: Instant,
     batch: Batch,
     writing: FuturesUnordered<BoxFuture<'a, Written>>,
     /// Row keys in `writing`: of two rows with one key the later must win, so it waits.
     keys: HashSet<Bytes>,
-    /// Event times from here on are [`AHEAD`].
+    /// Event times from here on are [`MAX_CLOCK_SKEW`].
     ahead_from: Micros,
     done: Ingested,
 }
@@ -194,20 +201,20 @@ impl<'a> Ingest<'a> {
             upload: Upload::streaming(body),
             lines: Lines::new(limits::MAX_INGEST_LINE_BYTES),
             room: None,
-            turn: None,
-            throughput: KEEPS_TURN,
-            came: Instant::now(),
+            parse_slot: None,
+            throughput: PARSE_SLOT_MIN_THROUGHPUT,
+            arrived_at: Instant::now(),
             batch: Batch::default(),
             writing: FuturesUnordered::new(),
             keys: HashSet::new(),
-            ahead_from: app.cluster.clock().now().after(AHEAD),
+            ahead_from: app.cluster.clock().now().after(MAX_CLOCK_SKEW),
             done: Ingested::default(),
         }
     }
 
     async fn run(mut self) -> Result<Ingested> {
-        match self.app.admission.turn().await {
-            Ok(turn) => self.turn = Some(turn),
+        match self.app.admission.parse_slot().await {
+            Ok(parse_slot) => self.parse_slot = Some(parse_slot),
             Err(refused) => {
                 self.upload.discard().await;
                 return Err(refused);
@@ -251,9 +258,9 @@ impl<'a> Ingest<'a> {
     }
 
     /// Waits for the body. Writes go on meanwhile, so that a slow client holds neither its turn nor room on the way to the tablets.
-    async fn next_chunk(&mut self, turn_ends: Instant) -> Result<Option<Bytes>> {
+    async fn next_chunk(&mut self, slot_deadline: Instant) -> Result<Option<Bytes>> {
         if self.throughput.credit() < Duration::from_millis(1) {
-            self.turn = None;
+            self.parse_slot = None;
         }
         loop {
             let (holding, due) = (self.room.is_some().then_some(&*self.app.admission), self.batch.due);
@@ -261,15 +268,15 @@ impl<'a> Ingest<'a> {
                 biased;
                 Some(written) = self.writing.next() => self.settle(written)?,
                 chunk = self.upload.next(holding) => return chunk,
-                () = tokio::time::sleep_until(turn_ends), if self.turn.is_some() => self.turn = None,
-                () = tokio::time::sleep_until(due.unwrap_or(turn_ends)), if due.is_some() => self.send().await?,
+                () = tokio::time::sleep_until(slot_deadline), if self.parse_slot.is_some() => self.parse_slot = None,
+                () = tokio::time::sleep_until(due.unwrap_or(slot_deadline)), if due.is_some() => self.send().await?,
             }
         }
     }
 
     async fn take_line(&mut self, number: u64, line: Line) -> Result<()> {
-        if self.turn.is_none() {
-            self.turn = self.app.admission.turn_again().await;
+        if self.parse_slot.is_none() {
+            self.parse_slot = self.app.admission.wait_for_parse_slot().await;
         }
         let room = self.room.take();
         let parsed = match line {
@@ -292,8 +299,8 @@ impl<'a> Ingest<'a> {
 
     fn fail(&mut self, line: u64, error: &str) {
         self.done.failed += 1;
-        if self.done.errors.len() < SHOWN_ERRORS {
-            self.done.errors.push(LineError { line, error: abridge(error, ROW_DETAIL_BYTES) });
+        if self.done.errors.len() < MAX_REPORTED_ERRORS {
+            self.done.errors.push(LineError { line, error: truncate_middle(error, MAX_ROW_DETAIL_BYTES) });
         }
     }
 
@@ -314,32 +321,32 @@ impl<'a> Ingest<'a> {
     /// Sends the batch; waits first while too many are under way, or one of them has a row of this one.
     async fn send(&mut self) -> Result<()> {
         // Others take their turns while this one waits for what it has sent.
-        self.turn = None;
+        self.parse_slot = None;
         let batch = std::mem::take(&mut self.batch);
         if batch.rows.is_empty() {
             return Ok(());
         }
-        while self.writing.len() >= IN_FLIGHT || (!self.writing.is_empty() && batch.rows.iter().any(|r| self.keys.contains(&r.key))) {
+        while self.writing.len() >= MAX_IN_FLIGHT_BATCHES || (!self.writing.is_empty() && batch.rows.iter().any(|r| self.keys.contains(&r.key))) {
             let Some(written) = self.writing.next().await else { break };
             self.settle(written)?;
         }
         let keys: Vec<_> = batch.rows.iter().map(|r| r.key.clone()).collect();
         self.keys.extend(keys.iter().cloned());
         let (cluster, table) = (&self.app.cluster, self.rows.table());
-        let going = self.go(batch.weight).await?;
+        let granted = self.acquire(batch.weight).await?;
         self.writing.push(Box::pin(async move {
             let results = cluster.write(table, batch.rows).await;
-            drop((going, batch.room));
+            drop((granted, batch.room));
             Written { lines: batch.lines, keys, results }
         }));
         Ok(())
     }
 
-    /// The right to have rows of `bytes` on their way; what is on its way goes on meanwhile. Only the first of a request are
-    /// refused: it has not done anything until then.
-    async fn go(&mut self, bytes: usize) -> Result<Going> {
-        let (app, came, is_first) = (self.app, self.came, self.writing.is_empty() && self.done.rows == 0);
-        let mut right = pin!(async move { if is_first { app.admission.go(bytes, came).await } else { app.admission.go_on(bytes).await } });
+    /// Acquires a write permit for `bytes`, while earlier batches continue. Only a request's first batch can be rejected, before
+    /// anything is written.
+    async fn acquire(&mut self, bytes: usize) -> Result<WritePermit> {
+        let (app, arrived_at, is_first) = (self.app, self.arrived_at, self.writing.is_empty() && self.done.rows == 0);
+        let mut right = pin!(async move { if is_first { app.admission.acquire(bytes, arrived_at).await } else { app.admission.acquire_waiting(bytes).await } });
         loop {
             tokio::select! {
                 right = &mut right => return right,

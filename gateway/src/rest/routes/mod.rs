@@ -1,4 +1,17 @@
-//! TODO-DOC
+//! The REST handlers, one module per resource. Their doc comments and schemas become the OpenAPI document.
+//!
+//! The modules are:
+//!
+//! - `tables` creates, changes and drops tables, and sets watermarks.
+//! - `rows` and `batch` read rows by key, by range and in batches.
+//! - `mutate`, `conditional`, `delete` and `ingest` write and delete rows.
+//! - `sql` runs queries.
+//! - `derived` plans and applies definitions, and reports their status.
+//! - `definitions` explains, lints and tests definitions.
+//! - `runs` lists and controls the runs of derived tables.
+//! - `environments` lists, compares, promotes and drops environments.
+//! - `admin`, `tablets` and `snapshots` serve operators.
+//! - `health` has the liveness and readiness probes, and the cluster layout.
 
 pub(super) mod admin;
 pub(super) mod batch;

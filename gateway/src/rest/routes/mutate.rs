@@ -1,7 +1,9 @@
+//! Batch row mutations: a JSON list of sets and deletes goes in, and one result per row comes out.
+
 use crate::admission::{offload, take, write_each};
 use crate::rest::App;
 use crate::rest::extract::parsed;
-use crate::rest::problem::{Problem, Refused, RowProblem};
+use crate::rest::problem::{Problem, ApiError, RowProblem};
 use axum::body::{Body, HttpBody};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -17,11 +19,11 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// Rows to change.
+/// A batch of row mutations.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Changes {
-    /// Each row by itself is changed as a whole or not at all.
+    /// The mutations. Each is atomic for its row, but the batch is not atomic.
     #[schema(value_type = Vec<Object>, example = json!([{"set": {"user_id": "u1", "at": "2026-01-15T18:00:00Z", "event_id": "e1", "price": 4.99}},
         {"key": {"user_id": "u1", "at": "2026-01-15T18:00:00Z", "event_id": "e2"}, "delete": "row"},
         {"key": {"user_id": "u1", "at": "2026-01-15T18:00:00Z", "event_id": "e3"}, "delete": {"columns": ["price"]}, "set": {"item_id": "sword"}}]))]
@@ -29,50 +31,52 @@ pub struct Changes {
     rows: Vec<Change>,
 }
 
-/// What became of each row.
+/// The results of a batch of row mutations.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Changed {
-    /// In the order of the request.
+    /// One result per row, in request order.
     results: Vec<RowOutcome>,
-    /// Rows that were refused.
+    /// The number of rejected rows.
     failed: usize,
 }
 
-/// What became of one row.
+/// The result for one row.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct RowOutcome {
-    /// Its place in the request, from 0.
+    /// The row's position in the request, starting at 0.
     index: usize,
-    /// Whether it was changed.
+    /// Whether the mutation was applied.
     ok: bool,
-    /// The number of its change within its tablet.
+    /// The sequence number of the write within its tablet.
     #[serde(skip_serializing_if = "Option::is_none")]
     seq: Option<u64>,
-    /// The server's time of the change. Cells carry it, unless the key has an event time or their column had a later cell.
+    /// The server's time of the write. Cells get this timestamp, unless the key has an event time or the column had a later cell.
     #[serde(skip_serializing_if = "Option::is_none")]
     timestamp: Option<String>,
-    /// Why it was not changed.
+    /// The reason for a failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<RowProblem>,
 }
 
-/// Change rows.
+/// Write or delete rows.
 ///
-/// For each row what to `delete` (`"row"`, or `columns`, `families`, cell timestamps `from`/`to` of columns), then what to
-/// `set`. Status 200 if all rows were changed, 207 if some were not; each has its own result. If the cluster has taken none of
-/// them for now, the answer is a problem (429 or 503) that says when to send all of them again.
-#[utoipa::path(post, path = "/v1/tables/{table}/rows", tag = "rows", params(("table", Path, description = "`dataset.name`")),
-    request_body = Changes, responses((status = 200, body = Changed), (status = 207, body = Changed, description = "some rows were refused"),
-        (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem, description = "only runs write derived tables"),
+/// For each row, `delete` is applied first, then `set`. `delete` is `"row"`, or an object with `columns` or `families`. Its
+/// `from` and `to` restrict `columns` to a range of cell timestamps.
+///
+/// Each row has its own result. The status is 200 if all rows succeeded, and 207 if some failed. If the cluster temporarily
+/// accepts none of the rows, the response is a problem document (429 or 503) that says when to retry.
+#[utoipa::path(post, path = "/v1/tables/{table}/rows", tag = "rows", params(("table", Path, description = "the table name, as `dataset.name`")),
+    request_body = Changes, responses((status = 200, body = Changed), (status = 207, body = Changed, description = "some rows were rejected"),
+        (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem, description = "the table is not a raw table"),
         (status = 429, body = Problem), (status = 503, body = Problem)))]
-pub async fn mutate(State(app): State<Arc<App>>, Path(name): Path<String>, body: Body) -> Result<Response, Refused> {
+pub async fn mutate(State(app): State<Arc<App>>, Path(name): Path<String>, body: Body) -> Result<Response, ApiError> {
     let table = app.cluster.writable(&name)?;
     let length = body.size_hint().exact().and_then(|bytes| usize::try_from(bytes).ok());
     let (pieces, _held) = take(body, &app.admission, |_| length).await?;
-    let turn = app.admission.turn_again().await;
+    let parse_slot = app.admission.wait_for_parse_slot().await;
     let (bytes, schema) = (pieces.iter().map(Bytes::len).sum(), table.clone());
     let convert = move || {
-        let _turn = turn;
+        let _parse_slot = parse_slot;
         changed(schema, &pieces.concat())
     };
     let rows = offload(bytes, convert).await?;

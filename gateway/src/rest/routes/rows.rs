@@ -1,7 +1,10 @@
+//! Row reads: point lookups and range scans. Query parameters go in, and a JSON object, a JSON page or an NDJSON stream comes
+//! out.
+
 use crate::rest::App;
 use crate::rest::extract::{JSON, NDJSON, accepted, streamed};
 use crate::rest::page::PageToken;
-use crate::rest::problem::{Problem, Refused};
+use crate::rest::problem::{Problem, ApiError};
 use crate::rest::row_query::{RowParams, RowQuery};
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;
@@ -18,25 +21,26 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt};
 use std::sync::Arc;
 
-/// Rows of a page, if the client does not say.
-const PAGE_ROWS: usize = 1_000;
-/// Rows and bytes of a page at most: a page is held in memory.
-const MOST_PAGE_ROWS: usize = 50_000;
-const MOST_PAGE_BYTES: usize = 32 << 20;
+/// The page size of a request without `limit`.
+const DEFAULT_PAGE_ROWS: usize = 1_000;
+/// The maximum rows and bytes of a page, which is held in memory.
+const MAX_PAGE_ROWS: usize = 50_000;
+const MAX_PAGE_BYTES: usize = 32 << 20;
 
 /// Read one row.
 ///
-/// By all of its key parts (or `row_key`), each a parameter of its name. `null.NAME` gives a null key part. If a key part is named
-/// like an option, the plain name is the key part and `option.NAME` is the option. Unknown and repeated parameters are refused.
+/// Give each key part (or `row_key`) as a parameter of the same name. `null.NAME` selects a null key part. If a key part has the
+/// name of an option, the plain name means the key part and `option.NAME` means the option. Unknown and repeated parameters are
+/// rejected.
 #[utoipa::path(get, path = "/v1/tables/{table}/row", tag = "rows",
-    params(("table", Path, description = "`dataset.name`"),
+    params(("table", Path, description = "the table name, as `dataset.name`"),
         ("columns" = Option<String>, Query, description = "columns, families and undeclared attributes, separated by commas; default: all"),
         ("cells" = Option<bool>, Query, description = "list all cells with family, qualifier and timestamp"),
-        ("cells_from" = Option<String>, Query, description = "cell timestamps from here on"),
-        ("cells_to" = Option<String>, Query, description = "cell timestamps before this")),
+        ("cells_from" = Option<String>, Query, description = "inclusive lower bound of cell timestamps"),
+        ("cells_to" = Option<String>, Query, description = "exclusive upper bound of cell timestamps")),
     responses((status = 200, body = serde_json::Value, description = "key parts, declared columns, undeclared attributes"),
         (status = 404, body = Problem), (status = 400, body = Problem)))]
-pub async fn one(State(app): State<Arc<App>>, Path(name): Path<String>, RawQuery(query): RawQuery) -> Result<Response, Refused> {
+pub async fn one(State(app): State<Arc<App>>, Path(name): Path<String>, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
     let rows = JsonRows::new(app.cluster.table(&name)?);
     let query = RowQuery::one(&rows, &RowParams::parse(rows.table(), &query.unwrap_or_default())?)?;
     let spec = ReadSpec { row_limit: 1, ..query.spec.clone() };
@@ -52,50 +56,52 @@ pub async fn one(State(app): State<Arc<App>>, Path(name): Path<String>, RawQuery
 
 /// Read rows by key, key prefix and time range.
 ///
-/// Give the leading key parts by name. `from` and `to` bound the next part, or the event time: by key where the parts
-/// before it are given, else by a scan. A JSON page with `next_page_token`, or all rows as NDJSON.
+/// Give the leading key parts by name. `from` and `to` bound the next key part, or the event time. A time range uses the key if
+/// all key parts before the time are given, and a scan otherwise. The response is a JSON page with `next_page_token`, or all rows
+/// as NDJSON, depending on `Accept`.
 ///
-/// `null.NAME` gives a null key part. If a key part is named like an option, the plain name is the key part and `option.NAME` is
-/// the option. Raw keys are percent-encoded bytes, or base64 as in `base64.row_key`. Unknown and repeated parameters are refused.
+/// `null.NAME` selects a null key part. If a key part has the name of an option, the plain name means the key part and
+/// `option.NAME` means the option. Raw keys are percent-encoded bytes, or base64 as in `base64.row_key`. Unknown and repeated
+/// parameters are rejected.
 #[utoipa::path(get, path = "/v1/tables/{table}/rows", tag = "rows",
-    params(("table", Path, description = "`dataset.name`"),
-        ("from" = Option<String>, Query, description = "first value of the time column, or of the next key part"),
-        ("to" = Option<String>, Query, description = "first value that is not wanted any more"),
-        ("prefix" = Option<String>, Query, description = "how the next key part, a string, or the raw key begins"),
+    params(("table", Path, description = "the table name, as `dataset.name`"),
+        ("from" = Option<String>, Query, description = "inclusive lower bound of the time column or of the next key part"),
+        ("to" = Option<String>, Query, description = "exclusive upper bound of the time column or of the next key part"),
+        ("prefix" = Option<String>, Query, description = "prefix of the next key part (a string) or of the raw key"),
         ("columns" = Option<String>, Query, description = "columns, families and undeclared attributes, separated by commas; default: all"),
         ("order" = Option<String>, Query, description = "`asc` or `desc` by the first key part that is not given; default: the key's own order"),
-        ("limit" = Option<usize>, Query, description = "rows of a page (default 1000; a page ends at 50,000 rows or 32 MiB), or of the stream (default: all)"),
-        ("page_token" = Option<String>, Query, description = "`next_page_token` of the page before; it is read at the same version"),
+        ("limit" = Option<usize>, Query, description = "maximum rows per page (default 1000; a page ends at 50,000 rows or 32 MiB) or per stream (default: all)"),
+        ("page_token" = Option<String>, Query, description = "`next_page_token` of the previous page; all pages are read at the same version"),
         ("cells" = Option<bool>, Query, description = "list all cells with family, qualifier and timestamp"),
-        ("cells_from" = Option<String>, Query, description = "cell timestamps from here on"),
-        ("cells_to" = Option<String>, Query, description = "cell timestamps before this")),
-    responses((status = 200, description = "`{rows, next_page_token}`, or one row a line", body = serde_json::Value, content_type = "application/json"),
-        (status = 400, body = Problem), (status = 404, body = Problem), (status = 410, body = Problem, description = "the page's version is gone")))]
+        ("cells_from" = Option<String>, Query, description = "inclusive lower bound of cell timestamps"),
+        ("cells_to" = Option<String>, Query, description = "exclusive upper bound of cell timestamps")),
+    responses((status = 200, description = "`{rows, next_page_token}`, or one row per line", body = serde_json::Value, content_type = "application/json"),
+        (status = 400, body = Problem), (status = 404, body = Problem), (status = 410, body = Problem, description = "the version of the page token is no longer available")))]
 pub async fn range(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
-) -> Result<Response, Refused> {
+) -> Result<Response, ApiError> {
     let rows = JsonRows::new(app.cluster.table(&name)?);
     let params = RowParams::parse(rows.table(), &query.unwrap_or_default())?;
     let query = RowQuery::parse(&rows, &params)?;
-    let reading = Reading::begin(app, rows, query, &params).await?;
+    let reading = RangeRead::begin(app, rows, query, &params).await?;
     match accepted(&headers, &[JSON, NDJSON])? {
         NDJSON => streamed(NDJSON, reading.lines()).await,
         _ => reading.page(&params).await,
     }
 }
 
-/// A read at its version.
-struct Reading {
+/// A range read at a fixed table version.
+struct RangeRead {
     app: Arc<App>,
     rows: JsonRows,
     query: RowQuery,
     version: VersionMap,
 }
 
-impl Reading {
+impl RangeRead {
     async fn begin(app: Arc<App>, rows: JsonRows, mut query: RowQuery, params: &RowParams) -> Result<Self> {
         let version = match &query.page_token {
             None => app.cluster.snapshot_in(rows.table(), &query.spec.ranges).await?,
@@ -121,15 +127,15 @@ impl Reading {
         merged(spec.ranges.chunk_by(|a, b| a.start.get(..order.skip) == b.start.get(..order.skip)).map(read).collect(), order)
     }
 
-    async fn page(self, params: &RowParams) -> Result<Response, Refused> {
-        let limit = self.query.limit.unwrap_or(PAGE_ROWS).min(MOST_PAGE_ROWS);
+    async fn page(self, params: &RowParams) -> Result<Response, ApiError> {
+        let limit = self.query.limit.unwrap_or(DEFAULT_PAGE_ROWS).min(MAX_PAGE_ROWS);
         // One more tells whether there is a next page.
         let mut stream = self.read(Some(limit + 1));
         let (mut out, mut count, mut last, mut more) = (String::from("{\"rows\":["), 0, None, false);
         'rows: while let Some(rows) = stream.try_next().await? {
             for row in rows {
                 let Some(row) = self.query.select(self.rows.table(), row)? else { continue };
-                if count == limit || out.len() > MOST_PAGE_BYTES {
+                if count == limit || out.len() > MAX_PAGE_BYTES {
                     more = true;
                     break 'rows;
                 }

@@ -1,7 +1,9 @@
+//! Routes for the runs of derived tables: run history, cancel, backfill, invalidate, pause and resume.
+
 use crate::rest::App;
 use crate::rest::encode;
 use crate::rest::extract::{JSON, JsonOrDefault, Params};
-use crate::rest::problem::{Problem, Refused, no_content};
+use crate::rest::problem::{Problem, ApiError, no_content};
 use crate::rest::row_query::{RowParams, RowQuery};
 use axum::extract::{Path, State};
 use axum::http::header::CONTENT_TYPE;
@@ -23,76 +25,77 @@ use serde_json::Value;
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// Runs that are listed, if the client does not say.
-const RUNS: usize = 50;
+/// The number of runs listed for a request without `limit`.
+const DEFAULT_RUNS: usize = 50;
 /// Runs that are listed at most: the answer is built in memory. SQL on `system.runs` streams any number.
 const MAX_RUNS: usize = 100_000;
 /// How runs end.
 const STATUSES: [&str; 5] = ["published", "unchanged", "failed", "abandoned", "cancelled"];
 
-/// Times of a table.
+/// A time range of a derived table.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Range {
-    /// RFC 3339; default: the beginning.
+    /// The start, in RFC 3339. Default: unbounded.
     #[serde(default)]
     from: Option<String>,
-    /// RFC 3339, exclusive; default: the end.
+    /// The exclusive end, in RFC 3339. Default: unbounded.
     #[serde(default)]
     to: Option<String>,
 }
 
-/// Times to compute anew.
+/// A time range to recompute.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Backfill {
-    /// RFC 3339; default: the beginning.
+    /// The start, in RFC 3339. Default: unbounded.
     #[serde(default)]
     from: Option<String>,
-    /// RFC 3339, exclusive; default: the end.
+    /// The exclusive end, in RFC 3339. Default: unbounded.
     #[serde(default)]
     to: Option<String>,
-    /// Whether tables that read these times wait until all of them are published, or the table rests or fails for good.
+    /// Whether downstream tables wait until the whole range is published. They stop waiting if this table is paused or fails
+    /// permanently.
     #[serde(default)]
     hold_downstream: bool,
 }
 
-/// How to end runs.
+/// Options for cancelling runs.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Cancel {
-    /// Whether they may begin again at once; else the table rests until it is resumed.
+    /// Whether the runs may restart immediately. Otherwise the table is paused until it is resumed.
     #[serde(default)]
     again: bool,
 }
 
-/// Runs.
+/// A list of runs.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Runs {
-    /// Those under way, anywhere in the cluster.
+    /// The runs in progress anywhere in the cluster.
     under_way: Vec<UnderWayView>,
-    /// Those that have ended, newest first, as `system.runs` has them.
+    /// Finished runs, newest first, as rows of `system.runs`.
     #[schema(value_type = Vec<Object>)]
     runs: Vec<Value>,
 }
 
-/// A run.
+/// The details of one run.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Run {
-    /// If it is under way.
+    /// The run's state, if it is in progress.
     under_way: Option<UnderWayView>,
-    /// If it has ended: as `system.runs` has it.
+    /// The run's row of `system.runs`, if it has finished.
     #[schema(value_type = Option<Object>)]
     run: Option<Value>,
-    /// Its parts, as `system.run_stages` has them.
+    /// The run's stages, as rows of `system.run_stages`.
     #[schema(value_type = Vec<Object>)]
     stages: Vec<Value>,
 }
 
-/// Runs that were ended.
+/// The result of a cancellation.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Cancelled {
-    /// None, if none was under way.
+    /// The cancelled runs. Empty if no run was in progress.
     cancelled: Vec<UnderWayView>,
 }
 
@@ -105,17 +108,17 @@ impl Range {
 }
 
 fn limit(params: &Params) -> Result<usize> {
-    let Some(text) = params.get("limit") else { return Ok(RUNS) };
+    let Some(text) = params.get("limit") else { return Ok(DEFAULT_RUNS) };
     let limit = text.parse().ok().filter(|limit| *limit <= MAX_RUNS);
     limit.ok_or_else(|| Error::invalid(format!("limit: '{text}' is not a number up to {MAX_RUNS}: query system.runs for more")))
 }
 
-/// List runs: those under way, and the newest that have ended.
+/// List runs in progress and recently finished runs.
 #[utoipa::path(get, path = "/v1/runs", tag = "derived",
-    params(("table" = Option<Vec<String>>, Query, description = "only of this table; may be repeated"), ("status" = Option<Vec<String>>, Query, description = "only these: `published`, `unchanged`, `failed`, `abandoned`, `cancelled`"),
-        ("limit" = Option<usize>, Query, description = "runs at most; default 50, up to 100,000")),
+    params(("table" = Option<Vec<String>>, Query, description = "filter by table; may be repeated"), ("status" = Option<Vec<String>>, Query, description = "filter by status: `published`, `unchanged`, `failed`, `abandoned` or `cancelled`"),
+        ("limit" = Option<usize>, Query, description = "maximum number of runs; default 50, up to 100,000")),
     responses((status = 200, body = Runs)))]
-pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::Json<Runs>, Refused> {
+pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::Json<Runs>, ApiError> {
     if let Some(unknown) = params.all("status").find(|status| !STATUSES.contains(status)) {
         return Err(Error::invalid(format!("status: no run ends as '{unknown}': write {}", STATUSES.join(", "))).into());
     }
@@ -137,24 +140,24 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::J
     }
     let wanted = if wanted.is_empty() { String::new() } else { format!("where {}", wanted.join(" and ")) };
     let query = format!("select * from {} {wanted} order by started_at desc, run desc limit {limit}", all_runs(&app));
-    Ok(axum::Json(Runs { under_way, runs: logged(&app, &query, values).await? }))
+    Ok(axum::Json(Runs { under_way, runs: query_objects(&app, &query, values).await? }))
 }
 
-/// Get one run: what it computed from which inputs, and how it ended.
-#[utoipa::path(get, path = "/v1/runs/{run}", tag = "derived", params(("run" = u64, Path, description = "its number")),
+/// Get one run: its windows, inputs and result.
+#[utoipa::path(get, path = "/v1/runs/{run}", tag = "derived", params(("run" = u64, Path, description = "the run id")),
     responses((status = 200, body = Run), (status = 404, body = Problem)))]
-pub async fn get(State(app): State<Arc<App>>, Path(run): Path<u64>) -> Result<axum::Json<Run>, Refused> {
+pub async fn get(State(app): State<Arc<App>>, Path(run): Path<u64>) -> Result<axum::Json<Run>, ApiError> {
     let under_way = api::under_way(&app.cluster.catalog()).into_iter().find(|u| u.run == run);
     let number = i64::try_from(run).map_err(|_| Error::not_found(format!("there is no run {run}")))?;
     // Runs lie by their tables: once it is known, nothing is read of others.
     let place =
-        logged(&app, &format!("select table_name from {} where run = $1 limit 1", all_runs(&app)), vec![ScalarValue::from(number)]).await?;
+        query_objects(&app, &format!("select table_name from {} where run = $1 limit 1", all_runs(&app)), vec![ScalarValue::from(number)]).await?;
     let (mut run, mut stages) = (None, Vec::new());
     if let Some(table) = place.first().and_then(|r| r["table_name"].as_str()) {
         let [runs, parts] = [RUNS_TABLE, STAGES_TABLE].map(|system| system_for(table, system));
         let of_run = || vec![ScalarValue::from(table), ScalarValue::from(number)];
-        run = logged(&app, &format!("select * from {runs} where table_name = $1 and run = $2"), of_run()).await?.into_iter().next();
-        stages = logged(&app, &format!("select * from {parts} where table_name = $1 and run = $2 order by position"), of_run()).await?;
+        run = query_objects(&app, &format!("select * from {runs} where table_name = $1 and run = $2"), of_run()).await?.into_iter().next();
+        stages = query_objects(&app, &format!("select * from {parts} where table_name = $1 and run = $2 order by position"), of_run()).await?;
     }
     let found = Run { under_way, run, stages };
     match (&found.under_way, &found.run) {
@@ -170,8 +173,8 @@ fn all_runs(app: &App) -> String {
     format!("({}) as runs", logs.map(|log| format!("select * from {}", log.name)).collect::<Vec<_>>().join(" union all by name "))
 }
 
-/// Rows of a query as objects.
-pub async fn logged(app: &App, query: &str, params: Vec<ScalarValue>) -> Result<Vec<Value>> {
+/// Runs a query and returns its rows as JSON objects.
+pub async fn query_objects(app: &App, query: &str, params: Vec<ScalarValue>) -> Result<Vec<Value>> {
     let batches: Vec<_> = app.sql.query(query, params).await?.try_collect().await.map_err(|e| from_datafusion(&e))?;
     let mut text = String::new();
     batches.iter().try_for_each(|batch| encode::ndjson(batch, &mut text))?;
@@ -179,40 +182,42 @@ pub async fn logged(app: &App, query: &str, params: Vec<ScalarValue>) -> Result<
     text.lines().map(row).collect()
 }
 
-/// End a run, wherever it is. What it computed stays due.
+/// Cancel a run, wherever in the cluster it executes.
 ///
-/// The same again changes nothing.
-#[utoipa::path(post, path = "/v1/runs/{run}/cancel", tag = "derived", params(("run" = u64, Path, description = "its number")),
-    request_body(content = Cancel, description = "may be left out: its table then rests until it is resumed"),
-    responses((status = 200, body = Cancelled), (status = 404, body = Problem, description = "it is not under way")))]
+/// Its windows remain due. The request is idempotent.
+#[utoipa::path(post, path = "/v1/runs/{run}/cancel", tag = "derived", params(("run" = u64, Path, description = "the run id")),
+    request_body(content = Cancel, description = "optional; by default the run's table is paused until it is resumed"),
+    responses((status = 200, body = Cancelled), (status = 404, body = Problem, description = "the run is not in progress")))]
 pub async fn cancel(
     State(app): State<Arc<App>>,
     Path(run): Path<u64>,
     JsonOrDefault(Cancel { again }): JsonOrDefault<Cancel>,
-) -> Result<axum::Json<Cancelled>, Refused> {
+) -> Result<axum::Json<Cancelled>, ApiError> {
     let table = api::table_of(&app.cluster, RunId(run))?;
     Ok(axum::Json(Cancelled { cancelled: api::cancel(&app.cluster, &table, Some(RunId(run)), !again).await? }))
 }
 
-/// End the runs of a table, wherever they are. What they computed stays due.
-#[utoipa::path(post, path = "/v1/derived/{table}/cancel", tag = "derived", params(("table", description = "`dataset.name`")),
-    request_body(content = Cancel, description = "may be left out: the table then rests until it is resumed"),
+/// Cancel all runs of a table, wherever in the cluster they execute.
+///
+/// Their windows remain due.
+#[utoipa::path(post, path = "/v1/derived/{table}/cancel", tag = "derived", params(("table", description = "the table name, as `dataset.name`")),
+    request_body(content = Cancel, description = "optional; by default the table is paused until it is resumed"),
     responses((status = 200, body = Cancelled), (status = 404, body = Problem)))]
 pub async fn cancel_all(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     JsonOrDefault(Cancel { again }): JsonOrDefault<Cancel>,
-) -> Result<axum::Json<Cancelled>, Refused> {
+) -> Result<axum::Json<Cancelled>, ApiError> {
     Ok(axum::Json(Cancelled { cancelled: api::cancel(&app.cluster, &name, None, !again).await? }))
 }
 
-/// The runs of one table, newest first.
+/// List the runs of one table, newest first.
 ///
-/// All runs are in the table `system.runs`; those of an environment in its own, such as `system__dev.runs`.
+/// The table `system.runs` holds all runs. Each environment has its own run table, such as `system__dev.runs`.
 #[utoipa::path(get, path = "/v1/derived/{table}/runs", tag = "derived",
-    params(("table", Path, description = "`dataset.name`"), ("limit" = Option<usize>, Query, description = "runs at most; default 50, up to 100,000")),
+    params(("table", Path, description = "the table name, as `dataset.name`"), ("limit" = Option<usize>, Query, description = "maximum number of runs; default 50, up to 100,000")),
     responses((status = 200, body = serde_json::Value, description = "`{runs: […]}`"), (status = 404, body = Problem)))]
-pub async fn of_table(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<Response, Refused> {
+pub async fn of_table(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<Response, ApiError> {
     let limit = limit(&params)?;
     api::get(&app.cluster, &name)?;
     let rows = JsonRows::new(app.cluster.table(&system_for(&name, RUNS_TABLE))?);
@@ -230,54 +235,56 @@ pub async fn of_table(State(app): State<Arc<App>>, Path(name): Path<String>, par
     Ok(([(CONTENT_TYPE, JSON)], out).into_response())
 }
 
-/// Compute a table anew, or some of its times, whatever its schedule says.
+/// Backfill a table: recompute all of it or a time range, regardless of its schedule.
 ///
-/// `GET /v1/derived/{table}` shows how far it is.
-#[utoipa::path(post, path = "/v1/derived/{table}/backfill", tag = "derived", params(("table", description = "`dataset.name`")),
-    request_body(content = Backfill, description = "may be left out: all of it"), responses((status = 204), (status = 404, body = Problem)))]
+/// `GET /v1/derived/{table}` shows the progress.
+#[utoipa::path(post, path = "/v1/derived/{table}/backfill", tag = "derived", params(("table", description = "the table name, as `dataset.name`")),
+    request_body(content = Backfill, description = "optional; by default the whole table"), responses((status = 204), (status = 404, body = Problem)))]
 pub async fn backfill(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     JsonOrDefault(body): JsonOrDefault<Backfill>,
-) -> Result<Response, Refused> {
+) -> Result<Response, ApiError> {
     let Backfill { from, to, hold_downstream } = body;
     api::backfill(&app.cluster, app.runner.as_ref(), &name, Range { from, to }.times()?, hold_downstream).await?;
     Ok(no_content())
 }
 
-/// Let tables that wait for the end of a backfill go on.
-#[utoipa::path(post, path = "/v1/derived/{table}/release", tag = "derived", params(("table", description = "`dataset.name`, which is backfilled")),
+/// Release the downstream tables that are waiting for a backfill to finish.
+#[utoipa::path(post, path = "/v1/derived/{table}/release", tag = "derived", params(("table", description = "the table that is being backfilled, as `dataset.name`")),
     responses((status = 204), (status = 404, body = Problem)))]
-pub async fn release(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, Refused> {
+pub async fn release(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, ApiError> {
     api::release(&app.cluster, &name).await?;
     Ok(no_content())
 }
 
-/// Make a table's times due as if its inputs had changed there: they run when its schedule and intervals say.
-#[utoipa::path(post, path = "/v1/derived/{table}/invalidate", tag = "derived", params(("table", description = "`dataset.name`")),
-    request_body(content = Range, description = "may be left out: all of it"),
-    responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem, description = "it ignores late changes")))]
+/// Invalidate a time range of a table, as if its inputs had changed there.
+///
+/// The windows are recomputed when the table's schedule and intervals allow.
+#[utoipa::path(post, path = "/v1/derived/{table}/invalidate", tag = "derived", params(("table", description = "the table name, as `dataset.name`")),
+    request_body(content = Range, description = "optional; by default the whole table"),
+    responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem, description = "the table ignores late changes")))]
 pub async fn invalidate(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     JsonOrDefault(range): JsonOrDefault<Range>,
-) -> Result<Response, Refused> {
+) -> Result<Response, ApiError> {
     api::invalidate(&app.cluster, app.runner.as_ref(), &name, range.times()?).await?;
     Ok(no_content())
 }
 
-/// Let a table rest: its last good version serves.
-#[utoipa::path(post, path = "/v1/derived/{table}/pause", tag = "derived", params(("table", description = "`dataset.name`")),
+/// Pause a derived table. Its last published version keeps serving.
+#[utoipa::path(post, path = "/v1/derived/{table}/pause", tag = "derived", params(("table", description = "the table name, as `dataset.name`")),
     responses((status = 204), (status = 404, body = Problem)))]
-pub async fn pause(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, Refused> {
+pub async fn pause(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, ApiError> {
     api::pause(&app.cluster, app.runner.as_ref(), &name, true).await?;
     Ok(no_content())
 }
 
-/// End a table's rest, and try failed windows again.
-#[utoipa::path(post, path = "/v1/derived/{table}/resume", tag = "derived", params(("table", description = "`dataset.name`")),
+/// Resume a paused table, and retry its failed windows.
+#[utoipa::path(post, path = "/v1/derived/{table}/resume", tag = "derived", params(("table", description = "the table name, as `dataset.name`")),
     responses((status = 204), (status = 404, body = Problem)))]
-pub async fn resume(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, Refused> {
+pub async fn resume(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, ApiError> {
     api::pause(&app.cluster, app.runner.as_ref(), &name, false).await?;
     Ok(no_content())
 }

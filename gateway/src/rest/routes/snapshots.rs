@@ -1,9 +1,9 @@
-//! Snapshots of tables, their schedules, and protection from being dropped.
+//! Routes for table snapshots, snapshot schedules and drop protection.
 
-use super::admin::{Begun, unexpected};
+use super::admin::{StartedProcedure, unexpected};
 use crate::rest::App;
 use crate::rest::extract::{Json, Params};
-use crate::rest::problem::{Problem, Refused, no_content};
+use crate::rest::problem::{Problem, ApiError, no_content};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -14,87 +14,89 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// A snapshot.
+/// The status of a snapshot.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct SnapshotStatus {
-    /// The number of the procedure that takes it.
+    /// The id of the procedure that takes the snapshot.
     id: u64,
-    /// The table that it is of, which may be gone.
+    /// The source table, which may have been dropped.
     table: String,
-    /// Its name.
+    /// The snapshot name.
     name: String,
-    /// `operator` or `schedule`.
+    /// The trigger: `operator` or `schedule`.
     why: String,
-    /// `taking`, `ready`.
+    /// `taking`, `ready` or `dropping`.
     state: String,
-    /// All that was acknowledged before is in it.
+    /// The start time. The snapshot contains every write acknowledged before it.
     begun_at: String,
-    /// Nothing written after is in it; null while it is being taken.
+    /// The end time. The snapshot contains no later write. Null while the snapshot is being taken.
     taken_at: Option<String>,
-    /// When it is dropped by itself.
+    /// The time at which the snapshot is dropped automatically.
     expires_at: Option<String>,
-    /// Bytes of its SSTables.
+    /// The size of the snapshot's SSTables, in bytes.
     bytes: u64,
-    /// Its parts in key order.
+    /// The per-tablet parts, in key order.
     parts: Vec<SnapshotPart>,
 }
 
-/// A tablet at one seq.
+/// A part of a snapshot: one tablet at one sequence number.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct SnapshotPart {
-    /// The tablet, which may have ended.
+    /// The tablet id. The tablet may no longer exist.
     tablet: u64,
-    /// First row key, hexadecimal.
+    /// The first row key, in hexadecimal.
     start: String,
-    /// First row key behind it; null: none.
+    /// The exclusive end key, in hexadecimal. Null if unbounded.
     end: Option<String>,
-    /// The newest row mutation in it.
+    /// The sequence number of the newest row mutation in this part.
     seq: u64,
-    /// Bytes of the tablet's SSTables.
+    /// The size of the tablet's SSTables, in bytes.
     bytes: u64,
 }
 
-/// Snapshots.
+/// A list of snapshots and snapshot schedules.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Snapshots {
-    /// By table, then time.
+    /// The snapshots, ordered by table and then by time.
     snapshots: Vec<SnapshotStatus>,
-    /// Which tables snapshots are taken of again and again.
+    /// The snapshot schedules.
     schedules: Vec<ScheduleStatus>,
 }
 
-/// Snapshots that are taken again and again.
+/// The snapshot schedule of a table.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ScheduleStatus {
-    /// The table.
+    /// The table name.
     table: String,
-    /// Seconds from one to the next.
+    /// The interval between snapshots, in seconds.
     every_seconds: u64,
-    /// How many are kept.
+    /// The number of snapshots to keep.
     keep: u64,
 }
 
-/// A snapshot to take.
+/// A request to take a snapshot.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct WantedSnapshot {
-    /// `dataset.name` of a raw table.
+#[schema(as = WantedSnapshot)]
+pub struct SnapshotRequest {
+    /// A raw table, as `dataset.name`.
     table: String,
-    /// Unique among the table's; absent: the time.
+    /// The snapshot name, unique within the table. Default: the current time.
     #[serde(default)]
     name: Option<String>,
-    /// After which it is dropped, such as `7d`; absent: never.
+    /// The retention period, such as `7d`. Default: the snapshot never expires.
     #[serde(default)]
     expires_after: Option<String>,
 }
 
-/// Snapshots to take again and again.
+/// A request to take snapshots periodically.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct WantedSchedule {
-    /// From one to the next, such as `1h`.
+#[schema(as = WantedSchedule)]
+pub struct ScheduleRequest {
+    /// The interval between snapshots, such as `1h`.
     every: String,
-    /// How many are kept.
+    /// The number of snapshots to keep.
     keep: u64,
 }
 
@@ -133,11 +135,11 @@ fn seconds(text: &str, member: &str) -> Result<u64> {
     Ok(parsed.as_secs())
 }
 
-/// Snapshots of tables, and which are taken by schedule.
+/// List snapshots and snapshot schedules.
 #[utoipa::path(get, path = "/v1/admin/snapshots", tag = "admin",
-    params(("table" = Option<String>, Query, description = "only of this table, which may be gone")),
+    params(("table" = Option<String>, Query, description = "filter by table, which may have been dropped")),
     responses((status = 200, body = Snapshots), (status = 503, body = Problem)))]
-pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::Json<Snapshots>, Refused> {
+pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::Json<Snapshots>, ApiError> {
     params.only(&["table"])?;
     let only = params.get("table");
     let wanted = |table: &str| only.is_none_or(|only| only == table);
@@ -155,67 +157,68 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::J
 
 /// Take a snapshot of a raw table.
 ///
-/// Answered once that has begun: it can be used when the procedure of this number is done. All that was acknowledged before
-/// the request is in it; each tablet is shown at one seq. It costs no copy, and holds what it shows until it is dropped.
+/// The response is sent as soon as the procedure has started. The snapshot is usable once that procedure is done. It contains
+/// every write acknowledged before the request, and each tablet at one sequence number. A snapshot copies no data, but retains
+/// its data until it is dropped.
 #[utoipa::path(post, path = "/v1/admin/snapshots", tag = "admin",
-    request_body(content = WantedSnapshot, example = json!({"table": "raw.game_events", "name": "before-upgrade", "expires_after": "7d"})),
-    responses((status = 202, body = Begun), (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem)))]
-pub async fn take(State(app): State<Arc<App>>, Json(wanted): Json<WantedSnapshot>) -> Result<Response, Refused> {
+    request_body(content = SnapshotRequest, example = json!({"table": "raw.game_events", "name": "before-upgrade", "expires_after": "7d"})),
+    responses((status = 202, body = StartedProcedure), (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem)))]
+pub async fn take(State(app): State<Arc<App>>, Json(wanted): Json<SnapshotRequest>) -> Result<Response, ApiError> {
     let expires_after = wanted.expires_after.as_deref().map(|text| seconds(text, "expires_after")).transpose()?;
     let name = wanted.name.unwrap_or_else(|| app.cluster.clock().now().to_rfc3339());
     match app.cluster.submit(Command::TakeSnapshot { table: wanted.table, name, expires_after }).await? {
-        Reply::Begun { procedure } => Ok((StatusCode::ACCEPTED, axum::Json(Begun::of(procedure))).into_response()),
+        Reply::Begun { procedure } => Ok((StatusCode::ACCEPTED, axum::Json(StartedProcedure::of(procedure))).into_response()),
         other => Err(unexpected(&other)),
     }
 }
 
 /// Drop a snapshot.
 ///
-/// Refused while something is being made of it. What only it held is deleted.
+/// The request fails while a procedure is reading the snapshot. Data that only this snapshot retained is deleted.
 #[utoipa::path(delete, path = "/v1/admin/snapshots/{table}/{name}", tag = "admin",
-    params(("table", Path, description = "`dataset.name`"), ("name", Path, description = "the snapshot's")),
+    params(("table", Path, description = "the table name, as `dataset.name`"), ("name", Path, description = "the snapshot name")),
     responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem)))]
-pub async fn discard(State(app): State<Arc<App>>, Path((table, name)): Path<(String, String)>) -> Result<Response, Refused> {
+pub async fn discard(State(app): State<Arc<App>>, Path((table, name)): Path<(String, String)>) -> Result<Response, ApiError> {
     app.cluster.submit(Command::DropSnapshot { table, name }).await?;
     Ok(no_content())
 }
 
-/// Take snapshots of a raw table again and again.
+/// Schedule periodic snapshots of a raw table.
 ///
-/// They are named by their time; the oldest of the schedule is dropped when there is one more than are kept.
-#[utoipa::path(put, path = "/v1/admin/tables/{table}/schedule", tag = "admin", params(("table", Path, description = "`dataset.name`")),
-    request_body(content = WantedSchedule, example = json!({"every": "1h", "keep": 24})),
+/// Each snapshot is named after its time. When the schedule has more than `keep` snapshots, its oldest one is dropped.
+#[utoipa::path(put, path = "/v1/admin/tables/{table}/schedule", tag = "admin", params(("table", Path, description = "the table name, as `dataset.name`")),
+    request_body(content = ScheduleRequest, example = json!({"every": "1h", "keep": 24})),
     responses((status = 204), (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem)))]
 pub async fn schedule(
     State(app): State<Arc<App>>,
     Path(table): Path<String>,
-    Json(wanted): Json<WantedSchedule>,
-) -> Result<Response, Refused> {
+    Json(wanted): Json<ScheduleRequest>,
+) -> Result<Response, ApiError> {
     let every = seconds(&wanted.every, "every")?;
     app.cluster.submit(Command::ScheduleSnapshots { table, schedule: Some(Schedule { every, keep: wanted.keep }) }).await?;
     Ok(no_content())
 }
 
-/// Take no more snapshots by schedule; those there stay.
-#[utoipa::path(delete, path = "/v1/admin/tables/{table}/schedule", tag = "admin", params(("table", Path, description = "`dataset.name`")),
+/// Remove a table's snapshot schedule. Existing snapshots are kept.
+#[utoipa::path(delete, path = "/v1/admin/tables/{table}/schedule", tag = "admin", params(("table", Path, description = "the table name, as `dataset.name`")),
     responses((status = 204), (status = 404, body = Problem)))]
-pub async fn unschedule(State(app): State<Arc<App>>, Path(table): Path<String>) -> Result<Response, Refused> {
+pub async fn unschedule(State(app): State<Arc<App>>, Path(table): Path<String>) -> Result<Response, ApiError> {
     app.cluster.submit(Command::ScheduleSnapshots { table, schedule: None }).await?;
     Ok(no_content())
 }
 
-/// Refuse to drop a table from now on.
-#[utoipa::path(put, path = "/v1/admin/tables/{table}/protection", tag = "admin", params(("table", Path, description = "`dataset.name`")),
+/// Protect a table from being dropped.
+#[utoipa::path(put, path = "/v1/admin/tables/{table}/protection", tag = "admin", params(("table", Path, description = "the table name, as `dataset.name`")),
     responses((status = 204), (status = 404, body = Problem)))]
-pub async fn protect(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, Refused> {
+pub async fn protect(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, ApiError> {
     app.cluster.submit(Command::ProtectTable { name, protected: true }).await?;
     Ok(no_content())
 }
 
-/// Allow a table to be dropped again.
-#[utoipa::path(delete, path = "/v1/admin/tables/{table}/protection", tag = "admin", params(("table", Path, description = "`dataset.name`")),
+/// Remove a table's drop protection.
+#[utoipa::path(delete, path = "/v1/admin/tables/{table}/protection", tag = "admin", params(("table", Path, description = "the table name, as `dataset.name`")),
     responses((status = 204), (status = 404, body = Problem)))]
-pub async fn unprotect(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, Refused> {
+pub async fn unprotect(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, ApiError> {
     app.cluster.submit(Command::ProtectTable { name, protected: false }).await?;
     Ok(no_content())
 }

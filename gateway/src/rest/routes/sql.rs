@@ -1,7 +1,9 @@
+//! The SQL route: a statement and its parameters go in, and rows are streamed out as JSON, NDJSON, CSV or Arrow IPC.
+
 use crate::rest::App;
 use crate::rest::encode;
 use crate::rest::extract::{JSON, Json, NDJSON, accepted, streamed};
-use crate::rest::problem::{Problem, Refused};
+use crate::rest::problem::{Problem, ApiError};
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
@@ -25,30 +27,31 @@ const CSV: &str = "text/csv";
 /// An Arrow IPC stream.
 const ARROW: &str = "application/vnd.apache.arrow.stream";
 
-/// A query.
+/// A SQL query.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Query {
-    /// One statement that reads.
+    /// One read-only statement.
     #[serde(alias = "sql")]
     #[schema(example = "select count(*) from system.runs")]
     query: String,
-    /// Values of `$1`, `$2`, …: strings, numbers, booleans, null.
+    /// The values of `$1`, `$2`, …: strings, numbers, booleans or null.
     #[serde(default)]
     #[schema(value_type = Vec<serde_json::Value>)]
     params: Vec<Box<RawValue>>,
 }
 
-/// Run a query.
+/// Run a SQL query.
 ///
-/// SELECT, EXPLAIN, SHOW and DESCRIBE. By `Accept`: `{columns, rows, elapsed_ms}` as JSON with rows as arrays; NDJSON
-/// with rows as objects; CSV; an Arrow IPC stream. An answer that cannot be finished is cut off.
+/// SELECT, EXPLAIN, SHOW and DESCRIBE are supported. `Accept` selects the format: JSON, NDJSON, CSV or an Arrow IPC stream. JSON
+/// is `{columns, rows, elapsed_ms}` with each row as an array, and NDJSON has each row as an object. If the query fails after the
+/// response has started, the response is cut off.
 ///
-/// `Accept: text/csv; formulas=escape` puts `'` before text that a spreadsheet would run as a formula.
+/// `Accept: text/csv; formulas=escape` puts `'` before text that a spreadsheet would evaluate as a formula.
 #[utoipa::path(post, path = "/v1/sql", tag = "sql", request_body = Query,
     responses((status = 200, description = "the rows", body = serde_json::Value, content_type = "application/json"),
-        (status = 400, body = Problem), (status = 404, body = Problem), (status = 429, body = Problem, description = "needs more memory than is free")))]
-pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): Json<Query>) -> Result<Response, Refused> {
+        (status = 400, body = Problem), (status = 404, body = Problem), (status = 429, body = Problem, description = "the query needs more memory than is free")))]
+pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): Json<Query>) -> Result<Response, ApiError> {
     let began = app.cluster.clock().monotonic();
     let params = query.params.iter().enumerate().map(|(i, p)| param(i, p)).collect::<Result<_>>()?;
     let batches = app.sql.query(&query.query, params).await?;
@@ -56,7 +59,7 @@ pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): J
 }
 
 /// Rows in the form that the client accepts; `began`: by the monotonic clock.
-pub async fn answer(app: &App, headers: &HeaderMap, batches: SendableRecordBatchStream, began: Duration) -> Result<Response, Refused> {
+pub async fn answer(app: &App, headers: &HeaderMap, batches: SendableRecordBatchStream, began: Duration) -> Result<Response, ApiError> {
     let kind = accepted(headers, &[JSON, NDJSON, CSV, ARROW])?;
     let clock = app.cluster.clock().clone();
     let elapsed = move || clock.monotonic().saturating_sub(began);

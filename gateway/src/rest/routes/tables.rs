@@ -1,6 +1,8 @@
+//! Routes for table schemas: create, change, list, get and drop tables, and set the watermark of a raw table.
+
 use crate::rest::App;
 use crate::rest::extract::Json;
-use crate::rest::problem::{Problem, Refused, no_content};
+use crate::rest::problem::{Problem, ApiError, no_content};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -13,51 +15,51 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// A table.
+/// The schema and status of a table.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct TableInfo {
-    /// `dataset.name`.
+    /// The table name, as `dataset.name`.
     name: String,
     /// `raw`, `derived` or `system`.
     #[schema(value_type = String)]
     kind: TableKind,
-    /// Number of its tablets.
+    /// The number of tablets.
     tablets: usize,
-    /// Tablets that are open.
+    /// The number of open tablets.
     open: usize,
-    /// The time before which its data is complete, where a loader or runs have said so.
+    /// The time before which the table's data is complete, if a loader or a run has set it.
     watermark: Option<String>,
     /// Whether a bulk ingest is open.
     ingesting: bool,
-    /// Whether it cannot be dropped.
+    /// Whether the table is protected from being dropped.
     protected: bool,
-    /// As declared.
+    /// The table spec, as declared.
     #[schema(value_type = Object)]
     spec: TableSpec,
-    /// Of `split_at` in the spec, keys that are left out here: the table by itself shows all.
+    /// The number of `split_at` keys that this listing omits. `GET /v1/tables/{table}` returns all of them.
     #[serde(skip_serializing_if = "Option::is_none")]
     split_at_left_out: Option<usize>,
-    /// Effects of a change on existing rows; only in the answer to a change.
+    /// The effects of a schema change on existing rows. Present only in the response to a change.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     warnings: Vec<String>,
 }
 
-/// Of the keys that tables began to be cut at, a list of tables shows so many each: there may be 19,999.
-const SHOWN_SPLITS: usize = 10;
+/// The maximum number of `split_at` keys per table in a listing. A spec may have 19,999.
+const MAX_LISTED_SPLITS: usize = 10;
 
-/// All tables.
+/// A list of all tables.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct TableList {
-    /// By name.
+    /// The tables, ordered by name.
     tables: Vec<TableInfo>,
 }
 
-/// A time.
+/// A new watermark for a raw table.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Watermark {
-    /// RFC 3339: everything before it has been written.
+    /// An RFC 3339 time. All rows with an earlier event time have been written.
     #[schema(example = "2026-01-31T00:00:00Z")]
     at: String,
 }
@@ -82,20 +84,20 @@ impl TableInfo {
 
     /// As it is listed among others.
     fn abridged(mut self) -> Self {
-        self.split_at_left_out = self.spec.split_at.len().checked_sub(SHOWN_SPLITS).filter(|left_out| *left_out > 0);
-        self.spec.split_at.truncate(SHOWN_SPLITS);
+        self.split_at_left_out = self.spec.split_at.len().checked_sub(MAX_LISTED_SPLITS).filter(|left_out| *left_out > 0);
+        self.spec.split_at.truncate(MAX_LISTED_SPLITS);
         self
     }
 }
 
 /// Create a table.
 ///
-/// A table that exists with the same spec is answered as created; with another, it is a conflict.
+/// The request is idempotent: it succeeds if the table exists with the same spec. A different spec is a conflict.
 #[utoipa::path(post, path = "/v1/tables", tag = "tables", request_body(content = serde_json::Value, description = "a table spec",
     example = json!({"name": "raw.game_events", "key": [{"user_id": "string"}, {"at": "timestamp desc"}, {"event_id": "string"}],
         "columns": {"event_type": "string", "price": "float64"}, "time_column": "at", "lateness": "1h"})),
-    responses((status = 201, body = TableInfo), (status = 409, body = Problem, description = "it exists with another spec"), (status = 400, body = Problem)))]
-pub async fn create(State(app): State<Arc<App>>, Json(spec): Json<TableSpec>) -> Result<Response, Refused> {
+    responses((status = 201, body = TableInfo), (status = 409, body = Problem, description = "the table exists with a different spec"), (status = 400, body = Problem)))]
+pub async fn create(State(app): State<Arc<App>>, Json(spec): Json<TableSpec>) -> Result<Response, ApiError> {
     spec.check()?;
     let Reply::Table { table, .. } = app.cluster.submit(Command::CreateTable { spec }).await? else {
         return Err(Error::internal("the master answered a table's creation with something else").into());
@@ -103,19 +105,19 @@ pub async fn create(State(app): State<Arc<App>>, Json(spec): Json<TableSpec>) ->
     Ok((StatusCode::CREATED, axum::Json(TableInfo::of(&table, &app.cluster.catalog()))).into_response())
 }
 
-/// Change a raw table.
+/// Change the schema of a raw table.
 ///
-/// The body is its whole spec. It may get columns and families, other GC rules, another lateness and description; its rows stay as they
-/// are, so its key and the columns that it has stay too.
-#[utoipa::path(put, path = "/v1/tables/{table}", tag = "tables", params(("table", description = "`dataset.name`")),
+/// The body is the complete new spec. It may add columns and families, and change the GC rules, lateness and description. Rows
+/// are not rewritten, so the key and the existing columns cannot change.
+#[utoipa::path(put, path = "/v1/tables/{table}", tag = "tables", params(("table", description = "the table name, as `dataset.name`")),
     request_body(content = serde_json::Value, description = "a table spec"),
     responses((status = 200, body = TableInfo), (status = 400, body = Problem), (status = 404, body = Problem),
-        (status = 409, body = Problem, description = "its rows would have to be written anew")))]
+        (status = 409, body = Problem, description = "the change would require rewriting rows")))]
 pub async fn change(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     Json(spec): Json<TableSpec>,
-) -> Result<axum::Json<TableInfo>, Refused> {
+) -> Result<axum::Json<TableInfo>, ApiError> {
     if spec.name != name {
         return Err(Error::invalid(format!("the spec is of table '{}', and the path of '{name}'", spec.name)).into());
     }
@@ -128,7 +130,7 @@ pub async fn change(
 
 /// List all tables.
 #[utoipa::path(get, path = "/v1/tables", tag = "tables", responses((status = 200, body = TableList)))]
-pub async fn list(State(app): State<Arc<App>>) -> Result<axum::Json<TableList>, Refused> {
+pub async fn list(State(app): State<Arc<App>>) -> Result<axum::Json<TableList>, ApiError> {
     let catalog = app.cluster.catalog();
     let mut tables: Vec<_> = catalog.tables.iter().map(|t| TableInfo::of(t, &catalog).abridged()).collect();
     tables.sort_by(|a, b| a.name.cmp(&b.name));
@@ -136,34 +138,34 @@ pub async fn list(State(app): State<Arc<App>>) -> Result<axum::Json<TableList>, 
 }
 
 /// Get one table.
-#[utoipa::path(get, path = "/v1/tables/{table}", tag = "tables", params(("table", description = "`dataset.name`")),
+#[utoipa::path(get, path = "/v1/tables/{table}", tag = "tables", params(("table", description = "the table name, as `dataset.name`")),
     responses((status = 200, body = TableInfo), (status = 404, body = Problem)))]
-pub async fn get(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<axum::Json<TableInfo>, Refused> {
+pub async fn get(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<axum::Json<TableInfo>, ApiError> {
     let table = app.cluster.table(&name)?;
     Ok(axum::Json(TableInfo::of(&table, &app.cluster.catalog())))
 }
 
-/// Delete a table and its rows.
+/// Drop a table and delete its rows.
 ///
-/// Refused while a definition reads it, or while it is protected.
-#[utoipa::path(delete, path = "/v1/tables/{table}", tag = "tables", params(("table", description = "`dataset.name`")),
+/// The request fails if a definition reads the table, or if the table is protected.
+#[utoipa::path(delete, path = "/v1/tables/{table}", tag = "tables", params(("table", description = "the table name, as `dataset.name`")),
     responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem)))]
-pub async fn delete(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, Refused> {
+pub async fn delete(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, ApiError> {
     app.cluster.table(&name)?;
     app.cluster.submit(Command::DropTable { name }).await?;
     Ok(no_content())
 }
 
-/// Say that all rows before a time have been written.
+/// Set the watermark of a raw table.
 ///
-/// The watermark of a raw table; it never goes back.
-#[utoipa::path(put, path = "/v1/tables/{table}/watermark", tag = "tables", params(("table", description = "`dataset.name`")),
+/// The watermark declares that all rows before a time have been written. It never moves backwards.
+#[utoipa::path(put, path = "/v1/tables/{table}/watermark", tag = "tables", params(("table", description = "the table name, as `dataset.name`")),
     request_body = Watermark, responses((status = 204), (status = 400, body = Problem), (status = 404, body = Problem)))]
 pub async fn set_watermark(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
     Json(body): Json<Watermark>,
-) -> Result<Response, Refused> {
+) -> Result<Response, ApiError> {
     app.cluster.writable(&name)?;
     let at = Micros::parse(&body.at).map_err(|e| Error::invalid(format!("at: {e}")))?;
     app.cluster.submit(Command::SetWatermark { name, at }).await?;
@@ -187,7 +189,7 @@ mod tests {
 
     #[test]
     fn a_list_says_what_it_leaves_out() {
-        let few = listed(SHOWN_SPLITS);
+        let few = listed(MAX_LISTED_SPLITS);
         assert_eq!((few["spec"]["split_at"].as_array().unwrap().len(), &few["split_at_left_out"]), (10, &json!(null)));
         let many = listed(19_999);
         assert_eq!((many["spec"]["split_at"].as_array().unwrap().len(), &many["split_at_left_out"]), (10, &json!(19_989)));

@@ -1,9 +1,9 @@
-//! Tablets as clients see them: where they lie, and for operators what they bear.
+//! The tablet listing for operators: key range, owner, size and load of each tablet, with pagination.
 
 use super::admin::unexpected;
 use crate::rest::App;
 use crate::rest::extract::Params;
-use crate::rest::problem::{Problem, Refused};
+use crate::rest::problem::{Problem, ApiError};
 use axum::extract::State;
 use bytes::Bytes;
 use common::ids::ServerId;
@@ -14,56 +14,57 @@ use serde::Serialize;
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// Tablets on a page, unless asked otherwise.
-const PAGE: u32 = 1_000;
+/// The page size of a request without `limit`.
+const DEFAULT_PAGE: u32 = 1_000;
 /// Tablets on a page at most.
 const MAX_PAGE: u32 = 10_000;
 
-/// Which rows a tablet has, and who has the tablet.
+/// The key range and owner of a tablet.
 #[derive(Debug, Serialize, ToSchema)]
-pub struct TabletPlace {
-    /// Its id.
+#[schema(as = TabletPlace)]
+pub struct TabletLocation {
+    /// The tablet id.
     id: u64,
-    /// Its table.
+    /// The table name.
     table: String,
-    /// First row key, hexadecimal.
+    /// The first row key, in hexadecimal.
     start: String,
-    /// First row key behind it; null: none.
+    /// The exclusive end key, in hexadecimal. Null if unbounded.
     end: Option<String>,
-    /// Grows with every assignment.
+    /// The ownership epoch, which increases with every assignment.
     epoch: u64,
-    /// Its owner; null while it waits for one.
+    /// The id of the owning server. Null while the tablet is unassigned.
     server: Option<u64>,
 }
 
-/// A tablet with what it bears.
+/// A tablet with its state, size and load.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct TabletStatus {
     #[serde(flatten)]
-    place: TabletPlace,
-    /// `open`, `opening`, `closing`, `waiting`, or why it cannot be opened.
+    place: TabletLocation,
+    /// `open`, `opening`, `closing`, `waiting`, or the reason why the tablet cannot be opened.
     state: String,
-    /// Bytes in its SSTables and memtables.
+    /// The size of the tablet's SSTables and memtables, in bytes.
     bytes: u64,
-    /// Rows read a second, over the last seconds.
+    /// Rows read per second, over the last few seconds.
     reads: u64,
-    /// Rows written a second, over the last seconds.
+    /// Rows written per second, over the last few seconds.
     writes: u64,
-    /// The procedure that has it.
+    /// The id of the procedure that is operating on the tablet, if any.
     procedure: Option<u64>,
 }
 
-/// Tablets.
+/// A page of tablets.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Tablets {
-    /// By table, then key.
+    /// The tablets, ordered by table and then by key.
     tablets: Vec<TabletStatus>,
-    /// Where the next page begins (`after`); absent: this is the last.
+    /// The value of `after` for the next page. Absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
 }
 
-impl TabletPlace {
+impl TabletLocation {
     /// Of a tablet of this id and epoch.
     pub fn new((id, epoch): (u64, u64), table: &str, range: &KeyRange, server: Option<ServerId>) -> Self {
         let (start, end) = (hex::encode(&range.start), range.end.as_ref().map(hex::encode));
@@ -74,7 +75,7 @@ impl TabletPlace {
 impl From<TabletView> for TabletStatus {
     fn from(v: TabletView) -> Self {
         Self {
-            place: TabletPlace::new((v.id.0, v.epoch.0), &v.name, &v.range, v.server),
+            place: TabletLocation::new((v.id.0, v.epoch.0), &v.name, &v.range, v.server),
             state: v.state,
             bytes: v.bytes,
             reads: v.load.reads,
@@ -84,15 +85,15 @@ impl From<TabletView> for TabletStatus {
     }
 }
 
-/// Tablets with what they hold and bear, page by page.
-#[utoipa::path(get, path = "/v1/admin/tablets", tag = "admin", params(("table" = Option<String>, Query, description = "only of this table"),
-        ("limit" = Option<u32>, Query, description = "at most so many; 1,000 if absent, 10,000 at most"),
-        ("after" = Option<String>, Query, description = "what the page before gave as `next`")),
+/// List tablets with their size and load, one page at a time.
+#[utoipa::path(get, path = "/v1/admin/tablets", tag = "admin", params(("table" = Option<String>, Query, description = "filter by table"),
+        ("limit" = Option<u32>, Query, description = "maximum number of tablets; default 1,000, up to 10,000"),
+        ("after" = Option<String>, Query, description = "`next` of the previous page")),
     responses((status = 200, body = Tablets), (status = 400, body = Problem), (status = 404, body = Problem), (status = 503, body = Problem)))]
-pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::Json<Tablets>, Refused> {
+pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::Json<Tablets>, ApiError> {
     params.only(&["table", "limit", "after"])?;
     let table = params.get("table").map(|name| app.cluster.table(name)).transpose()?.map(|table| table.id);
-    let limit = params.get("limit").map_or(Ok(PAGE), page_limit)?;
+    let limit = params.get("limit").map_or(Ok(DEFAULT_PAGE), page_limit)?;
     let after = params.get("after").map(page_place).transpose()?;
     match app.cluster.submit(Command::ListTablets { table, after, limit }).await? {
         Reply::Tablets { tablets, more } => {

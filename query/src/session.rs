@@ -1,0 +1,322 @@
+//! DataFusion sessions: their setup, and the entry points that plan and run a statement.
+//!
+//! SQL text and parameters go in, and a stream of record batches comes out. Only statements that read are accepted.
+
+use crate::catalog::{Datasets, NO_DATASET};
+use crate::error::from_datafusion;
+use crate::isolation::{Limits, QueryWorkers};
+use crate::memory::AdjustablePool;
+use crate::versions::Versions;
+use crate::{exec, fast_path, functions, planner, wide};
+use cluster_client::Cluster;
+use common::ids::TableId;
+use common::schema::Table;
+use common::version::VersionMap;
+use common::{Error, Result};
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::catalog::{
+    CatalogProvider, CatalogProviderList, MemoryCatalogProvider, MemoryCatalogProviderList, MemorySchemaProvider, TableProvider,
+};
+use datafusion::common::config::Dialect;
+use datafusion::common::{ParamValues, ScalarValue};
+use datafusion::execution::memory_pool::TrackConsumersPool;
+use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use datafusion::execution::session_state::{SessionState, SessionStateBuilder};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::SendableRecordBatchStream;
+use datafusion::prelude::{DataFrame, SQLOptions, SessionConfig, SessionContext};
+use datafusion::sql::parser::Statement;
+use derived::project::{Compiled, Compiler};
+use derived::{Artifact, Project};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
+
+/// Bytes that operators may hold in a process that has no other limit. Beyond it, sorts, joins and aggregates spill or fail.
+const QUERY_MEMORY_BYTES: usize = 2 << 30;
+/// Largest holders that an error for lack of memory names.
+const REPORTED_CONSUMERS: std::num::NonZeroUsize = std::num::NonZeroUsize::new(3).expect("3 is not 0");
+/// Name of the one catalog.
+const CATALOG: &str = "stele";
+
+/// What sessions begin with: hundreds of functions, and the memory that all queries share. It knows no cluster, and is made when a first
+/// query wants it: that takes as long as planning several.
+#[derive(Debug)]
+pub struct SessionTemplate {
+    runtime: Arc<RuntimeEnv>,
+    state: OnceLock<Result<SessionState>>,
+}
+
+impl SessionTemplate {
+    /// For the queries of a gateway.
+    ///
+    /// # Errors
+    /// `Internal` if there is no folder to spill to.
+    pub fn new() -> Result<Self> {
+        Self::within(QUERY_MEMORY_BYTES)
+    }
+
+    /// For queries that hold so many bytes together, before they spill to disk or fail.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn within(bytes: usize) -> Result<Self> {
+        Self::adjustable(Arc::new(AtomicU64::new(bytes as u64)))
+    }
+
+    /// As [`Self::within`], with a limit that its owner may change at any time.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn adjustable(bytes: Arc<AtomicU64>) -> Result<Self> {
+        let pool = Arc::new(TrackConsumersPool::new(AdjustablePool::new(bytes), REPORTED_CONSUMERS));
+        let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).build_arc().map_err(|e| from_datafusion(&e))?;
+        Ok(Self { runtime, state: OnceLock::new() })
+    }
+
+    /// The session that others are copies of, made now if it is not there yet.
+    ///
+    /// # Errors
+    /// `Internal` if it cannot be set up.
+    pub fn state(&self) -> Result<&SessionState> {
+        let make = || Ok(empty_session(self.runtime.clone())?.state());
+        self.state.get_or_init(make).as_ref().map_err(Clone::clone)
+    }
+}
+
+/// Makes query sessions that see the cluster's tables. One a process: its queries share a memory pool.
+#[derive(Debug)]
+pub struct Sql {
+    cluster: Arc<Cluster>,
+    template: Arc<SessionTemplate>,
+    /// Keeps what it compiled last, so that the next state of a project costs what differs. A plain lock, held while one
+    /// project is compiled, by threads for such work.
+    compiler: Mutex<Option<Compiler>>,
+    /// Where user SQL is evaluated; `None` in a worker, which evaluates it itself.
+    workers: Option<Arc<QueryWorkers>>,
+}
+
+impl Sql {
+    /// SQL over this cluster.
+    ///
+    /// # Errors
+    /// `Internal` if there is no folder to spill to.
+    pub fn new(cluster: Arc<Cluster>) -> Result<Arc<Self>> {
+        Ok(Self::of(cluster, Arc::new(SessionTemplate::new()?)))
+    }
+
+    /// SQL over this cluster whose queries hold so many bytes together, before they spill to disk or fail.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn within(cluster: Arc<Cluster>, bytes: usize) -> Result<Arc<Self>> {
+        Ok(Self::of(cluster, Arc::new(SessionTemplate::within(bytes)?)))
+    }
+
+    /// SQL over this cluster, whose sessions begin with `template`.
+    #[must_use]
+    pub fn of(cluster: Arc<Cluster>, template: Arc<SessionTemplate>) -> Arc<Self> {
+        Arc::new(Self { cluster, template, compiler: Mutex::default(), workers: None })
+    }
+
+    /// As [`Self::of`], for a server: it comes with a pool of query workers. Must be called on a runtime.
+    #[must_use]
+    pub fn isolated(cluster: Arc<Cluster>, template: Arc<SessionTemplate>, limits: Limits) -> Arc<Self> {
+        let workers = Some(QueryWorkers::new(cluster.clone(), limits));
+        Arc::new(Self { cluster, template, compiler: Mutex::default(), workers })
+    }
+
+    /// The pool that must evaluate SQL written by users, if this process is a server.
+    #[must_use]
+    pub fn workers(&self) -> Option<&Arc<QueryWorkers>> {
+        self.workers.as_ref()
+    }
+
+    /// The cluster.
+    #[must_use]
+    pub fn cluster(&self) -> &Arc<Cluster> {
+        &self.cluster
+    }
+
+    /// A session for one query (or several over the same versions), with every table as `dataset.name` and the
+    /// [`functions`]: at its version in `pins`, else as it is when the session first uses it.
+    ///
+    /// # Errors
+    /// `Internal` if the session cannot be set up.
+    pub fn context(&self, pins: HashMap<TableId, VersionMap>) -> Result<SessionContext> {
+        Ok(SessionContext::new_with_state(self.session(pins)?))
+    }
+
+    /// What [`Self::context`] is made of. A context copies it, with hundreds of functions, each time that it plans a query.
+    ///
+    /// # Errors
+    /// `Internal` if it cannot be set up.
+    pub fn session(&self, pins: HashMap<TableId, VersionMap>) -> Result<SessionState> {
+        let versions = Arc::new(Versions::new(self.cluster.clone(), pins));
+        let catalogs = MemoryCatalogProviderList::new();
+        catalogs.register_catalog(CATALOG.to_owned(), Arc::new(Datasets::new(self.cluster.catalog(), versions)));
+        let mut session = self.template.state()?.clone();
+        session.register_catalog_list(Arc::new(catalogs));
+        session.mark_start_execution();
+        Ok(session)
+    }
+
+    /// A session as [`Self::context`] gives it, with only these tables by `dataset.name`.
+    ///
+    /// # Errors
+    /// As [`session_with`].
+    pub fn session_with(&self, tables: Vec<(String, Arc<dyn TableProvider>)>) -> Result<SessionContext> {
+        fill(empty_session(self.template.runtime.clone())?, tables)
+    }
+
+    /// Compiles a project of derived tables; `tables` are the raw ones of the cluster. It takes its time, so not on a thread of
+    /// the runtime.
+    ///
+    /// # Errors
+    /// `Internal` if no session can be set up.
+    pub fn compile(&self, project: &Project, tables: &[Table]) -> Result<Compiled> {
+        let mut kept = self.compiler.lock();
+        // Taken out, so that one that panicked is not used again.
+        let mut compiler = match kept.take() {
+            Some(compiler) => compiler,
+            None => Compiler::new(&session_without_tables)?,
+        };
+        let compiled = compiler.compile(project, tables);
+        *kept = Some(compiler);
+        Ok(compiled)
+    }
+
+    /// See [`Compiler::keeps_rows`]; as [`Self::compile`], not on a thread of the runtime.
+    #[must_use]
+    pub fn keeps_rows(&self, old: &Artifact, new: &Artifact) -> bool {
+        self.compiler.lock().as_ref().is_some_and(|compiler| compiler.keeps_rows(old, new))
+    }
+
+    /// Runs one statement that only reads: SELECT, EXPLAIN, SHOW or DESCRIBE. `params` are `$1`, `$2`, ….
+    ///
+    /// # Errors
+    /// `InvalidArgument` for SQL that does not parse or resolve, or that would write.
+    pub async fn query(&self, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
+        run(self.session(HashMap::new())?, sql, params).await
+    }
+}
+
+/// See [`Sql::query`].
+pub(super) async fn run(session: SessionState, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
+    let statement = derived::sql::parse(&session, sql)?;
+    if let Some((frame, schema)) = plan_bundled(&session, &statement).await {
+        return Ok(wide::unbundle(execute(frame, params).await?, schema));
+    }
+    let planned = session.statement_to_plan(statement).await.map_err(|e| from_datafusion(&e))?;
+    let reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
+    reads.verify_plan(&planned).map_err(|e| only_reads(from_datafusion(&e)))?;
+    execute(DataFrame::new(session, planned), params).await
+}
+
+/// The plan of a query that qualifies for [`wide`], and the schema of its result. `None` leaves the query to ordinary planning, which
+/// also reports its errors.
+pub(super) async fn plan_bundled(session: &SessionState, statement: &Statement) -> Option<(DataFrame, SchemaRef)> {
+    let name = wide::only_table(statement)?;
+    let (dataset, table) = name.split_once('.')?;
+    let table = session.catalog_list().catalog(CATALOG)?.schema(dataset)?.table(table).await.ok()??;
+    let (statement, layout) = wide::bundle(statement, &table.schema())?;
+    let mut narrow = session.clone();
+    narrow.register_catalog_list(Arc::new(MemoryCatalogProviderList::new()));
+    let narrow = fill(SessionContext::new_with_state(narrow), vec![(name, Arc::new(wide::BundledTable::new(table, layout)))]).ok()?.state();
+    let planned = narrow.statement_to_plan(statement).await.ok()?;
+    let schema = wide::unbundled_schema(planned.schema().as_arrow())?;
+    Some((DataFrame::new(narrow, planned), schema))
+}
+
+async fn execute(mut frame: DataFrame, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
+    if !params.is_empty() {
+        frame = frame.with_param_values(ParamValues::from(params)).map_err(|e| from_datafusion(&e))?;
+    }
+    exec::execute_with_restart(frame).await.map_err(|e| from_datafusion(&e))
+}
+
+/// Plans one statement, as definitions are read too.
+///
+/// # Errors
+/// `InvalidArgument` if it does not parse or resolve; those of the cluster, whose tables it looks up.
+pub async fn plan(session: &SessionState, sql: &str) -> Result<LogicalPlan> {
+    let statement = derived::sql::parse(session, sql)?;
+    session.statement_to_plan(statement).await.map_err(|e| from_datafusion(&e))
+}
+
+/// A session with the dialect and the functions of a gateway and without tables: what compiles definitions where there
+/// is no cluster.
+///
+/// # Errors
+/// `Internal` if the session cannot be set up.
+pub fn session_without_tables() -> Result<SessionContext> {
+    empty_session(Arc::default())
+}
+
+/// A session as [`session_without_tables`] gives it, with these tables by `dataset.name`.
+///
+/// # Errors
+/// `InvalidArgument` for a name without a dataset.
+pub fn session_with(tables: Vec<(String, Arc<dyn TableProvider>)>) -> Result<SessionContext> {
+    fill(session_without_tables()?, tables)
+}
+
+fn fill(session: SessionContext, tables: Vec<(String, Arc<dyn TableProvider>)>) -> Result<SessionContext> {
+    let catalog = MemoryCatalogProvider::new();
+    for (full, table) in tables {
+        let (dataset, name) = full.split_once('.').ok_or_else(|| Error::invalid(format!("table '{full}': write dataset.name")))?;
+        if catalog.schema(dataset).is_none() {
+            catalog.register_schema(dataset, Arc::new(MemorySchemaProvider::new())).map_err(|e| from_datafusion(&e))?;
+        }
+        let schema = catalog.schema(dataset).ok_or_else(|| Error::internal("a registered dataset is not there"))?;
+        schema.register_table(name.to_owned(), table).map_err(|e| from_datafusion(&e))?;
+    }
+    session.register_catalog(CATALOG, Arc::new(catalog));
+    Ok(session)
+}
+
+fn empty_session(runtime: Arc<RuntimeEnv>) -> Result<SessionContext> {
+    let mut config = SessionConfig::new().with_information_schema(true).with_create_default_catalog_and_schema(false);
+    config = config.with_default_catalog_and_schema(CATALOG, NO_DATASET);
+    let parser = &mut config.options_mut().sql_parser;
+    // The one dialect in which -> and ->> bind tighter than comparisons.
+    parser.dialect = Dialect::PostgreSQL;
+    parser.map_string_types_to_utf8view = false;
+    let state = SessionStateBuilder::new()
+        .with_config(config)
+        .with_runtime_env(runtime)
+        .with_default_features()
+        .with_query_planner(Arc::new(planner::Planner));
+    let session = SessionContext::new_with_state(fast_path::with_rules(derived::sql::with_rules(state)).build());
+    functions::register(&session).map_err(|e| from_datafusion(&e))?;
+    Ok(session)
+}
+
+/// Says what to do instead of writing by SQL.
+fn only_reads(error: Error) -> Error {
+    if ["DDL not supported", "DML not supported", "Statement not supported"].iter().any(|refusal| error.message.contains(refusal)) {
+        return Error::invalid(
+            "SQL only reads here (SELECT, EXPLAIN, SHOW): create tables with POST /v1/tables, write rows with POST \
+             /v1/tables/{table}/rows or /ingest, and define derived tables in YAML",
+        );
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn queries_of_hundreds_of_parts_fit_on_a_thread() {
+        let session = session_without_tables().unwrap();
+        let union = vec!["select 1 as n"; 500].join(" union all ");
+        let sum = format!("select {} as n", vec!["1"; 200].join(" + "));
+        for (sql, rows) in [(union, 500), (sum, 1)] {
+            let planned = plan(&session.state(), &sql).await.unwrap();
+            let batches = session.execute_logical_plan(planned).await.unwrap().collect().await.unwrap();
+            assert_eq!(batches.iter().map(|b| b.num_rows()).sum::<usize>(), rows);
+        }
+    }
+}
