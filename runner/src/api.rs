@@ -1,4 +1,4 @@
-//! What the REST routes of derived tables call.
+//! The runner's API for the REST routes of derived tables: operations and their response types.
 
 pub use crate::deploy::apply::{ApplyOptions, Finding, Findings, PlanView, apply, show_plan, validate};
 pub use crate::deploy::bounds_check::{BoundsChecked, check_bounds};
@@ -11,9 +11,10 @@ pub use crate::ops::describe::{Rendered, explain, lineage, render};
 pub use crate::ops::table_diff::{Differences, diff, tables_apart};
 pub use crate::ops::verify::{Repair, Verified};
 
-use super::{Runner, Status};
 use crate::ops::commands::find;
+use crate::runner::Runner;
 use crate::status::backfill_progress::BackfillStatus;
+use crate::status::report::Status;
 use cluster_client::Cluster;
 use common::{Error, Result};
 use derived::artifact::{Artifact, Strategy};
@@ -29,9 +30,9 @@ use utoipa::ToSchema;
 pub struct DefinitionView {
     /// `dataset.name`.
     pub name: String,
-    /// What it means, for people.
+    /// The description from the definition.
     pub description: Option<String>,
-    /// Who answers for it.
+    /// The owner from the definition.
     pub owner: Option<String>,
     /// Labels.
     pub tags: Vec<String>,
@@ -43,21 +44,21 @@ pub struct DefinitionView {
     pub source: String,
     /// `replace`, `append` or `merge`.
     pub strategy: &'static str,
-    /// The output column that says which window a row lies in; none: the table has no windows.
+    /// The output column that assigns a row to a window. Null if the table has no windows.
     pub time_column: Option<String>,
-    /// What it reads.
+    /// The tables that it reads.
     pub inputs: Vec<InputView>,
-    /// The columns that no two rows share.
+    /// The columns of the unique key.
     pub unique: Vec<String>,
-    /// Of everything that decides its rows.
+    /// A hash of everything that determines its rows.
     pub fingerprint: String,
-    /// Whether it rests.
+    /// Whether its runs are paused.
     pub paused: bool,
     /// When it was last changed.
     pub applied_at: String,
-    /// Windows that somebody has computed anew, until all are.
+    /// The backfill in progress, if any.
     pub backfill: Option<BackfillStatus>,
-    /// What its author should know.
+    /// Warnings about the definition.
     pub warnings: Vec<String>,
 }
 
@@ -66,7 +67,7 @@ pub struct DefinitionView {
 pub struct InputView {
     /// `dataset.name`.
     pub name: String,
-    /// What of it a window reads, and so which windows its changes reach.
+    /// Which rows of the input a window reads, and therefore which windows a change of the input affects.
     pub why: String,
 }
 

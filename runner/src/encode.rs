@@ -1,4 +1,7 @@
-//! A query's output → rows of a derived table, in the table's key order.
+//! Row encoding: turns the record batches of a query into stored rows of a derived table, sorted by row key.
+//!
+//! - `column` casts an output column to its stored type.
+//! - `output` holds the encoded rows.
 
 mod column;
 mod output;

@@ -1,4 +1,6 @@
-//! What a run is given: all that it depends on, so that any process can do it.
+//! The specification of one run: its definition, its windows and its pinned input versions.
+//!
+//! A [`RunSpec`] holds everything that the run depends on, so any process can execute it.
 
 use common::ids::Seq;
 use common::schema::Table;
@@ -8,9 +10,12 @@ use derived::artifact::Artifact;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A run to do, with everything fixed that it depends on.
+/// The maximum number of concurrent runs that are not [small](RunSpec::small). They share the CPU cores.
+pub const MAX_LARGE_RUNS: usize = 2;
+
+/// One run, with everything that it depends on fixed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Work {
+pub struct RunSpec {
     /// The definition.
     pub artifact: Arc<Artifact>,
     /// Its fingerprint in the catalog.
@@ -75,7 +80,7 @@ impl PinnedInput {
     }
 }
 
-impl Work {
+impl RunSpec {
     /// The tables that it comes with: its own and those that it reads.
     pub fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {
         self.inputs.iter().map(|input| &input.table).chain([&self.table])

@@ -1,4 +1,6 @@
-//! All roles in this process, on real storage: what the runner keeps must equal the same SQL run at once.
+//! Tests of the runner with all roles in one process, on real storage. An incrementally maintained table must equal a full recomputation.
+//!
+//! Seeded tests have a short form by default. `STELE_TEST_LONG=1` selects the long form.
 
 mod added_columns;
 mod append;

@@ -1,13 +1,13 @@
-//! A run's queries, its tests, and its output as rows or parts.
+//! Query evaluation for one run: runs the SQL, checks the row tests, and encodes the output as rows or merge parts.
 
 use super::lookback;
 use crate::encode::{Encoder, Output, TypedColumn, instant, time_type};
-use crate::run_spec::{PinnedInput, Work};
+use crate::run_spec::{PinnedInput, RunSpec};
 use crate::target::merge_delta::Parts;
 use crate::target::merge_parts::{Fold, PartsEncoder};
 use crate::target::row_checks;
-use crate::target::window_records::holds;
-use crate::window_query::dirty_keys::Path;
+use crate::target::window_records::contains_time;
+use crate::window_query::dirty_keys::RefreshPath;
 use crate::window_query::window_plan::{self, Restriction};
 use bytes::Bytes;
 use common::ids::RunId;
@@ -52,9 +52,9 @@ pub enum Rows {
 ///
 /// # Errors
 /// `InvalidArgument` for a query that fails, a test that does not hold and rows that do not fit the table.
-pub async fn compute(session: &SessionState, work: &Work, run: RunId, path: Option<&Path>, lookback: &RangeSet) -> Result<Computed> {
+pub async fn compute(session: &SessionState, work: &RunSpec, run: RunId, path: Option<&RefreshPath>, lookback: &RangeSet) -> Result<Computed> {
     let mut sink = Sink::of(work);
-    if let (Some(Path::Appended(_)), Sink::Plain(rows)) = (path, &mut sink) {
+    if let (Some(RefreshPath::Appended(_)), Sink::Plain(rows)) = (path, &mut sink) {
         rows.tell_apart(run);
     }
     let (mut rows_read, mut rows_given, mut earliest) = (0, 0, None);
@@ -63,13 +63,13 @@ pub async fn compute(session: &SessionState, work: &Work, run: RunId, path: Opti
         let plan = window_plan::plan(session, &query.sql).await?;
         let plan = window_plan::restrict_inputs(plan, &restrictions(work, query.windows))?;
         let plan = match path {
-            Some(Path::Keys(keys)) => keys.restrict(plan)?,
-            Some(Path::Appended(new)) => new.in_place(plan)?,
+            Some(RefreshPath::Keys(keys)) => keys.restrict(plan)?,
+            Some(RefreshPath::Appended(new)) => new.in_place(plan)?,
             _ => plan,
         };
         let output = window_plan::run(session, plan).await?;
         rows_read += output.rows_read;
-        let batches = wanted(work, &windows, query.windows, output.batches)?;
+        let batches = rows_in_windows(work, &windows, query.windows, output.batches)?;
         if let Some(window) = work.artifact.window.as_ref().filter(|_| !lookback.is_empty() && earliest.is_none()) {
             earliest = lookback::earliest_row(window, &batches)?;
         }
@@ -82,14 +82,14 @@ pub async fn compute(session: &SessionState, work: &Work, run: RunId, path: Opti
         sink.push(batches, piece)?;
     }
     let mut rows = sink.finish(work)?;
-    if let (Rows::Plain(rows), Some(Path::Keys(keys))) = (&mut rows, path) {
+    if let (Rows::Plain(rows), Some(RefreshPath::Keys(keys))) = (&mut rows, path) {
         rows.retain(|key| keys.rows.contains(key));
     }
     Ok(Computed { rows, rows_read, rows_given, earliest })
 }
 
 /// The queries of a work.
-fn queries(work: &Work, lookback: &RangeSet) -> Vec<Query> {
+fn queries(work: &RunSpec, lookback: &RangeSet) -> Vec<Query> {
     let Some(windows) = &work.ranges else {
         let bound = |q: Query| Query { sql: at_run_time(&q.sql, work.run_time.unwrap_or_default()), ..q };
         return work.artifact.queries(None).into_iter().map(bound).collect();
@@ -101,7 +101,7 @@ fn queries(work: &Work, lookback: &RangeSet) -> Vec<Query> {
 
 /// What to query for many scattered windows, which are cut out of it: all that lies between them, for each query may have to
 /// read its inputs in full, unless some queries read less than half of that.
-fn pieces(work: &Work, windows: &RangeSet) -> RangeSet {
+fn pieces(work: &RunSpec, windows: &RangeSet) -> RangeSet {
     let (some, one) = (windows.joined(MAX_SHORT_QUERIES), windows.joined(1));
     match (time_read(work, &some), time_read(work, &one)) {
         (Some(by_some), Some(by_one)) if by_some < by_one / 2 => some,
@@ -110,7 +110,7 @@ fn pieces(work: &Work, windows: &RangeSet) -> RangeSet {
 }
 
 /// µs of event time that a query for each of these ranges reads, all inputs together; `None` if one of them is read without an end.
-fn time_read(work: &Work, ranges: &RangeSet) -> Option<u128> {
+fn time_read(work: &RunSpec, ranges: &RangeSet) -> Option<u128> {
     let mut all = 0;
     for range in ranges.ranges() {
         for pinned in &work.inputs {
@@ -124,8 +124,8 @@ fn time_read(work: &Work, ranges: &RangeSet) -> Option<u128> {
     Some(all)
 }
 
-/// The rows of a query's output that lie in the windows to compute, or in none (which fails the run later).
-fn wanted(work: &Work, windows: &RangeSet, queried: Option<(Micros, Micros)>, batches: Vec<RecordBatch>) -> Result<Vec<RecordBatch>> {
+/// Keeps the output rows that are in `windows`. Rows without a time are kept too, and fail the run later.
+fn rows_in_windows(work: &RunSpec, windows: &RangeSet, queried: Option<(Micros, Micros)>, batches: Vec<RecordBatch>) -> Result<Vec<RecordBatch>> {
     let (Some(window), Some((start, end))) = (&work.artifact.window, queried) else { return Ok(batches) };
     if windows.covers(start, end) {
         return Ok(batches);
@@ -133,14 +133,14 @@ fn wanted(work: &Work, windows: &RangeSet, queried: Option<(Micros, Micros)>, ba
     let keep = |batch: RecordBatch| {
         let times = TypedColumn::of(&batch, &window.time_column, time_type(window), 1)?;
         let at = |row| times.value(row).and_then(|v| instant(window, &v));
-        let mask: BooleanArray = (0..batch.num_rows()).map(|row| Some(at(row).is_none_or(|at| holds(windows, at)))).collect();
+        let mask: BooleanArray = (0..batch.num_rows()).map(|row| Some(at(row).is_none_or(|at| contains_time(windows, at)))).collect();
         filter_record_batch(&batch, &mask).map_err(|e| Error::internal(format!("an output cannot be cut to its windows: {e}")))
     };
     batches.into_iter().map(keep).collect()
 }
 
 /// What some windows read of each input, where that is not everything.
-fn restrictions(work: &Work, windows: Option<(Micros, Micros)>) -> HashMap<String, Restriction> {
+fn restrictions(work: &RunSpec, windows: Option<(Micros, Micros)>) -> HashMap<String, Restriction> {
     let one = |pinned: &PinnedInput| {
         let table = &pinned.table;
         let input = work.artifact.input(&table.name)?;
@@ -158,7 +158,7 @@ enum Sink<'a> {
 }
 
 impl<'a> Sink<'a> {
-    fn of(work: &'a Work) -> Self {
+    fn of(work: &'a RunSpec) -> Self {
         match &work.artifact.strategy {
             Strategy::Merge(rules) => Self::Parts(PartsEncoder::new(&work.table, &work.artifact, rules)),
             _ => Self::Plain(Encoder::new(&work.table, work.artifact.window.as_ref(), &work.artifact.unique)),
@@ -178,7 +178,7 @@ impl<'a> Sink<'a> {
         })
     }
 
-    fn finish(self, work: &Work) -> Result<Rows> {
+    fn finish(self, work: &RunSpec) -> Result<Rows> {
         Ok(match (self, &work.artifact.strategy) {
             (Self::Plain(rows), _) => Rows::Plain(rows.finish()?),
             // Without windows a key has one part, which is its row.

@@ -1,6 +1,6 @@
-//! Definitions computed over rows that are given, without a cluster: what unit tests of derived tables run.
+//! In-memory executor for unit tests of derived tables: computes a definition over fixture rows, without a cluster.
 //!
-//! The queries, the restriction of inputs, the tests, the encoding of rows and the fold of merges are those of runs.
+//! It uses the same queries, input restrictions, row tests, row encoding and merge fold as a real run.
 
 use crate::encode::{Encoder, OutputCell};
 use crate::target::merge_parts::{Fold, PartsEncoder};

@@ -6,7 +6,7 @@
 //! See [`Artifact::has_open_start`].
 
 use crate::encode::{TypedColumn, instant, time_type};
-use crate::run_spec::Work;
+use crate::run_spec::RunSpec;
 use common::Result;
 use common::time::Micros;
 use common::version::RangeSet;
@@ -17,7 +17,7 @@ use protocol::catalog::RefreshState;
 
 /// The time before its planned windows that a run also queries. Empty unless it computes the first window of an open start.
 #[must_use]
-pub fn range(work: &Work, decision: &Decision, now: Micros) -> RangeSet {
+pub fn range(work: &RunSpec, decision: &Decision, now: Micros) -> RangeSet {
     let is_first = |start: &Micros| work.artifact.has_open_start() && work.added.is_empty() && first_window(work) == Some(*start);
     let Some(start) = decision.start.filter(is_first) else { return RangeSet::empty() };
     let frozen_ends = decision.frozen.ranges().iter().filter(|(from, _)| *from < start).map(|(_, end)| *end);
@@ -39,14 +39,14 @@ pub fn earliest_row(window: &OutputWindow, batches: &[RecordBatch]) -> Result<Op
 
 /// The work with all windows from that of its `earliest` row on; `None` if that row is not before the planned windows.
 #[must_use]
-pub fn extended(work: &Work, earliest: Option<Micros>) -> Option<Work> {
+pub fn extended(work: &RunSpec, earliest: Option<Micros>) -> Option<RunSpec> {
     let (from, start) = (work.artifact.window.as_ref()?.windows.floor(earliest?), first_window(work)?);
-    (from < start).then(|| Work { ranges: Some(work.windows().union(&RangeSet::of(from, start))), ..work.clone() })
+    (from < start).then(|| RunSpec { ranges: Some(work.windows().union(&RangeSet::of(from, start))), ..work.clone() })
 }
 
 /// Which of the `computed` windows are complete. Those that a lookback added are complete if the first planned window is.
 #[must_use]
-pub fn complete(work: &Work, computed: &RangeSet) -> RangeSet {
+pub fn complete(work: &RunSpec, computed: &RangeSet) -> RangeSet {
     let is_complete = |start: &Micros| work.complete.covers(*start, Micros(start.0.saturating_add(1)));
     let earlier = first_window(work).filter(is_complete).map_or_else(RangeSet::empty, |start| RangeSet::of(Micros::MIN, start));
     work.complete.union(&earlier).intersect(computed)
@@ -64,6 +64,6 @@ pub fn with_first_window(artifact: &Artifact, published: Option<&RefreshState>, 
     }
 }
 
-fn first_window(work: &Work) -> Option<Micros> {
+fn first_window(work: &RunSpec) -> Option<Micros> {
     work.ranges.as_ref()?.ranges().first().map(|range| range.0)
 }

@@ -1,4 +1,11 @@
-//! TODO-DOC
+//! Run computation: evaluates a definition's SQL and stages the resulting delta.
+//!
+//! - `pipeline` runs the stages of one run: compute, compare, stage.
+//! - `evaluate` runs the queries and encodes their output.
+//! - `lookback` finds result rows that are dated before a table's first window.
+//! - `stage_stats` measures the cost of each stage.
+//! - [`worker`] runs the pipeline in child processes with a memory limit.
+//! - [`in_memory`] computes a definition over fixture rows, without a cluster.
 
 pub(crate) mod evaluate;
 pub mod in_memory;

@@ -1,22 +1,21 @@
-//! What of a run takes processor and memory: compute, compare with what the table holds, stage the difference.
+//! The run pipeline: computes the output, compares it with the stored rows, and stages the delta.
 //!
-//! It needs no master, so a process that does nothing else can do it.
+//! This is the CPU- and memory-intensive part of a run. It needs no master, so a dedicated worker process can execute it.
 
 use super::evaluate::{Computed, Rows, compute};
 use super::lookback;
 use super::stage_stats::Stages;
 use crate::encode::key_text;
-use crate::run_spec::Work;
-use crate::schedule::size_estimate::LARGE_AT_ONCE;
-use crate::target::added_columns::{self, Widening};
-use crate::target::delta::{Comparison, Difference, Scope};
-use crate::target::merge_delta::PartsComparison;
+use crate::run_spec::{MAX_LARGE_RUNS, RunSpec};
+use crate::target::added_columns::{self, AddedColumnsDelta};
+use crate::target::delta::{DeltaBuilder, Delta, Scope};
+use crate::target::merge_delta::MergeDeltaBuilder;
 use crate::target::merge_parts::Fold;
 use crate::target::row_checks;
-use crate::target::snapshot::{Base, MAX_KEYS};
+use crate::target::snapshot::{TargetSnapshot, MAX_KEYS};
 use crate::target::unique_check;
 use crate::target::window_records::{self, WindowRecord};
-use crate::window_query::dirty_keys::{self, Path};
+use crate::window_query::dirty_keys::{self, RefreshPath};
 use cluster_client::{Cluster, WriteToken};
 use common::ids::Seq;
 use common::row::Row;
@@ -32,46 +31,46 @@ use protocol::environment;
 use query::{Sql, plan_briefly, plan_for_run};
 use std::sync::Arc;
 
-/// Does works in this process.
-pub struct Maker {
+/// Executes runs in this process.
+pub struct RunPipeline {
     /// The way to the tablets.
     pub cluster: Arc<Cluster>,
     /// Plans and runs queries.
     pub sql: Arc<Sql>,
 }
 
-impl Maker {
-    /// Computes a work for the run that `record` is of, and stages its difference to the table's version `base`; whether
-    /// there is one, and so a version to publish. The record then says what was done, as far as it came.
+impl RunPipeline {
+    /// Computes `work` for the run in `record` and stages its delta against the table's version `base`.
+    /// Returns whether there is a version to publish. Even on failure, `record` describes what was done.
     ///
-    /// Windows of `record` that the work lacks are its [`lookback`]. Afterwards the record has the windows that were computed.
+    /// Windows of `record` that `work` lacks are its [`lookback`]. Afterwards `record` holds the windows that were computed.
     ///
     /// # Errors
-    /// `InvalidArgument` for what the definition does wrong, `ResourceExhausted` for a lack of memory, and as the cluster's reads.
-    pub async fn make(&self, work: &Work, base: Seq, record: &mut RunRecord) -> Result<bool> {
+    /// `InvalidArgument` for a faulty definition, `ResourceExhausted` if memory runs out, and the errors of cluster reads.
+    pub async fn execute(&self, work: &RunSpec, base: Seq, record: &mut RunRecord) -> Result<bool> {
         let mut stages = Stages::begin(&self.cluster, "reach");
         let changed = self.in_stages(work, base, record, &mut stages).await;
         record.stages = stages.end(record.rows_changed);
         changed
     }
 
-    async fn in_stages(&self, work: &Work, base: Seq, record: &mut RunRecord, stages: &mut Stages) -> Result<bool> {
+    async fn in_stages(&self, work: &RunSpec, base: Seq, record: &mut RunRecord, stages: &mut Stages) -> Result<bool> {
         let lookback = record.windows.subtract(&work.windows());
         record.windows = record.windows.subtract(&lookback);
         let pins = work.inputs.iter().map(|i| (i.table.id, i.version.clone())).collect();
         let mut session = self.sql.session(pins)?;
-        plan_for_run(&mut session, LARGE_AT_ONCE);
+        plan_for_run(&mut session, MAX_LARGE_RUNS);
         let path = dirty_keys::path(&self.cluster, &session, work).await?;
-        record.path = path.as_ref().map(Path::text).unwrap_or_default();
+        record.path = path.as_ref().map(RefreshPath::text).unwrap_or_default();
         let path = path.as_ref();
-        if path.is_some_and(Path::is_empty) && base != Seq::ZERO {
+        if path.is_some_and(RefreshPath::is_empty) && base != Seq::ZERO {
             return Ok(false);
         }
         stages.next(0, "compute");
         if work.small {
             plan_briefly(&mut session);
         }
-        let base = Base { cluster: &self.cluster, table: &work.table, version: base };
+        let base = TargetSnapshot { cluster: &self.cluster, table: &work.table, version: base };
         let (found, extended) = match widened(&session, &base, work, record, stages).await? {
             Some(found) => (found, None),
             None => {
@@ -89,7 +88,7 @@ impl Maker {
         let changed = found.changed > 0 || base.version == Seq::ZERO;
         if changed {
             stages.next(record.rows_changed, "stage");
-            stage(&base, work, found, path.is_some_and(Path::is_partial), record).await?;
+            stage(&base, work, found, path.is_some_and(RefreshPath::is_partial), record).await?;
         }
         Ok(changed)
     }
@@ -105,16 +104,16 @@ fn counted(computed: Computed, record: &mut RunRecord, stages: &mut Stages) -> C
 /// The difference of a work that needs only its added columns computed; `None` if it needs more.
 async fn widened(
     session: &SessionState,
-    base: &Base<'_>,
-    work: &Work,
+    base: &TargetSnapshot<'_>,
+    work: &RunSpec,
     record: &mut RunRecord,
     stages: &mut Stages,
-) -> Result<Option<Difference>> {
+) -> Result<Option<Delta>> {
     let Some(alone) = added_columns::alone(work) else { return Ok(None) };
     let Rows::Plain(rows) = counted(compute(session, &alone, record.run, None, &RangeSet::empty()).await?, record, stages).rows else {
         return Err(Error::internal(format!("table '{}': columns are added to parts", work.table.name)));
     };
-    let (windows, mut widening) = (work.windows(), Widening::new(work, &rows, record.started_at));
+    let (windows, mut widening) = (work.windows(), AddedColumnsDelta::new(work, &rows, record.started_at));
     each(base.rows(work.artifact.window.as_ref().map(|w| (w, &windows))), |row| widening.stored(row)).await?;
     let found = widening.finish();
     match found {
@@ -124,17 +123,17 @@ async fn widened(
     Ok(found)
 }
 
-async fn difference(base: &Base<'_>, work: &Work, computed: Computed, path: Option<&Path>, at: Micros) -> Result<Difference> {
+async fn difference(base: &TargetSnapshot<'_>, work: &RunSpec, computed: Computed, path: Option<&RefreshPath>, at: Micros) -> Result<Delta> {
     let windows = work.windows();
     let window = work.artifact.window.as_ref();
     match computed.rows {
         Rows::Plain(rows) => {
             let given = || rows.rows().map(|row| row.key.to_vec().into()).collect();
             let scope = window.map_or(Scope::Whole, |w| Scope::Windows(&windows, w));
-            let mut comparison = Comparison::new(&work.table, scope, &rows, at);
+            let mut comparison = DeltaBuilder::new(&work.table, scope, &rows, at);
             match path {
-                Some(Path::Keys(keys)) => each(base.rows_of(&keys.rows), |row| comparison.stored(row)).await?,
-                Some(Path::Appended(_)) => each(base.rows_of(&given()), |row| Err(appended_before(work, &row.key))).await?,
+                Some(RefreshPath::Keys(keys)) => each(base.rows_of(&keys.rows), |row| comparison.stored(row)).await?,
+                Some(RefreshPath::Appended(_)) => each(base.rows_of(&given()), |row| Err(appended_before(work, &row.key))).await?,
                 // There is nothing to compare with.
                 _ if work.first && window.is_some_and(|w| base.has_time_in_key(w)) => {}
                 _ => each(base.rows(window.map(|w| (w, &windows))), |row| comparison.stored(row)).await?,
@@ -148,7 +147,7 @@ async fn difference(base: &Base<'_>, work: &Work, computed: Computed, path: Opti
             let fold = Fold { table: &work.table, rules };
             // Of one more than are read by themselves, all are.
             let keys = parts.keys().take(MAX_KEYS + 1).cloned().collect();
-            let mut comparison = PartsComparison::new(&work.table, &windows, parts, &fold, at)?.frozen_until(work.frozen_until);
+            let mut comparison = MergeDeltaBuilder::new(&work.table, &windows, parts, &fold, at)?.frozen_until(work.frozen_until);
             each(base.rows_with_parts(&windows, keys).await?, |row| comparison.stored(row)).await?;
             comparison.finish()
         }
@@ -156,7 +155,7 @@ async fn difference(base: &Base<'_>, work: &Work, computed: Computed, path: Opti
 }
 
 /// Stages the difference along with the window records that it makes right.
-async fn stage(base: &Base<'_>, work: &Work, found: Difference, partial: bool, record: &RunRecord) -> Result<()> {
+async fn stage(base: &TargetSnapshot<'_>, work: &RunSpec, found: Delta, partial: bool, record: &RunRecord) -> Result<()> {
     let (run, at) = (record.run, record.started_at);
     let old = if work.first { Vec::new() } else { base.records(&work.windows()).await? };
     let new = WindowRecord::of(run, work.windows(), &work.fingerprint, &found.after);
@@ -168,7 +167,7 @@ async fn stage(base: &Base<'_>, work: &Work, found: Difference, partial: bool, r
     base.cluster.stage(&work.table, token, edits.into()).await
 }
 
-fn appended_before(work: &Work, key: &[u8]) -> Error {
+fn appended_before(work: &RunSpec, key: &[u8]) -> Error {
     let key = key_text(&work.table, key);
     Error::invalid(format!("table '{}': a row with the key ({key}) was appended before: make the query give another key", work.table.name))
 }

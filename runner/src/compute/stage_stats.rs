@@ -1,4 +1,4 @@
-//! The parts of a run with what each costs.
+//! Per-stage statistics of a run: duration, rows, CPU time, bytes read and object store requests.
 
 use cluster_client::Cluster;
 use cpu_time::ProcessTime;

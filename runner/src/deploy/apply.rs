@@ -1,4 +1,4 @@
-//! Compiling, planning and applying the definitions of a project.
+//! Plan and apply: compiles the files of a project, plans the changes against the catalog, and submits them to the master.
 
 use super::cost_estimate::estimate;
 use super::seeds::{self, SeedFinding};
@@ -26,19 +26,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// The folders of a project, and its settings: paths that begin otherwise lie within `derived/`.
-const PLACES: [&str; 6] = ["sources/", "seeds/", "derived/", "macros/", "tests/", "stele.yaml"];
+/// The top-level folders and the settings file of a project. Any other path is relative to `derived/`.
+const PROJECT_PATHS: [&str; 6] = ["sources/", "seeds/", "derived/", "macros/", "tests/", "stele.yaml"];
 
-/// What applying does, or has done, to one definition.
+/// The effect of an apply on one definition.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct Finding {
     /// `dataset.name`.
     pub name: String,
     /// The definition's file.
     pub file: String,
-    /// `created`, `changed` (its rows are computed anew, in their place), `rebuilt` (its rows are computed anew beside what serves
-    /// until they have caught up), `updated` (nothing is computed), `removed`, `unchanged`; or `wrong` and `blocked` (it reads a
-    /// wrong one), which stay as they were.
+    /// One of `created`, `changed` (recomputed in place), `rebuilt` (recomputed in a second table, which serves once it has caught up),
+    /// `updated` (nothing is computed), `removed`, `unchanged`, `wrong` (invalid) and `blocked` (reads an invalid definition).
+    /// Definitions that are `wrong` or `blocked` stay as they were.
     pub status: &'static str,
     /// What it reads.
     pub inputs: Vec<String>,
@@ -46,7 +46,7 @@ pub struct Finding {
     pub warnings: Vec<String>,
 }
 
-/// What applying a project does, or has done.
+/// The effects of applying a project.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
 pub struct Findings {
     /// Definitions, inputs first.
@@ -68,7 +68,7 @@ pub struct Findings {
     pub warnings: Vec<String>,
 }
 
-/// A raw table that gets another spec.
+/// A raw table whose spec changes.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct SourceView {
     /// `dataset.name`.
@@ -92,7 +92,7 @@ impl From<SourceChange> for SourceView {
 /// What applying a project would change.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct PlanView {
-    /// Names the definitions that it is based on; applying with it is refused once they are others.
+    /// The version of the deployed definitions that the plan is based on. An apply with this value fails if they have changed since.
     pub base: u64,
     /// Where; `""` is production.
     pub environment: String,
@@ -140,27 +140,27 @@ pub struct ApplyOptions {
 ///
 /// # Errors
 /// `InvalidArgument` with everything that is wrong, each with its file and line.
-pub async fn validate(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &ApplyOptions) -> Result<Findings> {
-    let planned = planned(cluster, sql, order).await?;
+pub async fn validate(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions) -> Result<Findings> {
+    let planned = planned(cluster, sql, options).await?;
     planned.plan.check()?;
-    planned.found(cluster, order).await
+    planned.found(cluster, options).await
 }
 
 /// Says what applying would change.
 ///
 /// # Errors
 /// `InvalidArgument` for the name of the environment.
-pub async fn show_plan(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &ApplyOptions) -> Result<PlanView> {
-    let mut planned = planned(cluster, sql, order).await?;
+pub async fn show_plan(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions) -> Result<PlanView> {
+    let mut planned = planned(cluster, sql, options).await?;
     let mut seeds = Vec::new();
     if planned.plan.problems.is_empty() {
         estimate(cluster, &mut planned.plan.entries).await?;
-        seeds = planned.compared(cluster, order).await?;
+        seeds = planned.compared(cluster, options).await?;
     }
     let plan = planned.plan;
     Ok(PlanView {
         base: plan.base,
-        environment: order.environment.clone(),
+        environment: options.environment.clone(),
         changes: !plan.is_empty() || seeds.iter().any(|s| s.status != "unchanged"),
         create: plan.create.iter().map(|s| s.name.clone()).collect(),
         problems: plan.problems.iter().map(ToString::to_string).collect(),
@@ -177,24 +177,24 @@ pub async fn show_plan(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &ApplyOpti
 ///
 /// # Errors
 /// As [`validate`] if nothing can be applied for what is wrong, and the master's refusals: `FailedPrecondition` if definitions have changed since `base`.
-pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &ApplyOptions) -> Result<Findings> {
-    let mut planned = planned(cluster, sql, order).await?;
+pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions) -> Result<Findings> {
+    let mut planned = planned(cluster, sql, options).await?;
     if !planned.plan.problems.is_empty() {
         hold_back(&mut planned.plan, &cluster.catalog());
         // What is wrong may, as it serves now, read columns that a seed loses.
-        let reshapes = order.environment.is_empty() && planned.seeds.iter().any(|seed| planned.is_apart(seed));
+        let reshapes = options.environment.is_empty() && planned.seeds.iter().any(|seed| planned.is_apart(seed));
         if planned.plan.put.is_empty() || reshapes {
             planned.plan.check()?;
         }
     }
     // Before anything is written, so that nothing is half applied for a seed that does not fit.
-    let mut found = planned.found(cluster, order).await?;
+    let mut found = planned.found(cluster, options).await?;
     let plan = &planned.plan;
-    if let Some(base) = order.base.filter(|base| *base != plan.base) {
+    if let Some(base) = options.base.filter(|base| *base != plan.base) {
         let now = plan.base;
         return Err(Error::refused(format!("definitions have changed since this was planned (then {base}, now {now}): plan again")));
     }
-    let beside = load(cluster, order, &planned.seeds, &mut found.seeds).await?;
+    let beside = load(cluster, options, &planned.seeds, &mut found.seeds).await?;
     let put = plan.put.iter().map(definition).collect::<Result<Vec<_>>>()?;
     // Those of seeds are there by now, or come whole.
     let created = plan.create.iter().filter(|spec| !planned.is_seed(spec));
@@ -208,9 +208,9 @@ pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &ApplyOptions)
 
 /// Loads the seeds that differ. The environment in which those lie that get another form, or more other rows than are seen at once;
 /// `""`: there are none.
-async fn load(cluster: &Arc<Cluster>, order: &ApplyOptions, seeds: &[Seed], found: &mut [SeedFinding]) -> Result<String> {
+async fn load(cluster: &Arc<Cluster>, options: &ApplyOptions, seeds: &[Seed], found: &mut [SeedFinding]) -> Result<String> {
     // Of its own, so that nobody else writes there.
-    let beside = environment::loading(rand::random(), &order.environment);
+    let beside = environment::loading(rand::random(), &options.environment);
     let differ = seeds.iter().zip(found).filter(|(_, f)| f.status != "unchanged");
     let (new, others): (Vec<_>, Vec<_>) = differ.partition(|(_, f)| f.status == "rebuilt" || !f.is_small);
     // First, as nobody reads them yet.
@@ -218,12 +218,12 @@ async fn load(cluster: &Arc<Cluster>, order: &ApplyOptions, seeds: &[Seed], foun
         seeds::load(cluster, seed, &beside).await?;
     }
     for (seed, found) in others {
-        *found = seeds::load(cluster, seed, &order.environment).await?;
+        *found = seeds::load(cluster, seed, &options.environment).await?;
     }
     Ok(if new.is_empty() { String::new() } else { beside })
 }
 
-/// What an order comes to.
+/// The result of planning an apply.
 struct Planned {
     plan: Plan,
     seeds: Vec<Seed>,
@@ -232,21 +232,21 @@ struct Planned {
 }
 
 impl Planned {
-    async fn found(&self, cluster: &Arc<Cluster>, order: &ApplyOptions) -> Result<Findings> {
+    async fn found(&self, cluster: &Arc<Cluster>, options: &ApplyOptions) -> Result<Findings> {
         let created = self.plan.create.iter().filter(|spec| !self.is_seed(spec)).map(|spec| spec.name.clone()).collect();
         let problems = self.plan.problems.iter().map(ToString::to_string).collect();
         let changed = self.plan.change.iter().map(|change| change.spec.name.clone()).collect();
         let warnings = self.plan.change.iter().flat_map(|c| c.warnings.iter().map(|w| format!("{}: {w}", c.spec.name))).collect();
-        Ok(Findings { tables: findings(&self.plan), seeds: self.compared(cluster, order).await?, created, changed, problems, warnings })
+        Ok(Findings { tables: findings(&self.plan), seeds: self.compared(cluster, options).await?, created, changed, problems, warnings })
     }
 
     /// What loading the seeds would do.
-    async fn compared(&self, cluster: &Arc<Cluster>, order: &ApplyOptions) -> Result<Vec<SeedFinding>> {
+    async fn compared(&self, cluster: &Arc<Cluster>, options: &ApplyOptions) -> Result<Vec<SeedFinding>> {
         let mut found = Vec::new();
         for seed in &self.seeds {
-            found.push(match (order.environment.as_str(), self.is_apart(seed)) {
+            found.push(match (options.environment.as_str(), self.is_apart(seed)) {
                 ("", true) => seeds::compare_reshaped(cluster, seed).await?,
-                ("", false) | (_, true) => seeds::compare(cluster, seed, &order.environment).await?,
+                ("", false) | (_, true) => seeds::compare(cluster, seed, &options.environment).await?,
                 (_, false) => seeds::unchanged(seed),
             });
         }
@@ -262,35 +262,35 @@ impl Planned {
     }
 }
 
-async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &ApplyOptions) -> Result<Planned> {
-    if !order.environment.is_empty() {
-        environment::check(&order.environment).map_err(Error::invalid)?;
-    } else if order.sample_from.is_some() {
+async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions) -> Result<Planned> {
+    if !options.environment.is_empty() {
+        environment::check(&options.environment).map_err(Error::invalid)?;
+    } else if options.sample_from.is_some() {
         return Err(Error::invalid("production has all its windows: name an environment for the sample, or leave it out"));
     }
-    let variables_of = order.variables_of.as_ref().unwrap_or(&order.environment);
-    let compiled = compile(cluster, sql, project(&order.files, variables_of)).await?;
-    let apart = match order.environment.as_str() {
+    let variables_of = options.variables_of.as_ref().unwrap_or(&options.environment);
+    let compiled = compile(cluster, sql, project(&options.files, variables_of)).await?;
+    let apart = match options.environment.as_str() {
         "" => seeds::reshaped(&cluster.catalog(), &compiled.seeds)?,
         _ => seeds::apart(cluster, &compiled.seeds).await?,
     };
-    let select = order.select.as_deref().map(Selection::parse).transpose().map_err(|e| Error::invalid(format!("select: {e}")))?;
+    let select = options.select.as_deref().map(Selection::parse).transpose().map_err(|e| Error::invalid(format!("select: {e}")))?;
     let differing = match select.as_ref().is_some_and(Selection::asks_for_changes) {
         true => seeds::apart(cluster, &compiled.seeds).await?,
         false => Vec::new(),
     };
-    let fixed = fixed(cluster, order, &compiled).await?;
-    let (catalog, order, sql) = (cluster.catalog(), order.clone(), sql.clone());
+    let fixed = fixed(cluster, options, &compiled).await?;
+    let (catalog, options, sql) = (cluster.catalog(), options.clone(), sql.clone());
     let now = cluster.clock().now();
     // Planning is work for a thread of its own.
     let planned = tokio::task::spawn_blocking(move || {
         let wanted = PlanOptions {
-            environment: &order.environment,
-            prune: order.prune,
+            environment: &options.environment,
+            prune: options.prune,
             now,
-            frozen: order.frozen,
-            forward_only: order.forward_only,
-            sample_from: order.sample_from,
+            frozen: options.frozen,
+            forward_only: options.forward_only,
+            sample_from: options.sample_from,
             seeds: &apart,
             fixed: &fixed,
         };
@@ -306,11 +306,11 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &ApplyOptions) -
 }
 
 /// See [`PlanOptions::fixed`].
-async fn fixed(cluster: &Cluster, order: &ApplyOptions, compiled: &Compiled) -> Result<Vec<(TableId, VersionMap)>> {
-    if order.inputs == Inputs::Follow {
+async fn fixed(cluster: &Cluster, options: &ApplyOptions, compiled: &Compiled) -> Result<Vec<(TableId, VersionMap)>> {
+    if options.inputs == Inputs::Follow {
         return Ok(Vec::new());
     }
-    if order.environment.is_empty() {
+    if options.environment.is_empty() {
         return Err(Error::invalid("production follows its inputs: name an environment, or leave inputs out"));
     }
     let read: BTreeSet<_> = compiled.artifacts().flat_map(|a| &a.inputs).map(|input| &input.name).collect();
@@ -330,7 +330,7 @@ fn selected(compiled: &Compiled, catalog: &Catalog, wanted: PlanOptions<'_>, sel
 
 /// The project of files that were sent, with the variables of an environment.
 pub(crate) fn project(files: &BTreeMap<String, String>, environment: &str) -> Project {
-    let place = |path: &String| if PLACES.iter().any(|p| path.starts_with(p)) { path.clone() } else { format!("derived/{path}") };
+    let place = |path: &String| if PROJECT_PATHS.iter().any(|p| path.starts_with(p)) { path.clone() } else { format!("derived/{path}") };
     Project::from_files(files.iter().map(|(path, text)| (place(path), text.clone())).collect()).in_environment(environment)
 }
 

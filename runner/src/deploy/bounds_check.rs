@@ -1,5 +1,7 @@
-//! The author's promise that a window needs no more of an input than `back` and `ahead`, held against the cluster's rows: some windows
-//! are computed from that much, and from all there is.
+//! Checks a definition's declared input bounds (`back` and `ahead`) against the cluster's data.
+//!
+//! The bounds promise that a window needs no other input rows. A sample of windows is computed twice: from the rows within the
+//! bounds, and from all rows. The results must be equal.
 
 use super::apply::{compile, project};
 use super::preview;
@@ -25,12 +27,12 @@ use utoipa::ToSchema;
 /// Windows that one request may check. Each is computed twice, once from all input rows.
 const MAX_SAMPLES: usize = 10_000;
 
-/// What was found of the declared bounds of one table.
+/// The result of checking one table's declared input bounds.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct BoundsChecked {
-    /// Windows that were computed twice; 0: it declares no bounds, or these inputs have no rows.
+    /// The number of windows checked. 0 if the table declares no bounds, or if the bounded inputs have no rows.
     pub windows: usize,
-    /// Those of them whose rows are others within the bounds.
+    /// The checked windows whose rows differ when the inputs are limited to the bounds.
     #[schema(value_type = Vec<Vec<String>>)]
     pub wrong: serde_json::Value,
 }

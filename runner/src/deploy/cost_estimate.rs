@@ -1,6 +1,6 @@
-//! What it takes to build what a plan changes: rows there are now, bytes to read.
+//! Cost estimates for a change plan: the current row count and the input bytes of each table that the plan builds.
 
-use crate::target::snapshot::Base;
+use crate::target::snapshot::TargetSnapshot;
 use cluster_client::Cluster;
 use common::Result;
 use common::ids::TableId;
@@ -11,8 +11,8 @@ use protocol::rpc::master::{Command, Reply};
 use std::collections::{HashMap, hash_map};
 use std::sync::Arc;
 
-/// Tablets of one answer.
-const PAGE: u32 = 1_000;
+/// The page size for listing tablets.
+const TABLETS_PER_PAGE: u32 = 1_000;
 
 /// Fills in rows and bytes of definitions that are computed anew. Bytes are those of all that they read, as it lies in the store:
 /// windows may take less.
@@ -39,7 +39,7 @@ pub async fn estimate(cluster: &Arc<Cluster>, entries: &mut [Entry]) -> Result<(
 async fn rows(cluster: &Arc<Cluster>, catalog: &Catalog, name: &str) -> Result<u64> {
     let Some(table) = catalog.table(name) else { return Ok(0) };
     let version = catalog.published(table.id).map(|p| p.version).unwrap_or_default();
-    let records = Base { cluster, table, version }.records(&RangeSet::all()).await?;
+    let records = TargetSnapshot { cluster, table, version }.records(&RangeSet::all()).await?;
     Ok(records.iter().map(|r| r.rows).sum())
 }
 
@@ -47,7 +47,7 @@ async fn rows(cluster: &Arc<Cluster>, catalog: &Catalog, name: &str) -> Result<u
 async fn stored(cluster: &Arc<Cluster>, table: TableId) -> Result<u64> {
     let (mut bytes, mut after) = (0, None);
     loop {
-        let Reply::Tablets { tablets, more } = cluster.submit(Command::ListTablets { table: Some(table), after, limit: PAGE }).await?
+        let Reply::Tablets { tablets, more } = cluster.submit(Command::ListTablets { table: Some(table), after, limit: TABLETS_PER_PAGE }).await?
         else {
             return Ok(bytes);
         };

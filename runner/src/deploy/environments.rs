@@ -1,7 +1,7 @@
-//! Environments as people see them: what is in them, taking one for production, dropping one.
+//! Environment commands: list environments, promote one to production, roll a change back, and drop an environment.
 
 use super::apply;
-use crate::Runner;
+use crate::runner::Runner;
 use crate::status::report::TableStatus;
 use cluster_client::Cluster;
 use common::time::Micros;
@@ -18,16 +18,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use utoipa::ToSchema;
 
-/// For the runner to look at an environment as it is now.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a promotion waits for the runner to catch up with the environment's current state.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Definitions that do not serve under their own names.
+/// A set of tables that is separate from production.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct EnvironmentView {
-    /// Its name: chosen, `next` for changes that are being built, `undo…` for what a change has replaced, `loading…` for lookup tables
-    /// on their way to another one.
+    /// The name: user-chosen, `next` for changes that are being built, `undo…` for tables that a change replaced,
+    /// or `loading…` for seeds that are being loaded for another environment.
     pub name: String,
-    /// When what a change has replaced, or never came to use, is dropped; null for an environment that is kept fresh.
+    /// When the environment expires, if it holds replaced or unused tables. Null for an environment that is kept fresh.
     pub until: Option<String>,
     /// Its tables, by name.
     pub tables: Vec<EnvironmentTable>,
@@ -127,14 +127,14 @@ pub async fn promote(cluster: &Arc<Cluster>, runner: Option<&Arc<Runner>>, envir
 async fn catch_up(runner: &Runner, tables: &[&str]) -> Result<()> {
     let refuse = |t: &Arc<TableStatus>| Err(Error::refused(format!("table '{}' is {}: wait until it is fresh", t.table, t.state)));
     // What was applied a moment ago is in no status yet, or there as it was before: nobody has computed it.
-    let status = runner.current(PATIENCE).await;
+    let status = runner.current(CATCH_UP_TIMEOUT).await;
     let mut stale = status.tables.iter().filter(|t| t.state != "fresh" && tables.contains(&t.table.as_str()));
     stale.find(|t| !t.keeps_up()).map_or(Ok(()), refuse)?;
-    let (lagging, status) = (runner.lagging(tables, PATIENCE).await, runner.status());
+    let (lagging, status) = (runner.lagging(tables, CATCH_UP_TIMEOUT).await, runner.status());
     let is_further_behind = |t: &&Arc<TableStatus>| {
         let serving = status.tables.iter().find(|serving| serving.table == split(&t.table).1);
         // By the time that it was waited for: no two tables run in step.
-        serving.is_some_and(|serving| t.lag_ms > Some(serving.lag_ms.unwrap_or(0) + PATIENCE.as_secs() * 1000))
+        serving.is_some_and(|serving| t.lag_ms > Some(serving.lag_ms.unwrap_or(0) + CATCH_UP_TIMEOUT.as_secs() * 1000))
     };
     lagging.iter().find(|t| !t.keeps_up() || is_further_behind(t)).map_or(Ok(()), refuse)
 }

@@ -1,4 +1,4 @@
-//! Lint and unit tests of files that were sent. Of the cluster only the specs of raw tables are read.
+//! Lint and unit test endpoints for submitted project files. They read only the specs of raw tables from the cluster.
 
 use super::apply::{compile, project, raw_tables};
 use super::preview::find;
@@ -13,17 +13,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// What is worth a look in a project.
+/// The lint findings of a project.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct Linted {
     /// Each with `file`, `table`, `rule` and `message`, in order of files.
     #[schema(value_type = Vec<Object>)]
     pub findings: Vec<Finding>,
-    /// What is wrong, by file and line: these definitions were not looked at.
+    /// Errors, by file and line. Definitions with errors are not linted.
     pub problems: Vec<String>,
 }
 
-/// How the unit tests of a project ended.
+/// The results of a project's unit tests.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct Tested {
     /// Whether all of them hold.
@@ -32,7 +32,7 @@ pub struct Tested {
     pub tests: Vec<TestOutcome>,
 }
 
-/// How a unit test ended.
+/// The result of one unit test.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct TestOutcome {
     /// Relative to the project.
@@ -41,7 +41,7 @@ pub struct TestOutcome {
     pub table: String,
     /// Whether it holds.
     pub holds: bool,
-    /// The rows that differ, or why there are none; empty if it holds.
+    /// The rows that differ, or the error that stopped the test. Empty if the test passes.
     pub faults: String,
 }
 

@@ -1,4 +1,13 @@
-//! TODO-DOC
+//! Deployment: takes the files of a project and plans, applies or tests them.
+//!
+//! - `apply` compiles, plans and applies definitions.
+//! - `seeds` loads the project's lookup tables.
+//! - `cost_estimate` adds row and byte counts to a plan.
+//! - `environments` lists, promotes and drops environments.
+//! - `preview` runs a definition that is not applied.
+//! - `bounds_check` checks declared input bounds against the cluster's data.
+//! - `lint_and_test` lints and unit-tests submitted files.
+//! - [`unit_tests`] runs one unit test without a cluster.
 
 pub(crate) mod apply;
 pub(crate) mod bounds_check;

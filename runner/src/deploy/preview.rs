@@ -1,4 +1,4 @@
-//! What a definition that is not applied would give, over the cluster's data. Nothing is written.
+//! Preview: runs a definition that is not applied over the cluster's data and streams the result. Nothing is written.
 
 use super::apply::{compile, project};
 use crate::compute::in_memory::{restrictions, rows_in_memory};

@@ -1,11 +1,11 @@
-//! Seeds: lookup tables of a project, loaded as the difference to what their tables hold.
+//! Seeds: the lookup tables of a project, loaded as a delta against the stored rows.
 //!
-//! A row that is the same is not written, so it is no change for the tables that read the seed. An environment has tables of its own
-//! for seeds that differ from production's, and reads the others there. One of production that gets other columns, or another key, is
-//! loaded beside the table that serves, and takes its place as a changed definition does.
+//! An unchanged row is not written, so it causes no work for the tables that read the seed. An environment has its own tables for
+//! seeds that differ from production, and reads the other seeds from production. A production seed with new columns or a new key
+//! is loaded into a second table. That table then replaces the serving one, as a rebuilt derived table does.
 //!
-//! Readers see all rows of a change or none: what differs is one write, which its tablet shows whole. What is too much for that is
-//! loaded beside as well, all of it, and put in the place of the old one by the entry that applies definitions.
+//! Readers see a change atomically. A small delta is one write to one tablet. If the delta is too large for that, the whole seed is
+//! loaded into a second table. The Raft entry that applies the definitions then swaps that table in.
 
 use bytes::Bytes;
 use cluster_client::rows::json::JsonRows;
@@ -25,17 +25,17 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// Rows of one write at most, where nobody reads them yet.
-const BATCH: usize = 1_000;
+/// The maximum number of rows per write into a table that has no readers yet.
+const MAX_BATCH_ROWS: usize = 1_000;
 
-/// What applying does, or has done, to one seed.
+/// The effect of an apply on one seed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct SeedFinding {
     /// `dataset.name`.
     pub name: String,
     /// Its CSV file.
     pub file: String,
-    /// `created`, `changed`, `rebuilt` (it gets other columns, or another key: it is loaded beside what serves) or `unchanged`.
+    /// One of `created`, `changed`, `rebuilt` (its columns or key change, so it is loaded into a second table) and `unchanged`.
     pub status: &'static str,
     /// Rows that are new or differ.
     pub written: u64,
@@ -135,7 +135,7 @@ pub async fn load(cluster: &Arc<Cluster>, seed: &Seed, environment: &str) -> Res
     let table = cluster.table(&name_in(environment, &seed.spec.name))?;
     let (writes, deleted) = difference(cluster, &table, seed).await?;
     let written = writes.len() - deleted;
-    let batch = if is_small(cluster, &table, &writes)? { writes.len().max(1) } else { BATCH };
+    let batch = if is_small(cluster, &table, &writes)? { writes.len().max(1) } else { MAX_BATCH_ROWS };
     for batch in writes.chunks(batch) {
         cluster.write(&table, batch.to_vec()).await?.into_iter().collect::<Result<Vec<_>>>()?;
     }

@@ -1,4 +1,6 @@
-//! Unit tests of derived tables: rows in, rows out, without a cluster.
+//! Unit tests of derived tables: computes a definition over fixture rows and compares the result with the expected rows.
+//!
+//! No cluster is needed.
 
 mod diff;
 
@@ -38,18 +40,18 @@ fn wanted(table: &Arc<Table>, test: &UnitTest) -> Result<Vec<ShownRow>> {
     rows.map(|(at, row)| expected(table, row).map_err(|e| Error::invalid(format!("{}: expect: row {}: {e}", test.file, at + 1)))).collect()
 }
 
-/// The table that a definition makes.
+/// The output table of a definition.
 ///
 /// # Errors
-/// `InvalidArgument` if its spec does not check.
+/// `InvalidArgument` if its spec is invalid.
 pub fn made_by(artifact: &Artifact) -> Result<Table> {
     Table::create(TableId(0), TableKind::Derived, artifact.spec.clone())
 }
 
-/// The inputs of a test in memory.
+/// Loads the inputs of a test into memory.
 ///
 /// # Errors
-/// `InvalidArgument` for a table that the definition does not read, and for rows that do not fit.
+/// `InvalidArgument` for a table that the definition does not read, and for rows that do not fit their table.
 pub fn rehearsal(compiled: &Compiled, cluster: &[Table], artifact: &Artifact, test: &UnitTest) -> Result<InMemoryRun> {
     if let Some(name) = test.words.inputs.keys().find(|name| artifact.input(name).is_none()) {
         let reads = artifact.inputs.iter().map(|i| i.name.as_str()).collect::<Vec<_>>().join(", ");

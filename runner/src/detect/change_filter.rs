@@ -1,4 +1,6 @@
-//! The constant conditions of a definition on the rows of an input: a changed row that passes them in neither image reaches no window.
+//! Irrelevant-update filter: applies a definition's constant predicates to the changed rows of an input.
+//!
+//! A changed row makes no window dirty if both its old and its new image fail the predicates.
 
 use crate::window_query::window_plan::{self, name_of};
 use common::Result;
@@ -17,15 +19,15 @@ use query::{Sql, from_datafusion};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// Lets through the rows of an input that some scan of it may give.
+/// A predicate that accepts every row of an input that any scan of that input can return.
 #[derive(Debug)]
-pub struct Sieve {
+pub struct ChangeFilter {
     /// The columns that it looks at.
     schema: SchemaRef,
     condition: Arc<dyn PhysicalExpr>,
 }
 
-impl Sieve {
+impl ChangeFilter {
     /// Those of a definition, by the names of the inputs that have one.
     ///
     /// # Errors
@@ -44,10 +46,10 @@ impl Sieve {
             Ok(TreeNodeRecursion::Jump)
         });
         walked.map_err(|e| from_datafusion(&e))?;
-        let sieve = |(name, (schema, conditions)): (String, (SchemaRef, Vec<Option<Expr>>))| {
+        let change_filter = |(name, (schema, conditions)): (String, (SchemaRef, Vec<Option<Expr>>))| {
             Some((name, Self::of(&session, &schema, disjunction(conditions.into_iter().collect::<Option<Vec<_>>>()?)?)?))
         };
-        Ok(scans.into_iter().filter_map(sieve).collect())
+        Ok(scans.into_iter().filter_map(change_filter).collect())
     }
 
     fn of(session: &SessionState, table: &Schema, condition: Expr) -> Option<Self> {
@@ -57,9 +59,9 @@ impl Sieve {
         Some(Self { schema, condition })
     }
 
-    /// The rows of a batch that pass; all of them where that cannot be told, for a run then says what is wrong.
+    /// Returns the rows of `batch` that pass. If evaluation fails, all rows pass, and the run reports the error.
     #[must_use]
-    pub fn sift(&self, batch: RecordBatch) -> RecordBatch {
+    pub fn filter_changes(&self, batch: RecordBatch) -> RecordBatch {
         self.passing(&batch).unwrap_or(batch)
     }
 

@@ -1,7 +1,7 @@
-//! Which event times of an input changed between two of its versions.
+//! Change scan: reads the changes of an input between two versions and returns the event times that they touch.
 
-use super::change_filter::Sieve;
-use super::confirm_ranges::Doubt;
+use super::change_filter::ChangeFilter;
+use super::confirm_ranges::CandidateRanges;
 use crate::encode::TypedColumn;
 use crate::window_query::window_plan::columns_read;
 use cluster_client::Cluster;
@@ -24,9 +24,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// µs: changes of one minute count as one range, from its first to its last. Keeps sets small, and crosses no window of
-/// whole minutes.
-const GRAIN: i64 = MINUTE_MICROS;
+/// Changes within one minute are merged into one range, from the first to the last. This keeps range sets small and never
+/// crosses the boundary of a window of whole minutes.
+const BUCKET_MICROS: i64 = MINUTE_MICROS;
 
 /// The columns of each input whose changes count, by input name: those that the query reads, and the event time.
 ///
@@ -42,8 +42,8 @@ pub fn columns_of(session: &SessionState, plan: &LogicalPlan, inputs: &[Input]) 
     Ok(inputs.iter().map(one).collect())
 }
 
-/// What to follow of an input.
-pub struct Followed<'a> {
+/// An input and the columns whose changes are tracked.
+pub struct TrackedInput<'a> {
     /// The input's table.
     pub table: &'a Arc<Table>,
     /// What its reader needs of it.
@@ -52,7 +52,7 @@ pub struct Followed<'a> {
     pub columns: &'a [String],
 }
 
-impl Followed<'_> {
+impl TrackedInput<'_> {
     /// Whether the times that its reader goes by are those in the row keys, of which tablets keep notes.
     fn has_time_in_key(&self) -> bool {
         let time = self.input.time.as_ref().map(|time| &time.column);
@@ -60,9 +60,9 @@ impl Followed<'_> {
     }
 }
 
-/// What changed of an input.
+/// A summary of the changes of one input.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Changed {
+pub struct InputChanges {
     /// The event times, old and new, that a reader must take for changed: everything, if it reads the input without time
     /// bound, a changed row is without a time, or the changes are lost.
     pub times: RangeSet,
@@ -72,7 +72,7 @@ pub struct Changed {
     pub written: Vec<(Micros, u64)>,
 }
 
-impl Changed {
+impl InputChanges {
     /// Anything may have changed.
     #[must_use]
     pub fn unknown() -> Self {
@@ -103,30 +103,30 @@ impl Changed {
 ///
 /// # Errors
 /// `Unavailable` and the like.
-pub async fn changed(cluster: &Arc<Cluster>, followed: &Followed<'_>, from: &VersionMap, to: &VersionMap) -> Result<Changed> {
-    sifted(cluster, followed, None, None, (from, to)).await
+pub async fn changed(cluster: &Arc<Cluster>, followed: &TrackedInput<'_>, from: &VersionMap, to: &VersionMap) -> Result<InputChanges> {
+    filtered_changes(cluster, followed, None, None, (from, to)).await
 }
 
-/// The same of the rows that pass a sieve, as far as it takes to clear up a doubt.
+/// Like [`changed`], for the rows that pass `change_filter`. With `candidates`, reads only enough to confirm those ranges.
 ///
 /// # Errors
 /// As [`changed`].
-pub async fn sifted(
+pub async fn filtered_changes(
     cluster: &Arc<Cluster>,
-    followed: &Followed<'_>,
-    sieve: Option<&Sieve>,
-    doubt: Option<&Doubt>,
+    followed: &TrackedInput<'_>,
+    change_filter: Option<&ChangeFilter>,
+    candidates: Option<&CandidateRanges>,
     (from, to): (&VersionMap, &VersionMap),
-) -> Result<Changed> {
-    let mut batches = cluster.changes_at(followed.table, followed.columns.to_vec(), doubt.and_then(Doubt::span), from, to);
-    let mut times = Times::default();
+) -> Result<InputChanges> {
+    let mut batches = cluster.changes_at(followed.table, followed.columns.to_vec(), candidates.and_then(CandidateRanges::span), from, to);
+    let mut times = TimeBuckets::default();
     // Once nothing is known of some rows, nothing more can be learnt.
     while !times.unknown {
-        if let Some(doubt) = doubt.filter(|doubt| doubt.ends_after(times.rows)) {
-            return Ok(times.changed(followed.input).and(followed.input, &doubt.times));
+        if let Some(candidates) = candidates.filter(|candidates| candidates.ends_after(times.rows)) {
+            return Ok(times.changed(followed.input).and(followed.input, &candidates.times));
         }
         match batches.try_next().await {
-            Ok(Some(batch)) => times.add(followed.input, &sieve.into_iter().fold(batch, |batch, sieve| sieve.sift(batch)))?,
+            Ok(Some(batch)) => times.add(followed.input, &change_filter.into_iter().fold(batch, |batch, change_filter| change_filter.filter_changes(batch)))?,
             Ok(None) => break,
             Err(e) if e.kind == ErrorKind::ChangesLost => {
                 tracing::warn!(input = %followed.table.name, error = %e, "changes are lost: all that they can reach is due");
@@ -155,19 +155,19 @@ pub fn computed_since(catalog: &Catalog, table: TableId, from: &VersionMap, to: 
 /// What changed, asked once for all readers that ask the same.
 #[derive(Default)]
 pub struct SharedScans {
-    rows: Vec<(Asked, Changed)>,
+    rows: Vec<(ScanKey, InputChanges)>,
     times: Vec<((TableId, VersionMap, VersionMap), Option<RangeSet>)>,
 }
 
 #[derive(PartialEq)]
-struct Asked {
+struct ScanKey {
     table: TableId,
     from: VersionMap,
     to: VersionMap,
     columns: Vec<String>,
     time: Option<(String, bool)>,
     is_bounded: bool,
-    doubt: Option<Doubt>,
+    candidates: Option<CandidateRanges>,
 }
 
 impl SharedScans {
@@ -178,7 +178,7 @@ impl SharedScans {
     pub async fn times(
         &mut self,
         cluster: &Cluster,
-        followed: &Followed<'_>,
+        followed: &TrackedInput<'_>,
         (from, to): (&VersionMap, &VersionMap),
     ) -> Result<Option<RangeSet>> {
         if !followed.has_time_in_key() {
@@ -193,30 +193,30 @@ impl SharedScans {
         Ok(found)
     }
 
-    /// As [`sifted`], without a sieve.
+    /// As [`filtered_changes`], without a change filter.
     ///
     /// # Errors
     /// `Unavailable` and the like.
     pub async fn changed(
         &mut self,
         cluster: &Arc<Cluster>,
-        followed: &Followed<'_>,
-        doubt: Option<&Doubt>,
+        followed: &TrackedInput<'_>,
+        candidates: Option<&CandidateRanges>,
         (from, to): (&VersionMap, &VersionMap),
-    ) -> Result<Changed> {
-        let asked = Asked {
+    ) -> Result<InputChanges> {
+        let asked = ScanKey {
             table: followed.table.id,
             from: from.clone(),
             to: to.clone(),
             columns: followed.columns.to_vec(),
             time: followed.input.time.as_ref().map(|t| (t.column.clone(), t.date)),
             is_bounded: followed.input.reach.is_bounded(),
-            doubt: doubt.cloned(),
+            candidates: candidates.cloned(),
         };
         if let Some((_, found)) = self.rows.iter().find(|(known, _)| *known == asked) {
             return Ok(found.clone());
         }
-        let found = sifted(cluster, followed, None, doubt, (from, to)).await?;
+        let found = filtered_changes(cluster, followed, None, candidates, (from, to)).await?;
         self.rows.push((asked, found.clone()));
         Ok(found)
     }
@@ -226,24 +226,24 @@ impl SharedScans {
 ///
 /// # Errors
 /// `InvalidArgument` if they are without the input's time.
-pub fn times_of(input: &Input, batches: &[RecordBatch]) -> Result<Changed> {
-    let mut times = Times::default();
+pub fn times_of(input: &Input, batches: &[RecordBatch]) -> Result<InputChanges> {
+    let mut times = TimeBuckets::default();
     batches.iter().try_for_each(|batch| times.add(input, batch))?;
     Ok(times.changed(input))
 }
 
-/// Event times as they come in.
+/// Accumulates the event times of changed rows.
 #[derive(Default)]
-struct Times {
+struct TimeBuckets {
     /// Some changed row may lie anywhere.
     unknown: bool,
     /// Images that were seen.
     rows: usize,
-    /// By [`GRAIN`]: the first, the last, and how many are of new images.
+    /// By [`BUCKET_MICROS`]: the first, the last, and how many are of new images.
     grains: BTreeMap<i64, (i64, i64, u64)>,
 }
 
-impl Times {
+impl TimeBuckets {
     fn add(&mut self, input: &Input, batch: &RecordBatch) -> Result<()> {
         if batch.num_rows() == 0 {
             return Ok(());
@@ -268,11 +268,11 @@ impl Times {
     }
 
     fn add_one(&mut self, at: i64, is_new: bool) {
-        let grain = self.grains.entry(at.div_euclid(GRAIN)).or_insert((at, at, 0));
+        let grain = self.grains.entry(at.div_euclid(BUCKET_MICROS)).or_insert((at, at, 0));
         *grain = (grain.0.min(at), grain.1.max(at), grain.2 + u64::from(is_new));
     }
 
-    fn changed(self, input: &Input) -> Changed {
+    fn changed(self, input: &Input) -> InputChanges {
         let earliest = self.grains.values().next().map(|(first, ..)| Micros(*first));
         let written = self.grains.values().map(|(first, _, rows)| (Micros(*first), *rows)).collect();
         let earliest = if self.unknown { Some(Micros::MIN) } else { earliest };
@@ -280,7 +280,7 @@ impl Times {
             true => RangeSet::all(),
             false => self.grains.into_values().map(|(first, last, _)| (Micros(first), Micros(last.saturating_add(1)))).collect(),
         };
-        Changed { times, earliest, written }
+        InputChanges { times, earliest, written }
     }
 }
 
@@ -314,7 +314,7 @@ mod tests {
         let at = Arc::new(TimestampMicrosecondArray::from(at)) as _;
         let image = Arc::new(Int64Array::from(vec![0; rows])) as _;
         let batch = RecordBatch::try_from_iter_with_nullable([("at", at, true), ("_image", image, false)]).unwrap();
-        let mut times = Times::default();
+        let mut times = TimeBuckets::default();
         times.add(input, &batch).unwrap();
         let changed = times.changed(input);
         (changed.times, changed.earliest)
@@ -322,8 +322,8 @@ mod tests {
 
     #[test]
     fn both_images_count_and_no_range_crosses_a_minute() {
-        let (set, earliest) = changed(&input(true, true), vec![Some(5), Some(GRAIN - 1), Some(GRAIN), Some(7 * GRAIN + 3), Some(-1)]);
-        let want = [(-1, 0), (5, GRAIN + 1), (7 * GRAIN + 3, 7 * GRAIN + 4)];
+        let (set, earliest) = changed(&input(true, true), vec![Some(5), Some(BUCKET_MICROS - 1), Some(BUCKET_MICROS), Some(7 * BUCKET_MICROS + 3), Some(-1)]);
+        let want = [(-1, 0), (5, BUCKET_MICROS + 1), (7 * BUCKET_MICROS + 3, 7 * BUCKET_MICROS + 4)];
         assert_eq!(set, want.into_iter().map(|(s, e)| (Micros(s), Micros(e))).collect());
         assert_eq!(earliest, Some(Micros(-1)));
     }

@@ -1,19 +1,20 @@
-//! Which changed rows are worth a look.
+//! Candidate dirty ranges: the event times at which a coarse change summary must be confirmed by reading rows.
 //!
-//! Tablets tell at no cost at which event times rows may have changed. Nearly all of that is new rows for windows that are due whichever
-//! rows these are. Only where a window would be computed again is it asked what has really changed, and only until that proves to be much.
+//! Tablets report, without reading rows, the event times at which rows may have changed. Most of those changes are new rows for
+//! windows that are due anyway. Rows are read only where a window would otherwise be recomputed. The scan stops once it has seen
+//! so many changes that a run is cheaper, unless late rows must be counted.
 
 use common::time::{Micros, TimeRange};
 use common::version::RangeSet;
 use derived::artifact::{Artifact, Input};
 use serde::{Deserialize, Serialize};
 
-/// Changed rows after which all that is in doubt counts as changed: to look further would cost more than a run that finds no difference.
-const ENOUGH: usize = 16_384;
+/// After this many changed rows, all candidate ranges count as changed. Reading on would cost more than a run that finds no delta.
+const MAX_CONFIRM_ROWS: usize = 16_384;
 
-/// What must not be moved by a write that has changed nothing.
+/// The state of a reader that a no-op write to its input must not disturb.
 #[derive(Debug)]
-pub struct Stakes {
+pub struct ReaderState {
     /// Windows that are computed and not due, or have failed.
     pub at_rest: RangeSet,
     /// See [`derived::due::Decision::closed`].
@@ -22,28 +23,28 @@ pub struct Stakes {
     pub earliest: Micros,
 }
 
-/// Event times at which only the rows themselves tell whether a window is due.
+/// Event times at which only the changed rows themselves show whether a window is due.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Doubt {
+pub struct CandidateRanges {
     /// Not empty.
     pub times: RangeSet,
     /// Each row must be seen, to be counted as late.
     counts: bool,
 }
 
-impl Doubt {
-    /// Those of the times that tablets have `told` by which something is at stake for a reader; `None`: there are none.
+impl CandidateRanges {
+    /// The `reported` times at which a change would affect `reader_state`. `None` if there are none.
     #[must_use]
-    pub fn of(artifact: &Artifact, input: &Input, told: &RangeSet, stakes: &Stakes) -> Option<Self> {
-        let reached = artifact.dirty(input, told);
+    pub fn of(artifact: &Artifact, input: &Input, reported: &RangeSet, reader_state: &ReaderState) -> Option<Self> {
+        let reached = artifact.dirty(input, reported);
         let read = |&(start, end): &(Micros, Micros)| {
             let ends = Some((start, end)).filter(|_| start != Micros::MIN && end != Micros::MAX);
             artifact.reads(input, ends).map_or((Micros::MIN, Micros::MAX), |times| (times.start, times.end))
         };
-        let at_stake = reached.intersect(&stakes.at_rest.union(&stakes.closed));
+        let at_stake = reached.intersect(&reader_state.at_rest.union(&reader_state.closed));
         let at_stake = artifact.window.as_ref().map_or(at_stake.clone(), |window| window.windows.align_out(&at_stake));
-        let times = told.intersect(&at_stake.ranges().iter().map(read).chain([(Micros::MIN, stakes.earliest)]).collect());
-        (!times.is_empty()).then(|| Self { times, counts: !reached.intersect(&stakes.closed).is_empty() })
+        let times = reported.intersect(&at_stake.ranges().iter().map(read).chain([(Micros::MIN, reader_state.earliest)]).collect());
+        (!times.is_empty()).then(|| Self { times, counts: !reached.intersect(&reader_state.closed).is_empty() })
     }
 
     /// From the first of them to the last.
@@ -55,6 +56,6 @@ impl Doubt {
     /// Whether it is over once so many changed rows were seen.
     #[must_use]
     pub fn ends_after(&self, rows: usize) -> bool {
-        !self.counts && rows >= ENOUGH
+        !self.counts && rows >= MAX_CONFIRM_ROWS
     }
 }

@@ -1,6 +1,6 @@
-//! How far inputs were followed, said to the master where no run says it.
+//! Input cursor checkpoints: builds the commands that advance the cursors of idle tables, which have no run to do it.
 
-use super::input_tracker::Follower;
+use super::input_tracker::InputTracker;
 use common::ids::TableId;
 use common::version::RangeSet;
 use derived::due::Decision;
@@ -9,8 +9,8 @@ use protocol::rpc::master::{Command, InputProgress};
 use std::collections::HashMap;
 use std::time::Duration;
 
-/// How far a cursor may lag where nothing is due: a restart scans that much again, and tablets keep old images for it.
-const LAG: Duration = Duration::from_secs(30);
+/// How far the cursor of an idle table may lag. A restart scans that much again, and tablets keep old row images for it.
+const MAX_CURSOR_LAG: Duration = Duration::from_secs(30);
 
 /// When the cursors of each table were moved last, or found to be where they should, on the monotonic clock.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ impl Cursors {
     pub fn overdue<'a>(
         &mut self,
         catalog: &Catalog,
-        follower: &Follower,
+        tracker: &InputTracker,
         resting: impl Iterator<Item = &'a Decision>,
         now: Duration,
     ) -> Vec<Command> {
@@ -34,11 +34,11 @@ impl Cursors {
         for decision in resting {
             let Some(definition) = catalog.definition(&decision.table) else { continue };
             let moved = *self.0.entry(definition.table).or_insert(now);
-            if now < moved + LAG {
+            if now < moved + MAX_CURSOR_LAG {
                 continue;
             }
-            let mut inputs = lagging(catalog, follower, definition.table);
-            if follower.artifacts().get(&decision.table).is_some_and(|a| a.follows_rows()) {
+            let mut inputs = lagging(catalog, tracker, definition.table);
+            if tracker.artifacts().get(&decision.table).is_some_and(|a| a.follows_rows()) {
                 // Which rows are new or touched is known only as long as their changes are ahead of the cursor.
                 inputs.retain(|i| i.newly_dirty.is_empty());
             }
@@ -55,12 +55,12 @@ impl Cursors {
 }
 
 /// The inputs of a table that were followed further than the catalog says.
-fn lagging(catalog: &Catalog, follower: &Follower, table: TableId) -> Vec<InputProgress> {
+fn lagging(catalog: &Catalog, tracker: &InputTracker, table: TableId) -> Vec<InputProgress> {
     let followed = catalog.published(table).map(|p| p.inputs.as_slice()).unwrap_or_default();
     let one = |f: &FollowedInput| {
-        let pin = follower.pin(table, f.input).filter(|pin| !f.cursor.is_empty() && **pin != f.cursor)?;
-        let newly_dirty: RangeSet = follower.pending().get(&(table, f.input)).cloned().unwrap_or_default();
-        Some(InputProgress { input: f.input, cursor: pin.clone(), newly_dirty, late_rows: follower.late_rows(table, f.input) })
+        let pin = tracker.pin(table, f.input).filter(|pin| !f.cursor.is_empty() && **pin != f.cursor)?;
+        let newly_dirty: RangeSet = tracker.pending().get(&(table, f.input)).cloned().unwrap_or_default();
+        Some(InputProgress { input: f.input, cursor: pin.clone(), newly_dirty, late_rows: tracker.late_rows(table, f.input) })
     };
     followed.iter().filter_map(one).collect()
 }

@@ -1,4 +1,4 @@
-//! The definitions of a catalog, compiled, with what following their inputs takes.
+//! Definition cache: the compiled definitions of a catalog, with the columns and the readers of each input.
 
 use super::change_scan::columns_of;
 use super::probe;
@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
-/// A compiled definition with what following its inputs takes.
-pub struct Compiled {
+/// A compiled definition with the data needed to track its inputs.
+pub struct CompiledDefinition {
     /// As in the catalog.
     pub fingerprint: String,
     /// As in the catalog.
@@ -28,11 +28,11 @@ pub struct Compiled {
     pub artifact: Arc<Artifact>,
     /// The columns of each input whose changes count.
     columns: HashMap<String, Vec<String>>,
-    /// Names of the inputs that have a sieve. Found on first use, which takes as long as a small run.
-    sieved: OnceCell<Vec<String>>,
+    /// The names of the inputs that have a change filter. Computed on first use, which takes as long as a small run.
+    inputs_with_filter: OnceCell<Vec<String>>,
 }
 
-impl Compiled {
+impl CompiledDefinition {
     /// The columns of an input whose changes count.
     #[must_use]
     pub fn columns(&self, input: &str) -> &[String] {
@@ -40,10 +40,10 @@ impl Compiled {
     }
 
     /// Whether the definition has constant conditions that some rows of an input may fail.
-    pub async fn has_sieve(&self, sql: &Sql, input: &str) -> bool {
+    pub async fn has_change_filter(&self, sql: &Sql, input: &str) -> bool {
         // What cannot be planned fails in its runs.
-        let sieved = self.sieved.get_or_init(|| async { probe::sieved_inputs(sql, &self.artifact).await.unwrap_or_default() });
-        sieved.await.iter().any(|name| name == input)
+        let inputs_with_filter = self.inputs_with_filter.get_or_init(|| async { probe::filtered_inputs(sql, &self.artifact).await.unwrap_or_default() });
+        inputs_with_filter.await.iter().any(|name| name == input)
     }
 
     /// Whether the earliest row of its inputs says where it begins.
@@ -62,7 +62,7 @@ impl Compiled {
             None => columns_planned(sql, &artifact).await?,
         };
         let (fingerprint, applied_at) = (definition.fingerprint.clone(), definition.applied_at);
-        Ok(Self { fingerprint, applied_at, found, artifact: Arc::new(artifact), columns, sieved: OnceCell::new() })
+        Ok(Self { fingerprint, applied_at, found, artifact: Arc::new(artifact), columns, inputs_with_filter: OnceCell::new() })
     }
 
     fn is_of(&self, definition: &Definition, catalog: &Catalog) -> bool {
@@ -101,11 +101,11 @@ fn found_in(catalog: &Catalog, environment: &str, input: &str) -> String {
     catalog.resolve(environment, input).map_or_else(|| input.to_owned(), |t| t.name.clone())
 }
 
-/// All definitions of a catalog.
+/// The compiled definitions of a catalog.
 #[derive(Default)]
-pub struct Definitions {
+pub struct DefinitionCache {
     /// Those that decode, by table name.
-    pub compiled: BTreeMap<String, Arc<Compiled>>,
+    pub compiled: BTreeMap<String, Arc<CompiledDefinition>>,
     /// Why the others do not.
     pub broken: BTreeMap<String, String>,
     /// The tables that definitions read and that have no windows, with the names of those that read each.
@@ -116,7 +116,7 @@ pub struct Definitions {
     pub promoting: bool,
 }
 
-impl Definitions {
+impl DefinitionCache {
     /// Compiles those that are new or changed, and keeps the others.
     pub async fn renew(&mut self, sql: &Sql, catalog: &Catalog) {
         let mut known = std::mem::take(&mut self.compiled);
@@ -125,7 +125,7 @@ impl Definitions {
         for (name, definition) in &catalog.definitions {
             let compiled = match known.remove(name).filter(|c| c.is_of(definition, catalog)) {
                 Some(compiled) => Ok(compiled),
-                None => Compiled::of(sql, catalog, definition).await.map(Arc::new),
+                None => CompiledDefinition::of(sql, catalog, definition).await.map(Arc::new),
             };
             match compiled {
                 Ok(compiled) => drop(self.compiled.insert(name.clone(), compiled)),

@@ -1,14 +1,16 @@
-//! What decisions depend on, kept from tick to tick: nothing is read twice, and what did not move is not looked at.
+//! Input change tracker: maintains the pinned versions and pending windows that scheduling decisions depend on.
 //!
-//! Order within a tick: first the catalog and the clock, then the inputs' snapshots, then their changes. So a
-//! watermark seen is covered by the snapshot taken after it, and what is pending is what lies between the
-//! published cursor and the pin: exactly that of all windows that were ever computed.
+//! The state is kept between ticks. No change is scanned twice, and tables whose inputs have not changed are skipped.
+//!
+//! A tick reads the catalog and the clock first, then the snapshots of the inputs, then their changes. Every watermark that it sees
+//! is therefore covered by a later snapshot. The pending windows are those that changes between the published cursor and the pin
+//! reach. That set is exact for all windows that were ever computed.
 
-use super::change_scan::{Changed, Followed, SharedScans, computed_since};
-use super::confirm_ranges::{Doubt, Stakes};
-use super::definition_cache::{Compiled, Definitions};
-use super::input_versions::Looks;
-use super::lookup_windows::Leads;
+use super::change_scan::{InputChanges, TrackedInput, SharedScans, computed_since};
+use super::confirm_ranges::{CandidateRanges, ReaderState};
+use super::definition_cache::{CompiledDefinition, DefinitionCache};
+use super::input_versions::InputVersions;
+use super::lookup_windows::LookupChanges;
 use super::probe;
 use crate::compute::lookback;
 use cluster_client::Cluster;
@@ -37,10 +39,10 @@ struct Scan {
     late_rows: u64,
 }
 
-/// One input that one table follows.
-struct Follows<'a> {
+/// The dependency of one derived table on one input.
+struct InputEdge<'a> {
     key: (TableId, TableId),
-    compiled: &'a Compiled,
+    compiled: &'a CompiledDefinition,
     input: &'a Input,
     table: &'a Arc<Table>,
     cursor: &'a FollowedInput,
@@ -53,12 +55,12 @@ struct Scanned {
     scan: Scan,
     /// Windows that no earlier tick had seen.
     new: RangeSet,
-    /// More of them are to be found by a query.
-    leads: bool,
+    /// Whether a lookup query must find further windows.
+    lookups: bool,
 }
 
-/// Changes found by a tick that no earlier tick had seen.
-pub struct News {
+/// Windows that this tick is the first to find dirty.
+pub struct NewDirtyWindows {
     /// The derived table.
     pub table: TableId,
     /// Its windows that they reach.
@@ -76,18 +78,18 @@ pub struct Tick {
     /// The tables some fact of which is other than in the tick before; `None`: any may be.
     pub touched: Option<BTreeSet<String>>,
     /// What is new.
-    pub news: Vec<News>,
+    pub news: Vec<NewDirtyWindows>,
 }
 
-/// Follows the inputs of all definitions.
-pub struct Follower {
+/// Tracks the input changes of all definitions.
+pub struct InputTracker {
     cluster: Arc<Cluster>,
     sql: Arc<Sql>,
-    sifts: bool,
+    filters_changes: bool,
     /// As of the last tick.
     catalog: Arc<Catalog>,
-    definitions: Definitions,
-    looks: Looks,
+    definitions: DefinitionCache,
+    versions: InputVersions,
     /// Monotonic: every change that was visible by then is taken into account.
     as_of: Duration,
     scans: HashMap<(TableId, TableId), Scan>,
@@ -101,17 +103,17 @@ pub struct Follower {
     pins: BTreeMap<(TableId, TableId), VersionMap>,
 }
 
-impl Follower {
-    /// A follower that knows nothing yet. Unless it `sifts`, changed rows count also where the SQL of their reader filters them out.
+impl InputTracker {
+    /// An empty tracker. Unless `filters_changes` is set, changed rows count even if their reader's SQL filters them out.
     #[must_use]
-    pub fn new(cluster: Arc<Cluster>, sql: Arc<Sql>, sifts: bool) -> Self {
+    pub fn new(cluster: Arc<Cluster>, sql: Arc<Sql>, filters_changes: bool) -> Self {
         Self {
             cluster,
             sql,
-            sifts,
+            filters_changes,
             catalog: Arc::default(),
-            definitions: Definitions::default(),
-            looks: Looks::default(),
+            definitions: DefinitionCache::default(),
+            versions: InputVersions::default(),
             as_of: Duration::ZERO,
             scans: HashMap::new(),
             again: BTreeSet::new(),
@@ -125,7 +127,7 @@ impl Follower {
 
     /// The definition of this table.
     #[must_use]
-    pub fn compiled(&self, name: &str) -> Option<&Arc<Compiled>> {
+    pub fn compiled(&self, name: &str) -> Option<&Arc<CompiledDefinition>> {
         self.definitions.compiled.get(name)
     }
 
@@ -156,7 +158,7 @@ impl Follower {
     /// See [`derived::due::Facts::pinned_watermarks`].
     #[must_use]
     pub fn watermarks(&self) -> &BTreeMap<TableId, Micros> {
-        self.looks.watermarks()
+        self.versions.watermarks()
     }
 
     /// See [`derived::due::Facts::pending`].
@@ -177,10 +179,10 @@ impl Follower {
         self.scans.get(&(table, input)).map_or(0, |scan| scan.late_rows)
     }
 
-    /// See [`Looks::rows`].
+    /// See [`InputVersions::rows`].
     #[must_use]
     pub fn rows(&self, table: TableId) -> Option<u64> {
-        self.looks.rows(table)
+        self.versions.rows(table)
     }
 
     /// Monotonic: every change that was visible by then is taken into account.
@@ -203,7 +205,7 @@ impl Follower {
         // What a loader calls complete is so only at a version that is fixed afterwards.
         let marks = before.watermarks == catalog.watermarks && before.ingesting == catalog.ingesting;
         if inputs || renewed || !marks {
-            follow.extend(self.look(as_of).await);
+            follow.extend(self.poll(as_of).await);
         }
         follow.extend(self.again.iter().filter(|name| !self.is_busy(name, busy)).cloned());
         let lost: Vec<String> = self.lost.keys().cloned().collect();
@@ -217,7 +219,7 @@ impl Follower {
             let compiled = self.definitions.compiled.iter().filter(|(name, _)| !self.lost.contains_key(*name));
             self.artifacts = compiled.map(|(name, c)| (name.clone(), c.artifact.clone())).collect();
         }
-        let earliest = std::mem::replace(&mut self.earliest, self.looks.earliest());
+        let earliest = std::mem::replace(&mut self.earliest, self.versions.earliest());
         let same = same_artifacts && marks && earliest == self.earliest;
         Tick { now, catalog, touched: same.then_some(follow), news }
     }
@@ -226,7 +228,7 @@ impl Follower {
         self.catalog.definition(name).is_some_and(|d| busy.contains(&d.table))
     }
 
-    /// The definitions that may be due for other windows since `before`: their own books are others, or an input has a new version.
+    /// The definitions whose due windows may differ from `before`: their refresh state changed, or an input has a new version.
     fn moved(&self, before: &Catalog) -> BTreeSet<String> {
         let mut names = BTreeSet::new();
         for item in before.published.diff(&self.catalog.published) {
@@ -242,22 +244,22 @@ impl Follower {
         names
     }
 
-    /// Looks at each table without windows that a definition reads; the readers of those that are other than before.
-    async fn look(&mut self, begun: Duration) -> BTreeSet<String> {
+    /// Polls each input without windows. Returns the readers of the inputs that changed.
+    async fn poll(&mut self, begun: Duration) -> BTreeSet<String> {
         let (mut names, mut as_of) = (BTreeSet::new(), begun);
         for (table, readers) in &self.definitions.unwindowed {
-            let unknown = !self.looks.knows_earliest(table.id);
+            let unknown = !self.versions.knows_earliest(table.id);
             // Nobody else asks for the earliest row, and to find it rows are read.
             let compiled = &self.definitions.compiled;
             let mut led = readers.iter().filter(|name| compiled.get(*name).is_some_and(|c| c.begins_with_its_inputs()));
             // A reader that follows no changes so far has yet to learn where to begin.
             let first = table.time_column.is_some() && led.any(|name| unknown || cursor(&self.catalog, name, table.id).is_none());
-            match self.looks.look(&self.cluster, &self.catalog, table, first).await {
+            match self.versions.poll(&self.cluster, &self.catalog, table, first).await {
                 Ok(true) => names.extend(readers.iter().cloned()),
                 Ok(false) => {}
                 Err(e) => tracing::warn!(table = %table.name, error = %e, "an input cannot be looked at"),
             }
-            as_of = as_of.min(self.looks.at(table.id));
+            as_of = as_of.min(self.versions.at(table.id));
         }
         self.as_of = as_of;
         names
@@ -269,14 +271,14 @@ impl Follower {
         let compiled = &self.definitions.compiled;
         for (table, readers) in &self.definitions.unwindowed {
             let is_needed = || readers.iter().any(|name| compiled.get(name).is_some_and(|c| c.begins_with_its_inputs()));
-            if self.looks.is_earliest_stale(table.id) && is_needed() {
-                self.looks.refresh_earliest(&self.cluster, table).await?;
+            if self.versions.is_earliest_stale(table.id) && is_needed() {
+                self.versions.refresh_earliest(&self.cluster, table).await?;
             }
         }
         Ok(())
     }
 
-    async fn follow_all(&mut self, names: &BTreeSet<String>, busy: &BTreeSet<TableId>, decisions: &Decider) -> Vec<News> {
+    async fn follow_all(&mut self, names: &BTreeSet<String>, busy: &BTreeSet<TableId>, decisions: &Decider) -> Vec<NewDirtyWindows> {
         let (mut news, mut scans, undecided) = (Vec::new(), SharedScans::default(), Decision::default());
         for name in names {
             self.again.remove(name);
@@ -304,10 +306,10 @@ impl Follower {
     }
 
     /// Turns what changed of a definition's inputs since its cursors into windows.
-    async fn follow(&mut self, compiled: &Compiled, busy: bool, decision: &Decision, scans: &mut SharedScans) -> Result<Vec<News>> {
+    async fn follow(&mut self, compiled: &CompiledDefinition, busy: bool, decision: &Decision, scans: &mut SharedScans) -> Result<Vec<NewDirtyWindows>> {
         let (catalog, name) = (self.catalog.clone(), &compiled.artifact.name);
         let Some(own) = catalog.table(name).map(|t| t.id) else { return Ok(Vec::new()) };
-        let (mut leads, mut found, mut pins) = (Leads::default(), Vec::new(), HashMap::new());
+        let (mut lookups, mut found, mut pins) = (LookupChanges::default(), Vec::new(), HashMap::new());
         for input in &compiled.artifact.inputs {
             let Some(table) = catalog.table(&input.name) else { continue };
             let key = (own, table.id);
@@ -329,22 +331,22 @@ impl Follower {
                 self.pending.remove(&key);
                 continue;
             };
-            let follows = Follows { key, compiled, input, table, cursor, decision };
-            found.push((key, self.scan(&follows, to, &mut leads, scans).await?));
+            let follows = InputEdge { key, compiled, input, table, cursor, decision };
+            found.push((key, self.scan(&follows, to, &mut lookups, scans).await?));
         }
-        let reached = match found.iter().any(|(_, s)| s.leads) {
-            true => leads.windows(&self.sql, &compiled.artifact, pins).await?,
+        let reached = match found.iter().any(|(_, s)| s.lookups) {
+            true => lookups.windows(&self.sql, &compiled.artifact, pins).await?,
             false => RangeSet::empty(),
         };
         let reached = lookback::with_first_window(&compiled.artifact, catalog.published(own), reached);
         let mut news = Vec::new();
-        for (key, Scanned { mut scan, mut new, leads }) in found {
-            if leads {
+        for (key, Scanned { mut scan, mut new, lookups }) in found {
+            if lookups {
                 scan.windows = scan.windows.union(&reached);
                 new = reached.clone();
             }
             if !new.is_empty() {
-                news.push(News { table: key.0, windows: new, retries: compiled.artifact.timing.retries });
+                news.push(NewDirtyWindows { table: key.0, windows: new, retries: compiled.artifact.timing.retries });
             }
             self.pending.insert(key, scan.windows.clone());
             self.scans.insert(key, scan);
@@ -353,30 +355,30 @@ impl Follower {
     }
 
     fn newest(&self, table: &Table) -> Option<VersionMap> {
-        match self.looks.pin(table.id) {
+        match self.versions.pin(table.id) {
             Some(pin) if table.kind != TableKind::Derived => Some(pin.clone()),
             None if table.kind != TableKind::Derived => None,
             _ => Some(VersionMap::whole(self.catalog.published(table.id).map(|p| p.version).unwrap_or_default())),
         }
     }
 
-    async fn scan(&mut self, follows: &Follows<'_>, to: VersionMap, leads: &mut Leads, scans: &mut SharedScans) -> Result<Scanned> {
-        let Follows { key, compiled, input, table, cursor, decision } = *follows;
+    async fn scan(&mut self, follows: &InputEdge<'_>, to: VersionMap, lookups: &mut LookupChanges, scans: &mut SharedScans) -> Result<Scanned> {
+        let InputEdge { key, compiled, input, table, cursor, decision } = *follows;
         let known = self.scans.get(&key).filter(|scan| scan.from == cursor.cursor).cloned();
         let blank = || Scan { from: cursor.cursor.clone(), to: cursor.cursor.clone(), windows: RangeSet::empty(), late_rows: 0 };
-        let mut scanned = Scanned { scan: known.unwrap_or_else(blank), new: RangeSet::empty(), leads: false };
+        let mut scanned = Scanned { scan: known.unwrap_or_else(blank), new: RangeSet::empty(), lookups: false };
         if scanned.scan.to == to {
             return Ok(scanned);
         }
         if input.on_change == OnChange::Exact {
-            let followed = Followed { table, input, columns: compiled.columns(&input.name) };
+            let followed = TrackedInput { table, input, columns: compiled.columns(&input.name) };
             let between = (&scanned.scan.to, &to);
-            let (changed, leading) = match Leads::are_wanted(&compiled.artifact, input) {
-                true => leads.changed(&self.cluster, &compiled.artifact, &followed, between).await?,
+            let (changed, leading) = match LookupChanges::applies_to(&compiled.artifact, input) {
+                true => lookups.changed(&self.cluster, &compiled.artifact, &followed, between).await?,
                 false => (self.changed(follows, &followed, &scanned.scan.windows, between, scans).await?, false),
             };
-            self.looks.lower_earliest(table.id, changed.earliest);
-            scanned.leads = leading;
+            self.versions.lower_earliest(table.id, changed.earliest);
+            scanned.lookups = leading;
             if !leading {
                 scanned.scan.late_rows += changed.rows_for(&compiled.artifact, input, &decision.closed);
                 let read_until = decision.read_until.get(&input.name).copied();
@@ -391,57 +393,57 @@ impl Follower {
     /// What changed of an input, as exactly as it matters to a reader of which the `pending` windows are due already.
     async fn changed(
         &self,
-        follows: &Follows<'_>,
-        followed: &Followed<'_>,
+        follows: &InputEdge<'_>,
+        followed: &TrackedInput<'_>,
         pending: &RangeSet,
         between: (&VersionMap, &VersionMap),
         scans: &mut SharedScans,
-    ) -> Result<Changed> {
-        let Follows { key: (reader, _), compiled, input, table, decision, .. } = *follows;
+    ) -> Result<InputChanges> {
+        let InputEdge { key: (reader, _), compiled, input, table, decision, .. } = *follows;
         if let Some(changed) = self.changed_ahead(follows, between.0, between.1) {
             return Ok(changed);
         }
-        let Some(told) = scans.times(&self.cluster, followed, between).await? else {
-            return self.sifted(follows, followed, None, between, scans).await;
+        let Some(reported) = scans.times(&self.cluster, followed, between).await? else {
+            return self.filtered_changes(follows, followed, None, between, scans).await;
         };
         let computed = self.catalog.published(reader).map(|p| p.windows.subtract(pending)).unwrap_or_default();
-        let stakes =
-            Stakes { at_rest: computed.union(&decision.failed), closed: decision.closed.clone(), earliest: self.looks.begin(table.id) };
-        let Some(doubt) = Doubt::of(&compiled.artifact, input, &told, &stakes) else {
-            return Ok(Changed::default().and(input, &told));
+        let reader_state =
+            ReaderState { at_rest: computed.union(&decision.failed), closed: decision.closed.clone(), earliest: self.versions.begin(table.id) };
+        let Some(candidates) = CandidateRanges::of(&compiled.artifact, input, &reported, &reader_state) else {
+            return Ok(InputChanges::default().and(input, &reported));
         };
-        Ok(self.sifted(follows, followed, Some(&doubt), between, scans).await?.and(input, &told.subtract(&doubt.times)))
+        Ok(self.filtered_changes(follows, followed, Some(&candidates), between, scans).await?.and(input, &reported.subtract(&candidates.times)))
     }
 
-    /// The changes without the rows that its SQL filters out, where that may spare a table a run. Readers share their first look
-    /// at changes, and most of these reach only windows that are due anyway.
-    async fn sifted(
+    /// The changes without the rows that the reader's SQL filters out, where filtering may save a run. Readers share the first,
+    /// unfiltered scan, and most changes reach only windows that are due anyway.
+    async fn filtered_changes(
         &self,
-        follows: &Follows<'_>,
-        followed: &Followed<'_>,
-        doubt: Option<&Doubt>,
+        follows: &InputEdge<'_>,
+        followed: &TrackedInput<'_>,
+        candidates: Option<&CandidateRanges>,
         between: (&VersionMap, &VersionMap),
         scans: &mut SharedScans,
-    ) -> Result<Changed> {
-        let Follows { key: (reader, _), compiled, input, .. } = *follows;
-        let changed = scans.changed(&self.cluster, followed, doubt, between).await?;
+    ) -> Result<InputChanges> {
+        let InputEdge { key: (reader, _), compiled, input, .. } = *follows;
+        let changed = scans.changed(&self.cluster, followed, candidates, between).await?;
         let reached = compiled.artifact.dirty(input, &changed.times);
         let is_computed = self.catalog.published(reader).is_some_and(|p| !p.windows.intersect(&reached).is_empty());
-        if self.sifts
+        if self.filters_changes
             && is_computed
-            && compiled.has_sieve(&self.sql, &input.name).await
-            && let Some(sifted) = probe::sift(&self.sql, &compiled.artifact, followed, doubt, between).await?
+            && compiled.has_change_filter(&self.sql, &input.name).await
+            && let Some(filtered_changes) = probe::filter_changes(&self.sql, &compiled.artifact, followed, candidates, between).await?
         {
             // Where the reader begins does not depend on its conditions.
-            return Ok(Changed { earliest: changed.earliest, ..sifted });
+            return Ok(InputChanges { earliest: changed.earliest, ..filtered_changes });
         }
         Ok(changed)
     }
 
     /// What changed of a derived input in `(from, to]` at most, where that reaches no window that its reader has computed: all of those
     /// are due whichever rows it was, so no tablet need be asked. `None`: it may reach one.
-    fn changed_ahead(&self, follows: &Follows<'_>, from: &VersionMap, to: &VersionMap) -> Option<Changed> {
-        let Follows { key: (reader, _), compiled, input, table, .. } = *follows;
+    fn changed_ahead(&self, follows: &InputEdge<'_>, from: &VersionMap, to: &VersionMap) -> Option<InputChanges> {
+        let InputEdge { key: (reader, _), compiled, input, table, .. } = *follows;
         // A run writes rows of its own windows, unless it folds them into those of others.
         let is_cut = input.time.as_ref().is_some_and(|time| time.windows.is_some());
         let folds = matches!(self.definitions.compiled.get(&table.name)?.artifact.strategy, Strategy::Merge(_));
@@ -451,12 +453,12 @@ impl Follower {
         let times = input.changes(&computed_since(&self.catalog, table.id, from, to)?);
         let reached = compiled.artifact.dirty(input, &times);
         let is_ahead = reached.intersect(&self.catalog.published(reader)?.windows).is_empty();
-        is_ahead.then(|| Changed { earliest: times.ranges().first().map(|range| range.0), times, written: Vec::new() })
+        is_ahead.then(|| InputChanges { earliest: times.ranges().first().map(|range| range.0), times, written: Vec::new() })
     }
 
     /// Forgets what belongs to tables that are no more, and to inputs that nobody follows any more.
     fn forget(&mut self) {
-        self.looks.forget(&self.catalog);
+        self.versions.forget(&self.catalog);
         let compiled = &self.definitions.compiled;
         self.lost.retain(|name, _| compiled.contains_key(name));
         self.again.retain(|name| compiled.contains_key(name));

@@ -1,4 +1,4 @@
-//! The versions of tables without windows, raw and derived, as last looked at.
+//! Input version cache: the last polled version, watermark and earliest event time of each input without windows, raw or derived.
 
 use super::min_event_time;
 use cluster_client::{Cluster, TabletScan};
@@ -17,12 +17,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// While a definition waits for its first build, its raw inputs are looked at this often: each look reads the oldest rows, if not all.
-const FIRST_LOOK: Duration = Duration::from_secs(1);
+/// The poll interval for raw inputs of a definition that awaits its first build. Each such poll reads the oldest rows, or all rows.
+const FIRST_BUILD_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A table as last looked at.
+/// The result of the last poll of a table.
 #[derive(Clone, Debug)]
-struct Looked {
+struct PolledInput {
     pin: VersionMap,
     /// `Some` once it was looked for at `pin` or before and lowered by all changes since.
     earliest: Option<Option<Micros>>,
@@ -32,18 +32,18 @@ struct Looked {
     rows: Option<u64>,
     /// Monotonic.
     at: Duration,
-    /// What its loader had said by then: the watermark, and whether a bulk ingest is open.
-    told: (Option<Micros>, bool),
+    /// The loader's state at that time: the watermark, and whether a bulk ingest is open.
+    load_state: (Option<Micros>, bool),
 }
 
-/// What was seen of all of them.
+/// The last polled state of every input without windows.
 #[derive(Default)]
-pub struct Looks {
-    seen: HashMap<TableId, Looked>,
+pub struct InputVersions {
+    seen: HashMap<TableId, PolledInput>,
     watermarks: BTreeMap<TableId, Micros>,
 }
 
-impl Looks {
+impl InputVersions {
     /// The newest version seen.
     #[must_use]
     pub fn pin(&self, table: TableId) -> Option<&VersionMap> {
@@ -59,7 +59,7 @@ impl Looks {
     /// See [`derived::due::Facts::earliest`].
     #[must_use]
     pub fn earliest(&self) -> BTreeMap<TableId, Micros> {
-        self.seen.iter().filter_map(|(id, looked)| Some((*id, looked.earliest??))).collect()
+        self.seen.iter().filter_map(|(id, polled)| Some((*id, polled.earliest??))).collect()
     }
 
     /// See [`derived::due::Facts::pinned_watermarks`].
@@ -92,18 +92,18 @@ impl Looks {
         self.seen.get(&table).is_some_and(|l| l.stale)
     }
 
-    /// Looks at a table; whether something is other than before. `first`: somebody has yet to learn where to begin.
+    /// Polls a table and returns whether it changed. `first` means that a reader still needs the table's earliest event time.
     ///
     /// # Errors
-    /// `Unavailable` and the like.
-    pub async fn look(&mut self, cluster: &Arc<Cluster>, catalog: &Catalog, table: &Arc<Table>, first: bool) -> Result<bool> {
+    /// The errors of cluster reads, such as `Unavailable`.
+    pub async fn poll(&mut self, cluster: &Arc<Cluster>, catalog: &Catalog, table: &Arc<Table>, first: bool) -> Result<bool> {
         let at = cluster.clock().monotonic();
         let watermark = derived::due::watermark(catalog, table, cluster.clock().now());
         let loading = |catalog: &Catalog| (catalog.watermarks.get(&table.id).copied(), catalog.ingesting.contains(&table.id));
-        let told = loading(catalog);
+        let load_state = loading(catalog);
         let known = self.seen.get(&table.id);
         let is_raw = table.kind != TableKind::Derived;
-        if is_raw && first && known.is_some_and(|l| l.earliest.is_some() && l.told == told && at < l.at + FIRST_LOOK) {
+        if is_raw && first && known.is_some_and(|l| l.earliest.is_some() && l.load_state == load_state && at < l.at + FIRST_BUILD_POLL_INTERVAL) {
             return Ok(false);
         }
         let pin = match is_raw {
@@ -111,7 +111,7 @@ impl Looks {
             false => VersionMap::whole(catalog.published(table.id).map(|p| p.version).unwrap_or_default()),
         };
         // A load began after `catalog` was read. Its rows may be in the snapshot, and must not count as complete up to the wall clock.
-        if told == (None, false) && loading(&cluster.catalog()) != told {
+        if load_state == (None, false) && loading(&cluster.catalog()) != load_state {
             return Ok(false);
         }
         let mut earliest = known.and_then(|l| l.earliest);
@@ -123,16 +123,16 @@ impl Looks {
         }
         let is_same = known.is_some_and(|l| l.pin == pin && l.earliest == earliest);
         let stale = known.is_some_and(|l| l.stale);
-        self.seen.insert(table.id, Looked { pin, earliest, stale, rows, at, told });
+        self.seen.insert(table.id, PolledInput { pin, earliest, stale, rows, at, load_state });
         self.watermarks.extend(is_raw.then_some((table.id, watermark)));
         Ok(!is_same)
     }
 
     /// A changed row may be earlier than all before it.
     pub fn lower_earliest(&mut self, table: TableId, changed: Option<Micros>) {
-        let (Some(looked), Some(changed)) = (self.seen.get_mut(&table), changed) else { return };
-        match &mut looked.earliest {
-            Some(_) if changed == Micros::MIN => looked.stale = true,
+        let (Some(polled), Some(changed)) = (self.seen.get_mut(&table), changed) else { return };
+        match &mut polled.earliest {
+            Some(_) if changed == Micros::MIN => polled.stale = true,
             Some(known) => *known = Some(known.map_or(changed, |known| known.min(changed))),
             None => {}
         }
@@ -143,10 +143,10 @@ impl Looks {
     /// # Errors
     /// `Unavailable` and the like.
     pub async fn refresh_earliest(&mut self, cluster: &Arc<Cluster>, table: &Arc<Table>) -> Result<()> {
-        let Some(looked) = self.seen.get_mut(&table.id) else { return Ok(()) };
-        let found = find_earliest(cluster, table, &cluster.status(table).await?, &looked.pin).await?;
-        looked.earliest = Some(looked.earliest.flatten().into_iter().chain(found).min());
-        looked.stale = false;
+        let Some(polled) = self.seen.get_mut(&table.id) else { return Ok(()) };
+        let found = find_earliest(cluster, table, &cluster.status(table).await?, &polled.pin).await?;
+        polled.earliest = Some(polled.earliest.flatten().into_iter().chain(found).min());
+        polled.stale = false;
         Ok(())
     }
 

@@ -1,9 +1,11 @@
-//! Which windows the changed rows of inputs that are read without time bound reach: found by a query.
+//! Affected windows of lookup inputs, which are read without a time bound.
+//!
+//! The changed rows of such inputs are collected, and a query maps them to the windows that they reach.
 
-use super::change_scan::{Changed, Followed, times_of};
+use super::change_scan::{InputChanges, TrackedInput, times_of};
 use super::probe;
 use crate::window_query::affected_rows::changed_rows;
-use crate::window_query::affected_windows::Lead;
+use crate::window_query::affected_windows::LookupChange;
 use cluster_client::Cluster;
 use common::Result;
 use common::ids::TableId;
@@ -15,16 +17,16 @@ use query::Sql;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Changed rows of one table's inputs that lead to windows.
+/// The changes of one table's lookup inputs that must still be mapped to windows.
 #[derive(Default)]
-pub struct Leads {
-    leads: Vec<Lead>,
+pub struct LookupChanges {
+    lookups: Vec<LookupChange>,
 }
 
-impl Leads {
-    /// Whether windows that changes of an input reach are found through the changed rows, and not by their times.
+impl LookupChanges {
+    /// Whether the windows that an input's changes reach are found by a query over the changed rows, instead of by event time.
     #[must_use]
-    pub fn are_wanted(artifact: &Artifact, input: &Input) -> bool {
+    pub fn applies_to(artifact: &Artifact, input: &Input) -> bool {
         artifact.window.is_some() && input.reach == Reach::Keys
     }
 
@@ -37,19 +39,19 @@ impl Leads {
         &mut self,
         cluster: &Arc<Cluster>,
         artifact: &Artifact,
-        followed: &Followed<'_>,
+        followed: &TrackedInput<'_>,
         (from, to): (&VersionMap, &VersionMap),
-    ) -> Result<(Changed, bool)> {
+    ) -> Result<(InputChanges, bool)> {
         match changed_rows(cluster, followed.table, followed.columns, from, to, MAX_CHANGED).await? {
             Err(why) => {
                 tracing::info!(table = %artifact.name, input = %followed.table.name, why, "all windows are due");
-                Ok((Changed::unknown(), false))
+                Ok((InputChanges::unknown(), false))
             }
             Ok(batches) => {
                 let times = times_of(followed.input, &batches)?;
-                let leads = !times.times.is_empty();
-                self.leads.push(Lead { table: followed.table.id, columns: followed.columns.to_vec(), from: from.clone(), to: to.clone() });
-                Ok((times, leads))
+                let lookups = !times.times.is_empty();
+                self.lookups.push(LookupChange { table: followed.table.id, columns: followed.columns.to_vec(), from: from.clone(), to: to.clone() });
+                Ok((times, lookups))
             }
         }
     }
@@ -59,6 +61,6 @@ impl Leads {
     /// # Errors
     /// As [`crate::window_query::window_plan::run`].
     pub async fn windows(&self, sql: &Sql, artifact: &Artifact, pins: HashMap<TableId, VersionMap>) -> Result<RangeSet> {
-        probe::windows(sql, artifact, self.leads.clone(), pins).await
+        probe::windows(sql, artifact, self.lookups.clone(), pins).await
     }
 }

@@ -1,4 +1,4 @@
-//! When the rows of a table begin.
+//! Finds the minimum event time of a table, with scans that widen from the earliest time that its SSTables record.
 
 use common::time::{DAY_MICROS, Micros, TimeRange};
 use common::{Error, Result};
@@ -8,8 +8,8 @@ use datafusion::arrow::datatypes::{Date32Type, TimestampMicrosecondType};
 use datafusion::arrow::record_batch::RecordBatch;
 use futures::{Stream, TryStreamExt};
 
-/// How far behind the earliest stored time a row is looked for, before it may lie anywhere: those before it may have been deleted.
-const NEAR: [i64; 3] = [1, DAY_MICROS, 32 * DAY_MICROS];
+/// The spans after the earliest stored time that are scanned in turn before the whole table. The oldest rows may have been deleted.
+const SEARCH_SPANS_MICROS: [i64; 3] = [1, DAY_MICROS, 32 * DAY_MICROS];
 
 /// The earliest event time of a table, a date as its midnight; `None` if it is empty. `scan` gives times of rows, the earliest one within a
 /// range among them. Where SSTables say from when on they have rows, in `stored`, mostly only the one with that time is read.
@@ -20,7 +20,7 @@ pub async fn earliest<S>(stored: Option<Micros>, scan: impl Fn(TimeRange) -> S) 
 where
     S: Stream<Item = Result<RecordBatch>> + Unpin,
 {
-    let near = stored.into_iter().flat_map(|from| NEAR.map(|near| Micros(from.0.saturating_add(near))));
+    let near = stored.into_iter().flat_map(|from| SEARCH_SPANS_MICROS.map(|near| Micros(from.0.saturating_add(near))));
     for end in near.chain([Micros::MAX]) {
         let (mut times, mut first) = (scan(TimeRange { start: Micros::MIN, end }), Micros::MAX);
         while let Some(batch) = times.try_next().await? {

@@ -1,4 +1,15 @@
-//! TODO-DOC
+//! Change detection: turns changes of input tables into dirty windows of the derived tables that read them.
+//!
+//! - `input_tracker` combines the other parts and keeps their results between ticks.
+//! - `definition_cache` holds the compiled definitions.
+//! - `input_versions` polls the versions of inputs without windows.
+//! - `min_event_time` finds the earliest row of an input.
+//! - `change_scan` finds the event times that changed between two versions.
+//! - `confirm_ranges` decides which reported changes must be confirmed by reading rows.
+//! - `change_filter` drops changed rows that a definition's predicates exclude.
+//! - `lookup_windows` maps changed lookup rows to windows.
+//! - [`probe`] evaluates a definition's SQL for those two in a query worker.
+//! - `cursors` persists input cursors when no run does.
 
 pub(crate) mod change_filter;
 pub(crate) mod change_scan;

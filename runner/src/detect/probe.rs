@@ -3,10 +3,10 @@
 //! They run in query workers, because a definition can exhaust memory or never finish. A probe only ever narrows the set of
 //! dirty windows. If its worker dies or times out, the scheduler goes on without the answer, and the run reports the cause.
 
-use super::change_filter::Sieve;
-use super::change_scan::{Changed, Followed, sifted};
-use super::confirm_ranges::Doubt;
-use crate::window_query::affected_windows::{Lead, reached_windows};
+use super::change_filter::ChangeFilter;
+use super::change_scan::{InputChanges, TrackedInput, filtered_changes};
+use super::confirm_ranges::CandidateRanges;
+use crate::window_query::affected_windows::{LookupChange, reached_windows};
 use axum::Router;
 use axum::body::to_bytes;
 use axum::extract::{DefaultBodyLimit, State};
@@ -33,7 +33,7 @@ const PATH: &str = "/probe";
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// A definition whose probe died or timed out is not probed again for this long.
 const BACKOFF: Duration = Duration::from_secs(600);
-/// Definitions whose sieves a worker keeps.
+/// The maximum number of definitions whose change filters a worker caches.
 const MAX_CACHED: usize = 4096;
 /// A worker needs this much whatever runs are allowed.
 const MIN_MEMORY_BYTES: u64 = 256 << 20;
@@ -49,46 +49,58 @@ pub fn limits(run_memory_bytes: u64) -> Limits {
 
 #[derive(Serialize, Deserialize)]
 enum Question {
-    SievedInputs,
-    Sift { input: String, table: TableId, columns: Vec<String>, doubt: Option<Doubt>, from: VersionMap, to: VersionMap },
-    Windows { leads: Vec<Lead>, pins: Vec<(TableId, VersionMap)> },
+    #[serde(rename = "SievedInputs")]
+    FilteredInputs,
+    #[serde(rename = "Sift")]
+    FilterChanges {
+        input: String,
+        table: TableId,
+        columns: Vec<String>,
+        #[serde(rename = "doubt")]
+        candidates: Option<CandidateRanges>,
+        from: VersionMap,
+        to: VersionMap,
+    },
+    Windows { leads: Vec<LookupChange>, pins: Vec<(TableId, VersionMap)> },
 }
 
 #[derive(Serialize, Deserialize)]
 enum Answer {
-    SievedInputs(Vec<String>),
-    Sift(Changed),
+    #[serde(rename = "SievedInputs")]
+    FilteredInputs(Vec<String>),
+    #[serde(rename = "Sift")]
+    FilterChanges(InputChanges),
     Windows(RangeSet),
     /// The worker died or timed out.
     Unknown,
 }
 
-/// Names of the inputs that have a [`Sieve`].
-pub(crate) async fn sieved_inputs(sql: &Sql, artifact: &Artifact) -> Result<Vec<String>> {
-    Ok(if let Answer::SievedInputs(names) = ask(sql, artifact, Question::SievedInputs).await? { names } else { Vec::new() })
+/// Names of the inputs that have a [`ChangeFilter`].
+pub(crate) async fn filtered_inputs(sql: &Sql, artifact: &Artifact) -> Result<Vec<String>> {
+    Ok(if let Answer::FilteredInputs(names) = ask(sql, artifact, Question::FilteredInputs).await? { names } else { Vec::new() })
 }
 
-/// The changes of an input that pass its sieve; `None` if that is unknown.
-pub(crate) async fn sift(
+/// The changes of an input that pass its change filter. `None` if the probe gave no answer.
+pub(crate) async fn filter_changes(
     sql: &Sql,
     artifact: &Artifact,
-    followed: &Followed<'_>,
-    doubt: Option<&Doubt>,
+    followed: &TrackedInput<'_>,
+    candidates: Option<&CandidateRanges>,
     (from, to): (&VersionMap, &VersionMap),
-) -> Result<Option<Changed>> {
+) -> Result<Option<InputChanges>> {
     let (input, table, columns) = (followed.input.name.clone(), followed.table.id, followed.columns.to_vec());
-    let question = Question::Sift { input, table, columns, doubt: doubt.cloned(), from: from.clone(), to: to.clone() };
-    Ok(if let Answer::Sift(changed) = ask(sql, artifact, question).await? { Some(changed) } else { None })
+    let question = Question::FilterChanges { input, table, columns, candidates: candidates.cloned(), from: from.clone(), to: to.clone() };
+    Ok(if let Answer::FilterChanges(changed) = ask(sql, artifact, question).await? { Some(changed) } else { None })
 }
 
 /// See [`reached_windows`]; all windows if that is unknown.
-pub(crate) async fn windows(sql: &Sql, artifact: &Artifact, leads: Vec<Lead>, pins: HashMap<TableId, VersionMap>) -> Result<RangeSet> {
+pub(crate) async fn windows(sql: &Sql, artifact: &Artifact, leads: Vec<LookupChange>, pins: HashMap<TableId, VersionMap>) -> Result<RangeSet> {
     let question = Question::Windows { leads, pins: pins.into_iter().collect() };
     Ok(if let Answer::Windows(windows) = ask(sql, artifact, question).await? { windows } else { RangeSet::all() })
 }
 
 async fn ask(sql: &Sql, artifact: &Artifact, question: Question) -> Result<Answer> {
-    let Some(workers) = sql.workers() else { return answer(sql, &mut Sieves::default(), artifact, question).await };
+    let Some(workers) = sql.workers() else { return answer(sql, &mut FilterCache::default(), artifact, question).await };
     if recent_failures().contains_key(&artifact.fingerprint) {
         return Ok(Answer::Unknown);
     }
@@ -115,10 +127,10 @@ fn recent_failures() -> MutexGuard<'static, BTreeMap<String, Instant>> {
 
 /// The route by which a query worker answers probes.
 pub fn routes(sql: Arc<Sql>) -> Router {
-    let handler = async |State(state): State<Arc<(Arc<Sql>, Mutex<Sieves>)>>, body: Bytes| {
-        let (sql, sieves) = state.as_ref();
+    let handler = async |State(state): State<Arc<(Arc<Sql>, Mutex<FilterCache>)>>, body: Bytes| {
+        let (sql, filters) = state.as_ref();
         let result = match decode::<(Artifact, Question)>(&body) {
-            Ok((artifact, question)) => answer(sql, &mut *sieves.lock().await, &artifact, question).await,
+            Ok((artifact, question)) => answer(sql, &mut *filters.lock().await, &artifact, question).await,
             Err(e) => Err(e),
         };
         axum::Json(result)
@@ -126,34 +138,34 @@ pub fn routes(sql: Arc<Sql>) -> Router {
     Router::new().route(PATH, post(handler)).layer(DefaultBodyLimit::disable()).with_state(Arc::new((sql, Mutex::default())))
 }
 
-async fn answer(sql: &Sql, sieves: &mut Sieves, artifact: &Artifact, question: Question) -> Result<Answer> {
+async fn answer(sql: &Sql, filters: &mut FilterCache, artifact: &Artifact, question: Question) -> Result<Answer> {
     match question {
-        Question::SievedInputs => Ok(Answer::SievedInputs(sieves.of(sql, artifact).await?.keys().cloned().collect())),
-        Question::Sift { input, table, columns, doubt, from, to } => {
-            let (catalog, sieve) = (sql.cluster().catalog(), sieves.of(sql, artifact).await?.get(&input));
+        Question::FilteredInputs => Ok(Answer::FilteredInputs(filters.of(sql, artifact).await?.keys().cloned().collect())),
+        Question::FilterChanges { input, table, columns, candidates, from, to } => {
+            let (catalog, change_filter) = (sql.cluster().catalog(), filters.of(sql, artifact).await?.get(&input));
             let (Some(table), Some(input)) = (catalog.table_by_id(table), artifact.inputs.iter().find(|i| i.name == input)) else {
                 return Ok(Answer::Unknown);
             };
-            sifted(sql.cluster(), &Followed { table, input, columns: &columns }, sieve, doubt.as_ref(), (&from, &to))
+            filtered_changes(sql.cluster(), &TrackedInput { table, input, columns: &columns }, change_filter, candidates.as_ref(), (&from, &to))
                 .await
-                .map(Answer::Sift)
+                .map(Answer::FilterChanges)
         }
         Question::Windows { leads, pins } => reached_windows(sql, artifact, &leads, pins.into_iter().collect()).await.map(Answer::Windows),
     }
 }
 
-/// Sieves by the fingerprint and the SQL of their definition, then by input. Planning them takes as long as a small run.
+/// Change filters by definition fingerprint and SQL, then by input. Planning them takes as long as a small run.
 #[derive(Default)]
-struct Sieves(HashMap<(String, String), HashMap<String, Sieve>>);
+struct FilterCache(HashMap<(String, String), HashMap<String, ChangeFilter>>);
 
-impl Sieves {
-    async fn of(&mut self, sql: &Sql, artifact: &Artifact) -> Result<&HashMap<String, Sieve>> {
+impl FilterCache {
+    async fn of(&mut self, sql: &Sql, artifact: &Artifact) -> Result<&HashMap<String, ChangeFilter>> {
         let key = (artifact.fingerprint.clone(), artifact.sql.clone());
         if !self.0.contains_key(&key) {
             if self.0.len() >= MAX_CACHED {
                 self.0.clear();
             }
-            self.0.insert(key.clone(), Sieve::all(sql, artifact).await?);
+            self.0.insert(key.clone(), ChangeFilter::all(sql, artifact).await?);
         }
         Ok(&self.0[&key])
     }

@@ -1,4 +1,4 @@
-//! One column of a query's output as typed values.
+//! Typed access to one output column of a query, cast to the type that the table stores.
 
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, MapArray, RecordBatch, StringArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer, ScalarBuffer};

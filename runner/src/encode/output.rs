@@ -1,4 +1,4 @@
-//! The rows that a run gives, as their table stores them: keys and packed cells in one buffer.
+//! The output buffer of a run: row keys and packed cells in their stored form, in one allocation.
 
 use bytes::Bytes;
 use common::Result;
@@ -7,8 +7,8 @@ use common::ids::FamilyId;
 use common::time::Micros;
 use sha2::{Digest, Sha256};
 
-/// Of larger rows it is not taken for granted that others are like them.
-const USUAL_ROW_BYTES: usize = 256;
+/// The cap on the per-row size estimate when reserving space. Larger rows are not assumed to be typical.
+const MAX_ESTIMATED_ROW_BYTES: usize = 256;
 
 /// One cell of a row to write, at the timestamp that the run gives.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,16 +64,16 @@ pub struct OutputRow<'a> {
     pub time: Micros,
 }
 
-/// See the module's page.
+/// The encoded rows of a run: one data buffer, and the position of each row in it.
 #[derive(Debug, Default)]
 pub struct Output {
     data: Vec<u8>,
-    places: Vec<Place>,
+    slots: Vec<RowSlot>,
 }
 
-/// Where a row lies: its key, then its cells.
+/// The position of a row in the buffer: its key, followed by its cells.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct RowSlot {
     /// The first bytes of its key, with zeros behind a shorter one: most rows are sorted without a look at the buffer.
     head: u128,
     key: usize,
@@ -82,7 +82,7 @@ struct Place {
     time: Micros,
 }
 
-impl Place {
+impl RowSlot {
     fn row<'a>(&self, data: &'a [u8]) -> OutputRow<'a> {
         OutputRow { key: &data[self.key..self.cells], cells: &data[self.cells..self.end], time: self.time }
     }
@@ -95,14 +95,14 @@ impl Output {
         head.iter_mut().zip(row.key).for_each(|(to, byte)| *to = *byte);
         self.data.extend_from_slice(row.key);
         self.data.extend_from_slice(row.cells);
-        self.places.push(Place { head: u128::from_be_bytes(head), key, cells: key + row.key.len(), end: self.data.len(), time: row.time });
+        self.slots.push(RowSlot { head: u128::from_be_bytes(head), key, cells: key + row.key.len(), end: self.data.len(), time: row.time });
     }
 
     /// Makes room for so many more rows like those so far: a buffer that grows step by step has the system clear twice its memory.
     pub(super) fn reserve(&mut self, rows: usize) {
-        let each = self.data.len() / self.places.len().max(1);
-        self.data.reserve(rows * each.min(USUAL_ROW_BYTES));
-        self.places.reserve(rows);
+        let each = self.data.len() / self.slots.len().max(1);
+        self.data.reserve(rows * each.min(MAX_ESTIMATED_ROW_BYTES));
+        self.slots.reserve(rows);
     }
 
     /// Bytes of all keys and cells.
@@ -113,30 +113,30 @@ impl Output {
 
     /// All rows.
     pub fn rows(&self) -> impl ExactSizeIterator<Item = OutputRow<'_>> {
-        self.places.iter().map(|place| place.row(&self.data))
+        self.slots.iter().map(|slot| slot.row(&self.data))
     }
 
     /// The row at this place, from 0.
     #[must_use]
     pub fn get(&self, at: usize) -> Option<OutputRow<'_>> {
-        self.places.get(at).map(|place| place.row(&self.data))
+        self.slots.get(at).map(|slot| slot.row(&self.data))
     }
 
     /// Keeps the rows of some keys.
     pub fn retain(&mut self, wanted: impl Fn(&[u8]) -> bool) {
-        self.places.retain(|place| wanted(place.row(&self.data).key));
+        self.slots.retain(|slot| wanted(slot.row(&self.data).key));
     }
 
     /// Sorts by key.
     pub(super) fn sort(&mut self) {
-        let whole = |place: &Place| (place.row(&self.data).key, place.key);
-        self.places.sort_unstable_by(|a, b| a.head.cmp(&b.head).then_with(|| whole(a).cmp(&whole(b))));
+        let whole = |slot: &RowSlot| (slot.row(&self.data).key, slot.key);
+        self.slots.sort_unstable_by(|a, b| a.head.cmp(&b.head).then_with(|| whole(a).cmp(&whole(b))));
     }
 
     /// Of sorted rows: a key that two of them have, and as which rows they were added, from 1.
     pub(super) fn twice(&self) -> Option<(&[u8], [usize; 2])> {
-        let key = |place: &Place| place.row(&self.data).key;
-        let pair = self.places.array_windows().find(|[a, b]| a.head == b.head && key(a) == key(b))?;
-        Some((key(&pair[0]), pair.map(|one| self.places.iter().filter(|other| other.key <= one.key).count())))
+        let key = |slot: &RowSlot| slot.row(&self.data).key;
+        let pair = self.slots.array_windows().find(|[a, b]| a.head == b.head && key(a) == key(b))?;
+        Some((key(&pair[0]), pair.map(|one| self.slots.iter().filter(|other| other.key <= one.key).count())))
     }
 }

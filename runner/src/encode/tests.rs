@@ -1,3 +1,5 @@
+//! Tests of row encoding.
+
 use super::*;
 use arrow::array::{ArrayRef, Date32Array, Int32Array, Int64Array, StringArray, TimestampNanosecondArray};
 use common::ids::TableId;

@@ -1,4 +1,7 @@
-//! What is to be logged waits in the catalog; here it moves into the system tables.
+//! Transactional outbox: run and change records wait in the catalog, and this module moves them into the system tables.
+//!
+//! - `changes` encodes rows of `system.changes`.
+//! - `stages` encodes rows of `system.run_stages`.
 
 mod changes;
 mod stages;
@@ -16,8 +19,8 @@ use protocol::rpc::master::Command;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Records moved at once.
-const BATCH: usize = 500;
+/// The maximum number of run records, and of change records, that one drain moves.
+const MAX_BATCH_ROWS: usize = 500;
 
 /// Writes the catalog's records of runs and changes, then clears them. A repetition writes the same rows again.
 ///
@@ -26,7 +29,7 @@ const BATCH: usize = 500;
 pub async fn drain(cluster: &Arc<Cluster>) -> Result<()> {
     let catalog = cluster.catalog();
     let mut logs: BTreeMap<String, Vec<Arc<RunRecord>>> = BTreeMap::new();
-    for run in catalog.run_records.values().take(BATCH) {
+    for run in catalog.run_records.values().take(MAX_BATCH_ROWS) {
         logs.entry(system_for(&run.table, RUNS_TABLE)).or_default().push(run.clone());
     }
     for (log, runs) in logs {
@@ -42,7 +45,7 @@ pub async fn drain(cluster: &Arc<Cluster>) -> Result<()> {
         }
         cluster.submit(Command::ClearRunRecords { runs: runs.iter().map(|r| r.run).collect() }).await?;
     }
-    let changed = &catalog.change_records[..catalog.change_records.len().min(BATCH)];
+    let changed = &catalog.change_records[..catalog.change_records.len().min(MAX_BATCH_ROWS)];
     if let Some(newest) = changed.last() {
         write(cluster, CHANGES_TABLE, changed, changes::row_of).await?;
         cluster.submit(Command::ClearChangeRecords { upto: newest.change }).await?;

@@ -1,8 +1,11 @@
-//! Tells a webhook what is wrong with derived tables, beside all runs: one notice after the other, each by the gateway that has
-//! taken it, again and again until it is received or too old.
+//! Webhook delivery: posts alert notices about derived tables, independently of all runs.
+//!
+//! Notices are delivered one at a time, each by the gateway that has taken it in the catalog. A failed delivery is retried with
+//! exponential backoff until it succeeds or the notice expires.
 
 use super::outbox::windows_json;
 use cluster_client::Cluster;
+use common::backoff::exponential_delay;
 use common::version::RangeSet;
 use common::{Error, Result};
 use derived::Artifact;
@@ -15,16 +18,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// One attempt.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
-/// After a first attempt that failed; doubled after each further one.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-/// Less than [`HELD`] with an attempt, so that who goes on trying keeps what it has taken.
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-/// A notice that was taken so long ago goes to another gateway: the first one has ended.
-const HELD: Duration = Duration::from_secs(60);
-/// A notice that is so old helps nobody.
-const TOO_OLD: Duration = Duration::from_secs(86_400);
+/// The timeout of one delivery attempt.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay after the first failed attempt. It doubles after each further failure.
+const BASE_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// This delay plus one attempt is less than [`TAKEOVER_TIMEOUT`], so a gateway that keeps retrying keeps its notice.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// Another gateway takes over a notice that was last taken this long ago. The first gateway is presumed dead.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(60);
+/// A notice older than this is dropped after its next failed attempt.
+const MAX_NOTICE_AGE: Duration = Duration::from_secs(86_400);
 
 /// Where notices go.
 #[derive(Clone, Debug)]
@@ -45,7 +48,7 @@ impl Webhook {
             return Err(wrong("its scheme is neither http nor https"));
         }
         // Following a redirect would turn the POST into a GET without the notice.
-        let client = Client::builder().timeout(ANSWERS_WITHIN).redirect(redirect::Policy::none()).build();
+        let client = Client::builder().timeout(REQUEST_TIMEOUT).redirect(redirect::Policy::none()).build();
         Ok(Self { url, client: client.map_err(|e| Error::internal(format!("no HTTP client: {e}")))? })
     }
 
@@ -71,9 +74,9 @@ pub async fn report(cluster: Arc<Cluster>, mut seen: mpsc::Receiver<Vec<Command>
     }
 }
 
-/// Tells the webhook what the master has noted, until it is dropped.
-pub async fn tell(cluster: Arc<Cluster>, webhook: Webhook) {
-    let (mut pause, mut mine) = (FIRST_PAUSE, None);
+/// Delivers the catalog's notices to the webhook until the future is dropped.
+pub async fn deliver(cluster: Arc<Cluster>, webhook: Webhook) {
+    let (mut retries, mut mine) = (0_u32, None);
     loop {
         let catalog = cluster.catalog();
         let Some(notice) = catalog.notices.values().next() else {
@@ -81,7 +84,7 @@ pub async fn tell(cluster: Arc<Cluster>, webhook: Webhook) {
             continue;
         };
         let is_mine = mine == Some((notice.id, notice.taken));
-        let held = notice.taken.filter(|_| !is_mine).map(|taken| taken.after(HELD)).filter(|until| *until > cluster.clock().now());
+        let held = notice.taken.filter(|_| !is_mine).map(|taken| taken.after(TAKEOVER_TIMEOUT)).filter(|until| *until > cluster.clock().now());
         if let Some(until) = held {
             let left = Duration::from_micros((until.0 - cluster.clock().now().0).unsigned_abs());
             let _ = tokio::time::timeout(left, cluster.catalog_after(catalog.version)).await;
@@ -90,24 +93,24 @@ pub async fn tell(cluster: Arc<Cluster>, webhook: Webhook) {
         if let Err(e) = cluster.submit(Command::TakeNotice { notice: notice.id, taken: notice.taken }).await {
             tracing::debug!(error = %e, "a notice is left to others");
             mine = None;
-            let _ = tokio::time::timeout(FIRST_PAUSE, cluster.catalog_after(catalog.version)).await;
+            let _ = tokio::time::timeout(BASE_RETRY_DELAY, cluster.catalog_after(catalog.version)).await;
             continue;
         }
         mine = cluster.catalog().notices.get(&notice.id).map(|n| (n.id, n.taken));
-        if told(&cluster, &webhook, notice).await {
+        if try_deliver(&cluster, &webhook, notice).await {
             end(&cluster, notice.id).await;
-            pause = FIRST_PAUSE;
+            retries = 0;
         } else {
-            tokio::time::sleep(pause).await;
-            pause = LONGEST_PAUSE.min(pause * 2);
+            tokio::time::sleep(exponential_delay(BASE_RETRY_DELAY, MAX_RETRY_DELAY, retries)).await;
+            retries = retries.saturating_add(1);
         }
     }
 }
 
-/// Whether nothing is left to do for a notice.
-async fn told(cluster: &Cluster, webhook: &Webhook, notice: &Notice) -> bool {
+/// Makes one delivery attempt. Returns true if the notice was delivered or has expired.
+async fn try_deliver(cluster: &Cluster, webhook: &Webhook, notice: &Notice) -> bool {
     let Err(error) = webhook.post(&body(cluster, notice)).await else { return true };
-    let is_too_old = notice.at.after(TOO_OLD) < cluster.clock().now();
+    let is_too_old = notice.at.after(MAX_NOTICE_AGE) < cluster.clock().now();
     tracing::warn!(table = %notice.name, %error, given_up = is_too_old, "the webhook was not told of a table");
     is_too_old
 }
@@ -116,7 +119,7 @@ async fn told(cluster: &Cluster, webhook: &Webhook, notice: &Notice) -> bool {
 async fn end(cluster: &Cluster, notice: u64) {
     while let Err(e) = cluster.submit(Command::EndNotice { notice }).await {
         tracing::debug!(error = %e, "that a notice was told waits");
-        tokio::time::sleep(FIRST_PAUSE).await;
+        tokio::time::sleep(BASE_RETRY_DELAY).await;
     }
 }
 

@@ -1,35 +1,35 @@
-//! Where runs are made: in this process, or in workers that it starts.
+//! Execution backends: a run executes in this process or in a worker process, under a timeout.
 
-use crate::compute::pipeline::Maker;
+use crate::compute::pipeline::RunPipeline;
 use crate::compute::worker::Workers;
-use crate::run_spec::Work;
+use crate::run_spec::RunSpec;
 use common::ids::Seq;
 use common::{Error, Result};
 use protocol::catalog::RunRecord;
 use std::time::Duration;
 
-/// How long a run may take whose definition does not say it: longer than any that somebody waits for.
-const TIMEOUT: Duration = Duration::from_secs(3600);
+/// The timeout of a run whose definition sets none.
+const DEFAULT_RUN_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// See the module's page.
-pub enum Place {
-    /// Here: for tests, and where processes cannot be had. Nothing limits what a run takes, and only one that pauses now and
-    /// then ends by its timeout.
-    Here(Maker),
+/// Where runs execute.
+pub enum Backend {
+    /// In this process: for tests, and where child processes are unavailable. Memory is not limited, and the timeout stops a run
+    /// only when it yields.
+    InProcess(RunPipeline),
     /// In processes of their own, one run each.
     Workers(Workers),
 }
 
-impl Place {
-    /// As [`Maker::make`], within the time that the definition allows.
+impl Backend {
+    /// Like [`RunPipeline::execute`], under the definition's timeout.
     ///
     /// # Errors
-    /// As there, and if the time is over or the process has ended.
-    pub async fn make(&self, work: &Work, base: Seq, record: &mut RunRecord) -> Result<bool> {
-        let limit = work.artifact.timing.timeout.unwrap_or(TIMEOUT);
+    /// The errors of the pipeline. Also fails if the run times out or its worker exits.
+    pub async fn execute(&self, work: &RunSpec, base: Seq, record: &mut RunRecord) -> Result<bool> {
+        let limit = work.artifact.timing.timeout.unwrap_or(DEFAULT_RUN_TIMEOUT);
         let made = match self {
-            Self::Here(maker) => tokio::time::timeout(limit, maker.make(work, base, record)).await.ok(),
-            Self::Workers(workers) => workers.make(work, base, record, limit).await,
+            Self::InProcess(pipeline) => tokio::time::timeout(limit, pipeline.execute(work, base, record)).await.ok(),
+            Self::Workers(workers) => workers.execute(work, base, record, limit).await,
         };
         made.unwrap_or_else(|| {
             Err(Error::invalid(format!(

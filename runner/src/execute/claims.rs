@@ -1,4 +1,4 @@
-//! Claims that live: kept alive as long as their run goes on, ended when it is dropped.
+//! Claim lifecycle: a claim on a run's windows is renewed while the run continues, and released when it is dropped.
 
 use cluster_client::Cluster;
 use common::ids::{ClaimId, RunId, Seq, TableId};

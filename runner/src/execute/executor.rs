@@ -1,14 +1,17 @@
-//! One run: claim, make, publish.
+//! The protocol of one run: claim, stage, publish.
 //!
-//! The order is the protocol: the inputs' versions were pinned (and their changes scanned up to them) before the
-//! claim; the claim's base must be the version that the decision saw, else somebody has published meanwhile and the
-//! decision is void; everything is staged before the publish; a publish that is refused leaves nothing behind.
+//! Correctness depends on this order:
+//!
+//! 1. The input versions are pinned, and their changes are scanned up to the pins, before the claim.
+//! 2. The claim's base must be the version that the scheduling decision saw. Otherwise another run has published, and the decision is void.
+//! 3. All rows are staged before the publish.
+//! 4. A rejected publish leaves nothing behind.
 
-use super::backend::Place;
+use super::backend::Backend;
 use super::claims::{Claim, Claims};
-use super::concurrency::{Turns, is_batched, until_beat};
+use super::concurrency::{RunSlots, is_batched, publish_delay};
 use crate::compute::lookback;
-use crate::run_spec::{PinnedInput, Work};
+use crate::run_spec::{PinnedInput, RunSpec};
 use cluster_client::Cluster;
 use common::ids::Seq;
 use common::schema::Table;
@@ -26,10 +29,10 @@ const CANCELLED: &str = "cancelled";
 pub struct Executor {
     /// The way to the cluster.
     pub cluster: Arc<Cluster>,
-    /// Where runs are made.
-    pub place: Place,
-    /// When they are made.
-    pub turns: Turns,
+    /// Where runs execute.
+    pub backend: Backend,
+    /// Limits how many runs execute at once.
+    pub slots: RunSlots,
     /// The claims of this gateway.
     pub claims: Arc<Claims>,
     /// The runner's name in run records.
@@ -60,7 +63,7 @@ pub enum Outcome {
 
 impl Executor {
     /// Does a run, with this [`lookback`] range. Dropped before its end, it leaves nothing visible.
-    pub async fn run(&self, work: &Work, lookback: &RangeSet) -> Outcome {
+    pub async fn run(&self, work: &RunSpec, lookback: &RangeSet) -> Outcome {
         let started_at = self.cluster.clock().now();
         let claim = match self.claim(work, lookback).await {
             Ok(claim) => claim,
@@ -72,8 +75,8 @@ impl Executor {
         let mut record = RunRecord { run: claim.run, started_at, ..self.record(work) };
         record.windows = record.windows.union(lookback);
         let done = tokio::select! {
-            done = self.make_and_publish(work, &claim, &mut record) => done,
-            () = claim.cancelled() => match self.is_wanted(work) {
+            done = self.execute_and_publish(work, &claim, &mut record) => done,
+            () = claim.cancelled() => match self.is_current(work) {
                 true => {
                     record.status = CANCELLED.into();
                     Err(Error::refused("it was cancelled"))
@@ -99,24 +102,24 @@ impl Executor {
     #[cfg(not(test))]
     async fn pass(&self, _: Step) {}
 
-    /// Whether the definition and what it reads are still those of a work. A change of either ends runs as a person does.
-    fn is_wanted(&self, work: &Work) -> bool {
+    /// Whether the definition and its inputs are still those of `work`. A change of either ends runs in the same way as a cancel command.
+    fn is_current(&self, work: &RunSpec) -> bool {
         let (catalog, id) = (self.cluster.catalog(), work.table.id);
         let follows = |input: &PinnedInput| catalog.published(id).is_some_and(|p| p.inputs.iter().any(|f| f.input == input.table.id));
         catalog.definitions.values().any(|d| d.table == id && d.fingerprint == work.fingerprint) && work.inputs.iter().all(follows)
     }
 
-    async fn make_and_publish(&self, work: &Work, claim: &Claim, record: &mut RunRecord) -> Result<()> {
+    async fn execute_and_publish(&self, work: &RunSpec, claim: &Claim, record: &mut RunRecord) -> Result<()> {
         // A worker's reads are not this gateway's, and its error does not say of which table they were.
         let suspect = |e: &Error| work.tables().for_each(|table| self.cluster.suspect(table, e));
-        let changed = self.turns.take(is_batched(work), self.place.make(work, claim.base, record)).await.inspect_err(suspect)?;
-        if let Some(wait) = until_beat(self.cluster.clock().monotonic(), self.claims.live().len()).filter(|_| is_batched(work)) {
+        let changed = self.slots.take(is_batched(work), self.backend.execute(work, claim.base, record)).await.inspect_err(suspect)?;
+        if let Some(wait) = publish_delay(self.cluster.clock().monotonic(), self.claims.live().len()).filter(|_| is_batched(work)) {
             tokio::time::sleep(wait).await;
         }
         self.publish(work, claim, changed, record).await
     }
 
-    async fn claim(&self, work: &Work, lookback: &RangeSet) -> Result<Claim> {
+    async fn claim(&self, work: &RunSpec, lookback: &RangeSet) -> Result<Claim> {
         let command = Command::Claim {
             table: work.table.id,
             fingerprint: work.fingerprint.clone(),
@@ -129,7 +132,7 @@ impl Executor {
         if claim.base == work.seen { Ok(claim) } else { Err(Error::refused(format!("version {} was published meanwhile", claim.base))) }
     }
 
-    fn record(&self, work: &Work) -> RunRecord {
+    fn record(&self, work: &RunSpec) -> RunRecord {
         let input = |i: &PinnedInput| match i.version.single() {
             Some(version) => format!("{}@{version}", i.table.name),
             None => {
@@ -150,7 +153,7 @@ impl Executor {
         }
     }
 
-    async fn publish(&self, work: &Work, claim: &Claim, changed: bool, record: &mut RunRecord) -> Result<()> {
+    async fn publish(&self, work: &RunSpec, claim: &Claim, changed: bool, record: &mut RunRecord) -> Result<()> {
         record.ended_at = self.cluster.clock().now();
         let windows = work.windows().union(&record.windows);
         let progress = |i: &PinnedInput| InputProgress {

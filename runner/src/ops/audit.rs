@@ -1,7 +1,7 @@
-//! The tests of a definition, held against what its table shows.
+//! Audit: runs a definition's tests against one published version of its table and reports the failing rows.
 
 use super::commands::find;
-use crate::target::test_failures::Failing;
+use crate::target::test_failures::TestFailures;
 use crate::window_query::window_plan;
 use cluster_client::Cluster;
 use common::schema::Table;
@@ -19,27 +19,27 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// The tests of one table.
+/// The results of one table's tests.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct Audited {
     /// `dataset.name`.
     pub table: String,
-    /// The version that was looked at; 0: nothing is published.
+    /// The version that was tested. 0 if nothing is published.
     pub version: u64,
-    /// Whether all of them hold.
+    /// Whether all tests pass.
     pub holds: bool,
-    /// Each of them.
+    /// The result of each test.
     pub tests: Vec<AuditedTest>,
 }
 
 /// A test with the rows that fail it.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct AuditedTest {
-    /// In words.
+    /// A description of the test.
     pub test: String,
-    /// How many.
+    /// The number of failing rows.
     pub failing: usize,
-    /// The keys of the first.
+    /// The keys of the first failing rows.
     pub keys: Vec<String>,
 }
 
@@ -54,7 +54,7 @@ pub async fn audit(cluster: &Arc<Cluster>, sql: &Arc<Sql>, name: &str) -> Result
     // Of a merge not all that is tested is published.
     let tests: Vec<_> = artifact.tests.iter().filter(|t| t.columns().iter().all(|c| has(&table, c))).collect();
     let context = sql.context(HashMap::from([(table.id, VersionMap::whole(version))]))?;
-    let mut failing = vec![Failing::default(); tests.len()];
+    let mut failing = vec![TestFailures::default(); tests.len()];
     by_row(&context, &artifact, &table, &tests, &mut failing).await?;
     let catalog = cluster.catalog();
     // Its environment may have a table of its own by that name.
@@ -73,7 +73,7 @@ fn has(table: &Table, column: &str) -> bool {
     table.key_part(column).is_some() || table.column(column).is_some()
 }
 
-async fn by_row(context: &SessionContext, artifact: &Artifact, table: &Table, tests: &[&RowTest], failing: &mut [Failing]) -> Result<()> {
+async fn by_row(context: &SessionContext, artifact: &Artifact, table: &Table, tests: &[&RowTest], failing: &mut [TestFailures]) -> Result<()> {
     let columns = columns(table, tests.iter().flat_map(|t| t.columns()).map(String::as_str));
     if tests.iter().all(|t| takes_query(t)) {
         return Ok(());
@@ -117,7 +117,7 @@ async fn all_where(
     table: &Table,
     tested: &[String],
     fails: &str,
-    failing: &mut Failing,
+    failing: &mut TestFailures,
 ) -> Result<()> {
     let (columns, order, name) = (columns(table, tested.iter().map(String::as_str)), listed(tested), &table.name);
     let mut rows = rows(context, &format!("select {columns} from {name} where {fails} order by {order}")).await?;

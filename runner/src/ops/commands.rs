@@ -1,6 +1,6 @@
-//! What people order of a table's runs: backfills, invalidations, pauses, and ends of what is under way.
+//! Operator commands for the runs of a table: backfill, invalidate, pause, cancel, and list the runs in progress.
 
-use crate::Runner;
+use crate::runner::Runner;
 use crate::events::outbox::windows_json;
 use cluster_client::{Cluster, near};
 use common::ids::RunId;
@@ -15,7 +15,7 @@ use serde::Serialize;
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// A run under way, somewhere in the cluster.
+/// A run in progress anywhere in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
 pub struct UnderWayView {
     /// Its number.
@@ -25,9 +25,9 @@ pub struct UnderWayView {
     /// The windows that runs of this table compute now.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
     pub windows: serde_json::Value,
-    /// Who runs it.
+    /// The name of the runner that executes it.
     pub runner: String,
-    /// Since when.
+    /// When it started.
     pub since: String,
 }
 

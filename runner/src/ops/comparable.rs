@@ -1,11 +1,11 @@
-//! Whether two tables were computed from the same rows, and where they were not.
+//! Consistent comparison snapshot: finds versions of two tables that were computed from the same input rows.
 //!
-//! Raw inputs go on changing while tables are compared. Both are fresh, so they have followed all changes up to a moment; what has
-//! changed since then, up to the versions that are compared, reaches windows that are left out. Where an environment reads
-//! clones, that moment is when it was applied. Windows before a sample are left out too.
+//! Raw inputs keep changing while tables are compared. Both tables must be fresh, so they reflect all changes up to some moment.
+//! Windows that later changes reach, up to the compared versions, are excluded. For an environment that reads clones, that moment
+//! is the time of its apply. Windows before the start of a sample are excluded too.
 
-use crate::Runner;
-use crate::detect::change_scan::{Followed, changed};
+use crate::runner::Runner;
+use crate::detect::change_scan::{TrackedInput, changed};
 use cluster_client::Cluster;
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
@@ -18,11 +18,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// For tables to have followed all changes so far.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long to wait for the tables to reflect all changes so far.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Two tables at versions that were computed from the same rows, but for some windows.
-pub struct Alike {
+/// Versions of two tables that were computed from the same input rows, except in some windows.
+pub struct ComparableVersions {
     /// The catalog that has both versions.
     pub catalog: Arc<Catalog>,
     /// Windows that were not.
@@ -33,18 +33,18 @@ pub struct Alike {
 ///
 /// # Errors
 /// `FailedPrecondition`, saying why they cannot be compared.
-pub async fn alike(cluster: &Arc<Cluster>, runner: &Arc<Runner>, tables: [&Arc<Table>; 2]) -> Result<Alike> {
-    let family = Family::of(&cluster.catalog(), tables)?;
+pub async fn comparable_versions(cluster: &Arc<Cluster>, runner: &Arc<Runner>, tables: [&Arc<Table>; 2]) -> Result<ComparableVersions> {
+    let upstream = UpstreamTables::of(&cluster.catalog(), tables)?;
     let mut before = Vec::new();
-    for table in family.raw.iter().chain(family.derived.iter().map(|(table, _)| table)) {
-        match family.derived.iter().find_map(|(_, artifact)| artifact.fixed(table.id)) {
+    for table in upstream.raw.iter().chain(upstream.derived.iter().map(|(table, _)| table)) {
+        match upstream.derived.iter().find_map(|(_, artifact)| artifact.fixed(table.id)) {
             Some(version) => before.push((table, version.clone())),
             None if table.kind != TableKind::Derived => before.push((table, cluster.snapshot(table).await?)),
             None => {}
         }
     }
-    let derived: Vec<_> = family.derived.iter().map(|(table, _)| table.name.as_str()).collect();
-    let lagging = runner.lagging(&derived, PATIENCE).await;
+    let derived: Vec<_> = upstream.derived.iter().map(|(table, _)| table.name.as_str()).collect();
+    let lagging = runner.lagging(&derived, CATCH_UP_TIMEOUT).await;
     if let Some(stale) = derived.iter().find_map(|name| lagging.iter().find(|t| t.table == *name)) {
         return Err(Error::refused(format!("'{}' is {}: its rows are of other versions of its inputs", stale.table, stale.state)));
     }
@@ -54,7 +54,7 @@ pub async fn alike(cluster: &Arc<Cluster>, runner: &Arc<Runner>, tables: [&Arc<T
         let after = cluster.snapshot(table).await?;
         if *before != after {
             names.push(table.name.as_str());
-            let reached = family.reached(cluster, table, (before, &after)).await?;
+            let reached = upstream.reached(cluster, table, (before, &after)).await?;
             let of_both = tables.iter().filter_map(|t| reached.get(t.name.as_str()));
             moved = of_both.fold(moved, |all, windows| all.union(windows));
         }
@@ -63,26 +63,26 @@ pub async fn alike(cluster: &Arc<Cluster>, runner: &Arc<Runner>, tables: [&Arc<T
         let names = names.join(", ");
         return Err(Error::refused(format!("{names} changed meanwhile, and any row may follow from that: try again")));
     }
-    let unsampled = family.spread(|artifact| artifact.sample_from().map_or_else(RangeSet::empty, |from| RangeSet::of(Micros::MIN, from)));
+    let unsampled = upstream.spread(|artifact| artifact.sample_from().map_or_else(RangeSet::empty, |from| RangeSet::of(Micros::MIN, from)));
     let moved = tables.iter().filter_map(|t| unsampled.get(t.name.as_str())).fold(moved, |all, windows| all.union(windows));
     if moved.covers(Micros::MIN, Micros::MAX) {
         return Err(Error::refused("any row may follow from windows that a sample has left out: apply all of the environment again"));
     }
-    Ok(Alike { catalog, moved })
+    Ok(ComparableVersions { catalog, moved })
 }
 
-/// Two tables and all that they are made of.
-struct Family {
+/// Two tables and all of their ancestors.
+struct UpstreamTables {
     /// Definitions, inputs first.
     derived: Vec<(Arc<Table>, Artifact)>,
     raw: Vec<Arc<Table>>,
 }
 
-impl Family {
+impl UpstreamTables {
     fn of(catalog: &Catalog, tables: [&Arc<Table>; 2]) -> Result<Self> {
-        let (mut family, mut seen) = (Self { derived: Vec::new(), raw: Vec::new() }, BTreeSet::new());
-        tables.into_iter().try_for_each(|table| family.add(catalog, table, &mut seen))?;
-        Ok(family)
+        let (mut upstream, mut seen) = (Self { derived: Vec::new(), raw: Vec::new() }, BTreeSet::new());
+        tables.into_iter().try_for_each(|table| upstream.add(catalog, table, &mut seen))?;
+        Ok(upstream)
     }
 
     fn add(&mut self, catalog: &Catalog, table: &Arc<Table>, seen: &mut BTreeSet<TableId>) -> Result<()> {
@@ -116,7 +116,7 @@ impl Family {
         let mut first = BTreeMap::new();
         for (_, artifact) in &self.derived {
             if let Some(input) = artifact.input(&origin.name) {
-                let times = changed(cluster, &Followed { table: origin, input, columns: &columns }, from, to).await?.times;
+                let times = changed(cluster, &TrackedInput { table: origin, input, columns: &columns }, from, to).await?.times;
                 first.insert(&artifact.name, artifact.dirty(input, &times));
             }
         }

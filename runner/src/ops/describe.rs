@@ -1,4 +1,4 @@
-//! What applied definitions say of themselves: their explanation, their SQL, their lineage.
+//! Introspection of applied definitions: explanation, rendered SQL and lineage.
 
 use super::commands::find;
 use crate::deploy::preview::queries;

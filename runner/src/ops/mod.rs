@@ -1,4 +1,12 @@
-//! TODO-DOC
+//! Operator commands and maintenance of derived tables.
+//!
+//! - `commands` handles backfill, invalidate, pause and cancel.
+//! - `describe` returns the explanation, SQL and lineage of a definition.
+//! - `audit` runs a definition's tests against the published rows.
+//! - `table_diff` compares a table between two environments.
+//! - `comparable` finds versions of two tables that can be compared.
+//! - `verify` checks a table against its checksums and repairs it.
+//! - `scrubber` verifies tables in the background.
 
 pub(crate) mod audit;
 pub(crate) mod commands;

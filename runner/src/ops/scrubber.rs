@@ -1,5 +1,4 @@
-//! Looks after derived tables without being asked: one whose read has come upon damage is verified and repaired at once, and each one
-//! once a day.
+//! Background scrubber: verifies each derived table once a day, and verifies and repairs a table as soon as a read finds corruption.
 
 use super::verify::{Repair, verify};
 use cluster_client::{Cluster, noted};
@@ -11,12 +10,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often it is looked whose time of the day has come.
-const LOOK: Duration = Duration::from_secs(60);
-/// A table is verified for failed reads no more often: they go on failing until its repair is done.
-const REST: Duration = Duration::from_secs(60);
-/// Of a table with more rows, the objects of one tablet are verified a day.
-const DAILY_ROWS: u64 = 5_000_000;
+/// How often the scrubber checks which tables are due for their daily verification.
+const SCHEDULE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// The minimum interval between verifications of a table after failed reads. Reads keep failing until the repair is done.
+const MIN_REPAIR_INTERVAL: Duration = Duration::from_secs(60);
+/// For a table with more rows than this, the scrubber verifies only the objects of one tablet per day.
+const MAX_FULL_SCRUB_ROWS: u64 = 5_000_000;
 const DAY: Duration = Duration::from_micros(DAY_MICROS.cast_unsigned());
 
 /// Repairs the tables that reads at this gateway find damaged, until it is dropped.
@@ -28,8 +27,8 @@ pub async fn repair_suspects(cluster: Arc<Cluster>) {
         rest_until.retain(|_, until| *until > cluster.clock().monotonic());
         for definition in cluster.catalog().definitions.values().filter(|d| suspects.contains(&d.table)) {
             if !rest_until.contains_key(&definition.table) {
-                told(definition, repair(&cluster, definition, "a read has come upon damage").await);
-                rest_until.entry(definition.table).or_insert(cluster.clock().monotonic() + REST);
+                log_failure(definition, repair(&cluster, definition, "a read has come upon damage").await);
+                rest_until.entry(definition.table).or_insert(cluster.clock().monotonic() + MIN_REPAIR_INTERVAL);
             }
         }
     }
@@ -37,14 +36,14 @@ pub async fn repair_suspects(cluster: Arc<Cluster>) {
 
 /// Verifies each table at its time of the day, one after the other, until it is dropped.
 pub async fn verify_daily(cluster: Arc<Cluster>) {
-    let mut looked = cluster.clock().now();
+    let mut last_check = cluster.clock().now();
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(SCHEDULE_CHECK_INTERVAL).await;
         let (catalog, now) = (cluster.catalog(), cluster.clock().now());
-        for definition in catalog.definitions.values().filter(|d| is_due(d, looked, now)) {
-            told(definition, daily(&cluster, definition, now).await);
+        for definition in catalog.definitions.values().filter(|d| is_due(d, last_check, now)) {
+            log_failure(definition, daily(&cluster, definition, now).await);
         }
-        looked = now;
+        last_check = now;
     }
 }
 
@@ -59,7 +58,7 @@ fn is_due(definition: &Definition, after: Micros, until: Micros) -> bool {
 async fn daily(cluster: &Arc<Cluster>, definition: &Definition, now: Micros) -> Result<()> {
     let table = cluster.table(&definition.name)?;
     let tablets = cluster.status(&table).await?;
-    if tablets.iter().map(|(_, status)| status.row_estimate).sum::<u64>() <= DAILY_ROWS {
+    if tablets.iter().map(|(_, status)| status.row_estimate).sum::<u64>() <= MAX_FULL_SCRUB_ROWS {
         return repair(cluster, definition, "the daily verification has found it unsound").await;
     }
     let turn = usize::try_from(now.0 / DAY_MICROS).unwrap_or_default() % tablets.len();
@@ -75,7 +74,7 @@ async fn repair(cluster: &Arc<Cluster>, definition: &Definition, why: &str) -> R
     Ok(())
 }
 
-fn told(definition: &Definition, verified: Result<()>) {
+fn log_failure(definition: &Definition, verified: Result<()>) {
     if let Err(e) = verified {
         tracing::warn!(table = %definition.name, error = %e, "a derived table could not be verified, or not repaired");
     }

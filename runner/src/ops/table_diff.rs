@@ -1,11 +1,11 @@
-//! Two tables, row by row and column by column.
+//! Table diff: compares a table in two environments, row by row and column by column.
 
-use super::comparable::alike;
-use crate::Runner;
+use super::comparable::comparable_versions;
+use crate::runner::Runner;
 use crate::encode::key_text;
 use crate::events::outbox::windows_json;
 use crate::target::stored_row::StoredRow;
-use crate::target::window_records::holds;
+use crate::target::window_records::contains_time;
 use bytes::Bytes;
 use cluster_client::Cluster;
 use cluster_client::rows::json::{JsonRows, Shape};
@@ -28,23 +28,23 @@ use std::sync::Arc;
 use std::vec::IntoIter;
 use utoipa::ToSchema;
 
-/// Rows that are shown of those that differ.
-const EXAMPLES: usize = 10;
+/// The maximum number of differing rows that a diff shows.
+const MAX_EXAMPLES: usize = 10;
 
 /// How the tables of one name differ between two environments.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
 pub struct Differences {
     /// `dataset.name`, as in production.
     pub table: String,
-    /// Whether anything does.
+    /// Whether the tables differ at all.
     pub differs: bool,
-    /// Rows that are alike.
+    /// The number of equal rows.
     pub same: u64,
-    /// Rows whose keys only the first has.
+    /// The number of rows whose key is only in the first table.
     pub only_first: u64,
-    /// Rows whose keys only the second has.
+    /// The number of rows whose key is only in the second table.
     pub only_second: u64,
-    /// Rows that both have, with other values.
+    /// The number of rows that are in both tables with different values.
     pub changed: u64,
     /// Columns that differ, with the number of those rows.
     #[schema(value_type = Object)]
@@ -56,7 +56,7 @@ pub struct Differences {
     pub columns_only_first: Vec<String>,
     /// Columns that only the second has, or that have another type there.
     pub columns_only_second: Vec<String>,
-    /// Windows that were left out: they are of other versions of their inputs by now, or lie before a sample.
+    /// Windows that were not compared, because their input versions differ or they precede a sample.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
     pub left_out: Value,
     /// Some rows that differ.
@@ -106,19 +106,19 @@ pub async fn diff(
     if first.spec.key != second.spec.key {
         return Err(Error::refused(format!("the keys of '{}' and '{}' differ: their rows cannot be matched", first.name, second.name)));
     }
-    let alike = alike(cluster, runner, [&first, &second]).await?;
+    let versions = comparable_versions(cluster, runner, [&first, &second]).await?;
     let window = |table: &Table| -> Result<Option<OutputWindow>> {
-        let artifact = alike.catalog.definition(&table.name).map(|d| Artifact::from_document(&d.document)).transpose()?;
+        let artifact = versions.catalog.definition(&table.name).map(|d| Artifact::from_document(&d.document)).transpose()?;
         Ok(artifact.and_then(|a| a.window))
     };
     let windows = window(&first)?.zip(window(&second)?);
-    let mut comparing = Comparing::new([&first, &second], windows.as_ref().map(|(a, b)| ([a, b], &alike.moved)), values);
-    comparing.found.table = name.to_owned();
-    comparing.found.tags = tags(&alike.catalog, [&first, &second])?;
-    comparing.found.left_out = windows_json(&alike.moved);
+    let mut comparer = RowComparer::new([&first, &second], windows.as_ref().map(|(a, b)| ([a, b], &versions.moved)), values);
+    comparer.found.table = name.to_owned();
+    comparer.found.tags = tags(&versions.catalog, [&first, &second])?;
+    comparer.found.left_out = windows_json(&versions.moved);
     let rows = |table: &Arc<Table>| {
         // A seed has no versions of its own: it is read as it is now.
-        let version = alike.catalog.published(table.id).map(|p| VersionMap::whole(p.version));
+        let version = versions.catalog.published(table.id).map(|p| VersionMap::whole(p.version));
         Rows::new(cluster.read(table, ReadSpec::range(table.key_schema().data_range()), version))
     };
     let (mut first, mut second) = (rows(&first), rows(&second));
@@ -138,9 +138,9 @@ pub async fn diff(
         if right.is_some() {
             b = second.next().await?;
         }
-        comparing.add(left, right)?;
+        comparer.add(left, right)?;
     }
-    Ok(comparing.finish())
+    Ok(comparer.finish())
 }
 
 /// The privacy tags that columns have in one of two tables.
@@ -181,21 +181,21 @@ impl Rows {
     }
 }
 
-/// Where a column lies in a table.
-type Place = (FamilyId, Bytes);
+/// The family and stored qualifier of a column.
+type ColumnAddress = (FamilyId, Bytes);
 
-/// Takes rows of two tables that have one key.
-struct Comparing<'a> {
+/// Compares pairs of rows that have the same key and accumulates the differences.
+struct RowComparer<'a> {
     tables: [&'a Arc<Table>; 2],
     /// Columns that both have, and where.
-    columns: Vec<(String, ValueType, Place, Place)>,
+    columns: Vec<(String, ValueType, ColumnAddress, ColumnAddress)>,
     /// How each table is cut, and the windows.
     left_out: Option<([&'a OutputWindow; 2], &'a RangeSet)>,
     values: Option<[JsonRows; 2]>,
     found: Differences,
 }
 
-impl<'a> Comparing<'a> {
+impl<'a> RowComparer<'a> {
     fn new(tables: [&'a Arc<Table>; 2], left_out: Option<([&'a OutputWindow; 2], &'a RangeSet)>, values: bool) -> Self {
         let [first, second] = tables;
         let lacks = |table: &Table, other: &Table| -> Vec<String> {
@@ -236,7 +236,7 @@ impl<'a> Comparing<'a> {
             }
             (None, None) => return Ok(()),
         }
-        if self.found.examples.len() < EXAMPLES {
+        if self.found.examples.len() < MAX_EXAMPLES {
             let example = self.example(first, second)?;
             self.found.examples.push(example);
         }
@@ -246,7 +246,7 @@ impl<'a> Comparing<'a> {
     fn is_left_out(&self, which: usize, row: Option<&Row>) -> Result<bool> {
         let (Some((cut, windows)), Some(row)) = (self.left_out, row) else { return Ok(false) };
         let table = self.tables[which];
-        Ok(holds(windows, StoredRow::of(table, row.clone()).time(table, cut[which])?))
+        Ok(contains_time(windows, StoredRow::of(table, row.clone()).time(table, cut[which])?))
     }
 
     fn example(&self, first: Option<Row>, second: Option<Row>) -> Result<Example> {
@@ -279,7 +279,7 @@ fn same(ty: ValueType, a: Option<&Bytes>, b: Option<&Bytes>) -> bool {
     a == b || (ty == ValueType::Float64 && float(a).zip(float(b)).is_some_and(|(a, b)| derived::definition::floats::alike(a, b)))
 }
 
-fn value<'a>(row: &'a Row, (family, qualifier): &Place) -> Option<&'a Bytes> {
+fn value<'a>(row: &'a Row, (family, qualifier): &ColumnAddress) -> Option<&'a Bytes> {
     row.cells.iter().find(|c| c.family == *family && c.qualifier == *qualifier).map(|c| &c.value)
 }
 
@@ -344,12 +344,12 @@ mod tests {
             keep: None,
         };
         let (day, at, moved) = (cut("day"), cut("at"), RangeSet::of(Micros(0), Micros(10)));
-        let mut comparing = Comparing::new([&first, &second], Some(([&day, &at], &moved)), false);
+        let mut comparer = RowComparer::new([&first, &second], Some(([&day, &at], &moved)), false);
         for (id, time) in [(1, 5), (2, 20)] {
-            comparing.add(Some(row(&first, id, time)), None).unwrap();
-            comparing.add(None, Some(row(&second, id, time))).unwrap();
+            comparer.add(Some(row(&first, id, time)), None).unwrap();
+            comparer.add(None, Some(row(&second, id, time))).unwrap();
         }
-        let found = comparing.finish();
+        let found = comparer.finish();
         assert_eq!((found.only_first, found.only_second), (1, 1));
     }
 
@@ -365,10 +365,10 @@ mod tests {
                 row.cells[0].value = Stored::Float64(number).to_cell();
                 row
             });
-            let mut comparing = Comparing::new([&floats, &floats], None, false);
-            comparing.found.tags = tags(&Catalog::default(), [&floats, &floats]).unwrap();
-            comparing.add(Some(a), Some(b)).unwrap();
-            comparing.finish()
+            let mut comparer = RowComparer::new([&floats, &floats], None, false);
+            comparer.found.tags = tags(&Catalog::default(), [&floats, &floats]).unwrap();
+            comparer.add(Some(a), Some(b)).unwrap();
+            comparer.finish()
         };
         let (near, far) = (compared(0.1 + 0.2, 0.3), compared(0.4, 0.3));
         assert!(!near.differs && near.tags.is_empty(), "{near:?}");

@@ -1,12 +1,13 @@
-//! Whether a derived table still holds what its runs have published, and its repair where it does not.
+//! Verification and repair: checks that a derived table still holds the rows that its runs published.
 //!
-//! Every run leaves a record of how many rows its windows hold and of the sum of their checksums. A table whose rows do not add up
-//! is computed anew in the windows concerned. One that cannot be read any more, because an object of it is lost or damaged, is
-//! built anew beside it, and takes its place: no run could compare itself with rows that nobody can read.
+//! Every run records the row count and the checksum sum of its windows. Windows whose rows do not match are recomputed.
+//!
+//! A table with a lost or corrupt object is unreadable, so no run could compute a delta against it. It is rebuilt as a second table,
+//! which then replaces it.
 
 use crate::encode::OutputCell;
 use crate::events::outbox::windows_json;
-use crate::target::snapshot::Base;
+use crate::target::snapshot::TargetSnapshot;
 use crate::target::stored_row::{StoredRow, checksum};
 use crate::target::window_records::WindowRecord;
 use cluster_client::{Cluster, is_damage};
@@ -31,26 +32,26 @@ use utoipa::ToSchema;
 const BUILT_ANEW: &str = "it is built anew beside this table, and takes its place when it has caught up";
 const WOULD_LOSE: &str = "none: built anew, it would lose its frozen windows, the sound ones too; verify --repair --drop-frozen does that";
 
-/// What was found in a derived table.
+/// The result of verifying a derived table.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct Verified {
     /// `dataset.name`.
     pub table: String,
-    /// The version that was looked at.
+    /// The version that was verified.
     pub version: u64,
-    /// `sound`, `altered` (rows do not add up to what runs have published) or `unreadable`.
+    /// `sound`, `altered` (the rows do not match the published counts and checksums) or `unreadable`.
     pub state: &'static str,
     /// Rows (merge: parts) that were read.
     pub rows: u64,
     /// Windows that are altered, as pairs of times; an open end is null.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
     pub windows: serde_json::Value,
-    /// Frozen windows that are altered, or that the table would not have if it were built anew: no run can compute them.
+    /// Frozen windows that are altered, or that a rebuild would lose. No run can recompute them.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
     pub lost: serde_json::Value,
     /// What is wrong.
     pub error: Option<String>,
-    /// What was begun to repair it.
+    /// The repair that was started, or the reason why none was.
     pub repair: Option<String>,
 }
 
@@ -75,7 +76,7 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Rep
     let published = catalog.published(definition.table).cloned().unwrap_or_default();
     let frozen = irreplaceable(&artifact, &catalog, now).intersect(&published.windows);
     let mut found = Verified::sound(&definition.name, published.version.0);
-    match add_up(&Base { cluster, table: &table, version: published.version }, &artifact).await {
+    match add_up(&TargetSnapshot { cluster, table: &table, version: published.version }, &artifact).await {
         Ok(sums) => {
             found.rows = sums.rows;
             // Not all that was published is there of what has begun to go by its age, nor of parts that were folded.
@@ -131,7 +132,7 @@ impl Verified {
     }
 }
 
-async fn add_up(base: &Base<'_>, artifact: &Artifact) -> Result<Sums> {
+async fn add_up(base: &TargetSnapshot<'_>, artifact: &Artifact) -> Result<Sums> {
     // Rows may come from a cache long after their object is gone.
     for tablet in base.cluster.tablets_in(base.table, &[KeyRange::ALL])? {
         base.cluster.survey(&tablet).await?;

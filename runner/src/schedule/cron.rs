@@ -1,7 +1,7 @@
-//! Up to when tables with a schedule have computed what was due: from then on they wait for their next scheduled time.
+//! Progress of tables with a schedule: the time up to which each has caught up. It then waits for its next scheduled time.
 //!
-//! Where rows come in all the time something is due all the time. So what was due when a scheduled time let a table begin is kept; once
-//! it is computed, the table has caught up, whatever came meanwhile.
+//! With continuous input, some window is always due. The windows that were due at the scheduled time are therefore recorded as a backlog.
+//! Once the backlog is computed, the table has caught up, regardless of later changes.
 
 use common::ids::TableId;
 use common::time::Micros;
@@ -11,19 +11,20 @@ use protocol::catalog::RefreshState;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-/// Of schedules with shorter periods the masters are not told: a restart begins little too early, and a cluster at rest writes nothing.
-const TOLD_PERIOD: Duration = Duration::from_secs(600);
+/// Progress is not persisted for schedules with a shorter period. A restart then runs only slightly early, and an idle cluster
+/// writes nothing.
+const MIN_PERSISTED_PERIOD: Duration = Duration::from_secs(600);
 
-/// See the module's page.
+/// The catch-up progress of every table that has a schedule.
 #[derive(Debug, Default)]
 pub struct Schedules {
     caught_up: BTreeMap<TableId, Micros>,
-    behind: HashMap<TableId, Behind>,
+    behind: HashMap<TableId, Backlog>,
 }
 
-/// What is still to be computed of all that was due at one time.
+/// The windows that were due at one time and are not computed yet.
 #[derive(Debug)]
-struct Behind {
+struct Backlog {
     since: Micros,
     left: RangeSet,
 }
@@ -35,19 +36,19 @@ impl Schedules {
         &self.caught_up
     }
 
-    /// Takes in how far an earlier runner, or another one, has come with a table.
-    pub fn hear(&mut self, published: &RefreshState) {
+    /// Loads the progress that an earlier or concurrent runner persisted for a table.
+    pub fn load(&mut self, published: &RefreshState) {
         if let Some(at) = published.caught_up.filter(|at| self.caught_up.get(&published.table) < Some(at)) {
             self.caught_up.insert(published.table, at);
         }
     }
 
-    /// Up to when a table has caught up, if the masters do not know that it has since its last scheduled time.
+    /// The time up to which a table has caught up, if the catalog has no record of that since the last scheduled time.
     #[must_use]
-    pub fn untold(&self, published: &RefreshState, schedule: &Schedule) -> Option<Micros> {
+    pub fn unpersisted(&self, published: &RefreshState, schedule: &Schedule) -> Option<Micros> {
         let at = *self.caught_up.get(&published.table)?;
         let (last, next) = (schedule.last(at)?, schedule.next(at)?);
-        (published.caught_up < Some(last) && last.after(TOLD_PERIOD) <= next).then_some(at)
+        (published.caught_up < Some(last) && last.after(MIN_PERSISTED_PERIOD) <= next).then_some(at)
     }
 
     /// Takes in what is due, or [about to be](derived::due::Decision::coming), of a table of which nothing runs.
@@ -60,7 +61,7 @@ impl Schedules {
         match self.behind.get(&table).filter(|behind| schedule.last(now).is_none_or(|at| at <= behind.since)) {
             // What was about to be due may never be, and another runner may have computed some.
             Some(behind) => self.done(table, &behind.left.subtract(due), now),
-            None => drop(self.behind.insert(table, Behind { since: now, left: due.clone() })),
+            None => drop(self.behind.insert(table, Backlog { since: now, left: due.clone() })),
         }
     }
 
@@ -127,13 +128,13 @@ mod tests {
     fn the_next_runner_hears_once_a_period_how_far_a_table_has_come() {
         let (hourly, mut schedules) = (Schedule::parse("every 1h", "UTC").unwrap().unwrap(), Schedules::default());
         let mut published = RefreshState { table: TABLE, ..RefreshState::default() };
-        for (minute, untold) in [(10, Some(at(10))), (20, None), (61, Some(at(61)))] {
+        for (minute, unpersisted) in [(10, Some(at(10))), (20, None), (61, Some(at(61)))] {
             schedules.note(TABLE, &hourly, &RangeSet::empty(), at(minute));
-            assert_eq!(schedules.untold(&published, &hourly), untold);
-            published.caught_up = untold.or(published.caught_up);
+            assert_eq!(schedules.unpersisted(&published, &hourly), unpersisted);
+            published.caught_up = unpersisted.or(published.caught_up);
         }
         let mut next = Schedules::default();
-        next.hear(&published);
+        next.load(&published);
         assert_eq!(next.caught_up(), schedules.caught_up());
     }
 }

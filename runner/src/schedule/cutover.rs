@@ -1,10 +1,10 @@
-//! Puts rebuilt tables in the place of production's so that their readers compute only what differs.
+//! Blue-green cutover: replaces production tables with rebuilt ones, so that their readers recompute only what differs.
 //!
-//! A reader that loses an input is due as a whole. So the old table and the new one are compared first, in the columns that both have:
-//! after a column was added they mostly agree, and who does not read it goes on with no run at all.
+//! A reader whose input is replaced would otherwise be due in full. The old and the new table are therefore compared first, on the
+//! columns that they share. After a column is added they mostly agree, and a reader that does not use the column needs no run.
 
-use crate::detect::change_scan::{Followed, changed};
-use crate::detect::definition_cache::Compiled;
+use crate::detect::change_scan::{TrackedInput, changed};
+use crate::detect::definition_cache::CompiledDefinition;
 use cluster_client::{Cluster, TabletScan, noted};
 use common::ids::Seq;
 use common::row::ReadSpec;
@@ -32,7 +32,7 @@ const HOUR: i64 = 3_600_000_000;
 type Sums = HashMap<Option<i64>, u128>;
 
 /// Promotes these definitions of [`NEXT`], unless definitions are others than in `catalog` by then. `all`: every compiled one.
-pub async fn promote(cluster: Arc<Cluster>, catalog: Arc<Catalog>, ready: Vec<Definition>, all: Vec<Arc<Compiled>>, runner: String) {
+pub async fn promote(cluster: Arc<Cluster>, catalog: Arc<Catalog>, ready: Vec<Definition>, all: Vec<Arc<CompiledDefinition>>, runner: String) {
     let is_replaced = |name: &str| ready.iter().any(|d| split(&d.name).1 == name);
     let staying: Vec<_> = all.iter().filter(|c| !is_replaced(&c.artifact.name)).map(Arc::as_ref).collect();
     let mut compared = Vec::new();
@@ -45,7 +45,7 @@ pub async fn promote(cluster: Arc<Cluster>, catalog: Arc<Catalog>, ready: Vec<De
     let mut handovers = Vec::new();
     for tables in &compared {
         for reader in &staying {
-            handovers.extend(tables.handover(&cluster, reader).await);
+            handovers.extend(tables.cutover(&cluster, reader).await);
         }
     }
     let expected = ready.into_iter().map(|d| (d.name, d.fingerprint)).collect();
@@ -69,7 +69,7 @@ struct Compared {
 
 impl Compared {
     /// `None` if nobody reads the old one, or their times are not the same column.
-    async fn of(cluster: &Arc<Cluster>, built: &Definition, readers: &[&Compiled]) -> Result<Option<Self>> {
+    async fn of(cluster: &Arc<Cluster>, built: &Definition, readers: &[&CompiledDefinition]) -> Result<Option<Self>> {
         let (catalog, name) = (cluster.catalog(), split(&built.name).1);
         let at_version = |name: &str| catalog.table(name).and_then(|t| Some((t.clone(), catalog.published(t.id)?.version)));
         let (Some(old), Some(new)) = (at_version(&name), at_version(&built.name)) else { return Ok(None) };
@@ -88,20 +88,20 @@ impl Compared {
         Ok(Some(Self { differing: hours.map(times).collect(), old, new, columns }))
     }
 
-    /// `None` if that cannot be told for this reader.
-    async fn handover(&self, cluster: &Arc<Cluster>, reader: &Compiled) -> Option<Cutover> {
+    /// The cursor and dirty windows of `reader` on the new table. `None` if they cannot be determined.
+    async fn cutover(&self, cluster: &Arc<Cluster>, reader: &CompiledDefinition) -> Option<Cutover> {
         let (table, version) = &self.old;
         let (input, columns) = (reader.artifact.input(&table.name)?, reader.columns(&table.name));
         let catalog = cluster.catalog();
-        let books = catalog.published(catalog.definition(&reader.artifact.name)?.table)?;
-        let was = books.inputs.iter().find(|f| f.input == table.id).filter(|_| columns.iter().all(|c| self.columns.contains(c)))?;
+        let state = catalog.published(catalog.definition(&reader.artifact.name)?.table)?;
+        let was = state.inputs.iter().find(|f| f.input == table.id).filter(|_| columns.iter().all(|c| self.columns.contains(c)))?;
         // It may be behind the version that was compared, or ahead of it.
         let cursor = was.cursor.single()?;
         let (from, to) = (VersionMap::whole(cursor.min(*version)), VersionMap::whole(cursor.max(*version)));
-        let between = changed(cluster, &Followed { table, input, columns }, &from, &to).await.ok()?;
+        let between = changed(cluster, &TrackedInput { table, input, columns }, &from, &to).await.ok()?;
         let dirty = was.dirty.union(&reader.artifact.dirty(input, &self.differing.union(&between.times)));
         let is = FollowedInput { input: self.new.0.id, cursor: VersionMap::whole(self.new.1), dirty };
-        Some(Cutover { reader: books.table, was: was.clone(), is })
+        Some(Cutover { reader: state.table, was: was.clone(), is })
     }
 }
 

@@ -1,4 +1,12 @@
-//! TODO-DOC
+//! Scheduling: decides which runs start, and when rebuilt tables go into production.
+//!
+//! - `scheduler` is the tick loop.
+//! - `next_run` selects a table's next run and its windows.
+//! - `size_estimate` classifies a run as small or large.
+//! - `pin_inputs` builds the run spec with pinned input versions.
+//! - `cron` tracks the progress of tables that have a schedule.
+//! - `promotion` decides when rebuilt tables are ready.
+//! - `cutover` swaps them in and moves their readers' cursors.
 
 pub(crate) mod cron;
 pub(crate) mod cutover;

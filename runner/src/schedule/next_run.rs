@@ -1,4 +1,4 @@
-//! Which of a table's planned runs begins next, and which windows it takes along.
+//! Run selection: picks which of a table's planned runs starts next, and coalesces other due windows into it.
 
 use common::time::Micros;
 use common::version::RangeSet;
@@ -7,10 +7,10 @@ use derived::due::{Decision, PlannedRun};
 use derived::time::window::Windows;
 use protocol::catalog::RunRecord;
 
-/// Windows that are planned together, and of a first run: enough that a backfill of years is few queries, few enough to begin serving soon.
-pub const PLANNED_WINDOWS: usize = 10_000;
-/// Rows that one run should give: it holds all of them, some hundred bytes each, until they are staged.
-const RUN_ROWS: u64 = 2_000_000;
+/// The maximum number of windows planned together, and in a first run. A backfill of years takes few queries, yet serves early.
+pub const MAX_PLANNED_WINDOWS: usize = 10_000;
+/// The target number of output rows per run. A run holds all of them, a few hundred bytes each, until they are staged.
+const TARGET_RUN_ROWS: u64 = 2_000_000;
 /// Scattered ranges of windows of one run.
 const MAX_RANGES: usize = 1_000;
 
@@ -24,14 +24,14 @@ pub fn next<'a>(decision: &'a Decision, last: Option<&RangeSet>) -> Option<&'a P
     decision.runs.get(1).filter(|_| again).or(Some(newest))
 }
 
-/// How many windows the next run of a table may have: as many as give [`RUN_ROWS`] if they are like those of its `last` one.
+/// How many windows the next run of a table may have: as many as give [`TARGET_RUN_ROWS`] if they are like those of its `last` one.
 #[must_use]
 pub fn room(window: &OutputWindow, last: Option<&RunRecord>) -> u64 {
     let had: u64 = last.iter().flat_map(|run| run.windows.ranges()).map(|range| count(&window.windows, *range)).sum();
-    let Some(last) = last.filter(|_| had > 0) else { return PLANNED_WINDOWS as u64 };
+    let Some(last) = last.filter(|_| had > 0) else { return MAX_PLANNED_WINDOWS as u64 };
     // There each window is a query of its own, whatever it gives.
-    let most = if window.per_window { PLANNED_WINDOWS as u64 } else { RUN_ROWS };
-    (had.saturating_mul(RUN_ROWS) / last.rows_out.max(1)).clamp(1, most)
+    let most = if window.per_window { MAX_PLANNED_WINDOWS as u64 } else { TARGET_RUN_ROWS };
+    (had.saturating_mul(TARGET_RUN_ROWS) / last.rows_out.max(1)).clamp(1, most)
 }
 
 /// Near enough for months and days of other lengths: to count them would take a look at each.
@@ -39,11 +39,12 @@ fn count(windows: &Windows, (start, end): (Micros, Micros)) -> u64 {
     end.0.abs_diff(start.0) / windows.next(start).0.abs_diff(start.0).max(1)
 }
 
-/// The newest windows of a planned run, and those of runs that are like it, as far as there is `room`: scattered windows are one run, for
-/// one claim, one look at the table and one publish. Where `rows_move`, all are alike: a row could not come to one window while it is
-/// still in another.
+/// The newest windows of `planned`, plus those of compatible planned runs, up to `room` windows.
+///
+/// Scattered windows then share one claim, one read of the table and one publish. With `rows_move` all runs are compatible,
+/// because a row cannot enter one window while it is still in another.
 #[must_use]
-pub fn alike(decision: &Decision, planned: &PlannedRun, windows: &Windows, room: u64, rows_move: bool) -> RangeSet {
+pub fn coalesce(decision: &Decision, planned: &PlannedRun, windows: &Windows, room: u64, rows_move: bool) -> RangeSet {
     let Some((start, end)) = planned.range else { return RangeSet::empty() };
     let Some(mut room) = room.checked_sub(count(windows, (start, end))) else {
         let first = (0..room).fold(end, |at, _| windows.floor(Micros(at.0 - 1)));
@@ -108,19 +109,19 @@ mod tests {
             keep: None,
         };
         let ran = |rows_out| RunRecord { rows_out, windows: [days(0, 10)].into_iter().collect(), ..RunRecord::default() };
-        assert_eq!([0, RUN_ROWS / 2, RUN_ROWS * 50].map(|rows| room(&daily, Some(&ran(rows)))), [RUN_ROWS, 20, 1]);
-        assert_eq!(room(&daily, None), PLANNED_WINDOWS as u64);
+        assert_eq!([0, TARGET_RUN_ROWS / 2, TARGET_RUN_ROWS * 50].map(|rows| room(&daily, Some(&ran(rows)))), [TARGET_RUN_ROWS, 20, 1]);
+        assert_eq!(room(&daily, None), MAX_PLANNED_WINDOWS as u64);
         let due = decision(&[(10, 100, "backfill"), (0, 1, "backfill")]);
-        assert_eq!(alike(&due, &due.runs[0], &daily.windows, 20, false), [days(80, 100)].into_iter().collect());
-        assert_eq!(room(&OutputWindow { per_window: true, ..daily }, Some(&ran(0))), PLANNED_WINDOWS as u64);
+        assert_eq!(coalesce(&due, &due.runs[0], &daily.windows, 20, false), [days(80, 100)].into_iter().collect());
+        assert_eq!(room(&OutputWindow { per_window: true, ..daily }, Some(&ran(0))), MAX_PLANNED_WINDOWS as u64);
     }
 
     #[test]
     fn a_run_takes_windows_along_until_it_is_full() {
-        let most = PLANNED_WINDOWS as i64;
+        let most = MAX_PLANNED_WINDOWS as i64;
         let runs = [(most, most + 50, "backfill"), (0, 1, "backfill"), (3, 4, "new data"), (7, 9, "backfill"), (10, most, "backfill")];
         let due = decision(&runs);
-        let taken = |run: usize| alike(&due, &due.runs[run], &Windows::daily_utc(), most as u64, false);
+        let taken = |run: usize| coalesce(&due, &due.runs[run], &Windows::daily_utc(), most as u64, false);
         assert_eq!(taken(0), [days(0, 1), days(7, 9), days(most, most + 50)].into_iter().collect());
         assert_eq!(taken(2), [days(3, 4)].into_iter().collect());
         assert_eq!(taken(4), [days(0, 1), days(7, 9), days(10, most)].into_iter().collect());

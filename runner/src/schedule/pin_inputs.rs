@@ -1,12 +1,12 @@
-//! A table's next run with everything fixed that it depends on.
+//! Builds the [`RunSpec`] of a table's next run, with every input pinned to a version.
 
 use super::next_run;
 use super::size_estimate::is_small;
-use crate::detect::definition_cache::Compiled;
-use crate::detect::input_tracker::Follower;
-use crate::run_spec::{PinnedInput, Work};
-use crate::status::shared_state::Shared;
-use crate::status::wait_reasons::Waited;
+use crate::detect::definition_cache::CompiledDefinition;
+use crate::detect::input_tracker::InputTracker;
+use crate::run_spec::{PinnedInput, RunSpec};
+use crate::status::shared_state::SharedState;
+use crate::status::wait_reasons::WaitReasons;
 use common::ids::{Seq, TableId};
 use common::schema::Table;
 use common::time::Micros;
@@ -16,36 +16,36 @@ use protocol::catalog::{Catalog, RefreshState, RunRecord};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// What a tick knows of all tables.
-pub struct Pinning<'a> {
+/// Builds run specs from the state of one tick.
+pub struct RunSpecBuilder<'a> {
     /// Wall clock.
     pub now: Micros,
     /// Tables and published versions.
     pub catalog: &'a Catalog,
     /// Definitions, and the versions of inputs that were looked at.
-    pub follower: &'a Follower,
+    pub tracker: &'a InputTracker,
     /// What has failed.
-    pub shared: &'a Shared,
+    pub shared: &'a SharedState,
     /// The last run of each table, by its name.
     pub last: &'a HashMap<String, RunRecord>,
     /// What windows have waited for.
-    pub waited: &'a Waited,
+    pub waited: &'a WaitReasons,
 }
 
-impl Pinning<'_> {
+impl RunSpecBuilder<'_> {
     /// The next run of a table whose last one began with the windows `begun`; `None` if an input was not looked at yet, or it may be a
     /// large one and those may not begin.
     #[must_use]
-    pub fn work(&self, decision: &Decision, begun: Option<&RangeSet>, may_be_large: bool) -> Option<Work> {
+    pub fn work(&self, decision: &Decision, begun: Option<&RangeSet>, may_be_large: bool) -> Option<RunSpec> {
         let planned = next_run::next(decision, begun)?;
-        let compiled = self.follower.compiled(&decision.table)?;
-        let Compiled { artifact, fingerprint, .. } = compiled.as_ref();
+        let compiled = self.tracker.compiled(&decision.table)?;
+        let CompiledDefinition { artifact, fingerprint, .. } = compiled.as_ref();
         let table = self.catalog.table(&decision.table)?.clone();
         let window = planned.range.and(artifact.window.as_ref());
         let room = |window| next_run::room(window, self.last.get(&decision.table));
-        let ranges = window.map(|w| next_run::alike(decision, planned, &w.windows, room(w), artifact.rows_move()));
+        let ranges = window.map(|w| next_run::coalesce(decision, planned, &w.windows, room(w), artifact.rows_move()));
         let ranges = ranges.map(|ranges| self.shared.failures(|f| f.narrow(table.id, &ranges)));
-        let rows = |input: &str| self.follower.rows(self.catalog.table(input)?.id);
+        let rows = |input: &str| self.tracker.rows(self.catalog.table(input)?.id);
         let small = is_small(artifact, ranges.as_ref(), self.last, rows);
         if !small && !may_be_large {
             return None;
@@ -54,7 +54,7 @@ impl Pinning<'_> {
         let windows = ranges.clone().unwrap_or_else(RangeSet::all);
         let taken = || decision.runs.iter().filter(|run| run.range.is_none_or(|(start, end)| windows.meets(start, end)));
         let inputs: Vec<_> = inputs.collect::<Option<_>>()?;
-        Some(Work {
+        Some(RunSpec {
             added: self.added(table.id, &windows, &inputs),
             inputs,
             artifact: artifact.clone(),
@@ -82,7 +82,7 @@ impl Pinning<'_> {
         published.zip(windows).is_some_and(|(published, windows)| published.windows.intersect(windows).is_empty())
     }
 
-    /// See [`Work::added`].
+    /// See [`RunSpec::added`].
     fn added(&self, table: TableId, windows: &RangeSet, inputs: &[PinnedInput]) -> Vec<String> {
         let Some(RefreshState { lacking: Some(lacking), inputs: followed, .. }) = self.catalog.published(table) else { return Vec::new() };
         let mut changed = followed.iter().map(|f| &f.dirty).chain(inputs.iter().map(|i| &i.pending));
@@ -90,11 +90,11 @@ impl Pinning<'_> {
         if stand { lacking.columns.clone() } else { Vec::new() }
     }
 
-    fn input(&self, decision: &Decision, compiled: &Compiled, own: &Table, input: &Arc<Table>) -> Option<PinnedInput> {
+    fn input(&self, decision: &Decision, compiled: &CompiledDefinition, own: &Table, input: &Arc<Table>) -> Option<PinnedInput> {
         Some(PinnedInput {
-            version: self.follower.pin(own.id, input.id)?.clone(),
-            pending: self.follower.pending().get(&(own.id, input.id)).cloned().unwrap_or_default(),
-            late_rows: self.follower.late_rows(own.id, input.id),
+            version: self.tracker.pin(own.id, input.id)?.clone(),
+            pending: self.tracker.pending().get(&(own.id, input.id)).cloned().unwrap_or_default(),
+            late_rows: self.tracker.late_rows(own.id, input.id),
             since: computed_from(self.catalog, own.id, input.id),
             columns: compiled.columns(&input.name).to_vec(),
             read_until: decision.read_until.get(&input.name).copied(),

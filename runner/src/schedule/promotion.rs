@@ -1,6 +1,6 @@
-//! When what was built beside production takes its place.
+//! Promotion policy: decides when tables that were rebuilt alongside production replace the serving ones.
 //!
-//! Tables that read each other there go together; one that fails holds up these, and no others.
+//! Rebuilt tables that read each other are promoted together. A failing table blocks only that group.
 
 use common::time::Micros;
 use common::version::RangeSet;

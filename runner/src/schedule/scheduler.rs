@@ -1,24 +1,25 @@
-//! The loop: look, decide, start what is due, as many runs at a time as `pace` says, of them [`LARGE_AT_ONCE`] large ones, and one of
-//! each table.
+//! The scheduler loop: each tick polls the inputs, decides what is due, and starts runs.
+//!
+//! [`crate::execute::concurrency`] limits the number of concurrent runs. At most [`MAX_LARGE_RUNS`] of them are large, and each
+//! table has at most one.
 
 use super::cron::Schedules;
 use super::cutover;
-use super::next_run::PLANNED_WINDOWS;
-use super::pin_inputs::Pinning;
+use super::next_run::MAX_PLANNED_WINDOWS;
+use super::pin_inputs::RunSpecBuilder;
 use super::promotion;
-use super::size_estimate::LARGE_AT_ONCE;
 use crate::compute::lookback;
 use crate::detect::cursors::Cursors;
-use crate::detect::input_tracker::{Follower, Tick};
-use crate::execute::concurrency::{AT_ONCE, IN_BATCHES, is_batched};
+use crate::detect::input_tracker::{InputTracker, Tick};
+use crate::execute::concurrency::{MAX_CONCURRENT_RUNS, MAX_BATCHED_RUNS, is_batched};
 use crate::execute::executor::{Executor, Outcome};
-use crate::run_spec::Work;
-use crate::status::alerts::{self, Watch};
+use crate::run_spec::{MAX_LARGE_RUNS, RunSpec};
+use crate::status::alerts::{self, AlertMonitor};
 use crate::status::backfill_progress;
-use crate::status::failure_bisect::{FailedRun, Held};
-use crate::status::report::{Running, Seen, Sources};
-use crate::status::shared_state::Shared;
-use crate::status::wait_reasons::Waited;
+use crate::status::failure_bisect::{FailedRun, FailedWindows};
+use crate::status::report::{Running, StatusSnapshot, StatusInputs};
+use crate::status::shared_state::SharedState;
+use crate::status::wait_reasons::WaitReasons;
 use common::ids::TableId;
 use common::time::Micros;
 use common::version::RangeSet;
@@ -35,23 +36,24 @@ use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 use tokio_util::task::AbortOnDropHandle;
 
-/// With so many under way there is always one that ends, and with each the catalog moves: what comes within a moment is looked at together.
-const MANY: usize = 4;
-const TOGETHER: Duration = Duration::from_millis(8);
-/// How often raw inputs are looked at.
-const LOOK: Duration = Duration::from_millis(100);
-/// How often it is looked for what becomes of time alone.
-const DECIDE_ALL: Duration = Duration::from_secs(1);
-/// After a run that was outdated, so that two gateways do not race in lockstep.
-const AFTER_OUTDATED: Duration = Duration::from_millis(500);
+/// With this many runs in progress the catalog changes constantly, so the loop sleeps briefly and handles several events per tick.
+const COALESCE_MIN_RUNS: usize = 4;
+/// The length of that sleep per [`COALESCE_MIN_RUNS`] runs in progress.
+const COALESCE_DELAY: Duration = Duration::from_millis(8);
+/// How often raw inputs are polled.
+const INPUT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the decisions that depend only on the clock are reevaluated.
+const FULL_DECISION_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay after an outdated run, so that two gateways do not race in lockstep.
+const OUTDATED_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The state of the loop.
 pub struct Scheduler {
     executor: Arc<Executor>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
     /// The one table whose runs it starts; `None`: all.
     only: Option<String>,
-    follower: Follower,
+    tracker: InputTracker,
     decider: Decider,
     /// Monotonic: when it was last looked for what becomes of time alone.
     decided_all: Duration,
@@ -59,10 +61,10 @@ pub struct Scheduler {
     touched: BTreeSet<String>,
     /// Tables with something to run.
     ready: BTreeSet<String>,
-    waited: Waited,
+    waited: WaitReasons,
     progress: Progress,
-    seen: Seen,
-    tasks: JoinSet<(Box<Work>, bool, Outcome)>,
+    seen: StatusSnapshot,
+    tasks: JoinSet<(Box<RunSpec>, bool, Outcome)>,
     running: HashMap<String, (TableId, Running)>,
     /// Those of them that may be large.
     large: BTreeSet<String>,
@@ -74,7 +76,7 @@ pub struct Scheduler {
     /// Monotonic: tables that start nothing before.
     resting: HashMap<TableId, Duration>,
     cursors: Cursors,
-    watch: Watch,
+    watch: AlertMonitor,
     /// Lets changed definitions take their place; it may have tables to compare first.
     promoting: Option<AbortOnDropHandle<()>>,
 }
@@ -82,21 +84,21 @@ pub struct Scheduler {
 impl Scheduler {
     /// A loop that has not begun.
     #[must_use]
-    pub fn new(executor: Arc<Executor>, sql: Arc<Sql>, shared: Arc<Shared>, only: Option<String>) -> Self {
-        // A process for one table would plan SQL only to sift, which delays each run by more than it spares some.
-        let follower = Follower::new(executor.cluster.clone(), sql, only.is_none());
+    pub fn new(executor: Arc<Executor>, sql: Arc<Sql>, shared: Arc<SharedState>, only: Option<String>) -> Self {
+        // A process for one table would plan SQL only to filter changes, which delays each run by more than it spares some.
+        let tracker = InputTracker::new(executor.cluster.clone(), sql, only.is_none());
         Self {
             executor,
             shared,
             only,
-            follower,
+            tracker,
             decider: Decider::default(),
             decided_all: Duration::ZERO,
             touched: BTreeSet::new(),
             ready: BTreeSet::new(),
-            waited: Waited::default(),
+            waited: WaitReasons::default(),
             progress: Progress::default(),
-            seen: Seen::default(),
+            seen: StatusSnapshot::default(),
             tasks: JoinSet::new(),
             running: HashMap::new(),
             large: BTreeSet::new(),
@@ -106,14 +108,14 @@ impl Scheduler {
             schedules: Schedules::default(),
             resting: HashMap::new(),
             cursors: Cursors::default(),
-            watch: Watch::default(),
+            watch: AlertMonitor::default(),
             promoting: None,
         }
     }
 
     /// Runs until it is dropped; runs under way are then abandoned.
     pub async fn run(mut self) {
-        let mut look = tokio::time::interval(LOOK);
+        let mut look = tokio::time::interval(INPUT_POLL_INTERVAL);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut inputs = true;
         loop {
@@ -125,8 +127,8 @@ impl Scheduler {
                 _ = look.tick() => true,
                 () = self.shared.wake.notified() => true,
             };
-            if self.tasks.len() >= MANY {
-                tokio::time::sleep(TOGETHER * (self.tasks.len() / MANY) as u32).await;
+            if self.tasks.len() >= COALESCE_MIN_RUNS {
+                tokio::time::sleep(COALESCE_DELAY * (self.tasks.len() / COALESCE_MIN_RUNS) as u32).await;
             }
             while let Some(done) = self.tasks.try_join_next() {
                 self.finished(done);
@@ -137,14 +139,14 @@ impl Scheduler {
     /// Looks, decides and starts; the version of the catalog that it looked at. `inputs`: look at tables that others write, too.
     async fn tick(&mut self, inputs: bool) -> u64 {
         let busy: BTreeSet<_> = self.running.values().map(|(id, _)| *id).collect();
-        let tick = self.follower.collect(&busy, inputs, &self.decider).await;
+        let tick = self.tracker.collect(&busy, inputs, &self.decider).await;
         let clock = self.executor.cluster.clock().monotonic();
-        let all = self.shared.take_all() || clock >= self.decided_all + DECIDE_ALL;
+        let all = self.shared.take_all() || clock >= self.decided_all + FULL_DECISION_INTERVAL;
         let ended = std::mem::take(&mut self.touched);
         let touched = tick.touched.as_ref().map(|t| t.union(&ended).cloned().collect::<BTreeSet<_>>());
         let failures = self.refresh_failures(&tick, touched.as_ref().filter(|_| !all));
         if all || touched.is_none() {
-            tick.catalog.published.values().for_each(|published| self.schedules.hear(published));
+            tick.catalog.published.values().for_each(|published| self.schedules.load(published));
         }
         let may_have_moved = inputs || touched.is_none();
         let mut decided = self.decide(&tick, &failures, touched, all);
@@ -155,11 +157,11 @@ impl Scheduler {
         if all {
             self.note_due(&tick);
         }
-        self.seen.promoting = self.only.is_none() && self.follower.promoting() && self.promote(&tick.catalog);
+        self.seen.promoting = self.only.is_none() && self.tracker.promoting() && self.promote(&tick.catalog);
         let started = self.start(&tick);
         if all {
             self.decided_all = clock;
-            self.tell_master(&tick).await;
+            self.persist_progress(&tick).await;
             self.watch_for(&tick, &failures);
         }
         self.show(&tick, &failures, decided.iter().chain(&started));
@@ -170,9 +172,9 @@ impl Scheduler {
     fn look_at_progress(&mut self, tick: &Tick, now: Duration) -> BTreeSet<String> {
         let others = self.progress.look(&Moment {
             now,
-            as_of: self.follower.as_of(),
+            as_of: self.tracker.as_of(),
             catalog: &tick.catalog,
-            artifacts: self.follower.artifacts(),
+            artifacts: self.tracker.artifacts(),
             decisions: &self.decider,
             is_running: &|name| self.running.contains_key(name),
         });
@@ -181,7 +183,7 @@ impl Scheduler {
     }
 
     /// What has failed and is held back, without what is worth another attempt by now.
-    fn refresh_failures(&self, tick: &Tick, touched: Option<&BTreeSet<String>>) -> Arc<Held> {
+    fn refresh_failures(&self, tick: &Tick, touched: Option<&BTreeSet<String>>) -> Arc<FailedWindows> {
         let catalog = &tick.catalog;
         self.shared.failures(|failures| {
             if failures.is_empty() {
@@ -203,19 +205,19 @@ impl Scheduler {
 
     /// Decides on what was touched (`None`: on everything, of other definitions), and with `all` on what time may have changed, and
     /// notes what may run. The names of what may be shown otherwise.
-    fn decide(&mut self, tick: &Tick, failures: &Held, touched: Option<BTreeSet<String>>, all: bool) -> Vec<String> {
+    fn decide(&mut self, tick: &Tick, failures: &FailedWindows, touched: Option<BTreeSet<String>>, all: bool) -> Vec<String> {
         let facts = Facts {
             now: tick.now,
             catalog: &tick.catalog,
-            artifacts: self.follower.artifacts(),
-            earliest: self.follower.earliest(),
-            pinned_watermarks: self.follower.watermarks(),
-            pending: self.follower.pending(),
+            artifacts: self.tracker.artifacts(),
+            earliest: self.tracker.earliest(),
+            pinned_watermarks: self.tracker.watermarks(),
+            pending: self.tracker.pending(),
             failures,
             last_run: &self.last_run,
             idle: self.schedules.caught_up(),
             overtaking: self.progress.overtaking(),
-            max_windows: PLANNED_WINDOWS,
+            max_windows: MAX_PLANNED_WINDOWS,
         };
         let mut decided: Vec<String> = match touched {
             Some(touched) => {
@@ -248,7 +250,7 @@ impl Scheduler {
     /// Notes what is due of the tables that have a schedule and no run under way. All that time may have changed is decided on: a
     /// scheduled time has come for their ancestors too.
     fn note_due(&mut self, tick: &Tick) {
-        let scheduled: Vec<_> = self.follower.artifacts().values().filter(|a| a.timing.schedule.is_some()).cloned().collect();
+        let scheduled: Vec<_> = self.tracker.artifacts().values().filter(|a| a.timing.schedule.is_some()).cloned().collect();
         scheduled.iter().for_each(|artifact| self.note_due_of(tick, artifact));
     }
 
@@ -265,69 +267,69 @@ impl Scheduler {
             return true;
         }
         let Some(ready) = promotion::ready(catalog, &self.decider) else { return false };
-        let readers = self.follower.artifacts().keys().filter_map(|name| self.follower.compiled(name)).cloned().collect();
+        let readers = self.tracker.artifacts().keys().filter_map(|name| self.tracker.compiled(name)).cloned().collect();
         let (cluster, runner) = (self.executor.cluster.clone(), self.executor.name.clone());
         self.promoting = Some(AbortOnDropHandle::new(tokio::spawn(cutover::promote(cluster, catalog.clone(), ready, readers, runner))));
         true
     }
 
     /// Hands on what people are to be told; what finds no room is found again a second later.
-    fn watch_for(&mut self, tick: &Tick, failures: &Held) {
+    fn watch_for(&mut self, tick: &Tick, failures: &FailedWindows) {
         let Some(to) = self.shared.alerts.get() else { return };
-        let broken = |name: &str| self.follower.broken(name).cloned();
-        let pin = |table, input| self.follower.pin(table, input).cloned();
-        let facts = alerts::Facts {
+        let broken = |name: &str| self.tracker.broken(name).cloned();
+        let pin = |table, input| self.tracker.pin(table, input).cloned();
+        let facts = alerts::AlertInputs {
             now: tick.now,
             catalog: &tick.catalog,
-            artifacts: self.follower.artifacts(),
+            artifacts: self.tracker.artifacts(),
             decisions: &self.decider,
             failures,
             last: &self.last,
             broken: &broken,
             pin: &pin,
         };
-        let found = self.watch.look(&facts);
+        let found = self.watch.check(&facts);
         if !found.is_empty() {
             let _ = to.try_send(found);
         }
     }
 
     /// Brings what people see up to date for these tables.
-    fn show<'a>(&mut self, tick: &Tick, failures: &Held, names: impl Iterator<Item = &'a String>) {
-        let broken = |name: &str| self.follower.broken(name).cloned();
-        let sources = Sources {
+    fn show<'a>(&mut self, tick: &Tick, failures: &FailedWindows, names: impl Iterator<Item = &'a String>) {
+        let broken = |name: &str| self.tracker.broken(name).cloned();
+        let sources = StatusInputs {
             now: tick.now,
             catalog: &tick.catalog,
             decisions: &self.decider,
             failures,
-            artifacts: self.follower.artifacts(),
+            artifacts: self.tracker.artifacts(),
             running: &self.running,
             last: &self.last,
             broken: &broken,
-            late_rows: &|table, input| self.follower.late_rows(table, input),
+            late_rows: &|table, input| self.tracker.late_rows(table, input),
         };
         self.seen.retain(&tick.catalog);
         names.for_each(|name| self.seen.update(name, &sources));
-        self.seen.as_of = self.follower.as_of();
+        self.seen.as_of = self.tracker.as_of();
         self.shared.seen.send_replace(self.seen.clone());
     }
 
     /// Starts runs of tables that have waited longest; the names of those tables.
     fn start(&mut self, tick: &Tick) -> Vec<String> {
-        let (mut started, is_full) = (Vec::new(), self.tasks.len() >= *AT_ONCE);
+        let (mut started, is_full) = (Vec::new(), self.tasks.len() >= *MAX_CONCURRENT_RUNS);
         let now = self.executor.cluster.clock().monotonic();
         let waiting = self.ready.iter().filter(|name| !(is_full && self.last.contains_key(*name)) && self.may_start(name));
         // Mostly one begins where hundreds wait, so they are not sorted.
         let mut waiting: BinaryHeap<_> = waiting.map(|name| Reverse((self.last.get(name).map(|run| run.ended_at), name.clone()))).collect();
-        while self.tasks.len() < IN_BATCHES
+        while self.tasks.len() < MAX_BATCHED_RUNS
             && let Some(Reverse((ran, name))) = waiting.pop()
-            && (self.tasks.len() < *AT_ONCE || ran.is_none())
+            && (self.tasks.len() < *MAX_CONCURRENT_RUNS || ran.is_none())
         {
             let Some(work) = self.work(tick, &name) else { continue };
             if self.resting.get(&work.table.id).is_some_and(|until| now < *until) {
                 continue;
             }
-            if self.tasks.len() >= *AT_ONCE && !is_batched(&work) {
+            if self.tasks.len() >= *MAX_CONCURRENT_RUNS && !is_batched(&work) {
                 break;
             }
             self.spawn(tick, work);
@@ -340,7 +342,7 @@ impl Scheduler {
         !self.running.contains_key(name) && self.only.as_ref().is_none_or(|only| only == name)
     }
 
-    fn spawn(&mut self, tick: &Tick, work: Work) {
+    fn spawn(&mut self, tick: &Tick, work: RunSpec) {
         self.note_due_of(tick, &work.artifact);
         self.decider.of(&work.table.name).into_iter().for_each(|decision| self.progress.begun(decision));
         let running = Running { windows: work.windows(), reason: work.reason.clone(), since: tick.now };
@@ -361,14 +363,14 @@ impl Scheduler {
     }
 
     /// A table's next run with everything fixed; `None` if an input was not looked at yet, or no more large runs may begin.
-    fn work(&self, tick: &Tick, name: &str) -> Option<Work> {
+    fn work(&self, tick: &Tick, name: &str) -> Option<RunSpec> {
         let Tick { now, catalog, .. } = tick;
-        let pinning =
-            Pinning { now: *now, catalog, follower: &self.follower, shared: &self.shared, last: &self.last, waited: &self.waited };
-        pinning.work(self.decider.of(name)?, self.begun.get(name), self.large.len() < LARGE_AT_ONCE)
+        let builder =
+            RunSpecBuilder { now: *now, catalog, tracker: &self.tracker, shared: &self.shared, last: &self.last, waited: &self.waited };
+        builder.work(self.decider.of(name)?, self.begun.get(name), self.large.len() < MAX_LARGE_RUNS)
     }
 
-    fn finished(&mut self, done: Result<(Box<Work>, bool, Outcome), tokio::task::JoinError>) {
+    fn finished(&mut self, done: Result<(Box<RunSpec>, bool, Outcome), tokio::task::JoinError>) {
         let (work, forced, outcome) = match done {
             Ok(done) => done,
             Err(e) => {
@@ -397,7 +399,7 @@ impl Scheduler {
             }
             Outcome::Outdated(error) => {
                 tracing::info!(table = %work.table.name, %error, "a run was outdated and is decided anew");
-                self.resting.insert(id, clock.monotonic() + AFTER_OUTDATED);
+                self.resting.insert(id, clock.monotonic() + OUTDATED_RETRY_DELAY);
             }
             Outcome::Failed(error) => {
                 let windows = work.artifact.window.as_ref().map(|w| &w.windows);
@@ -409,22 +411,22 @@ impl Scheduler {
         }
     }
 
-    fn ran(&mut self, work: &Work, ended: Micros) {
+    fn ran(&mut self, work: &RunSpec, ended: Micros) {
         self.last_run.entry(work.table.id).or_insert(LastRun::at(ended)).note(&work.reason, ended);
     }
 
-    /// Tells the master what no run tells it: how far inputs and schedules were followed, and that nothing more becomes of a backfill.
-    async fn tell_master(&mut self, tick: &Tick) {
+    /// Sends the master the progress that no run reports: input cursors, schedule progress, and backfills that cannot finish.
+    async fn persist_progress(&mut self, tick: &Tick) {
         let cluster = &self.executor.cluster;
         let resting = self.decider.decisions().filter(|d| d.runs.is_empty() && !self.running.contains_key(&d.table));
-        let mut commands = self.cursors.overdue(&tick.catalog, &self.follower, resting, cluster.clock().monotonic());
-        commands.extend(backfill_progress::given_up(&tick.catalog, self.follower.artifacts(), tick.now));
-        let untold = |artifact: &Arc<Artifact>| {
+        let mut commands = self.cursors.overdue(&tick.catalog, &self.tracker, resting, cluster.clock().monotonic());
+        commands.extend(backfill_progress::given_up(&tick.catalog, self.tracker.artifacts(), tick.now));
+        let unpersisted = |artifact: &Arc<Artifact>| {
             let schedule = artifact.timing.schedule.as_ref()?;
             let published = tick.catalog.published(tick.catalog.definition(&artifact.name)?.table)?;
-            Some((published.table, self.schedules.untold(published, schedule)?))
+            Some((published.table, self.schedules.unpersisted(published, schedule)?))
         };
-        let tables: Vec<_> = self.follower.artifacts().values().filter_map(untold).collect();
+        let tables: Vec<_> = self.tracker.artifacts().values().filter_map(unpersisted).collect();
         commands.extend((!tables.is_empty()).then_some(Command::CatchUp { tables }));
         for command in commands {
             if let Err(e) = cluster.submit(command).await {

@@ -1,14 +1,12 @@
-//! How large a run will be, as far as earlier ones tell.
+//! Run size estimate: predicts from earlier runs and input row counts whether a run reads few rows.
 
 use common::version::RangeSet;
 use derived::artifact::Artifact;
 use protocol::catalog::RunRecord;
 use std::collections::HashMap;
 
-/// Large runs that go on at a time; they share the processors.
-pub const LARGE_AT_ONCE: usize = 2;
-/// Rows that a small run reads at most. Such a run costs mostly what surrounds it: planning, and commits, which several share.
-const SMALL: u128 = 100_000;
+/// The maximum number of rows that a small run reads. Such a run costs mostly overhead: planning, and commits that runs can share.
+const MAX_SMALL_RUN_ROWS: u128 = 100_000;
 
 /// Whether a run of these windows (`None`: of a table without any) surely reads few rows; `last` has the last run of each table by
 /// its name, and `all` says how many rows an input has at most, if that is known.
@@ -33,7 +31,7 @@ pub fn is_small(
             artifact.inputs.iter().map(|input| given(&input.name)).sum()
         }
     };
-    rows.is_some_and(|rows| rows <= SMALL)
+    rows.is_some_and(|rows| rows <= MAX_SMALL_RUN_ROWS)
 }
 
 /// Rows of `windows` if they are like those of an earlier run; `None` if that says nothing.

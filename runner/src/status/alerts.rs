@@ -1,8 +1,12 @@
-//! When people are to be told of a table: windows of it have failed for good, or something has been due for longer than its
-//! `freshness` without a publish; and of a source, when no row has come for longer than its own `freshness`. What was told is in the
-//! catalog, so that several gateways say it once.
+//! Alert rules: turn the state of tables into commands that raise and resolve alerts.
+//!
+//! - A table has failed if some of its windows have used up their retries, or if it cannot be run at all.
+//! - A table is stale if windows have been due for longer than its `freshness` without a publish.
+//! - A source is stale if no row has arrived for longer than its own `freshness`.
+//!
+//! Raised alerts are stored in the catalog, so several gateways report an alert only once.
 
-use super::failure_bisect::Held;
+use super::failure_bisect::FailedWindows;
 use common::ids::TableId;
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};
@@ -15,11 +19,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Who cannot follow an input for less than this tells nobody: servers start again, and tablets move.
-const PASSES: Duration = Duration::from_secs(60);
+/// A table that cannot be run for less than this raises no alert, because servers restart and tablets move.
+const BROKEN_GRACE_PERIOD: Duration = Duration::from_secs(60);
 
-/// What a look depends on.
-pub struct Facts<'a> {
+/// The state that alert rules are evaluated against.
+pub struct AlertInputs<'a> {
     /// Wall clock.
     pub now: Micros,
     /// Definitions, what is published, and what was told.
@@ -29,7 +33,7 @@ pub struct Facts<'a> {
     /// What is due.
     pub decisions: &'a Decider,
     /// All that are known.
-    pub failures: &'a Held,
+    pub failures: &'a FailedWindows,
     /// The last run that was published from here of each table, by its name.
     pub last: &'a HashMap<String, RunRecord>,
     /// Why a definition cannot be run.
@@ -38,9 +42,9 @@ pub struct Facts<'a> {
     pub pin: &'a dyn Fn(TableId, TableId) -> Option<VersionMap>,
 }
 
-/// Since when something is as it should not stay.
+/// Tracks how long each alert condition has held.
 #[derive(Debug, Default)]
-pub struct Watch {
+pub struct AlertMonitor {
     /// Tables that have something due without a publish.
     waiting: HashMap<TableId, (Micros, Arc<RefreshState>)>,
     /// Tables that cannot be run at all.
@@ -58,9 +62,9 @@ struct Silence {
     after_row: bool,
 }
 
-impl Watch {
-    /// What the master is to know of: troubles that have begun, and those that are over.
-    pub fn look(&mut self, facts: &Facts<'_>) -> Vec<Command> {
+impl AlertMonitor {
+    /// Returns the commands that raise new alerts and resolve finished ones.
+    pub fn check(&mut self, facts: &AlertInputs<'_>) -> Vec<Command> {
         let mut commands = Vec::new();
         for definition in facts.catalog.definitions.values().filter(|d| is_watched(d)) {
             let found = [(AlertKind::Failed, self.failed(facts, definition)), (AlertKind::Stale, self.stale(facts, definition))];
@@ -82,7 +86,7 @@ impl Watch {
         commands
     }
 
-    fn sources(&mut self, facts: &Facts<'_>) -> Vec<Command> {
+    fn sources(&mut self, facts: &AlertInputs<'_>) -> Vec<Command> {
         let promised = promised(facts);
         self.silent.retain(|id, _| promised.contains_key(id));
         let one = |(table, (freshness, version)): (TableId, (Duration, VersionMap))| {
@@ -107,16 +111,16 @@ impl Watch {
         promised.into_iter().filter_map(one).collect()
     }
 
-    fn failed(&mut self, facts: &Facts<'_>, definition: &Definition) -> Option<(RangeSet, String)> {
+    fn failed(&mut self, facts: &AlertInputs<'_>, definition: &Definition) -> Option<(RangeSet, String)> {
         let Some(why) = (facts.broken)(&definition.name) else {
             self.broken.remove(&definition.table);
             return given_up(facts, definition);
         };
         let since = *self.broken.entry(definition.table).or_insert(facts.now);
-        (since.after(PASSES) <= facts.now).then(|| (RangeSet::all(), why))
+        (since.after(BROKEN_GRACE_PERIOD) <= facts.now).then(|| (RangeSet::all(), why))
     }
 
-    fn stale(&mut self, facts: &Facts<'_>, definition: &Definition) -> Option<(RangeSet, String)> {
+    fn stale(&mut self, facts: &AlertInputs<'_>, definition: &Definition) -> Option<(RangeSet, String)> {
         let id = definition.table;
         let due = facts.decisions.of(&definition.name).map(|d| &d.due).filter(|due| !due.is_empty());
         let freshness = facts.artifacts.get(&definition.name).and_then(|a| a.timing.freshness);
@@ -134,7 +138,7 @@ impl Watch {
 }
 
 /// The sources that promise new rows: how often, and what is there now.
-fn promised(facts: &Facts<'_>) -> BTreeMap<TableId, (Duration, VersionMap)> {
+fn promised(facts: &AlertInputs<'_>) -> BTreeMap<TableId, (Duration, VersionMap)> {
     let mut promised = BTreeMap::new();
     for definition in facts.catalog.definitions.values().filter(|d| is_watched(d)) {
         let inputs = facts.artifacts.get(&definition.name).into_iter().flat_map(|a| &a.inputs);
@@ -159,7 +163,7 @@ fn has_moved(old: &RefreshState, new: &RefreshState) -> bool {
 }
 
 /// Windows that are not tried again by themselves.
-fn given_up(facts: &Facts<'_>, definition: &Definition) -> Option<(RangeSet, String)> {
+fn given_up(facts: &AlertInputs<'_>, definition: &Definition) -> Option<(RangeSet, String)> {
     let retries = facts.artifacts.get(&definition.name)?.timing.retries;
     let failures = facts.failures.get(&definition.table)?;
     let given_up = || failures.iter().filter(|f| f.attempts > retries);
@@ -169,7 +173,7 @@ fn given_up(facts: &Facts<'_>, definition: &Definition) -> Option<(RangeSet, Str
 
 /// Whether nothing of what an alert is about is due any more, or it was computed since: where rows come in all the time, something is
 /// always due. Of a table that cannot be decided on nothing is known. `is_seen`: the trouble is seen from here.
-fn is_over(facts: &Facts<'_>, definition: &Definition, alert: &Alert, is_seen: bool) -> bool {
+fn is_over(facts: &AlertInputs<'_>, definition: &Definition, alert: &Alert, is_seen: bool) -> bool {
     let Some(decision) = facts.decisions.of(&definition.name).filter(|_| (facts.broken)(&definition.name).is_none()) else { return false };
     let left = decision.due.intersect(&alert.windows);
     let computed_since = || match alert.trouble {
@@ -207,19 +211,19 @@ mod tests {
         let (document, fingerprint, applied_at) = (String::new(), String::new(), Micros(0));
         let definition = Definition { name: name.clone(), table, document, fingerprint, paused: false, applied_at };
         let catalog = Catalog { definitions: [(name, Arc::new(definition))].into_iter().collect(), ..Catalog::default() };
-        let mut watch = Watch::default();
+        let mut watch = AlertMonitor::default();
         let mut told = |seconds: i64, why: Option<&str>| {
-            let facts = Facts {
+            let facts = AlertInputs {
                 now: Micros(seconds * 1_000_000),
                 catalog: &catalog,
                 artifacts: &BTreeMap::new(),
                 decisions: &Decider::default(),
-                failures: &Held::new(),
+                failures: &FailedWindows::new(),
                 last: &HashMap::new(),
                 broken: &|_| why.map(str::to_owned),
                 pin: &|_, _| None,
             };
-            watch.look(&facts).len()
+            watch.check(&facts).len()
         };
         assert_eq!([told(0, Some("away")), told(59, Some("away")), told(60, None)], [0, 0, 0]);
         assert_eq!([told(61, Some("away")), told(120, Some("away")), told(121, Some("away"))], [0, 0, 1]);

@@ -1,4 +1,4 @@
-//! How far it is with windows that somebody has computed anew.
+//! Backfill progress: counts the published windows of a backfill, and ends a backfill whose remaining windows cannot be computed.
 
 use common::time::Micros;
 use common::version::RangeSet;
@@ -13,13 +13,13 @@ use utoipa::ToSchema;
 /// A backfill under way.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct BackfillStatus {
-    /// Its windows; 1 for a table without windows.
+    /// The number of windows in the backfill. 1 for a table without windows.
     pub windows: u64,
-    /// Those that are published.
+    /// The number of those windows that are published.
     pub done: u64,
-    /// Whether tables that read them wait until all are; nobody does while this one rests or has failed for good.
+    /// Whether downstream tables wait until all windows are published. They do not wait while this table is paused or out of retries.
     pub holds_downstream: bool,
-    /// Since when.
+    /// When the backfill started.
     pub since: String,
 }
 

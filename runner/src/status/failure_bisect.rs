@@ -1,7 +1,7 @@
-//! What failed, and how the failing windows are told from the good ones around them.
+//! Failure tracking and bisection: separates failing windows from the good windows around them.
 //!
-//! A run of several windows that fails says nothing of each: its range is *suspect* and run again in
-//! halves, until single windows fail (and are held back by [`derived::due`]) or succeed.
+//! A failed run of several windows does not show which window is at fault. Its range becomes *suspect* and is retried in halves.
+//! This continues until the windows succeed, or single windows fail and are held back by [`derived::due`].
 
 use common::ids::TableId;
 use common::time::Micros;
@@ -13,9 +13,9 @@ use protocol::catalog::RefreshState;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// One failed set of windows.
+/// A set of failed windows, with the conditions under which they failed.
 #[derive(Debug)]
-struct Known {
+struct FailureEntry {
     failure: Failure,
     fingerprint: String,
     /// Whether the windows were due by force when they failed: becoming so later is a wish to try again.
@@ -25,14 +25,14 @@ struct Known {
 }
 
 /// Failed windows by table.
-pub type Held = BTreeMap<TableId, Vec<Failure>>;
+pub type FailedWindows = BTreeMap<TableId, Vec<Failure>>;
 
 /// All failures that one runner has seen. What becomes of one table costs nothing for the others.
 #[derive(Debug, Default)]
 pub struct Failures {
-    known: BTreeMap<TableId, Vec<Known>>,
+    known: BTreeMap<TableId, Vec<FailureEntry>>,
     /// The same for who decides. Changed in its place, as long as nobody looks at it.
-    held: Arc<Held>,
+    held: Arc<FailedWindows>,
     suspects: BTreeMap<TableId, Vec<RangeSet>>,
 }
 
@@ -61,11 +61,11 @@ impl Failures {
 
     /// What [`derived::due`] is to hold back.
     #[must_use]
-    pub fn held(&self) -> Arc<Held> {
+    pub fn held(&self) -> Arc<FailedWindows> {
         self.held.clone()
     }
 
-    fn change(&mut self, table: TableId, change: impl FnOnce(&mut Vec<Known>)) {
+    fn change(&mut self, table: TableId, change: impl FnOnce(&mut Vec<FailureEntry>)) {
         let mut known = self.known.remove(&table).unwrap_or_default();
         change(&mut known);
         if !known.is_empty() {
@@ -88,19 +88,19 @@ impl Failures {
     /// A run failed.
     pub fn failed(&mut self, run: &FailedRun<'_>, error: &Error, at: Micros) {
         self.clear_suspects(run.table, &run.computed);
-        let passes = is_passing(error);
-        if let Some(halves) = run.windows.filter(|_| !passes).and_then(|windows| halves(windows, &run.computed)) {
+        let transient = is_transient(error);
+        if let Some(halves) = run.windows.filter(|_| !transient).and_then(|windows| halves(windows, &run.computed)) {
             self.suspects.entry(run.table).or_default().extend(halves);
             return;
         }
         self.change(run.table, |known| {
-            let is_same = |k: &Known| k.failure.windows == run.computed;
+            let is_same = |k: &FailureEntry| k.failure.windows == run.computed;
             let before = known.iter().filter(|k| is_same(k)).map(|k| k.failure.attempts).max().unwrap_or(0);
             known.retain(|k| !is_same(k));
             // What passes by itself is no reason to give up.
-            let attempts = if passes { before } else { before + 1 };
+            let attempts = if transient { before } else { before + 1 };
             let failure = Failure { windows: run.computed.clone(), attempts, at, error: error.message.clone() };
-            known.push(Known { failure, fingerprint: run.fingerprint.to_owned(), forced: run.forced, resumed: run.resumed });
+            known.push(FailureEntry { failure, fingerprint: run.fingerprint.to_owned(), forced: run.forced, resumed: run.resumed });
         });
     }
 
@@ -147,9 +147,8 @@ impl Failures {
     }
 }
 
-/// Whether an error says nothing of the run itself, only of the cluster at that time. A lack of memory is no such: fewer
-/// windows at once may fit.
-fn is_passing(error: &Error) -> bool {
+/// Whether an error reflects the state of the cluster and not the run. Running out of memory is not transient: fewer windows may fit.
+fn is_transient(error: &Error) -> bool {
     use ErrorKind::{DeadlineExceeded, Fenced, NotMine, SnapshotTooOld, Unavailable};
     matches!(error.kind, Unavailable | DeadlineExceeded | SnapshotTooOld | NotMine | Fenced)
 }

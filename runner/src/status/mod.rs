@@ -1,4 +1,11 @@
-//! TODO-DOC
+//! Runner status: the state that the scheduler maintains and the API reads.
+//!
+//! - `shared_state` is the handle that both sides hold.
+//! - `report` builds the status of each table.
+//! - `failure_bisect` records failed runs and isolates the failing windows.
+//! - `wait_reasons` remembers why windows were blocked.
+//! - `backfill_progress` reports the progress of backfills.
+//! - `alerts` decides when to raise and resolve alerts.
 
 pub(crate) mod alerts;
 pub(crate) mod backfill_progress;

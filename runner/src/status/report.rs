@@ -1,7 +1,7 @@
-//! What people and programs see of the runner.
+//! Status report: the API types that describe each derived table, and the snapshot from which they are built.
 
 use super::backfill_progress::BackfillStatus;
-use super::failure_bisect::Held;
+use super::failure_bisect::FailedWindows;
 use crate::events::outbox::windows_json;
 use common::ids::TableId;
 use common::time::Micros;
@@ -16,12 +16,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use utoipa::ToSchema;
 
-/// All derived tables, as one tick of the runner saw them.
+/// The status of all derived tables, as of one scheduler tick.
 #[derive(Clone, Debug, Default, Serialize, ToSchema)]
 pub struct Status {
-    /// Nothing is due or running anywhere, and all changes of inputs are followed up.
+    /// True if no table is due or running and all input changes are processed.
     pub fresh: bool,
-    /// Nothing runs and nothing will by itself: what is due is paused or has failed for good.
+    /// True if no run is in progress and none will start without intervention. Any due table is paused or out of retries.
     pub settled: bool,
     /// Monotonic clock: every change that was visible by then is taken into account.
     #[serde(skip)]
@@ -32,7 +32,7 @@ pub struct Status {
     pub tables: Vec<Arc<TableStatus>>,
 }
 
-/// Where one derived table stands.
+/// The status of one derived table.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct TableStatus {
     /// `dataset.name`.
@@ -41,28 +41,28 @@ pub struct TableStatus {
     pub state: &'static str,
     /// Nothing becomes of it by itself, unless something becomes of what it reads.
     pub settled: bool,
-    /// It has every change of what it reads that is older than so many ms: under a steady stream of rows a table is never `fresh`. Null
-    /// if nothing is due or on its way, and until it has had all changes once.
+    /// The table reflects every input change older than this many milliseconds. Under continuous input a table is never `fresh`.
+    /// Null if nothing is due or pending, and until the table has caught up once.
     pub lag_ms: Option<u64>,
     /// Its newest version; 0: nothing published.
     pub version: u64,
-    /// Everything before it is complete, from the start on.
+    /// All windows from the start up to this time are complete.
     pub watermark: Option<String>,
     /// Nothing before it is computed.
     pub start: Option<String>,
     /// Windows that are due, or would be if what they read were complete there, as pairs of times; an open end is null.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
     pub due: serde_json::Value,
-    /// Windows that work on what it reads is about to reach: until there are none, it may be fresh only as changes are still on their way.
+    /// Windows that pending upstream work will make due. While there are any, the table may be fresh only because changes have not arrived yet.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
     pub awaited: serde_json::Value,
-    /// What windows wait for.
+    /// Blocked windows and the reasons.
     pub waits: Vec<WaitStatus>,
     /// Rows that have come for frozen windows, or were left out by `late: ignore`.
     pub late_rows: u64,
     /// The run under way.
     pub running: Option<RunningStatus>,
-    /// Windows that somebody has computed anew, until all are.
+    /// The backfill in progress, if any.
     pub backfill: Option<BackfillStatus>,
     /// Windows whose last run failed.
     pub failures: Vec<FailureStatus>,
@@ -72,13 +72,13 @@ pub struct TableStatus {
     pub broken: Option<String>,
 }
 
-/// Windows that do not run yet, or never.
+/// Windows that are blocked, temporarily or permanently.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct WaitStatus {
     /// The windows.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
     pub windows: serde_json::Value,
-    /// For people.
+    /// The reason, as readable text.
     pub why: String,
 }
 
@@ -87,14 +87,14 @@ pub struct WaitStatus {
 pub struct RunningStatus {
     /// Its number; null until it has its windows claimed.
     pub run: Option<u64>,
-    /// Who runs it.
+    /// The name of the runner that executes it.
     pub runner: Option<String>,
     /// Its windows.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
     pub windows: serde_json::Value,
     /// Why it runs; null if another gateway runs it.
     pub reason: Option<String>,
-    /// Since when.
+    /// When it started.
     pub since: String,
 }
 
@@ -104,7 +104,7 @@ pub struct FailureStatus {
     /// The windows.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
     pub windows: serde_json::Value,
-    /// Attempts in a row.
+    /// The number of consecutive failed attempts.
     pub attempts: u32,
     /// When the last one ended.
     pub at: String,
@@ -130,9 +130,9 @@ pub struct RunStatus {
     pub ended_at: String,
     /// How long it took, ms.
     pub duration_ms: i64,
-    /// Rows its SQL gave.
+    /// The number of rows that its SQL returned.
     pub rows_out: u64,
-    /// Rows of the published difference.
+    /// The number of rows in the published delta.
     pub rows_changed: u64,
 }
 
@@ -213,9 +213,9 @@ fn looking() -> WaitStatus {
     WaitStatus { windows: serde_json::Value::Array(Vec::new()), why: "changes of its inputs are being looked at".into() }
 }
 
-/// What the newest tick saw: cheap to bring up to date table by table, and to hand on.
+/// The status as of the latest tick. It is cheap to update per table and cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct StatusSnapshot {
     /// See [`Status::as_of`].
     pub as_of: Duration,
     /// Definitions are about to take the place of others, whose readers are then due.
@@ -231,7 +231,7 @@ pub struct Seen {
     moving: OrdSet<String>,
 }
 
-impl Seen {
+impl StatusSnapshot {
     /// Nothing is due or running anywhere.
     #[must_use]
     pub fn fresh(&self) -> bool {
@@ -286,7 +286,7 @@ impl Seen {
     }
 
     /// Takes in how one table stands now.
-    pub fn update(&mut self, name: &str, sources: &Sources<'_>) {
+    pub fn update(&mut self, name: &str, sources: &StatusInputs<'_>) {
         let table = sources.table(name);
         mark(&mut self.stale, name, table.state != "fresh");
         mark(&mut self.moving, name, !sources.is_settled(name));
@@ -316,8 +316,8 @@ fn mark(names: &mut OrdSet<String>, name: &str, is: bool) {
     }
 }
 
-/// What the status of a table is made of.
-pub struct Sources<'a> {
+/// The state from which a table's status is built.
+pub struct StatusInputs<'a> {
     /// Wall clock.
     pub now: Micros,
     /// Definitions and published versions.
@@ -325,7 +325,7 @@ pub struct Sources<'a> {
     /// Of all tables.
     pub decisions: &'a Decider,
     /// All that are known.
-    pub failures: &'a Held,
+    pub failures: &'a FailedWindows,
     /// Definitions by name.
     pub artifacts: &'a BTreeMap<String, Arc<Artifact>>,
     /// Runs under way, by table name.
@@ -334,11 +334,11 @@ pub struct Sources<'a> {
     pub last: &'a HashMap<String, RunRecord>,
     /// Why a definition cannot be run.
     pub broken: &'a dyn Fn(&str) -> Option<String>,
-    /// The late rows of a table that its books do not count yet, by input.
+    /// The late rows of a table that its refresh state does not count yet, by input.
     pub late_rows: &'a dyn Fn(TableId, TableId) -> u64,
 }
 
-impl Sources<'_> {
+impl StatusInputs<'_> {
     /// Whether nothing becomes of a table by itself: no run is under way, planned, claimed elsewhere or only a matter of time.
     fn is_settled(&self, name: &str) -> bool {
         if self.running.contains_key(name) {
@@ -457,7 +457,7 @@ mod tests {
 
     #[test]
     fn what_was_seen_of_one_definition_is_not_said_of_the_next() {
-        let mut seen = Seen::default();
+        let mut seen = StatusSnapshot::default();
         seen.retain(&catalog("old"));
         seen.tables.insert("app.x".into(), Arc::new(TableStatus { state: "failed", version: 3, ..TableStatus::unseen("app.x") }));
         let shown = ["old", "new"].map(|fingerprint| seen.status(&catalog(fingerprint)));

@@ -1,28 +1,28 @@
-//! What the scheduler and the API share.
+//! State shared by the scheduler and the API: the status snapshot, recorded failures, and wake-up signals.
 
 use super::failure_bisect::Failures;
-use super::report::Seen;
+use super::report::StatusSnapshot;
 use parking_lot::Mutex;
 use protocol::rpc::master::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{Notify, mpsc, watch};
 
-/// See the module's page.
-pub struct Shared {
+/// The state that the scheduler loop shares with the [`Runner`](crate::Runner) handle.
+pub struct SharedState {
     /// Makes the loop look again at once.
     pub wake: Notify,
     /// A plain lock, never held across an await.
     failures: Mutex<Failures>,
     /// By the newest tick.
-    pub seen: watch::Sender<Seen>,
+    pub seen: watch::Sender<StatusSnapshot>,
     /// The next tick decides on everything.
     all: AtomicBool,
     /// Takes what is wrong with tables, if somebody is to be told.
     pub alerts: OnceLock<mpsc::Sender<Vec<Command>>>,
 }
 
-impl Shared {
+impl SharedState {
     /// Nothing known yet.
     #[must_use]
     pub fn new() -> Arc<Self> {

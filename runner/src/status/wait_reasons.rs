@@ -1,16 +1,16 @@
-//! What windows have waited for, until a run has computed them: its record says it.
+//! Wait reasons: remembers why windows were blocked until a run computes them. The run record then lists the reasons.
 
 use common::time::Micros;
 use common::version::RangeSet;
 use derived::due::Decision;
 use std::collections::HashMap;
 
-/// Waits that are kept of one table; past it the oldest are forgotten.
-const MOST: usize = 50;
+/// The maximum number of waits kept per table. The oldest are dropped first.
+const MAX_WAITS_PER_TABLE: usize = 50;
 
-/// Windows that have waited for one thing.
+/// Windows that were blocked for one reason.
 #[derive(Debug)]
-struct Past {
+struct WaitRecord {
     why: String,
     windows: RangeSet,
     since: Micros,
@@ -18,9 +18,9 @@ struct Past {
 
 /// Waits by table, oldest first.
 #[derive(Debug, Default)]
-pub struct Waited(HashMap<String, Vec<Past>>);
+pub struct WaitReasons(HashMap<String, Vec<WaitRecord>>);
 
-impl Waited {
+impl WaitReasons {
     /// Takes in what waits by a new decision. What is not due any more was computed by somebody else.
     pub fn note(&mut self, decision: &Decision, now: Micros) {
         if decision.waits.is_empty() && !self.0.contains_key(&decision.table) {
@@ -32,7 +32,7 @@ impl Waited {
         for wait in &decision.waits {
             let before = known.iter().filter(|past| past.why == wait.why);
             let windows = before.fold(wait.windows.clone(), |new, past| new.subtract(&past.windows));
-            known.push(Past { why: wait.why.clone(), windows, since: now });
+            known.push(WaitRecord { why: wait.why.clone(), windows, since: now });
         }
         self.tidy(&decision.table);
     }
@@ -47,7 +47,7 @@ impl Waited {
     fn tidy(&mut self, table: &str) {
         let Some(known) = self.0.get_mut(table) else { return };
         known.retain(|past| !past.windows.is_empty());
-        known.drain(..known.len().saturating_sub(MOST));
+        known.drain(..known.len().saturating_sub(MAX_WAITS_PER_TABLE));
         if known.is_empty() {
             self.0.remove(table);
         }
@@ -56,7 +56,7 @@ impl Waited {
     /// What these windows of a table have waited for, for people.
     #[must_use]
     pub fn of(&self, table: &str, windows: &RangeSet) -> Vec<String> {
-        let mut told: Vec<&Past> = Vec::new();
+        let mut told: Vec<&WaitRecord> = Vec::new();
         for past in self.0.get(table).into_iter().flatten().filter(|past| !past.windows.intersect(windows).is_empty()) {
             if !told.iter().any(|earlier| earlier.why == past.why) {
                 told.push(past);
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_run_says_what_its_own_windows_have_waited_for_and_since_when() {
-        let mut waited = Waited::default();
+        let mut waited = WaitReasons::default();
         waited.note(&decision(RangeSet::empty(), &[("x is not complete", windows(0, 10))]), Micros(1_000_000));
         // The first is due, and waits for something else; the next one waits as it did.
         let waits = [("y has due windows", windows(0, 10)), ("x is not complete", windows(10, 20))];
@@ -108,10 +108,10 @@ mod tests {
 
     #[test]
     fn waits_of_a_table_are_bounded() {
-        let mut waited = Waited::default();
-        for n in 0..2 * MOST {
+        let mut waited = WaitReasons::default();
+        for n in 0..2 * MAX_WAITS_PER_TABLE {
             waited.note(&decision(windows(0, 10), &[(n.to_string().as_str(), windows(0, 10))]), Micros(0));
         }
-        assert_eq!(waited.of("a.b", &windows(0, 10)).len(), MOST);
+        assert_eq!(waited.of("a.b", &windows(0, 10)).len(), MAX_WAITS_PER_TABLE);
     }
 }

@@ -1,12 +1,13 @@
-//! Columns that a definition has got, computed alone and put beside the cells that rows have.
+//! Backfill of added columns: computes only a definition's new columns and adds their cells to the existing rows.
 //!
-//! The query is kept to them and the key, so it neither reads nor computes what only other columns need, and nothing else is written.
+//! The query is projected to those columns and the key. It neither reads nor computes what only other columns need, and no other
+//! column is written.
 
-use super::delta::Difference;
+use super::delta::Delta;
 use super::stored_row::{StoredRow, checksum};
-use super::window_records::{Item, holds};
+use super::window_records::{RowDigest, contains_time};
 use crate::encode::{Output, OutputCell};
-use crate::run_spec::Work;
+use crate::run_spec::RunSpec;
 use common::Result;
 use common::edit::RowEdit;
 use common::row::Row;
@@ -17,9 +18,9 @@ use derived::artifact::Artifact;
 use derived::definition::row_test::RowTest;
 use std::sync::Arc;
 
-/// A work that gives the [added](Work::added) columns of this one; `None` if it has none.
+/// A work that gives the [added](RunSpec::added) columns of this one; `None` if it has none.
 #[must_use]
-pub fn alone(work: &Work) -> Option<Work> {
+pub fn alone(work: &RunSpec) -> Option<RunSpec> {
     if work.added.is_empty() {
         return None;
     }
@@ -38,28 +39,28 @@ pub fn alone(work: &Work) -> Option<Work> {
         columns.iter().map(|c| &c.name).chain(tests.iter().filter_map(RowTest::answer)).map(String::as_str),
     );
     let stored = work.table.columns.iter().filter(|c| work.added.contains(&c.name)).cloned().collect();
-    Some(Work {
+    Some(RunSpec {
         artifact: Arc::new(Artifact { sql, columns, tests, ..Artifact::clone(artifact) }),
         table: Arc::new(Table { columns: stored, ..Table::clone(&work.table) }),
         ..work.clone()
     })
 }
 
-/// Puts the sorted output of [`alone`] beside the table's rows, which are given in key order.
-pub struct Widening<'a> {
-    work: &'a Work,
+/// Builds the delta that adds the sorted output of [`alone`] to the table's rows, which must arrive in key order.
+pub struct AddedColumnsDelta<'a> {
+    work: &'a RunSpec,
     windows: RangeSet,
     output: &'a Output,
     timestamp: Micros,
     /// `None` once a row is not as it was expected.
-    found: Option<Difference>,
+    found: Option<Delta>,
 }
 
-impl<'a> Widening<'a> {
+impl<'a> AddedColumnsDelta<'a> {
     /// New cells get `timestamp`, or the time of their row where rows are dropped by their age.
     #[must_use]
-    pub fn new(work: &'a Work, output: &'a Output, timestamp: Micros) -> Self {
-        Self { work, windows: work.windows(), output, timestamp, found: Some(Difference::default()) }
+    pub fn new(work: &'a RunSpec, output: &'a Output, timestamp: Micros) -> Self {
+        Self { work, windows: work.windows(), output, timestamp, found: Some(Delta::default()) }
     }
 
     /// Takes the table's next row.
@@ -70,14 +71,14 @@ impl<'a> Widening<'a> {
         let Some(found) = &mut self.found else { return Ok(()) };
         let (stored, window) = (StoredRow::of(&self.work.table, row), self.work.artifact.window.as_ref());
         let time = window.map(|window| stored.time(&self.work.table, window)).transpose()?.unwrap_or_default();
-        if !holds(&self.windows, time) {
+        if !contains_time(&self.windows, time) {
             return Ok(());
         }
         let Some(new) = self.output.get(found.after.len()).filter(|new| new.key == stored.key && new.time == time) else {
             self.found = None;
             return Ok(());
         };
-        let item = |cells: &[OutputCell]| Item { time, checksum: checksum(&stored.key, &OutputCell::pack(cells)) };
+        let item = |cells: &[OutputCell]| RowDigest { time, checksum: checksum(&stored.key, &OutputCell::pack(cells)) };
         found.before.push(item(&stored.shown));
         let mut cells = OutputCell::unpack(new.cells)?;
         if is_blank(&cells) {
@@ -95,7 +96,7 @@ impl<'a> Widening<'a> {
 
     /// The cells to add; `None` if the table has other rows than the output, so that all columns have to be computed.
     #[must_use]
-    pub fn finish(self) -> Option<Difference> {
+    pub fn finish(self) -> Option<Delta> {
         self.found.filter(|found| found.after.len() == self.output.rows().len())
     }
 }

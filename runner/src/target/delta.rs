@@ -1,7 +1,7 @@
-//! A run's output against what its table holds: only what differs is staged.
+//! Delta computation: compares a run's sorted output with the stored rows, so that only differing rows are staged.
 
 use super::stored_row::{StoredRow, checksum};
-use super::window_records::{Item, holds};
+use super::window_records::{RowDigest, contains_time};
 use crate::encode::{Output, OutputCell, OutputRow, key_text};
 use common::edit::RowEdit;
 use common::row::Row;
@@ -14,22 +14,22 @@ use derived::artifact::OutputWindow;
 /// Bytes of an edit beside key and cells, about.
 const EDIT_BYTES: usize = 18;
 
-/// What to stage, and what it replaces.
+/// The edits to stage, with digests of the rows before and after them.
 #[derive(Debug, Default)]
-pub struct Difference {
+pub struct Delta {
     /// [Packed](RowEdit::pack), in key order.
     pub edits: Vec<u8>,
     /// How many these are.
     pub changed: u64,
     /// Rows (merge: parts) that the windows held before.
-    pub before: Vec<Item>,
+    pub before: Vec<RowDigest>,
     /// Those they hold afterwards.
-    pub after: Vec<Item>,
+    pub after: Vec<RowDigest>,
     /// Of a merge with windows: what readers see of the rows that change.
     pub folded: Output,
 }
 
-impl Difference {
+impl Delta {
     /// Adds the edit of a row behind all so far.
     pub fn push(&mut self, edit: RowEdit<'_>) {
         edit.pack(&mut self.edits);
@@ -46,16 +46,16 @@ pub enum Scope<'a> {
     Windows(&'a RangeSet, &'a OutputWindow),
 }
 
-/// Compares a sorted output with the table's rows, which are given in key order.
-pub struct Comparison<'a> {
+/// Builds a [`Delta`] from a sorted output and the table's rows, which must arrive in key order.
+pub struct DeltaBuilder<'a> {
     table: &'a Table,
     scope: Scope<'a>,
     timestamp: Micros,
     output: &'a Output,
-    found: Difference,
+    found: Delta,
 }
 
-impl<'a> Comparison<'a> {
+impl<'a> DeltaBuilder<'a> {
     /// `output` is sorted by key; changed cells get `timestamp`, or the time of their row where rows are dropped by their age.
     #[must_use]
     pub fn new(table: &'a Table, scope: Scope<'a>, output: &'a Output, timestamp: Micros) -> Self {
@@ -64,7 +64,7 @@ impl<'a> Comparison<'a> {
             scope,
             timestamp,
             output,
-            found: Difference { after: Vec::with_capacity(output.rows().len()), ..Difference::default() },
+            found: Delta { after: Vec::with_capacity(output.rows().len()), ..Delta::default() },
         }
     }
 
@@ -81,12 +81,12 @@ impl<'a> Comparison<'a> {
         };
         let computed = self.next_if(|key| key == stored.key);
         if let Scope::Windows(windows, _) = self.scope
-            && !holds(windows, time)
+            && !contains_time(windows, time)
         {
             return if computed.is_some() { Err(self.elsewhere(&stored, time)) } else { Ok(()) };
         }
         let shown = OutputCell::pack(&stored.shown);
-        self.found.before.push(Item { time, checksum: checksum(&stored.key, &shown) });
+        self.found.before.push(RowDigest { time, checksum: checksum(&stored.key, &shown) });
         match computed {
             None => self.found.push(RowEdit::delete(&stored.key)),
             Some(new) if new.cells != shown => self.put(new, true),
@@ -97,7 +97,7 @@ impl<'a> Comparison<'a> {
 
     /// All that differs.
     #[must_use]
-    pub fn finish(mut self) -> Difference {
+    pub fn finish(mut self) -> Delta {
         if self.found.after.is_empty() {
             // All rows are new.
             self.found.edits.reserve(self.output.bytes() + self.output.rows().len() * EDIT_BYTES);
@@ -115,11 +115,11 @@ impl<'a> Comparison<'a> {
     /// Takes the output's next row, if its key is wanted.
     fn next_if(&mut self, wanted: impl Fn(&[u8]) -> bool) -> Option<OutputRow<'a>> {
         let row = self.output.get(self.found.after.len()).filter(|row| wanted(row.key))?;
-        self.found.after.push(Item { time: row.time, checksum: checksum(row.key, row.cells) });
+        self.found.after.push(RowDigest { time: row.time, checksum: checksum(row.key, row.cells) });
         Some(row)
     }
 
-    /// A new row deletes nothing: scans have to judge each row with a delete by itself. The cells of rows that are dropped by their age
+    /// A new row deletes nothing: scans must resolve visibility separately for each row with a tombstone. The cells of rows that are dropped by their age
     /// carry their time.
     fn put(&mut self, row: OutputRow<'_>, replaces: bool) {
         let ages = matches!(self.scope, Scope::Windows(_, window) if window.keep.is_some());

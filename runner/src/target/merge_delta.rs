@@ -1,12 +1,12 @@
-//! The `merge` strategy: one part a key and window, the shown row is the fold of its parts.
+//! Delta computation for the `merge` strategy. A row has one merge part per window, and its visible cells are the fold of its parts.
 //!
-//! Parts lie in a hidden family of the row itself (see [`Part`]). A run swaps the parts of its windows; a key whose
-//! parts changed is folded again, a key without parts is deleted. Whenever a key is written, its parts of frozen windows become one,
-//! so that a row does not grow for ever.
+//! Parts are stored in a hidden family of the row itself (see [`Part`]). A run replaces the parts of its windows. A key whose parts
+//! changed is folded again, and a key without parts is deleted. Whenever a key is written, its parts of frozen windows are combined
+//! into one, so that a row does not grow without bound.
 
-use super::delta::Difference;
+use super::delta::Delta;
 use super::stored_row::{StoredRow, checksum};
-use super::window_records::{Item, holds};
+use super::window_records::{RowDigest, contains_time};
 use crate::encode::{OutputCell, OutputRow};
 use bytes::Bytes;
 use common::edit::RowEdit;
@@ -38,8 +38,8 @@ pub trait FoldParts: Send + Sync {
     fn base(&self, parts: &Parts, until: Micros) -> Result<Bytes>;
 }
 
-/// Swaps the parts of some windows in rows that are given in key order.
-pub struct PartsComparison<'a> {
+/// Builds the [`Delta`] that replaces the parts of some windows. Stored rows must arrive in key order.
+pub struct MergeDeltaBuilder<'a> {
     table: &'a Table,
     family: FamilyId,
     windows: &'a RangeSet,
@@ -48,10 +48,10 @@ pub struct PartsComparison<'a> {
     /// The windows before it are frozen.
     frozen_until: Micros,
     output: Peekable<std::collections::btree_map::IntoIter<Bytes, Parts>>,
-    found: Difference,
+    found: Delta,
 }
 
-impl<'a> PartsComparison<'a> {
+impl<'a> MergeDeltaBuilder<'a> {
     /// `output` holds the new parts of all of `windows` by row key.
     ///
     /// # Errors
@@ -66,7 +66,7 @@ impl<'a> PartsComparison<'a> {
         let family = table.family(Part::FAMILY).filter(|f| f.hidden).map(|f| f.id);
         let family = family.ok_or_else(|| Error::internal(format!("table '{}' has no family for merge parts", table.name)))?;
         let output = output.into_iter().peekable();
-        Ok(Self { table, family, windows, fold, timestamp, frozen_until: Micros::MIN, output, found: Difference::default() })
+        Ok(Self { table, family, windows, fold, timestamp, frozen_until: Micros::MIN, output, found: Delta::default() })
     }
 
     /// The same where no run computes the windows before this time any more.
@@ -93,7 +93,7 @@ impl<'a> PartsComparison<'a> {
     ///
     /// # Errors
     /// As [`FoldParts::fold`].
-    pub fn finish(mut self) -> Result<Difference> {
+    pub fn finish(mut self) -> Result<Delta> {
         while let Some((key, parts)) = self.output.next() {
             self.compare(key, &Parts::new(), parts, &[])?;
         }
@@ -105,8 +105,8 @@ impl<'a> PartsComparison<'a> {
         let based = old.get(&Part::BASE).map(|base| Part::decode(base)).transpose()?.and_then(|base| base.until()).unwrap_or(Micros::MIN);
         let computed = computed.split_off(&based);
         let (before, kept): (Parts, Parts) =
-            old.iter().map(|(w, p)| (*w, p.clone())).partition(|(w, _)| *w != Part::BASE && holds(self.windows, *w));
-        let item = |(window, part): (&Micros, &Bytes)| Item {
+            old.iter().map(|(w, p)| (*w, p.clone())).partition(|(w, _)| *w != Part::BASE && contains_time(self.windows, *w));
+        let item = |(window, part): (&Micros, &Bytes)| RowDigest {
             time: *window,
             checksum: checksum(&key, &OutputCell::pack(&[self.cell(*window, part)])),
         };

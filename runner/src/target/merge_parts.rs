@@ -1,4 +1,4 @@
-//! The output of a merge's SQL as parts, and parts as the shown cells of a row.
+//! Merge parts: encodes the output of a merge's SQL as one part per key and window, and folds parts into the visible cells of a row.
 
 use super::merge_delta::{FoldParts, Parts};
 use crate::encode::{Output, OutputCell, OutputRow, TypedColumn, time_type, time_within, type_of};

@@ -1,4 +1,13 @@
-//! TODO-DOC
+//! The target table of a run: reads its stored rows, computes the delta to stage, and checks constraints.
+//!
+//! - `snapshot` reads the table at one version.
+//! - `stored_row` decodes a stored row and computes its checksum.
+//! - `delta` compares a run's output with the stored rows.
+//! - `merge_parts` and `merge_delta` encode, fold and compare the parts of the `merge` strategy.
+//! - `added_columns` computes the delta for newly added columns.
+//! - `window_records` stores which run produced which windows.
+//! - `row_checks` and `unique_check` enforce the definition's tests and unique key.
+//! - `test_failures` summarizes the rows that fail a test.
 
 pub(crate) mod added_columns;
 pub(crate) mod delta;

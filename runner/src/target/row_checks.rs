@@ -1,10 +1,10 @@
-//! The tests of a definition that look at one row at a time.
+//! Row-level tests of a definition: the checks that need only one row at a time.
 //!
-//! Those of columns that a merge folds are held against what is published: a sum may leave its range although none of its rows does,
-//! and `coalesce` has a value although some of them lack one.
+//! Tests of columns that a merge folds are checked against the folded rows. A sum can leave its range although no input row does,
+//! and `coalesce` has a value although some input rows have none.
 
 use super::stored_row::value_in;
-use super::test_failures::Failing;
+use super::test_failures::TestFailures;
 use crate::encode::{Output, OutputRow, type_of};
 use common::schema::{Table, arrow_type};
 use common::value::Value;
@@ -45,7 +45,7 @@ fn is_of_fold(artifact: &Artifact, test: &RowTest) -> bool {
 }
 
 fn hold(artifact: &Artifact, test: &RowTest, batches: &[RecordBatch]) -> Result<()> {
-    let mut failing = Failing::default();
+    let mut failing = TestFailures::default();
     for batch in batches {
         failing.add(artifact, batch, &test.failing(batch)?)?;
     }

@@ -1,4 +1,4 @@
-//! What a derived table holds at the version that a run starts from.
+//! Snapshot reads of a derived table at the base version of a run: rows by window or by key, and window records.
 
 use super::merge_delta::qualifier_of;
 use super::window_records::{self, WindowRecord};
@@ -25,7 +25,7 @@ const MAX_READS: usize = 8;
 pub const MAX_KEYS: usize = 10_000;
 
 /// A derived table at one version.
-pub struct Base<'a> {
+pub struct TargetSnapshot<'a> {
     /// The cluster.
     pub cluster: &'a Arc<Cluster>,
     /// The table.
@@ -34,7 +34,7 @@ pub struct Base<'a> {
     pub version: Seq,
 }
 
-impl Base<'_> {
+impl TargetSnapshot<'_> {
     /// Its visible rows in key order; of a table with windows, at least those that lie in `windows`.
     #[must_use]
     pub fn rows(&self, windows: Option<(&OutputWindow, &RangeSet)>) -> Rows {

@@ -1,4 +1,4 @@
-//! Rows of a derived table as the table holds them.
+//! Stored rows of a derived table: separates visible from hidden cells, decodes values, and computes the row checksum.
 
 use crate::encode::{OutputCell, instant};
 use bytes::Bytes;

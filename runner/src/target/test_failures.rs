@@ -1,4 +1,4 @@
-//! Rows that fail a test: how many, and the keys of the first.
+//! Summary of the rows that fail a test: their count and the first few keys.
 
 use crate::encode::{TypedColumn, describe};
 use common::Result;
@@ -7,19 +7,19 @@ use datafusion::arrow::record_batch::RecordBatch;
 use derived::artifact::Artifact;
 use std::fmt;
 
-/// Keys that are kept: enough to find out what is wrong.
-const KEYS: usize = 5;
+/// The number of failing keys that are kept, enough for a diagnosis.
+const MAX_REPORTED_KEYS: usize = 5;
 
-/// The rows that fail one test. Other values than their keys are not kept: they may be private.
+/// The rows that fail one test. Only keys are kept, because other values may be private.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Failing {
+pub struct TestFailures {
     /// How many.
     pub rows: usize,
     /// Of the first, as `user_id = 'u1', day = 2026-01-01`.
     pub keys: Vec<String>,
 }
 
-impl Failing {
+impl TestFailures {
     /// Counts the marked rows of a batch, which is an output of the definition or rows of its table.
     ///
     /// # Errors
@@ -27,14 +27,14 @@ impl Failing {
     pub fn add(&mut self, artifact: &Artifact, batch: &RecordBatch, marked: &BooleanArray) -> Result<()> {
         self.rows += marked.true_count();
         let rows = marked.iter().enumerate().filter(|(_, fails)| *fails == Some(true)).map(|(row, _)| row);
-        for row in rows.take(KEYS.saturating_sub(self.keys.len())) {
+        for row in rows.take(MAX_REPORTED_KEYS.saturating_sub(self.keys.len())) {
             self.keys.push(key(artifact, batch, row)?);
         }
         Ok(())
     }
 }
 
-impl fmt::Display for Failing {
+impl fmt::Display for TestFailures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (rows, more) = (self.rows, if self.rows > self.keys.len() { ", …" } else { "" });
         write!(f, "{rows} row{}: ({}){more}", if rows == 1 { "" } else { "s" }, self.keys.join("), ("))

@@ -1,7 +1,7 @@
-//! What no two rows may agree in, held for the rows that a run changes: among each other, and against all that it leaves as they are.
+//! Uniqueness constraints: checks the rows that a run changes against each other and against the rows that it leaves unchanged.
 
-use super::delta::Difference;
-use super::snapshot::Base;
+use super::delta::Delta;
+use super::snapshot::TargetSnapshot;
 use super::stored_row::value_in;
 use crate::encode::{TypedColumn, describe, key_text, type_of};
 use cluster_client::TabletScan;
@@ -21,8 +21,8 @@ use derived::definition::row_test::RowTest;
 use futures::TryStreamExt;
 use std::collections::{HashMap, HashSet};
 
-/// Values that tablets are asked for by name; of more they give all.
-const MOST_VALUES: usize = 1_000;
+/// The maximum number of values pushed down to tablets as an `IN` list. With more, the scan returns all rows.
+const MAX_IN_LIST_VALUES: usize = 1_000;
 
 /// Columns in all of which no two rows may agree.
 struct Rule<'a> {
@@ -31,14 +31,14 @@ struct Rule<'a> {
     test: Option<&'a RowTest>,
 }
 
-/// By their [encoded](Rule::encode) values: the keys of changed rows, with these values.
-type Taken<'a> = HashMap<Vec<u8>, (&'a [u8], Vec<Option<Value>>)>;
+/// The key and the constrained values of each changed row, by their [encoded](Rule::encode) values.
+type ChangedValues<'a> = HashMap<Vec<u8>, (&'a [u8], Vec<Option<Value>>)>;
 
 /// Holds the unique key of a definition, and its tests that compare rows with each other.
 ///
 /// # Errors
 /// `InvalidArgument`, naming the rule and the keys of two rows that break it.
-pub async fn check(base: &Base<'_>, artifact: &Artifact, found: &Difference) -> Result<()> {
+pub async fn check(base: &TargetSnapshot<'_>, artifact: &Artifact, found: &Delta) -> Result<()> {
     for rule in rules(base.table, artifact) {
         let changes = RowEdit::unpack(&found.edits).collect::<Result<Vec<_>>>()?;
         let taken = rule.taken(base.table, &changes)?;
@@ -62,8 +62,8 @@ fn rules<'a>(table: &Table, artifact: &'a Artifact) -> Vec<Rule<'a>> {
 }
 
 impl Rule<'_> {
-    fn taken<'a>(&self, table: &Table, changes: &[RowEdit<'a>]) -> Result<Taken<'a>> {
-        let mut taken = Taken::new();
+    fn taken<'a>(&self, table: &Table, changes: &[RowEdit<'a>]) -> Result<ChangedValues<'a>> {
+        let mut taken = ChangedValues::new();
         for row in changes.iter().filter(|row| !row.sets.is_empty()) {
             let values = self.columns.iter().map(|column| value_in(table, column, row.key, row.sets)).collect::<Result<Vec<_>>>()?;
             if self.test.is_some() && values.contains(&None) {
@@ -77,7 +77,7 @@ impl Rule<'_> {
     }
 
     /// Looks for rows with such values among those that are not `touched`.
-    async fn against_others(&self, base: &Base<'_>, taken: &Taken<'_>, touched: &HashSet<&[u8]>) -> Result<()> {
+    async fn against_others(&self, base: &TargetSnapshot<'_>, taken: &ChangedValues<'_>, touched: &HashSet<&[u8]>) -> Result<()> {
         let (table, wanted) = (base.table, self.scan(base.table, taken)?);
         for tablet in base.cluster.tablets_in(table, &wanted.spec.ranges)? {
             let mut batches = base.cluster.scan_tablet(table, &tablet, wanted.clone(), Some(VersionMap::whole(base.version)));
@@ -88,7 +88,7 @@ impl Rule<'_> {
         Ok(())
     }
 
-    fn check_batch(&self, table: &Table, batch: &RecordBatch, taken: &Taken<'_>, touched: &HashSet<&[u8]>) -> Result<()> {
+    fn check_batch(&self, table: &Table, batch: &RecordBatch, taken: &ChangedValues<'_>, touched: &HashSet<&[u8]>) -> Result<()> {
         let typed = |name: &str| TypedColumn::of(batch, name, type_of(table, name)?, 1);
         let columns = self.columns.iter().map(|name| typed(name)).collect::<Result<Vec<_>>>()?;
         let parts = table.key.iter().map(|part| typed(&part.name)).collect::<Result<Vec<_>>>()?;
@@ -104,12 +104,12 @@ impl Rule<'_> {
     }
 
     /// The keys and values of all rows that may have one of the taken values, and of few others where these are few.
-    fn scan(&self, table: &Table, taken: &Taken<'_>) -> Result<TabletScan> {
+    fn scan(&self, table: &Table, taken: &ChangedValues<'_>) -> Result<TabletScan> {
         let listed = |(at, column): (usize, &&str)| {
             let values = taken.values().map(|(_, values)| values[at].clone().filter(|value| value.ty() != ValueType::Float64));
             Some(Predicate { column: (*column).to_owned(), test: Test::In(values.collect::<Option<_>>()?) })
         };
-        let predicates: Vec<_> = self.columns.iter().enumerate().filter(|_| taken.len() <= MOST_VALUES).filter_map(listed).collect();
+        let predicates: Vec<_> = self.columns.iter().enumerate().filter(|_| taken.len() <= MAX_IN_LIST_VALUES).filter_map(listed).collect();
         let keys = table.key_schema();
         let leading = predicates.iter().find(|p| keys.unsalted().first().is_some_and(|part| part.name == p.column));
         let ranges = match leading.map(|p| &p.test) {

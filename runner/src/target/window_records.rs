@@ -1,13 +1,17 @@
-//! Window records: which run made which windows, kept in hidden rows of the table itself.
+//! Window records: per-run metadata that says which run produced which windows, stored in hidden rows of the table itself.
 //!
-//! One record a run, as JSON. Rows and checksum are sums over what the record's windows hold, so a later run of some of
-//! these windows takes its part out of them; a record without windows is deleted.
+//! Each run has one JSON record. Its row count and checksum are sums over the rows in its windows. A later run of some of those
+//! windows subtracts their share. A record with no windows left is deleted.
 //!
-//! A table that grows by a run a window has as many records as windows, and each run needs those of its own windows. So a
-//! record lies under `HIDDEN_PREFIX 'w' bits stretch run` (1, 8 and 8 bytes, big-endian): time is cut into stretches of 2^`bits`
-//! µs, and of all stretches that hold the whole of what the run made this is the shortest. A run looks into the one or two
-//! stretches of each length that its own windows lie in, and finds a handful of records however many there are. The record
-//! of a run without an end in time lies under `HIDDEN_PREFIX 'w' run`, where each run looks too.
+//! # Key layout
+//!
+//! A table that grows by one run per window has as many records as windows, but a run needs only those of its own windows.
+//! A record's key is therefore `HIDDEN_PREFIX 'w' bits bucket run`, where the last three take 1, 8 and 8 bytes, big-endian.
+//! Time is divided into buckets of 2^`bits` µs, and the record goes into the shortest bucket that contains all windows of its run.
+//!
+//! A run reads, for each bucket length, the one or two buckets that its own windows overlap. It finds a handful of records,
+//! however many the table has. The record of a run with an unbounded time range has the key `HIDDEN_PREFIX 'w' run`.
+//! Every run reads those records too.
 
 use bytes::Bytes;
 use common::edit::{EditCell, RowEdit};
@@ -22,10 +26,10 @@ use serde::{Deserialize, Serialize};
 
 const KIND: u8 = b'w';
 const QUALIFIER: &[u8] = b"record";
-/// Bits that the µs of a second take: no window is shorter, so no stretch need be.
-const LEAST_BITS: u32 = 20;
-/// Where the records of scattered windows are looked for: with more than so many of them, also in between.
-const MAX_PLACES: usize = 8;
+/// The shortest bucket is 2^20 µs, about one second. No window is shorter than a second.
+const MIN_BUCKET_BITS: u32 = 20;
+/// The maximum number of separate time ranges in a record lookup. More ranges are joined, which also reads the gaps.
+const MAX_LOOKUP_RANGES: usize = 8;
 
 /// What one run made, as far as no later run has made it anew.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,9 +51,9 @@ pub struct WindowRecord {
     pub checksum: Option<u64>,
 }
 
-/// One row or part that lies in a window.
+/// The time and checksum of one row or merge part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Item {
+pub struct RowDigest {
     /// When; anything for a table without windows.
     pub time: Micros,
     /// Its [`super::stored_row::checksum`].
@@ -59,12 +63,12 @@ pub struct Item {
 impl WindowRecord {
     /// A record of a run that made these items.
     #[must_use]
-    pub fn of(run: RunId, windows: RangeSet, fingerprint: &str, items: &[Item]) -> Self {
+    pub fn of(run: RunId, windows: RangeSet, fingerprint: &str, items: &[RowDigest]) -> Self {
         let checksum = Some(items.iter().fold(0u64, |sum, i| sum.wrapping_add(i.checksum)));
         Self { key: key(run, &windows), run, windows, fingerprint: fingerprint.into(), rows: items.len() as u64, checksum }
     }
 
-    fn take_out(&mut self, item: &Item) {
+    fn take_out(&mut self, item: &RowDigest) {
         self.rows = self.rows.saturating_sub(1);
         self.checksum = self.checksum.map(|sum| sum.wrapping_sub(item.checksum));
     }
@@ -96,19 +100,19 @@ pub fn edits(table: &Table, mut records: Vec<WindowRecord>, timestamp: Micros) -
 /// Where a derived table keeps the records of all runs that made some of these windows, and few others.
 #[must_use]
 pub fn ranges(windows: &RangeSet) -> Vec<KeyRange> {
-    let scattered: Option<Vec<_>> = windows.joined(MAX_PLACES).ranges().iter().map(|range| ends(*range)).collect();
+    let scattered: Option<Vec<_>> = windows.joined(MAX_LOOKUP_RANGES).ranges().iter().map(|range| ends(*range)).collect();
     let Some(scattered) = scattered.filter(|all| !all.is_empty()) else { return vec![KeyRange::prefix(&[HIDDEN_PREFIX, KIND])] };
     // Runs are not as many as would take the first byte of their numbers.
     let without_end = KeyRange::prefix(&[HIDDEN_PREFIX, KIND, 0]);
     let of_length =
-        |bits| scattered.iter().map(move |(first, last)| KeyRange::new(stretch(bits, *first), prefix_end(&stretch(bits, *last))));
-    std::iter::once(without_end).chain((LEAST_BITS..=u64::BITS).flat_map(of_length)).collect()
+        |bits| scattered.iter().map(move |(first, last)| KeyRange::new(bucket_prefix(bits, *first), prefix_end(&bucket_prefix(bits, *last))));
+    std::iter::once(without_end).chain((MIN_BUCKET_BITS..=u64::BITS).flat_map(of_length)).collect()
 }
 
 fn key(run: RunId, windows: &RangeSet) -> Bytes {
     let place = match windows.joined(1).ranges().first().and_then(|range| ends(*range)) {
         None => vec![HIDDEN_PREFIX, KIND],
-        Some((first, last)) => stretch((u64::BITS - (first ^ last).leading_zeros()).max(LEAST_BITS), first),
+        Some((first, last)) => bucket_prefix((u64::BITS - (first ^ last).leading_zeros()).max(MIN_BUCKET_BITS), first),
     };
     [&place[..], &run.0.to_be_bytes()].concat().into()
 }
@@ -119,8 +123,8 @@ fn ends((start, end): (Micros, Micros)) -> Option<(u64, u64)> {
     (start != Micros::MIN && end != Micros::MAX).then(|| (number(start), number(end) - 1))
 }
 
-/// What the keys of records begin with that lie in the stretch of 2^`bits` µs around an instant.
-fn stretch(bits: u32, at: u64) -> Vec<u8> {
+/// The key prefix of the records in the bucket of 2^`bits` µs that contains `at`.
+fn bucket_prefix(bits: u32, at: u64) -> Vec<u8> {
     let number = at.checked_shr(bits).unwrap_or(0);
     // At most 64.
     let bits = bits.to_be_bytes()[3];
@@ -141,7 +145,7 @@ pub fn decode(row: &Row) -> Result<WindowRecord> {
 /// The records to stage along with a run that made `new`, in place of `replaced` items of `old` records, which are at least
 /// those of its windows.
 #[must_use]
-pub fn update(old: Vec<WindowRecord>, replaced: &[Item], new: WindowRecord) -> Vec<WindowRecord> {
+pub fn update(old: Vec<WindowRecord>, replaced: &[RowDigest], new: WindowRecord) -> Vec<WindowRecord> {
     let mut changes = Vec::new();
     for mut record in old {
         let kept = record.windows.subtract(&new.windows);
@@ -149,7 +153,7 @@ pub fn update(old: Vec<WindowRecord>, replaced: &[Item], new: WindowRecord) -> V
             continue;
         }
         let had = std::mem::replace(&mut record.windows, kept);
-        replaced.iter().filter(|item| holds(&had, item.time)).for_each(|item| record.take_out(item));
+        replaced.iter().filter(|item| contains_time(&had, item.time)).for_each(|item| record.take_out(item));
         changes.push(record);
     }
     changes.push(new);
@@ -159,7 +163,7 @@ pub fn update(old: Vec<WindowRecord>, replaced: &[Item], new: WindowRecord) -> V
 /// The records to stage along with a run that made only some keys of a table without windows anew: its record takes
 /// the place of all `old` ones, which together describe what was there before.
 #[must_use]
-pub fn carry_on(mut old: Vec<WindowRecord>, before: &[Item], mut new: WindowRecord) -> Vec<WindowRecord> {
+pub fn carry_on(mut old: Vec<WindowRecord>, before: &[RowDigest], mut new: WindowRecord) -> Vec<WindowRecord> {
     for record in &mut old {
         record.windows = RangeSet::empty();
         new.rows += record.rows;
@@ -170,9 +174,9 @@ pub fn carry_on(mut old: Vec<WindowRecord>, before: &[Item], mut new: WindowReco
     old
 }
 
-/// Whether an instant lies in a set.
+/// Whether `set` contains the instant `at`.
 #[must_use]
-pub fn holds(set: &RangeSet, at: Micros) -> bool {
+pub fn contains_time(set: &RangeSet, at: Micros) -> bool {
     let next = set.ranges().partition_point(|&(_, end)| end <= at);
     set.ranges().get(next).is_some_and(|&(start, _)| start <= at)
 }

@@ -1,4 +1,4 @@
-//! Tables that get columns: where their rows stay, only these are computed.
+//! Added columns: if a table's rows stay the same, only the new columns are computed.
 
 use super::super::Runner;
 use super::super::api::{self, ApplyOptions, Repair};

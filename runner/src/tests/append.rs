@@ -1,4 +1,4 @@
-//! Tables without windows that are appended to.
+//! The `append` strategy for tables without windows.
 
 use super::harness::World;
 use crate::api;

@@ -1,4 +1,4 @@
-//! Nobody ever sees half a run, whoever ends and whoever races.
+//! Atomic publish: readers never see part of a run, even when processes stop or race.
 
 use super::super::{Runner, api};
 use super::gates;

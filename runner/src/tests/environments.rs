@@ -1,4 +1,4 @@
-//! Tables of another form, environments, and taking changes back.
+//! Schema changes, environments and rollbacks.
 
 use super::super::Runner;
 use super::super::api::{self, ApplyOptions};

@@ -1,6 +1,6 @@
-//! After any late rows, corrections and deletes, every table equals its SQL over the whole.
+//! Equivalence: after late rows, corrections and deletes, every table equals a full recomputation of its SQL.
 
-use super::harness::{Event, World};
+use super::harness::{Event, World, size};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::collections::BTreeMap;
@@ -80,7 +80,7 @@ async fn tables_equal_their_sql_after_any_late_rows_corrections_and_deletes() {
     world.apply(&[("days.yaml", DAYS), ("big.yaml", BIG), ("users.yaml", USERS), ("totals.yaml", TOTALS)]).await;
     check(&world, 0).await;
     let mut known: BTreeMap<_, _> = first.into_iter().map(|e| ((e.0.clone(), e.1, e.2), e)).collect();
-    for step in 1..8 {
+    for step in 1..size(4, 8) {
         let late: Vec<_> = (0..random.random_range(1..6)).map(|_| event(&mut random)).collect();
         let pick = |random: &mut StdRng| known.values().nth(random.random_range(0..known.len())).cloned().unwrap();
         let corrected: Vec<_> = (0..3).map(|_| pick(&mut random)).map(|e| (e.0, e.1, e.2, e.3 + 1)).collect();

@@ -1,4 +1,4 @@
-//! Runs that stop at a chosen step, until a test lets them go on, or for good, as if their process had.
+//! Failure injection: pauses a run at a chosen step until the test releases it, or forever to simulate a crash.
 
 use crate::execute::executor::Step;
 use parking_lot::Mutex;

@@ -1,5 +1,6 @@
-//! Random projects out of a small grammar. Above the first level every table has the columns `user`, `day` and `n`, so that any may
-//! read any.
+//! Generates random projects from a small grammar.
+//!
+//! Above the first level every table has the columns `user`, `day` and `n`, so any table can read any other.
 
 use rand::Rng;
 use rand::rngs::StdRng;

@@ -1,3 +1,5 @@
+//! Test harness: an in-process cluster with raw tables and a runner, and helpers that write rows and wait for runs.
+
 use super::super::{Runner, Status, api};
 use cluster_client::Cluster;
 use common::ids::{RunId, Seq};
@@ -22,6 +24,11 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(120);
 pub(super) const HOUR: i64 = 3_600_000_000;
 /// 2026-01-01, where all events of tests begin.
 pub(super) const BEGIN: i64 = 1_767_225_600_000_000;
+
+/// Chooses a size for the form of the tests that `STELE_TEST_LONG` selects.
+pub(super) fn size<T>(short: T, long: T) -> T {
+    if std::env::var("STELE_TEST_LONG").is_ok_and(|value| value == "1") { long } else { short }
+}
 
 /// Counts events by day: `test.counts(day, events)`.
 pub(super) const COUNTS: &str = r#"

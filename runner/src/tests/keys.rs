@@ -1,6 +1,6 @@
-//! Tables without windows are computed by key, and windows that a lookup reaches by a query: always what a rebuild gives.
+//! Refresh by key for tables without windows, and affected-window queries for lookups. The result always equals a rebuild.
 
-use super::harness::{Event, World};
+use super::harness::{Event, World, size};
 use crate::status::report::RunStatus;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -110,7 +110,7 @@ async fn tables_by_key_equal_a_rebuild_after_any_inserts_corrections_and_deletes
     let files: Vec<_> = TABLES.iter().map(yaml).chain([("last.yaml".to_owned(), LAST.to_owned())]).collect();
     world.apply(&files.iter().map(|(p, t)| (p.as_str(), t.as_str())).collect::<Vec<_>>()).await;
     check(&world, &format!("at first (STELE_SEED={seed})")).await;
-    for step in 0..6 {
+    for step in 0..size(2, 6) {
         let pick =
             |random: &mut StdRng, events: &BTreeMap<_, Event>| events.values().nth(random.random_range(0..events.len())).cloned().unwrap();
         let new: Vec<_> = (0..random.random_range(0..4)).map(|_| event(&mut random)).collect();

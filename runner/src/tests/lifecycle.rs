@@ -1,4 +1,4 @@
-//! Failures stay where they are; definitions change; runners stop, start and meet.
+//! Lifecycle: failure isolation, changed definitions, and runners that stop, start and run concurrently.
 
 use super::super::Runner;
 use super::gates;

@@ -1,4 +1,4 @@
-//! What is tested of a merge, and what it keeps of old windows.
+//! The `merge` strategy: its row tests, and the parts that it keeps of old windows.
 
 use super::super::api;
 use super::harness::{BEGIN, HOUR, World};

@@ -1,4 +1,4 @@
-//! A webhook is told once of what goes wrong, and when it is over.
+//! Webhook notices: an alert is delivered once when it is raised and once when it is resolved.
 
 use super::super::{Runner, Webhook, api};
 use super::harness::{COUNTS, DEADLINE, World, days};

@@ -1,4 +1,4 @@
-//! Aggregates of which tablets do the first stage, against the same over rows in memory.
+//! Aggregate pushdown: partial aggregates computed by tablets give the same results as a query over rows in memory.
 
 use super::harness::{BEGIN, HOUR, World};
 use super::scans::{answer, in_memory};

@@ -1,13 +1,15 @@
-//! What derived tables mean, held against random projects and random changes: at every publish a window equals its SQL at
-//! the input versions that its run recorded, and once nothing goes on any more each table equals its SQL over all of its
-//! inputs.
+//! Randomized test of the semantics of derived tables, with random projects and random changes.
 //!
-//! `STELE_SEED` runs one seed, `STELE_SEEDS` as many as it says; a failure names its own.
+//! At every publish, a window equals its SQL at the input versions that its run recorded. Once the runner is idle, each table equals
+//! its SQL over all of its inputs.
+//!
+//! `STELE_SEED` runs one seed, and `STELE_SEEDS` sets the number of seeds. A failure prints its seed. Projects have three levels,
+//! or three to six with `STELE_TEST_LONG=1`.
 
 use super::super::Runner;
 use super::gates;
 use super::grammar::{COMPLETE_UNTIL, Defined, files, project};
-use super::harness::{DEADLINE, Event, World};
+use super::harness::{DEADLINE, Event, World, size};
 use crate::execute::executor::Step;
 use common::ids::Seq;
 use common::time::Micros;
@@ -23,14 +25,14 @@ use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-/// Seeds of one run of the tests, unless the environment says otherwise.
+/// The default seeds. The short form runs only the first.
 const SEEDS: [u64; 2] = [3, 4];
 /// Each seed has them all, in an order of its own; after each all is compared.
-const UPSETS: [Upset; 5] = [Upset::Nothing, Upset::Variable, Upset::Form, Upset::Stop, Upset::Crash];
+const DISRUPTIONS: [Disruption; 5] = [Disruption::Nothing, Disruption::Variable, Disruption::Form, Disruption::Stop, Disruption::Crash];
 
 /// What happens beside changes of rows.
 #[derive(Clone, Copy, Debug)]
-enum Upset {
+enum Disruption {
     Nothing,
     /// One gets another value.
     Variable,
@@ -47,7 +49,7 @@ type Versions = BTreeMap<String, u64>;
 
 /// What the runs of a table have made of it so far.
 #[derive(Default)]
-struct Past {
+struct History {
     version: u64,
     /// Of a merge: what its SQL gave in the last run of each window, as `day|user|…`.
     parts: BTreeSet<String>,
@@ -58,21 +60,21 @@ fn seeds() -> Vec<u64> {
     match (number("STELE_SEED"), number("STELE_SEEDS")) {
         (Some(seed), _) => vec![seed],
         (None, Some(many)) => (0..many).collect(),
-        (None, None) => SEEDS.to_vec(),
+        (None, None) => SEEDS[..size(1, SEEDS.len())].to_vec(),
     }
 }
 
 /// What is compared of one table.
-struct Meaning<'a> {
+struct Oracle<'a> {
     world: &'a World,
     artifact: Artifact,
 }
 
-impl Meaning<'_> {
-    fn of<'a>(world: &'a World, name: &str) -> Meaning<'a> {
+impl Oracle<'_> {
+    fn of<'a>(world: &'a World, name: &str) -> Oracle<'a> {
         let catalog = world.cluster.catalog();
         let definition = catalog.definition(name).unwrap();
-        Meaning { world, artifact: Artifact::from_document(&definition.document).unwrap() }
+        Oracle { world, artifact: Artifact::from_document(&definition.document).unwrap() }
     }
 
     fn columns(&self) -> String {
@@ -119,7 +121,7 @@ impl Meaning<'_> {
     }
 
     /// What a run has published, or has found to be there already, against its SQL at the versions that it recorded.
-    async fn check_run(&self, run: &RunRecord, past: &mut Past) {
+    async fn check_run(&self, run: &RunRecord, past: &mut History) {
         let inputs: Versions =
             run.inputs.iter().map(|i| i.split_once('@').unwrap()).map(|(n, v)| (split(n).1, v.parse().unwrap())).collect();
         let own = Versions::from([(self.artifact.name.clone(), past.version)]);
@@ -186,7 +188,7 @@ fn fold(rule: Rule, mut values: impl DoubleEndedIterator<Item = i64>) -> i64 {
 }
 
 /// A project under way.
-struct Life {
+struct Scenario {
     world: World,
     /// The name of its runners, which those of no other test have: gates go by it.
     runner: String,
@@ -195,15 +197,16 @@ struct Life {
     /// Of the last event that had to be a new one.
     last_id: i64,
     checked: BTreeSet<u64>,
-    past: BTreeMap<String, Past>,
+    past: BTreeMap<String, History>,
     random: StdRng,
 }
 
-impl Life {
+impl Scenario {
     async fn begin(seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let levels = random.random_range(3..=6);
-        let mut life = Self {
+        let levels = size(3, levels);
+        let mut scenario = Self {
             world: World::new().await,
             runner: format!("meaning {seed}"),
             tables: project(&mut random, levels),
@@ -213,15 +216,15 @@ impl Life {
             past: BTreeMap::new(),
             random,
         };
-        life.restart().await;
-        let first = (0..40).map(|_| life.event()).collect();
-        life.put(first).await;
-        life.log(20).await;
+        scenario.restart().await;
+        let first = (0..40).map(|_| scenario.event()).collect();
+        scenario.put(first).await;
+        scenario.log(20).await;
         let users: Vec<_> = (0..4).map(|u| (format!("u{u}"), Some(format!("c{}", u % 3)))).collect();
-        life.world.put_users(&users).await;
-        life.world.complete_until(COMPLETE_UNTIL).await;
-        life.apply().await;
-        life
+        scenario.world.put_users(&users).await;
+        scenario.world.complete_until(COMPLETE_UNTIL).await;
+        scenario.apply().await;
+        scenario
     }
 
     fn event(&mut self) -> Event {
@@ -283,21 +286,21 @@ impl Life {
     }
 
     /// Changes of rows with an upset. All runs so far are checked, so definitions may change.
-    async fn step(&mut self, upset: Upset) {
+    async fn step(&mut self, disruption: Disruption) {
         let at = self.random.random_range(0..self.tables.len());
-        match upset {
-            Upset::Variable => {
+        match disruption {
+            Disruption::Variable => {
                 self.tables[at].vary(&mut self.random);
                 self.apply().await;
             }
-            Upset::Form => self.reshape(at).await,
-            Upset::Nothing | Upset::Stop | Upset::Crash => {}
+            Disruption::Form => self.reshape(at).await,
+            Disruption::Nothing | Disruption::Stop | Disruption::Crash => {}
         }
         self.change().await;
-        match upset {
-            Upset::Stop => self.restart().await,
-            Upset::Crash => self.crash().await,
-            Upset::Nothing | Upset::Variable | Upset::Form => {}
+        match disruption {
+            Disruption::Stop => self.restart().await,
+            Disruption::Crash => self.crash().await,
+            Disruption::Nothing | Disruption::Variable | Disruption::Form => {}
         }
     }
 
@@ -345,7 +348,7 @@ impl Life {
             }
         }
         for table in &self.tables {
-            Meaning::of(&self.world, &format!("test.{}", table.name)).check_now(what).await;
+            Oracle::of(&self.world, &format!("test.{}", table.name)).check_now(what).await;
         }
     }
 
@@ -356,10 +359,10 @@ impl Life {
         let past = self.past.entry(name.clone()).or_default();
         match run.version.0 {
             0 => {}
-            1 => *past = Past { version: 1, parts: BTreeSet::new() },
+            1 => *past = History { version: 1, parts: BTreeSet::new() },
             version => past.version = version,
         }
-        Meaning::of(&self.world, &name).check_run(run, past).await;
+        Oracle::of(&self.world, &name).check_run(run, past).await;
     }
 }
 
@@ -369,7 +372,7 @@ struct Seed(u64);
 impl Drop for Seed {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("this was STELE_SEED={}", self.0);
+            eprintln!("this was STELE_SEED={}{}", self.0, size("", " STELE_TEST_LONG=1"));
         }
     }
 }
@@ -380,13 +383,13 @@ async fn at_every_publish_a_window_equals_its_sql_and_in_the_end_each_table_a_re
         let _named = Seed(seed);
         let deadline = DEADLINE * 2;
         let all = async {
-            let mut life = Life::begin(seed).await;
-            life.settle("at first").await;
-            let mut upsets = UPSETS;
-            upsets.shuffle(&mut life.random);
-            for upset in upsets {
-                life.step(upset).await;
-                life.settle(&format!("after {upset:?} of seed {seed}")).await;
+            let mut scenario = Scenario::begin(seed).await;
+            scenario.settle("at first").await;
+            let mut disruptions = DISRUPTIONS;
+            disruptions.shuffle(&mut scenario.random);
+            for disruption in disruptions {
+                scenario.step(disruption).await;
+                scenario.settle(&format!("after {disruption:?} of seed {seed}")).await;
             }
         };
         tokio::time::timeout(deadline, all).await.unwrap_or_else(|_| panic!("seed {seed} does not settle"));

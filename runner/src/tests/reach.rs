@@ -1,7 +1,7 @@
-//! Changes that cause no run.
+//! Irrelevant updates: input changes that cause no run.
 
 use super::harness::{BEGIN, COUNTS, Event, HOUR, World, days};
-use crate::detect::input_tracker::Follower;
+use crate::detect::input_tracker::InputTracker;
 use common::time::Micros;
 use common::version::RangeSet;
 use derived::due::Decider;
@@ -52,13 +52,13 @@ async fn changed_windows_are_told_without_reading_rows_unless_one_would_be_compu
         runner.stop().await;
     }
     let of_day = |day: i64, rows: i64| (0..rows).map(|n| (format!("u{n}"), day * 24 + n % 24, n, 0)).collect::<Vec<_>>();
-    let mut follower = Follower::new(world.cluster.clone(), world.sql.clone(), true);
+    let mut tracker = InputTracker::new(world.cluster.clone(), world.sql.clone(), true);
     // The windows that are pending after these rows, and the bytes that it took to find them.
     let mut follow = async |rows: Vec<Event>| {
         world.put(&rows).await;
         let before = world.cluster.received().bytes_read;
-        follower.collect(&BTreeSet::new(), true, &Decider::default()).await;
-        (follower.pending().values().next().cloned().unwrap_or_default(), world.cluster.received().bytes_read - before)
+        tracker.collect(&BTreeSet::new(), true, &Decider::default()).await;
+        (tracker.pending().values().next().cloned().unwrap_or_default(), world.cluster.received().bytes_read - before)
     };
     let day = |n: i64| RangeSet::of(Micros(BEGIN + n * 24 * HOUR), Micros(BEGIN + (n + 1) * 24 * HOUR));
     // The tablet hears with its next orders that it is followed.
@@ -78,13 +78,13 @@ async fn new_window_dates_compile_nothing() {
     let world = World::new().await;
     world.put(&days(1)).await;
     world.apply(&[("counts.yaml", COUNTS)]).await;
-    let mut follower = Follower::new(world.cluster.clone(), world.sql.clone(), true);
+    let mut tracker = InputTracker::new(world.cluster.clone(), world.sql.clone(), true);
     let mut compiled_for = async |n: i64| {
         world.put(&days(n)).await;
         world.fresh().await;
         assert_eq!(world.rows("select count(*) from test.counts").await, [n.to_string()]);
-        follower.collect(&BTreeSet::new(), true, &Decider::default()).await;
-        (follower.compiled("test.counts").unwrap().clone(), world.cluster.catalog().definitions_version)
+        tracker.collect(&BTreeSet::new(), true, &Decider::default()).await;
+        (tracker.compiled("test.counts").unwrap().clone(), world.cluster.catalog().definitions_version)
     };
     let (first, later) = (compiled_for(1).await, compiled_for(30).await);
     assert!(Arc::ptr_eq(&first.0, &later.0) && first.1 == later.1);

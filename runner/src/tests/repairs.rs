@@ -1,21 +1,19 @@
-//! A day that is repaired again and again leaves nothing behind but its log, and several at once take no others along.
+//! Repeated recomputation of one day leaves only run log entries behind. Recomputing several days does not read the days between them.
 
-use super::harness::{COUNTS, DEADLINE, World, days};
-use crate::target::snapshot::Base;
+use super::harness::{COUNTS, DEADLINE, World, days, size};
+use crate::target::snapshot::TargetSnapshot;
 use common::ids::TabletId;
 use common::version::RangeSet;
 
-/// Repairs, unless `STELE_TEST_REPAIRS` says otherwise: 1000 take minutes.
-const REPAIRS: i64 = 25;
 /// So small that the rows of some dozen repairs are flushed.
 const MEMTABLE_BYTES: usize = 100_000;
 /// One for each of four days at rest; for the repaired day and for the window records, four that are being merged and what that makes.
-const MOST_SSTABLES: usize = 4 + 2 * (4 + 1);
+const MAX_SSTABLES: usize = 4 + 2 * (4 + 1);
 
 /// What is kept of `test.counts`, without the numbers that grow: a digit stands for any number.
 #[derive(Debug, PartialEq)]
 struct Kept {
-    books: String,
+    refresh_state: String,
     window_records: usize,
     others: (usize, usize),
 }
@@ -36,11 +34,11 @@ impl Kept {
         };
         let catalog = tokio::time::timeout(DEADLINE, applied).await.unwrap();
         let published = catalog.published(table.id).unwrap();
-        let base = Base { cluster: &world.cluster, table: &table, version: published.version };
-        let mut books = serde_json::to_string(published).unwrap();
-        books.retain(|c| !c.is_ascii_digit());
+        let base = TargetSnapshot { cluster: &world.cluster, table: &table, version: published.version };
+        let mut refresh_state = serde_json::to_string(published).unwrap();
+        refresh_state.retain(|c| !c.is_ascii_digit());
         let window_records = base.records(&RangeSet::all()).await.unwrap().len();
-        Self { books, window_records, others: (catalog.change_records.len(), catalog.notices.len()) }
+        Self { refresh_state, window_records, others: (catalog.change_records.len(), catalog.notices.len()) }
     }
 }
 
@@ -53,7 +51,8 @@ async fn repair(world: &World, ids: std::ops::Range<i64>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repairing_one_day_again_and_again_leaves_only_runs_in_the_log() {
-    let repairs = std::env::var("STELE_TEST_REPAIRS").map_or(REPAIRS, |n| n.parse().unwrap());
+    // `STELE_TEST_REPAIRS` overrides the count. 1,000 repairs take minutes.
+    let repairs: i64 = std::env::var("STELE_TEST_REPAIRS").map_or(size(8, 25), |n| n.parse().unwrap());
     let world = World::with_memtable(MEMTABLE_BYTES).await;
     world.put(&days(5)).await;
     world.apply(&[("counts.yaml", COUNTS)]).await;
@@ -66,7 +65,7 @@ async fn repairing_one_day_again_and_again_leaves_only_runs_in_the_log() {
     assert_eq!(after, before);
     assert_eq!(world.runs().await.len(), runs + usize::try_from(repairs).unwrap());
     assert_eq!(world.rows("select events from test.counts where day = '2026-01-03'").await, [(repairs + 4).to_string()]);
-    assert!(self::objects(&world) <= MOST_SSTABLES, "compaction keeps few, however many were flushed");
+    assert!(self::objects(&world) <= MAX_SSTABLES, "compaction keeps few, however many were flushed");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,4 +1,4 @@
-//! Where a table is not its SQL over all of its inputs, because its author says so or rows have gone by their age; and sums of floats.
+//! Cases where a table differs from its SQL over all inputs: declared exceptions, expired rows, and floating-point sums.
 
 use super::super::api::{self, ApplyOptions};
 use super::harness::{BEGIN, COUNTS, DEADLINE, HOUR, World, days};

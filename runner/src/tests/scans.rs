@@ -1,6 +1,6 @@
-//! Queries over real tablets, whose conditions and order are the tablets' work, against the same over rows in memory.
+//! Predicate pushdown and scan order: queries over real tablets give the same results as queries over rows in memory.
 
-use super::harness::{Event, World};
+use super::harness::{Event, World, size};
 use datafusion::arrow::util::display::array_value_to_string;
 use datafusion::catalog::MemTable;
 use datafusion::physical_plan::{collect, displayable};
@@ -88,8 +88,10 @@ async fn conditions_and_order_left_to_tablets_change_no_answer() {
         world.delete(&events[..5]).await;
     }
     let (tablets, memory) = (world.sql.context(HashMap::new()).unwrap(), in_memory(&world.sql, &["raw.events"]).await);
-    for condition in CONDITIONS {
-        for query in QUERIES {
+    // The short form pairs each condition with every third query, starting from a different query each time.
+    let stride: usize = size(3, 1);
+    for (number, condition) in CONDITIONS.iter().enumerate() {
+        for query in QUERIES.iter().skip(number % stride).step_by(stride) {
             let sql = query.replace("{}", condition);
             let (want, _) = answer(&memory, &sql, false).await;
             for any_order in [false, true] {

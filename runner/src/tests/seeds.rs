@@ -1,3 +1,5 @@
+//! Seeds: loading and changing the lookup tables of a project.
+
 use super::super::Runner;
 use super::harness::World;
 use crate::api;

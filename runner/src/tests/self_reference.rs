@@ -1,4 +1,4 @@
-//! Tables that read their own earlier windows, and tables that run by the clock.
+//! Self-referencing tables, which read their own earlier windows, and tables that run on a schedule.
 
 use super::harness::World;
 use common::time::Micros;

@@ -1,4 +1,4 @@
-//! The system tables say what there is, who has changed it, and how its tests went.
+//! System tables: what exists, who changed it, and the results of its tests.
 
 use super::super::api;
 use super::harness::{COUNTS, DEADLINE, World, days};

@@ -1,3 +1,5 @@
+//! Unique keys and uniqueness tests of derived tables.
+
 use super::harness::World;
 
 const FIRST: &str = "name: a.first\nwindow: {every: hour}\ntime_column: hour\nkey: {partition: [hour], unique: [hour]}\nretries: 0\ncolumns: {who: {tests: [unique]}}\nsql: select date_trunc('hour', at) as hour, min(\"user\") as who from raw.events group by 1\n";

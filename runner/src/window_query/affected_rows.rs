@@ -1,4 +1,4 @@
-//! Changed rows of inputs in memory, and the query that tells what they touch.
+//! Affected-row query: holds changed input rows in memory and finds the result rows that they can add, remove or alter.
 
 use super::semi_join::narrow;
 use super::window_plan;
@@ -103,8 +103,8 @@ pub async fn changed_rows(
     }
 }
 
-/// What changed rows touch.
-pub enum Touched {
+/// The result rows that changed input rows can affect.
+pub enum AffectedRows {
     /// At least the rows with these values in the asked columns, which are called by their number.
     Rows(Vec<RecordBatch>),
     /// It cannot be told, for this reason.
@@ -122,18 +122,18 @@ pub async fn values(
     positions: &[usize],
     changes: &ChangedRows,
     most: usize,
-) -> Result<Touched> {
+) -> Result<AffectedRows> {
     let optimized = session.optimize(plan).map_err(|e| query::from_datafusion(&e))?;
     match touched(&optimized, positions, changes) {
-        Err(why) => Ok(Touched::Unknown(why.0)),
-        Ok(None) => Ok(Touched::Rows(Vec::new())),
+        Err(why) => Ok(AffectedRows::Unknown(why.0)),
+        Ok(None) => Ok(AffectedRows::Rows(Vec::new())),
         Ok(Some(found)) => match first_rows(session, found, most + 1).await {
             Ok(batches) if batches.iter().map(RecordBatch::num_rows).sum::<usize>() > most => {
-                Ok(Touched::Unknown(format!("the changed rows touch more than {most} keys")))
+                Ok(AffectedRows::Unknown(format!("the changed rows touch more than {most} keys")))
             }
-            Ok(batches) => Ok(Touched::Rows(batches)),
+            Ok(batches) => Ok(AffectedRows::Rows(batches)),
             // It computes keys also of rows that the definition's own joins would leave out, and may fail on those.
-            Err(e) if e.kind == ErrorKind::InvalidArgument => Ok(Touched::Unknown(format!("the changed rows give no keys: {e}"))),
+            Err(e) if e.kind == ErrorKind::InvalidArgument => Ok(AffectedRows::Unknown(format!("the changed rows give no keys: {e}"))),
             Err(e) => Err(e),
         },
     }

@@ -1,6 +1,6 @@
-//! The query that finds the windows which changed rows of time-unbounded inputs reach through joins.
+//! Affected-window query: finds the windows that changed rows of inputs without a time bound reach through joins.
 
-use super::affected_rows::{ChangedRows, Touched, changed_rows, values};
+use super::affected_rows::{ChangedRows, AffectedRows, changed_rows, values};
 use super::window_plan;
 use crate::encode::{TypedColumn, instant, time_type};
 use common::ids::TableId;
@@ -15,7 +15,7 @@ use std::collections::HashMap;
 
 /// The rows of an input that changed in `(from, to]`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Lead {
+pub struct LookupChange {
     /// The input's table.
     pub table: TableId,
     /// The columns whose changes count.
@@ -30,9 +30,9 @@ pub struct Lead {
 ///
 /// # Errors
 /// As [`window_plan::run`].
-pub async fn reached_windows(sql: &Sql, artifact: &Artifact, leads: &[Lead], pins: HashMap<TableId, VersionMap>) -> Result<RangeSet> {
+pub async fn reached_windows(sql: &Sql, artifact: &Artifact, leads: &[LookupChange], pins: HashMap<TableId, VersionMap>) -> Result<RangeSet> {
     let (catalog, mut rows) = (sql.cluster().catalog(), ChangedRows::default());
-    for Lead { table, columns, from, to } in leads {
+    for LookupChange { table, columns, from, to } in leads {
         let Some(table) = catalog.table_by_id(*table) else { return Ok(RangeSet::all()) };
         let Ok(batches) = changed_rows(sql.cluster(), table, columns, from, to, MAX_CHANGED).await? else { return Ok(RangeSet::all()) };
         rows.add(table, columns, batches)?;
@@ -43,11 +43,11 @@ pub async fn reached_windows(sql: &Sql, artifact: &Artifact, leads: &[Lead], pin
     let text = artifact.queries(None).pop().ok_or_else(|| Error::internal("a definition without a query"))?.sql;
     let plan = window_plan::plan(&session, &text).await?;
     match values(&session, &plan, &[position], &rows, MAX_TIMES).await? {
-        Touched::Unknown(why) => {
+        AffectedRows::Unknown(why) => {
             tracing::info!(table = %artifact.name, why, "all windows are due");
             Ok(RangeSet::all())
         }
-        Touched::Rows(batches) => windows_of(window, &batches),
+        AffectedRows::Rows(batches) => windows_of(window, &batches),
     }
 }
 

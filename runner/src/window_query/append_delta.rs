@@ -1,7 +1,9 @@
-//! The new rows of the input that drives a table without windows which is appended to.
+//! Input delta for an `append` table without windows: the rows that its driving input gained since the last run.
+//!
+//! The plan scans those rows instead of the whole input.
 
 use super::affected_rows::changed_rows;
-use crate::run_spec::{PinnedInput, Work};
+use crate::run_spec::{PinnedInput, RunSpec};
 use cluster_client::Cluster;
 use common::schema::{Table, TableKind};
 use common::{Error, Result};
@@ -34,7 +36,7 @@ impl NewRows {
     /// `Unavailable` and the like; `FailedPrecondition` if it cannot be told any more which rows are new.
     pub async fn since(
         cluster: &Arc<Cluster>,
-        work: &Work,
+        work: &RunSpec,
         driver: &PinnedInput,
         since: &common::version::VersionMap,
     ) -> Result<Option<Self>> {

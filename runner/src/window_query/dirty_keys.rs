@@ -1,11 +1,11 @@
-//! Which row keys of a table without windows a run has to compute.
+//! Refresh path of a table without windows: decides whether a run computes only dirty keys, only appended rows, or the whole table.
 
-use super::affected_rows::{ChangedRows, Touched, changed_rows, values};
+use super::affected_rows::{ChangedRows, AffectedRows, changed_rows, values};
 use super::append_delta::NewRows;
 use super::semi_join::is_one_of;
 use super::window_plan;
 use crate::encode::TypedColumn;
-use crate::run_spec::Work;
+use crate::run_spec::RunSpec;
 use bytes::Bytes;
 use cluster_client::Cluster;
 use common::{Error, Result};
@@ -28,8 +28,8 @@ pub struct DirtyKeys {
     columns: Vec<(usize, Vec<ScalarValue>)>,
 }
 
-/// How a run of a table without windows is computed.
-pub enum Path {
+/// How a run refreshes a table without windows.
+pub enum RefreshPath {
     /// Only these keys.
     Keys(DirtyKeys),
     /// Only what new rows of an input give, beside all that is there.
@@ -38,7 +38,7 @@ pub enum Path {
     Whole(String),
 }
 
-impl Path {
+impl RefreshPath {
     /// Whether it leaves most of the table as it is.
     #[must_use]
     pub fn is_partial(&self) -> bool {
@@ -70,48 +70,48 @@ impl Path {
 ///
 /// # Errors
 /// `Unavailable` and the like, and as [`window_plan::run`].
-pub async fn path(cluster: &Arc<Cluster>, session: &SessionState, work: &Work) -> Result<Option<Path>> {
+pub async fn path(cluster: &Arc<Cluster>, session: &SessionState, work: &RunSpec) -> Result<Option<RefreshPath>> {
     if work.artifact.window.is_some() {
         return Ok(None);
     }
     if let Some(driver) = work.inputs.iter().find(|i| Some(&i.table.name) == work.artifact.driver.as_ref()) {
         return Ok(Some(match &driver.since {
             Some(since) => match NewRows::since(cluster, work, driver, since).await? {
-                Some(rows) => Path::Appended(rows),
-                None => Path::Whole(format!("{} was computed anew", driver.table.name)),
+                Some(rows) => RefreshPath::Appended(rows),
+                None => RefreshPath::Whole(format!("{} was computed anew", driver.table.name)),
             },
-            None => Path::Whole(work.reason.clone()),
+            None => RefreshPath::Whole(work.reason.clone()),
         }));
     }
     if !work.artifact.is_by_key() {
-        return Ok(Some(Path::Whole("its keys do not follow from its inputs".into())));
+        return Ok(Some(RefreshPath::Whole("its keys do not follow from its inputs".into())));
     }
     let mut changes = ChangedRows::default();
     for pinned in &work.inputs {
         if work.artifact.input(&pinned.table.name).is_some_and(|i| i.on_change == OnChange::Ignore) {
             continue;
         }
-        let Some(since) = &pinned.since else { return Ok(Some(Path::Whole(work.reason.clone()))) };
+        let Some(since) = &pinned.since else { return Ok(Some(RefreshPath::Whole(work.reason.clone()))) };
         if *since == pinned.version {
             continue;
         }
         match changed_rows(cluster, &pinned.table, &pinned.columns, since, &pinned.version, MAX_CHANGED).await? {
             Ok(batches) => changes.add(&pinned.table, &pinned.columns, batches)?,
-            Err(why) => return Ok(Some(Path::Whole(why))),
+            Err(why) => return Ok(Some(RefreshPath::Whole(why))),
         }
     }
     let positions = work.artifact.key_positions().unwrap_or_default();
     let sql = work.artifact.queries(None).pop().ok_or_else(|| Error::internal("a definition without a query"))?.sql;
     let plan = window_plan::plan(session, &sql).await?;
     Ok(Some(match values(session, &plan, &positions, &changes, MAX_KEYS).await? {
-        Touched::Unknown(why) => Path::Whole(why),
-        Touched::Rows(batches) => Path::Keys(DirtyKeys::of(work, &positions, &batches)?),
+        AffectedRows::Unknown(why) => RefreshPath::Whole(why),
+        AffectedRows::Rows(batches) => RefreshPath::Keys(DirtyKeys::of(work, &positions, &batches)?),
     }))
 }
 
 impl DirtyKeys {
     /// From batches whose columns are those of the row key.
-    fn of(work: &Work, positions: &[usize], batches: &[RecordBatch]) -> Result<Self> {
+    fn of(work: &RunSpec, positions: &[usize], batches: &[RecordBatch]) -> Result<Self> {
         let (keys, mut rows) = (work.table.key_schema(), BTreeSet::new());
         let mut columns: Vec<HashSet<ScalarValue>> = vec![HashSet::new(); positions.len()];
         for batch in batches {

@@ -1,5 +1,6 @@
-//! Joins of few rows in memory with a table: the few run first, and what they hold of the join's columns goes to the table
-//! as lists of values, from which its scan makes key ranges.
+//! Semi-join reduction for joins of a few in-memory rows with a table.
+//!
+//! The small side runs first. Its join key values become `IN` lists on the table, and the scan turns them into key ranges.
 
 use super::window_plan;
 use common::Result;
@@ -15,8 +16,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 
-/// Values of one list at most; beyond it the table is read without.
-const MOST_VALUES: usize = 1_000;
+/// The maximum length of an `IN` list. With more values, the table is scanned without the list.
+const MAX_IN_LIST_VALUES: usize = 1_000;
 
 /// The same rows, once each where it does not matter how often. Only for plans in which it does not.
 ///
@@ -83,7 +84,7 @@ async fn values(session: &SessionState, plan: &Arc<LogicalPlan>, expr: &Expr) ->
     let one = Projection::try_new(vec![expr.clone().alias("value")], plan.clone()).map_err(refused)?;
     let distinct = LogicalPlan::Distinct(Distinct::All(Arc::new(LogicalPlan::Projection(one))));
     let batches = window_plan::run(session, distinct).await?.batches;
-    if batches.iter().map(|b| b.num_rows()).sum::<usize>() > MOST_VALUES {
+    if batches.iter().map(|b| b.num_rows()).sum::<usize>() > MAX_IN_LIST_VALUES {
         return Ok(None);
     }
     let all = batches.iter().flat_map(|b| (0..b.num_rows()).map(|row| ScalarValue::try_from_array(b.column(0), row)));

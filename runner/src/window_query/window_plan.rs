@@ -1,4 +1,4 @@
-//! A definition's SQL as the plan of some of its windows.
+//! Window plans: plans a definition's SQL, restricts its input scans to the event times that some windows need, and runs it.
 
 use common::time::{DAY_MICROS, Micros, TimeRange};
 use common::{Error, Result};

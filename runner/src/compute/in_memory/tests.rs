@@ -1,3 +1,5 @@
+//! Tests of the in-memory executor.
+
 use super::*;
 use common::ids::TableId;
 use common::schema::TableKind;

@@ -1,9 +1,14 @@
-//! Processes that make runs for a gateway: each with a hard limit of memory, and none of them missed when it dies.
+//! Worker processes that execute runs for a gateway. Each has a hard memory limit and can die without losing state.
 //!
-//! A worker is the gateway's own binary. It is given whole works, with the part of the catalog that they need, so it asks no
-//! master and knows nothing when it begins; it reads and stages at the tablet servers. Claims and publishes stay with the
-//! gateway: whatever becomes of a worker, only a run that it had staged completely, and that is still claimed, is published.
-//! Parts, one way: `wire` → `process` (as the gateway sees it) → `pool`; `wire` → `inside`.
+//! A worker is the gateway's own binary. It receives a complete run spec with the part of the catalog that the run needs.
+//! It therefore starts without state and never contacts a master. It reads and stages at the tablet servers.
+//!
+//! The gateway claims and publishes. Whatever happens to a worker, a run is published only if it is completely staged and still claimed.
+//!
+//! - `pool` starts, reuses and limits the workers of one gateway.
+//! - `process` is the gateway's handle to one worker.
+//! - `serve` is the worker's main loop.
+//! - `wire` defines the messages between them.
 
 mod pool;
 mod process;

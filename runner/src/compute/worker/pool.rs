@@ -1,8 +1,8 @@
-//! The workers of one gateway.
+//! The worker pool of one gateway: starts processes on demand, reuses idle ones, and limits how many execute a run at once.
 
 use super::process::Worker;
-use super::wire::Order;
-use crate::run_spec::Work;
+use super::wire::RunRequest;
+use crate::run_spec::RunSpec;
 use cluster_client::Cluster;
 use common::ids::Seq;
 use common::{Error, Result};
@@ -18,10 +18,10 @@ pub struct Workers {
     cluster: Arc<Cluster>,
     /// Bytes for a run whose definition does not say it.
     memory: u64,
-    /// See [`Order::cgroup`].
+    /// See [`RunRequest::cgroup`].
     cgroup: Option<Cgroup>,
-    /// One for each work under way.
-    turns: Semaphore,
+    /// One permit per run in progress.
+    slots: Semaphore,
     /// A plain lock, held to put one in or take one out.
     idle: Mutex<Vec<Idle<Worker>>>,
 }
@@ -40,24 +40,24 @@ impl Workers {
     /// cgroups in this one see to, if one is given.
     #[must_use]
     pub fn new(cluster: Arc<Cluster>, count: usize, memory: u64, cgroup: Option<Cgroup>) -> Self {
-        Self { cluster, memory, cgroup, turns: Semaphore::new(count.max(1)), idle: Mutex::default() }
+        Self { cluster, memory, cgroup, slots: Semaphore::new(count.max(1)), idle: Mutex::default() }
     }
 
-    /// Makes what `work` asks for on top of `base`, and notes in `record` what was done; `None` if it took longer than `limit`,
-    /// from its turn on. A worker that has not answered, for whatever reason, is killed.
-    pub async fn make(&self, work: &Work, base: Seq, record: &mut RunRecord, limit: Duration) -> Option<Result<bool>> {
-        let Ok(_turn) = self.turns.acquire().await else { return Some(Err(Error::unavailable("the gateway is ending"))) };
-        tokio::time::timeout(limit, self.make_now(work, base, record)).await.ok()
+    /// Executes `work` on top of `base` in a worker and updates `record`. Returns `None` if that takes longer than `limit`,
+    /// not counting the wait for a slot. A worker that has not answered, for whatever reason, is killed.
+    pub async fn execute(&self, work: &RunSpec, base: Seq, record: &mut RunRecord, limit: Duration) -> Option<Result<bool>> {
+        let Ok(_slot) = self.slots.acquire().await else { return Some(Err(Error::unavailable("the gateway is ending"))) };
+        tokio::time::timeout(limit, self.execute_now(work, base, record)).await.ok()
     }
 
-    async fn make_now(&self, work: &Work, base: Seq, record: &mut RunRecord) -> Result<bool> {
+    async fn execute_now(&self, work: &RunSpec, base: Seq, record: &mut RunRecord) -> Result<bool> {
         let memory = work.artifact.timing.memory.unwrap_or(self.memory);
         loop {
             let mut worker = self.idle(memory, work.small).map_or_else(|| Worker::start(work.small), Ok)?;
-            let mut order = Order::new(work.clone(), &self.cluster.catalog(), memory, base, record.clone());
-            order.cgroup.clone_from(&self.cgroup);
+            let mut request = RunRequest::new(work.clone(), &self.cluster.catalog(), memory, base, record.clone());
+            request.cgroup.clone_from(&self.cgroup);
             // One that has ended in peace just now has done nothing.
-            let Some(made) = worker.make(&self.cluster, order).await? else { continue };
+            let Some(made) = worker.execute(&self.cluster, request).await? else { continue };
             self.with(|idle| idle.push(Idle { memory, small: work.small, worker }));
             *record = made.record;
             return made.result;

@@ -1,6 +1,6 @@
-//! One worker as its gateway sees it.
+//! The gateway's handle to one worker process: sends a request, forwards tablet moves, and turns an abnormal exit into an error.
 
-use super::wire::{Made, Message, Order, part_for};
+use super::wire::{RunResponse, Message, RunRequest, part_for};
 use bytesize::ByteSize;
 use cluster_client::Cluster;
 use common::{Error, Result};
@@ -13,10 +13,10 @@ use std::time::Duration;
 
 /// The subcommand that is a worker.
 const COMMAND: &str = "worker";
-/// Says to Tokio how many threads it has; else as many as the machine has processors.
-const THREADS: &str = "TOKIO_WORKER_THREADS";
-/// After a run that died for want of memory, a smaller one may follow soon.
-const RETRY: Duration = Duration::from_secs(5);
+/// The environment variable that sets Tokio's thread count. The default is one thread per core.
+const THREADS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
+/// The retry delay after a run ran out of memory. It is short because a smaller run may succeed.
+const OOM_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// A running worker. Dropped, its process is killed, whatever it does.
 pub struct Worker {
@@ -30,7 +30,7 @@ impl Worker {
     /// # Errors
     /// `Unavailable` if the system gives none.
     pub fn start(small: bool) -> Result<Self> {
-        let one_thread = [(THREADS, OsStr::new("1"))];
+        let one_thread = [(THREADS_VARIABLE, OsStr::new("1"))];
         Ok(Self { child: Child::spawn(COMMAND, if small { &one_thread } else { &[] })? })
     }
 
@@ -40,13 +40,13 @@ impl Worker {
         self.child.is_alive()
     }
 
-    /// Has a work made; `None` if the process had ended before it took it.
+    /// Sends a request and waits for the response. Returns `None` if the process had exited normally before it took the request.
     ///
     /// # Errors
-    /// `ResourceExhausted` if the process ended for want of memory, `Internal` if it ended otherwise.
-    pub async fn make(&mut self, cluster: &Arc<Cluster>, order: Order) -> Result<Option<Made>> {
-        let (memory, work) = (order.memory, order.work.clone());
-        let answer = match self.send(&Message::Make(Box::new(order))).await {
+    /// `ResourceExhausted` if the process ran out of memory, `Internal` for any other abnormal exit.
+    pub async fn execute(&mut self, cluster: &Arc<Cluster>, request: RunRequest) -> Result<Option<RunResponse>> {
+        let (memory, work) = (request.memory, request.work.clone());
+        let answer = match self.send(&Message::Make(Box::new(request))).await {
             Ok(()) => self.answer(cluster, &work).await?,
             Err(_) => None,
         };
@@ -54,23 +54,23 @@ impl Worker {
             Some(made) => Ok(Some(made)),
             None => match self.child.exit().await {
                 exit if exit.cause() == ExitCause::Finished => Ok(None),
-                exit => Err(why(&exit, memory)),
+                exit => Err(exit_error(&exit, memory)),
             },
         }
     }
 
     /// Waits for the answer, and tells the worker meanwhile where tablets are; `None` if there is none.
-    async fn answer(&mut self, cluster: &Arc<Cluster>, work: &crate::run_spec::Work) -> Result<Option<Made>> {
-        let mut told = cluster.catalog();
+    async fn answer(&mut self, cluster: &Arc<Cluster>, work: &crate::run_spec::RunSpec) -> Result<Option<RunResponse>> {
+        let mut sent = cluster.catalog();
         loop {
             tokio::select! {
                 answer = self.child.output.next() => return answer.and_then(std::result::Result::ok).map(|made| decode(&made)).transpose(),
-                newer = cluster.catalog_after(told.version) => {
-                    if !Arc::ptr_eq(&told.tablets, &newer.tablets) || !told.servers.ptr_eq(&newer.servers) {
+                newer = cluster.catalog_after(sent.version) => {
+                    if !Arc::ptr_eq(&sent.tablets, &newer.tablets) || !sent.servers.ptr_eq(&newer.servers) {
                         // If it cannot be told any more, there is no answer either.
                         let _ = self.send(&Message::Moved(Box::new(part_for(work, &newer)))).await;
                     }
-                    told = newer;
+                    sent = newer;
                 }
             }
         }
@@ -81,13 +81,13 @@ impl Worker {
     }
 }
 
-fn why(exit: &Exit, memory: u64) -> Error {
+fn exit_error(exit: &Exit, memory: u64) -> Error {
     let limit = format!("its limit is {} (`memory` in its definition)", ByteSize::b(memory).display().iec());
     match exit.cause() {
-        ExitCause::OutOfMemory => Error::exhausted(format!("the run needed more memory than it may have: {limit}"), RETRY),
+        ExitCause::OutOfMemory => Error::exhausted(format!("the run needed more memory than it may have: {limit}"), OOM_RETRY_DELAY),
         ExitCause::Killed => Error::exhausted(
             format!("the run's process was killed, as happens when its cgroup or the machine has no more memory: {limit}"),
-            RETRY,
+            OOM_RETRY_DELAY,
         ),
         _ => Error::internal(format!("the run's process ended {exit}; {limit}")),
     }
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn an_end_names_its_cause_and_the_limit() {
-        let of = |raw, last: &str| why(&Exit { status: Some(ExitStatus::from_raw(raw)), last_line: last.into() }, 2 << 30);
+        let of = |raw, last: &str| exit_error(&Exit { status: Some(ExitStatus::from_raw(raw)), last_line: last.into() }, 2 << 30);
         let oom = of(6, "memory allocation of 99 bytes failed");
         assert!(oom.kind == ErrorKind::ResourceExhausted && oom.message.contains("2.0 GiB (`memory`"), "{oom}");
         assert!(of(9, "").message.contains("was killed"));

@@ -1,7 +1,7 @@
-//! The inside of a worker.
+//! The main loop of a worker process: reads requests from stdin, executes them, and writes responses to stdout.
 
-use super::wire::{Made, Message, Order};
-use crate::compute::pipeline::Maker;
+use super::wire::{RunResponse, Message, RunRequest};
+use crate::compute::pipeline::RunPipeline;
 use cluster_client::{CatalogFeed, Cluster};
 use common::time::SystemClock;
 use common::{Error, Result};
@@ -24,17 +24,17 @@ pub enum WorkerPriority {
     Last = 10,
 }
 
-/// A worker that nothing was asked of for so long ends.
-const IDLE: Duration = Duration::from_secs(60);
-/// One that holds more bytes than this after its work, or half of what it may, ends too: what was taken and given back in pieces is never
-/// whole again.
-const KEPT_BYTES: u64 = 512 << 20;
-/// After so many runs of few rows it looks how much it holds.
-const LOOK_EVERY: u32 = 16;
+/// A worker exits after this long without a request.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// A worker exits if it holds more than this, or half of its limit, after a run. A fragmented heap does not shrink again.
+const MAX_RETAINED_BYTES: u64 = 512 << 20;
+/// The number of small runs between checks of the memory that the process holds.
+const SMALL_RUNS_PER_MEMORY_CHECK: u32 = 16;
 
-/// Lets others go first from now on: this thread, and those that it starts. Of a processor that others want too it gets a tenth of what they
-/// do, or less, and a read need not wait until it has had its turn: with 1,000 derived tables being built on two processors, the 99th
-/// percentile of small reads is half as high.
+/// Lowers the priority of this thread and of the threads that it starts.
+///
+/// On a contended core the thread gets a tenth of the others' share, or less, so reads do not queue behind it. With 1,000 derived
+/// tables being built on two cores, this halves the p99 latency of small reads.
 pub fn step_back(to: WorkerPriority) {
     let lower = ThreadPriorityValue::try_from(to as u8).map(ThreadPriority::Crossplatform);
     // Where the system does not let it, it is one among others.
@@ -48,24 +48,24 @@ pub fn step_back(to: WorkerPriority) {
 pub async fn serve() -> Result<()> {
     introduce("stele-worker");
     let (cluster, shown) = Cluster::shown(&RuntimeEnv::machine(SystemClock::shared()));
-    let mut orders = listen(shown)?;
-    let (mut maker, mut made): (Option<(u64, Maker)>, u32) = (None, 0);
-    while let Ok(Some(order)) = tokio::time::timeout(IDLE, orders.recv()).await {
-        let Order { memory, cgroup, work, base, mut record, .. } = *order;
-        let (_, maker) = match maker.take().filter(|(bytes, _)| *bytes == memory) {
-            Some(same) => maker.insert(same),
+    let mut requests = listen(shown)?;
+    let (mut pipeline, mut made): (Option<(u64, RunPipeline)>, u32) = (None, 0);
+    while let Ok(Some(request)) = tokio::time::timeout(IDLE_TIMEOUT, requests.recv()).await {
+        let RunRequest { memory, cgroup, work, base, mut record, .. } = *request;
+        let (_, pipeline) = match pipeline.take().filter(|(bytes, _)| *bytes == memory) {
+            Some(same) => pipeline.insert(same),
             None => {
                 limit(memory, cgroup.as_ref())?;
-                maker.insert((memory, within(memory, &cluster)?))
+                pipeline.insert((memory, within(memory, &cluster)?))
             }
         };
-        let result = maker.make(&work, base, &mut record).await;
+        let result = pipeline.execute(&work, base, &mut record).await;
         let small = work.small;
         drop(work);
-        answer(&Made { record, result })?;
+        answer(&RunResponse { record, result })?;
         made += 1;
         // To ask the system takes as long as a part of a small run.
-        if (!small || made.is_multiple_of(LOOK_EVERY)) && held_bytes() > KEPT_BYTES.min(memory / 2) {
+        if (!small || made.is_multiple_of(SMALL_RUNS_PER_MEMORY_CHECK)) && held_bytes() > MAX_RETAINED_BYTES.min(memory / 2) {
             break;
         }
     }
@@ -73,20 +73,20 @@ pub async fn serve() -> Result<()> {
 }
 
 /// Sorts, joins and groups spill to disk at half of the memory: the rest is for the rows that come and go.
-fn within(memory: u64, cluster: &Arc<Cluster>) -> Result<Maker> {
+fn within(memory: u64, cluster: &Arc<Cluster>) -> Result<RunPipeline> {
     let sql = Sql::within(cluster.clone(), usize::try_from(memory / 2).unwrap_or(usize::MAX))?;
-    Ok(Maker { cluster: cluster.clone(), sql })
+    Ok(RunPipeline { cluster: cluster.clone(), sql })
 }
 
 /// Takes what the gateway says, on a thread of its own: whatever the others do, the process ends when the gateway does.
-fn listen(shown: CatalogFeed) -> Result<mpsc::Receiver<Box<Order>>> {
-    let (orders, taken) = mpsc::channel(1);
+fn listen(shown: CatalogFeed) -> Result<mpsc::Receiver<Box<RunRequest>>> {
+    let (requests, taken) = mpsc::channel(1);
     let listen = move || {
         while let Some(message) = pipe::read(&mut stdin().lock()) {
             match decode(&message) {
-                Ok(Message::Make(mut order)) => {
-                    shown.show(order.take_catalog());
-                    if orders.blocking_send(order).is_err() {
+                Ok(Message::Make(mut request)) => {
+                    shown.show(request.take_catalog());
+                    if requests.blocking_send(request).is_err() {
                         break;
                     }
                 }
@@ -104,7 +104,7 @@ fn listen(shown: CatalogFeed) -> Result<mpsc::Receiver<Box<Order>>> {
     Ok(taken)
 }
 
-fn answer(made: &Made) -> Result<()> {
+fn answer(made: &RunResponse) -> Result<()> {
     let mut out = stdout().lock();
     pipe::write(&mut out, &encode(made)?)?;
     pipe::flush(&mut out)

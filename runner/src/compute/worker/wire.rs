@@ -1,6 +1,6 @@
-//! What a gateway and its workers say to each other: JSON documents behind their length, over the worker's stdin and stdout.
+//! The wire protocol between a gateway and its workers: length-prefixed JSON documents over the worker's stdin and stdout.
 
-use crate::run_spec::Work;
+use crate::run_spec::RunSpec;
 use common::Result;
 use common::ids::{Seq, TableId};
 use common::version::RangeSet;
@@ -13,15 +13,15 @@ use std::sync::Arc;
 /// To a worker.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Message {
-    /// Make this, and answer with [`Made`].
-    Make(Box<Order>),
+    /// Make this, and answer with [`RunResponse`].
+    Make(Box<RunRequest>),
     /// Tablets of the work under way have moved.
     Moved(Box<Catalog>),
 }
 
-/// A work for a worker.
+/// A request to a worker to execute one run.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Order {
+pub struct RunRequest {
     /// What of the catalog it needs, without the tables that the work has with it.
     catalog: Catalog,
     /// Bytes that the process may take.
@@ -29,17 +29,17 @@ pub struct Order {
     /// Where it makes the cgroup that sees to that.
     pub cgroup: Option<Cgroup>,
     /// What to make.
-    pub work: Work,
-    /// See [`crate::compute::pipeline::Maker::make`].
+    pub work: RunSpec,
+    /// See [`crate::compute::pipeline::RunPipeline::execute`].
     pub base: Seq,
     /// See there.
     pub record: RunRecord,
 }
 
-impl Order {
+impl RunRequest {
     /// To make a work on top of `base`, in a process that knows nothing yet.
     #[must_use]
-    pub fn new(work: Work, catalog: &Catalog, memory: u64, base: Seq, record: RunRecord) -> Self {
+    pub fn new(work: RunSpec, catalog: &Catalog, memory: u64, base: Seq, record: RunRecord) -> Self {
         let mut part = part_for(&work, catalog);
         part.tables = part.tables.iter().filter(|table| work.tables().all(|own| own.id != table.id)).cloned().collect();
         Self { catalog: part, memory, cgroup: None, work, base, record }
@@ -53,9 +53,9 @@ impl Order {
     }
 }
 
-/// What has become of a work.
+/// A worker's response to a [`RunRequest`].
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Made {
+pub struct RunResponse {
     /// The record as it was given, with what was done.
     pub record: RunRecord,
     /// Whether there is something to publish.
@@ -64,7 +64,7 @@ pub struct Made {
 
 /// What of a catalog a work needs: its tables, where their tablets are, and the versions that can be read.
 #[must_use]
-pub fn part_for(work: &Work, catalog: &Catalog) -> Catalog {
+pub fn part_for(work: &RunSpec, catalog: &Catalog) -> Catalog {
     let taken_over = work.artifact.earlier.as_ref().and_then(|earlier| catalog.table(&earlier.table)).map(|table| table.id);
     let ids: BTreeSet<TableId> = work.tables().map(|table| table.id).chain(taken_over).collect();
     let tablets: Vec<_> = ids.iter().flat_map(|id| catalog.tablets_of(*id)).cloned().collect();
@@ -108,7 +108,7 @@ mod tests {
         };
         let (old, new, other) = (table(1, "app.x"), table(2, "app__next.x"), table(3, "app.y"));
         let earlier = RetainedHistory { windows: RangeSet::all(), table: "app.x".into(), sql: "SELECT n FROM app.x".into() };
-        let work = Work {
+        let work = RunSpec {
             artifact: Arc::new(Artifact { earlier: Some(earlier), ..artifact.clone() }),
             fingerprint: String::new(),
             table: new.clone(),
@@ -130,8 +130,8 @@ mod tests {
         let catalog = Catalog { tables: [old, new, other].into_iter().collect(), ..Catalog::default() };
         let part = part_for(&work, &catalog);
         assert!(part.table("app.x").is_some() && part.table("app__next.x").is_some() && part.table("app.y").is_none());
-        let mut order = Order::new(work, &catalog, 0, Seq::ZERO, RunRecord::default());
-        assert!(order.catalog.table("app__next.x").is_none(), "it is sent once, with the work");
-        assert_eq!(order.take_catalog(), part);
+        let mut request = RunRequest::new(work, &catalog, 0, Seq::ZERO, RunRecord::default());
+        assert!(request.catalog.table("app__next.x").is_none(), "it is sent once, with the work");
+        assert_eq!(request.take_catalog(), part);
     }
 }

@@ -1,4 +1,4 @@
-//! Two sets of rows and how they differ, for people.
+//! A readable diff between the expected and the actual rows of a unit test.
 
 use crate::compute::in_memory::ShownRow;
 use std::collections::{BTreeMap, BTreeSet};

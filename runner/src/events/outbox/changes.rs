@@ -1,3 +1,5 @@
+//! Encodes a change record as a row of `system.changes`.
+
 use super::{count, json, row, text, windows_json};
 use common::Result;
 use common::row::RowMutation;

@@ -1,3 +1,5 @@
+//! Encodes the stages of a run as rows of `system.run_stages`.
+
 use super::{count, cpu, row, text};
 use common::Result;
 use common::row::RowMutation;

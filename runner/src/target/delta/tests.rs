@@ -1,3 +1,5 @@
+//! Tests of delta computation.
+
 use super::*;
 use common::edit::EditCell;
 use common::ids::TableId;
@@ -44,23 +46,23 @@ fn stored(table: &Table, id: i64, (at, n): (i64, i64)) -> Row {
     Row { key, cells: vec![cell("at", Value::Timestamp(Micros(at))), cell("n", Value::Int64(n))] }
 }
 
-fn compare(scope: Scope, base: &Model, new: &Model) -> Result<Difference> {
+fn compare(scope: Scope, base: &Model, new: &Model) -> Result<Delta> {
     let (table, mut output) = (table(), Output::default());
     for (id, values) in new {
         let row = StoredRow::of(&table, stored(&table, *id, *values));
         output.push(OutputRow { key: &row.key, cells: &OutputCell::pack(&row.shown), time: Micros(values.0) });
     }
-    let mut comparison = Comparison::new(&table, scope, &output, Micros(9));
+    let mut comparison = DeltaBuilder::new(&table, scope, &output, Micros(9));
     base.iter().try_for_each(|(id, v)| comparison.stored(stored(&table, *id, *v)))?;
     Ok(comparison.finish())
 }
 
-fn edits(found: &Difference) -> Vec<RowEdit<'_>> {
+fn edits(found: &Delta) -> Vec<RowEdit<'_>> {
     RowEdit::unpack(&found.edits).map(Result::unwrap).collect()
 }
 
 /// What a table holds after edits that each insert, replace or delete a row.
-fn apply(base: &Model, found: &Difference) -> Model {
+fn apply(base: &Model, found: &Delta) -> Model {
     let mut rows = base.clone();
     for edit in edits(found) {
         let Some(Value::Int64(id)) = table().key_schema().decode(edit.key).unwrap()[0] else { panic!("key") };
@@ -90,7 +92,7 @@ proptest! {
     #[test]
     fn rows_outside_the_windows_stay(base in models(), new in models()) {
         let windows: RangeSet = [(Micros(0), Micros(10)), (Micros(20), Micros(30))].into_iter().collect();
-        let inside = |(_, (at, _)): &(&i64, &(i64, i64))| holds(&windows, Micros(*at));
+        let inside = |(_, (at, _)): &(&i64, &(i64, i64))| contains_time(&windows, Micros(*at));
         let outside: Model = base.iter().filter(|r| !inside(r)).map(|(k, v)| (*k, *v)).collect();
         let new: Model = new.iter().filter(inside).filter(|(k, _)| !outside.contains_key(k)).map(|(k, v)| (*k, *v)).collect();
         let found = compare(Scope::Windows(&windows, &by_time()), &base, &new).unwrap();

@@ -1,3 +1,5 @@
+//! Tests of delta computation for the `merge` strategy.
+
 use super::*;
 use common::ids::TableId;
 use common::row::{Cell, Mutation};
@@ -96,7 +98,7 @@ proptest! {
     fn swapping_the_parts_of_windows_equals_folding_everything_anew(old in models(), new in models(), start in 0i64..6, len in 1i64..6) {
         let table = table();
         let windows = RangeSet::of(Micros(start), Micros(start + len));
-        let inside = |w: &i64| holds(&windows, Micros(*w));
+        let inside = |w: &i64| contains_time(&windows, Micros(*w));
         let (mut output, mut want) = (BTreeMap::new(), Model::new());
         for id in 0u8..6 {
             let none = BTreeMap::new();
@@ -112,7 +114,7 @@ proptest! {
         }
         let mut rows = stored(&table, &old);
         let fold = Sum(&table);
-        let mut comparison = PartsComparison::new(&table, &windows, output, &fold, Micros(1)).unwrap();
+        let mut comparison = MergeDeltaBuilder::new(&table, &windows, output, &fold, Micros(1)).unwrap();
         for (key, cells) in &rows {
             let cell = |((family, qualifier), value): (&(FamilyId, Bytes), &Bytes)| Cell { family: *family, qualifier: qualifier.clone(), timestamp: Micros(9), value: value.clone() };
             comparison.stored(Row { key: key.clone(), cells: cells.iter().map(cell).collect() }).unwrap();

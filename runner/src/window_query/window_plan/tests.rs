@@ -1,3 +1,5 @@
+//! Tests of window plans.
+
 use super::*;
 use datafusion::arrow::array::{AsArray, Int64Array, TimestampMicrosecondArray};
 use datafusion::arrow::datatypes::Int64Type;

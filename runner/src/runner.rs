@@ -1,0 +1,172 @@
+//! The [`Runner`] handle: owns the background tasks of one runner and answers status queries.
+//!
+//! The tasks are the scheduler loop, claim renewal, the outbox drain and, if a webhook is configured, alert delivery.
+
+use crate::compute::pipeline::RunPipeline;
+use crate::compute::worker::Workers;
+use crate::events::outbox;
+use crate::events::webhook::{self, Webhook};
+use crate::execute::backend::Backend;
+use crate::execute::claims::Claims;
+use crate::execute::concurrency::RunSlots;
+use crate::execute::executor::Executor;
+use crate::schedule::scheduler::Scheduler;
+use crate::status::report::{StatusSnapshot, Status, TableStatus};
+use crate::status::shared_state::SharedState;
+use cluster_client::Cluster;
+use common::ids::TableId;
+use parking_lot::Mutex;
+use query::Sql;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
+
+/// How often the outbox is drained while the catalog does not change. Also the delay after a failed drain.
+const OUTBOX_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long run records wait for those of the runs in progress. A drain takes two writes and a command for a whole batch.
+const MAX_OUTBOX_BATCH_DELAY: Duration = Duration::from_millis(250);
+
+/// The runner of one gateway. Dropping it stops all tasks at once and abandons the runs in progress.
+pub struct Runner {
+    cluster: Arc<Cluster>,
+    shared: Arc<SharedState>,
+    claims: Arc<Claims>,
+    /// The background tasks. The lock is held only to add or remove them, never across an await.
+    tasks: Mutex<Vec<AbortOnDropHandle<()>>>,
+}
+
+impl Runner {
+    /// Starts a runner with this name that executes runs in this process.
+    #[must_use]
+    pub fn start(cluster: Arc<Cluster>, sql: Arc<Sql>, name: String) -> Arc<Self> {
+        let backend = Backend::InProcess(RunPipeline { cluster: cluster.clone(), sql: sql.clone() });
+        Self::start_at(backend, cluster, sql, name, None)
+    }
+
+    /// Starts a runner with this name that executes each run in one of `workers`.
+    #[must_use]
+    pub fn start_with(workers: Workers, cluster: Arc<Cluster>, sql: Arc<Sql>, name: String) -> Arc<Self> {
+        Self::start_at(Backend::Workers(workers), cluster, sql, name, None)
+    }
+
+    /// Like [`Self::start_with`], for one table only. The cluster's catalog may be restricted to that table's ancestors.
+    #[must_use]
+    pub fn start_for(table: String, workers: Workers, cluster: Arc<Cluster>, sql: Arc<Sql>, name: String) -> Arc<Self> {
+        Self::start_at(Backend::Workers(workers), cluster, sql, name, Some(table))
+    }
+
+    fn start_at(backend: Backend, cluster: Arc<Cluster>, sql: Arc<Sql>, name: String, only: Option<String>) -> Arc<Self> {
+        let (shared, claims) = (SharedState::new(), Claims::new(cluster.clone()));
+        let executor = Arc::new(Executor { cluster: cluster.clone(), backend, slots: RunSlots::default(), claims: claims.clone(), name });
+        let scheduler = Scheduler::new(executor, sql, shared.clone(), only);
+        let tasks = vec![
+            AbortOnDropHandle::new(tokio::spawn(scheduler.run())),
+            AbortOnDropHandle::new(tokio::spawn(claims.clone().keep())),
+            AbortOnDropHandle::new(tokio::spawn(drain(cluster.clone()))),
+        ];
+        Arc::new(Self { cluster, shared, claims, tasks: Mutex::new(tasks) })
+    }
+
+    /// Starts sending alerts to `webhook` when tables fail, become stale or recover. Only the first call has an effect.
+    pub fn tell(&self, webhook: Webhook) {
+        let (found, seen) = mpsc::channel(1);
+        if self.shared.alerts.set(found).is_ok() {
+            let tasks = [
+                AbortOnDropHandle::new(tokio::spawn(webhook::report(self.cluster.clone(), seen))),
+                AbortOnDropHandle::new(tokio::spawn(webhook::deliver(self.cluster.clone(), webhook))),
+            ];
+            self.tasks.lock().extend(tasks);
+        }
+    }
+
+    /// Stops at once and releases all claims, so that the next runner need not wait for them to expire.
+    pub async fn stop(&self) {
+        let claims = self.claims.live();
+        drop(std::mem::take(&mut *self.tasks.lock()));
+        self.claims.end(claims).await;
+    }
+
+    /// The status as of the last tick, including definitions that no tick has seen yet.
+    #[must_use]
+    pub fn status(&self) -> Arc<Status> {
+        Arc::new(self.shared.seen.borrow().status(&self.cluster.catalog()))
+    }
+
+    /// Waits until all currently visible changes have propagated, no further progress is possible, or `wait` has passed.
+    /// In the returned status, a table is fresh only if it has seen those changes.
+    pub async fn settled(&self, wait: Duration) -> Arc<Status> {
+        self.followed(wait, StatusSnapshot::settled).await
+    }
+
+    /// Like [`Self::settled`], but returns as soon as all currently visible changes have been detected, even if runs are in progress.
+    pub async fn current(&self, wait: Duration) -> Arc<Status> {
+        self.followed(wait, |_| true).await
+    }
+
+    /// Waits until `tables` reflect all currently visible changes, regardless of other tables and later changes.
+    /// Returns the tables that still lag when no further progress is possible or `wait` has passed.
+    pub async fn lagging(&self, tables: &[&str], wait: Duration) -> Vec<Arc<TableStatus>> {
+        let now = self.cluster.clock().monotonic();
+        let status = self.followed(wait, |seen| seen.settled() || tables.iter().all(|name| seen.has_followed(name, now))).await;
+        let seen = self.shared.seen.borrow();
+        let lags = |t: &&Arc<TableStatus>| t.state != "fresh" && !(t.lag_ms.is_some() && seen.has_followed(&t.table, now));
+        status.tables.iter().filter(|t| tables.contains(&t.table.as_str())).filter(lags).cloned().collect()
+    }
+
+    async fn followed(&self, wait: Duration, is_enough: impl Fn(&StatusSnapshot) -> bool) -> Arc<Status> {
+        let (asked, mut seen) = (self.cluster.clock().monotonic(), self.shared.seen.subscribe());
+        self.shared.wake.notify_one();
+        let followed = seen.wait_for(|s| s.as_of >= asked && is_enough(s));
+        // Out of time or not, the newest status says how things are.
+        let _ = tokio::time::timeout(wait, followed).await.map(|r| r.map(drop));
+        let status = self.status();
+        if status.as_of >= asked { status } else { Arc::new(status.outdated(&self.cluster.catalog())) }
+    }
+
+    /// Waits until all currently visible changes have been detected and no run of `table` is in progress or can start.
+    /// Returns the table's status. Never returns if the table has no definition.
+    pub async fn rested(&self, table: &str) -> Arc<TableStatus> {
+        let (asked, mut seen) = (self.cluster.clock().monotonic(), self.shared.seen.subscribe());
+        self.shared.wake.notify_one();
+        loop {
+            {
+                let seen = seen.borrow_and_update();
+                if let Some(status) = seen.resting(table).filter(|_| seen.as_of >= asked) {
+                    return status.clone();
+                }
+            }
+            // The sender is this runner's own: it cannot have gone.
+            let _ = seen.changed().await;
+        }
+    }
+
+    /// Retries the failed windows of a table at once.
+    pub fn resume(&self, table: TableId) {
+        self.shared.failures(|f| f.resume(table));
+        self.shared.decide_all();
+        self.shared.wake.notify_one();
+    }
+}
+
+/// Moves run records into `system.runs` until it is dropped.
+async fn drain(cluster: Arc<Cluster>) {
+    loop {
+        let version = cluster.catalog().version;
+        if let Err(e) = outbox::drain(&cluster).await {
+            tracing::debug!(error = %e, "run records wait");
+            tokio::time::sleep(OUTBOX_POLL_INTERVAL).await;
+        }
+        // A timeout here is only a reason to look again.
+        let _ = tokio::time::timeout(OUTBOX_POLL_INTERVAL, cluster.catalog_after(version)).await;
+        let _ = tokio::time::timeout(MAX_OUTBOX_BATCH_DELAY, nothing_runs(&cluster)).await;
+    }
+}
+
+/// Waits until no run is under way in the cluster.
+async fn nothing_runs(cluster: &Cluster) {
+    let mut catalog = cluster.catalog();
+    while catalog.published.values().any(|p| !p.under_way.is_empty()) {
+        catalog = cluster.catalog_after(catalog.version).await;
+    }
+}
