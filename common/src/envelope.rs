@@ -71,7 +71,7 @@ pub fn open(magic: Magic, bytes: &[u8]) -> Result<(u16, &[u8], usize)> {
     let crc = u32::from_le_bytes([header[10], header[11], header[12], header[13]]);
     let payload = bytes
         .get(HEADER_BYTES..HEADER_BYTES.saturating_add(length))
-        .ok_or_else(|| Error::corrupt(format!("{kind} record: {length} payload bytes promised, {} there", bytes.len() - HEADER_BYTES)))?;
+        .ok_or_else(|| Error::corrupt(format!("{kind} record: expected {length} payload bytes, found {}", bytes.len() - HEADER_BYTES)))?;
     if checksum(&header[..10], payload) != crc {
         return Err(Error::corrupt(format!("{kind} record: checksum mismatch")));
     }

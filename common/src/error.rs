@@ -1,8 +1,6 @@
-//! The public error of every role: a kind that says what the caller does next, and a sentence.
+//! The error type of all Stele crates: an [`ErrorKind`] that tells the caller what to do next, and a message for people.
 //!
-//! Inside a crate errors are rich enums; at its edge they become this [`Error`]. One table
-//! ([`ErrorKind::row`]) maps a kind to its HTTP status, its gRPC code and whether the same
-//! request may simply be sent again.
+//! One table, [`ErrorKind::row`], maps each kind to its HTTP status, its gRPC code, and whether the same request may be retried.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -1,5 +1,9 @@
-//! [`Error`] ↔ gRPC status. The whole error travels in the status' details, so kinds that share a
-//! gRPC code stay apart between our own processes.
+//! Conversion between [`Error`] and gRPC [`Status`].
+//!
+//! The status details carry the whole error as JSON. Kinds that share a gRPC code therefore stay distinct between Stele processes.
+//! A status without such details is mapped by its code.
+//!
+//! [`not_executed`] and [`was_not_executed`] mark and detect calls that are safe to retry even if they are not idempotent.
 
 use crate::{Error, ErrorKind};
 use std::error::Error as _;

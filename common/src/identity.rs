@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 /// The object that names a store's cluster.
 pub const IDENTITY_OBJECT: &str = "cluster/identity";
+/// The prefix of the register in which the master leader stores its metadata checkpoints.
+pub const CHECKPOINT_PREFIX: &str = "cluster/raft";
 
 /// The random id that a cluster gets when it is initialized: 32 hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -1,8 +1,12 @@
-//! The vocabulary and the wire of Stele: ids, keys, values, schemas, errors, the
-//! object-store wrappers and the RPC contracts that the roles speak to each other.
+//! Types and utilities that all Stele crates share. The catalog, the RPC messages and the settings are in the `protocol` crate.
 //!
-//! Modules import one way: `ids`, `time`, `error`, `limits`, `objects`, `changes` → `key`, `value` →
-//! `schema`, `row` → `conditional`, `edit`, `grouping`, `predicate`, `catalog` → `rpc` → `surroundings` (with `store`, `threads`). `storage` and `derived` never import `rpc`.
+//! - Data model: [`ids`], [`time`], [`key`], [`value`], [`row`], [`schema`], [`version`] and [`limits`].
+//! - Operations on rows: [`conditional`] writes, the [`edit`]s of a run, and [`predicate`] and [`partial_aggregate`] pushdown.
+//! - Errors: [`error`], its conversion to a [`grpc_status`], retry [`backoff`], and [`suggest`] for "did you mean" hints.
+//! - Object store: [`store`] access, names of [`objects`], the versioned [`register`], the record [`envelope`] and the cluster
+//!   [`identity`].
+//! - Replication of keyed lists: [`delta_sync`].
+//! - Process resources: [`threads`] and the limit of [`open_files`].
 
 pub mod backoff;
 pub mod conditional;
@@ -23,6 +27,7 @@ pub mod register;
 pub mod row;
 pub mod schema;
 pub mod store;
+pub mod suggest;
 pub mod threads;
 pub mod time;
 pub mod value;

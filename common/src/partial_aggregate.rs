@@ -1,4 +1,7 @@
-//! Partial aggregates, as scans take them: rows that agree in some columns leave their tablet as one.
+//! Partial aggregation: the specification of an aggregate that is pushed down into a tablet scan.
+//!
+//! A [`Grouping`] lists the group keys and the measures. The tablet returns groups instead of rows. A group may be returned several
+//! times, so the query must merge the partial results.
 
 use crate::{Error, Result};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};

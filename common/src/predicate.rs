@@ -17,7 +17,8 @@ pub struct Predicate {
 /// What must hold of a value. All but [`Test::IsNull`] fail for null.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Test {
-    /// The value against this one. Floats compare in IEEE 754's total order, as in Arrow; text and JSON by bytes.
+    /// Compares the column with this value. Floats compare in IEEE 754's total order, except that -0 equals 0, as in SQL. Text and
+    /// JSON compare by bytes.
     Compare(Comparison, Value),
     /// Equal to one of these.
     In(Vec<Value>),

@@ -8,7 +8,7 @@
 //! in each version: it is repeated under the same name and nonce, and "exists already" is then settled
 //! by reading who is there.
 //!
-//! Old versions are deleted strictly upward and never the newest [`KEEP`]. After creating *n* a writer
+//! Old versions are deleted strictly upward and never the newest [`RETAINED_VERSIONS`]. After creating *n* a writer
 //! reads *n* − 1: if that is missing, *n* was a deleted number and the put counts as lost.
 
 use crate::store::{Creation, HedgedRetry, SharedStore, delete_objects, failed, get_opt, try_create};
@@ -20,17 +20,17 @@ use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Newest versions that are never deleted.
-pub const KEEP: u64 = 16;
-/// How often a put of unknown outcome is made before the caller is told so: those without answer take half a minute.
-const ATTEMPTS: u32 = 5;
-/// A put without answer is joined by another one after this long: less than a lease, so that what hangs is made again while
-/// its result still counts. Who is late has lost to whoever took the number, or has not: leases play no part in that.
-const ATTEMPT: Duration = Duration::from_secs(1);
-/// After a put that has failed at once; those after it wait ever longer.
-const PAUSE: Duration = Duration::from_millis(100);
-/// With more bytes later, by what they take on a slow line.
-const SLOWEST_BYTES_PER_SECOND: u64 = 8 << 20;
+/// The number of newest versions that are never deleted.
+pub const RETAINED_VERSIONS: u64 = 16;
+/// Attempts of a put before the caller gets an unknown outcome. Unanswered attempts take about half a minute in total.
+const MAX_ATTEMPTS: u32 = 5;
+/// An unanswered put is hedged after this delay. It is shorter than a lease, so a hung put is repeated while its result still
+/// matters. Correctness does not depend on leases: the first writer of a version number wins.
+const HEDGE_DELAY: Duration = Duration::from_secs(1);
+/// The backoff after the first failed put. It doubles after each further failure.
+const BASE_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The assumed throughput of a slow link. The hedge delay grows by the transfer time at this rate.
+const MIN_BYTES_PER_SECOND: u64 = 8 << 20;
 const MAGIC: envelope::Magic = *b"STRG";
 const FORMAT: u16 = 1;
 
@@ -63,7 +63,7 @@ struct Stored {
 pub struct Register {
     store: SharedStore,
     prefix: Path,
-    /// See [`ATTEMPT`].
+    /// See [`HEDGE_DELAY`].
     attempt: Duration,
 }
 
@@ -71,7 +71,7 @@ impl Register {
     /// The register under `prefix`.
     #[must_use]
     pub fn new(store: SharedStore, prefix: Path) -> Self {
-        Self { store, prefix, attempt: ATTEMPT }
+        Self { store, prefix, attempt: HEDGE_DELAY }
     }
 
     /// The object of version `number`.
@@ -86,7 +86,7 @@ impl Register {
     /// `Unavailable`, or `Corrupt` naming the object.
     pub async fn newest(&self) -> Result<Option<Version>> {
         // Between listing and reading, an owner may have moved on and deleted; then list again.
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             let Some(number) = self.numbers().await?.into_iter().max() else {
                 return Ok(None);
             };
@@ -122,10 +122,10 @@ impl Register {
     pub async fn put(&self, number: u64, epoch: u64, content: &[u8]) -> Result<bool> {
         let nonce = rand::random::<u128>();
         let bytes = Bytes::from(envelope::encode(MAGIC, FORMAT, &Stored { epoch, nonce, content: content.to_vec() })?);
-        let hedge_delay = self.attempt + Duration::from_millis(bytes.len() as u64 * 1000 / SLOWEST_BYTES_PER_SECOND);
+        let hedge_delay = self.attempt + Duration::from_millis(bytes.len() as u64 * 1000 / MIN_BYTES_PER_SECOND);
         let what = || format!("create object '{}'", self.path(number));
         let put =
-            HedgedRetry { hedge_delay, pause: PAUSE, attempts: ATTEMPTS }.run(what, || self.put_once(number, nonce, bytes.clone())).await?;
+            HedgedRetry { hedge_delay, pause: BASE_RETRY_DELAY, attempts: MAX_ATTEMPTS }.run(what, || self.put_once(number, nonce, bytes.clone())).await?;
         match put {
             Outcome::Won => self.follows_its_predecessor(number).await,
             Outcome::Lost => Ok(false),
@@ -142,12 +142,12 @@ impl Register {
         Ok(if there.nonce == nonce { Outcome::Won } else { Outcome::Lost })
     }
 
-    /// Deletes versions below `newest` − [`KEEP`], upward, each confirmed before the next.
+    /// Deletes versions below `newest` − [`RETAINED_VERSIONS`], upward, each confirmed before the next.
     ///
     /// # Errors
     /// `Unavailable`; what is left is deleted by a later call.
     pub async fn trim(&self, newest: u64) -> Result<()> {
-        let mut old: Vec<_> = self.numbers().await?.into_iter().filter(|n| n + KEEP < newest).collect();
+        let mut old: Vec<_> = self.numbers().await?.into_iter().filter(|n| n + RETAINED_VERSIONS < newest).collect();
         old.sort_unstable();
         for number in old {
             delete_objects(&self.store, &[self.path(number)]).await?;

@@ -1,4 +1,12 @@
-//! The object store that everything durable lives in, opened from a URL and proved before use.
+//! Object store access. All durable data lives in one store, which is opened from a URL and probed before use.
+//!
+//! - `cloud`, `s3`, `aws_profile`: configure the S3, GCS and Azure clients.
+//! - `durable_local`: a local folder as a durable store.
+//! - `timeouts`, `http_errors`: HTTP timeouts, and the classification of HTTP failures.
+//! - `create`, `delete`, `suffix`: create-if-absent, batched deletes, and reads of an object's tail.
+//! - `hedged_retry`: hedging and backoff for idempotent requests.
+//! - `capability_probe`: the startup check of create-if-absent.
+//! - `faulty`: fault injection for tests.
 
 mod aws_profile;
 mod capability_probe;

@@ -1,5 +1,11 @@
-//! The cluster as gateways see it: tables, tablets, servers, definitions and published versions.
-//! The master's state machine makes it; nobody else changes it.
+//! The catalog: the cluster metadata that gateways see. It lists tables, tablets, servers, definitions and published versions. Only
+//! the master's state machine changes it.
+//!
+//! - [`Tables`] and [`Tablets`]: the indexes of tables and tablets.
+//! - [`RefreshState`]: the progress of a derived table.
+//! - [`Alert`] and [`Notice`]: problems of tables, and their pending notifications.
+//! - [`RunRecord`], [`RunStage`] and [`ChangeRecord`]: the rows of the [`system_tables`].
+//! - [`CatalogChanges`]: the delta between two catalog versions.
 
 mod changes;
 mod cost;

@@ -1,46 +1,53 @@
-//! Settings of the three roles, as they are defined, once: the comments, types and defaults here make the options of the
-//! binary, their environment variables, the JSON schema and the commented YAML. Unknown keys are refused.
+//! Settings of the master, the tablet server and the gateway.
+//!
+//! Each setting is defined only here. Its doc comment, type and default generate the command-line option, the environment variable,
+//! the JSON schema and the commented YAML. Unknown keys are rejected.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-/// A master node.
+/// Settings of a master.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MasterConfig {
-    /// Where its RPC listens. Port 0 takes a free one.
+    /// Address on which the RPC server listens. Port 0 picks a free port.
     #[serde(default = "master_listen")]
     pub listen: SocketAddr,
-    /// The `host:port` that the other masters reach it at; default: the listening address.
+    /// The `host:port` at which other masters reach this one. Default: the listen address.
     #[serde(default)]
     #[schemars(example = "master-0.stele:7700")]
     pub advertise: Option<String>,
-    /// RPC addresses of other masters, `host:port`: with an empty data folder it joins their cluster. None: its
-    /// folder is that of a member, or the one that the cluster was founded with.
+    /// RPC addresses of other masters, as `host:port`. A master with an empty data folder joins their cluster. Leave the list empty
+    /// if the data folder already belongs to a member, or is the one that the cluster was initialized with.
     #[serde(default)]
     pub masters: Vec<String>,
-    /// Folder of its Raft log, snapshots and node id. Never wiped under a running cluster.
+    /// Folder for the Raft log, Raft snapshots and the node id. Do not erase it while the cluster is running.
     #[schemars(example = "/var/lib/stele/master")]
     pub data_dir: PathBuf,
-    /// The object store of the cluster: `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix` or a folder. Endpoint and credentials
-    /// come from the usual environment variables (`AWS_…`, `GOOGLE_…`). A cluster has a prefix of its own.
+    /// The cluster's object store: `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix` or a folder. Each cluster
+    /// needs its own prefix. The endpoint and credentials come from the usual environment variables (`AWS_…`, `GOOGLE_…`).
     #[schemars(example = "s3://bucket/prefix")]
     pub store: String,
-    /// Whether it splits, merges and moves tablets unasked. Tablets of dead and drained servers go on elsewhere in any case.
+    /// Whether the master splits, merges and rebalances tablets automatically. If false, an operator must do so. Tablets of dead
+    /// and drained servers are reassigned in either case.
     #[serde(default = "yes")]
     pub automatic: bool,
-    /// A tablet is split above this many bytes; in tables with few tablets earlier.
+    /// Size in bytes above which a tablet is split. Tables with few tablets split earlier. A lower value spreads data more evenly,
+    /// but makes more tablets to manage.
     #[serde(default = "default_split_bytes")]
     pub split_bytes: u64,
-    /// A tablet is split above this many rows read and written a second, where several servers can share them.
+    /// Rows read and written per second above which a tablet is split, if several servers can share the load. A lower value spreads
+    /// hot key ranges sooner, but makes more tablets.
     #[serde(default = "default_split_rows")]
     pub split_rows_per_second: u64,
-    /// Moves a minute at most that only even servers out.
+    /// Maximum tablet moves per minute for load balancing. A higher value balances servers sooner, but each move briefly interrupts
+    /// its tablet.
     #[serde(default = "default_moves")]
     pub moves_per_minute: usize,
-    /// Moves, splits and merges at once, at most.
+    /// Maximum concurrent tablet moves, splits and merges. A higher value finishes them sooner, but interrupts more tablets at the
+    /// same time.
     #[serde(default = "default_procedures")]
     pub procedures_at_once: usize,
 }
@@ -62,7 +69,7 @@ fn default_procedures() -> usize {
 }
 
 impl MasterConfig {
-    /// A master that founds a cluster, with every other setting at its default.
+    /// Settings of a master that bootstraps a cluster, with defaults for everything else.
     #[must_use]
     pub fn new(listen: SocketAddr, data_dir: PathBuf, store: String) -> Self {
         Self {
@@ -80,48 +87,52 @@ impl MasterConfig {
     }
 }
 
-/// Where a tablet server writes its log.
+/// Where a tablet server stores its write-ahead log (WAL).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LogKind {
-    /// Objects in the store: a commit costs one put, and any server can take over.
+    /// In the object store. A commit costs one put, and any server can take over the tablets after a failure.
     #[default]
     Object,
-    /// Files in its data folder: a commit costs one fdatasync, and tablets wait for that server when it is away.
+    /// In the server's data folder. A commit costs one fdatasync, but the tablets are unavailable while that server is down.
     Disk,
 }
 
-/// A tablet server.
+/// Settings of a tablet server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TabletServerConfig {
-    /// Where its RPC listens. Port 0 takes a free one.
+    /// Address on which the RPC server listens. Port 0 picks a free port.
     #[serde(default = "tabletserver_listen")]
     pub listen: SocketAddr,
-    /// The `host:port` that others reach it at; default: the listening address.
+    /// The `host:port` at which other processes reach this server. Default: the listen address, which must then not be a wildcard
+    /// address.
     #[serde(default)]
     #[schemars(example = "tabletserver-0.stele:7710")]
     pub advertise: Option<String>,
-    /// Folder of its id and its cache; with a log on disk, of its log, which belongs to this volume.
+    /// Folder for the server id and the disk cache. With `log: disk` it also holds the WAL, so the server must keep this volume.
     #[schemars(example = "/var/lib/stele/server")]
     pub data_dir: PathBuf,
-    /// The object store of the cluster, as the masters have it: `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix` or a folder.
+    /// The cluster's object store, the same as on the masters: `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix`
+    /// or a folder.
     #[schemars(example = "s3://bucket/prefix")]
     pub store: String,
-    /// RPC addresses of the master nodes, `host:port`.
+    /// RPC addresses of the masters, as `host:port`. List all of them, so that one can be reached when another is down.
     #[schemars(example = ["master-0.stele:7700", "master-1.stele:7700", "master-2.stele:7700"])]
     pub masters: Vec<String>,
-    /// Where it writes its log. A server keeps the kind that it began with.
+    /// Where the write-ahead log (WAL) is stored. With `object`, a commit costs one put and any server can take over. With `disk`,
+    /// a commit costs one fdatasync, but tablets are unavailable while their server is down. A server keeps the kind that it first
+    /// started with.
     #[serde(default)]
     pub log: LogKind,
-    /// Bytes that all memtables may hold together: more memory, fewer and larger SSTables.
+    /// Memory in bytes for all memtables together. More memory gives fewer and larger SSTables.
     #[serde(default = "default_memtable_bytes")]
     pub memtable_bytes: usize,
-    /// Bytes of decoded blocks kept in memory: more memory, fewer reads from disk and object store.
+    /// Memory in bytes for the cache of decoded blocks. More memory means fewer reads from disk and from the object store.
     #[serde(default = "default_cache_bytes")]
     pub cache_bytes: u64,
-    /// Bytes under `data_dir` that keep what was read from the object store; 0 for none, else at least 64 MiB. Default:
-    /// 1 GiB, but none if the store is a folder, which is as near.
+    /// Disk space in bytes under `data_dir` for caching object store reads. More space means fewer object store requests. Use 0 to
+    /// disable the cache, or at least 64 MiB. Default: 1 GiB, or 0 if the store is a local folder.
     #[serde(default)]
     #[schemars(example = 1_u64 << 30)]
     pub disk_cache_bytes: Option<u64>,
@@ -146,7 +157,7 @@ fn gateway_listen() -> SocketAddr {
 const DEFAULT_DISK_CACHE_BYTES: u64 = 1 << 30;
 
 impl TabletServerConfig {
-    /// Bytes of the cache on disk; `None` for no such cache.
+    /// The size of the disk cache in bytes, or `None` if it is disabled.
     #[must_use]
     pub fn disk_cache(&self) -> Option<u64> {
         let is_remote = self.store.contains("://") && !self.store.starts_with("file://");
@@ -163,63 +174,66 @@ fn default_cache_bytes() -> u64 {
     256 << 20
 }
 
-/// A gateway.
+/// Settings of a gateway.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GatewayConfig {
-    /// Where it listens, for REST and the Bigtable API alike. Port 0 takes a free one.
+    /// Address on which the gateway serves both REST and the Bigtable API. Port 0 picks a free port.
     #[serde(default = "gateway_listen")]
     pub listen: SocketAddr,
-    /// RPC addresses of the master nodes, `host:port`.
+    /// RPC addresses of the masters, as `host:port`. List all of them, so that one can be reached when another is down.
     #[schemars(example = ["master-0.stele:7700", "master-1.stele:7700", "master-2.stele:7700"])]
     pub masters: Vec<String>,
-    /// Whether it runs derived tables.
+    /// Whether this gateway refreshes derived tables. Set it to false to keep its CPU and memory for client requests.
     #[serde(default = "yes")]
     pub runs: bool,
-    /// Processes that compute runs of derived tables, one run each at a time: started when first needed, ended when idle. Whatever
-    /// a run does, only its own process ends. 0: runs are computed by the gateway itself, with no limit of memory.
+    /// Maximum worker processes for runs of derived tables, one run each at a time. Workers start on demand and exit when idle. A
+    /// run that crashes ends only its own worker. With 0, runs execute inside the gateway, without isolation or a memory limit.
     #[serde(default = "default_workers")]
     pub workers: usize,
-    /// Bytes of memory of the process of a run whose definition does not say it (`memory: 4GiB`). Sorts, joins and groups spill to disk
-    /// at half of it; a run that needs more all the same fails.
+    /// Memory limit in bytes for a run whose definition sets none (`memory: 4GiB`). Sorts, joins and aggregates spill to disk at
+    /// half of the limit, so a higher limit means less spilling. A run that still exceeds the limit fails.
     #[serde(default = "default_run_memory_bytes")]
     pub run_memory_bytes: u64,
-    /// Folder of a cgroup (v2) with the memory controller that it may write and that has no process itself. Each process of a run gets a
-    /// cgroup in it, which limits the memory that it uses; without, `RLIMIT_DATA` limits what it asks for.
+    /// Path of a writable cgroup v2 that has the memory controller and no processes of its own. Each run's process gets a child
+    /// cgroup, which limits the memory that it uses. Without this setting, `RLIMIT_DATA` limits the memory that it allocates.
     #[serde(default)]
     #[schemars(example = "/sys/fs/cgroup/system.slice/stele.service")]
     pub run_cgroup: Option<PathBuf>,
-    /// Its name in run records; default: its listening address.
+    /// Name of this gateway in run records. Default: the listen address.
     #[serde(default)]
     #[schemars(example = "gateway-0")]
     pub name: Option<String>,
-    /// Bytes of rows that it may hold together, from when they come until they are stored; more are refused with 429 (gRPC: `UNAVAILABLE`), as are
-    /// requests that cannot go on to tablets within about a second. More: larger requests, and more of them while tablets are slow; no longer waits.
+    /// Memory in bytes for rows that are received but not yet stored. Writes beyond it are rejected with 429 (gRPC: `UNAVAILABLE`),
+    /// as are writes that queue for more than about 1 s. A larger buffer admits larger requests, and more of them while tablets are
+    /// slow. It does not lengthen the queue timeout.
     #[serde(default = "default_write_buffer_bytes")]
     pub write_buffer_bytes: usize,
-    /// Milliseconds after which a read of rows that is not answered is sent a second time, for one read in ten at most.
-    /// Less: rare slow answers are hidden, at the cost of some more work. Default: never.
+    /// Milliseconds after which an unanswered row read is sent a second time. At most one read in ten is hedged. A lower value
+    /// reduces tail latency at the cost of extra reads. Default: no hedging.
     #[serde(default)]
     #[schemars(example = 50_u64)]
     pub hedge_reads_after_ms: Option<u64>,
-    /// Where it posts a JSON document when a derived table has failed, is staler than its `freshness`, and is well again: once, however many
-    /// gateways have the same address. Default: nowhere.
+    /// URL that receives a JSON POST when a derived table fails, exceeds its `freshness`, or recovers. Each event is posted once,
+    /// even if several gateways have the same URL. Default: no webhook.
     #[serde(default)]
     #[schemars(example = "https://hooks.example.com/stele")]
     pub webhook: Option<String>,
-    /// Worker processes that run SQL queries and compile projects, one request each at a time. They start on demand and exit when idle.
-    /// Further requests queue for up to 30 s and are then rejected with 429.
+    /// Maximum worker processes for SQL queries and project compilation, one request each at a time. Workers start on demand and
+    /// exit when idle. Further requests queue for up to 30 s and are then rejected with 429. More workers mean less queueing, but
+    /// they share `query_memory_bytes`.
     #[serde(default = "default_query_workers")]
     pub query_workers: usize,
-    /// Bytes of memory that all query workers may use together. Sorts, joins and aggregates spill to disk at two thirds of it. At the limit,
-    /// the request that uses the most fails with 429.
+    /// Memory limit in bytes for all query workers together. Sorts, joins and aggregates spill to disk at two thirds of the limit,
+    /// so a higher limit means less spilling. At the limit, the request that uses the most memory fails with 429.
     #[serde(default = "default_query_memory_bytes")]
     pub query_memory_bytes: u64,
-    /// Seconds after which a query or a compilation is stopped, unless its `stele-timeout` header sets another deadline. 0: never.
+    /// Seconds after which a query or a compilation is stopped, unless its `stele-timeout` header sets another deadline. A lower
+    /// value frees workers sooner, but fails long queries. 0 disables the timeout.
     #[serde(default = "default_query_timeout_seconds")]
     pub query_timeout_seconds: u64,
-    /// Host names that requests may carry in `Host` and `Origin`, such as that of a reverse proxy. A gateway that listens on loopback
-    /// otherwise accepts only `localhost` and loopback addresses.
+    /// Host names that requests may carry in the `Host` and `Origin` headers, such as the name of a reverse proxy. A gateway that
+    /// listens on loopback otherwise accepts only `localhost` and loopback addresses.
     #[serde(default)]
     #[schemars(example = ["stele.example.com"])]
     pub allowed_hosts: Vec<String>,
@@ -261,7 +275,7 @@ fn default_query_timeout_seconds() -> u64 {
     3600
 }
 
-/// As many as runs are under way at once, of which only two may be large: small ones never wait for them.
+/// Matches the number of concurrent runs. Only two of those may be large, so small runs never wait for large ones.
 fn default_workers() -> usize {
     8
 }

@@ -1,9 +1,9 @@
-//! Names of tables in environments: `game.revenue` in environment `dev` is the table `game__dev.revenue`.
+//! Environment-qualified table names. The table `game.revenue` in the environment `dev` is named `game__dev.revenue`.
 //!
-//! The environment that serves, production, has no name; its tables are called as their definitions say.
+//! Production is the environment with the empty name. Its tables have the names that their definitions give.
 
-/// Between a dataset and the environment.
-const MARK: &str = "__";
+/// Separates the dataset from the environment in a table name.
+const SEPARATOR: &str = "__";
 /// What people call production, which has no name in those of tables.
 pub const PRODUCTION: &str = "prod";
 /// The environment in which applied changes are built that cannot take the place of what serves at once.
@@ -29,7 +29,7 @@ pub fn loaded_for(loading: &str) -> Option<&str> {
 #[must_use]
 pub fn name_in(environment: &str, name: &str) -> String {
     match name.split_once('.') {
-        Some((dataset, rest)) if !environment.is_empty() => format!("{dataset}{MARK}{environment}.{rest}"),
+        Some((dataset, rest)) if !environment.is_empty() => format!("{dataset}{SEPARATOR}{environment}.{rest}"),
         _ => name.to_owned(),
     }
 }
@@ -38,14 +38,14 @@ pub fn name_in(environment: &str, name: &str) -> String {
 #[must_use]
 pub fn of(name: &str) -> &str {
     let dataset = name.split_once('.').map_or("", |(dataset, _)| dataset);
-    dataset.split_once(MARK).map_or("", |(_, environment)| environment)
+    dataset.split_once(SEPARATOR).map_or("", |(_, environment)| environment)
 }
 
 /// A table's environment and its name there.
 #[must_use]
 pub fn split(name: &str) -> (&str, String) {
     let environment = of(name);
-    let plain = if environment.is_empty() { name.to_owned() } else { name.replacen(&format!("{MARK}{environment}."), ".", 1) };
+    let plain = if environment.is_empty() { name.to_owned() } else { name.replacen(&format!("{SEPARATOR}{environment}."), ".", 1) };
     (environment, plain)
 }
 
@@ -55,7 +55,8 @@ pub fn expires(environment: &str) -> bool {
     environment.starts_with(UNDO) || environment.starts_with(LOADING)
 }
 
-/// Whether it is one that somebody has chosen: not production, nor one in which production builds or keeps something.
+/// Whether a user named this environment. Production and its internal environments (`next`, `undo…`, `loading…`) are not
+/// user-defined.
 #[must_use]
 pub fn is_chosen(environment: &str) -> bool {
     !environment.is_empty() && environment != NEXT && !expires(environment)
@@ -74,11 +75,11 @@ pub fn system_for(table: &str, system: &str) -> String {
 pub fn check(environment: &str) -> Result<(), String> {
     let is_word = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
     let fits = !environment.is_empty() && environment.len() <= 32 && environment.chars().all(is_word);
-    if !fits || environment.contains(MARK) || environment.starts_with('_') || environment.ends_with('_') {
-        return Err(format!("environment '{environment}': a name is 1 to 32 lower case letters, digits and single _ within"));
+    if !fits || environment.contains(SEPARATOR) || environment.starts_with('_') || environment.ends_with('_') {
+        return Err(format!("environment '{environment}': a name is 1 to 32 lower case letters, digits and single inner underscores"));
     }
     if environment == PRODUCTION || environment == NEXT || expires(environment) {
-        return Err(format!("environment '{environment}': prod, next, undo… and loading… are Stele's own; choose another name"));
+        return Err(format!("environment '{environment}': prod, next, undo… and loading… are reserved; choose another name"));
     }
     Ok(())
 }

@@ -1,4 +1,10 @@
-//! TODO-DOC
+//! The contracts between Stele's roles: master, tablet server and gateway.
+//!
+//! - [`catalog`]: the cluster metadata that the master publishes to gateways.
+//! - [`config`]: the settings of each role.
+//! - [`environment`]: table names in development and internal environments.
+//! - [`rpc`]: the gRPC services, their messages and their transport.
+//! - [`runtime`]: the clock, network, object store and threads that are injected into a role.
 
 pub mod catalog;
 pub mod config;

@@ -1,4 +1,5 @@
-//! What a role finds around it: handed in at its start, so that a simulation can put its own there.
+//! The runtime environment of a role: clock, network, object store and threads. It is injected at startup, so that a simulation can
+//! replace each part.
 
 use crate::rpc::net::{SharedNet, Tcp};
 use common::Result;

@@ -1,4 +1,7 @@
-//! The stream to the leader: reports up, lease and orders down.
+//! The heartbeat stream to the master leader: sends tablet reports, and receives the lease and the tablet assignments.
+//!
+//! - `assignments`: applies the leader's messages to the lease and the list of assigned tablets.
+//! - `masters`: finds a master that answers, for registration and commands.
 
 mod assignments;
 mod masters;
@@ -26,14 +29,15 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
-/// Reports go at least this often; a lease is five of them.
-pub const PERIOD: Duration = Duration::from_millis(500);
-/// A leader that sends nothing for this long is given up: less than a lease, so that another one is found in time.
-const SILENCE: Duration = Duration::from_millis(1500);
-/// Wait after all masters have been tried in vain.
-const BACKOFF: Duration = Duration::from_millis(200);
-/// Reports that may wait for a slow stream. More would only be stale.
-const UNSENT: usize = 2;
+/// The longest interval between two reports. A lease lasts five intervals.
+pub const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// A leader that sends nothing for this long is abandoned. The timeout is shorter than a lease, so another leader can be found in
+/// time.
+const LEADER_TIMEOUT: Duration = Duration::from_millis(1500);
+/// The delay after all masters have been tried without success.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Reports that may queue for a slow stream. More would only be stale.
+const MAX_QUEUED_REPORTS: usize = 2;
 
 /// Who reports.
 #[derive(Clone, Debug)]
@@ -53,22 +57,22 @@ pub struct Reporter {
 /// The heartbeat of one life.
 pub struct Heartbeat {
     host: Arc<Host>,
-    who: Reporter,
+    reporter: Reporter,
     mailbox: Mailbox,
     sequence: u64,
     /// The tablets as they were last reported; its versions are `sequence`.
     reports: VersionedMap<TabletReport>,
     /// Why the last stream ended.
-    complaint: Option<Error>,
+    last_error: Option<Error>,
     /// Masters that have rejected this server as one of another cluster, in the current pass over the addresses.
     rejections: usize,
 }
 
 impl Heartbeat {
-    /// Reports as `who`, puts orders into `mailbox`.
+    /// Reports as `reporter`, and passes assignments to `mailbox`.
     #[must_use]
-    pub fn new(host: Arc<Host>, who: Reporter, mailbox: Mailbox) -> Self {
-        Self { host, who, mailbox, sequence: 0, reports: VersionedMap::new(0), complaint: None, rejections: 0 }
+    pub fn new(host: Arc<Host>, reporter: Reporter, mailbox: Mailbox) -> Self {
+        Self { host, reporter, mailbox, sequence: 0, reports: VersionedMap::new(0), last_error: None, rejections: 0 }
     }
 
     /// [`Self::run`] on a thread of its own, so that a process whose other threads are all busy keeps its lease.
@@ -97,7 +101,7 @@ impl Heartbeat {
     /// # Errors
     /// `Fenced` once the leader has ended this life, `FailedPrecondition` if all masters belong to other clusters.
     async fn run(mut self, stop: CancellationToken) -> Result<()> {
-        let masters = self.who.masters.clone();
+        let masters = self.reporter.masters.clone();
         loop {
             self.rejections = 0;
             for address in &masters {
@@ -107,56 +111,56 @@ impl Heartbeat {
                 };
                 match ended {
                     Err(e) if self.mailbox.is_fenced() || self.rejections == masters.len() => return Err(e),
-                    Err(e) => self.complain(address, e),
+                    Err(e) => self.log_once(address, e),
                     Ok(()) => {}
                 }
             }
             tokio::select! {
                 () = stop.cancelled() => return Ok(()),
-                () = tokio::time::sleep(BACKOFF) => {}
+                () = tokio::time::sleep(RETRY_DELAY) => {}
             }
         }
     }
 
-    /// Says once why a stream ended; an operator must see a reason that stays.
-    fn complain(&mut self, address: &str, e: Error) {
-        if self.complaint.as_ref() != Some(&e) {
+    /// Logs why a stream ended, unless the reason is the same as last time.
+    fn log_once(&mut self, address: &str, e: Error) {
+        if self.last_error.as_ref() != Some(&e) {
             tracing::warn!(master = address, error = %e, "heartbeat stream ended");
-            self.complaint = Some(e);
+            self.last_error = Some(e);
         }
     }
 
     /// One stream to one master, until it fails.
     async fn session(&mut self, address: &str) -> Result<()> {
-        let (reports, outbound) = mpsc::channel(UNSENT);
-        let mut client = masters::connect(&self.who.net, address).await?;
+        let (reports, outbound) = mpsc::channel(MAX_QUEUED_REPORTS);
+        let mut client = masters::connect(&self.reporter.net, address).await?;
         // What another stream's master has heard says nothing of this one.
         self.mailbox.begin_stream();
         self.report(&reports, Registry::report)?;
         // A master that accepts but never answers must not hold up the search for the leader.
-        let opened = tokio::time::timeout(SILENCE, client.heartbeat(ReceiverStream::new(outbound))).await;
-        let opened = opened.map_err(|_| silent(address))?;
+        let opened = tokio::time::timeout(LEADER_TIMEOUT, client.heartbeat(ReceiverStream::new(outbound))).await;
+        let opened = opened.map_err(|_| leader_timeout(address))?;
         self.rejections += usize::from(opened.as_ref().is_err_and(is_wrong_cluster));
         let mut inbound = opened.map_err(|status| master_error(address, status))?.into_inner();
-        let mut ticks = interval(PERIOD);
+        let mut ticks = interval(REPORT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks.tick().await;
-        let mut deadline = Instant::now() + SILENCE;
+        let mut deadline = Instant::now() + LEADER_TIMEOUT;
         let host = self.host.clone();
         let mut next_news = Instant::now();
         loop {
             tokio::select! {
                 _ = ticks.tick() => self.report(&reports, Registry::report)?,
                 () = news(&host, next_news) => {
-                    next_news = Instant::now() + host.registry.gather();
-                    self.report(&reports, Registry::report_news)?;
+                    next_news = Instant::now() + host.registry.batch_delay();
+                    self.report(&reports, Registry::report_changes)?;
                 }
                 message = inbound.next() => {
                     let message = message.ok_or_else(|| Error::unavailable(format!("master {address} closed the stream")))??;
                     self.take(&message)?;
-                    deadline = Instant::now() + SILENCE;
+                    deadline = Instant::now() + LEADER_TIMEOUT;
                 }
-                () = tokio::time::sleep_until(deadline) => return Err(silent(address)),
+                () = tokio::time::sleep_until(deadline) => return Err(leader_timeout(address)),
             }
         }
     }
@@ -175,10 +179,10 @@ impl Heartbeat {
         let heard = self.mailbox.heard();
         self.reports.told(heard.unwrap_or(0));
         slot.send(Json::of(&Report {
-            server: self.who.identity.server,
-            incarnation: self.who.identity.incarnation,
-            address: self.who.address.clone(),
-            log: self.who.log,
+            server: self.reporter.identity.server,
+            incarnation: self.reporter.identity.incarnation,
+            address: self.reporter.address.clone(),
+            log: self.reporter.log,
             sequence: self.sequence,
             order_version: self.mailbox.order_version(),
             tablets: self.reports.since(heard),
@@ -190,19 +194,19 @@ impl Heartbeat {
     }
 
     fn take(&mut self, message: &Json) -> Result<()> {
-        let orders: Assignments = message.parse()?;
-        if orders.fenced {
+        let assignments: Assignments = message.parse()?;
+        if assignments.fenced {
             self.host.lease.revoke();
             self.mailbox.fence();
             return Err(Error::fenced(format!(
-                "life {} of tablet server {} was declared dead or replaced",
-                self.who.identity.incarnation, self.who.identity.server
+                "incarnation {} of tablet server {} was declared dead or replaced",
+                self.reporter.identity.incarnation, self.reporter.identity.server
             )));
         }
-        self.complaint = None;
-        self.host.others.store(orders.others, Ordering::Release);
-        let assigning = orders.assigning;
-        if let Some(until) = self.mailbox.take(orders) {
+        self.last_error = None;
+        self.host.others.store(assignments.others, Ordering::Release);
+        let assigning = assignments.assigning;
+        if let Some(until) = self.mailbox.take(assignments) {
             self.host.assigning.store(assigning, Ordering::Release);
             self.host.lease.extend(until);
         }
@@ -216,6 +220,6 @@ async fn news(host: &Host, at: Instant) {
     host.registry.reportable.notified().await;
 }
 
-fn silent(address: &str) -> Error {
-    Error::deadline(format!("master {address} is silent for {} ms", SILENCE.as_millis()))
+fn leader_timeout(address: &str) -> Error {
+    Error::deadline(format!("master {address} is silent for {} ms", LEADER_TIMEOUT.as_millis()))
 }

@@ -81,7 +81,7 @@ fn no_gap(applied: Seq, runs: &[(RunId, Seq)]) -> Result<()> {
     for &(run, version) in runs.iter().filter(|(_, version)| *version > applied) {
         if version > at.next() {
             return Err(Error::unavailable(format!(
-                "run {run} made version {version}, but nobody says which run made {}: read again",
+                "run {run} made version {version}, but the run that made version {} is not known yet: read again",
                 at.next()
             )));
         }

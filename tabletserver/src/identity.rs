@@ -65,16 +65,16 @@ impl DataDir {
         }
     }
 
-    /// Begins the next life of `server` in `cluster`; durable when it returns.
+    /// Starts the next incarnation of `server` in `cluster`. The new identity is durable when this returns.
     ///
     /// # Errors
     /// `FailedPrecondition` if the volume belongs to another server or cluster, `Unavailable` if it cannot be written.
-    pub fn begin_life(&self, server: ServerId, cluster: &ClusterId) -> Result<Identity> {
+    pub fn begin_incarnation(&self, server: ServerId, cluster: &ClusterId) -> Result<Identity> {
         self.check_cluster(cluster)?;
         let last = self.identity()?;
         if let Some(last) = last.as_ref().filter(|last| last.server != server) {
             let path = self.path.display();
-            return Err(Error::refused(format!("data folder '{path}' is tablet server {}'s, not {server}'s", last.server)));
+            return Err(Error::refused(format!("data folder '{path}' belongs to tablet server {}, not to server {server}", last.server)));
         }
         let incarnation = last.map_or(Incarnation(1), |last| last.incarnation.next());
         let identity = Identity { cluster: Some(cluster.to_document()), server, incarnation };
@@ -132,7 +132,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         for life in 1..4 {
             let data = DataDir::take(dir.path()).unwrap();
-            let identity = data.begin_life(ServerId(7), &"a".into()).unwrap();
+            let identity = data.begin_incarnation(ServerId(7), &"a".into()).unwrap();
             assert_eq!(
                 identity,
                 Identity { cluster: Some(r#"{"cluster":"a"}"#.into()), server: ServerId(7), incarnation: Incarnation(life) }
@@ -147,8 +147,8 @@ mod tests {
         let data = DataDir::take(dir.path()).unwrap();
         let e = DataDir::take(dir.path()).unwrap_err();
         assert!(e.message.contains("in use"), "{e}");
-        data.begin_life(ServerId(1), &"a".into()).unwrap();
-        assert!(data.begin_life(ServerId(2), &"a".into()).is_err());
+        data.begin_incarnation(ServerId(1), &"a".into()).unwrap();
+        assert!(data.begin_incarnation(ServerId(2), &"a".into()).is_err());
     }
 
     #[test]
@@ -156,10 +156,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::take(dir.path()).unwrap();
         data.replace(&Identity { cluster: None, server: ServerId(1), incarnation: Incarnation(1) }).unwrap();
-        data.begin_life(ServerId(1), &"a".into()).unwrap();
-        let e = data.begin_life(ServerId(1), &"b".into()).unwrap_err();
+        data.begin_incarnation(ServerId(1), &"a".into()).unwrap();
+        let e = data.begin_incarnation(ServerId(1), &"b".into()).unwrap_err();
         assert!(e.message.contains("cluster a"), "{e}");
-        assert_eq!(data.begin_life(ServerId(1), &"a".into()).unwrap().incarnation, Incarnation(3));
+        assert_eq!(data.begin_incarnation(ServerId(1), &"a".into()).unwrap().incarnation, Incarnation(3));
     }
 
     #[test]
@@ -168,6 +168,6 @@ mod tests {
         let data = DataDir::take(dir.path()).unwrap();
         std::fs::write(dir.path().join(IDENTITY), b"{\"server\":").unwrap();
         assert_eq!(data.identity().unwrap_err().kind, common::ErrorKind::Corrupt);
-        assert!(data.begin_life(ServerId(1), &"a".into()).is_err());
+        assert!(data.begin_incarnation(ServerId(1), &"a".into()).is_err());
     }
 }

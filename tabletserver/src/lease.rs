@@ -10,8 +10,8 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Reports whose send times are remembered; at two a second, far more than any lease.
-const REMEMBERED: usize = 256;
+/// Reports whose send times are kept. At two reports per second, they span far more than any lease.
+const MAX_TRACKED_REPORTS: usize = 256;
 
 /// What a server knows of its lease: pure, the caller gives the time.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ pub struct Lease {
 impl Lease {
     /// Notes that report `sequence` is sent at `now`.
     pub fn sent(&mut self, sequence: u64, now: Duration) {
-        if self.sent.len() == REMEMBERED {
+        if self.sent.len() == MAX_TRACKED_REPORTS {
             self.sent.pop_front();
         }
         self.sent.push_back((sequence, now));
@@ -96,7 +96,7 @@ impl LeaseGuard {
     /// # Errors
     /// `NotMine`.
     pub fn check(&self) -> Result<()> {
-        if self.holds() { Ok(()) } else { Err(Error::not_mine("this tablet server has no lease now: ask again, or its successor")) }
+        if self.holds() { Ok(()) } else { Err(Error::not_mine("this tablet server has no lease now: retry here or at the tablet's new owner")) }
     }
 }
 

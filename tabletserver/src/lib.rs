@@ -1,13 +1,15 @@
-//! Hosts storage tablets behind `stele.v1.Tablets`.
+//! The tablet server: hosts storage tablets behind the `stele.v1.Tablets` service.
 //!
-//! A server keeps its id and counts its lives on its volume (`identity`), holds a heartbeat stream to the
-//! leading master (`heartbeat`), serves while it has a `lease`, and keeps the tablets it holds at those
-//! it should hold (`plan`, `converge`, `registry`), counts what clients
-//! do to them (`load`) and asks the master before it deletes what others may hold (`pins`). Requests come in by `service`; scans run
-//! on threads of their own (`pool`) and go out as Arrow streams (`ipc`). `server` ties the parts together.
-//!
-//! Modules import one way: `lease`, `identity`, `ipc`, `pool`, `load`, `plan` → `registry` → `host` → `converge`,
-//! `heartbeat` → `bootstrap`, `pins`, `readiness`, `service` → `server`.
+//! - `server`: starts and stops all parts.
+//! - `bootstrap`, `identity`: check the cluster identity, and keep the server id and incarnation in the data folder.
+//! - `heartbeat`, `lease`: report to the master leader and receive assignments. The server serves only while it holds a lease.
+//! - `reconcile_plan`, `reconciler`: decide and execute the steps that make the local tablets match the assignments.
+//! - `registry`, `host`: the state of each local tablet, and the state that all parts share.
+//! - `service`: handles requests.
+//! - `pool`, `ipc`: run scans on dedicated threads, and encode their results as Arrow IPC streams.
+//! - `load`: measures the load of each tablet.
+//! - `pins`: asks the master before SSTables are deleted that others may reference.
+//! - `readiness`: the check behind `/readyz`.
 
 mod bootstrap;
 mod heartbeat;

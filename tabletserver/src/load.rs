@@ -7,14 +7,14 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Keys that are remembered.
-const KEYS: usize = 256;
-/// One key of so many requests is remembered.
-const EVERY: u64 = 8;
+/// The size of the key sample.
+const MAX_SAMPLED_KEYS: usize = 256;
+/// One key is sampled per this many requests.
+const REQUESTS_PER_SAMPLE: u64 = 8;
 /// Rates forget half of what was in this time.
 const HALF_LIFE: Duration = Duration::from_secs(4);
-/// Rates are taken over at least this long: less would be noise.
-const LEAST: Duration = Duration::from_millis(200);
+/// The shortest interval over which a rate is measured. Shorter ones would be too noisy.
+const MIN_RATE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Counts what is done to one tablet.
 #[derive(Debug, Default)]
@@ -50,12 +50,12 @@ impl Meter {
     }
 
     fn note(&self, key: impl FnOnce() -> Option<Bytes>) {
-        if !self.requests.fetch_add(1, Ordering::Relaxed).is_multiple_of(EVERY) {
+        if !self.requests.fetch_add(1, Ordering::Relaxed).is_multiple_of(REQUESTS_PER_SAMPLE) {
             return;
         }
         // Whoever finds it locked is one of many: the sample can do without.
         if let (Some(mut keys), Some(key)) = (self.keys.try_lock(), key()) {
-            if keys.len() == KEYS {
+            if keys.len() == MAX_SAMPLED_KEYS {
                 keys.pop_front();
             }
             keys.push_back(key);
@@ -66,7 +66,7 @@ impl Meter {
     pub fn load(&self, now: Duration) -> Load {
         let mut rates = self.rates.lock();
         let passed = now.saturating_sub(rates.at);
-        if passed >= LEAST {
+        if passed >= MIN_RATE_INTERVAL {
             let counted = (self.reads.load(Ordering::Relaxed), self.writes.load(Ordering::Relaxed));
             let keep = 0.5f64.powf(passed.as_secs_f64() / HALF_LIFE.as_secs_f64());
             let blend = |old: f64, from: u64, to: u64| old * keep + (to - from) as f64 / passed.as_secs_f64() * (1.0 - keep);
@@ -111,13 +111,13 @@ mod tests {
     fn the_middle_parts_the_load_and_never_one_key() {
         let meter = Meter::default();
         assert_eq!(meter.middle(), None);
-        let note = |key: u8| (0..EVERY).for_each(|_| meter.read(1, || Some(Bytes::from(vec![key]))));
+        let note = |key: u8| (0..REQUESTS_PER_SAMPLE).for_each(|_| meter.read(1, || Some(Bytes::from(vec![key]))));
         note(7);
         assert_eq!(meter.middle(), None, "one key");
         (0..20).for_each(|_| note(7));
         note(9);
         assert_eq!(meter.middle().unwrap()[0], 9, "the hot key stays with what is below");
-        (0..KEYS).for_each(|i| note((i % 100) as u8));
+        (0..MAX_SAMPLED_KEYS).for_each(|i| note((i % 100) as u8));
         assert!((40..55).contains(&meter.middle().unwrap()[0]));
     }
 }

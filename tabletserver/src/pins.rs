@@ -10,8 +10,8 @@ use std::fmt;
 use std::time::Duration;
 use storage::procedures::ObjectPins;
 
-/// A tablet that opens tells what it names: it must not wait long for a group of masters without a leader.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// A tablet reports its pins while it opens, so it must not wait long when the masters have no leader.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The pins of the cluster.
 pub struct ClusterPins {
@@ -26,8 +26,8 @@ impl ClusterPins {
     }
 
     async fn submit(&self, command: Command) -> Result<Reply> {
-        let asked = tokio::time::timeout(PATIENCE, self.masters.submit(&command)).await;
-        asked.map_err(|_| Error::deadline("no master answers about object pins"))?
+        let asked = tokio::time::timeout(REQUEST_TIMEOUT, self.masters.submit(&command)).await;
+        asked.map_err(|_| Error::deadline("object pin request timed out: no master answered"))?
     }
 }
 
@@ -54,7 +54,7 @@ impl ObjectPins for ClusterPins {
     async fn deletable(&self, home: TabletId, epoch: Epoch, objects: &[SstableName]) -> Result<Vec<SstableName>> {
         match self.submit(Command::Deletable { home, epoch, objects: objects.to_vec() }).await? {
             Reply::Deletable { objects } => Ok(objects),
-            other => Err(Error::internal(format!("a question about object pins was answered with {other:?}"))),
+            other => Err(Error::internal(format!("unexpected reply to an object pin request: {other:?}"))),
         }
     }
 }

@@ -26,7 +26,7 @@ impl Permits {
     /// # Errors
     /// `Unavailable` once the server ends.
     pub async fn turn(&self) -> Result<SemaphorePermit<'_>> {
-        self.0.acquire().await.map_err(|_| Error::unavailable("the tablet server is ending"))
+        self.0.acquire().await.map_err(|_| Error::unavailable("the tablet server is shutting down"))
     }
 }
 

@@ -1,36 +1,36 @@
 //! The tablet server's readiness check: it holds a lease, its WAL works, and it has recovered its first tablets.
 
 use crate::host::Host;
-use crate::reconciler::Assignments;
+use crate::reconciler::AssignmentWatch;
 use common::{Error, Result};
 use protocol::rpc::readiness::Readiness;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-const RECOVERY_POLL: Duration = Duration::from_millis(100);
+const RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The check of one incarnation.
 #[derive(Debug)]
 pub struct ServerReadiness {
     /// Weak, so that an idle probe connection does not keep an ended engine in memory.
     host: Weak<Host>,
-    orders: Assignments,
+    assignments: AssignmentWatch,
     /// Startup recovery has finished. Tablets that are assigned later do not make the server unready.
     recovered: AtomicBool,
 }
 
 impl ServerReadiness {
-    /// The check of `host`, which follows `orders`.
+    /// The check of `host`, which follows `assignments`.
     #[must_use]
-    pub fn new(host: Weak<Host>, orders: Assignments) -> Self {
-        Self { host, orders, recovered: AtomicBool::new(false) }
+    pub fn new(host: Weak<Host>, assignments: AssignmentWatch) -> Self {
+        Self { host, assignments, recovered: AtomicBool::new(false) }
     }
 
     /// Notes the end of startup recovery when it happens, so that the result does not depend on the time of the first probe.
     pub async fn await_recovery(self: Arc<Self>) {
         while self.host.upgrade().is_some_and(|host| self.check_recovered(&host).is_err()) {
-            tokio::time::sleep(RECOVERY_POLL).await;
+            tokio::time::sleep(RECOVERY_POLL_INTERVAL).await;
         }
     }
 
@@ -42,10 +42,10 @@ impl ServerReadiness {
         if host.assigning.load(Ordering::Acquire) {
             return Err(Error::unavailable("the tablet server waits for the master to assign its tablets"));
         }
-        let wanted = self.orders.borrow().clone().unwrap_or_default();
-        let pending = wanted.keys().filter(|id| !host.registry.open_was_attempted(**id)).count();
+        let assigned = self.assignments.borrow().clone().unwrap_or_default();
+        let pending = assigned.keys().filter(|id| !host.registry.open_was_attempted(**id)).count();
         if pending > 0 {
-            return Err(Error::unavailable(format!("the tablet server is opening {pending} of its {} tablets", wanted.len())));
+            return Err(Error::unavailable(format!("the tablet server is opening {pending} of its {} tablets", assigned.len())));
         }
         self.recovered.store(true, Ordering::Release);
         Ok(())

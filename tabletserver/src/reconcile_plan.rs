@@ -1,4 +1,5 @@
-//! The decision of convergence: (desired, held, now) → what to do. Pure.
+//! The reconciliation plan: a pure function from the assigned tablets, the local tablets and the time to the next action for each
+//! tablet.
 
 use common::ids::{Epoch, TabletId};
 use common::schema::Table;
@@ -8,37 +9,37 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A desired tablet with its table.
+/// A tablet that the master has assigned to this server, with its table.
 #[derive(Clone, Debug)]
-pub struct Wanted {
+pub struct AssignedTablet {
     /// As ordered.
     pub desired: DesiredTablet,
     /// [`DesiredTablet::table`].
     pub table: Arc<Table>,
 }
 
-/// All that a server should hold. A copy is free: each run of a derived table makes another list.
-pub type WantedList = OrdMap<TabletId, Wanted>;
+/// All tablets assigned to this server. The map is cheap to clone, because each run of a derived table produces a new version.
+pub type AssignedTablets = OrdMap<TabletId, AssignedTablet>;
 
-/// A tablet as convergence sees it.
+/// The reconciler's view of a tablet on this server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Held {
+pub struct LocalTablet {
     /// At which epoch.
     pub epoch: Epoch,
-    /// What it does.
-    pub doing: Doing,
+    /// Its current state.
+    pub state: LocalState,
     /// Not to be tried again before; a closed one is to be forgotten then.
     pub retry_at: Duration,
 }
 
-/// What a tablet does.
+/// The state of a tablet on this server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Doing {
+pub enum LocalState {
     /// A job opens, updates or closes it: wait for that.
     Busy,
-    /// Serves; `behind`: orders say something that it has not been told.
+    /// The tablet is serving.
     Open {
-        /// See there.
+        /// Whether its assignment has changes that are not applied yet.
         behind: bool,
     },
     /// Serves no longer and has to be closed whatever the orders say.
@@ -68,7 +69,7 @@ pub struct Plan {
     /// At most one a tablet.
     pub actions: Vec<Action>,
     /// The earliest retry.
-    pub look_again: Option<Duration>,
+    pub next_retry: Option<Duration>,
 }
 
 impl Plan {
@@ -76,42 +77,42 @@ impl Plan {
         if retry_at <= now {
             self.actions.push(action);
         } else {
-            self.look_again = Some(self.look_again.map_or(retry_at, |at| at.min(retry_at)));
+            self.next_retry = Some(self.next_retry.map_or(retry_at, |at| at.min(retry_at)));
         }
     }
 }
 
 /// Decides the next step of every tablet.
 #[must_use]
-pub fn plan(wanted: &WantedList, held: &BTreeMap<TabletId, Held>, now: Duration) -> Plan {
+pub fn plan(assigned: &AssignedTablets, held: &BTreeMap<TabletId, LocalTablet>, now: Duration) -> Plan {
     let mut out = Plan::default();
-    for (&id, w) in wanted {
+    for (&id, w) in assigned {
         let epoch = w.desired.epoch;
         let Some(held) = held.get(&id) else {
             out.actions.push(Action::Open(id));
             continue;
         };
-        match held.doing {
-            Doing::Busy => {}
-            Doing::ToClose => out.at(held.retry_at, now, Action::Close(id)),
+        match held.state {
+            LocalState::Busy => {}
+            LocalState::ToClose => out.at(held.retry_at, now, Action::Close(id)),
             // An owner's epochs only grow: a lower one is an order that was overtaken.
             _ if epoch < held.epoch => {}
-            Doing::Open { .. } if epoch > held.epoch => out.at(held.retry_at, now, Action::Close(id)),
-            Doing::Open { behind: true } => out.at(held.retry_at, now, Action::Update(id)),
+            LocalState::Open { .. } if epoch > held.epoch => out.at(held.retry_at, now, Action::Close(id)),
+            LocalState::Open { behind: true } => out.at(held.retry_at, now, Action::Update(id)),
             // What was reported closed at an epoch may be another server's by now: only a higher one opens it again.
-            Doing::Open { behind: false } => {}
-            Doing::Closed if epoch == held.epoch => {}
-            Doing::Closed => out.actions.push(Action::Open(id)),
-            Doing::Failed if epoch > held.epoch => out.actions.push(Action::Open(id)),
-            Doing::Failed => out.at(held.retry_at, now, Action::Open(id)),
+            LocalState::Open { behind: false } => {}
+            LocalState::Closed if epoch == held.epoch => {}
+            LocalState::Closed => out.actions.push(Action::Open(id)),
+            LocalState::Failed if epoch > held.epoch => out.actions.push(Action::Open(id)),
+            LocalState::Failed => out.at(held.retry_at, now, Action::Open(id)),
         }
     }
-    for (id, held) in held.iter().filter(|(id, _)| !wanted.contains_key(*id)) {
-        match held.doing {
-            Doing::Open { .. } | Doing::ToClose => out.at(held.retry_at, now, Action::Close(*id)),
-            Doing::Failed => out.actions.push(Action::Forget(*id)),
-            Doing::Closed => out.at(held.retry_at, now, Action::Forget(*id)),
-            Doing::Busy => {}
+    for (id, held) in held.iter().filter(|(id, _)| !assigned.contains_key(*id)) {
+        match held.state {
+            LocalState::Open { .. } | LocalState::ToClose => out.at(held.retry_at, now, Action::Close(*id)),
+            LocalState::Failed => out.actions.push(Action::Forget(*id)),
+            LocalState::Closed => out.at(held.retry_at, now, Action::Forget(*id)),
+            LocalState::Busy => {}
         }
     }
     out
@@ -127,7 +128,7 @@ mod tests {
     const NOW: Duration = Duration::from_secs(100);
     const LATER: Duration = Duration::from_secs(101);
 
-    fn wanted(id: u64, epoch: u64) -> (TabletId, Wanted) {
+    fn assigned(id: u64, epoch: u64) -> (TabletId, AssignedTablet) {
         let table = Arc::new(Table::create(TableId(1), TableKind::Raw, TableSpec::named("a.b")).unwrap());
         let (tablet, epoch, range) = (TabletId(id), Epoch(epoch), KeyRange::ALL);
         let (runs, aborted, fences) = (Vec::new(), Vec::new(), Vec::new());
@@ -144,54 +145,54 @@ mod tests {
             flush: None,
             manifest_epoch: None,
         };
-        (tablet, Wanted { desired, table })
+        (tablet, AssignedTablet { desired, table })
     }
 
-    fn next(desired: Option<u64>, doing: Doing, retry_at: Duration) -> Plan {
-        let held = BTreeMap::from([(TabletId(1), Held { epoch: Epoch(5), doing, retry_at })]);
-        plan(&desired.map(|e| wanted(1, e)).into_iter().collect(), &held, NOW)
+    fn next(desired: Option<u64>, state: LocalState, retry_at: Duration) -> Plan {
+        let held = BTreeMap::from([(TabletId(1), LocalTablet { epoch: Epoch(5), state, retry_at })]);
+        plan(&desired.map(|e| assigned(1, e)).into_iter().collect(), &held, NOW)
     }
 
     fn only(action: Action) -> Plan {
-        Plan { actions: vec![action], look_again: None }
+        Plan { actions: vec![action], next_retry: None }
     }
 
     #[test]
     fn missing_tablets_are_opened_and_surplus_ones_closed() {
-        assert_eq!(plan(&WantedList::from_iter([wanted(1, 5)]), &BTreeMap::new(), NOW), only(Action::Open(TabletId(1))));
-        assert_eq!(next(None, Doing::Open { behind: false }, NOW), only(Action::Close(TabletId(1))));
-        assert_eq!(next(None, Doing::ToClose, NOW), only(Action::Close(TabletId(1))));
-        assert_eq!(next(None, Doing::Busy, NOW), Plan::default());
+        assert_eq!(plan(&AssignedTablets::from_iter([assigned(1, 5)]), &BTreeMap::new(), NOW), only(Action::Open(TabletId(1))));
+        assert_eq!(next(None, LocalState::Open { behind: false }, NOW), only(Action::Close(TabletId(1))));
+        assert_eq!(next(None, LocalState::ToClose, NOW), only(Action::Close(TabletId(1))));
+        assert_eq!(next(None, LocalState::Busy, NOW), Plan::default());
     }
 
     #[test]
     fn what_is_no_longer_desired_is_forgotten_once_it_was_long_reported() {
-        assert_eq!(next(None, Doing::Failed, LATER), only(Action::Forget(TabletId(1))));
-        assert_eq!(next(None, Doing::Closed, NOW), only(Action::Forget(TabletId(1))));
-        assert_eq!(next(None, Doing::Closed, LATER), Plan { actions: Vec::new(), look_again: Some(LATER) });
+        assert_eq!(next(None, LocalState::Failed, LATER), only(Action::Forget(TabletId(1))));
+        assert_eq!(next(None, LocalState::Closed, NOW), only(Action::Forget(TabletId(1))));
+        assert_eq!(next(None, LocalState::Closed, LATER), Plan { actions: Vec::new(), next_retry: Some(LATER) });
     }
 
     #[test]
     fn a_tablet_at_its_epoch_is_only_kept_up_to_date() {
-        assert_eq!(next(Some(5), Doing::Open { behind: false }, NOW), Plan::default());
-        assert_eq!(next(Some(5), Doing::Open { behind: true }, NOW), only(Action::Update(TabletId(1))));
+        assert_eq!(next(Some(5), LocalState::Open { behind: false }, NOW), Plan::default());
+        assert_eq!(next(Some(5), LocalState::Open { behind: true }, NOW), only(Action::Update(TabletId(1))));
     }
 
     #[test]
     fn a_closed_tablet_is_opened_again_only_at_a_higher_epoch() {
-        assert_eq!(next(Some(5), Doing::Closed, NOW), Plan::default());
-        assert_eq!(next(Some(6), Doing::Closed, NOW), only(Action::Open(TabletId(1))));
-        assert_eq!(next(Some(6), Doing::Open { behind: false }, NOW), only(Action::Close(TabletId(1))));
-        assert_eq!(next(Some(4), Doing::Open { behind: true }, NOW), Plan::default(), "an overtaken order");
+        assert_eq!(next(Some(5), LocalState::Closed, NOW), Plan::default());
+        assert_eq!(next(Some(6), LocalState::Closed, NOW), only(Action::Open(TabletId(1))));
+        assert_eq!(next(Some(6), LocalState::Open { behind: false }, NOW), only(Action::Close(TabletId(1))));
+        assert_eq!(next(Some(4), LocalState::Open { behind: true }, NOW), Plan::default(), "an overtaken order");
     }
 
     #[test]
     fn failures_wait_for_their_retry_unless_the_epoch_is_new() {
-        let waits = Plan { actions: Vec::new(), look_again: Some(LATER) };
-        assert_eq!(next(Some(5), Doing::Failed, LATER), waits);
-        assert_eq!(next(Some(5), Doing::Failed, NOW), only(Action::Open(TabletId(1))));
-        assert_eq!(next(Some(6), Doing::Failed, LATER), only(Action::Open(TabletId(1))));
-        assert_eq!(next(Some(5), Doing::ToClose, LATER), waits);
-        assert_eq!(next(Some(5), Doing::Open { behind: true }, LATER), waits);
+        let waits = Plan { actions: Vec::new(), next_retry: Some(LATER) };
+        assert_eq!(next(Some(5), LocalState::Failed, LATER), waits);
+        assert_eq!(next(Some(5), LocalState::Failed, NOW), only(Action::Open(TabletId(1))));
+        assert_eq!(next(Some(6), LocalState::Failed, LATER), only(Action::Open(TabletId(1))));
+        assert_eq!(next(Some(5), LocalState::ToClose, LATER), waits);
+        assert_eq!(next(Some(5), LocalState::Open { behind: true }, LATER), waits);
     }
 }

@@ -1,9 +1,10 @@
-//! From the tablets held to the tablets desired, level-triggered: whenever the list or a tablet changes,
-//! everything is looked at anew, so that a lost order or a failed step costs a retry and nothing else.
-//! What to do is decided by [`plan`]; here one job is started for each step.
+//! The reconciler: opens, updates and closes tablets until the local tablets match the master's assignments.
+//!
+//! It is level-triggered: any change to the assignments or to a tablet re-evaluates all tablets. A lost message or a failed step
+//! therefore costs only a retry. [`plan`] decides the actions, and this module starts one job for each.
 
 use crate::host::Host;
-use crate::reconcile_plan::{Action, Wanted, WantedList, plan};
+use crate::reconcile_plan::{Action, AssignedTablet, AssignedTablets, plan};
 use bytes::Bytes;
 use common::{ErrorKind, Result};
 use futures::{StreamExt, stream};
@@ -16,53 +17,53 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// Tablets that are opened or closed at once: each waits for the object store most of the time.
-const AT_ONCE: usize = 32;
+/// Tablets that are opened, flushed or closed concurrently. Each mostly waits for the object store.
+const MAX_CONCURRENT_TABLETS: usize = 32;
 
-/// The newest desired list; `None` before the first orders.
-pub type Assignments = watch::Receiver<Option<Arc<WantedList>>>;
+/// The newest assignments, or `None` before the first ones arrive.
+pub type AssignmentWatch = watch::Receiver<Option<Arc<AssignedTablets>>>;
 
 /// Keeps the tablets held at what is desired, until `stop`. Jobs under way are finished first.
-pub async fn run(host: Arc<Host>, mut orders: Assignments, stop: CancellationToken) {
-    let (mut jobs, slots) = (JoinSet::new(), Arc::new(Semaphore::new(AT_ONCE)));
+pub async fn run(host: Arc<Host>, mut assignments: AssignmentWatch, stop: CancellationToken) {
+    let (mut jobs, slots) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_CONCURRENT_TABLETS)));
     while !stop.is_cancelled() {
-        let wanted = orders.borrow_and_update().clone();
-        let look_again = wanted.and_then(|wanted| start(&host, &wanted, &mut jobs, &slots));
+        let assigned = assignments.borrow_and_update().clone();
+        let next_retry = assigned.and_then(|assigned| start(&host, &assigned, &mut jobs, &slots));
         // A look goes over all tablets: those that are opened one after the other share one.
         tokio::select! {
             () = stop.cancelled() => break,
-            () = tokio::time::sleep(host.registry.gather()) => {}
+            () = tokio::time::sleep(host.registry.batch_delay()) => {}
         }
         while jobs.try_join_next().is_some() {}
         tokio::select! {
             () = stop.cancelled() => break,
-            changed = orders.changed() => if changed.is_err() { break },
+            changed = assignments.changed() => if changed.is_err() { break },
             Some(_) = jobs.join_next() => {}
             () = host.registry.work.notified() => {}
-            () = sleep_until(&host, look_again) => {}
+            () = sleep_until(&host, next_retry) => {}
         }
     }
     while jobs.join_next().await.is_some() {}
 }
 
 /// Starts every step that is due; when to look again.
-fn start(host: &Arc<Host>, wanted: &WantedList, jobs: &mut JoinSet<()>, slots: &Arc<Semaphore>) -> Option<Duration> {
-    let plan = plan(wanted, &host.registry.held(wanted), host.clock.monotonic());
+fn start(host: &Arc<Host>, assigned: &AssignedTablets, jobs: &mut JoinSet<()>, slots: &Arc<Semaphore>) -> Option<Duration> {
+    let plan = plan(assigned, &host.registry.held(assigned), host.clock.monotonic());
     for action in plan.actions {
         let (host, slots) = (host.clone(), slots.clone());
         match action {
             Action::Open(id) => {
-                let Some(wanted) = wanted.get(&id).cloned() else { continue };
-                host.registry.begin_open(wanted.desired.tablet, wanted.desired.epoch);
+                let Some(assigned) = assigned.get(&id).cloned() else { continue };
+                host.registry.begin_open(assigned.desired.tablet, assigned.desired.epoch);
                 jobs.spawn(async move {
                     let _slot = slots.acquire().await;
-                    open(&host, &wanted).await;
+                    open(&host, &assigned).await;
                 });
             }
             Action::Update(id) => {
-                let Some(wanted) = wanted.get(&id).cloned() else { continue };
+                let Some(assigned) = assigned.get(&id).cloned() else { continue };
                 if let Some(tablet) = host.registry.begin_update(id) {
-                    jobs.spawn(async move { update(&host, &tablet, &wanted).await });
+                    jobs.spawn(async move { update(&host, &tablet, &assigned).await });
                 }
             }
             Action::Forget(id) => host.registry.forget(id),
@@ -82,7 +83,7 @@ fn start(host: &Arc<Host>, wanted: &WantedList, jobs: &mut JoinSet<()>, slots: &
             }
         }
     }
-    plan.look_again
+    plan.next_retry
 }
 
 async fn sleep_until(host: &Host, at: Option<Duration>) {
@@ -92,8 +93,8 @@ async fn sleep_until(host: &Host, at: Option<Duration>) {
     }
 }
 
-async fn open(host: &Host, wanted: &Wanted) {
-    let Wanted { desired, table } = wanted;
+async fn open(host: &Host, assigned: &AssignedTablet) {
+    let AssignedTablet { desired, table } = assigned;
     host.engine
         .note_fences(desired.fences.iter().map(|(server, incarnation, at)| (LogName { server: *server, incarnation: *incarnation }, *at)));
     let (tablet, range, epoch, pin) = (desired.tablet, desired.range.clone(), desired.epoch, desired.pin);
@@ -110,19 +111,19 @@ async fn open(host: &Host, wanted: &Wanted) {
     }
 }
 
-/// How long a tablet that is to be given away may be compacted before, if that waits for it.
-const RELIEF: Duration = Duration::from_secs(10);
+/// The time allowed for overdue compaction before a tablet is handed over.
+const HANDOVER_COMPACTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Twice, so that the second time finds little.
 async fn flush_and_close(host: &Host, tablet: Tablet) {
     // One that goes from hand to hand would else be flushed each time and compacted never.
-    if let Err(e) = tablet.relieve(RELIEF).await {
-        tracing::debug!(tablet = tablet.id().0, error = %e, "tablet is not compacted before it goes");
+    if let Err(e) = tablet.relieve(HANDOVER_COMPACTION_TIMEOUT).await {
+        tracing::debug!(tablet = tablet.id().0, error = %e, "cannot compact the tablet before its handover");
     }
     for _ in 0..2 {
         match tablet.flush().await {
             Err(e) if !matches!(e.kind, ErrorKind::Fenced | ErrorKind::NotMine | ErrorKind::NotFound) => {
-                tracing::warn!(tablet = tablet.id().0, error = %e, "tablet cannot be flushed: it is not closed yet");
+                tracing::warn!(tablet = tablet.id().0, error = %e, "tablet cannot be flushed; it stays open");
                 return host.registry.flush_failed(&tablet, host.clock.monotonic());
             }
             _ => {}
@@ -147,28 +148,28 @@ async fn close(host: &Host, tablet: Tablet) {
     }
 }
 
-async fn update(host: &Host, tablet: &Tablet, wanted: &Wanted) {
-    let result = tell(host, tablet, wanted).await;
+async fn update(host: &Host, tablet: &Tablet, assigned: &AssignedTablet) {
+    let result = apply_assignment(host, tablet, assigned).await;
     if let Err(e) = &result {
-        tracing::warn!(tablet = tablet.id().0, error = %e, "tablet cannot follow its orders");
+        tracing::warn!(tablet = tablet.id().0, error = %e, "cannot apply the assignment to the tablet");
     }
-    host.registry.updated(tablet, wanted, &result, host.clock.monotonic());
+    host.registry.updated(tablet, assigned, &result, host.clock.monotonic());
 }
 
-/// Tells an open tablet everything that its order says; where it can be cut, if that is asked.
-async fn tell(host: &Host, tablet: &Tablet, wanted: &Wanted) -> Result<Option<SplitPoint>> {
-    if tablet.table() != wanted.table {
-        tablet.set_table(wanted.table.clone());
+/// Applies an assignment to an open tablet. Returns a split point if the assignment asks for one.
+async fn apply_assignment(host: &Host, tablet: &Tablet, assigned: &AssignedTablet) -> Result<Option<SplitPoint>> {
+    if tablet.table() != assigned.table {
+        tablet.set_table(assigned.table.clone());
     }
-    tablet.set_pin(wanted.desired.pin);
-    host.publish(tablet, &wanted.desired.runs).await?;
-    for run in &wanted.desired.aborted {
+    tablet.set_pin(assigned.desired.pin);
+    host.publish(tablet, &assigned.desired.runs).await?;
+    for run in &assigned.desired.aborted {
         tablet.drop_staged(*run).await?;
     }
-    if host.registry.has_to_flush(wanted) {
+    if host.registry.has_to_flush(assigned) {
         tablet.flush().await?;
     }
-    match wanted.desired.split {
+    match assigned.desired.split {
         None => Ok(None),
         Some(by) => split_point(host, tablet, by).await.map(Some),
     }
@@ -193,7 +194,7 @@ pub async fn flush_all(host: &Arc<Host>) {
             tracing::warn!(tablet = tablet.id().0, error = %e, "tablet cannot be flushed");
         }
     };
-    stream::iter(host.registry.serving()).for_each_concurrent(AT_ONCE, flush).await;
+    stream::iter(host.registry.serving()).for_each_concurrent(MAX_CONCURRENT_TABLETS, flush).await;
 }
 
 /// Closes every tablet, trying each at most `tries` times. The rows of those that stay open are in the log.

@@ -1,7 +1,8 @@
 //! The tablets of this server and what each of them does.
 
 use crate::load::Meter;
-use crate::reconcile_plan::{Doing, Held, Wanted, WantedList};
+use crate::reconcile_plan::{LocalState, LocalTablet, AssignedTablet, AssignedTablets};
+use common::backoff::exponential_delay;
 use common::delta_sync::VersionedMap;
 use common::ids::{Epoch, ProcedureId, RunId, Seq, TabletId};
 use common::schema::Table;
@@ -16,18 +17,18 @@ use storage::Tablet;
 use tokio::sync::Notify;
 
 /// Wait after the first failure; doubles up to [`MAX_BACKOFF`].
-const FIRST_BACKOFF: Duration = Duration::from_millis(250);
+const BASE_BACKOFF: Duration = Duration::from_millis(250);
 /// A tablet that cannot be opened or closed is tried at least this often.
 const MAX_BACKOFF: Duration = Duration::from_secs(15);
 
-/// Changes within this time are looked at, and reported, together.
-const GATHER: Duration = Duration::from_millis(10);
-/// And for so much longer with each tablet, as a look goes through all of them; but not beyond a moment.
-const GATHER_PER_TABLET: Duration = Duration::from_micros(20);
-const MOST_GATHER: Duration = Duration::from_millis(100);
+/// Changes within this delay are reconciled and reported together.
+const BASE_BATCH_DELAY: Duration = Duration::from_millis(10);
+/// The delay grows with the number of tablets, because each pass visits all of them.
+const BATCH_DELAY_PER_TABLET: Duration = Duration::from_micros(20);
+const MAX_BATCH_DELAY: Duration = Duration::from_millis(100);
 
-/// A tablet is reported closed for this long: the leader that hears it may be gone before it has written it down.
-const REPORT_CLOSED: Duration = Duration::from_secs(600);
+/// How long a closed tablet stays in reports. The leader that receives the report may fail before it has recorded it.
+const CLOSED_REPORT_DURATION: Duration = Duration::from_secs(600);
 
 /// All tablets that this server holds, opens, closes or has closed.
 #[derive(Debug, Default)]
@@ -38,7 +39,7 @@ pub struct Registry {
     news: Mutex<BTreeSet<TabletId>>,
     /// Something that reports say has changed.
     pub reportable: Notify,
-    /// Something that convergence looks at has changed.
+    /// The reconciler's input has changed.
     pub work: Notify,
 }
 
@@ -106,11 +107,11 @@ impl Registry {
         }
     }
 
-    /// At least this long from one look at all tablets, or one report of changes, to the next.
+    /// The minimum delay between two reconciliation passes, or between two reports of changes.
     #[must_use]
-    pub fn gather(&self) -> Duration {
+    pub fn batch_delay(&self) -> Duration {
         let tablets = u32::try_from(self.read().len()).unwrap_or(u32::MAX);
-        GATHER_PER_TABLET.saturating_mul(tablets).saturating_add(GATHER).min(MOST_GATHER)
+        BATCH_DELAY_PER_TABLET.saturating_mul(tablets).saturating_add(BASE_BATCH_DELAY).min(MAX_BATCH_DELAY)
     }
 
     /// What counts the load of a tablet that is open here.
@@ -119,18 +120,18 @@ impl Registry {
         self.read().get(&id).map(|slot| slot.meter.clone()).unwrap_or_default()
     }
 
-    /// What the server holds, as convergence sees it against `wanted`.
+    /// What the server holds, as the reconciler sees it against `assigned`.
     #[must_use]
-    pub fn held(&self, wanted: &WantedList) -> BTreeMap<TabletId, Held> {
+    pub fn held(&self, assigned: &AssignedTablets) -> BTreeMap<TabletId, LocalTablet> {
         let held = |(id, slot): (&TabletId, &Slot)| {
-            let doing = match &slot.phase {
-                Phase::Opening | Phase::Open { busy: true, .. } | Phase::Closing { busy: true, .. } => Doing::Busy,
-                Phase::Open { tablet, .. } => Doing::Open { behind: wanted.get(id).is_some_and(|w| slot.is_behind(tablet, w)) },
-                Phase::Closing { .. } => Doing::ToClose,
-                Phase::Closed { .. } => Doing::Closed,
-                Phase::Failed { .. } => Doing::Failed,
+            let state = match &slot.phase {
+                Phase::Opening | Phase::Open { busy: true, .. } | Phase::Closing { busy: true, .. } => LocalState::Busy,
+                Phase::Open { tablet, .. } => LocalState::Open { behind: assigned.get(id).is_some_and(|w| slot.is_behind(tablet, w)) },
+                Phase::Closing { .. } => LocalState::ToClose,
+                Phase::Closed { .. } => LocalState::Closed,
+                Phase::Failed { .. } => LocalState::Failed,
             };
-            (*id, Held { epoch: slot.epoch, doing, retry_at: slot.retry_at })
+            (*id, LocalTablet { epoch: slot.epoch, state, retry_at: slot.retry_at })
         };
         self.read().iter().map(held).collect()
     }
@@ -165,8 +166,8 @@ impl Registry {
         std::mem::take(&mut *self.news.lock())
     }
 
-    /// Brings `reports`, one a tablet, to what is now, for the tablets alone of which something was noted since the last ones.
-    pub fn report_news(&self, reports: &mut VersionedMap<TabletReport>, now: Duration) {
+    /// Updates `reports` for only the tablets that have changed.
+    pub fn report_changes(&self, reports: &mut VersionedMap<TabletReport>, now: Duration) {
         let (news, slots) = (self.take_news(), self.read());
         for id in news {
             match slots.get(&id) {
@@ -222,7 +223,7 @@ impl Registry {
     pub fn closed(&self, tablet: &Tablet, now: Duration) {
         self.change(tablet.id(), |slot| {
             slot.succeed(Phase::Closed { visible: tablet.durable(), floor: tablet.floor() });
-            slot.retry_at = now + REPORT_CLOSED;
+            slot.retry_at = now + CLOSED_REPORT_DURATION;
         });
     }
 
@@ -236,7 +237,7 @@ impl Registry {
         self.change(tablet.id(), |slot| slot.fail(Phase::Closing { tablet, busy: false }, now));
     }
 
-    /// A newer owner has fenced it off: it is not served from now on and convergence closes it.
+    /// A newer owner has fenced it off: it is not served from now on and the reconciler closes it.
     pub fn lost(&self, tablet: &Tablet) {
         self.change(tablet.id(), |slot| {
             if matches!(&slot.phase, Phase::Open { .. }) && slot.epoch == tablet.epoch() {
@@ -258,22 +259,22 @@ impl Registry {
 
     /// Whether an open tablet is asked for a flush that was not done yet.
     #[must_use]
-    pub fn has_to_flush(&self, wanted: &Wanted) -> bool {
-        self.read().get(&wanted.desired.tablet).is_some_and(|slot| slot.has_to_flush(wanted))
+    pub fn has_to_flush(&self, assigned: &AssignedTablet) -> bool {
+        self.read().get(&assigned.desired.tablet).is_some_and(|slot| slot.has_to_flush(assigned))
     }
 
     /// The job has ended; what it was told is remembered if all of it was done, and where the tablet can be cut.
-    pub fn updated(&self, tablet: &Tablet, wanted: &Wanted, result: &Result<Option<SplitPoint>>, now: Duration) {
+    pub fn updated(&self, tablet: &Tablet, assigned: &AssignedTablet, result: &Result<Option<SplitPoint>>, now: Duration) {
         self.change(tablet.id(), |slot| {
             let Phase::Open { busy, .. } = &mut slot.phase else { return };
             *busy = false;
             match result {
                 Ok(found) => {
                     (slot.failures, slot.retry_at) = (0, Duration::ZERO);
-                    (slot.asked, slot.found) = (wanted.desired.split, found.clone());
-                    slot.flushed = slot.flushed.max(wanted.desired.flush);
-                    (slot.pin, slot.table) = (wanted.desired.pin, Some(wanted.table.clone()));
-                    slot.dropped = wanted.desired.aborted.iter().copied().collect();
+                    (slot.asked, slot.found) = (assigned.desired.split, found.clone());
+                    slot.flushed = slot.flushed.max(assigned.desired.flush);
+                    (slot.pin, slot.table) = (assigned.desired.pin, Some(assigned.table.clone()));
+                    slot.dropped = assigned.desired.aborted.iter().copied().collect();
                 }
                 Err(e) if e.kind == ErrorKind::Fenced => slot.succeed(Phase::Closing { tablet: tablet.clone(), busy: false }),
                 Err(_) => {
@@ -330,19 +331,19 @@ impl Slot {
     }
 
     fn back_off(&mut self, now: Duration) {
-        self.retry_at = now + (FIRST_BACKOFF * 2u32.saturating_pow(self.failures.min(10))).min(MAX_BACKOFF);
+        self.retry_at = now + exponential_delay(BASE_BACKOFF, MAX_BACKOFF, self.failures);
         self.failures += 1;
     }
 
-    /// Whether `wanted` says something that the open tablet has not been told.
-    fn is_behind(&self, tablet: &Tablet, wanted: &Wanted) -> bool {
-        let desired = &wanted.desired;
+    /// Whether `assigned` says something that the open tablet has not been told.
+    fn is_behind(&self, tablet: &Tablet, assigned: &AssignedTablet) -> bool {
+        let desired = &assigned.desired;
         self.pin != desired.pin
             || self.asked != desired.split
-            || self.has_to_flush(wanted)
+            || self.has_to_flush(assigned)
             || desired.runs.last().is_some_and(|(_, version)| *version > tablet.durable())
             || desired.aborted.iter().any(|run| !self.dropped.contains(run))
-            || !self.knows_table(tablet, &wanted.table)
+            || !self.knows_table(tablet, &assigned.table)
     }
 
     /// Each look asks it of all tablets, and to ask the tablet itself takes its lock.
@@ -351,8 +352,8 @@ impl Slot {
     }
 
     /// Whether it is asked for a flush that was not done yet.
-    fn has_to_flush(&self, wanted: &Wanted) -> bool {
-        wanted.desired.flush > self.flushed
+    fn has_to_flush(&self, assigned: &AssignedTablet) -> bool {
+        assigned.desired.flush > self.flushed
     }
 
     fn report(&self, tablet: TabletId, now: Duration) -> TabletReport {
@@ -385,7 +386,7 @@ mod tests {
         registry.forget(TabletId(1));
         registry.begin_open(TabletId(2), Epoch(1));
         registry.open_failed(TabletId(2), "no store".into(), now);
-        registry.report_news(&mut reports, now);
+        registry.report_changes(&mut reports, now);
         assert!(reports.get(&TabletId(1)).is_some(), "nothing was noted of it");
         assert!(matches!(reports.get(&TabletId(2)), Some(TabletReport { state: TabletState::Failed { .. }, .. })));
         registry.report(&mut reports, now);

@@ -7,7 +7,7 @@ use crate::identity::{DataDir, Identity};
 use crate::lease::LeaseGuard;
 use crate::pins::ClusterPins;
 use crate::readiness::ServerReadiness;
-use crate::reconcile_plan::WantedList;
+use crate::reconcile_plan::AssignedTablets;
 use crate::reconciler;
 use crate::registry::Registry;
 use crate::service::TabletsService;
@@ -34,35 +34,34 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::Server;
 
-/// At a shutdown, tablets are handed over, or memtables flushed, for so long while everything still serves: little is left to do
-/// without.
-const AHEAD: Duration = Duration::from_secs(8);
-/// Tablets that are being opened or closed at a shutdown get this long to get there.
-const SETTLE: Duration = Duration::from_secs(2);
-/// Requests under way at a shutdown get this long to end.
-const DRAIN: Duration = Duration::from_secs(4);
-/// All tablets together get this long to be flushed at a shutdown.
-const CLOSE_WITHIN: Duration = Duration::from_secs(9);
-/// The last report, that all tablets are closed, is waited for this long.
-const LAST_WORD: Duration = Duration::from_secs(1);
-/// The log gets this long to put what it has.
-const END_LOG: Duration = Duration::from_secs(3);
-/// Who supervises a process kills it after this time.
-const END_WITHIN: Duration = Duration::from_secs(30);
+/// At shutdown, the time to hand tablets over or flush memtables while still serving. Little work then remains once serving stops.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(8);
+/// At shutdown, the time for tablets that are opening or closing to finish.
+const RECONCILER_STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// At shutdown, the time for in-flight requests to finish.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(4);
+/// At shutdown, the time to flush and close all tablets.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(9);
+/// At shutdown, the time for the master to acknowledge that all tablets are closed.
+const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// At shutdown, the time for the WAL to write its pending records.
+const WAL_CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time after which a process supervisor kills a process that is shutting down.
+const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(30);
 const _: () = {
-    let steps = AHEAD.as_secs() + SETTLE.as_secs() + DRAIN.as_secs() + CLOSE_WITHIN.as_secs() + LAST_WORD.as_secs() + END_LOG.as_secs();
-    assert!(steps < END_WITHIN.as_secs());
+    let steps = HANDOVER_TIMEOUT.as_secs() + RECONCILER_STOP_TIMEOUT.as_secs() + DRAIN_TIMEOUT.as_secs() + CLOSE_TIMEOUT.as_secs() + FINAL_REPORT_TIMEOUT.as_secs() + WAL_CLOSE_TIMEOUT.as_secs();
+    assert!(steps < SHUTDOWN_GRACE_PERIOD.as_secs());
 };
-/// A client that answers no ping for this long is gone; its scans end.
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// The interval between pings, and their timeout. The scans of a client that does not answer are ended.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Bytes that all writes of one connection may have in flight.
-const CONNECTION_WINDOW: u32 = 64 << 20;
-/// How often a shutdown looks whether other servers have taken the tablets.
-const LOOK: Duration = Duration::from_millis(20);
+const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
+/// How often a shutdown checks whether other servers have taken over the tablets.
+const HANDOVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How often the WAL is checked for a failure.
-const LOG_CHECK: Duration = Duration::from_millis(250);
+const WAL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How often a shutdown tries to close a tablet whose flush fails.
-const CLOSE_TRIES: u32 = 3;
+const MAX_CLOSE_ATTEMPTS: u32 = 3;
 
 /// A running tablet server. Dropped, it ends as by [`TabletServer::shutdown`], but nobody waits for that.
 #[derive(Debug)]
@@ -80,14 +79,14 @@ struct Parts {
     host: Arc<Host>,
     /// Another process may take the folder once this is dropped.
     data: DataDir,
-    /// Stops convergence.
-    converging: CancellationToken,
-    converger: JoinHandle<()>,
+    /// Stops the reconciler.
+    stop_reconciler: CancellationToken,
+    reconciler_task: JoinHandle<()>,
     /// Stops the heartbeat.
-    beating: CancellationToken,
-    /// Does so when all else has gone with its runtime: the heartbeat has a thread of its own.
-    _stops_heart: DropGuard,
-    heart: oneshot::Receiver<Result<()>>,
+    stop_heartbeat: CancellationToken,
+    /// Stops the heartbeat when the runtime is dropped, because the heartbeat has its own thread.
+    _heartbeat_guard: DropGuard,
+    heartbeat: oneshot::Receiver<Result<()>>,
     progress: watch::Receiver<(u64, u64)>,
     drain: oneshot::Sender<()>,
     rpc: JoinHandle<Result<()>>,
@@ -105,27 +104,27 @@ impl TabletServer {
         Self::start_in(config, RuntimeEnv::machine(clock)).await
     }
 
-    /// As [`Self::start`], in these surroundings.
+    /// As [`Self::start`], in the given runtime environment.
     ///
     /// # Errors
     /// As there.
-    pub async fn start_in(config: TabletServerConfig, around: RuntimeEnv) -> Result<Self> {
+    pub async fn start_in(config: TabletServerConfig, env: RuntimeEnv) -> Result<Self> {
         let data = DataDir::take(&config.data_dir)?;
-        let (store, cluster) = bootstrap::open_store(&config, &around, &data).await?;
-        let around = RuntimeEnv { net: peer_check::bind(around.net.clone(), cluster.clone()), ..around };
+        let (store, cluster) = bootstrap::open_store(&config, &env, &data).await?;
+        let env = RuntimeEnv { net: peer_check::bind(env.net.clone(), cluster.clone()), ..env };
         let taken = |e| Error::unavailable(format!("cannot listen on {}: {e}", config.listen));
-        let listening = around.net.listen(config.listen).await.map_err(taken)?;
+        let listening = env.net.listen(config.listen).await.map_err(taken)?;
         let local_addr = listening.address;
         let address = advertised(&config, local_addr)?;
         let server = match data.identity()? {
             Some(known) => known.server,
-            None => bootstrap::register(&config, &around, &store).await?,
+            None => bootstrap::register(&config, &env, &store).await?,
         };
-        let identity = data.begin_life(server, &cluster)?;
+        let identity = data.begin_incarnation(server, &cluster)?;
         tracing::info!(server = server.0, incarnation = identity.incarnation.0, %local_addr, "tablet server starts");
-        let settings = engine_settings(&config, &identity, store, &data, &around);
+        let settings = engine_settings(&config, &identity, store, &data, &env);
         let engine = Engine::open(settings).await?;
-        let RuntimeEnv { clock, net, threads, .. } = around;
+        let RuntimeEnv { clock, net, threads, .. } = env;
         let (lease, registry) = (LeaseGuard::new(clock.clone()), Registry::default());
         let (leaving, others, assigning) = (AtomicBool::new(false), AtomicBool::new(false), AtomicBool::new(true));
         let host = Arc::new(Host { engine, registry, lease, clock, leaving, others, assigning });
@@ -186,16 +185,16 @@ fn advertised(config: &TabletServerConfig, local: SocketAddr) -> Result<String> 
     }
 }
 
-fn engine_settings(config: &TabletServerConfig, who: &Identity, store: SharedStore, data: &DataDir, around: &RuntimeEnv) -> EngineConfig {
-    let (clock, threads) = (around.clock.clone(), around.threads);
+fn engine_settings(config: &TabletServerConfig, identity: &Identity, store: SharedStore, data: &DataDir, env: &RuntimeEnv) -> EngineConfig {
+    let (clock, threads) = (env.clock.clone(), env.threads);
     let defaults = match config.log {
-        LogKind::Disk => EngineConfig::new(who.server, who.incarnation, store, data.log_dir(), clock),
-        LogKind::Object => EngineConfig::with_object_log(who.server, who.incarnation, store, clock),
+        LogKind::Disk => EngineConfig::new(identity.server, identity.incarnation, store, data.log_dir(), clock),
+        LogKind::Object => EngineConfig::with_object_log(identity.server, identity.incarnation, store, clock),
     };
     let disk_cache = config.disk_cache().map(|bytes| DiskCacheConfig { folder: data.cache_dir(), bytes });
     let (memtable_bytes, cache_bytes) = (config.memtable_bytes, config.cache_bytes);
     let compaction = CompactionConfig { concurrent: threads.half(1), ..CompactionConfig::default() };
-    let pins = Arc::new(ClusterPins::new(around.net.clone(), config.masters.clone()));
+    let pins = Arc::new(ClusterPins::new(env.net.clone(), config.masters.clone()));
     EngineConfig { memtable_bytes, cache_bytes, disk_cache, pins, compaction, threads, ..defaults }
 }
 
@@ -208,14 +207,14 @@ impl Parts {
         threads: Threads,
         cluster: ClusterId,
     ) -> Result<Self> {
-        let (desired, orders) = watch::channel::<Option<Arc<WantedList>>>(None);
+        let (desired, assignments) = watch::channel::<Option<Arc<AssignedTablets>>>(None);
         let (progress, progressed) = watch::channel((0, 0));
         let (drain, drained) = oneshot::channel();
-        let (converging, beating) = (CancellationToken::new(), CancellationToken::new());
+        let (stop_reconciler, stop_heartbeat) = (CancellationToken::new(), CancellationToken::new());
         let service = TabletsServer::new(TabletsService::new(host.clone(), threads)?)
             .max_decoding_message_size(limits::MAX_RPC_MESSAGE_BYTES)
             .max_encoding_message_size(limits::MAX_RPC_MESSAGE_BYTES);
-        let readiness = Arc::new(ServerReadiness::new(Arc::downgrade(&host), orders.clone()));
+        let readiness = Arc::new(ServerReadiness::new(Arc::downgrade(&host), assignments.clone()));
         tokio::spawn(readiness.clone().await_recovery());
         let ingress = IngressLayer { cluster, readiness };
         let offer = reporter
@@ -224,10 +223,10 @@ impl Parts {
             .map(|offers| offers.offer(reporter.address.clone(), LocalService::new(service.clone()), ingress.readiness.clone()));
         let rpc = tokio::spawn(async move {
             let mut server = Server::builder()
-                .http2_keepalive_interval(Some(KEEP_ALIVE))
-                .http2_keepalive_timeout(Some(KEEP_ALIVE))
+                .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
+                .http2_keepalive_timeout(Some(KEEP_ALIVE_INTERVAL))
                 .max_frame_size(FRAME)
-                .initial_connection_window_size(CONNECTION_WINDOW)
+                .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
                 .accept_http1(true)
                 .layer(ingress);
             let served = server.add_service(service).serve_with_incoming_shutdown(listening.incoming, async {
@@ -237,16 +236,16 @@ impl Parts {
             });
             served.await.map_err(|e| Error::unavailable(format!("rpc listener: {e}")))
         });
-        let heart = Heartbeat::new(host.clone(), reporter, Mailbox::new(desired, progress));
+        let heartbeat = Heartbeat::new(host.clone(), reporter, Mailbox::new(desired, progress));
         Ok(Self {
-            converger: tokio::spawn(reconciler::run(host.clone(), orders, converging.clone())),
-            heart: heart.spawn(threads, beating.clone())?,
+            reconciler_task: tokio::spawn(reconciler::run(host.clone(), assignments, stop_reconciler.clone())),
+            heartbeat: heartbeat.spawn(threads, stop_heartbeat.clone())?,
             progress: progressed,
             host,
             data,
-            converging,
-            _stops_heart: beating.clone().drop_guard(),
-            beating,
+            stop_reconciler,
+            _heartbeat_guard: stop_heartbeat.clone().drop_guard(),
+            stop_heartbeat,
             drain,
             rpc,
         })
@@ -256,16 +255,16 @@ impl Parts {
     async fn abandon(self) -> Result<()> {
         self.host.lease.revoke();
         self.rpc.abort();
-        self.beating.cancel();
-        self.converger.abort();
+        self.stop_heartbeat.cancel();
+        self.reconciler_task.abort();
         let ended = self.end_engine().await;
         drop(self.data);
         ended
     }
 
     async fn end_engine(&self) -> Result<()> {
-        let ended = tokio::time::timeout(END_LOG, self.host.engine.shutdown()).await;
-        ended.unwrap_or_else(|_| Err(Error::unavailable("the log could not be closed; what was acknowledged is in it")))
+        let ended = tokio::time::timeout(WAL_CLOSE_TIMEOUT, self.host.engine.shutdown()).await;
+        ended.unwrap_or_else(|_| Err(Error::unavailable("the log could not be closed; it contains all acknowledged writes")))
     }
 
     /// Ends cleanly: tablets flushed, no new requests, tablets closed and reported so, log closed. Each step has its time.
@@ -278,27 +277,27 @@ impl Parts {
                 reconciler::flush_all(&self.host).await;
             }
         };
-        if tokio::time::timeout(AHEAD, ahead).await.is_err() {
+        if tokio::time::timeout(HANDOVER_TIMEOUT, ahead).await.is_err() {
             let left = self.host.registry.unclosed().len();
-            tracing::warn!(left, "not all tablets were handed over or flushed within {} s; the log has their rows", AHEAD.as_secs());
+            tracing::warn!(left, "not all tablets were handed over or flushed within {} s; the log has their rows", HANDOVER_TIMEOUT.as_secs());
         }
-        self.converging.cancel();
-        if tokio::time::timeout(SETTLE, &mut self.converger).await.is_err() {
-            self.converger.abort();
+        self.stop_reconciler.cancel();
+        if tokio::time::timeout(RECONCILER_STOP_TIMEOUT, &mut self.reconciler_task).await.is_err() {
+            self.reconciler_task.abort();
         }
         let _ = std::mem::replace(&mut self.drain, oneshot::channel().0).send(());
-        if tokio::time::timeout(DRAIN, &mut self.rpc).await.is_err() {
+        if tokio::time::timeout(DRAIN_TIMEOUT, &mut self.rpc).await.is_err() {
             self.rpc.abort();
         }
         // A store that does not answer must not keep the process from ending: the log has all rows.
-        let _ = tokio::time::timeout(CLOSE_WITHIN, reconciler::close_all(&self.host, CLOSE_TRIES)).await;
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, reconciler::close_all(&self.host, MAX_CLOSE_ATTEMPTS)).await;
         let open = self.host.registry.unclosed();
         if !open.is_empty() {
             tracing::warn!(tablets = ?open, "tablets could not be flushed; their rows stay in the log");
         }
-        last_word(&self.host, self.progress.clone()).await;
-        self.beating.cancel();
-        let _ = (&mut self.heart).await;
+        await_final_report(&self.host, self.progress.clone()).await;
+        self.stop_heartbeat.cancel();
+        let _ = (&mut self.heartbeat).await;
         self.host.lease.revoke();
         let ended = self.end_engine().await;
         drop(self.data);
@@ -311,22 +310,22 @@ async fn hand_over(host: &Host) {
     host.leaving.store(true, Ordering::Release);
     host.registry.reportable.notify_one();
     while !host.registry.unclosed().is_empty() && host.others.load(Ordering::Acquire) {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(HANDOVER_POLL_INTERVAL).await;
     }
 }
 
-/// Waits until a report sent from now on is answered: the master then knows that all tablets are closed.
-async fn last_word(host: &Host, mut progress: watch::Receiver<(u64, u64)>) {
+/// Waits until the master answers a report sent from now on. The master then knows that all tablets are closed.
+async fn await_final_report(host: &Host, mut progress: watch::Receiver<(u64, u64)>) {
     let sent = progress.borrow_and_update().0;
     host.registry.reportable.notify_one();
-    let _ = tokio::time::timeout(LAST_WORD, progress.wait_for(|(_, answered)| *answered > sent)).await;
+    let _ = tokio::time::timeout(FINAL_REPORT_TIMEOUT, progress.wait_for(|(_, answered)| *answered > sent)).await;
 }
 
 /// Runs until told to stop or until a part ends by itself; then ends the others. The folder is free afterwards.
 async fn supervise(mut parts: Parts, stop: CancellationToken, tell: watch::Sender<Option<Result<()>>>) {
     let why = tokio::select! {
         () = stop.cancelled() => Ok(()),
-        ended = &mut parts.heart => Err(reason(ended)),
+        ended = &mut parts.heartbeat => Err(reason(ended)),
         ended = &mut parts.rpc => Err(reason(ended)),
         failure = log_failure(&parts.host) => Err(failure),
     };
@@ -349,14 +348,14 @@ async fn log_failure(host: &Host) -> Error {
         if let Some(failure) = host.engine.log_failure() {
             return failure;
         }
-        tokio::time::sleep(LOG_CHECK).await;
+        tokio::time::sleep(WAL_CHECK_INTERVAL).await;
     }
 }
 
 fn reason(ended: Result<Result<()>, impl std::fmt::Display>) -> Error {
     match ended {
         Ok(Err(e)) => e,
-        Ok(Ok(())) => Error::internal("a part of the tablet server ended without being told to"),
+        Ok(Ok(())) => Error::internal("a part of the tablet server ended unexpectedly"),
         Err(e) => Error::internal(format!("a part of the tablet server failed: {e}")),
     }
 }

@@ -1,4 +1,4 @@
-//! For `#[serde(with = "…")]`: a map of keyed items, written as the list of them. So a key need not be text where text is wanted.
+//! A `#[serde(with = "…")]` adapter that serializes a map of keyed items as a list. This allows keys that are not strings in JSON.
 
 use super::Keyed;
 use imbl::OrdMap;

@@ -1,85 +1,23 @@
-//! Keyed lists that two sides keep equal by sending what changed: tablets' reports, desired lists, the catalog.
+//! Delta synchronization of keyed lists, such as tablet reports, tablet assignments and the catalog.
 //!
-//! A [`VersionedMap`] is the side that knows: it numbers its changes and tells what has changed since a version. A [`Replica`] is
-//! the side that follows: it takes [`Changes`] that begin at or before the version it has, and refuses others, so that a lost
-//! message leaves it behind but never wrong. What it has it says now and then; the ledger's side then sends what is missing,
-//! all of it if it does not remember that far back.
+//! - [`VersionedMap`] is the source. It versions its changes and returns the delta since a given version.
+//! - [`Replica`] is the receiver. It applies a delta that starts at or before its own version, and rejects any other.
+//! - [`Changes`] is the delta.
+//! - [`as_list`] serializes a map of [`Keyed`] items as a list.
 //!
-//! Changes name every key touched since their base with its newest value, not the difference of two states: so they may be
-//! taken twice, or by a replica that is further than their base.
+//! A lost message leaves a replica stale, but never wrong. The replica reports its version periodically, and the source sends what
+//! is missing. The source sends the whole list if its history does not reach back that far.
+//!
+//! A delta holds the newest value of every key touched since its base, not the difference between two states. It is therefore
+//! idempotent, and a replica that is ahead of the base can apply it too.
 
 pub mod as_list;
+mod changes;
 mod replica;
 #[cfg(test)]
 mod tests;
 mod versioned_map;
 
+pub use changes::{Changes, Keyed, Part};
 pub use replica::{Gap, Replica};
 pub use versioned_map::VersionedMap;
-
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use std::fmt;
-
-/// An item of a list that is known by a key of its own.
-pub trait Keyed {
-    /// What tells items of one list apart.
-    type Key: Clone + fmt::Debug + Ord + Serialize + DeserializeOwned;
-
-    /// This item's.
-    fn key(&self) -> Self::Key;
-}
-
-impl<T: Keyed> Keyed for std::sync::Arc<T> {
-    type Key = T::Key;
-
-    fn key(&self) -> T::Key {
-        T::key(self)
-    }
-}
-
-/// What changes in a list.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(bound(serialize = "T: Serialize", deserialize = "T: DeserializeOwned"))]
-pub struct Part<T: Keyed> {
-    /// Items that are new or other than before.
-    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
-    pub put: Vec<T>,
-    /// Items that are no more.
-    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
-    pub gone: Vec<T::Key>,
-}
-
-impl<T: Keyed> Default for Part<T> {
-    fn default() -> Self {
-        Self { put: Vec::new(), gone: Vec::new() }
-    }
-}
-
-impl<T: Keyed> Part<T> {
-    /// Whether nothing changes.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.put.is_empty() && self.gone.is_empty()
-    }
-}
-
-/// What brings a list from one version to another.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(bound(serialize = "T: Serialize", deserialize = "T: DeserializeOwned"))]
-pub struct Changes<T: Keyed> {
-    /// Whoever has this version or a later one can take them; `None`: the whole list, whatever it was before.
-    pub base: Option<u64>,
-    /// The version afterwards.
-    pub version: u64,
-    /// What changes.
-    pub part: Part<T>,
-}
-
-impl<T: Keyed> Changes<T> {
-    /// The whole list.
-    #[must_use]
-    pub fn whole(version: u64, items: Vec<T>) -> Self {
-        Self { base: None, version, part: Part { put: items, gone: Vec::new() } }
-    }
-}

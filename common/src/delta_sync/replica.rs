@@ -1,3 +1,5 @@
+//! The receiving side of delta synchronization: applies deltas and detects gaps between them.
+
 use super::{Changes, Keyed};
 use std::collections::BTreeMap;
 
@@ -50,10 +52,10 @@ impl<T: Keyed> Replica<T> {
         self.take_seeing(changes, |_, _| {})
     }
 
-    /// As [`Self::take`]; `see` is shown each item that was replaced and by what.
+    /// Like [`Self::take`], but calls `see` with the old and the new value of each affected item.
     ///
     /// # Errors
-    /// As there.
+    /// [`Gap`], and nothing is changed.
     pub fn take_seeing(&mut self, changes: Changes<T>, mut see: impl FnMut(Option<&T>, Option<&T>)) -> Result<(), Gap> {
         if !self.fits(&changes) {
             return Err(Gap);

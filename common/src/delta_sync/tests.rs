@@ -1,5 +1,8 @@
+//! Tests of delta synchronization, including lost, repeated and reordered messages.
+
 use super::*;
 use proptest::prelude::*;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -20,8 +23,8 @@ const fn item(id: u8, value: u8) -> Item {
     Item { id, value }
 }
 
-fn items(ledger: &VersionedMap<Item>) -> Vec<Item> {
-    ledger.iter().cloned().collect()
+fn items(source: &VersionedMap<Item>) -> Vec<Item> {
+    source.iter().cloned().collect()
 }
 
 fn has(replica: &Replica<Item>) -> Vec<Item> {
@@ -30,66 +33,66 @@ fn has(replica: &Replica<Item>) -> Vec<Item> {
 
 #[test]
 fn what_is_told_is_what_changed() {
-    let mut ledger = VersionedMap::new(7);
-    assert_eq!(ledger.since(None), Changes::whole(7, Vec::new()));
-    ledger.begin(8);
-    assert!(ledger.set(item(1, 1)) && ledger.set(item(2, 1)) && !ledger.set(item(2, 1)));
-    ledger.begin(9);
-    assert!(ledger.remove(&1) && !ledger.remove(&1));
-    assert!(ledger.has_changed_since(8) && !ledger.has_changed_since(9));
-    let changes = ledger.since(Some(8));
+    let mut source = VersionedMap::new(7);
+    assert_eq!(source.since(None), Changes::whole(7, Vec::new()));
+    source.begin(8);
+    assert!(source.set(item(1, 1)) && source.set(item(2, 1)) && !source.set(item(2, 1)));
+    source.begin(9);
+    assert!(source.remove(&1) && !source.remove(&1));
+    assert!(source.has_changed_since(8) && !source.has_changed_since(9));
+    let changes = source.since(Some(8));
     assert_eq!((changes.base, changes.version), (Some(8), 9));
     assert_eq!((changes.part.put, changes.part.gone), (vec![], vec![1]));
-    ledger.told(9);
-    assert!(ledger.since(Some(9)).part.is_empty());
-    assert_eq!(ledger.since(Some(8)), Changes::whole(9, vec![item(2, 1)]), "forgotten: all of it");
-    assert_eq!(ledger.since(Some(10)), Changes::whole(9, vec![item(2, 1)]), "a version that never was");
+    source.told(9);
+    assert!(source.since(Some(9)).part.is_empty());
+    assert_eq!(source.since(Some(8)), Changes::whole(9, vec![item(2, 1)]), "forgotten: all of it");
+    assert_eq!(source.since(Some(10)), Changes::whole(9, vec![item(2, 1)]), "a version that never was");
 }
 
 #[test]
 fn a_key_that_came_and_went_is_told_to_whoever_may_have_it() {
-    let mut ledger = VersionedMap::new(0);
+    let mut source = VersionedMap::new(0);
     let mut replica = Replica::default();
-    replica.take(ledger.since(None)).unwrap();
-    ledger.begin(1);
-    ledger.set(item(1, 1));
-    replica.take(ledger.since(Some(0))).unwrap();
-    ledger.begin(2);
-    ledger.remove(&1);
+    replica.take(source.since(None)).unwrap();
+    source.begin(1);
+    source.set(item(1, 1));
+    replica.take(source.since(Some(0))).unwrap();
+    source.begin(2);
+    source.remove(&1);
     // Its word that it has version 1 was lost, so this is told from version 0 on.
-    replica.take(ledger.since(Some(0))).unwrap();
+    replica.take(source.since(Some(0))).unwrap();
     assert_eq!((has(&replica), replica.version()), (vec![], Some(2)));
 }
 
 #[test]
 fn changes_after_a_lost_message_are_refused_until_the_gap_is_told() {
-    let mut ledger = VersionedMap::new(0);
+    let mut source = VersionedMap::new(0);
     let mut replica = Replica::default();
-    assert_eq!(replica.take(ledger.since(Some(0))), Err(Gap), "it has nothing yet");
-    replica.take(ledger.since(None)).unwrap();
+    assert_eq!(replica.take(source.since(Some(0))), Err(Gap), "it has nothing yet");
+    replica.take(source.since(None)).unwrap();
     for version in 1..=2 {
-        ledger.begin(version);
-        ledger.set(item(version as u8, 0));
+        source.begin(version);
+        source.set(item(version as u8, 0));
     }
-    let late = ledger.since(Some(1));
+    let late = source.since(Some(1));
     assert_eq!(replica.take(late.clone()), Err(Gap));
     assert_eq!(has(&replica), []);
-    replica.take(ledger.since(replica.version())).unwrap();
+    replica.take(source.since(replica.version())).unwrap();
     replica.take(late).unwrap();
-    assert_eq!(has(&replica), items(&ledger));
+    assert_eq!(has(&replica), items(&source));
 }
 
 #[test]
 fn messages_out_of_order_leave_the_newest() {
-    let mut ledger = VersionedMap::new(0);
+    let mut source = VersionedMap::new(0);
     let mut replica = Replica::default();
-    replica.take(ledger.since(None)).unwrap();
-    ledger.begin(1);
-    ledger.set(item(1, 1));
-    let older = ledger.since(Some(0));
-    ledger.begin(2);
-    ledger.set(item(1, 2));
-    replica.take(ledger.since(Some(0))).unwrap();
+    replica.take(source.since(None)).unwrap();
+    source.begin(1);
+    source.set(item(1, 1));
+    let older = source.since(Some(0));
+    source.begin(2);
+    source.set(item(1, 2));
+    replica.take(source.since(Some(0))).unwrap();
     replica.take(older).unwrap();
     assert_eq!((has(&replica), replica.version()), (vec![item(1, 2)], Some(2)));
 }
@@ -107,14 +110,14 @@ fn changes_survive_the_wire() {
 enum Event {
     Set(u8, u8),
     Remove(u8),
-    /// The ledger's side sends; the message is lost, kept back for later, or comes.
+    /// The source sends; the message is lost, kept back for later, or comes.
     Send(Fate),
     /// The replica says what it has; that is lost or comes.
     Say(bool),
     /// A message that was kept back comes.
     Late(usize),
-    /// A new ledger's side (a new leader, a new stream) that knows the list but nothing of the replica.
-    NewLedger,
+    /// A new source (a new leader, a new stream) that knows the list but nothing of the replica.
+    NewSource,
     /// The replica begins anew.
     NewReplica,
 }
@@ -134,7 +137,7 @@ fn event() -> impl Strategy<Value = Event> {
         6 => fate.prop_map(Event::Send),
         3 => any::<bool>().prop_map(Event::Say),
         2 => any::<usize>().prop_map(Event::Late),
-        1 => Just(Event::NewLedger),
+        1 => Just(Event::NewSource),
         1 => Just(Event::NewReplica),
     ]
 }
@@ -144,27 +147,27 @@ proptest! {
     /// had, and one exchange without loss brings it to the newest.
     #[test]
     fn a_replica_is_right_about_its_version_and_catches_up(events in proptest::collection::vec(event(), 1..120)) {
-        let (mut ledger, mut replica) = (VersionedMap::new(1), Replica::default());
-        // What the ledger's side believes the replica to have; messages of an earlier ledger's stream do not come any more.
+        let (mut source, mut replica) = (VersionedMap::new(1), Replica::default());
+        // What the source believes the replica to have; messages of an earlier source's stream do not come any more.
         let (mut acked, mut held) = (None, Vec::new());
         let mut history = BTreeMap::from([(1, Vec::new())]);
         for event in events {
             match event {
                 Event::Set(id, value) => {
-                    ledger.begin(ledger.version() + 1);
-                    ledger.set(item(id, value));
+                    source.begin(source.version() + 1);
+                    source.set(item(id, value));
                 }
                 Event::Remove(id) => {
-                    ledger.begin(ledger.version() + 1);
-                    ledger.remove(&id);
+                    source.begin(source.version() + 1);
+                    source.remove(&id);
                 }
                 Event::Send(Fate::Lost) => {}
-                Event::Send(Fate::Held) => held.push(ledger.since(acked)),
-                Event::Send(Fate::Comes) => _ = replica.take(ledger.since(acked)),
+                Event::Send(Fate::Held) => held.push(source.since(acked)),
+                Event::Send(Fate::Comes) => _ = replica.take(source.since(acked)),
                 Event::Say(comes) => {
                     if comes {
                         acked = replica.version();
-                        ledger.told(acked.unwrap_or(0));
+                        source.told(acked.unwrap_or(0));
                     }
                 }
                 Event::Late(which) if !held.is_empty() => {
@@ -172,10 +175,10 @@ proptest! {
                     let _ = replica.take(held.swap_remove(at));
                 }
                 Event::Late(_) => {}
-                Event::NewLedger => {
-                    let mut fresh = VersionedMap::new(ledger.version());
-                    ledger.iter().cloned().for_each(|item| _ = fresh.set(item));
-                    (ledger, acked) = (fresh, None);
+                Event::NewSource => {
+                    let mut fresh = VersionedMap::new(source.version());
+                    source.iter().cloned().for_each(|item| _ = fresh.set(item));
+                    (source, acked) = (fresh, None);
                     held.clear();
                 }
                 Event::NewReplica => {
@@ -183,16 +186,16 @@ proptest! {
                     held.clear();
                 }
             }
-            history.insert(ledger.version(), items(&ledger));
+            history.insert(source.version(), items(&source));
             if let Some(version) = replica.version() {
                 prop_assert_eq!(&has(&replica), &history[&version]);
             }
         }
-        let behind = replica.take(ledger.since(acked)).is_err();
+        let behind = replica.take(source.since(acked)).is_err();
         prop_assert!(!behind || acked.is_none() || replica.version() < acked, "what it said it had is enough");
         acked = replica.version();
-        replica.take(ledger.since(acked)).unwrap();
-        prop_assert_eq!(has(&replica), items(&ledger));
-        prop_assert_eq!(replica.version(), Some(ledger.version()));
+        replica.take(source.since(acked)).unwrap();
+        prop_assert_eq!(has(&replica), items(&source));
+        prop_assert_eq!(replica.version(), Some(source.version()));
     }
 }

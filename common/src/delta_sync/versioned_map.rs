@@ -1,3 +1,7 @@
+//! The source side of delta synchronization: a map that records the version at which each key last changed.
+//!
+//! Removed keys stay as tombstones until the receiver has acknowledged their version.
+
 use super::{Changes, Keyed, Part};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -108,7 +112,8 @@ impl<T: Keyed + Clone + PartialEq> VersionedMap<T> {
         Changes { base: Some(base), version: self.version, part }
     }
 
-    /// The other side has this version: what changed up to there need not be told any more, but for the whole list.
+    /// Records that the receiver has `version`, and drops the history up to it. A request for an older base then gets the whole
+    /// list.
     pub fn told(&mut self, version: u64) {
         let version = version.min(self.version);
         if version <= self.horizon {

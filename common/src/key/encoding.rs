@@ -68,7 +68,7 @@ pub(super) fn take<const N: usize>(key: &mut &[u8], flip: u8) -> Result<[u8; N]>
 
 pub(super) fn take_bytes(key: &mut &[u8], flip: u8, out: &mut Vec<u8>) -> Result<()> {
     loop {
-        let plain = find(ESCAPE ^ flip, key).ok_or_else(|| Error::corrupt("key part: text without its end"))?;
+        let plain = find(ESCAPE ^ flip, key).ok_or_else(|| Error::corrupt("key part: text has no terminator"))?;
         let from = out.len();
         out.extend_from_slice(&key[..plain]);
         if flip != 0 {

@@ -1,4 +1,6 @@
-//! What may change of a table that has rows.
+//! Schema evolution (`ALTER TABLE`): applies a new [`TableSpec`] to a table that may already have rows.
+//!
+//! Columns and families can be added, and GC rules can change. A change that would require rewriting existing rows is rejected.
 
 use super::{Column, ColumnSpec, Family, GcRule, Table, TableSpec};
 use crate::ids::FamilyId;
@@ -99,7 +101,7 @@ fn hidden_cells(column: &ColumnSpec) -> String {
 
 /// Whether rows of one spec can be read as rows of the other, which has the same name.
 fn check_form(old: &TableSpec, new: &TableSpec) -> Result<(), String> {
-    let stays = |what: &str| Err(format!("its {what} cannot change, as its rows lie by it: write the old one, or create another table"));
+    let stays = |what: &str| Err(format!("its {what} cannot change, as existing rows are stored by it: keep the old one, or create another table"));
     if old.key != new.key {
         return stays("key");
     }
@@ -114,18 +116,18 @@ fn check_form(old: &TableSpec, new: &TableSpec) -> Result<(), String> {
     for column in &old.columns {
         let name = &column.name;
         match declared.get(name).copied() {
-            None => return Err(format!("column '{name}' cannot go, as its rows may have it: declare it again")),
+            None => return Err(format!("column '{name}' cannot be removed, as existing rows may use it: declare it again")),
             Some(same) if bound(same) == bound(column) => {}
             Some(other) if other.ty != column.ty => {
                 let (was, is) = (column.ty.name(), other.ty.name());
                 return Err(format!("column '{name}' is of type {was} and cannot become {is}: declare another column"));
             }
-            Some(_) => return Err(format!("column '{name}' cannot get another family or qualifier: declare another column")),
+            Some(_) => return Err(format!("column '{name}' cannot change its family or qualifier: declare another column")),
         }
     }
     let kept: BTreeSet<String> = new.family_names().into_iter().collect();
     match old.family_names().iter().find(|name| !kept.contains(*name)) {
-        Some(gone) => Err(format!("family '{gone}' cannot go, as its rows may have it: declare it again")),
+        Some(gone) => Err(format!("family '{gone}' cannot be removed, as existing rows may use it: declare it again")),
         None => Ok(()),
     }
 }
@@ -182,7 +184,7 @@ mod tests {
             (json!({"key": [{"n": "string"}]}), "its key cannot change"),
             (json!({"key": [{"n": "int64"}, {"at": "timestamp"}], "time_column": "at"}), "its key cannot change"),
             (json!({"undeclared": "none"}), "undeclared attributes cannot change"),
-            (json!({"columns": {"a": "string"}}), "column 'b' cannot go"),
+            (json!({"columns": {"a": "string"}}), "column 'b' cannot be removed"),
             (json!({"columns": {"a": "string", "b": "float64"}}), "of type int64 and cannot become float64"),
             (json!({"columns": [{"name": "a", "type": "string", "qualifier": "x"}, {"name": "b", "type": "int64"}]}), "or qualifier"),
         ] {

@@ -1,4 +1,4 @@
-//! What is said of a column, beside its type.
+//! Column metadata that does not affect stored rows: a description and privacy tags.
 
 use serde::{Deserialize, Serialize};
 

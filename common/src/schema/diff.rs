@@ -1,4 +1,4 @@
-//! What differs between two specs, for messages.
+//! Schema diff: lists the top-level keys in which two table specs differ, for use in messages.
 
 use super::TableSpec;
 use serde_json::{Map, Value};

@@ -4,19 +4,19 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Which cells of a family are condemned: they are never seen by a reader, and compaction removes them.
+/// The garbage collection rule of a column family. Expired cells are invisible to readers, and compaction removes them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum GcRule {
-    /// Nothing is condemned.
+    /// No cell expires.
     KeepAll,
-    /// All but the newest n versions of a column are condemned; n ≥ 1.
+    /// Keeps the newest n versions of each column; n is at least 1.
     MaxVersions(u32),
-    /// Cells with a timestamp older than this many seconds before `now` are condemned.
+    /// Expires cells whose timestamp is more than this many seconds in the past.
     MaxAgeSeconds(u64),
-    /// Condemned if any of these condemns.
+    /// Expires a cell if any of these rules does.
     Union(Vec<GcRule>),
-    /// Condemned only if all of these condemn.
+    /// Expires a cell only if all of these rules do.
     Intersection(Vec<GcRule>),
 }
 

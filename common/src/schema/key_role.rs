@@ -1,4 +1,4 @@
-//! Why a part is in a row key.
+//! Roles of row key parts: declared by the user, appended to complete the unique key, or a salt that spreads rows over key ranges.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

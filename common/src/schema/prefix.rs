@@ -1,4 +1,4 @@
-//! Row key prefixes as people write them.
+//! Row key prefixes: encodes JSON values of the leading key parts, such as the split points of a table.
 
 use super::{KeyPart, Table};
 use crate::time::{DAY_MICROS, Micros};
@@ -8,27 +8,29 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::Value as Json;
 
-/// The beginning of row keys that first key part values in JSON stand for: where tables are cut.
-///
-/// # Errors
-/// `InvalidArgument`, naming the key part.
-pub(super) fn encode(table: &Table, values: &[Json]) -> Result<Vec<u8>> {
-    if let ([], [Json::String(raw)]) = (table.key.as_slice(), values)
-        && !raw.is_empty()
-    {
-        return Ok(raw.as_bytes().to_vec());
+impl Table {
+    /// Encodes JSON values of the leading key parts as a row key prefix. A table without key parts takes one string.
+    ///
+    /// # Errors
+    /// `InvalidArgument`, naming the key part.
+    pub fn key_prefix(&self, values: &[Json]) -> Result<Vec<u8>> {
+        if let ([], [Json::String(raw)]) = (self.key.as_slice(), values)
+            && !raw.is_empty()
+        {
+            return Ok(raw.as_bytes().to_vec());
+        }
+        if self.key.is_empty() {
+            return Err(Error::invalid("a table without key parts takes exactly one non-empty string as a row key prefix"));
+        }
+        if values.is_empty() {
+            return Err(Error::invalid("a prefix needs at least one key part value"));
+        }
+        let typed = self.key.iter().zip(values).map(|(part, value)| typed(part, value)).collect::<Result<Vec<_>>>()?;
+        if values.len() > self.key.len() {
+            return Err(Error::invalid(format!("{} key values for {} key parts", values.len(), self.key.len())));
+        }
+        self.key_schema().encode_prefix(&typed)
     }
-    if table.key.is_empty() {
-        return Err(Error::invalid("a table without key parts is split at one text a prefix, the beginning of its row keys"));
-    }
-    if values.is_empty() {
-        return Err(Error::invalid("a prefix needs at least one key part value"));
-    }
-    let typed = table.key.iter().zip(values).map(|(part, value)| typed(part, value)).collect::<Result<Vec<_>>>()?;
-    if values.len() > table.key.len() {
-        return Err(Error::invalid(format!("{} key values for {} key parts", values.len(), table.key.len())));
-    }
-    table.key_schema().encode_prefix(&typed)
 }
 
 fn typed(part: &KeyPart, value: &Json) -> Result<Option<Value>> {

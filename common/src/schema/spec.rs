@@ -70,28 +70,28 @@ pub struct TableSpec {
     pub compaction: Option<CompactionKind>,
 }
 
-/// How a table's SSTables are compacted. Within a time slice, where a table has slices.
+/// The compaction strategy of a table. In a table with time slices, it applies within each slice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CompactionKind {
-    /// SSTables of about one size are merged. Writes least; a read looks into the most files, and replaced versions
-    /// take room until large files are merged.
+    /// Merges SSTables of similar size. Write amplification is lowest, but reads check the most files. Overwritten versions take
+    /// space until large files are merged.
     SizeTiered,
-    /// Levels of disjoint SSTables, each some times as large as the one above. A read looks into one file a level,
-    /// and little room is wasted; writes more.
+    /// Keeps levels of disjoint SSTables, each several times as large as the previous one. Reads check one file per level and
+    /// little space is wasted, but write amplification is higher.
     Leveled,
-    /// Size-tiered while a slice of time is written, one SSTable once it is past; the default where there are slices.
+    /// Size-tiered while a time slice is being written, then one SSTable per slice. The default for tables with time slices.
     TimeWindowed,
 }
 
-/// A family's settings.
+/// The settings of a column family.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FamilySpec {
-    /// Which cells a reader no longer sees. Default: the newest version of each column only.
+    /// The garbage collection rule. By default, only the newest version of each column is kept.
     #[serde(default)]
     pub gc: Option<GcRule>,
-    /// Holds what only Stele reads (a derived table's merge parts); never shown.
+    /// Whether the family holds internal data, such as a derived table's merge parts. Hidden families are never shown.
     #[serde(default)]
     pub hidden: bool,
 }

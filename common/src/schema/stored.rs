@@ -9,12 +9,12 @@ const NAMED: u8 = 0x01;
 /// only). It lies in the table's first family and is never shown.
 pub const ROW_MARKER: &[u8] = &[];
 
-/// Declared columns of which the stored bytes are at hand: cells by the million share them without counting references.
-const AT_HAND: usize = 1024;
-static DECLARED_COLUMNS: [[u8; 5]; AT_HAND] = {
-    let mut all = [[DECLARED, 0, 0, 0, 0]; AT_HAND];
+/// The number of column ids whose stored qualifier is static. Cells share these bytes without reference counting.
+const PRECOMPUTED_COLUMNS: usize = 1024;
+static DECLARED_COLUMNS: [[u8; 5]; PRECOMPUTED_COLUMNS] = {
+    let mut all = [[DECLARED, 0, 0, 0, 0]; PRECOMPUTED_COLUMNS];
     let mut id = 0;
-    while id < AT_HAND {
+    while id < PRECOMPUTED_COLUMNS {
         let [_, _, high, low] = (id as u32).to_be_bytes();
         (all[id][3], all[id][4]) = (high, low);
         id += 1;

@@ -1,12 +1,16 @@
+//! Capability probe: checks at startup that the object store enforces conditional puts (create-if-absent).
+//!
+//! The probe creates the same object sequentially and concurrently. It fails if more than one create succeeds.
+
 use super::{Creation, SharedStore, create_if_absent, delete_objects, get_opt};
 use crate::{Error, Result};
 use futures::future::join_all;
 use object_store::path::Path;
 
-/// Races that are run: a store whose check and write are two steps loses most, but not all.
-const RACES: usize = 3;
-/// Creates of one object at once in a race.
-const RACERS: usize = 4;
+/// The number of races. A store that checks and writes in two steps fails most races, but not all.
+const RACE_ROUNDS: usize = 3;
+/// Concurrent creates of the same object in one race.
+const CONCURRENT_CREATES: usize = 4;
 
 /// Proves that the store enforces create-if-absent, the one condition that Stele relies on: some S3-alikes accept the
 /// header and ignore it, others look first and write then, and on either two owners would both win.
@@ -17,9 +21,9 @@ const RACERS: usize = 4;
 /// `FailedPrecondition` if a second create of one object succeeds, or two at once do; `Unavailable` if the store does not
 /// answer or refuses the requests.
 pub async fn prove_create_if_absent(store: &SharedStore) -> Result<()> {
-    one_after_the_other(store).await?;
-    for _ in 0..RACES {
-        all_at_once(store).await?;
+    probe_sequential(store).await?;
+    for _ in 0..RACE_ROUNDS {
+        probe_concurrent(store).await?;
     }
     Ok(())
 }
@@ -32,22 +36,22 @@ enum Created {
     Lost,
 }
 
-async fn one_after_the_other(store: &SharedStore) -> Result<()> {
-    let at = place();
+async fn probe_sequential(store: &SharedStore) -> Result<()> {
+    let at = probe_path();
     let first = create(store, &at, "first").await?;
     let second = create(store, &at, "second").await;
     let there = get_opt(store, &at).await?;
     let removed = remove(store, &at).await;
     if second? == Created::Won || there.as_deref() != Some(b"first".as_slice()) {
-        let what = if first == Created::Won { "created twice" } else { "created after it was there" };
+        let what = if first == Created::Won { "created twice" } else { "created although it already existed" };
         return Err(ignored(store, &format!("object '{at}' could be {what}")));
     }
     removed
 }
 
-async fn all_at_once(store: &SharedStore) -> Result<()> {
-    let at = place();
-    let texts: Vec<String> = (0..RACERS).map(|n| format!("racer {n}")).collect();
+async fn probe_concurrent(store: &SharedStore) -> Result<()> {
+    let at = probe_path();
+    let texts: Vec<String> = (0..CONCURRENT_CREATES).map(|n| format!("racer {n}")).collect();
     let ended = join_all(texts.iter().map(|text| create(store, &at, text))).await;
     let there = get_opt(store, &at).await?;
     let removed = remove(store, &at).await;
@@ -63,7 +67,7 @@ async fn all_at_once(store: &SharedStore) -> Result<()> {
     }
 }
 
-fn place() -> Path {
+fn probe_path() -> Path {
     Path::from(format!("cluster/proof/{:032x}", rand::random::<u128>()))
 }
 
@@ -81,7 +85,7 @@ async fn remove(store: &SharedStore, at: &Path) -> Result<()> {
 
 fn ignored(store: &SharedStore, seen: &str) -> Error {
     Error::refused(format!(
-        "the object store {store} does not keep create-if-absent (If-None-Match: *): {seen}. Two servers could own one tablet, so Stele does \
+        "the object store {store} does not enforce create-if-absent (If-None-Match: *): {seen}. Two servers could own one tablet, so Stele does \
          not start on it: use a store that keeps the condition, for example S3, GCS, Azure Blob Storage, Ceph or a folder"
     ))
 }

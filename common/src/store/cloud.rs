@@ -15,12 +15,12 @@ use std::time::Duration;
 
 /// Connecting takes at most this long.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A request as a whole. It only bounds what [`Paced`](super::timeouts::Paced) lets pass, which is the real bound, so it is far above it.
-const WHOLE_TIMEOUT: Duration = Duration::from_secs(600);
+/// A backstop for a whole request. It is far above the limits of [`Timeouts`](super::timeouts::Timeouts), which normally apply.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 /// Retries of one request end after this long (the library's default is 180 s).
 const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
-/// The longest pause between two of them (the library's default is 15 s): a store that is back is noticed soon.
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// The longest backoff between retries. It is below the library's default of 15 s, so that a recovered store is noticed soon.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Opens `s3://bucket/prefix`, `gs://bucket/prefix` or `az://container/prefix`.
 ///
@@ -70,14 +70,14 @@ fn explain_gcs(error: &object_store::Error) -> String {
 }
 
 fn retry() -> RetryConfig {
-    let backoff = BackoffConfig { max_backoff: LONGEST_PAUSE, ..BackoffConfig::default() };
+    let backoff = BackoffConfig { max_backoff: MAX_RETRY_DELAY, ..BackoffConfig::default() };
     RetryConfig { retry_timeout: RETRY_TIMEOUT, backoff, ..RetryConfig::default() }
 }
 
 /// Set one by one: a whole `ClientOptions` would forget what the environment says (plain HTTP, proxies).
 fn timeouts() -> [(ClientConfigKey, String); 2] {
     let text = |d: Duration| format!("{} ms", d.as_millis());
-    [(ClientConfigKey::Timeout, text(WHOLE_TIMEOUT)), (ClientConfigKey::ConnectTimeout, text(CONNECT_TIMEOUT))]
+    [(ClientConfigKey::Timeout, text(REQUEST_TIMEOUT)), (ClientConfigKey::ConnectTimeout, text(CONNECT_TIMEOUT))]
 }
 
 #[cfg(test)]

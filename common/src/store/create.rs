@@ -4,6 +4,7 @@
 //! of answering 412. The content of the object tells these cases apart.
 
 use super::{failed, get_opt};
+use crate::backoff::exponential_delay;
 use crate::{Error, Result};
 use bytes::Bytes;
 use object_store::path::Path;
@@ -38,7 +39,7 @@ pub async fn create_if_absent(store: &dyn ObjectStore, path: &Path, bytes: Bytes
     for retries in 0..MAX_ATTEMPTS - 1 {
         match attempt(store, path, bytes.clone()).await? {
             Attempt::Settled(creation) => return Ok(creation),
-            Attempt::Absent(_) => tokio::time::sleep(BASE_DELAY * (1 << retries)).await,
+            Attempt::Absent(_) => tokio::time::sleep(exponential_delay(BASE_DELAY, Duration::MAX, retries)).await,
         }
     }
     try_create(store, path, bytes).await

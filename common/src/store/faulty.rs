@@ -66,7 +66,7 @@ impl Faults {
     }
 }
 
-/// See the module's page.
+/// An object store decorator that injects seeded random [`Faults`] into the requests to an inner store.
 #[derive(Debug)]
 pub struct FaultyStore {
     inner: SharedStore,

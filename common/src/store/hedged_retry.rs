@@ -1,30 +1,33 @@
-//! Requests that are made again until they are answered.
+//! Hedged retries of object store requests. A failed attempt is retried with exponential backoff. An unanswered attempt keeps
+//! running while another one starts.
 //!
-//! Only for requests of which any number may take effect in any order: puts of one object with one content, created if
-//! absent, and reads. What decides between two writers is the store, whenever it does, so no lease depends on how long it takes.
+//! Use this only for idempotent requests, which may take effect any number of times and in any order. These are reads, and
+//! create-if-absent puts of one object with the same content. The store decides between two writers whenever their puts arrive, so
+//! no lease depends on the latency.
 
+use crate::backoff::exponential_delay;
 use crate::{Error, ErrorKind, Result};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// Longest time between two attempts that are without answer.
-const LONGEST: Duration = Duration::from_secs(16);
-/// An attempt is given up after so many times the time to the next one: when a fourth one has begun after it.
-const GIVEN_UP: u32 = 1 + 2 + 4 + 8;
-/// Longest pause after an attempt that has failed.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// The longest delay between two unanswered attempts.
+const MAX_HEDGE_DELAY: Duration = Duration::from_secs(16);
+/// An attempt times out after this multiple of its hedge delay, which is when the fourth attempt after it starts.
+const ATTEMPT_TIMEOUT_FACTOR: u32 = 1 + 2 + 4 + 8;
+/// The longest backoff after a failed attempt.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// How often, and how soon, a request is made again.
+/// The retry policy of one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HedgedRetry {
-    /// An attempt without answer is joined by another one after this long, that one by a third after twice as long, and so
-    /// on to 16 s. Those before are waited for as well: a store that is slower than this, but answers, is heard.
+    /// The delay before an unanswered attempt is hedged with another one. It doubles with each hedge, up to 16 s. Earlier attempts
+    /// keep running, so a slow store can still answer them.
     pub hedge_delay: Duration,
-    /// The pause after the first attempt that has failed; doubled after each further one, up to 1 s.
+    /// The backoff after the first failed attempt. It doubles after each further failure, up to 1 s.
     pub pause: Duration,
-    /// Attempts in all, at least one.
+    /// The maximum number of attempts, at least one.
     pub attempts: u32,
 }
 
@@ -40,10 +43,10 @@ impl HedgedRetry {
         let begun_at = Instant::now();
         let unanswered = || Error::unavailable(format!("cannot {}: no answer within {} ms", what(), begun_at.elapsed().as_millis()));
         let attempt = |gap: Duration| {
-            let answer = timeout(gap * GIVEN_UP, request());
+            let answer = timeout(gap * ATTEMPT_TIMEOUT_FACTOR, request());
             async { answer.await.unwrap_or_else(|_| Err(unanswered())) }
         };
-        let (mut gap, mut pause, mut begun) = (self.hedge_delay, self.pause, 1);
+        let (mut gap, mut begun, mut failures, mut hedges) = (self.hedge_delay, 1, 0_u32, 0_u32);
         let mut open = FuturesUnordered::from_iter([attempt(gap)]);
         let mut due = begun_at + gap;
         loop {
@@ -54,8 +57,9 @@ impl HedgedRetry {
                         if begun == self.attempts && open.is_empty() {
                             return Err(e);
                         }
+                        let pause = exponential_delay(self.pause, MAX_RETRY_DELAY, failures);
                         due = if begun == self.attempts { due } else { due.min(Instant::now() + pause) };
-                        pause = (pause * 2).min(LONGEST_PAUSE);
+                        failures = failures.saturating_add(1);
                     }
                     known => return known,
                 },
@@ -65,7 +69,8 @@ impl HedgedRetry {
                     }
                     // What has failed says nothing of how long an answer takes.
                     if !open.is_empty() {
-                        gap = (gap * 2).min(LONGEST.max(self.hedge_delay));
+                        hedges = hedges.saturating_add(1);
+                        gap = exponential_delay(self.hedge_delay, MAX_HEDGE_DELAY.max(self.hedge_delay), hedges);
                     }
                     begun += 1;
                     open.push(attempt(gap));
@@ -81,7 +86,7 @@ mod tests {
     use super::*;
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    const PATIENCE: Duration = Duration::from_millis(5);
+    const DELAY: Duration = Duration::from_millis(5);
     const NEVER: Duration = Duration::from_secs(1_000_000);
 
     /// Runs a request whose n-th attempt, counted from 0, takes and then gives what `does` says; the answer and the attempts.
@@ -94,13 +99,13 @@ mod tests {
                 answer
             }
         };
-        let answer = HedgedRetry { hedge_delay: PATIENCE, pause: PATIENCE, attempts }.run(|| "do it".into(), request).await;
+        let answer = HedgedRetry { hedge_delay: DELAY, pause: DELAY, attempts }.run(|| "do it".into(), request).await;
         (answer, made.load(Ordering::SeqCst))
     }
 
     #[tokio::test]
     async fn a_store_that_is_always_slow_is_heard() {
-        let (answer, made) = run(u32::MAX, |n| (10 * PATIENCE, Ok(n))).await;
+        let (answer, made) = run(u32::MAX, |n| (10 * DELAY, Ok(n))).await;
         assert!(answer == Ok(0) && made > 1, "the first attempt's answer counts though others were made: {answer:?}, {made}");
     }
 

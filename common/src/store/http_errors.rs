@@ -3,14 +3,14 @@
 //! - A wrong region and an untrusted certificate fail at once, with an error that names the setting to change.
 //! - A bulk delete is retried after a connection reset. It is idempotent, although it is a POST.
 
-use super::timeouts::Paced;
+use super::timeouts::Timeouts;
 use async_trait::async_trait;
 use object_store::ClientOptions;
 use object_store::client::{HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService};
 use std::error::Error;
 use std::io;
 
-/// Makes [`Paced`] clients whose failures are classified.
+/// Makes [`Timeouts`] clients whose failures are classified.
 #[derive(Debug, Default)]
 pub(super) struct Connector {
     /// The S3 region that requests are signed for.
@@ -19,7 +19,7 @@ pub(super) struct Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Client { inner: Paced::default().connect(options)?, region: self.region.clone() }))
+        Ok(HttpClient::new(Client { inner: Timeouts::default().connect(options)?, region: self.region.clone() }))
     }
 }
 

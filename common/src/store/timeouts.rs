@@ -1,9 +1,12 @@
-//! How long a request to a cloud store may take, by what it does.
+//! First-byte and idle timeouts for HTTP requests to a cloud store.
 //!
-//! One bound for a whole request would be too long for a small one, whose answer a lease waits for, or too short for a
-//! part of an SSTable on a slow line. So the bounds are on silence: an answer must begin within [`SILENCE`] plus the time
-//! that the sent bytes take at [`SLOWEST`], and its bytes may pause for [`SILENCE`]. Whoever has less time (the log,
-//! registers) puts a bound of its own around the request.
+//! No single timeout suits all requests. It would be too long for a small request that a lease depends on, or too short for an
+//! SSTable part on a slow link. The timeouts therefore bound the time without progress:
+//!
+//! - A response must start within [`IDLE_TIMEOUT`], plus the time to send the request body at [`MIN_UPLOAD_BYTES_PER_SECOND`].
+//! - A response body may pause for at most [`IDLE_TIMEOUT`].
+//!
+//! Callers with less time, such as the WAL and registers, add their own timeout.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -18,34 +21,34 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::{Instant, Sleep};
 
-/// A store that says nothing for this long is not waited for.
-pub(super) const SILENCE: Duration = Duration::from_secs(5);
-/// The silence allowed while a store assembles a multipart upload, which takes longer for larger objects.
-const COMPLETION_SILENCE: Duration = Duration::from_secs(120);
-/// Bytes a second at which a sent body gets through on the slowest line that is waited for.
-const SLOWEST: u64 = 1 << 20;
+/// The longest wait for the first byte of a response, or between two of its frames.
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The idle timeout while the store assembles a multipart upload, which takes longer for larger objects.
+const COMPLETE_UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
+/// The lowest upload throughput that is tolerated.
+const MIN_UPLOAD_BYTES_PER_SECOND: u64 = 1 << 20;
 
-/// Makes HTTP clients that give up requests as the module's page says.
+/// An HTTP connector whose clients enforce the first-byte and idle timeouts.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Paced {
-    silence: Duration,
+pub(super) struct Timeouts {
+    idle_timeout: Duration,
 }
 
-impl Default for Paced {
+impl Default for Timeouts {
     fn default() -> Self {
-        Self { silence: SILENCE }
+        Self { idle_timeout: IDLE_TIMEOUT }
     }
 }
 
-impl Paced {
+impl Timeouts {
     /// The bounds for one request.
     fn of(self, request: &HttpRequest) -> Self {
-        if completes_upload(request) { Self { silence: COMPLETION_SILENCE } } else { self }
+        if completes_upload(request) { Self { idle_timeout: COMPLETE_UPLOAD_TIMEOUT } } else { self }
     }
 
     /// How long a request with so many bytes may go without an answer.
     fn allowed(self, bytes: usize) -> Duration {
-        self.silence + Duration::from_millis(bytes as u64 * 1000 / SLOWEST)
+        self.idle_timeout + Duration::from_millis(bytes as u64 * 1000 / MIN_UPLOAD_BYTES_PER_SECOND)
     }
 }
 
@@ -59,66 +62,66 @@ fn completes_upload(request: &HttpRequest) -> bool {
     }
 }
 
-impl HttpConnector for Paced {
+impl HttpConnector for Timeouts {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(PacedClient { pace: *self, inner: ReqwestConnector::default().connect(options)? }))
+        Ok(HttpClient::new(TimeoutClient { timeouts: *self, inner: ReqwestConnector::default().connect(options)? }))
     }
 }
 
 #[derive(Debug)]
-struct PacedClient {
-    pace: Paced,
+struct TimeoutClient {
+    timeouts: Timeouts,
     inner: HttpClient,
 }
 
 #[async_trait]
-impl HttpService for PacedClient {
+impl HttpService for TimeoutClient {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let pace = self.pace.of(&request);
-        let (silence, allowed) = (pace.silence, pace.allowed(request.body().content_length()));
+        let timeouts = self.timeouts.of(&request);
+        let (idle_timeout, allowed) = (timeouts.idle_timeout, timeouts.allowed(request.body().content_length()));
         let answered = tokio::time::timeout(allowed, self.inner.execute(request)).await;
-        let (head, body) = answered.map_err(|_| silent(allowed))??.into_parts();
-        let paced = PacedBody { body, silence, sleep: Box::pin(tokio::time::sleep(silence)) };
-        Ok(HttpResponse::from_parts(head, HttpResponseBody::new(paced)))
+        let (head, body) = answered.map_err(|_| timeout_error(allowed))??.into_parts();
+        let body_with_timeout = TimeoutBody { body, idle_timeout, sleep: Box::pin(tokio::time::sleep(idle_timeout)) };
+        Ok(HttpResponse::from_parts(head, HttpResponseBody::new(body_with_timeout)))
     }
 }
 
-/// The store has said nothing for this long.
+/// The store sent no data for this long.
 #[derive(Debug)]
-struct Silent(Duration);
+struct IdleTimeoutError(Duration);
 
-impl fmt::Display for Silent {
+impl fmt::Display for IdleTimeoutError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the object store has said nothing for {} ms", self.0.as_millis())
+        write!(f, "the object store sent no data for {} ms", self.0.as_millis())
     }
 }
 
-impl std::error::Error for Silent {}
+impl std::error::Error for IdleTimeoutError {}
 
-fn silent(waited: Duration) -> HttpError {
-    HttpError::new(HttpErrorKind::Timeout, Silent(waited))
+fn timeout_error(waited: Duration) -> HttpError {
+    HttpError::new(HttpErrorKind::Timeout, IdleTimeoutError(waited))
 }
 
-/// An answer whose bytes must keep coming.
-struct PacedBody {
+/// A response body that fails if no frame arrives within the idle timeout.
+struct TimeoutBody {
     body: HttpResponseBody,
-    silence: Duration,
+    idle_timeout: Duration,
     sleep: Pin<Box<Sleep>>,
 }
 
-impl Body for PacedBody {
+impl Body for TimeoutBody {
     type Data = Bytes;
     type Error = HttpError;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
         if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) {
             // A reader that pauses between two frames is not the store's silence.
-            let until = Instant::now() + self.silence;
+            let until = Instant::now() + self.idle_timeout;
             self.sleep.as_mut().reset(until);
             return Poll::Ready(frame);
         }
         std::task::ready!(self.sleep.as_mut().poll(cx));
-        Poll::Ready(Some(Err(silent(self.silence))))
+        Poll::Ready(Some(Err(timeout_error(self.idle_timeout))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -163,8 +166,8 @@ mod tests {
         }
     }
 
-    fn client(answers: bool) -> PacedClient {
-        PacedClient { pace: Paced { silence: Duration::from_millis(5) }, inner: HttpClient::new(Stuck { answers }) }
+    fn client(answers: bool) -> TimeoutClient {
+        TimeoutClient { timeouts: Timeouts { idle_timeout: Duration::from_millis(5) }, inner: HttpClient::new(Stuck { answers }) }
     }
 
     #[tokio::test]
@@ -184,17 +187,17 @@ mod tests {
 
     #[test]
     fn only_the_completion_of_an_upload_may_be_silent_for_long() {
-        let silence = |method: &str, uri: &str| {
+        let idle_timeout = |method: &str, uri: &str| {
             let mut request = HttpRequest::new(vec![].into());
             (*request.method_mut(), *request.uri_mut()) = (method.parse().unwrap(), uri.parse().unwrap());
-            Paced::default().of(&request).silence
+            Timeouts::default().of(&request).idle_timeout
         };
-        assert_eq!([silence("POST", "/b/k?uploadId=7"), silence("PUT", "/c/k?comp=blocklist")], [COMPLETION_SILENCE; 2]);
-        assert_eq!([silence("PUT", "/b/k?partNumber=1&uploadId=7"), silence("POST", "/b/k?uploads"), silence("PUT", "/b/k")], [SILENCE; 3]);
+        assert_eq!([idle_timeout("POST", "/b/k?uploadId=7"), idle_timeout("PUT", "/c/k?comp=blocklist")], [COMPLETE_UPLOAD_TIMEOUT; 2]);
+        assert_eq!([idle_timeout("PUT", "/b/k?partNumber=1&uploadId=7"), idle_timeout("POST", "/b/k?uploads"), idle_timeout("PUT", "/b/k")], [IDLE_TIMEOUT; 3]);
     }
 
     #[test]
     fn more_bytes_may_take_longer() {
-        assert_eq!([0, 16 << 20].map(|bytes| Paced::default().allowed(bytes).as_secs()), [5, 21]);
+        assert_eq!([0, 16 << 20].map(|bytes| Timeouts::default().allowed(bytes).as_secs()), [5, 21]);
     }
 }

@@ -1,4 +1,5 @@
-//! What people and programs change of tables and definitions: noted in the entry that changes it, shown by `system.changes`.
+//! The audit log of changes to tables and definitions. Each record is made by the Raft entry that applies the change, and appears
+//! in `system.changes`.
 
 use common::time::Micros;
 use common::version::RangeSet;

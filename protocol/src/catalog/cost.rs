@@ -1,3 +1,5 @@
+//! Resource usage of runs and their stages: CPU time, bytes read and object store requests.
+
 use common::time::Micros;
 use serde::{Deserialize, Serialize};
 use std::ops::{Add, AddAssign};

@@ -1,4 +1,4 @@
-//! What people are told of derived tables.
+//! Alerts about failed or stale tables, and the notifications that are pending when an alert starts or ends.
 
 use common::delta_sync::Keyed;
 use common::ids::TableId;

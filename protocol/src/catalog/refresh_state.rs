@@ -1,4 +1,4 @@
-//! Where derived tables stand.
+//! The refresh state of a derived table: its published version, computed and forced windows, input cursors and active runs.
 
 use common::ids::{RunId, Seq, TableId};
 use common::time::Micros;
@@ -68,7 +68,7 @@ impl MissingColumns {
     }
 }
 
-/// A run that has its windows claimed.
+/// A run that holds a claim on its windows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnderWay {
     /// The run.

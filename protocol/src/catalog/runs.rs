@@ -1,4 +1,4 @@
-//! What is kept of runs.
+//! Run history: the record of one run of a derived table, as `system.runs` shows it.
 
 use super::cost::{Cost, RunStage};
 use common::ids::{RunId, Seq};

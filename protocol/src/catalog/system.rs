@@ -1,4 +1,5 @@
-//! Tables that every cluster has, and only Stele writes.
+//! Schemas of the system tables `system.runs`, `system.run_stages` and `system.changes`. Every cluster has them, and only Stele
+//! writes to them.
 
 use super::changes::CHANGES_TABLE;
 use crate::environment::name_in;

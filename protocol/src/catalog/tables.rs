@@ -1,3 +1,5 @@
+//! The catalog's table index, with lookup by id and by name. It uses persistent maps, so a clone is cheap.
+
 use common::delta_sync::Part;
 use common::ids::TableId;
 use common::schema::Table;

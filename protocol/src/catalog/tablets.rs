@@ -1,3 +1,5 @@
+//! The catalog's tablet index, sorted by table and start key, with lookup by table and by tablet id.
+
 use super::Tablet;
 use common::delta_sync::Part;
 use common::ids::{TableId, TabletId};

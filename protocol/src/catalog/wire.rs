@@ -1,4 +1,4 @@
-//! A catalog on its way to gateways: what changes from one version to another.
+//! The wire format of the catalog: the delta between two catalog versions, which the master sends to gateways.
 
 use super::{Alert, Catalog, ChangeRecord, Definition, Notice, RefreshState, RunRecord, Server, Tablet};
 use common::delta_sync::{Keyed, Part};

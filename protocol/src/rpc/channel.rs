@@ -1,4 +1,4 @@
-//! How every role connects to another one.
+//! gRPC client channels. All roles connect with the flow-control windows, keep-alive and connect timeout that are set here.
 
 use super::net::{Io, SharedNet};
 use common::{Error, Result};
@@ -8,16 +8,16 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tower::Service;
 
 /// Bytes that one unread response stream may have in flight.
-const STREAM_WINDOW: u32 = 1 << 20;
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 /// Bytes that all streams of one connection may have in flight: far above any number of unread streams,
 /// because a query that waits for one stream while the others fill this window would wait for ever.
-const CONNECTION_WINDOW: u32 = 1 << 30;
-/// Bytes that travel in one piece. In those of HTTP/2 by default, of 16 KiB, a message with rows is hundreds.
+const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
+/// The maximum HTTP/2 frame size. With the default of 16 KiB, a message with rows would take hundreds of frames.
 pub const FRAME: u32 = 256 << 10;
 /// Time for name resolution and the TCP handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// A peer that answers no ping for this long is gone.
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// The interval between pings, and the time after which an unanswered ping closes the connection.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A connection to the role that listens at `address` (`host:port`): made when first used, and again whenever it is lost.
 ///
@@ -33,7 +33,7 @@ pub fn lazy(net: &SharedNet, address: &str) -> Result<Channel> {
 /// `InvalidArgument` if that is not an address, `Unavailable` if nobody answers there.
 pub async fn connect(net: &SharedNet, address: &str) -> Result<Channel> {
     let made = endpoint(net, address)?.connect_with_connector(connector(net)).await;
-    made.map_err(|e| Error::unavailable(format!("{address} is out of reach: {e}")))
+    made.map_err(|e| Error::unavailable(format!("cannot connect to {address}: {e}")))
 }
 
 fn connector(net: &SharedNet) -> impl Service<Uri, Response = TokioIo<Io>, Error = std::io::Error, Future: Send> + Send + use<> {
@@ -56,10 +56,10 @@ fn endpoint(net: &SharedNet, address: &str) -> Result<Endpoint> {
     }
     Ok(endpoint
         .tcp_nodelay(true)
-        .http2_keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE)
+        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .keep_alive_timeout(KEEP_ALIVE_INTERVAL)
         .keep_alive_while_idle(true)
         .max_frame_size(FRAME)
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW))
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES))
 }

@@ -1,4 +1,7 @@
-//! Calls among roles of one process, without a connection between them.
+//! In-process transport: roles in the same process call each other without a network connection.
+//!
+//! A role adds its service to the [`ServiceRegistry`] under its address. A client calls a [`Peer`], which is either such a service
+//! or a channel.
 
 use super::readiness::SharedReadiness;
 use futures::future::BoxFuture;
@@ -35,7 +38,7 @@ impl ServiceRegistry {
         self.0.lock()
     }
 
-    /// Has those who look for the role at this address (`host:port`) call its service.
+    /// Registers the service of the role at `address` (`host:port`) for callers in this process.
     #[must_use]
     pub fn offer(&self, address: String, service: LocalService, readiness: SharedReadiness) -> Registration {
         self.all().insert(address.clone(), (service, readiness));
@@ -61,12 +64,12 @@ impl Drop for Registration {
     }
 }
 
-/// Another role, as generated clients call it.
+/// The transport through which a generated client calls another role.
 #[derive(Clone, Debug)]
 pub enum Peer {
-    /// Of this process: it answers on the caller's task.
+    /// A service in this process. It runs on the caller's task.
     Here(LocalService),
-    /// At the other end of a connection.
+    /// A network connection.
     There(Channel),
 }
 

@@ -1,4 +1,4 @@
-//! Where connections come from and go to. Roles are given a [`Net`], so that a simulated network can stand under all of them.
+//! The network abstraction. Roles listen and connect through an injected [`Net`], so that a simulation can replace TCP.
 
 use super::in_process::ServiceRegistry;
 use futures::future::BoxFuture;
@@ -22,7 +22,7 @@ pub trait Net: Debug + Send + Sync + 'static {
     /// Connects to `host:port`.
     fn dial(&self, address: String) -> BoxFuture<'static, io::Result<Io>>;
 
-    /// What roles of this process offer each other; `None`: they connect, as others do.
+    /// The services of the roles in this process. With `None`, all calls go over connections.
     fn offers(&self) -> Option<&ServiceRegistry> {
         None
     }

@@ -1,6 +1,11 @@
-//! Messages of `stele.v1.Tablets`: writing, reading and scanning one tablet.
+//! Messages of `stele.v1.Tablets`, the data plane: writes, reads and scans of one tablet.
 //!
-//! Every request names table and tablet; a server that does not own the tablet answers `NotMine`.
+//! Every request names a table and a tablet. A server that does not own the tablet returns `NotMine`.
+//!
+//! - `write`: row mutations and range deletes.
+//! - `conditional`: check-and-mutate and read-modify-write.
+//! - `read`: row reads, Arrow scans and change scans.
+//! - `runs`: the output of runs of derived tables.
 
 mod conditional;
 mod read;

@@ -12,13 +12,13 @@ use protocol::rpc::peer_check::master_error;
 use std::time::Duration;
 use tonic::transport::Channel;
 
-/// How long an empty volume looks for a leader that gives it an id.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Longest wait for one master.
-const ATTEMPT: Duration = Duration::from_secs(5);
-/// Longest wait for the answer to a command; then another master is asked.
-const ANSWER: Duration = Duration::from_secs(1);
-const BACKOFF: Duration = Duration::from_millis(200);
+/// How long a new server waits for a leader to give it an id.
+const REGISTER_TIMEOUT: Duration = Duration::from_secs(60);
+/// The timeout of one registration attempt at one master.
+const REGISTER_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout of a command at one master. The next master is tried after it.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// A client of the master at `address`.
 pub(super) async fn connect(net: &SharedNet, address: &str) -> Result<MasterClient<Channel>> {
@@ -38,7 +38,7 @@ pub async fn register(net: &SharedNet, masters: &[String]) -> Result<ServerId> {
     let attempts = async {
         loop {
             for address in masters {
-                match tokio::time::timeout(ATTEMPT, ask(net, address)).await {
+                match tokio::time::timeout(REGISTER_ATTEMPT_TIMEOUT, ask(net, address)).await {
                     Ok(Ok(server)) => return Ok(server),
                     Ok(Err(e)) if e.kind == ErrorKind::FailedPrecondition => return Err(e),
                     Ok(Err(e)) => last = e.context(format!("master {address}")),
@@ -46,12 +46,12 @@ pub async fn register(net: &SharedNet, masters: &[String]) -> Result<ServerId> {
                 }
                 tracing::debug!(error = %last, "no server id yet");
             }
-            tokio::time::sleep(BACKOFF).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     };
-    let given = tokio::time::timeout(PATIENCE, attempts).await;
+    let given = tokio::time::timeout(REGISTER_TIMEOUT, attempts).await;
     given
-        .map_err(|_| Error::unavailable(format!("no master gave this tablet server an id within {} s; last: {last}", PATIENCE.as_secs())))?
+        .map_err(|_| Error::unavailable(format!("no master gave this tablet server an id within {} s; last: {last}", REGISTER_TIMEOUT.as_secs())))?
 }
 
 /// Whichever master answers, over one connection as long as it does: each tablet that opens has something to ask.
@@ -106,7 +106,7 @@ impl Masters {
 }
 
 async fn send(mut client: MasterClient<Channel>, document: &Json) -> Result<Reply> {
-    let answer = tokio::time::timeout(ANSWER, client.submit(document.clone())).await;
+    let answer = tokio::time::timeout(COMMAND_TIMEOUT, client.submit(document.clone())).await;
     answer.map_err(|_| Error::deadline("no answer"))?.map_err(Error::from)?.into_inner().parse()
 }
 
@@ -119,6 +119,6 @@ async fn ask(net: &SharedNet, address: &str) -> Result<ServerId> {
         connect(net, address).await?.submit(Json::of(&Command::RegisterServer)?).await.map_err(|status| master_error(address, status))?;
     match answer.into_inner().parse()? {
         Reply::Registered { server } => Ok(server),
-        other => Err(Error::internal(format!("a request for a server id was answered with {other:?}"))),
+        other => Err(Error::internal(format!("unexpected reply to a request for a server id: {other:?}"))),
     }
 }

@@ -21,7 +21,7 @@ fn check_owner(table: &Table, writer: &str) -> Result<()> {
     match writer {
         _ if writer == owner => Ok(()),
         // It may have been promoted a moment ago, and this server is about to hear of it.
-        "" => Err(Error::not_mine(format!("table '{name}' is not production's, as far as this server knows"))),
+        "" => Err(Error::not_mine(format!("table '{name}' does not belong to production, as far as this server knows"))),
         _ => Err(Error::refused(format!("table '{name}' does not belong to environment '{writer}': its runs cannot write there"))),
     }
 }

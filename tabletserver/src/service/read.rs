@@ -62,7 +62,7 @@ pub async fn changed_times(host: &Host, request: ChangesRequest) -> Result<Chang
     let to = version(host, &tablet, request.to).await?;
     let times = tablet.changed_times(Seq(request.from), to).map_err(|e| host.refuse(&tablet, e))?;
     host.lease.check()?;
-    let Some(times) = times.map(|times| times.joined(ChangedTimes::MOST)) else { return Ok(ChangedTimes::default()) };
+    let Some(times) = times.map(|times| times.joined(ChangedTimes::MAX_RANGES)) else { return Ok(ChangedTimes::default()) };
     Ok(ChangedTimes { known: true, times: times.ranges().iter().map(|&(start, end)| TimeRange { start, end }.into()).collect() })
 }
 
@@ -80,7 +80,7 @@ pub(super) async fn version(host: &Host, tablet: &Tablet, at: Option<ReadAt>) ->
     if wanted <= tablet.visible() {
         return Ok(wanted);
     }
-    Err(Error::unavailable(format!("tablet {} is at version {}, below the {wanted} asked for: read again", tablet.id(), tablet.visible())))
+    Err(Error::unavailable(format!("tablet {} is at version {}, below the requested version {wanted}: read again", tablet.id(), tablet.visible())))
 }
 
 /// The request's spec within the tablet's range.
@@ -92,9 +92,9 @@ pub(super) fn clip(tablet: &Tablet, spec: WireReadSpec) -> ReadSpec {
 
 /// A row goes in one message.
 fn check_row(row: &Row) -> Result<()> {
-    /// What a cell takes in a message beside its qualifier and value.
-    const CELL: usize = 32;
-    let bytes: usize = row.key.len() + row.cells.iter().map(|c| CELL + c.qualifier.len() + c.value.len()).sum::<usize>();
+    /// The size of a cell in a message, without its qualifier and value.
+    const CELL_OVERHEAD_BYTES: usize = 32;
+    let bytes: usize = row.key.len() + row.cells.iter().map(|c| CELL_OVERHEAD_BYTES + c.qualifier.len() + c.value.len()).sum::<usize>();
     if bytes < limits::MAX_RPC_MESSAGE_BYTES {
         return Ok(());
     }

@@ -27,8 +27,8 @@ const BATCH_ROWS: usize = 8192;
 const BATCH_BYTES: usize = 4 << 20;
 /// Bytes of one message; larger batches go in several.
 const CHUNK_BYTES: usize = 2 << 20;
-/// Messages made ahead of a slow reader.
-const AHEAD: usize = 2;
+/// Messages that are produced ahead of a slow reader.
+const MAX_BUFFERED_MESSAGES: usize = 2;
 
 /// The answer's stream.
 pub type Chunks = BoxStream<'static, Result<ArrowChunk, Status>>;
@@ -84,7 +84,7 @@ pub async fn changes(host: &Arc<Host>, pool: &ScanPool, request: ChangesRequest)
 
 /// Verifies the stored objects of a tablet: one message for each, so that the asker sees that it goes on.
 pub fn survey(host: &Host, pool: &ScanPool, request: StatusRequest) -> Result<BoxStream<'static, Result<Done, Status>>> {
-    let (mut objects, (results, out)) = (host.tablet(request.target)?.survey(), mpsc::channel(AHEAD));
+    let (mut objects, (results, out)) = (host.tablet(request.target)?.survey(), mpsc::channel(MAX_BUFFERED_MESSAGES));
     pool.spawn(async move {
         while let Some(result) = objects.next().await {
             if results.send(result.map(|()| Done::default()).map_err(Into::into)).await.is_err() {
@@ -147,7 +147,7 @@ struct Output {
 
 /// Makes batches on the pool and hands them out as long as there is a lease and a reader.
 fn send(host: &Arc<Host>, pool: &ScanPool, tablet: Tablet, mut output: Output) -> Chunks {
-    let (chunks, out) = mpsc::channel(AHEAD);
+    let (chunks, out) = mpsc::channel(MAX_BUFFERED_MESSAGES);
     let (host, permits) = (host.clone(), pool.permits());
     pool.spawn(async move {
         let ended = tokio::select! {
@@ -163,9 +163,9 @@ fn send(host: &Arc<Host>, pool: &ScanPool, tablet: Tablet, mut output: Output) -
     ReceiverStream::new(out).boxed()
 }
 
-type Outlet = mpsc::Sender<Result<ArrowChunk, Status>>;
+type ChunkSender = mpsc::Sender<Result<ArrowChunk, Status>>;
 
-async fn produce(host: &Host, permits: &Permits, output: &mut Output, chunks: &Outlet) -> Result<()> {
+async fn produce(host: &Host, permits: &Permits, output: &mut Output, chunks: &ChunkSender) -> Result<()> {
     let Output { schema, batches, position } = output;
     let (mut encoder, requests) = (IpcEncoder::new(schema)?, Requests::default());
     loop {
@@ -178,14 +178,14 @@ async fn produce(host: &Host, permits: &Permits, output: &mut Output, chunks: &O
         };
         host.lease.check()?;
         let resume_after = position.as_ref().filter(|_| !last).map(ScanPosition::key);
-        if !hand_out(bytes, requests.take(), resume_after, chunks).await || last {
+        if !send_chunks(bytes, requests.take(), resume_after, chunks).await || last {
             return Ok(());
         }
     }
 }
 
-/// Sends bytes in messages of a bounded size; `false`: the reader has gone.
-async fn hand_out(mut bytes: Bytes, mut object_requests: u64, mut resume_after: Option<Bytes>, chunks: &Outlet) -> bool {
+/// Sends bytes in messages of bounded size. Returns false if the reader has disconnected.
+async fn send_chunks(mut bytes: Bytes, mut object_requests: u64, mut resume_after: Option<Bytes>, chunks: &ChunkSender) -> bool {
     while !bytes.is_empty() {
         let ipc = bytes.split_to(bytes.len().min(CHUNK_BYTES));
         let resume_after = resume_after.take_if(|_| bytes.is_empty());

@@ -1,4 +1,4 @@
-//! Writes: who may write what; the engine judges each row by limits, range and schema.
+//! Writes: who may write what; the engine validates each row against limits, range and schema.
 
 use crate::host::Host;
 use common::ids::FamilyId;

@@ -34,9 +34,9 @@ const DEADLINE: Duration = Duration::from_secs(20);
 
 pub(super) type Client = TabletsClient<Channel>;
 
-/// What the master tells every server.
+/// The state that the fake master sends to every server.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Said {
+pub(super) struct MasterState {
     pub(super) version: u64,
     pub(super) desired: Vec<DesiredTablet>,
     pub(super) tables: Vec<Table>,
@@ -48,18 +48,18 @@ pub(super) struct Said {
 /// A master that gives id 1, grants leases of 2.5 s and orders what the test says.
 #[derive(Clone, Debug)]
 pub(super) struct FakeMaster {
-    said: Arc<watch::Sender<Said>>,
-    heard: Arc<watch::Sender<Option<Heard>>>,
+    said: Arc<watch::Sender<MasterState>>,
+    heard: Arc<watch::Sender<Option<ReceivedReport>>>,
 }
 
 /// A report with all tablets as reported up to it.
 #[derive(Clone, Debug)]
-pub(super) struct Heard {
+pub(super) struct ReceivedReport {
     report: Report,
     pub(super) tablets: Vec<TabletReport>,
 }
 
-impl std::ops::Deref for Heard {
+impl std::ops::Deref for ReceivedReport {
     type Target = Report;
 
     fn deref(&self) -> &Report {
@@ -69,7 +69,7 @@ impl std::ops::Deref for Heard {
 
 impl FakeMaster {
     fn orders(&self, answers: u64, heard: Option<u64>) -> Assignments {
-        let Said { version, desired, tables, fenced, .. } = self.said.borrow().clone();
+        let MasterState { version, desired, tables, fenced, .. } = self.said.borrow().clone();
         let desired = Changes::whole(version, desired);
         let tables = Changes::whole(version, tables.into_iter().map(Arc::new).collect());
         Assignments { answers, lease_ms: 2500, term: 1, applied: version, heard, desired, tables, fenced, others: false, assigning: false }
@@ -84,7 +84,7 @@ impl FakeMaster {
                     let report: Report = report.parse().unwrap();
                     answers = report.sequence;
                     tablets.take(report.tablets.clone()).unwrap();
-                    self.heard.send_replace(Some(Heard { report, tablets: tablets.iter().cloned().collect() }));
+                    self.heard.send_replace(Some(ReceivedReport { report, tablets: tablets.iter().cloned().collect() }));
                 }
                 _ = said.changed() => {}
             }
@@ -129,7 +129,7 @@ pub(super) struct World {
 
 impl World {
     pub(super) async fn new() -> Self {
-        let master = FakeMaster { said: Arc::new(watch::channel(Said::default()).0), heard: Arc::new(watch::channel(None).0) };
+        let master = FakeMaster { said: Arc::new(watch::channel(MasterState::default()).0), heard: Arc::new(watch::channel(None).0) };
         let listener = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = listener.local_addr().unwrap().to_string();
         tokio::spawn(Server::builder().add_service(MasterServer::new(master.clone())).serve_with_incoming(listener));
@@ -178,7 +178,7 @@ impl World {
     }
 
     /// Says something new; the version it has.
-    pub(super) fn order(&self, change: impl FnOnce(&mut Said)) -> u64 {
+    pub(super) fn order(&self, change: impl FnOnce(&mut MasterState)) -> u64 {
         self.master.said.send_modify(|said| {
             change(said);
             said.version += 1;
@@ -187,7 +187,7 @@ impl World {
     }
 
     /// Waits for a report that `is` what the test wants.
-    pub(super) async fn until(&self, is: impl Fn(&Heard) -> bool) -> Heard {
+    pub(super) async fn until(&self, is: impl Fn(&ReceivedReport) -> bool) -> ReceivedReport {
         let mut heard = self.master.heard.subscribe();
         let found = tokio::time::timeout(DEADLINE, heard.wait_for(|r| r.as_ref().is_some_and(&is))).await;
         found
@@ -198,7 +198,7 @@ impl World {
     }
 
     /// Waits until tablet `id` is as it should be.
-    pub(super) async fn until_tablet(&self, id: u64, is: impl Fn(u64, &TabletState) -> bool) -> Heard {
+    pub(super) async fn until_tablet(&self, id: u64, is: impl Fn(u64, &TabletState) -> bool) -> ReceivedReport {
         self.until(|r| r.tablets.iter().any(|t| t.tablet == TabletId(id) && is(t.epoch.0, &t.state))).await
     }
 

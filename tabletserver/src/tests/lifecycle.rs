@@ -1,3 +1,5 @@
+//! Tests of the tablet server lifecycle: startup, leases, fencing and shutdown.
+
 use super::harness::{World, client, desired, read, scan, set, table, write};
 use crate::TabletServer;
 use common::ErrorKind;

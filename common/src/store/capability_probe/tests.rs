@@ -1,3 +1,5 @@
+//! Tests of the capability probe against stores that do and do not enforce create-if-absent.
+
 use super::*;
 use crate::ErrorKind;
 use crate::store::{DurableLocal, Faults, FaultyStore};

@@ -1,4 +1,4 @@
-//! What an operator asks for and sees.
+//! Administration messages: tablet moves, splits and merges, and the views of procedures, servers and tablets that operators see.
 
 use super::Load;
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! What is asked for and seen of tables as a whole: snapshots, clones, backups.
+//! Messages about snapshots, clones and backups of whole tables.
 
 use common::ids::{ProcedureId, Seq, TabletId};
 use common::key::KeyRange;

@@ -1,4 +1,4 @@
-//! Messages of a heartbeat stream: reports up, orders down.
+//! Heartbeat messages. A tablet server sends a [`Report`], and the master leader sends [`Assignments`] with a lease.
 
 use crate::config::LogKind;
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! What the master answers.
+//! The master's replies to commands.
 
 use super::{ProcedureView, Schedule, ServerView, SnapshotView, TabletView};
 use crate::catalog::Catalog;

@@ -1,4 +1,4 @@
-//! What becomes of runs of derived tables.
+//! Messages about runs of derived tables: operator commands, publishing, and the cutover of inputs.
 
 use crate::catalog::{FollowedInput, RunRecord};
 use common::ids::{ClaimId, RunId, TableId};

@@ -1,4 +1,4 @@
-//! Writes of one row that depend on what the row holds.
+//! Conditional write messages: check-and-mutate and read-modify-write of one row.
 
 use super::{Target, WireRow};
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Messages that read: rows by cells, and scans into Arrow.
+//! Read messages: row reads that return cells, and scans and change scans that return Arrow batches.
 
 use super::{ReadAt, Target, WireRange, WireTimes};
 use bytes::Bytes;
@@ -317,14 +317,14 @@ pub struct ChangedTimes {
     /// Whether the tablet can tell without reading rows.
     #[prost(bool, tag = "1")]
     pub known: bool,
-    /// In order; at most [`Self::MOST`].
+    /// In order; at most [`Self::MAX_RANGES`].
     #[prost(message, repeated, tag = "2")]
     pub times: Vec<WireTimes>,
 }
 
 impl ChangedTimes {
-    /// Of more ranges the nearest are joined.
-    pub const MOST: usize = 4_096;
+    /// The maximum number of ranges. Beyond it, the closest ranges are merged.
+    pub const MAX_RANGES: usize = 4_096;
 }
 
 /// Name of the column that tells a change's images apart.

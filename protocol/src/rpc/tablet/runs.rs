@@ -1,4 +1,4 @@
-//! Messages about runs: staging, publishing and dropping their differences.
+//! Messages that stage a run's delta at a tablet, apply it once it is published, or drop it if the run is aborted.
 
 use super::{RunVersion, Target};
 use bytes::Bytes;

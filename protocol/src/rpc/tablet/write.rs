@@ -1,4 +1,4 @@
-//! Messages that write.
+//! Write messages: row mutations, range deletes and their results.
 
 use super::{Target, WireRange, WireTimes};
 use bytes::Bytes;
@@ -41,7 +41,7 @@ impl WireMutation {
             3 => Aggregate::Max,
             other => return Err(Error::invalid(format!("aggregate of unknown kind {other}"))),
         };
-        let wrong = || Error::invalid(format!("an aggregate's value of {} bytes; it must be an integer of 8", self.value.len()));
+        let wrong = || Error::invalid(format!("an aggregate's value of {} bytes; it must be an 8-byte integer", self.value.len()));
         let value = self.value.as_ref().try_into().map(i64::from_be_bytes).map_err(|_| wrong())?;
         let timestamp = self.timestamp.map(Micros).ok_or_else(|| Error::invalid("an aggregate needs a timestamp: it names the cell"))?;
         Ok(Mutation::Combine { family: FamilyId(self.family), qualifier: self.qualifier, timestamp, aggregate, value })

@@ -1,0 +1,406 @@
+//! Requests to the master: the commands of `Submit`, the request of `Watch`, and the lifetimes of claims, bulk ingests and undo
+//! data.
+
+use super::{BackupContents, Cutover, InputProgress, Procedure, Publish, RunCommand, Schedule, TableSource};
+use crate::catalog::{Alert, AlertKind, Author, RunRecord};
+use bytes::Bytes;
+use common::ids::{ClaimId, Epoch, ProcedureId, RunId, Seq, ServerId, TableId, TabletId};
+use common::objects::{Referrer, SstableName};
+use common::schema::TableSpec;
+use common::time::Micros;
+use common::version::RangeSet;
+use serde::{Deserialize, Serialize};
+
+/// What `Submit` takes. A follower hands it to the leader, who answers with a [`Reply`](super::Reply).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "command", rename_all = "snake_case")]
+pub enum Command {
+    /// Creates a raw table. Fails with `AlreadyExists`, unless the spec is the same: then it is answered as created.
+    CreateTable {
+        /// What to create.
+        spec: TableSpec,
+    },
+    /// Gives a raw table another spec, under which its rows can stay as they are; see [`common::schema::Table::redeclared`].
+    ChangeTable {
+        /// The whole spec.
+        spec: TableSpec,
+    },
+    /// Creates a lookup table that an environment has for itself, in the place of one that has another form. The same again changes
+    /// nothing.
+    CreateSeed {
+        /// Not production.
+        environment: String,
+        /// The table, under its name in production.
+        spec: TableSpec,
+    },
+    /// Drops a raw table: its data is hidden at once. Refused while a definition reads it.
+    DropTable {
+        /// `dataset.name`.
+        name: String,
+    },
+    /// Creates, replaces and removes definitions, with the raw tables that they read: all or none.
+    ApplyDefinitions {
+        /// Raw tables to create first, and those that get another spec, see [`Command::ChangeTable`].
+        #[serde(default, alias = "create", skip_serializing_if = "Vec::is_empty")]
+        sources: Vec<TableSpec>,
+        /// New and changed ones.
+        put: Vec<PutDefinition>,
+        /// Names of removed ones, the environment's mark included. Those of production are retired: their tables stay to be read
+        /// under a name of their own, for [`UNDO_TTL`]. Also lookup tables that an environment is not to have for itself any more.
+        remove: Vec<String>,
+        /// The [`crate::catalog::Catalog::definitions_version`] that the change was planned on; `None`: whatever there is. With it the
+        /// same again is answered as done, so that it may be sent again when its answer is lost.
+        base: Option<u64>,
+        /// The environment in which lookup tables were loaded whole: they take the place of those that are there, in the environment
+        /// that its [name says](crate::environment::loaded_for). Production's that get another form move to
+        /// [`crate::environment::NEXT`], to take the place of those with the definitions there. `""`: there are none.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        seeds: String,
+    },
+    /// Puts the definitions of an environment, their tables, and its lookup tables in the place of production's, which are retired.
+    Promote {
+        /// The environment, or that of retired definitions: then what they had made way for is retired.
+        environment: String,
+        /// Its definitions by name with their fingerprints, as the sender knows them. Of `next` they may be some, which go alone.
+        expected: Vec<(String, String)>,
+        /// Refused if definitions are of another version.
+        #[serde(default)]
+        base: Option<u64>,
+        /// Readers that go on with a new table where they were with the old one. All others are due as a whole.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        handovers: Vec<Cutover>,
+        /// It carries out the rest of the change that applied these definitions: one rollback takes all of that back.
+        #[serde(default)]
+        completes: bool,
+    },
+    /// Drops an environment's definitions and tables, its lookup tables too, or retired ones.
+    DropEnvironment {
+        /// Not production.
+        environment: String,
+    },
+    /// Pauses or resumes the runs of one derived table.
+    PauseDerived {
+        /// `dataset.name`.
+        name: String,
+        /// Whether it rests from now on.
+        paused: bool,
+    },
+    /// Marks windows of a derived table due by force.
+    MarkDirty {
+        /// `dataset.name`.
+        name: String,
+        /// Which output times; everything for tables without windows.
+        windows: RangeSet,
+    },
+    /// Backfills, invalidates or cancels.
+    OrderRuns {
+        /// `dataset.name`.
+        name: String,
+        /// What is wanted.
+        order: RunCommand,
+    },
+    /// Claims windows of a derived table for one run.
+    Claim {
+        /// The derived table.
+        table: TableId,
+        /// The definition the runner has compiled.
+        fingerprint: String,
+        /// Output times to compute; ignored if `whole`.
+        windows: RangeSet,
+        /// The run may write any row of the table.
+        whole: bool,
+        /// The runner's name, for people.
+        runner: String,
+    },
+    /// Tells that these claims live. Not a Raft entry; a claim that is not kept for [`CLAIM_TTL`] is ended by one.
+    KeepClaims {
+        /// The claims.
+        claims: Vec<ClaimId>,
+    },
+    /// Publishes a staged run, whole or not at all.
+    Publish(Box<Publish>),
+    /// Ends a claim without publishing; its staged rows are dropped.
+    Abandon {
+        /// The claim.
+        claim: ClaimId,
+        /// What to log, if the run is to be logged.
+        record: Option<Box<RunRecord>>,
+    },
+    /// Moves cursors and dirty sets where no run is due.
+    MoveCursors {
+        /// The derived table.
+        table: TableId,
+        /// The definition the runner has compiled.
+        fingerprint: String,
+        /// See [`Publish::inputs`].
+        inputs: Vec<InputProgress>,
+        /// The table's version when they were followed; with another one, nothing is moved.
+        #[serde(default)]
+        version: Option<Seq>,
+    },
+    /// Says up to when tables have computed all that their schedules let them, for the runner that comes next.
+    CatchUp {
+        /// Derived tables, each with that time.
+        tables: Vec<(TableId, Micros)>,
+    },
+    /// Clears run records that have been written to `system.runs`.
+    ClearRunRecords {
+        /// Their runs.
+        runs: Vec<RunId>,
+    },
+    /// Clears records of changes that have been written to `system.changes`.
+    ClearChangeRecords {
+        /// Their newest; older ones are cleared too.
+        upto: u64,
+    },
+    /// Says that something is wrong with a derived table, unless that is known.
+    Raise {
+        /// What; the time is that of the entry.
+        alert: Alert,
+    },
+    /// Says that it is over, unless that is known.
+    Settle {
+        /// The derived table.
+        table: TableId,
+        /// What was wrong.
+        trouble: AlertKind,
+        /// Since when: a later alert stays.
+        since: Micros,
+    },
+    /// Sets out to tell a notice; refused if somebody else has done so meanwhile.
+    TakeNotice {
+        /// Its number.
+        notice: u64,
+        /// When it was last taken, as the sender knows it.
+        taken: Option<Micros>,
+    },
+    /// Says that a notice was told.
+    EndNotice {
+        /// Its number.
+        notice: u64,
+    },
+    /// A command with what is noted of it in `system.changes`, if it changes what is noted there.
+    By {
+        /// Whose it is.
+        author: Author,
+        /// Not again one of these.
+        what: Box<Self>,
+    },
+    /// Sets the time before which a raw table's data is complete; it never goes back.
+    SetWatermark {
+        /// `dataset.name`.
+        name: String,
+        /// The watermark.
+        at: Micros,
+    },
+    /// Opens or keeps open a bulk ingest; not a Raft entry, it ends by itself after [`INGEST_TTL`].
+    OpenIngest {
+        /// `dataset.name`.
+        name: String,
+        /// Names this ingest.
+        ingest: String,
+    },
+    /// Closes a bulk ingest.
+    CloseIngest {
+        /// Names the ingest.
+        ingest: String,
+    },
+    /// Gives a tablet server with an empty volume its id, which it keeps there.
+    RegisterServer,
+    /// Reads the catalog once.
+    GetCatalog,
+    /// Gives a number to a new master node. A node whose volume was emptied is a new one.
+    NewMaster {
+        /// The cluster that it takes itself for part of.
+        cluster: String,
+    },
+    /// Makes a node part of the group, or moves it: it first catches up, then votes.
+    JoinMaster {
+        /// The node.
+        node: u64,
+        /// Where the others reach it, `host:port`.
+        address: String,
+    },
+    /// Takes a node out of the group for good.
+    RemoveMaster {
+        /// The node.
+        node: u64,
+    },
+    /// Reads which nodes the group has.
+    ListMasters,
+    /// Begins a procedure on tablets; answered once it has begun.
+    Begin {
+        /// What to do.
+        procedure: Procedure,
+    },
+    /// Ends a procedure that has not closed its tablets yet.
+    Cancel {
+        /// Which.
+        procedure: ProcedureId,
+    },
+    /// Moves all tablets off a server and gives it none, or ends that.
+    Drain {
+        /// The server.
+        server: ServerId,
+        /// Whether it is to be empty from now on.
+        drain: bool,
+    },
+    /// Reads the servers with what they hold and bear.
+    ListServers,
+    /// Reads a page of the tablets with what they hold and bear, by table, then key.
+    ListTablets {
+        /// Only of this table.
+        #[serde(default)]
+        table: Option<TableId>,
+        /// Only those behind this one: the table's name and where the tablet begins.
+        #[serde(default)]
+        after: Option<(String, Bytes)>,
+        /// At most so many.
+        limit: u32,
+    },
+    /// Reads the procedures under way and the newest that have ended.
+    ListProcedures,
+    /// Holds all SSTables of a tablet for a referrer, those to come included, until [`Command::NarrowPins`].
+    PinHome {
+        /// The tablet.
+        home: TabletId,
+        /// Who holds.
+        referrer: Referrer,
+    },
+    /// Says that a referrer's manifest names exactly these: it holds nothing else any more.
+    NarrowPins {
+        /// Who holds.
+        referrer: Referrer,
+        /// All that its manifest names.
+        objects: Vec<SstableName>,
+    },
+    /// Says that a referrer's manifest does not name these any more, and none of its readers holds them.
+    ReleasePins {
+        /// Who held.
+        referrer: Referrer,
+        /// What.
+        objects: Vec<SstableName>,
+    },
+    /// Refuses to drop a table from now on, or allows it again.
+    ProtectTable {
+        /// `dataset.name`.
+        name: String,
+        /// Whether it stays.
+        protected: bool,
+    },
+    /// Takes a snapshot of a raw table; answered once that has begun. The same one again is the one under way.
+    TakeSnapshot {
+        /// `dataset.name`.
+        table: String,
+        /// Its name, unique among the table's.
+        name: String,
+        /// Seconds after which it is dropped; `None`: never.
+        expires_after: Option<u64>,
+    },
+    /// Drops a snapshot, unless something is being made of it.
+    DropSnapshot {
+        /// `dataset.name` of the table that it is of.
+        table: String,
+        /// Its name.
+        name: String,
+    },
+    /// Has the leader take snapshots of a raw table again and again, or ends that.
+    ScheduleSnapshots {
+        /// `dataset.name`.
+        table: String,
+        /// How often, and how many are kept; `None`: no more are taken, those there stay.
+        schedule: Option<Schedule>,
+    },
+    /// Makes a table over the SSTables of another; answered once that has begun.
+    CloneTable {
+        /// Of what.
+        source: TableSource,
+        /// `dataset.name` of the new table.
+        name: String,
+    },
+    /// Copies a table to another place; answered once that has begun.
+    BackupTable {
+        /// What.
+        source: TableSource,
+        /// URL of a folder that holds no backup.
+        location: String,
+    },
+    /// Makes a table of a backup; answered once that has begun.
+    RestoreTable {
+        /// URL of the backup's folder.
+        location: String,
+        /// `dataset.name` of the new table.
+        name: String,
+        /// What the backup holds: filled in by the leader, who has read it.
+        #[serde(default)]
+        contents: Option<Box<BackupContents>>,
+    },
+    /// Reads the snapshots and their schedules.
+    ListSnapshots,
+    /// Asks which of these SSTables nobody holds.
+    Deletable {
+        /// Their home.
+        home: TabletId,
+        /// At which epoch the asker owns it.
+        epoch: Epoch,
+        /// SSTables that the home's manifest does not name any more.
+        objects: Vec<SstableName>,
+    },
+}
+
+impl Command {
+    /// The command itself, without whose it is.
+    #[must_use]
+    pub fn plain(&self) -> &Self {
+        if let Self::By { what, .. } = self { what } else { self }
+    }
+}
+
+/// A claim that is not kept for this long is ended by the leader.
+pub const CLAIM_TTL: std::time::Duration = std::time::Duration::from_secs(30);
+/// An open ingest that is not kept for this long is closed.
+pub const INGEST_TTL: std::time::Duration = std::time::Duration::from_secs(10);
+
+/// How long what a change has replaced is kept.
+pub const UNDO_TTL: std::time::Duration = std::time::Duration::from_secs(7 * 86_400);
+
+/// A new or changed definition.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PutDefinition {
+    /// Where it belongs; `""` is production.
+    pub environment: String,
+    /// The table it makes, under its name in production. If an applied definition's table has another spec, the table is made
+    /// anew, and the old one is retired.
+    pub spec: TableSpec,
+    /// The compiled definition as its compiler wrote it; opaque to the master.
+    pub document: String,
+    /// Of the resolved plan: another one marks all windows due.
+    pub fingerprint: String,
+    /// Names of its inputs as its SQL has them, which must exist or be applied along.
+    pub inputs: Vec<String>,
+    /// The name that the table had so far: the definition takes over the one of that name, if there is one and none of its own.
+    #[serde(default)]
+    pub renamed_from: Option<String>,
+    /// A table that an environment does not have yet begins as a clone of production's, if that has the same form.
+    #[serde(default)]
+    pub cloned: bool,
+    /// It gives the rows of production's definition with more columns: its table begins as a clone in which only these are due.
+    #[serde(default)]
+    pub widens: bool,
+    /// The table that it has so far is not kept although it fits: it is damaged.
+    #[serde(default)]
+    pub anew: bool,
+}
+
+/// What `Watch` takes. Answered with the catalog at once if its version is higher, then whenever it changes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WatchRequest {
+    /// The version the caller has; 0: none.
+    pub known: u64,
+    /// Only the part of the catalog that this derived table depends on: itself and all that it reads, however far up.
+    #[serde(default)]
+    pub only: Option<String>,
+    /// Asks for an empty change each time the leader confirms its leadership while the catalog is unchanged.
+    #[serde(default)]
+    pub keepalive: bool,
+}
