@@ -1,14 +1,16 @@
-//! `stele master init`: a cluster is born once, when somebody says so. A master that finds neither a folder nor a store of a
-//! cluster may only look at the wrong place.
+//! Cluster bootstrap (`stele master init`): writes a new cluster identity to a data folder and an object store.
+//!
+//! Bootstrap is an explicit step that happens once. A master that finds no identity in either location may only be
+//! misconfigured, so `stele master` refuses to start.
 
-use crate::identity::{self, WorkerPriority};
+use crate::identity::{self, Membership};
 use crate::raft::Disk;
 use common::identity::is_uninitialized_folder;
 use common::{Error, Result, store};
 use protocol::config::MasterConfig;
 
-/// Founds a cluster on `config.store`, whose first master has the folder `config.data_dir`; one that was founded so is left as
-/// it is. Gives its id.
+/// Bootstraps a cluster on `config.store`, with `config.data_dir` as the folder of its first master. Idempotent. Returns the
+/// cluster id.
 ///
 /// # Errors
 /// `FailedPrecondition` if the store or the folder belongs to another cluster, the settings name masters to join, or the store
@@ -16,19 +18,19 @@ use protocol::config::MasterConfig;
 pub async fn found(config: &MasterConfig) -> Result<String> {
     if !config.masters.is_empty() {
         return Err(Error::refused(
-            "`masters` names a cluster that is there already: start a master with it on an empty folder to join that",
+            "`masters` names an existing cluster: to join it, start a master with that setting on an empty folder",
         ));
     }
     let disk = Disk::open(&config.data_dir)?;
     identity::check_store_folder(&disk, config).await?;
     let store = store::open(&config.store)?;
     store::prove_create_if_absent(&store).await?;
-    match identity::settle(&disk, &store, false).await? {
-        WorkerPriority::Member(cluster, _) | WorkerPriority::New(cluster) => Ok(cluster.cluster),
+    match identity::verify_or_create(&disk, &store, false).await? {
+        Membership::Member(cluster, _) | Membership::New(cluster) => Ok(cluster.cluster),
     }
 }
 
-/// Refuses to start a master that nobody has made part of a cluster.
+/// Refuses to start a master whose cluster was never bootstrapped.
 ///
 /// # Errors
 /// `FailedPrecondition` if folder and store are both of no cluster, or the store ignores create-if-absent; `Unavailable`, `Corrupt`.
@@ -45,6 +47,6 @@ pub async fn check_founded(config: &MasterConfig) -> Result<()> {
         }
     }
     Err(Error::refused(
-        "neither `store` nor `data_dir` belongs to a cluster: found a new one with `stele master init` and the same settings, or correct them",
+        "neither `store` nor `data_dir` belongs to a cluster: create one with `stele master init` and the same settings, or correct them",
     ))
 }

@@ -1,11 +1,11 @@
-//! The copy of the state in the object store, from which a lost master is rebuilt: `cluster/raft/{n:020}`,
-//! each version the whole state at one Raft index (snapshot and committed tail in one).
+//! Metadata checkpoints: copies of the cluster state in the object store, from which lost masters are restored.
 //!
-//! A copy is put at most [`COPY_EVERY`] after a change, and at once for whoever waits in [`Copier::wait`].
+//! Each version, `cluster/raft/{n:020}`, holds the whole state at one Raft index, so a restore needs no log. The leader writes a
+//! checkpoint [`CHECKPOINT_INTERVAL`] after a change, or immediately if a caller waits in [`Checkpointer::wait`].
 
 use crate::raft::{Applied, NodeId, Raft};
-use crate::state::FAR;
-use crate::timing::COPY_EVERY;
+use crate::state::RESTORE_GAP;
+use crate::timing::CHECKPOINT_INTERVAL;
 use common::register::Register;
 use common::store::SharedStore;
 use common::{Error, ErrorKind, Result};
@@ -14,22 +14,22 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// A waiter is told after this long that the copy is not made; the change itself stays committed.
-const WAIT: Duration = Duration::from_secs(20);
-/// Pause after a failed put.
-const RETRY: Duration = Duration::from_secs(1);
-/// Puts between deletions of old versions, which list.
-const TRIM_EVERY: u64 = 16;
+/// A waiter fails after this long. Its change stays committed.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+/// The delay after a failed write, and between leadership checks on a follower.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Checkpoints between deletions of old versions, which need a list request.
+const CHECKPOINTS_PER_TRIM: u64 = 16;
 
-/// The handle of whoever waits for a copy.
+/// A handle for requesting a checkpoint and waiting for it.
 #[derive(Clone, Debug)]
-pub struct Copier {
+pub struct Checkpointer {
     wanted: watch::Sender<u64>,
     copied: watch::Receiver<u64>,
 }
 
-/// The task that copies, while its node leads.
-pub struct CopyTask {
+/// The background task that writes checkpoints while its node leads.
+pub struct CheckpointTask {
     register: Register,
     raft: Raft,
     id: NodeId,
@@ -38,8 +38,8 @@ pub struct CopyTask {
     applied: watch::Receiver<Arc<Applied>>,
     wanted: watch::Receiver<u64>,
     copied: watch::Sender<u64>,
-    /// Says that another group has gone on from a copy: this one's time is over.
-    over: watch::Sender<Option<Error>>,
+    /// Set once another group has been restored from a checkpoint.
+    fenced: watch::Sender<Option<Error>>,
     /// The version that the next put creates.
     next: u64,
 }
@@ -60,20 +60,20 @@ pub async fn open(
     id: NodeId,
     applied: watch::Receiver<Arc<Applied>>,
     alone: bool,
-) -> Result<(Copier, CopyTask)> {
+) -> Result<(Checkpointer, CheckpointTask)> {
     let register = register(store);
     let (next, done, _) = newest(&register).await?;
     let here = applied.borrow().index();
     if alone && done > here {
         return Err(Error::refused(format!(
             "the object store has a copy of the cluster's state at entry {done}, this data folder ends at {here}: it is an old copy of \
-             the folder; bring the newest one back"
+             the folder; restore the newest one"
         )));
     }
     let (wanted, want_seen) = watch::channel(0);
     let (copied, copy_seen) = watch::channel(done);
-    let over = watch::Sender::new(None);
-    Ok((Copier { wanted, copied: copy_seen }, CopyTask { register, raft, id, term: None, applied, wanted: want_seen, copied, over, next }))
+    let fenced = watch::Sender::new(None);
+    Ok((Checkpointer { wanted, copied: copy_seen }, CheckpointTask { register, raft, id, term: None, applied, wanted: want_seen, copied, fenced, next }))
 }
 
 /// The version that the next put creates, the entry that the newest copy ends with, and the term that it was put in.
@@ -86,11 +86,11 @@ async fn newest(register: &Register) -> Result<(u64, u64, u64)> {
 
 async fn trim(register: Register, newest: u64) {
     if let Err(e) = register.trim(newest).await {
-        tracing::warn!(error = %e, "cannot delete old copies of the state; a later copy tries again");
+        tracing::warn!(error = %e, "cannot delete old checkpoints; will retry after a later checkpoint");
     }
 }
 
-impl Copier {
+impl Checkpointer {
     /// Returns once the state at `index` or a later one is in the object store.
     ///
     /// # Errors
@@ -102,19 +102,19 @@ impl Copier {
             more
         });
         let mut copied = self.copied.clone();
-        let waited = tokio::time::timeout(WAIT, copied.wait_for(|done| *done >= index)).await;
+        let waited = tokio::time::timeout(WAIT_TIMEOUT, copied.wait_for(|done| *done >= index)).await;
         if matches!(waited, Ok(Ok(_))) {
             return Ok(());
         }
-        Err(Error::unavailable("the change is committed but not yet copied to the object store, which does not answer: repeat the command"))
+        Err(Error::unavailable("the change is committed but not yet copied to the object store, which does not respond: repeat the command"))
     }
 }
 
-impl CopyTask {
-    /// Why this group of masters must end, once it must.
+impl CheckpointTask {
+    /// Receives an error once a restored group has replaced this one, which must then stop.
     #[must_use]
-    pub fn watch_over(&self) -> watch::Receiver<Option<Error>> {
-        self.over.subscribe()
+    pub fn watch_fenced(&self) -> watch::Receiver<Option<Error>> {
+        self.fenced.subscribe()
     }
 
     /// Copies until `stop`, and once more then if something has changed.
@@ -127,11 +127,11 @@ impl CopyTask {
             if let Err(e) = self.copy().await {
                 if e.kind == ErrorKind::Fenced {
                     tracing::error!(error = %e, "this group of masters has been replaced");
-                    self.over.send_replace(Some(e));
+                    self.fenced.send_replace(Some(e));
                     return;
                 }
-                tracing::warn!(error = %e, "the state is not copied to the object store");
-                let _ = tokio::time::timeout(RETRY, stop.wait_for(|stop| *stop)).await;
+                tracing::warn!(error = %e, "cannot write a checkpoint to the object store");
+                let _ = tokio::time::timeout(RETRY_DELAY, stop.wait_for(|stop| *stop)).await;
             }
             if stopped {
                 return;
@@ -145,7 +145,7 @@ impl CopyTask {
         let waited_for = self.wanted.wait_for(|wanted| *wanted > copied);
         let changed_long_ago = async {
             let _ = self.applied.wait_for(|applied| applied.index() > copied).await;
-            tokio::time::sleep(COPY_EVERY).await;
+            tokio::time::sleep(CHECKPOINT_INTERVAL).await;
         };
         tokio::select! {
             _ = waited_for => {}
@@ -157,7 +157,7 @@ impl CopyTask {
         let Some(term) = self.leads_in() else {
             // Whoever leads copies; this node looks again now and then.
             self.term = None;
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
             return Ok(());
         };
         if self.term != Some(term) {
@@ -169,7 +169,7 @@ impl CopyTask {
             if self.register.put(self.next, term, &applied.encode()?).await? {
                 self.next += 1;
                 self.copied.send_replace(applied.index());
-                if self.next.is_multiple_of(TRIM_EVERY) {
+                if self.next.is_multiple_of(CHECKPOINTS_PER_TRIM) {
                     // In the background: splits and schema changes wait for the next copy.
                     tokio::spawn(trim(self.register.clone(), self.next - 1));
                 }
@@ -184,14 +184,14 @@ impl CopyTask {
     /// Goes on from the newest copy, whoever has put it, unless that was a master of a later term.
     async fn take_over(&mut self, term: u64) -> Result<()> {
         let (next, done, epoch) = newest(&self.register).await?;
-        if epoch >= term.saturating_add(FAR / 2) {
+        if epoch >= term.saturating_add(RESTORE_GAP / 2) {
             return Err(Error::fenced(format!(
-                "the cluster's state was restored from its copy, in term {epoch}; this group's term {term} is over: end it, and let new \
+                "the cluster's state was restored from its copy, in term {epoch}; this group's term {term} is over: stop it, and let new \
                  masters join the restored one"
             )));
         }
         if epoch > term {
-            return Err(Error::unavailable(format!("a master of a later term than {term} copies to this object store")));
+            return Err(Error::unavailable(format!("a master with a term above {term} has written a checkpoint to this object store")));
         }
         self.next = next;
         self.copied.send_replace(done);

@@ -20,12 +20,12 @@ pub struct Entry {
     /// The leader's wall clock when it proposed the entry: the only time that the state machine knows.
     pub at: Micros,
     /// What to do.
-    pub what: What,
+    pub what: Operation,
 }
 
-/// Who asks for what.
+/// The operation in an entry: a client's command or the leader's own change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum What {
+pub enum Operation {
     /// A client's command, as its JSON document.
     Command(AsJson<Command>),
     /// The leader's own.
@@ -37,11 +37,11 @@ pub enum What {
 pub enum Change {
     /// Creates the first system tables: what logs have that are older than [`Self::SystemTables`].
     CreateSystemTables,
-    /// A server process has begun to report; all its earlier lives are over.
+    /// A server process has begun to report; all its earlier incarnations are over.
     ServerStarted {
         /// The server.
         server: ServerId,
-        /// Its new life.
+        /// Its new incarnation.
         incarnation: Incarnation,
         /// Where its RPC listens.
         address: String,
@@ -52,14 +52,14 @@ pub enum Change {
     ServerDead {
         /// The server.
         server: ServerId,
-        /// The life that is over.
+        /// The incarnation that is over.
         incarnation: Incarnation,
     },
-    /// The log of a life that is over was ended in the object store.
+    /// The log of an incarnation that is over was ended in the object store.
     LogFenced {
         /// The server.
         server: ServerId,
-        /// The life that is over.
+        /// The incarnation that is over.
         incarnation: Incarnation,
         /// Number of the object that ends it.
         position: u64,
@@ -164,7 +164,7 @@ pub enum Change {
     SystemTables(AsJson<Vec<TableSpec>>),
 }
 
-/// A tablet given to one life of a server.
+/// A tablet given to one incarnation of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assignment {
     /// The tablet.
@@ -173,7 +173,7 @@ pub struct Assignment {
     pub epoch: Epoch,
     /// The new owner.
     pub server: ServerId,
-    /// Its life, which must be live.
+    /// Its incarnation, which must be live.
     pub incarnation: Incarnation,
 }
 

@@ -1,4 +1,4 @@
-//! Which cluster a data folder and an object store belong to. A cluster is born once.
+//! Cluster identity: records which cluster a data folder and an object store belong to. A cluster is bootstrapped only once.
 
 use crate::raft::{Disk, NodeId, has_history};
 use common::identity::{ClusterId, IDENTITY_OBJECT, is_uninitialized_folder};
@@ -11,11 +11,11 @@ use std::time::Duration;
 
 const CLUSTER: &str = "cluster";
 const NODE: &str = "node";
-/// The node that founds a cluster; later ones get the index of a committed entry, which is higher.
-const FOUNDER: NodeId = 1;
-/// How long a node that joins waits for a cluster to join, and how often it looks.
-const FOUNDED_WITHIN: Duration = Duration::from_secs(60);
-const FOUNDED_EVERY: Duration = Duration::from_millis(250);
+/// The id of the first node. Later nodes get the index of a committed entry, which is higher.
+const BOOTSTRAP_NODE: NodeId = 1;
+/// How long a joining node waits for the cluster to be bootstrapped.
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(60);
+const BOOTSTRAP_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The content of `cluster/identity`, and of the data folder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,16 +24,16 @@ pub struct Identity {
     pub cluster: String,
 }
 
-/// What a data folder is in the cluster.
+/// The relation of a data folder to its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WorkerPriority {
+pub enum Membership {
     /// It belongs to this node.
     Member(Identity, NodeId),
     /// It is empty: the group is to be asked for an id.
     New(Identity),
 }
 
-impl WorkerPriority {
+impl Membership {
     /// The cluster of the data folder and the object store.
     #[must_use]
     pub fn cluster(&self) -> ClusterId {
@@ -45,7 +45,7 @@ impl WorkerPriority {
 /// Checks a folder store before it is opened, so that a mistyped `store` is not created. A joining node waits for the founder.
 ///
 /// # Errors
-/// As [`settle`].
+/// As [`verify_or_create`].
 pub(crate) async fn check_store_folder(disk: &Disk, config: &MasterConfig) -> Result<()> {
     if !is_uninitialized_folder(&config.store) {
         return Ok(());
@@ -53,12 +53,12 @@ pub(crate) async fn check_store_folder(disk: &Disk, config: &MasterConfig) -> Re
     match read_folder(disk)? {
         Some((mine, _)) if has_history(disk)? || !config.masters.is_empty() => Err(store_without_identity(&mine)),
         None if !config.masters.is_empty() => {
-            let founded = async {
+            let bootstrapped = async {
                 while is_uninitialized_folder(&config.store) {
-                    tokio::time::sleep(FOUNDED_EVERY).await;
+                    tokio::time::sleep(BOOTSTRAP_POLL_INTERVAL).await;
                 }
             };
-            tokio::time::timeout(FOUNDED_WITHIN, founded).await.map_err(|_| not_founded())
+            tokio::time::timeout(BOOTSTRAP_TIMEOUT, bootstrapped).await.map_err(|_| not_bootstrapped())
         }
         _ => Ok(()),
     }
@@ -66,60 +66,60 @@ pub(crate) async fn check_store_folder(disk: &Disk, config: &MasterConfig) -> Re
 
 fn store_without_identity(mine: &Identity) -> Error {
     Error::refused(format!(
-        "this data folder belongs to cluster {} but the object store has no `cluster/identity`: correct `store`, or bring its data back",
+        "this data folder belongs to cluster {} but the object store has no `cluster/identity`: correct `store`, or restore its data",
         mine.cluster
     ))
 }
 
-fn not_founded() -> Error {
+fn not_bootstrapped() -> Error {
     Error::unavailable(format!(
-        "nobody has founded a cluster on this object store for {} s: correct `store`, or found it with `stele master init` and start that master first",
-        FOUNDED_WITHIN.as_secs()
+        "no cluster appeared on this object store within {} s: correct `store`, or run `stele master init` and start that master first",
+        BOOTSTRAP_TIMEOUT.as_secs()
     ))
 }
 
-/// Makes sure that folder and object store belong together. If both are empty the cluster is founded, unless the node
-/// `joins` others: then it waits for one of them to found it.
+/// Verifies that the data folder and the object store belong to the same cluster. If both are empty, it bootstraps a cluster, or
+/// waits for another node to do so if this one `joins`.
 ///
 /// # Errors
 /// `FailedPrecondition` if they belong to different clusters, or one of them has lost what the other has; `Unavailable` if
 /// nobody founds the cluster within a minute.
-pub async fn settle(disk: &Disk, store: &SharedStore, joins: bool) -> Result<WorkerPriority> {
+pub async fn verify_or_create(disk: &Disk, store: &SharedStore, joins: bool) -> Result<Membership> {
     let here = read_folder(disk)?;
     let there = match (&here, joins) {
-        (None, true) => Some(wait_for_founder(store).await?),
+        (None, true) => Some(wait_for_bootstrap(store).await?),
         _ => read_store(store).await?,
     };
     match (here, there) {
-        (Some((mine, node)), Some(other)) if mine == other => Ok(WorkerPriority::Member(mine, node)),
+        (Some((mine, node)), Some(other)) if mine == other => Ok(Membership::Member(mine, node)),
         (Some((mine, _)), Some(other)) => Err(Error::refused(format!(
             "this data folder belongs to cluster {} but the object store to cluster {}: correct `data_dir` or `store`",
             mine.cluster, other.cluster
         ))),
-        (None, Some(other)) if joins => Ok(WorkerPriority::New(other)),
+        (None, Some(other)) if joins => Ok(Membership::New(other)),
         (None, Some(other)) => Err(Error::refused(format!(
-            "the object store belongs to cluster {} but this data folder is empty: an empty master would found a second cluster over its \
-             data; point `data_dir` at that cluster's master folder, name the other masters with `masters` to join them, bring a lost state back with \
+            "the object store belongs to cluster {} but this data folder is empty: an empty master would create a second cluster over its \
+             data; point `data_dir` at that cluster's master folder, name the other masters with `masters` to join them, recover a lost state with \
              `stele master restore`, or point `store` \
              at an empty bucket or folder",
             other.cluster
         ))),
-        (Some((mine, node)), None) if !is_founder(node) || has_history(disk)? => Err(store_without_identity(&mine)),
-        (Some((mine, node)), None) => found(store, mine).await.map(|mine| WorkerPriority::Member(mine, node)),
+        (Some((mine, node)), None) if !is_bootstrap_node(node) || has_history(disk)? => Err(store_without_identity(&mine)),
+        (Some((mine, node)), None) => create_identity(store, mine).await.map(|mine| Membership::Member(mine, node)),
         (None, None) => {
             let mine = Identity { cluster: format!("{:032x}", rand::random::<u128>()) };
             // The folder first: if the process ends in between, the next start goes on from here.
-            remember(disk, &mine, FOUNDER)?;
-            found(store, mine).await.map(|mine| WorkerPriority::Member(mine, FOUNDER))
+            save(disk, &mine, BOOTSTRAP_NODE)?;
+            create_identity(store, mine).await.map(|mine| Membership::Member(mine, BOOTSTRAP_NODE))
         }
     }
 }
 
-/// The folder belongs to this node from now on.
+/// Records in the data folder that it belongs to this cluster and node.
 ///
 /// # Errors
 /// `Unavailable` if it cannot be written.
-pub fn remember(disk: &Disk, cluster: &Identity, node: NodeId) -> Result<()> {
+pub fn save(disk: &Disk, cluster: &Identity, node: NodeId) -> Result<()> {
     disk.put(&[(CLUSTER, cluster.cluster.as_bytes()), (NODE, &node.to_le_bytes())])
 }
 
@@ -135,30 +135,30 @@ pub(crate) fn values(cluster: &Identity, node: NodeId) -> [(&'static str, Vec<u8
 pub(crate) fn check_empty(disk: &Disk) -> Result<()> {
     match read_folder(disk)? {
         None if !has_history(disk)? => Ok(()),
-        None => Err(Error::refused("this data folder has a Raft log, but says of no cluster that it is its: name an empty folder")),
+        None => Err(Error::refused("this data folder has a Raft log but no cluster identity: use an empty folder")),
         Some((mine, node)) => Err(Error::refused(format!(
-            "this data folder is that of master node {node} of cluster {}: start `stele master` on it, or name an empty folder",
+            "this data folder belongs to master node {node} of cluster {}: start `stele master` on it, or use an empty folder",
             mine.cluster
         ))),
     }
 }
 
-/// Whether this node is the one that founds a cluster.
+/// Whether this node bootstraps the cluster.
 #[must_use]
-pub fn is_founder(node: NodeId) -> bool {
-    node == FOUNDER
+pub fn is_bootstrap_node(node: NodeId) -> bool {
+    node == BOOTSTRAP_NODE
 }
 
-async fn wait_for_founder(store: &SharedStore) -> Result<Identity> {
-    let founded = async {
+async fn wait_for_bootstrap(store: &SharedStore) -> Result<Identity> {
+    let bootstrapped = async {
         loop {
             if let Some(found) = read_store(store).await? {
                 return Ok(found);
             }
-            tokio::time::sleep(FOUNDED_EVERY).await;
+            tokio::time::sleep(BOOTSTRAP_POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(FOUNDED_WITHIN, founded).await.map_err(|_| not_founded())?
+    tokio::time::timeout(BOOTSTRAP_TIMEOUT, bootstrapped).await.map_err(|_| not_bootstrapped())?
 }
 
 /// The cluster and node that a folder belongs to.
@@ -185,13 +185,13 @@ pub(crate) async fn read_store(store: &SharedStore) -> Result<Option<Identity>> 
     serde_json::from_slice(&bytes).map(Some).map_err(|e| Error::corrupt(format!("object '{}' does not decode: {e}", path())))
 }
 
-/// Creates the object; whoever else created it meanwhile has founded another cluster.
-async fn found(store: &SharedStore, mine: Identity) -> Result<Identity> {
-    let bytes = serde_json::to_vec(&mine).map_err(|e| Error::internal(format!("the identity does not encode: {e}")))?;
+/// Writes the identity object. If it exists already, another master has bootstrapped a different cluster.
+async fn create_identity(store: &SharedStore, mine: Identity) -> Result<Identity> {
+    let bytes = serde_json::to_vec(&mine).map_err(|e| Error::internal(format!("cannot encode the cluster identity: {e}")))?;
     match create_if_absent(store, &path(), bytes.into()).await? {
         Creation::Created => Ok(mine),
         Creation::Exists(_) => {
-            Err(Error::refused("another master has just founded a cluster on this object store: use one store a cluster"))
+            Err(Error::refused("another master has just created a cluster on this object store: use a separate store for each cluster"))
         }
     }
 }

@@ -1,10 +1,18 @@
-//! The master: cluster state behind Raft, leases and assignment.
+//! The master: replicated cluster state, tablet server leases and tablet assignment.
 //!
-//! One writer of cluster state, the leader; everyone else reports. Modules import one way:
-//! `timing`, `entry`, `json`, `offload` → `state` (pure: entries change it) → `liveness` (pure: what the leader decides from the
-//! state, the reports it has heard and the time) and `raft` (the state machine on local disk) → `identity`,
-//! `admission` (what may be proposed),
-//! `copy` (the object store's copy), `backup` (what copies of tables look like) → `birth`, `restore` (a lost state's return), `server` (gRPC and the leader's loop).
+//! Only the Raft leader changes the cluster state. Other roles send it reports and commands.
+//!
+//! - [`entry`] defines the entries of the Raft log.
+//! - [`state`] is the pure state machine that applies them.
+//! - [`policy`] makes the leader's decisions, as a pure function of the state, the reports and the time.
+//! - [`raft`] stores the log and the state machine on local disk, and replicates them.
+//! - [`timing`] holds the intervals and timeouts.
+//! - `admission` validates commands before they are proposed.
+//! - `server` runs the gRPC services and the leader loop.
+//! - `bootstrap` creates a cluster, and `identity` ties data folders and object stores to it.
+//! - `checkpoint` writes the state to the object store, and `restore` rebuilds a master from it.
+//! - `backup` defines the format of table backups.
+//! - `json` measures JSON documents, and `offload` moves large encodings to blocking threads.
 //!
 //! Entry points: [`Master::start`], [`Running::start`], [`state::apply`], [`policy::decide`].
 
@@ -26,4 +34,4 @@ pub mod timing;
 pub use bootstrap::{check_founded, found};
 pub use restore::{Report, restore};
 pub use server::{Master, Running};
-pub use state::Restored;
+pub use state::RestoreSummary;

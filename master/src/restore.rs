@@ -1,15 +1,17 @@
-//! `stele master restore`: a new group of one master, from the copy of the state in the object store, when all masters have
-//! lost their volumes. The order keeps the cluster from being born twice:
+//! Disaster recovery (`stele master restore`): builds a new single-node Raft group from the newest checkpoint, after all masters
+//! have lost their volumes.
 //!
-//! 1. no master of the copy's group may be reached, and the data folder is empty;
-//! 2. read the newest copy and all manifests, and bring the state up to date;
-//! 3. put it as the next version of the copies, of a term far above: one of two that restore wins, and a master that is
-//!    alive after all finds that its time is over;
-//! 4. put it on the disk, in one write.
+//! The order of the steps prevents two live groups for one cluster:
+//!
+//! 1. Check that the data folder is empty and that no master of the checkpoint's group is reachable.
+//! 2. Read the newest checkpoint and all manifests, and bring the state up to date.
+//! 3. Write the result as the next checkpoint, with a much higher term. Only one of two concurrent restores succeeds, and a
+//!    master that is still alive finds itself fenced.
+//! 4. Store the state on disk in one write.
 
 use crate::identity::{self, Identity};
 use crate::raft::{self, Applied, Disk, NodeId};
-use crate::state::{self, FAR, Found, FoundManifest, Restored};
+use crate::state::{self, RESTORE_GAP, StoreInventory, ManifestSummary, RestoreSummary};
 use common::ids::{Incarnation, ServerId};
 use common::register::Register;
 use common::store::{SharedStore, failed};
@@ -30,10 +32,10 @@ use std::time::Duration;
 use storage::format::{Manifest, NO_SEGMENT};
 use storage::procedures::{names_of, newest_manifest, tablets};
 
-/// Who listens but says nothing for this long may be a master that is stopped.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(3);
-/// Manifests that are read at once.
-const READS: usize = 16;
+/// A process that accepts a connection but does not reply within this time may be a paused master.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Manifests that are read concurrently.
+const MAX_CONCURRENT_READS: usize = 16;
 
 /// What was done.
 #[derive(Clone, Debug)]
@@ -45,7 +47,7 @@ pub struct Report {
     /// The entry that the copy ended with.
     pub copied: u64,
     /// What the state has.
-    pub restored: Restored,
+    pub restored: RestoreSummary,
 }
 
 /// Restores the state of the cluster in `config.store` into the empty folder `config.data_dir`.
@@ -68,9 +70,9 @@ pub async fn restore(config: &MasterConfig, net: &SharedNet, now: Micros) -> Res
     let newest = register.newest().await?.ok_or_else(no_copy)?;
     let mut applied = Applied::decode(&newest.content).map_err(|e| e.context(format!("object '{}'", register.path(newest.number))))?;
     for address in applied.addresses() {
-        check_silent(net, &address).await?;
+        check_unreachable(net, &address).await?;
     }
-    let found = look(&store).await?;
+    let found = scan_store(&store).await?;
     let copied = applied.index();
     let restored = state::restore(&mut applied.state, &found, now);
     let address = config.advertise.clone().unwrap_or_else(|| config.listen.to_string());
@@ -85,8 +87,8 @@ pub async fn restore(config: &MasterConfig, net: &SharedNet, now: Micros) -> Res
 
 /// The entry that the new group begins with, and the number of its node: far above all that the old one can have reached.
 fn beginning(copy: &Applied, epoch: u64) -> (LogId<NodeId>, NodeId) {
-    let term = copy.last.map_or(0, |last| last.leader_id.term).max(epoch) + FAR;
-    let index = copy.index() + FAR;
+    let term = copy.last.map_or(0, |last| last.leader_id.term).max(epoch) + RESTORE_GAP;
+    let index = copy.index() + RESTORE_GAP;
     // Numbers of nodes are indexes of entries, so this one is nobody's.
     (LogId::new(CommittedLeaderId::new(term, index), index), index)
 }
@@ -96,17 +98,19 @@ async fn claim(register: &Register, number: u64, term: u64, state: &Applied) -> 
         return Ok(());
     }
     Err(Error::refused(format!(
-        "object '{}' has come to be meanwhile: a master lives, or somebody else restores this cluster; look there first",
+        "object '{}' was created during the restore: check whether a master or another restore of this cluster is running",
         register.path(number)
     )))
 }
 
+/// Checks that no master is running at `address`.
+///
 /// # Errors
 /// `FailedPrecondition` if somebody listens there who may be a master.
-async fn check_silent(net: &SharedNet, address: &str) -> Result<()> {
+async fn check_unreachable(net: &SharedNet, address: &str) -> Result<()> {
     let Ok(connected) = channel::connect(net, address).await else { return Ok(()) };
     let mut client = MasterClient::new(connected);
-    let answer = match tokio::time::timeout(ANSWERS_WITHIN, client.submit(Json::of(&Command::ListMasters)?)).await {
+    let answer = match tokio::time::timeout(PROBE_TIMEOUT, client.submit(Json::of(&Command::ListMasters)?)).await {
         Ok(Ok(_)) => "answers",
         // What has no cause on this side was said by the other one.
         Ok(Err(status)) if status.source().is_none() => "answers",
@@ -114,44 +118,44 @@ async fn check_silent(net: &SharedNet, address: &str) -> Result<()> {
         Err(_) => "listens, but does not answer",
     };
     Err(Error::refused(format!(
-        "a master at {address} {answer}: the cluster's state is not lost; let new masters join it with `masters`, or end that one for good first"
+        "a master at {address} {answer}: the cluster's state is not lost; let new masters join it with `masters`, or stop that master permanently first"
     )))
 }
 
-/// Reads what lies in the store.
-async fn look(store: &SharedStore) -> Result<Found> {
-    let mut found = Found::default();
+/// Reads the newest manifests and lists the WALs in the object store.
+async fn scan_store(store: &SharedStore) -> Result<StoreInventory> {
+    let mut found = StoreInventory::default();
     let read = |tablet| newest_manifest(store, tablet);
-    let mut all = futures::stream::iter(tablets(store).await?).map(read).buffer_unordered(READS);
+    let mut all = futures::stream::iter(tablets(store).await?).map(read).buffer_unordered(MAX_CONCURRENT_READS);
     while let Some(manifest) = all.try_next().await? {
-        found.manifests.extend(manifest.map(|m| (m.tablet, counted(&m))));
+        found.manifests.extend(manifest.map(|m| (m.tablet, summarize(&m))));
     }
     found.logs = logs(store).await?;
     Ok(found)
 }
 
-fn counted(m: &Manifest) -> FoundManifest {
-    let life = |log: &storage::format::LogName| (log.server, log.incarnation);
-    FoundManifest {
+fn summarize(m: &Manifest) -> ManifestSummary {
+    let writer = |log: &storage::format::LogName| (log.server, log.incarnation);
+    ManifestSummary {
         table: m.table,
         epoch: m.epoch,
-        lives: [life(&m.owner), life(&m.log)],
-        log: (m.log_from != NO_SEGMENT).then(|| life(&m.log)),
+        incarnations: [writer(&m.owner), writer(&m.log)],
+        log: (m.log_from != NO_SEGMENT).then(|| writer(&m.log)),
         staged: m.staged.iter().map(|s| s.run).collect(),
         sstables: names_of(m),
     }
 }
 
-/// The lives whose logs lie in the store.
+/// The incarnations whose logs lie in the store.
 async fn logs(store: &SharedStore) -> Result<BTreeSet<(ServerId, Incarnation)>> {
     let folder = Path::from("log");
-    let mut lives = BTreeSet::new();
+    let mut incarnations = BTreeSet::new();
     let numbered = |p: &Path| p.filename().and_then(|name| name.parse::<u64>().ok());
     let servers = store.list_with_delimiter(Some(&folder)).await.map_err(|e| failed("list", &folder, &e))?;
     for server in &servers.common_prefixes {
         let Some(id) = numbered(server) else { continue };
-        let incarnations = store.list_with_delimiter(Some(server)).await.map_err(|e| failed("list", server, &e))?;
-        lives.extend(incarnations.common_prefixes.iter().filter_map(numbered).map(|life| (ServerId(id), Incarnation(life))));
+        let listed = store.list_with_delimiter(Some(server)).await.map_err(|e| failed("list", server, &e))?;
+        incarnations.extend(listed.common_prefixes.iter().filter_map(numbered).map(|incarnation| (ServerId(id), Incarnation(incarnation))));
     }
-    Ok(lives)
+    Ok(incarnations)
 }

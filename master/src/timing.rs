@@ -3,31 +3,31 @@
 use std::time::Duration;
 
 /// A tablet server reports at least this often.
-pub const HEARTBEAT: Duration = Duration::from_millis(500);
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a server may serve after sending the report that the leader answered: four lost heartbeats.
 pub const LEASE: Duration = Duration::from_millis(2500);
-/// What the leader waits beyond a lease before it takes a server for dead: covers the clocks' different rates.
-pub const MARGIN: Duration = Duration::from_millis(500);
+/// The time beyond a lease before the leader declares a server dead. It covers clock drift.
+pub const LEASE_MARGIN: Duration = Duration::from_millis(500);
 /// A server whose wall clock is further off than this is given no tablets.
 pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(10);
-/// How often the leader looks at everything even if nothing was reported.
-pub const TICK: Duration = Duration::from_millis(250);
-/// A tick that comes this late means that the leader itself was stopped: silence meanwhile proves nothing.
-pub const LATE_TICK: Duration = Duration::from_secs(1);
-/// A tablet that its server could not open is given to it again, with a higher epoch, after this long.
-pub const RETRY_FAILED: Duration = Duration::from_secs(5);
-/// An aborted run stays in the orders at least this long, so that rows staged late are dropped too.
-pub const KEEP_ABORTED: Duration = Duration::from_secs(60);
-/// How often the leader looks for tablets to split, merge or move.
-pub const SIZING: Duration = Duration::from_secs(1);
-/// A procedure whose tablets are not closed after this long is given up.
-pub const PROCEDURE_PATIENCE: Duration = Duration::from_secs(60);
-/// A snapshot whose tablets are not all flushed after this long is given up: a failover takes seconds, a full memtable less.
-pub const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(300);
-/// The state is copied to the object store at most this long after it changed.
-pub const COPY_EVERY: Duration = Duration::from_secs(10);
+/// How often the leader loop runs if no report arrives.
+pub const TICK_INTERVAL: Duration = Duration::from_millis(250);
+/// A longer gap between ticks means that the leader itself was paused, so missed heartbeats prove nothing.
+pub const MAX_TICK_GAP: Duration = Duration::from_secs(1);
+/// The delay before a tablet that its server failed to open is assigned to it again, at a higher epoch.
+pub const REOPEN_DELAY: Duration = Duration::from_secs(5);
+/// An aborted run stays in the assignments at least this long, so that rows staged late are dropped too.
+pub const ABORTED_RUN_RETENTION: Duration = Duration::from_secs(60);
+/// How often the leader checks for tablets to split, merge or move.
+pub const REBALANCE_INTERVAL: Duration = Duration::from_secs(1);
+/// A procedure is cancelled if its tablets are not closed within this time.
+pub const PROCEDURE_TIMEOUT: Duration = Duration::from_secs(60);
+/// A snapshot fails if its tablets are not flushed within this time. A failover takes only seconds, and a flush less.
+pub const SNAPSHOT_FLUSH_TIMEOUT: Duration = Duration::from_secs(300);
+/// The delay between a change of the state and the checkpoint that includes it.
+pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 
-const _: () = assert!(HEARTBEAT.as_millis() * 4 < LEASE.as_millis());
-const _: () = assert!(MARGIN.as_millis() < LEASE.as_millis());
-const _: () = assert!(TICK.as_millis() < HEARTBEAT.as_millis());
-const _: () = assert!(LATE_TICK.as_millis() < LEASE.as_millis());
+const _: () = assert!(HEARTBEAT_INTERVAL.as_millis() * 4 < LEASE.as_millis());
+const _: () = assert!(LEASE_MARGIN.as_millis() < LEASE.as_millis());
+const _: () = assert!(TICK_INTERVAL.as_millis() < HEARTBEAT_INTERVAL.as_millis());
+const _: () = assert!(MAX_TICK_GAP.as_millis() < LEASE.as_millis());

@@ -2,7 +2,7 @@
 //!
 //! The catalog travels in one RPC message, and the whole state is stored as one record. Sizes are bytes of JSON.
 
-use crate::entry::{Entry, What};
+use crate::entry::{Entry, Operation};
 use crate::json;
 use crate::state::{self, ClusterState, TableSnapshot, WHY_SCHEDULE};
 use common::envelope::AsJson;
@@ -55,7 +55,7 @@ impl Footprint {
     pub(super) fn check(&mut self, state: &ClusterState, command: &Command, at: Micros) -> Result<()> {
         *self = self.updated(state.clone());
         let mut next = state.clone();
-        let entry = Entry { at, what: What::Command(AsJson(command.clone())) };
+        let entry = Entry { at, what: Operation::Command(AsJson(command.clone())) };
         if state::apply(&mut next, &entry).is_err() {
             // The state machine reports the error, from a state that is certain to be current.
             return Ok(());
@@ -127,7 +127,7 @@ mod tests {
     }
 
     fn run(state: &mut ClusterState, command: Command) {
-        state::apply(state, &Entry { at: Micros(1), what: What::Command(AsJson(command)) }).unwrap();
+        state::apply(state, &Entry { at: Micros(1), what: Operation::Command(AsJson(command)) }).unwrap();
     }
 
     #[test]

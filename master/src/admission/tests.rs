@@ -2,7 +2,7 @@
 
 use super::validate::{MAX_AUTHOR_BYTES, MAX_COMMAND_BYTES, validate};
 use super::*;
-use crate::entry::{Entry, What};
+use crate::entry::{Entry, Operation};
 use crate::state::{self, ClusterState};
 use common::envelope::AsJson;
 use common::schema::{FamilySpec, GcRule, MAX_GC_RULE_DEPTH, TableSpec};
@@ -25,7 +25,7 @@ fn nested_split(depth: usize) -> TableSpec {
 }
 
 fn entry(command: Command) -> Entry {
-    Entry { at: Micros(1), what: What::Command(AsJson(command)) }
+    Entry { at: Micros(1), what: Operation::Command(AsJson(command)) }
 }
 
 fn commands_with(spec: TableSpec) -> [Command; 4] {

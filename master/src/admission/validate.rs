@@ -16,7 +16,7 @@ const DEPTH_MARGIN: usize = 32;
 /// Nested arrays and objects of a command as JSON.
 const MAX_COMMAND_DEPTH: usize = json::PARSER_DEPTH - DEPTH_MARGIN;
 /// Round trips after which a command must be stable.
-const ROUND_TRIPS: usize = 16;
+const MAX_ROUND_TRIPS: usize = 16;
 
 const _: () = assert!(MAX_COMMAND_BYTES < MAX_RPC_MESSAGE_BYTES);
 // A command wraps a GC rule or a split value in fewer than 16 levels.
@@ -35,7 +35,7 @@ pub(super) fn validate(mut command: Command) -> Result<Command> {
 /// Parsing can change the last digit of a float. Followers decode an entry more often than the leader, so only a fixed point
 /// gives every master the same state.
 fn stable_form(mut command: Command) -> Result<Command> {
-    for _ in 0..ROUND_TRIPS {
+    for _ in 0..MAX_ROUND_TRIPS {
         let decoded = round_trip(&command)?;
         if decoded == command {
             return Ok(command);

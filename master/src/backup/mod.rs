@@ -1,21 +1,25 @@
-//! Backups of tables: copies of a snapshot's objects in a folder of their own, from which any cluster can make the table.
+//! Table backups: copies of a snapshot's objects in a separate folder, from which any cluster can restore the table.
 //!
 //! ```text
-//! backup.json                             put last: without it there is no backup
+//! backup.json                             written last: the backup exists only once this does
 //! {cluster}-{procedure}/manifest/{tablet} a tablet's manifest at one seq
 //! {cluster}-{procedure}/sst/{name}        an SSTable
 //! ```
 //!
-//! `backup.json` is two lines: what it is, with the CRC-32C of the second line; and the [`Backup`]. It names every object
-//! with size and CRC-32C, which are verified when it is restored. Objects have the procedure in their names, so that what an
-//! interrupted backup has left behind is never taken for a part of another one.
+//! `backup.json` has two lines: a header with the format version and the CRC-32C of the second line, and the [`Backup`]. It
+//! lists every object with its size and CRC-32C, which a restore verifies. Object names contain the procedure id, so the
+//! leftovers of an interrupted backup are never mistaken for part of another backup.
+//!
+//! - `location` parses backup URLs.
+//! - `destination` checks that a location may receive a backup.
+//! - `transfer` copies and verifies objects.
 
 mod destination;
 mod location;
 mod transfer;
 
 pub use destination::{check_destination, open_destination};
-pub use transfer::{Target, copy, copy_renamed, delete_all, read_exactly};
+pub use transfer::{ObjectRef, copy, copy_renamed, delete_all, read_exactly};
 
 use bytes::Bytes;
 use common::ids::{ProcedureId, Seq, TabletId};
@@ -62,7 +66,7 @@ pub struct Part {
     /// The newest row mutation in it.
     pub seq: Seq,
     /// Its manifest.
-    pub manifest: Stored,
+    pub manifest: BackupObject,
 }
 
 /// A copied SSTable.
@@ -71,12 +75,12 @@ pub struct Sstable {
     /// As manifests name it.
     pub name: SstableName,
     /// Its copy.
-    pub object: Stored,
+    pub object: BackupObject,
 }
 
-/// An object of a backup.
+/// An object in a backup, with its size and checksum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stored {
+pub struct BackupObject {
     /// Within the backup's folder.
     pub path: String,
     /// Bytes.
@@ -85,9 +89,9 @@ pub struct Stored {
     pub crc32c: u32,
 }
 
-/// The first line.
+/// The first line of `backup.json`.
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct Header {
     stele_backup: u32,
     crc32c: u32,
 }
@@ -120,9 +124,9 @@ impl Backup {
     }
 
     fn encode(&self) -> Result<Vec<u8>> {
-        let wrong = |e: serde_json::Error| Error::internal(format!("the backup's document does not encode: {e}"));
+        let wrong = |e: serde_json::Error| Error::internal(format!("cannot encode the backup document: {e}"));
         let document = serde_json::to_vec(self).map_err(wrong)?;
-        let mut out = serde_json::to_vec(&Head { stele_backup: FORMAT, crc32c: crc32c::crc32c(&document) }).map_err(wrong)?;
+        let mut out = serde_json::to_vec(&Header { stele_backup: FORMAT, crc32c: crc32c::crc32c(&document) }).map_err(wrong)?;
         out.push(b'\n');
         out.extend(document);
         Ok(out)
@@ -131,7 +135,7 @@ impl Backup {
     fn decode(bytes: &[u8]) -> Result<Self> {
         let at = bytes.iter().position(|b| *b == b'\n').ok_or_else(|| Error::corrupt("it has no second line"))?;
         let (head, document) = (&bytes[..at], &bytes[at + 1..]);
-        let head: Head = serde_json::from_slice(head).map_err(|e| Error::corrupt(format!("its first line does not decode: {e}")))?;
+        let head: Header = serde_json::from_slice(head).map_err(|e| Error::corrupt(format!("its first line does not decode: {e}")))?;
         if head.stele_backup != FORMAT {
             return Err(Error::corrupt(format!("backup format {}, this build reads {FORMAT}", head.stele_backup)));
         }
@@ -148,7 +152,7 @@ impl Backup {
         let joined = self.parts.windows(2).all(|w| w[0].range.end.as_ref() == Some(&w[1].range.start));
         let begins = self.parts.first().is_some_and(|p| p.range.start.is_empty());
         let ends = self.parts.last().is_some_and(|p| p.range.end.is_none());
-        if begins && joined && ends { Ok(()) } else { Err(Error::corrupt("its parts do not cover the table's keys once")) }
+        if begins && joined && ends { Ok(()) } else { Err(Error::corrupt("its parts do not cover the table's keys exactly once")) }
     }
 }
 
@@ -174,21 +178,21 @@ fn no_backup(location: &str) -> Error {
     Error::not_found(format!("'{location}' holds no finished backup: it has no '{DOCUMENT}'"))
 }
 
-async fn read_document(place: &SharedStore, location: &str) -> Result<Option<Bytes>> {
-    get_opt(place, &Path::from(DOCUMENT)).await.map_err(|e| e.context(format!("backup location '{location}'")))
+async fn read_document(backup_store: &SharedStore, location: &str) -> Result<Option<Bytes>> {
+    get_opt(backup_store, &Path::from(DOCUMENT)).await.map_err(|e| e.context(format!("backup location '{location}'")))
 }
 
 /// Makes a backup whole: all that it names must be there.
 ///
 /// # Errors
 /// `AlreadyExists` if another backup has come to be there, `Unavailable`: it can be repeated.
-pub async fn finish(place: &SharedStore, backup: &Backup) -> Result<()> {
-    let Creation::Exists(there) = create_if_absent(place, &Path::from(DOCUMENT), backup.encode()?.into()).await? else { return Ok(()) };
+pub async fn finish(backup_store: &SharedStore, backup: &Backup) -> Result<()> {
+    let Creation::Exists(there) = create_if_absent(backup_store, &Path::from(DOCUMENT), backup.encode()?.into()).await? else { return Ok(()) };
     // An attempt whose answer was lost, maybe an earlier leader's.
     if Backup::decode(&there)?.backup == backup.backup {
         return Ok(());
     }
-    Err(Error::already_exists("another backup has come to be at that place: name another folder"))
+    Err(Error::already_exists("another backup was written to that location in the meantime: choose another folder"))
 }
 
 #[cfg(test)]
@@ -200,7 +204,7 @@ mod tests {
     use protocol::config::MasterConfig;
 
     fn backup() -> Backup {
-        let stored = |path: &str| Stored { path: path.into(), size: 3, crc32c: 7 };
+        let stored = |path: &str| BackupObject { path: path.into(), size: 3, crc32c: 7 };
         let part = |tablet, range| Part { tablet: TabletId(tablet), range, seq: Seq(9), manifest: stored("c-1/manifest/4") };
         let m = Bytes::from_static(b"m");
         Backup {
@@ -237,13 +241,13 @@ mod tests {
         assert_eq!(read(&location).await.unwrap_err().kind, ErrorKind::NotFound);
         check_free(&location).await.unwrap();
         assert!(!dir.path().join("b").exists());
-        let place = open_destination(&location, &config, "c-1").await.unwrap();
-        finish(&place, &backup()).await.unwrap();
-        finish(&place, &backup()).await.unwrap();
+        let backup_store = open_destination(&location, &config, "c-1").await.unwrap();
+        finish(&backup_store, &backup()).await.unwrap();
+        finish(&backup_store, &backup()).await.unwrap();
         assert_eq!(read(&location).await.unwrap(), backup());
         assert_eq!(check_free(&location).await.unwrap_err().kind, ErrorKind::AlreadyExists);
         let other = Backup { backup: "d-1".into(), ..backup() };
-        assert_eq!(finish(&place, &other).await.unwrap_err().kind, ErrorKind::AlreadyExists);
+        assert_eq!(finish(&backup_store, &other).await.unwrap_err().kind, ErrorKind::AlreadyExists);
         assert_eq!(check_free("backups/today").await.unwrap_err().kind, ErrorKind::InvalidArgument);
     }
 }

@@ -1,7 +1,7 @@
-//! Moves: away from servers that are to be empty, and from those that bear much to those that bear little.
+//! Load balancer: proposes tablet moves off draining servers, and from the most loaded server to the least loaded one.
 
 use super::placement::{Candidate, candidates};
-use super::{Memory, Now, Wanted};
+use super::{SoftState, Now, Proposal};
 use crate::state::{ClusterState, Server, Tablet};
 use common::ids::ServerId;
 use protocol::config::{LogKind, MasterConfig};
@@ -9,20 +9,20 @@ use protocol::rpc::master::Procedure;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Tablets of servers that an operator drains or that are about to end.
-pub(super) fn emptied(state: &ClusterState, memory: &Memory) -> Vec<Wanted> {
-    let leaving = |id: &ServerId, s: &Server| s.draining || memory.report_of(*id, s.incarnation).is_some_and(|seen| seen.report.leaving);
+/// Moves for the tablets of servers that are draining or shutting down.
+pub(super) fn drain_moves(state: &ClusterState, soft_state: &SoftState) -> Vec<Proposal> {
+    let leaving = |id: &ServerId, s: &Server| s.draining || soft_state.report_of(*id, s.incarnation).is_some_and(|seen| seen.report.leaving);
     if !state.servers.iter().any(|(id, s)| s.live && leaving(id, s)) {
         return Vec::new();
     }
-    let mut candidates = candidates(state, memory);
+    let mut candidates = candidates(state, soft_state);
     let mut moves = Vec::new();
     for (id, tablet) in state.tablets.iter().filter(|(_, t)| may_move(t)) {
-        let Some((server, life)) = tablet.owner else { continue };
-        let leaves = memory.report_of(server, life).is_some_and(|seen| seen.report.leaving);
+        let Some((server, incarnation)) = tablet.owner else { continue };
+        let leaves = soft_state.report_of(server, incarnation).is_some_and(|seen| seen.report.leaving);
         let drained = state.servers.get(&server).is_some_and(|s| s.draining || leaves) && movable(state, server);
-        if let Some((to, candidate)) = candidates.iter_mut().min_by_key(|(id, c)| (c.burden(), **id)).filter(|_| drained) {
-            candidate.take(memory.load_of(*id, tablet).bytes);
+        if let Some((to, candidate)) = candidates.iter_mut().min_by_key(|(id, c)| (c.placement_cost(), **id)).filter(|_| drained) {
+            candidate.take(soft_state.load_of(*id, tablet).bytes);
             moves.push((Procedure::Move { tablet: *id, to: Some(*to) }, "drain"));
         }
     }
@@ -38,17 +38,16 @@ fn movable(state: &ClusterState, server: ServerId) -> bool {
     state.servers.get(&server).is_some_and(|s| s.log == LogKind::Object)
 }
 
-/// One tablet from the server that bears most to the one that bears least, if that evens them out.
+/// One move from the most loaded server to the least loaded one, if it reduces the imbalance.
 ///
-/// What a server bears is the mean of its shares of all bytes, all rows read and written, and all tablets. A tablet is
-/// moved only if it weighs less than the difference, the one that is nearest to half of it first, and not again within
-/// [`REST`]: so nothing moves to and fro, and what an operator has moved stays for a while. The rate is bounded by
-/// [`MasterConfig::moves_per_minute`].
-pub(super) fn evened(state: &ClusterState, memory: &Memory, policy: &MasterConfig, now: Now) -> Option<Wanted> {
+/// A server's load is the mean of its shares of all bytes, all rows read and written, and all tablets. Only a tablet lighter
+/// than the difference is moved, preferably the one nearest to half of it. A tablet is not moved again within [`MOVE_COOLDOWN`],
+/// which prevents oscillation and respects an operator's moves. [`MasterConfig::moves_per_minute`] bounds the rate.
+pub(super) fn balance_move(state: &ClusterState, soft_state: &SoftState, policy: &MasterConfig, now: Now) -> Option<Proposal> {
     if recent_moves(state, now) >= policy.moves_per_minute {
         return None;
     }
-    let candidates = projected_candidates(state, memory);
+    let candidates = projected_candidates(state, soft_state);
     let total = Total::of(&candidates);
     let weigh = |c: &Candidate| total.weigh(c.bytes, c.rows, c.tablets);
     let by_weight = |a: &(&ServerId, f64), b: &(&ServerId, f64)| a.1.total_cmp(&b.1);
@@ -56,12 +55,12 @@ pub(super) fn evened(state: &ClusterState, memory: &Memory, policy: &MasterConfi
     let (from, most) = weighed().max_by(by_weight)?;
     let (to, least) = weighed().min_by(by_weight)?;
     let gap = most - least;
-    if from == to || gap * candidates.len() as f64 <= MIN_GAP || !movable(state, *from) {
+    if from == to || gap * candidates.len() as f64 <= MIN_IMBALANCE || !movable(state, *from) {
         return None;
     }
-    let rested = |t: &Tablet| now.wall > t.assigned_at.after(REST);
+    let rested = |t: &Tablet| now.wall > t.assigned_at.after(MOVE_COOLDOWN);
     let of_from = state.tablets.iter().filter(|(_, t)| may_move(t) && rested(t) && t.owner.is_some_and(|(server, _)| server == *from));
-    let weights = of_from.map(|(id, t)| (*id, memory.load_of(*id, t))).map(|(id, load)| (id, total.weigh(load.bytes, load.rows, 1)));
+    let weights = of_from.map(|(id, t)| (*id, soft_state.load_of(*id, t))).map(|(id, load)| (id, total.weigh(load.bytes, load.rows, 1)));
     // The best move leaves both as even as can be.
     let fits = weights.filter(|(_, weight)| *weight < gap);
     let (tablet, _) = fits.min_by(|a, b| (a.1 - gap / 2.0).abs().total_cmp(&(b.1 - gap / 2.0).abs()))?;
@@ -69,14 +68,14 @@ pub(super) fn evened(state: &ClusterState, memory: &Memory, policy: &MasterConfi
 }
 
 /// The servers as they will be once running moves have ended and the load reports have caught up.
-fn projected_candidates(state: &ClusterState, memory: &Memory) -> BTreeMap<ServerId, Candidate> {
-    let mut candidates = candidates(state, memory);
-    for (id, carried) in memory.carried_load.iter() {
+fn projected_candidates(state: &ClusterState, soft_state: &SoftState) -> BTreeMap<ServerId, Candidate> {
+    let mut candidates = candidates(state, soft_state);
+    for (id, carried) in soft_state.carried_load.iter() {
         let tablet = state.tablets.get(&id);
         let owner = tablet.and_then(|t| t.owner).map(|(server, _)| server);
         let destination = tablet.and_then(|t| move_target(state, t)).or(owner);
         for (server, candidate) in &mut candidates {
-            let report = memory.report_of(*server, candidate.incarnation).and_then(|seen| seen.tablet(id));
+            let report = soft_state.report_of(*server, candidate.incarnation).and_then(|seen| seen.tablet(id));
             let (bytes, rows) = report.map_or((0, 0), |t| (t.bytes, t.load.rows()));
             candidate.bytes = candidate.bytes.saturating_sub(bytes);
             candidate.rows = candidate.rows.saturating_sub(rows);
@@ -98,10 +97,10 @@ fn move_target(state: &ClusterState, tablet: &Tablet) -> Option<ServerId> {
     }
 }
 
-/// What was given to a server lately is not taken from it to even servers out.
-const REST: Duration = Duration::from_secs(60);
-/// Servers are left alone whose shares differ by less than this part of the mean share.
-const MIN_GAP: f64 = 0.2;
+/// The balancer does not move a tablet for this long after its assignment.
+const MOVE_COOLDOWN: Duration = Duration::from_secs(60);
+/// The balancer tolerates a load difference up to this fraction of the mean load.
+const MIN_IMBALANCE: f64 = 0.2;
 
 /// All that the candidates have.
 #[derive(Clone, Copy, Debug)]
@@ -124,16 +123,16 @@ impl Total {
     /// A share of everything, from 0 to 1. Little data and little load count little: then tablets alone are evened out.
     fn weigh(&self, bytes: u64, rows: u64, tablets: usize) -> f64 {
         let share = |part: u64, of: u64| if of == 0 { 0.0 } else { part as f64 / of as f64 };
-        let (bytes_count, rows_count) = (f64::from(u8::from(self.bytes > SOME_BYTES)), f64::from(u8::from(self.rows > SOME_ROWS)));
+        let (bytes_count, rows_count) = (f64::from(u8::from(self.bytes > MIN_TOTAL_BYTES)), f64::from(u8::from(self.rows > MIN_TOTAL_ROWS_PER_SECOND)));
         let sum = share(tablets as u64, self.tablets as u64) + bytes_count * share(bytes, self.bytes) + rows_count * share(rows, self.rows);
         sum / (1.0 + bytes_count + rows_count)
     }
 }
 
-/// Below this many bytes in all, bytes say nothing of who bears what.
-const SOME_BYTES: u64 = 64 << 20;
-/// Below this many rows a second in all, load says nothing of who bears what.
-const SOME_ROWS: u64 = 500;
+/// The balancer ignores sizes unless the cluster has more bytes than this.
+const MIN_TOTAL_BYTES: u64 = 64 << 20;
+/// The balancer ignores request rates unless the cluster serves more rows per second than this.
+const MIN_TOTAL_ROWS_PER_SECOND: u64 = 500;
 
 /// Moves for balance that began within the last minute.
 fn recent_moves(state: &ClusterState, now: Now) -> usize {

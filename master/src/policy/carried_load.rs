@@ -1,7 +1,7 @@
 //! Load estimates for tablets that were recently moved, split or merged.
 //!
 //! A tablet reports no load while it is closed, and its new owner's moving average starts at zero. Without an estimate, the
-//! balancer would take that owner for idle and send it more tablets, only to move them back a minute later.
+//! balancer would consider that owner idle and send it more tablets, only to move them back a minute later.
 
 use crate::state::ClusterState;
 use common::ids::TabletId;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long an estimate outlives its procedure: five half-lives of the tablet servers' moving average.
-const WARM_UP: Duration = Duration::from_secs(20);
+const ESTIMATE_TTL: Duration = Duration::from_secs(20);
 
 /// The size and request rate of a tablet.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,7 +43,7 @@ impl CarriedLoad {
     /// Extends the estimate of a tablet, or starts one at `load`.
     fn carry(&mut self, id: TabletId, load: TabletLoad, now: Duration) -> TabletLoad {
         let (carried, expires) = self.0.entry(id).or_insert((load, now));
-        *expires = now + WARM_UP;
+        *expires = now + ESTIMATE_TTL;
         *carried
     }
 

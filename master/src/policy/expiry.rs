@@ -1,11 +1,14 @@
-use super::{Memory, Now};
+//! TTL expiry: proposes the end of claims and bulk ingests that were not renewed, and of retired definitions past their rollback
+//! period.
+
+use super::{SoftState, Now};
 use crate::entry::Change;
 use crate::state::{ClusterState, overdue_retired};
 use protocol::rpc::master::{CLAIM_TTL, INGEST_TTL};
 
 /// Claims that nobody has kept.
-pub(super) fn claims(state: &ClusterState, memory: &Memory, now: Now) -> Option<Change> {
-    let expired: Vec<_> = state.claims.keys().copied().filter(|id| memory.claim_silence(*id, now) > CLAIM_TTL).collect();
+pub(super) fn claims(state: &ClusterState, soft_state: &SoftState, now: Now) -> Option<Change> {
+    let expired: Vec<_> = state.claims.keys().copied().filter(|id| soft_state.time_since_keep_alive(*id, now) > CLAIM_TTL).collect();
     (!expired.is_empty()).then_some(Change::ExpireClaims(expired))
 }
 
@@ -15,8 +18,8 @@ pub(super) fn retired(state: &ClusterState, now: Now) -> Option<Change> {
 }
 
 /// The tables with an open ingest, if they are others than committed.
-pub(super) fn ingests(state: &ClusterState, memory: &Memory, now: Now) -> Option<Change> {
-    let mut open = memory.ingesting(INGEST_TTL, now);
+pub(super) fn ingests(state: &ClusterState, soft_state: &SoftState, now: Now) -> Option<Change> {
+    let mut open = soft_state.ingesting(INGEST_TTL, now);
     open.retain(|table| state.tables.contains_key(table));
     (open != state.ingesting).then_some(Change::Ingesting(open))
 }

@@ -1,4 +1,6 @@
-use crate::state::{ClusterState, Derived, Tablet, chosen_environments, differences};
+//! Secondary indexes over the committed state, for the leader's frequent lookups. An update costs O(changes).
+
+use crate::state::{ClusterState, DerivedState, Tablet, named_environments, differences};
 use common::ids::{Incarnation, ServerId, TableId, TabletId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,17 +13,17 @@ pub struct Index {
     waiting: BTreeSet<TabletId>,
     /// Tablets that their owner has not opened yet.
     opening: BTreeSet<TabletId>,
-    /// How many tablets each life owns.
+    /// How many tablets each incarnation owns.
     owned: BTreeMap<(ServerId, Incarnation), usize>,
     by_table: BTreeMap<TableId, BTreeSet<TabletId>>,
     /// Derived tables of whose runs their tablets have something to say.
     awaited: BTreeSet<TableId>,
-    /// See [`chosen_environments`].
+    /// See [`named_environments`].
     environments: BTreeSet<String>,
 }
 
 /// Whether the tablets of a derived table have something to say of its runs: that they show them, or hold nothing of them any more.
-fn is_awaited(derived: &Derived) -> bool {
+fn is_awaited(derived: &DerivedState) -> bool {
     derived.unverified || !derived.runs.is_empty() || !derived.aborted.is_empty()
 }
 
@@ -29,7 +31,7 @@ impl Index {
     /// Goes on to a state, whatever it followed before.
     pub(crate) fn follow(&mut self, state: &ClusterState) {
         if !self.at.definitions.ptr_eq(&state.definitions) {
-            (self.environments, self.at.definitions) = (chosen_environments(state), state.definitions.clone());
+            (self.environments, self.at.definitions) = (named_environments(state), state.definitions.clone());
         }
         if self.at.tablets.ptr_eq(&state.tablets) && self.at.derived.ptr_eq(&state.derived) {
             return;
@@ -82,7 +84,7 @@ impl Index {
         self.by_table.entry(now.table).or_default().insert(id);
     }
 
-    /// See [`chosen_environments`].
+    /// See [`named_environments`].
     pub(crate) fn environments(&self) -> &BTreeSet<String> {
         &self.environments
     }
@@ -98,7 +100,7 @@ impl Index {
     }
 
     /// Derived tables of whose runs their tablets have something to say.
-    pub(crate) fn awaited(&self) -> impl Iterator<Item = (TableId, &Derived)> {
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = (TableId, &DerivedState)> {
         self.awaited.iter().filter_map(|id| Some((*id, self.at.derived.get(id)?)))
     }
 
@@ -112,7 +114,7 @@ impl Index {
         self.by_table.iter().map(|(id, tablets)| (*id, tablets.len() as u64))
     }
 
-    /// How many tablets a life owns.
+    /// How many tablets an incarnation owns.
     pub(crate) fn owned(&self, server: ServerId, incarnation: Incarnation) -> usize {
         self.owned.get(&(server, incarnation)).copied().unwrap_or(0)
     }

@@ -1,16 +1,18 @@
-use super::{Memory, Now};
+//! Failure detection: turns heartbeats, and their absence, into changes that start and end tablet server incarnations.
+
+use super::{SoftState, Now};
 use crate::entry::Change;
 use crate::state::ClusterState;
 
-/// Lives that report for the first time.
-pub(super) fn started(state: &ClusterState, memory: &Memory) -> Vec<Change> {
+/// Incarnations that report for the first time.
+pub(super) fn started(state: &ClusterState, soft_state: &SoftState) -> Vec<Change> {
     let newer =
-        memory.reports().map(|seen| &seen.report).filter(|r| state.servers.get(&r.server).is_some_and(|s| s.incarnation < r.incarnation));
+        soft_state.reports().map(|seen| &seen.report).filter(|r| state.servers.get(&r.server).is_some_and(|s| s.incarnation < r.incarnation));
     newer.map(|r| Change::ServerStarted { server: r.server, incarnation: r.incarnation, address: r.address.clone(), log: r.log }).collect()
 }
 
-/// Lives whose lease and the margin are over.
-pub(super) fn dead(state: &ClusterState, memory: &Memory, now: Now) -> Vec<Change> {
-    let silent = state.servers.iter().filter(|(id, s)| s.live && memory.is_silent(**id, s.incarnation, now));
+/// Incarnations whose lease and the margin are over.
+pub(super) fn dead(state: &ClusterState, soft_state: &SoftState, now: Now) -> Vec<Change> {
+    let silent = state.servers.iter().filter(|(id, s)| s.live && soft_state.is_lease_expired(**id, s.incarnation, now));
     silent.map(|(id, s)| Change::ServerDead { server: *id, incarnation: s.incarnation }).collect()
 }

@@ -1,9 +1,19 @@
-//! What the leader decides by itself: who lives, who gets which tablet, what has expired.
+//! Leader policy: failure detection, tablet placement, splits, load balancing and expiry.
 //!
-//! [`decide`] is a pure function of the committed state, the leader's [`Memory`] (reports and
-//! keep-alives, never in Raft) and the time. It returns changes for Raft; a change that is proposed
-//! twice or late does nothing. What it looks at every time is in an [`Index`] and in sums over the reports, so that a look at
-//! a cluster where nothing happens does not walk its tablets.
+//! [`decide`] is a pure function of the committed state, the leader's [`SoftState`] and the time. It returns changes to propose to
+//! Raft. A change that is proposed twice or late has no effect. The checks that run on every tick use an [`Index`] and running
+//! totals of the reports, so they do not scan the tablets of an idle cluster.
+//!
+//! - `soft_state` holds reports and keep-alives, which are never replicated.
+//! - `index` indexes the committed state.
+//! - `liveness` detects started and dead tablet servers.
+//! - `placement` assigns tablets to servers.
+//! - `balancer` drains servers and evens out load, using the estimates of `carried_load`.
+//! - `split_policy` chooses tablets to split and merge.
+//! - `procedure_steps` advances moves, splits and merges.
+//! - `progress` commits the progress that tablets report.
+//! - `snapshots` starts and expires scheduled snapshots.
+//! - `expiry` ends claims, bulk ingests and retired definitions.
 
 mod balancer;
 mod carried_load;
@@ -21,10 +31,10 @@ mod split_policy;
 mod tests;
 
 pub use index::Index;
-pub use soft_state::{Memory, Seen};
+pub use soft_state::{SoftState, LatestReport};
 
 use crate::entry::Change;
-use crate::state::{ClusterState, lacking_system};
+use crate::state::{ClusterState, outdated_system_tables};
 use common::envelope::AsJson;
 use common::ids::TabletId;
 use common::time::Micros;
@@ -33,8 +43,8 @@ use protocol::rpc::master::Procedure;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A procedure, and what for.
-type Wanted = (Procedure, &'static str);
+/// A procedure to start, and the reason for it.
+type Proposal = (Procedure, &'static str);
 
 /// One reading of both clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,21 +56,21 @@ pub struct Now {
 }
 
 /// Procedures that nobody asked for: they empty servers, even out, cut what is large or hot, join what is small and cold.
-fn begin(state: &ClusterState, memory: &Memory, policy: &MasterConfig, now: Now) -> Vec<Change> {
+fn begin(state: &ClusterState, soft_state: &SoftState, policy: &MasterConfig, now: Now) -> Vec<Change> {
     let mut budget = policy.procedures_at_once.saturating_sub(state.procedures.len());
-    let mut wanted = balancer::emptied(state, memory);
-    if policy.automatic && memory.sizing_due && memory.has_settled(now) {
-        wanted.extend(split_policy::splits(state, memory, policy, now));
-        wanted.extend(split_policy::merges(state, memory, policy, now));
-        wanted.extend(balancer::evened(state, memory, policy, now));
+    let mut proposals = balancer::drain_moves(state, soft_state);
+    if policy.automatic && soft_state.rebalance_due && soft_state.is_warmed_up(now) {
+        proposals.extend(split_policy::splits(state, soft_state, policy, now));
+        proposals.extend(split_policy::merges(state, soft_state, policy, now));
+        proposals.extend(balancer::balance_move(state, soft_state, policy, now));
     }
     let mut taken = BTreeSet::new();
-    wanted.retain(|(procedure, _)| {
+    proposals.retain(|(procedure, _)| {
         let free = budget > 0 && tablets_of(procedure).iter().all(|tablet| taken.insert(*tablet));
         budget -= usize::from(free);
         free
     });
-    wanted.into_iter().map(|(procedure, why)| Change::Begin { procedure: AsJson(procedure), why: why.to_owned() }).collect()
+    proposals.into_iter().map(|(procedure, why)| Change::Begin { procedure: AsJson(procedure), why: why.to_owned() }).collect()
 }
 
 fn tablets_of(procedure: &Procedure) -> Vec<TabletId> {
@@ -72,27 +82,27 @@ fn tablets_of(procedure: &Procedure) -> Vec<TabletId> {
 
 /// What is to be changed now, in this order.
 #[must_use]
-pub fn decide(state: &ClusterState, memory: &Memory, policy: &MasterConfig, now: Now) -> Vec<Change> {
+pub fn decide(state: &ClusterState, soft_state: &SoftState, policy: &MasterConfig, now: Now) -> Vec<Change> {
     let mut changes = Vec::new();
-    let system = lacking_system(state, memory.index.environments());
+    let system = outdated_system_tables(state, soft_state.index.environments());
     if !system.is_empty() {
         changes.push(Change::SystemTables(AsJson(system)));
     }
-    changes.extend(liveness::started(state, memory));
-    changes.extend(liveness::dead(state, memory, now));
-    changes.extend(placement::assign(state, memory, now));
-    changes.extend(progress::opened(memory));
-    changes.extend(procedure_steps::closed(state, memory));
-    changes.extend(procedure_steps::chosen(state, memory));
+    changes.extend(liveness::started(state, soft_state));
+    changes.extend(liveness::dead(state, soft_state, now));
+    changes.extend(placement::assign(state, soft_state, now));
+    changes.extend(progress::opened(soft_state));
+    changes.extend(procedure_steps::closed(state, soft_state));
+    changes.extend(procedure_steps::chosen(state, soft_state));
     changes.extend(procedure_steps::overdue(state, now));
-    changes.extend(begin(state, memory, policy, now));
-    changes.extend(snapshots::due(state, memory, now));
+    changes.extend(begin(state, soft_state, policy, now));
+    changes.extend(snapshots::due(state, soft_state, now));
     changes.extend(snapshots::outlived(state, now));
     changes.extend(snapshots::overdue(state, now));
-    changes.extend(progress::verified(state, memory));
-    changes.extend(progress::settled(memory, now));
+    changes.extend(progress::verified(state, soft_state));
+    changes.extend(progress::settled(soft_state, now));
     changes.extend(expiry::retired(state, now));
-    changes.extend(expiry::claims(state, memory, now));
-    changes.extend(expiry::ingests(state, memory, now));
+    changes.extend(expiry::claims(state, soft_state, now));
+    changes.extend(expiry::ingests(state, soft_state, now));
     changes
 }

@@ -1,7 +1,11 @@
-use super::{Memory, Now, Seen};
+//! Tablet placement: assigns each unassigned tablet to the least loaded server that can read its WALs.
+//!
+//! A tablet that its owner failed to open is assigned to the same server again, at a higher epoch.
+
+use super::{SoftState, Now, LatestReport};
 use crate::entry::{Assignment, Change};
 use crate::state::{ClusterState, Tablet};
-use crate::timing::{MAX_CLOCK_SKEW, RETRY_FAILED};
+use crate::timing::{MAX_CLOCK_SKEW, REOPEN_DELAY};
 use common::ids::{Incarnation, ServerId, TableId, TabletId};
 use protocol::rpc::master::TabletState;
 use std::collections::BTreeMap;
@@ -16,10 +20,10 @@ pub(super) struct Candidate {
 }
 
 impl Candidate {
-    /// What it bears, by which the next owner is chosen: bytes, and each tablet as if it had some more. So tablets that are
-    /// small are spread by number and large ones by size.
-    pub(super) fn burden(&self) -> u64 {
-        self.bytes.saturating_add(self.tablets as u64 * TABLET_BYTES)
+    /// The cost by which the next owner is chosen: bytes plus a fixed overhead per tablet. Small tablets are therefore spread by
+    /// count, and large ones by size.
+    pub(super) fn placement_cost(&self) -> u64 {
+        self.bytes.saturating_add(self.tablets as u64 * TABLET_OVERHEAD_BYTES)
     }
 
     /// It is given a tablet.
@@ -29,32 +33,32 @@ impl Candidate {
     }
 }
 
-/// What a tablet costs a server beside its bytes: memtable, manifest, the opening.
-const TABLET_BYTES: u64 = 4 << 20;
+/// The cost of a tablet apart from its data: its memtable, its manifest and opening it.
+const TABLET_OVERHEAD_BYTES: u64 = 4 << 20;
 /// The placement penalty for each tablet of the same table that a server owns already. Tablets of one table are usually busy
 /// at the same time, so a pre-split table is spread over the servers even if one of them holds several idle tablets.
-const SIBLING_BYTES: u64 = 64 << 20;
+const SIBLING_PENALTY_BYTES: u64 = 64 << 20;
 
 /// Gives tablets that wait to the least-loaded server that can read their logs. A tablet whose log
 /// lies on a volume waits for that server; one whose log lies in the object store until that log is ended.
-pub(super) fn assign(state: &ClusterState, memory: &Memory, now: Now) -> Option<Change> {
-    let mut waiting: Vec<_> = memory.index.waiting().filter(|(_, t)| t.procedure.is_none()).collect();
-    let again = memory.reports().flat_map(|seen| &seen.sums().not_open).filter_map(|id| Some((*id, state.tablets.get(id)?)));
-    let again = again.filter(|(id, t)| wants_another_try(*id, t, memory, now));
+pub(super) fn assign(state: &ClusterState, soft_state: &SoftState, now: Now) -> Option<Change> {
+    let mut waiting: Vec<_> = soft_state.index.waiting().filter(|(_, t)| t.procedure.is_none()).collect();
+    let again = soft_state.reports().flat_map(|seen| &seen.sums().not_open).filter_map(|id| Some((*id, state.tablets.get(id)?)));
+    let again = again.filter(|(id, t)| needs_reopen(*id, t, soft_state, now));
     waiting.extend(again);
     if waiting.is_empty() {
         return None;
     }
     waiting.sort_unstable_by_key(|(id, _)| *id);
     waiting.dedup_by_key(|(id, _)| *id);
-    let mut candidates = candidates(state, memory);
+    let mut candidates = candidates(state, soft_state);
     let mut siblings = BTreeMap::new();
     let mut assignments = Vec::new();
     for (id, tablet) in waiting {
-        let siblings = siblings.entry(tablet.table).or_insert_with(|| tablets_by_server(memory, tablet.table));
+        let siblings = siblings.entry(tablet.table).or_insert_with(|| tablets_by_server(soft_state, tablet.table));
         let Some(server) = next_owner(tablet, &candidates, siblings, state) else { continue };
         let Some(candidate) = candidates.get_mut(&server) else { continue };
-        candidate.take(memory.bytes_of(id));
+        candidate.take(soft_state.bytes_of(id));
         *siblings.entry(server).or_default() += u64::from(tablet.owner.is_none());
         assignments.push(Assignment { tablet: id, epoch: tablet.epoch.next(), server, incarnation: candidate.incarnation });
     }
@@ -62,9 +66,9 @@ pub(super) fn assign(state: &ClusterState, memory: &Memory, now: Now) -> Option<
 }
 
 /// How many tablets of a table each server owns.
-fn tablets_by_server(memory: &Memory, table: TableId) -> BTreeMap<ServerId, u64> {
+fn tablets_by_server(soft_state: &SoftState, table: TableId) -> BTreeMap<ServerId, u64> {
     let mut counts = BTreeMap::new();
-    for (server, _) in memory.index.of_table(table).filter_map(|(_, t)| t.owner) {
+    for (server, _) in soft_state.index.of_table(table).filter_map(|(_, t)| t.owner) {
         *counts.entry(server).or_default() += 1;
     }
     counts
@@ -80,25 +84,25 @@ fn next_owner(
         return Some(server);
     }
     let able = candidates.iter().filter(|(server, c)| state.may_take(tablet, **server, c.incarnation));
-    let penalty = |id: &ServerId| siblings.get(id).map_or(0, |count| count * SIBLING_BYTES);
-    able.min_by_key(|(id, c)| (c.burden().saturating_add(penalty(id)), **id)).map(|(id, _)| *id)
+    let penalty = |id: &ServerId| siblings.get(id).map_or(0, |count| count * SIBLING_PENALTY_BYTES);
+    able.min_by_key(|(id, c)| (c.placement_cost().saturating_add(penalty(id)), **id)).map(|(id, _)| *id)
 }
 
-/// Whether the owner has said that it could not open the tablet, or has closed it, at this epoch.
-fn wants_another_try(id: TabletId, tablet: &Tablet, memory: &Memory, now: Now) -> bool {
-    let report = memory.report_on(id, tablet).filter(|_| tablet.procedure.is_none());
+/// Whether the owner reported the tablet as failed or closed at this epoch, and the retry delay has passed.
+fn needs_reopen(id: TabletId, tablet: &Tablet, soft_state: &SoftState, now: Now) -> bool {
+    let report = soft_state.report_on(id, tablet).filter(|_| tablet.procedure.is_none());
     let given_up = report.is_some_and(|t| matches!(t.state, TabletState::Failed { .. } | TabletState::Closed));
-    given_up && now.wall > tablet.assigned_at.after(RETRY_FAILED)
+    given_up && now.wall > tablet.assigned_at.after(REOPEN_DELAY)
 }
 
 /// Live servers that have reported, whose clock is right and that nobody wants empty.
-pub(super) fn candidates(state: &ClusterState, memory: &Memory) -> BTreeMap<ServerId, Candidate> {
+pub(super) fn candidates(state: &ClusterState, soft_state: &SoftState) -> BTreeMap<ServerId, Candidate> {
     let mut found = BTreeMap::new();
     for (id, server) in state.servers.iter().filter(|(_, s)| s.live && !s.draining) {
-        let fits = |seen: &&Seen| seen.skew() <= MAX_CLOCK_SKEW && !seen.report.leaving;
-        let Some(seen) = memory.report_of(*id, server.incarnation).filter(fits) else { continue };
+        let fits = |seen: &&LatestReport| seen.skew() <= MAX_CLOCK_SKEW && !seen.report.leaving;
+        let Some(seen) = soft_state.report_of(*id, server.incarnation).filter(fits) else { continue };
         let (bytes, rows) = (seen.sums().bytes, seen.sums().rows);
-        let tablets = memory.index.owned(*id, server.incarnation);
+        let tablets = soft_state.index.owned(*id, server.incarnation);
         found.insert(*id, Candidate { incarnation: server.incarnation, bytes, rows, tablets });
     }
     found

@@ -1,27 +1,31 @@
+//! Leader soft state: the latest report of each tablet server, and the keep-alives of claims and bulk ingests.
+//!
+//! None of it is in Raft. A new leader starts empty and counts every timeout from the start of its leadership.
+
 use super::carried_load::{CarriedLoad, TabletLoad};
 use super::{Index, Now};
 use crate::state::{ClusterState, Tablet};
-use crate::timing::{LATE_TICK, LEASE, MARGIN, SIZING};
+use crate::timing::{MAX_TICK_GAP, LEASE, LEASE_MARGIN, REBALANCE_INTERVAL};
 use common::delta_sync::{Changes, Replica};
 use common::ids::{ClaimId, Incarnation, ServerId, TableId, TabletId};
 use protocol::rpc::master::{Report, TabletReport, TabletState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// What the leader has heard. Lost with its leadership: whoever leads next waits full periods anew.
+/// The leader's soft state. It is lost with leadership, so the next leader restarts every timeout.
 #[derive(Debug, Default)]
-pub struct Memory {
+pub struct SoftState {
     /// The term it leads in.
     term: u64,
     /// When it began to lead, or woke from a pause: silence before then proves nothing.
     pub(super) since: Duration,
     last_tick: Duration,
     /// Whether sizes and loads are to be looked at now, and when that was last so.
-    pub(super) sizing_due: bool,
-    last_sizing: Duration,
+    pub(super) rebalance_due: bool,
+    last_rebalance: Duration,
     /// Ingests that an earlier leader knew: open until whoever holds them has had time to say so here.
     inherited: BTreeSet<TableId>,
-    servers: BTreeMap<ServerId, Seen>,
+    servers: BTreeMap<ServerId, LatestReport>,
     /// Of the state at the newest look.
     pub(super) index: Index,
     pub(super) carried_load: CarriedLoad,
@@ -29,27 +33,27 @@ pub struct Memory {
     ingests: BTreeMap<String, Ingest>,
 }
 
-/// The newest report of a server.
+/// The latest report of a tablet server.
 #[derive(Clone, Debug)]
-pub struct Seen {
+pub struct LatestReport {
     /// As sent, but for the tablets: those are gathered over reports.
     pub report: Report,
     /// When it came.
     pub at: Now,
     tablets: Replica<TabletReport>,
-    sums: Sums,
+    sums: ReportTotals,
 }
 
-/// Of all that a server reports on its tablets.
+/// Running totals over the tablets that a server reports.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Sums {
+pub(super) struct ReportTotals {
     pub(super) bytes: u64,
     pub(super) rows: u64,
     /// Tablets that it does not have open.
     pub(super) not_open: BTreeSet<TabletId>,
 }
 
-impl Sums {
+impl ReportTotals {
     fn see(&mut self, was: Option<&TabletReport>, is: Option<&TabletReport>) {
         if let Some(was) = was {
             self.bytes = self.bytes.saturating_sub(was.bytes);
@@ -72,7 +76,7 @@ struct Ingest {
     kept: Duration,
 }
 
-impl Seen {
+impl LatestReport {
     /// How far the server's wall clock is from the leader's.
     pub(super) fn skew(&self) -> Duration {
         Duration::from_micros(self.report.wall.0.abs_diff(self.at.wall.0))
@@ -83,20 +87,20 @@ impl Seen {
         self.tablets.get(&id)
     }
 
-    /// Of a life's first report.
+    /// Of an incarnation's first report.
     fn of(report: Report, at: Now) -> Self {
         let bare = Report { order_version: 0, tablets: Changes::whole(0, Vec::new()), ..report.clone() };
-        let mut seen = Self { report: bare, at, tablets: Replica::default(), sums: Sums::default() };
+        let mut seen = Self { report: bare, at, tablets: Replica::default(), sums: ReportTotals::default() };
         seen.follow(report, at);
         seen
     }
 
     /// Of all its tablets.
-    pub(super) fn sums(&self) -> &Sums {
+    pub(super) fn sums(&self) -> &ReportTotals {
         &self.sums
     }
 
-    /// Takes a newer report of the same life. If its tablets say only what changed since a report that was lost, what was
+    /// Takes a newer report of the same incarnation. If its tablets say only what changed since a report that was lost, what was
     /// known of them stays, and so does what the server knew when it reported that.
     fn follow(&mut self, mut report: Report, at: Now) {
         let changes = std::mem::replace(&mut report.tablets, Changes::whole(0, Vec::new()));
@@ -108,8 +112,8 @@ impl Seen {
     }
 }
 
-impl Memory {
-    /// Notes that this node leads in `term`: a new term begins with an empty memory.
+impl SoftState {
+    /// Notes that this node leads in `term`: a new term starts with empty soft state.
     pub fn lead(&mut self, term: u64, state: &ClusterState, now: Now) {
         if self.term != term {
             let inherited = state.ingesting.clone();
@@ -119,7 +123,7 @@ impl Memory {
 
     /// Called at each look at everything. If the leader itself was stopped for long, all silences count from now.
     pub fn tick(&mut self, state: &ClusterState, now: Now) {
-        if now.monotonic.saturating_sub(self.last_tick) > LATE_TICK {
+        if now.monotonic.saturating_sub(self.last_tick) > MAX_TICK_GAP {
             self.since = now.monotonic;
         }
         self.last_tick = now.monotonic;
@@ -127,9 +131,9 @@ impl Memory {
         let mut carried_load = std::mem::take(&mut self.carried_load);
         carried_load.update(state, |id| state.tablets.get(&id).map(|t| self.load_of(id, t)).unwrap_or_default(), now.monotonic);
         self.carried_load = carried_load;
-        self.sizing_due = now.monotonic.saturating_sub(self.last_sizing) >= SIZING;
-        if self.sizing_due {
-            self.last_sizing = now.monotonic;
+        self.rebalance_due = now.monotonic.saturating_sub(self.last_rebalance) >= REBALANCE_INTERVAL;
+        if self.rebalance_due {
+            self.last_rebalance = now.monotonic;
         }
         self.claims.retain(|id, _| state.claims.contains_key(id));
         for id in state.claims.keys() {
@@ -138,16 +142,16 @@ impl Memory {
         self.ingests.retain(|_, i| state.tables.contains_key(&i.table));
     }
 
-    /// Notes a report, unless a newer one of the server has come already; gives the newest report whose tablets are known.
-    pub fn heard(&mut self, report: Report, at: Now) -> Option<u64> {
+    /// Records a report, unless a newer one from the server has arrived. Returns the newest report whose tablets are known.
+    pub fn record_report(&mut self, report: Report, at: Now) -> Option<u64> {
         let key = |r: &Report| (r.incarnation, r.sequence);
-        let (server, life) = (report.server, report.incarnation);
+        let (server, incarnation) = (report.server, report.incarnation);
         match self.servers.get_mut(&server) {
             Some(seen) if key(&seen.report) > key(&report) => {}
-            Some(seen) if seen.report.incarnation == life => seen.follow(report, at),
-            _ => drop(self.servers.insert(server, Seen::of(report, at))),
+            Some(seen) if seen.report.incarnation == incarnation => seen.follow(report, at),
+            _ => drop(self.servers.insert(server, LatestReport::of(report, at))),
         }
-        self.report_of(server, life)?.tablets.version()
+        self.report_of(server, incarnation)?.tablets.version()
     }
 
     /// Notes that a claim's runner lives.
@@ -172,21 +176,21 @@ impl Memory {
     }
 
     /// All newest reports.
-    pub(super) fn reports(&self) -> impl Iterator<Item = &Seen> {
+    pub(super) fn reports(&self) -> impl Iterator<Item = &LatestReport> {
         self.servers.values()
     }
 
-    /// The newest report of this life of a server.
+    /// The newest report of this incarnation of a server.
     #[must_use]
-    pub fn report_of(&self, server: ServerId, incarnation: Incarnation) -> Option<&Seen> {
+    pub fn report_of(&self, server: ServerId, incarnation: Incarnation) -> Option<&LatestReport> {
         self.servers.get(&server).filter(|seen| seen.report.incarnation == incarnation)
     }
 
     /// What the owner says about a tablet at its present epoch.
     #[must_use]
     pub fn report_on(&self, id: TabletId, tablet: &Tablet) -> Option<&TabletReport> {
-        let (server, life) = tablet.owner?;
-        self.report_of(server, life)?.tablet(id).filter(|t| t.epoch == tablet.epoch)
+        let (server, incarnation) = tablet.owner?;
+        self.report_of(server, incarnation)?.tablet(id).filter(|t| t.epoch == tablet.epoch)
     }
 
     /// The load of a tablet as its owner reports it; zero if there is no report.
@@ -199,19 +203,20 @@ impl Memory {
         self.servers.values().filter_map(|seen| seen.tablet(id)).map(|t| t.bytes).max().unwrap_or(0)
     }
 
-    /// Whether it has led for long enough to have heard of everybody.
-    pub(super) fn has_settled(&self, now: Now) -> bool {
-        now.monotonic.saturating_sub(self.since) > LEASE + MARGIN
+    /// Whether this node has led long enough to have a report from every live server.
+    pub(super) fn is_warmed_up(&self, now: Now) -> bool {
+        now.monotonic.saturating_sub(self.since) > LEASE + LEASE_MARGIN
     }
 
-    /// Whether this life has been silent for so long that its lease is over, counted from when silence could be noticed.
-    pub(super) fn is_silent(&self, server: ServerId, incarnation: Incarnation, now: Now) -> bool {
-        let heard = self.report_of(server, incarnation).map_or(Duration::ZERO, |seen| seen.at.monotonic);
-        now.monotonic.saturating_sub(heard.max(self.since)) > LEASE + MARGIN
+    /// Whether the lease and its margin have passed without a report. Time before this leader could receive reports does not
+    /// count.
+    pub(super) fn is_lease_expired(&self, server: ServerId, incarnation: Incarnation, now: Now) -> bool {
+        let last_report = self.report_of(server, incarnation).map_or(Duration::ZERO, |seen| seen.at.monotonic);
+        now.monotonic.saturating_sub(last_report.max(self.since)) > LEASE + LEASE_MARGIN
     }
 
-    /// How long ago a claim was kept, counted from when it could be.
-    pub(super) fn claim_silence(&self, id: ClaimId, now: Now) -> Duration {
+    /// The time since a claim was last renewed, or since this leader could first receive a renewal.
+    pub(super) fn time_since_keep_alive(&self, id: ClaimId, now: Now) -> Duration {
         let kept = self.claims.get(&id).copied().unwrap_or(now.monotonic);
         now.monotonic.saturating_sub(kept.max(self.since))
     }

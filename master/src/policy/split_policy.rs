@@ -1,7 +1,7 @@
-//! Splits of tablets that are large or hot, merges of neighbours that are small and cold.
+//! Split and merge policy: proposes splits of large or hot tablets, and merges of small, idle neighbours.
 
 use super::placement::candidates;
-use super::{Memory, Now, Wanted};
+use super::{SoftState, Now, Proposal};
 use crate::entry::WHY_LOAD;
 use crate::state::{ClusterState, Tablet};
 use common::ids::{TableId, TabletId};
@@ -10,25 +10,25 @@ use protocol::rpc::master::{Procedure, TabletReport};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A tablet that was made lately is left alone: its load and size are not known yet.
-const YOUNG: Duration = Duration::from_secs(30);
-/// Neighbours are merged only if nobody has split or moved them for this long.
-const COLD: Duration = Duration::from_secs(600);
-/// A tablet whose split failed is not split again before this.
-const AGAIN: Duration = Duration::from_secs(300);
-/// Together a merged tablet has at most this part of the bytes that would split it.
-const MERGED_PART: u64 = 4;
+/// A tablet is not split for this long after its assignment, because its load and size are not yet known.
+const MIN_SPLIT_AGE: Duration = Duration::from_secs(30);
+/// Neighbours are merged only if neither was split or moved for this long.
+const MIN_MERGE_AGE: Duration = Duration::from_secs(600);
+/// A tablet is not split or merged for this long after one of its procedures failed.
+const FAILURE_COOLDOWN: Duration = Duration::from_secs(300);
+/// A merged tablet must be smaller than the split threshold divided by this.
+const MERGE_SIZE_DIVISOR: u64 = 4;
 /// Few tablets split early: a table's first tablet at this many bytes, the n-th at n² times that.
 const FIRST_SPLIT_BYTES: u64 = 256 << 20;
 
 /// Tablets above the bounds.
-pub(super) fn splits(state: &ClusterState, memory: &Memory, policy: &MasterConfig, now: Now) -> Vec<Wanted> {
-    let counts: BTreeMap<TableId, u64> = memory.index.table_sizes().collect();
+pub(super) fn splits(state: &ClusterState, soft_state: &SoftState, policy: &MasterConfig, now: Now) -> Vec<Proposal> {
+    let counts: BTreeMap<TableId, u64> = soft_state.index.table_sizes().collect();
     // Halves of a hot tablet help only where they can lie apart.
-    let apart = candidates(state, memory).len() > 1;
+    let apart = candidates(state, soft_state).len() > 1;
     let mut out = Vec::new();
-    for (id, tablet) in state.tablets.iter().filter(|(_, t)| is_settled(t, now, YOUNG)) {
-        let Some(report) = memory.report_on(*id, tablet).filter(|_| !failed_lately(state, *id, now)) else { continue };
+    for (id, tablet) in state.tablets.iter().filter(|(_, t)| is_settled(t, now, MIN_SPLIT_AGE)) {
+        let Some(report) = soft_state.report_on(*id, tablet).filter(|_| !failed_recently(state, *id, now)) else { continue };
         let large = report.bytes > split_bytes(counts.get(&tablet.table).copied().unwrap_or(1), policy);
         let hot = apart && report.load.rows() > policy.split_rows_per_second;
         if large || hot {
@@ -47,28 +47,28 @@ fn is_settled(tablet: &Tablet, now: Now, since: Duration) -> bool {
     tablet.open && tablet.procedure.is_none() && now.wall > tablet.assigned_at.after(since)
 }
 
-fn failed_lately(state: &ClusterState, tablet: TabletId, now: Now) -> bool {
-    let failed = state.past.iter().filter(|p| p.error.is_some() && now.wall < p.ended_at.after(AGAIN));
+fn failed_recently(state: &ClusterState, tablet: TabletId, now: Now) -> bool {
+    let failed = state.past.iter().filter(|p| p.error.is_some() && now.wall < p.ended_at.after(FAILURE_COOLDOWN));
     failed.flat_map(|p| p.was.tablets()).any(|t| t == tablet)
 }
 
 /// Neighbours that are small together and see no load; each tablet in one pair at most. A table keeps as many tablets as
 /// it was created with: whoever cut it knew why.
-pub(super) fn merges(state: &ClusterState, memory: &Memory, policy: &MasterConfig, now: Now) -> Vec<Wanted> {
+pub(super) fn merges(state: &ClusterState, soft_state: &SoftState, policy: &MasterConfig, now: Now) -> Vec<Proposal> {
     let created_with = |table: TableId| state.tables.get(&table).map_or(0, |t| t.spec.split_at.len() as u64 + 1);
-    let sizes = memory.index.table_sizes().map(|(table, count)| (table, count.saturating_sub(created_with(table))));
+    let sizes = soft_state.index.table_sizes().map(|(table, count)| (table, count.saturating_sub(created_with(table))));
     let mut spare: BTreeMap<TableId, u64> = sizes.filter(|(_, spare)| *spare > 0).collect();
-    let of_tables = spare.keys().flat_map(|table| memory.index.of_table(*table));
+    let of_tables = spare.keys().flat_map(|table| soft_state.index.of_table(*table));
     let mut by_key: Vec<_> = of_tables.map(|(id, t)| (t.table, &t.range.start, id, t)).collect();
     by_key.sort_unstable_by(|a, b| (a.0, a.1).cmp(&(b.0, b.1)));
-    let mut out: Vec<Wanted> = Vec::new();
+    let mut out: Vec<Proposal> = Vec::new();
     let mut at = 0;
     while at + 1 < by_key.len() {
         let ((table, _, lower, a), (other, _, upper, b)) = (by_key[at], by_key[at + 1]);
         let spare = spare.entry(table).or_default();
-        let small = small_and_cold(memory, (lower, a), (upper, b), policy.split_bytes / MERGED_PART);
+        let small = small_and_cold(soft_state, (lower, a), (upper, b), policy.split_bytes / MERGE_SIZE_DIVISOR);
         let rest =
-            is_settled(a, now, COLD) && is_settled(b, now, COLD) && !failed_lately(state, lower, now) && !failed_lately(state, upper, now);
+            is_settled(a, now, MIN_MERGE_AGE) && is_settled(b, now, MIN_MERGE_AGE) && !failed_recently(state, lower, now) && !failed_recently(state, upper, now);
         if table == other && *spare > 0 && rest && small {
             *spare -= 1;
             out.push((Procedure::Merge { tablets: [lower, upper] }, "cold"));
@@ -79,10 +79,10 @@ pub(super) fn merges(state: &ClusterState, memory: &Memory, policy: &MasterConfi
     out
 }
 
-fn small_and_cold(memory: &Memory, a: (TabletId, &Tablet), b: (TabletId, &Tablet), most: u64) -> bool {
+fn small_and_cold(soft_state: &SoftState, a: (TabletId, &Tablet), b: (TabletId, &Tablet), most: u64) -> bool {
     let cold = |t: &TabletReport| t.load.rows() == 0;
-    match (memory.report_on(a.0, a.1), memory.report_on(b.0, b.1)) {
-        (Some(a), Some(b)) => cold(a) && cold(b) && a.bytes + b.bytes < most.min(FIRST_SPLIT_BYTES / MERGED_PART),
+    match (soft_state.report_on(a.0, a.1), soft_state.report_on(b.0, b.1)) {
+        (Some(a), Some(b)) => cold(a) && cold(b) && a.bytes + b.bytes < most.min(FIRST_SPLIT_BYTES / MERGE_SIZE_DIVISOR),
         _ => false,
     }
 }

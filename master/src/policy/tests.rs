@@ -1,7 +1,9 @@
-use super::{Memory, Now, decide};
-use crate::entry::{Change, Entry, What};
+//! Tests of the leader's decisions, driven by synthetic reports and a manual clock.
+
+use super::{SoftState, Now, decide};
+use crate::entry::{Change, Entry, Operation};
 use crate::state::{ClusterState, apply};
-use crate::timing::{KEEP_ABORTED, LEASE, MARGIN, RETRY_FAILED};
+use crate::timing::{ABORTED_RUN_RETENTION, LEASE, LEASE_MARGIN, REOPEN_DELAY};
 use common::delta_sync::{Changes, Part};
 use common::envelope::AsJson;
 use common::ids::{Epoch, Incarnation, Seq, ServerId, TabletId};
@@ -16,7 +18,7 @@ use std::time::Duration;
 /// A leader with a clock of its own; the wall clock stands an hour after the monotonic one.
 struct Leader {
     state: ClusterState,
-    memory: Memory,
+    soft_state: SoftState,
     at: Duration,
     /// Of servers that report.
     log: LogKind,
@@ -30,12 +32,12 @@ impl Leader {
     fn new() -> Self {
         let mut leader = Self {
             state: ClusterState::default(),
-            memory: Memory::default(),
+            soft_state: SoftState::default(),
             at: Duration::from_secs(100),
             log: LogKind::Disk,
             policy: MasterConfig::new("127.0.0.1:0".parse().unwrap(), "/".into(), String::new()),
         };
-        leader.memory.lead(1, &leader.state, leader.now());
+        leader.soft_state.lead(1, &leader.state, leader.now());
         leader.settle();
         leader
     }
@@ -44,19 +46,19 @@ impl Leader {
         Now { monotonic: self.at, wall: Micros::default().after(self.at + HOUR) }
     }
 
-    fn apply(&mut self, what: What) -> Reply {
+    fn apply(&mut self, what: Operation) -> Reply {
         let entry = Entry { at: self.now().wall, what };
         apply(&mut self.state, &entry).unwrap()
     }
 
     fn command(&mut self, command: Command) -> Reply {
-        self.apply(What::Command(AsJson(command)))
+        self.apply(Operation::Command(AsJson(command)))
     }
 
     fn decide(&mut self) -> Vec<Change> {
         let now = self.now();
-        self.memory.tick(&self.state, now);
-        decide(&self.state, &self.memory, &self.policy, now)
+        self.soft_state.tick(&self.state, now);
+        decide(&self.state, &self.soft_state, &self.policy, now)
     }
 
     /// Applies decisions until there are none.
@@ -66,7 +68,7 @@ impl Leader {
             if changes.is_empty() {
                 return;
             }
-            changes.into_iter().for_each(|c| drop(self.apply(What::Change(c))));
+            changes.into_iter().for_each(|c| drop(self.apply(Operation::Change(c))));
         }
         panic!("decisions go on for ever");
     }
@@ -76,7 +78,7 @@ impl Leader {
         let end = self.at + d;
         while self.at < end {
             self.at = (self.at + Duration::from_millis(250)).min(end);
-            self.memory.tick(&self.state, self.now());
+            self.soft_state.tick(&self.state, self.now());
         }
     }
 
@@ -105,7 +107,7 @@ impl Leader {
             wall,
             leaving: false,
         };
-        self.memory.heard(report, self.now());
+        self.soft_state.record_report(report, self.now());
     }
 
     fn owners(&self) -> Vec<Option<ServerId>> {
@@ -183,7 +185,7 @@ fn a_new_life_is_started_then_given_its_tablets_then_seen_to_open_them() {
 fn a_server_is_dead_after_lease_and_margin_and_its_tablets_wait_for_it() {
     let (mut leader, server) = serving();
     let other = leader.server();
-    leader.pass(LEASE + MARGIN);
+    leader.pass(LEASE + LEASE_MARGIN);
     leader.report(other, 1, Vec::new());
     leader.settle();
     assert!(leader.state.servers[&server].live);
@@ -201,8 +203,8 @@ fn a_server_is_dead_after_lease_and_margin_and_its_tablets_wait_for_it() {
 fn a_new_leader_waits_before_it_declares_anyone_dead() {
     let (mut leader, server) = serving();
     leader.pass(LEASE);
-    leader.memory.lead(2, &leader.state, leader.now());
-    leader.pass(LEASE + MARGIN);
+    leader.soft_state.lead(2, &leader.state, leader.now());
+    leader.pass(LEASE + LEASE_MARGIN);
     assert_eq!(leader.decide(), []);
     leader.pass(Duration::from_millis(250));
     assert_eq!(leader.decide(), [Change::ServerDead { server, incarnation: Incarnation(1) }]);
@@ -251,7 +253,7 @@ fn a_tablet_that_did_not_open_is_tried_again_with_a_higher_epoch() {
     let failed = leader.tablets(&TabletState::Failed { reason: "store away".into() }, 0);
     leader.report(server, 1, failed.clone());
     assert_eq!(leader.decide(), []);
-    leader.pass(RETRY_FAILED);
+    leader.pass(REOPEN_DELAY);
     leader.at += Duration::from_millis(1);
     leader.report(server, 1, failed);
     leader.settle();
@@ -275,10 +277,10 @@ fn a_claim_expires_when_nobody_keeps_it_and_a_new_leader_waits_anew() {
     let claim = Command::Claim { table, fingerprint: "f".into(), windows: RangeSet::all(), whole: true, runner: "r".into() };
     let Reply::Claimed { claim, .. } = leader.command(claim) else { panic!() };
     leader.pass(CLAIM_TTL);
-    leader.memory.keep_claim(claim, leader.now());
+    leader.soft_state.keep_claim(claim, leader.now());
     leader.pass(CLAIM_TTL);
     assert_eq!(leader.decide(), []);
-    leader.memory.lead(2, &leader.state, leader.now());
+    leader.soft_state.lead(2, &leader.state, leader.now());
     leader.pass(CLAIM_TTL);
     assert_eq!(leader.decide(), []);
     leader.pass(Duration::from_secs(1));
@@ -313,7 +315,7 @@ fn runs_are_forgotten_once_all_tablets_have_applied_or_dropped_them() {
     assert_eq!(leader.state.derived[&table].runs.len(), 1, "no tablet shows version 1 yet");
     leader.report(server, 1, leader.tablets(&TabletState::Open, 1));
     assert_eq!(leader.decide(), [Change::Settled { table, applied: Seq(1), dropped: Vec::new() }]);
-    leader.at += KEEP_ABORTED + Duration::from_secs(1);
+    leader.at += ABORTED_RUN_RETENTION + Duration::from_secs(1);
     leader.report(server, 1, leader.tablets(&TabletState::Open, 1));
     assert_eq!(leader.decide(), [Change::Settled { table, applied: Seq(1), dropped: vec![run] }]);
     leader.settle();
@@ -343,10 +345,10 @@ fn an_ingest_that_is_not_kept_is_closed_and_a_new_leader_waits_anew() {
     let mut leader = Leader::new();
     leader.command(Command::CreateTable { spec: TableSpec::named("raw.a") });
     let table = leader.state.table_named("raw.a").unwrap().id;
-    leader.memory.keep_ingest("load", table, leader.now());
+    leader.soft_state.keep_ingest("load", table, leader.now());
     leader.settle();
     assert!(leader.state.ingesting.contains(&table));
-    leader.memory.lead(2, &leader.state, leader.now());
+    leader.soft_state.lead(2, &leader.state, leader.now());
     leader.pass(INGEST_TTL);
     leader.settle();
     assert!(leader.state.ingesting.contains(&table));
@@ -375,7 +377,7 @@ fn begun(leader: &mut Leader, look: &impl Fn(&mut TabletReport)) -> Vec<(Procedu
         if !begun.is_empty() {
             return begun;
         }
-        changes.into_iter().for_each(|c| drop(leader.apply(What::Change(c))));
+        changes.into_iter().for_each(|c| drop(leader.apply(Operation::Change(c))));
     }
     Vec::new()
 }
@@ -463,7 +465,7 @@ fn the_balancer_counts_a_moving_tablet_at_its_target() {
     let (first, why) = begun(&mut leader, &load).remove(0);
     let Procedure::Move { tablet: moving, to } = first else { panic!("{first:?}") };
     assert!(busy.contains(&moving) && to == Some(second), "{first:?}");
-    leader.apply(What::Change(Change::Begin { procedure: AsJson(first), why }));
+    leader.apply(Operation::Change(Change::Begin { procedure: AsJson(first), why }));
     leader.decide();
     // A closing tablet reports no load.
     let next = begun(&mut leader, &|t| {
@@ -502,8 +504,8 @@ fn cold_neighbours_are_merged_down_to_what_the_table_was_created_with() {
         panic!()
     };
     let epoch = leader.state.tablets[&lower].epoch;
-    leader.apply(What::Change(Change::TabletsClosed(vec![(lower, epoch)])));
-    leader.apply(What::Change(Change::Derived { procedure }));
+    leader.apply(Operation::Change(Change::TabletsClosed(vec![(lower, epoch)])));
+    leader.apply(Operation::Change(Change::Derived { procedure }));
     // The parts are young, their neighbours are not.
     let found = (0..10).map(|_| merges(&mut leader)).max().unwrap();
     assert_eq!(found, 1, "one pair, and no more than the split has made");
@@ -530,8 +532,8 @@ fn reports_of_changes_are_followed_over_losses_streams_lives_and_leaders() {
     let mut leader = Leader::new();
     let server = leader.server();
     let open = |id: u64, bytes| TabletReport { bytes, ..tablet(TabletId(id), Epoch(1), TabletState::Open, 0) };
-    let hear = |leader: &mut Leader, report: Report| leader.memory.heard(report, leader.now());
-    let sum = |leader: &Leader, life| leader.memory.report_of(server, Incarnation(life)).map(|seen| seen.sums().bytes);
+    let hear = |leader: &mut Leader, report: Report| leader.soft_state.record_report(report, leader.now());
+    let sum = |leader: &Leader, life| leader.soft_state.report_of(server, Incarnation(life)).map(|seen| seen.sums().bytes);
     let one = (server, 1);
 
     let first = changed(&leader, one, 1, None, vec![open(1, 10), open(2, 20)]);
@@ -541,7 +543,7 @@ fn reports_of_changes_are_followed_over_losses_streams_lives_and_leaders() {
     // Report 3 is lost, 4 begins after it: the server is alive, but what it says of tablets and orders is not known.
     let after_lost = changed(&leader, one, 4, Some(3), vec![open(1, 1000)]);
     assert_eq!((hear(&mut leader, after_lost), sum(&leader, 1)), (Some(2), Some(35)));
-    assert_eq!(leader.memory.report_of(server, Incarnation(1)).unwrap().report.order_version, 2);
+    assert_eq!(leader.soft_state.report_of(server, Incarnation(1)).unwrap().report.order_version, 2);
     let mended = changed(&leader, one, 5, Some(2), vec![open(1, 11)]);
     assert_eq!((hear(&mut leader, mended), sum(&leader, 1)), (Some(5), Some(36)));
     // An older one that was on its way for long.
@@ -550,14 +552,14 @@ fn reports_of_changes_are_followed_over_losses_streams_lives_and_leaders() {
     // A new stream begins with everything.
     let again = changed(&leader, one, 6, None, vec![open(2, 5)]);
     assert_eq!((hear(&mut leader, again), sum(&leader, 1)), (Some(6), Some(5)));
-    // A new life that begins in the middle, as if its first report was lost.
+    // A new incarnation that begins in the middle, as if its first report was lost.
     let reborn = changed(&leader, (server, 2), 2, Some(1), vec![open(2, 5)]);
     assert_eq!((hear(&mut leader, reborn), sum(&leader, 1), sum(&leader, 2)), (None, None, Some(0)));
     let whole = changed(&leader, (server, 2), 3, None, vec![open(2, 8)]);
     assert_eq!((hear(&mut leader, whole), sum(&leader, 2)), (Some(3), Some(8)));
     // Another term: nothing was heard.
     let (state, now) = (leader.state.clone(), leader.now());
-    leader.memory.lead(2, &state, now);
+    leader.soft_state.lead(2, &state, now);
     let unknown = changed(&leader, (server, 2), 4, Some(3), vec![open(1, 1)]);
     assert_eq!((hear(&mut leader, unknown), sum(&leader, 2)), (None, Some(0)));
 }
@@ -574,8 +576,8 @@ fn small_tablets_of_a_dead_server_are_spread_by_number() {
     // One server has a little more in bytes; that must not give all to the other.
     leader.report(servers[0], 1, vec![TabletReport { bytes: 4096, ..tablet(TabletId(99), Epoch(1), TabletState::Open, 0) }]);
     let (server, incarnation) = (servers[2], Incarnation(1));
-    leader.apply(What::Change(Change::ServerDead { server, incarnation }));
-    leader.apply(What::Change(Change::LogFenced { server, incarnation, position: 1 }));
+    leader.apply(Operation::Change(Change::ServerDead { server, incarnation }));
+    leader.apply(Operation::Change(Change::LogFenced { server, incarnation, position: 1 }));
     leader.settle();
     let count = |server| leader.owners().iter().filter(|o| **o == Some(server)).count();
     assert!(count(servers[0]).abs_diff(count(servers[1])) <= 1, "{:?}", leader.owners());
@@ -588,7 +590,7 @@ fn derived_tables_of_a_restored_state_are_computed_on_once_all_tablets_are_open_
         let (mut leader, server) = serving();
         let table = define(&mut leader);
         let at = leader.now().wall;
-        crate::state::restore(&mut leader.state, &crate::state::Found::default(), at);
+        crate::state::restore(&mut leader.state, &crate::state::StoreInventory::default(), at);
         leader.report(server, 2, Vec::new());
         leader.settle();
         assert!(leader.state.derived[&table].unverified && leader.owners().iter().all(|owner| *owner == Some(server)));
@@ -611,7 +613,7 @@ fn the_leader_takes_and_gives_up_the_snapshots_of_a_schedule() {
     let taking: Vec<_> = leader.state.snapshots_under_way().iter().map(|(id, s)| (*id, s.name.clone().unwrap())).collect();
     assert!(taking.len() == 1 && Micros::parse(&taking[0].1).is_ok(), "{taking:?}");
     // Nobody flushes its tablet.
-    rest(&mut leader, crate::timing::SNAPSHOT_PATIENCE + Duration::from_secs(1));
+    rest(&mut leader, crate::timing::SNAPSHOT_FLUSH_TIMEOUT + Duration::from_secs(1));
     leader.settle();
     let error = leader.state.copies[&taking[0].0].error.clone();
     assert!(error.is_some_and(|e| e.contains("flushed within 300 s")) && leader.state.snapshots_under_way().is_empty());

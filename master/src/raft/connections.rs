@@ -14,9 +14,9 @@ use tonic::transport::Channel;
 
 /// A control connection is replaced once requests have gone unanswered for this long. It exceeds the connect timeout. Keep-alive
 /// pings would detect a dead connection only after 10 s.
-const SILENCE: Duration = Duration::from_millis(1500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// A connection that was not used for this long is closed: its master has moved, left or lost its role.
-const IDLE: Duration = Duration::from_secs(600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Each peer has two connections, so that heartbeats never queue behind a large message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,7 +78,7 @@ impl Connections {
 
 impl Connection {
     fn is_usable(&self, lane: Lane, now: Instant) -> bool {
-        let silent = lane == Lane::Control && self.waiting_since.is_some_and(|since| now - since > SILENCE);
-        !silent && now - self.last_used < IDLE
+        let silent = lane == Lane::Control && self.waiting_since.is_some_and(|since| now - since > RESPONSE_TIMEOUT);
+        !silent && now - self.last_used < IDLE_TIMEOUT
     }
 }

@@ -48,7 +48,7 @@ impl Disk {
         let lock = File::create(folder.join(LOCK)).map_err(|e| failed(&e))?;
         lock.try_lock().map_err(|e| match e {
             std::fs::TryLockError::WouldBlock => {
-                Error::refused(format!("another process uses the data folder '{}': a folder has one master", folder.display()))
+                Error::refused(format!("another process uses the data folder '{}': give each master its own folder", folder.display()))
             }
             std::fs::TryLockError::Error(e) => failed(&e),
         })?;

@@ -49,7 +49,7 @@ impl Drop for Committed {
         let newer = self.newer().take();
         // Without it the node commits its log anew.
         if let Some(Err(e)) = newer.map(|bytes| self.disk.put_lazily(COMMITTED, &bytes)) {
-            tracing::debug!(error = %e, "how far the Raft log is committed was not written");
+            tracing::debug!(error = %e, "cannot write the Raft commit index");
         }
     }
 }
@@ -82,7 +82,7 @@ impl LogStore {
         }
         let disk = self.disk.clone();
         let done = tokio::task::spawn_blocking(move || write(&disk)).await;
-        done.map_err(|e| common::Error::internal(format!("a write of the Raft log ended early: {e}")))?
+        done.map_err(|e| common::Error::internal(format!("the task that writes the Raft log failed: {e}")))?
     }
 }
 

@@ -32,9 +32,9 @@ pub struct Applied {
     pub state: ClusterState,
 }
 
-/// A snapshot: bincode behind an envelope; the state in it is JSON, so that added fields need no new format.
+/// A snapshot: bincode in an envelope. The state inside is JSON, so that added fields need no new format.
 #[derive(Serialize, Deserialize)]
-struct Stored<S> {
+struct StoredSnapshot<S> {
     meta: SnapshotMeta<u64, BasicNode>,
     /// [`AsJson`] when written, its text when read.
     state: S,
@@ -71,7 +71,7 @@ impl Applied {
     /// # Errors
     /// `Internal`, if it does not encode.
     pub fn encode(&self) -> Result<Vec<u8>> {
-        envelope::encode(SNAPSHOT, FORMAT, &Stored { meta: self.meta(), state: AsJson(&self.state) })
+        envelope::encode(SNAPSHOT, FORMAT, &StoredSnapshot { meta: self.meta(), state: AsJson(&self.state) })
     }
 
     /// The state in a snapshot's bytes. Specs that are nested too deeply are [repaired](state::repair_state).
@@ -79,7 +79,7 @@ impl Applied {
     /// # Errors
     /// `Corrupt`.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
-        let Stored::<String> { meta, state } = envelope::decode(SNAPSHOT, FORMAT, bytes)?;
+        let StoredSnapshot::<String> { meta, state } = envelope::decode(SNAPSHOT, FORMAT, bytes)?;
         let mut state = json::from_deep_str(&state).map_err(|e| Error::corrupt(format!("the masters' state does not decode: {e}")))?;
         state::repair_state(&mut state);
         Ok(Self { last: meta.last_log_id, membership: meta.last_membership, state })

@@ -13,7 +13,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 /// The period and the timeout of heartbeats during a snapshot transfer; half of the shortest election timeout.
-const SNAPSHOT_HEARTBEAT: Duration = Duration::from_millis(250);
+const SNAPSHOT_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Reaches every node by the address that the membership has of it.
 #[derive(Clone, Debug)]
@@ -109,7 +109,7 @@ async fn suppress_elections(transport: &Transport, vote: Vote<u64>) -> Infallibl
     let empty = Append { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
     loop {
         // The snapshot RPC reports failures and higher votes.
-        let _ = heartbeat(transport, &empty, SNAPSHOT_HEARTBEAT).await;
-        tokio::time::sleep(SNAPSHOT_HEARTBEAT).await;
+        let _ = heartbeat(transport, &empty, SNAPSHOT_HEARTBEAT_INTERVAL).await;
+        tokio::time::sleep(SNAPSHOT_HEARTBEAT_INTERVAL).await;
     }
 }

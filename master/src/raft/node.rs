@@ -10,18 +10,18 @@ use std::time::Duration;
 /// A master node. Its id lies on its volume; an empty volume never gets an id that was used.
 pub type NodeId = u64;
 
-/// Raft's own heartbeat.
-const HEARTBEAT_MS: u64 = 100;
-/// Elections of several nodes on small machines; one node elects itself at once.
-const ELECTION_MS: (u64, u64) = (500, 1_000);
-/// Entries between snapshots: replaying so many at a start takes well under a second.
-const SNAPSHOT_EVERY: u64 = 2_000;
+/// The interval of Raft heartbeats.
+const HEARTBEAT_INTERVAL_MS: u64 = 100;
+/// The range of the election timeout, sized for small machines. A single node elects itself immediately.
+const ELECTION_TIMEOUT_MS: (u64, u64) = (500, 1_000);
+/// Entries between snapshots. Replaying this many at startup takes well under a second.
+const ENTRIES_PER_SNAPSHOT: u64 = 2_000;
 /// Bytes of a snapshot in one RPC.
 const SNAPSHOT_CHUNK_BYTES: u64 = 1 << 20;
 /// Time for one chunk; the last one includes decoding and storing the whole state. A timeout restarts the transfer.
-const SNAPSHOT_CHUNK_MS: u64 = 60_000;
-/// A node alone leads well before this.
-const ELECTED_WITHIN: Duration = Duration::from_secs(10);
+const SNAPSHOT_CHUNK_TIMEOUT_MS: u64 = 60_000;
+/// A single node elects itself well within this time.
+const SELF_ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A node that runs, as voter, as learner or not yet in the group.
 #[derive(Clone)]
@@ -47,34 +47,34 @@ pub(crate) fn has_history(disk: &Disk) -> Result<bool> {
 /// # Errors
 /// `Unavailable` if the disk cannot be written, `Internal`.
 pub(crate) fn begin_with(disk: &Disk, state: &Applied, values: &[(&str, &[u8])]) -> Result<()> {
-    let last = state.last.ok_or_else(|| Error::internal("a state to begin with has an entry"))?;
+    let last = state.last.ok_or_else(|| Error::internal("the initial state has no log id"))?;
     let (snapshot, log) = (state.encode()?, log::beginning(&last)?);
     let log = log.iter().map(|(key, value)| (*key, value.as_slice()));
     let all: Vec<_> = [(disk::SNAPSHOT, snapshot.as_slice())].into_iter().chain(log).chain(values.iter().copied()).collect();
     disk.put(&all)
 }
 
-/// Starts the node. `founds` makes a node that has no history the group's first voter, reached at that address.
+/// Starts the node. `bootstrap_address` makes a node that has no history the group's first voter, reached at that address.
 ///
 /// # Errors
 /// `Corrupt` for a damaged file, `Unavailable` if a node that is alone does not come to lead.
-pub async fn start(disk: &Disk, id: NodeId, founds: Option<&str>, net: SharedNet) -> Result<Started> {
+pub async fn start(disk: &Disk, id: NodeId, bootstrap_address: Option<&str>, net: SharedNet) -> Result<Started> {
     let machine = Machine::open(disk.clone())?;
     let failed = |e: &dyn std::fmt::Display| Error::unavailable(format!("Raft node {id} does not start: {e}"));
     let config = Config {
         cluster_name: "stele".into(),
-        heartbeat_interval: HEARTBEAT_MS,
-        election_timeout_min: ELECTION_MS.0,
-        election_timeout_max: ELECTION_MS.1,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
+        heartbeat_interval: HEARTBEAT_INTERVAL_MS,
+        election_timeout_min: ELECTION_TIMEOUT_MS.0,
+        election_timeout_max: ELECTION_TIMEOUT_MS.1,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(ENTRIES_PER_SNAPSHOT),
         snapshot_max_chunk_size: SNAPSHOT_CHUNK_BYTES,
-        install_snapshot_timeout: SNAPSHOT_CHUNK_MS,
+        install_snapshot_timeout: SNAPSHOT_CHUNK_TIMEOUT_MS,
         ..Config::default()
     };
     let config = Arc::new(config.validate().map_err(|e| failed(&e))?);
     let log = LogStore::new(disk.clone()).purging_behind(machine.durable_index());
     let raft = Raft::new(id, config, Peers::new(net), log, machine.clone()).await.map_err(|e| failed(&e))?;
-    if let Some(address) = founds
+    if let Some(address) = bootstrap_address
         && !raft.is_initialized().await.map_err(|e| failed(&e))?
     {
         let members = BTreeMap::from([(id, BasicNode::new(address))]);
@@ -83,7 +83,7 @@ pub async fn start(disk: &Disk, id: NodeId, founds: Option<&str>, net: SharedNet
     let voters = raft.with_raft_state(|state| state.membership_state.effective().voter_ids().collect::<Vec<NodeId>>());
     let alone = voters.await.map_err(|e| failed(&e))? == [id];
     if alone {
-        raft.wait(Some(ELECTED_WITHIN)).current_leader(id, "start").await.map_err(|e| failed(&e))?;
+        raft.wait(Some(SELF_ELECTION_TIMEOUT)).current_leader(id, "start").await.map_err(|e| failed(&e))?;
         // Everything committed before is applied before anyone is served.
         raft.ensure_linearizable().await.map_err(|e| failed(&e))?;
     }

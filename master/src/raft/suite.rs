@@ -1,7 +1,7 @@
 //! openraft's own storage tests against our store, and a node that takes up its snapshot.
 
 use super::{Disk, LogStore, Machine, Started, StorageResult, TypeConfig, start};
-use crate::entry::{Entry, What};
+use crate::entry::{Entry, Operation};
 use common::envelope::AsJson;
 use common::time::Micros;
 use openraft::testing::{StoreBuilder, Suite};
@@ -52,7 +52,7 @@ fn a_data_folder_has_one_master() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_starts_from_its_snapshot_and_the_log_after_it() {
     let folder = tempfile::tempdir().unwrap();
-    let register = || Entry { at: Micros(1), what: What::Command(AsJson(Command::RegisterServer)) };
+    let register = || Entry { at: Micros(1), what: Operation::Command(AsJson(Command::RegisterServer)) };
     let mut before = None;
     for life in 1..=3usize {
         let disk = Disk::open(folder.path()).unwrap();

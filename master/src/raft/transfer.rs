@@ -5,7 +5,7 @@
 
 use super::TypeConfig;
 use super::transport::{Call, Failure, Transport};
-use crate::entry::What;
+use crate::entry::Operation;
 use crate::{json, offload};
 use openraft::error::NetworkError;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
@@ -65,5 +65,5 @@ fn last_log_id(request: &Append) -> Option<LogId<u64>> {
 
 fn is_large(entry: &Entry<TypeConfig>) -> bool {
     let EntryPayload::Normal(entry) = &entry.payload else { return false };
-    matches!(&entry.what, What::Command(command) if json::exceeds(&command.0, offload::LARGE_BYTES))
+    matches!(&entry.what, Operation::Command(command) if json::exceeds(&command.0, offload::LARGE_BYTES))
 }

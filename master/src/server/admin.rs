@@ -1,8 +1,8 @@
 //! What operators see: the committed state together with what servers report.
 
 use super::node::Node;
-use crate::policy::Memory;
-use crate::state::{ClusterState, Step, TableProcedure, TableStep, Tablet, UnderWay};
+use crate::policy::SoftState;
+use crate::state::{ClusterState, Step, TableProcedure, TableStep, Tablet, TabletProcedure};
 use bytes::Bytes;
 use common::ids::{ProcedureId, ServerId, TableId, TabletId};
 use protocol::rpc::master::{Load, ProcedureView, Reply, ServerView, TabletState, TabletView};
@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 /// See [`Command::ListServers`](protocol::rpc::master::Command::ListServers).
 pub(super) fn servers(node: &Node) -> Reply {
     let (applied, now) = (node.state(), node.now());
-    let memory = node.memory();
+    let soft_state = node.soft_state();
     let state = &applied.state;
     let mut views: BTreeMap<ServerId, ServerView> = BTreeMap::new();
     for (id, server) in &state.servers {
-        let seen = memory.report_of(*id, server.incarnation);
+        let seen = soft_state.report_of(*id, server.incarnation);
         let silent = seen.map(|seen| now.monotonic.saturating_sub(seen.at.monotonic).as_millis() as u64);
         let view = ServerView {
             id: *id,
@@ -34,7 +34,7 @@ pub(super) fn servers(node: &Node) -> Reply {
     for (id, tablet) in &state.tablets {
         let Some(view) = tablet.owner.and_then(|(server, _)| views.get_mut(&server)) else { continue };
         view.tablets += 1;
-        if let Some(report) = memory.report_on(*id, tablet) {
+        if let Some(report) = soft_state.report_on(*id, tablet) {
             view.bytes += report.bytes;
             view.load.reads += report.load.reads;
             view.load.writes += report.load.writes;
@@ -56,12 +56,12 @@ pub(super) fn tablets(node: &Node, table: Option<TableId>, after: Option<&(Strin
     found.sort_unstable_by(|a, b| (a.0, a.1).cmp(&(b.0, b.1)));
     let more = found.len() > limit;
     found.truncate(limit);
-    let memory = node.memory();
-    Reply::Tablets { tablets: found.into_iter().map(|(_, _, id, tablet)| tablet_view(state, &memory, id, tablet)).collect(), more }
+    let soft_state = node.soft_state();
+    Reply::Tablets { tablets: found.into_iter().map(|(_, _, id, tablet)| tablet_view(state, &soft_state, id, tablet)).collect(), more }
 }
 
-fn tablet_view(state: &ClusterState, memory: &Memory, id: TabletId, tablet: &Tablet) -> TabletView {
-    let report = memory.report_on(id, tablet);
+fn tablet_view(state: &ClusterState, soft_state: &SoftState, id: TabletId, tablet: &Tablet) -> TabletView {
+    let report = soft_state.report_on(id, tablet);
     let step = tablet.procedure.and_then(|p| state.procedures.get(&p)).map(|p| p.step);
     let standing = match (tablet.owner, report.map(|r| &r.state)) {
         (None, _) => "waiting".to_owned(),
@@ -98,7 +98,7 @@ pub(super) fn procedures(node: &Node) -> Reply {
     Reply::Procedures { procedures: all }
 }
 
-fn view(id: ProcedureId, under_way: &UnderWay) -> ProcedureView {
+fn view(id: ProcedureId, under_way: &TabletProcedure) -> ProcedureView {
     let step = match under_way.step {
         Step::Choosing => "choosing",
         Step::Closing => "closing",

@@ -1,3 +1,8 @@
+//! Assignment stream: turns successive cluster states into the heartbeat replies for one tablet server incarnation.
+//!
+//! The first reply lists all desired tablets and their tables. Later replies are deltas from the version that the server last
+//! acknowledged.
+
 use crate::raft::Applied;
 use crate::state::{self, ByTable, ClusterState};
 use crate::timing::LEASE;
@@ -9,12 +14,12 @@ use protocol::rpc::master::{Assignments, DesiredTablet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What one heartbeat stream has been told.
+/// The state of one heartbeat stream.
 ///
-/// The list follows the states in the time of what differs between them; its versions are theirs, so that they grow over
-/// leaders. A stream begins with all of it; then goes what changed since the version that the server last said it had.
+/// Updating the list of tablets costs O(changes). Its versions are those of the cluster state, so they keep growing across
+/// leaders.
 #[derive(Debug)]
-pub(super) struct Told {
+pub(super) struct AssignmentStream {
     server: ServerId,
     incarnation: Incarnation,
     /// The newest report answered after leadership was confirmed.
@@ -36,10 +41,10 @@ pub(super) struct Told {
     assigning: bool,
 }
 
-impl Told {
-    /// Nothing yet, to a life of a server.
+impl AssignmentStream {
+    /// Nothing yet, to an incarnation of a server.
     pub(super) fn new(server: ServerId, incarnation: Incarnation, state: &ClusterState) -> Self {
-        let mut told = Self {
+        let mut stream = Self {
             server,
             incarnation,
             answers: 0,
@@ -54,20 +59,20 @@ impl Told {
             assigning: true,
         };
         for desired in state::desired(state, server, incarnation) {
-            *told.counts.entry(desired.table).or_default() += 1;
-            told.list.set(desired);
+            *stream.counts.entry(desired.table).or_default() += 1;
+            stream.list.set(desired);
         }
-        let tables: Vec<_> = told.counts.keys().filter_map(|id| state.tables.get(id)).cloned().collect();
-        tables.into_iter().for_each(|table| _ = told.tables.set(table));
-        told
+        let tables: Vec<_> = stream.counts.keys().filter_map(|id| state.tables.get(id)).cloned().collect();
+        tables.into_iter().for_each(|table| _ = stream.tables.set(table));
+        stream
     }
 
     pub(super) fn is(&self, server: ServerId, incarnation: Incarnation) -> bool {
         (self.server, self.incarnation) == (server, incarnation)
     }
 
-    /// The server says which version it has. What it had before this stream began is not counted on.
-    pub(super) fn has(&mut self, version: u64) {
+    /// Records the version that the server has. A version from before this stream started is ignored.
+    pub(super) fn acknowledge(&mut self, version: u64) {
         if self.sent.is_some_and(|sent| version <= sent) && version >= self.list_began() {
             self.has = Some(version);
             self.list.told(version);
@@ -81,11 +86,11 @@ impl Told {
         self.has.unwrap_or(0)
     }
 
-    /// Orders after `applied`.
-    pub(super) fn orders(&mut self, applied: &Applied, term: u64) -> Assignments {
+    /// The next message for the server, as of `applied`.
+    pub(super) fn assignments(&mut self, applied: &Applied, term: u64) -> Assignments {
         self.follow(&applied.state);
         self.assigning = self.assigning && self.awaits_tablets(&applied.state);
-        let fenced = self.is_over(applied);
+        let fenced = self.is_fenced(applied);
         let version = self.list.version();
         self.sent = Some(version);
         let (desired, tables) =
@@ -108,11 +113,11 @@ impl Told {
         (self.list.since(self.has), self.tables.since(self.has))
     }
 
-    /// Whether a change of state gives the server anything new.
-    pub(super) fn is_news(&mut self, applied: &Applied) -> bool {
+    /// Whether the new state changes anything for this server.
+    pub(super) fn has_updates(&mut self, applied: &Applied) -> bool {
         self.follow(&applied.state);
         let sent = self.sent.unwrap_or(0);
-        self.is_over(applied) || self.list.has_changed_since(sent) || self.tables.has_changed_since(sent)
+        self.is_fenced(applied) || self.list.has_changed_since(sent) || self.tables.has_changed_since(sent)
     }
 
     /// Brings the list to a state; one that is older than what it follows is passed over.
@@ -180,8 +185,8 @@ impl Told {
         leaves_no_log && servers.iter().any(|(id, s)| *id != self.server && s.live && !s.draining)
     }
 
-    /// Whether this life was replaced or declared dead.
-    fn is_over(&self, applied: &Applied) -> bool {
+    /// Whether this incarnation was replaced or declared dead.
+    fn is_fenced(&self, applied: &Applied) -> bool {
         let server = applied.state.servers.get(&self.server);
         server.is_some_and(|s| s.incarnation > self.incarnation || s.incarnation == self.incarnation && !s.live)
     }
@@ -190,7 +195,7 @@ impl Told {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::{Assignment, Change, Entry, What};
+    use crate::entry::{Assignment, Change, Entry, Operation};
     use common::delta_sync::Replica;
     use common::envelope::AsJson;
     use common::schema::TableSpec;
@@ -199,7 +204,7 @@ mod tests {
     use protocol::rpc::master::Command;
 
     const SERVER: ServerId = ServerId(1);
-    const LIFE: Incarnation = Incarnation(1);
+    const INCARNATION: Incarnation = Incarnation(1);
 
     /// What happens to the cluster, to messages, or to the two ends of a stream.
     #[derive(Clone, Debug)]
@@ -232,13 +237,13 @@ mod tests {
         ]
     }
 
-    fn change(state: &mut ClusterState, what: What) {
+    fn change(state: &mut ClusterState, what: Operation) {
         // A command that is refused changes nothing, which is as good a history.
         let _ = state::apply(state, &Entry { at: Micros(1), what });
     }
 
     fn command(state: &mut ClusterState, command: Command) {
-        change(state, What::Command(AsJson(command)));
+        change(state, Operation::Command(AsJson(command)));
     }
 
     /// Two servers that live.
@@ -247,8 +252,8 @@ mod tests {
         for server in [SERVER, ServerId(2)] {
             command(&mut applied.state, Command::RegisterServer);
             let address = "host:1".into();
-            let started = Change::ServerStarted { server, incarnation: LIFE, address, log: LogKind::Object };
-            change(&mut applied.state, What::Change(started));
+            let started = Change::ServerStarted { server, incarnation: INCARNATION, address, log: LogKind::Object };
+            change(&mut applied.state, Operation::Change(started));
         }
         applied
     }
@@ -259,8 +264,8 @@ mod tests {
         if let Some(t) = state.tablets.get_mut(&tablet) {
             (t.logs, t.owner, t.open) = (Vec::new(), None, false);
         }
-        let assignment = Assignment { tablet, epoch: epoch.next(), server, incarnation: LIFE };
-        change(state, What::Change(Change::Assign(vec![assignment])));
+        let assignment = Assignment { tablet, epoch: epoch.next(), server, incarnation: INCARNATION };
+        change(state, Operation::Change(Change::Assign(vec![assignment])));
     }
 
     fn happen(state: &mut ClusterState, event: &Event) {
@@ -275,7 +280,7 @@ mod tests {
             Event::Open(tablet) => {
                 let tablet = TabletId(tablet);
                 let Some(epoch) = state.tablets.get(&tablet).map(|t| t.epoch) else { return };
-                change(state, What::Change(Change::TabletsOpened(vec![(tablet, epoch)])));
+                change(state, Operation::Change(Change::TabletsOpened(vec![(tablet, epoch)])));
             }
             Event::Send(_) | Event::Report(_) | Event::NewStream | Event::Restart => {}
         }
@@ -289,10 +294,10 @@ mod tests {
     }
 
     impl Follower {
-        fn take(&mut self, orders: Assignments) {
-            if self.list.fits(&orders.desired) && self.tables.fits(&orders.tables) {
-                self.list.take(orders.desired).unwrap();
-                self.tables.take(orders.tables).unwrap();
+        fn take(&mut self, assignments: Assignments) {
+            if self.list.fits(&assignments.desired) && self.tables.fits(&assignments.tables) {
+                self.list.take(assignments.desired).unwrap();
+                self.tables.take(assignments.tables).unwrap();
             }
         }
 
@@ -307,24 +312,24 @@ mod tests {
         #[test]
         fn a_server_has_its_version_of_the_list_and_catches_up(events in proptest::collection::vec(events(), 1..100)) {
             let mut applied = cluster();
-            let mut told = Told::new(SERVER, LIFE, &applied.state);
+            let mut stream = AssignmentStream::new(SERVER, INCARNATION, &applied.state);
             let mut follower = Follower::default();
             let mut history = BTreeMap::new();
             for event in events {
                 happen(&mut applied.state, &event);
-                history.insert(applied.state.version, state::desired(&applied.state, SERVER, LIFE));
+                history.insert(applied.state.version, state::desired(&applied.state, SERVER, INCARNATION));
                 match event {
                     Event::Send(comes) => {
-                        let orders = told.orders(&applied, 1);
-                        prop_assert!(!told.is_news(&applied));
+                        let assignments = stream.assignments(&applied, 1);
+                        prop_assert!(!stream.has_updates(&applied));
                         if comes {
-                            follower.take(orders);
+                            follower.take(assignments);
                         }
                     }
-                    Event::Report(true) => told.has(follower.version()),
-                    Event::NewStream => told = Told::new(SERVER, LIFE, &applied.state),
+                    Event::Report(true) => stream.acknowledge(follower.version()),
+                    Event::NewStream => stream = AssignmentStream::new(SERVER, INCARNATION, &applied.state),
                     Event::Restart => {
-                        (told, follower) = (Told::new(SERVER, LIFE, &applied.state), Follower::default());
+                        (stream, follower) = (AssignmentStream::new(SERVER, INCARNATION, &applied.state), Follower::default());
                     }
                     _ => {}
                 }
@@ -333,9 +338,9 @@ mod tests {
                     prop_assert!(follower.list.iter().all(|d| follower.tables.get(&d.table).is_some()));
                 }
             }
-            told.has(follower.version());
-            follower.take(told.orders(&applied, 1));
-            let wanted = state::desired(&applied.state, SERVER, LIFE);
+            stream.acknowledge(follower.version());
+            follower.take(stream.assignments(&applied, 1));
+            let wanted = state::desired(&applied.state, SERVER, INCARNATION);
             prop_assert_eq!(follower.list.iter().cloned().collect::<Vec<_>>(), wanted);
             let tables: Vec<_> = follower.tables.iter().map(|t| t.id).collect();
             let needed: BTreeSet<_> = follower.list.iter().map(|d| d.table).collect();
@@ -348,27 +353,27 @@ mod tests {
         let mut applied = cluster();
         happen(&mut applied.state, &Event::Create(1));
         (1..=3).for_each(|id| happen(&mut applied.state, &Event::Assign(id, 1)));
-        let mut told = Told::new(SERVER, LIFE, &applied.state);
+        let mut stream = AssignmentStream::new(SERVER, INCARNATION, &applied.state);
         let mut follower = Follower::default();
-        let first = told.orders(&applied, 1);
+        let first = stream.assignments(&applied, 1);
         assert_eq!((first.desired.base, first.desired.part.put.len(), first.tables.part.put.len()), (None, 3, 1));
         follower.take(first);
-        told.has(follower.version());
+        stream.acknowledge(follower.version());
         happen(&mut applied.state, &Event::Open(1));
-        let opened = told.orders(&applied, 1);
+        let opened = stream.assignments(&applied, 1);
         assert_eq!(opened.desired.part.put.len(), 1, "only the opened tablet has a new manifest epoch");
         follower.take(opened);
-        told.has(follower.version());
-        assert!(!told.is_news(&applied));
+        stream.acknowledge(follower.version());
+        assert!(!stream.has_updates(&applied));
         happen(&mut applied.state, &Event::Assign(2, 2));
-        assert!(told.is_news(&applied));
-        let orders = told.orders(&applied, 1);
-        assert_eq!((orders.desired.part.put.len(), &orders.desired.part.gone), (0, &vec![TabletId(2)]));
-        assert!(orders.tables.part.is_empty());
+        assert!(stream.has_updates(&applied));
+        let assignments = stream.assignments(&applied, 1);
+        assert_eq!((assignments.desired.part.put.len(), &assignments.desired.part.gone), (0, &vec![TabletId(2)]));
+        assert!(assignments.tables.part.is_empty());
         // It is lost; the next orders name it again, and nothing else.
-        assert_eq!(told.orders(&applied, 1).desired.part.gone, [TabletId(2)]);
-        follower.take(told.orders(&applied, 1));
-        told.has(follower.version());
-        assert!(told.orders(&applied, 1).desired.part.is_empty());
+        assert_eq!(stream.assignments(&applied, 1).desired.part.gone, [TabletId(2)]);
+        follower.take(stream.assignments(&applied, 1));
+        stream.acknowledge(follower.version());
+        assert!(stream.assignments(&applied, 1).desired.part.is_empty());
     }
 }

@@ -2,17 +2,12 @@
 
 use super::node::Node;
 use common::grpc_status::{not_executed, was_not_executed};
-use common::limits::MAX_RPC_MESSAGE_BYTES;
 use common::{Error, Result};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
-use parking_lot::Mutex;
 use protocol::rpc::Json;
-use protocol::rpc::channel;
 use protocol::rpc::master_service::master_client::MasterClient;
-use protocol::rpc::net::SharedNet;
 use protocol::rpc::peer_check::is_wrong_cluster;
-use std::collections::HashMap;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
@@ -21,33 +16,6 @@ use tonic::{Request, Status, Streaming};
 const FORWARDED: &str = "stele-forwarded";
 
 type Answers = BoxStream<'static, Result<Json, Status>>;
-
-/// Connections to the other masters.
-#[derive(Debug)]
-pub(super) struct Others {
-    net: SharedNet,
-    /// By address. A plain lock, held for a look-up only.
-    open: Mutex<HashMap<String, Channel>>,
-}
-
-impl Others {
-    pub(super) fn new(net: SharedNet) -> Self {
-        Self { net, open: Mutex::default() }
-    }
-
-    /// A client of the master at `address`.
-    ///
-    /// # Errors
-    /// `InvalidArgument` if that is no address.
-    pub(super) fn at(&self, address: &str) -> Result<MasterClient<Channel>> {
-        let mut open = self.open.lock();
-        let channel = match open.get(address) {
-            Some(channel) => channel.clone(),
-            None => open.entry(address.to_owned()).or_insert(channel::lazy(&self.net, address)?).clone(),
-        };
-        Ok(MasterClient::new(channel).max_decoding_message_size(MAX_RPC_MESSAGE_BYTES).max_encoding_message_size(MAX_RPC_MESSAGE_BYTES))
-    }
-}
 
 /// The leader that a call should go on to; `None`: this node leads, or the call has gone on already.
 ///
@@ -58,7 +26,7 @@ pub(super) fn leader(node: &Node, call: &MetadataMap) -> Result<Option<MasterCli
         return Ok(None);
     }
     let address = node.leader_address().ok_or_else(|| Error::unavailable("this master does not lead: no leader is elected yet"))?;
-    node.others.at(&address).map(Some)
+    node.clients.at(&address).map(Some)
 }
 
 fn marked<T>(message: T) -> Request<T> {

@@ -1,4 +1,4 @@
-use super::assignment_stream::Told;
+use super::assignment_stream::AssignmentStream;
 use super::node::{Node, stopped};
 use common::{Error, Result};
 use protocol::rpc::Json;
@@ -20,45 +20,45 @@ pub(super) async fn serve(node: Arc<Node>, mut reports: Streaming<Json>, down: D
 async fn exchange(node: &Node, reports: &mut Streaming<Json>, down: &Down) -> Result<()> {
     let mut applied = node.applied.clone();
     let mut stop = node.stop.clone();
-    let mut told: Option<Told> = None;
+    let mut stream: Option<AssignmentStream> = None;
     loop {
-        let orders = tokio::select! {
+        let assignments = tokio::select! {
             () = stopped(&mut stop) => return Err(Error::unavailable("this master is shutting down")),
             report = reports.message() => match report.map_err(Error::from)? {
-                Some(report) => Some(answer(node, report.parse()?, &mut told).await?),
+                Some(report) => Some(answer(node, report.parse()?, &mut stream).await?),
                 None => return Ok(()),
             },
             changed = applied.changed() => {
                 changed.map_err(|_| Error::unavailable("this master is shutting down"))?;
-                push(node, &applied.borrow_and_update(), told.as_mut())
+                push(node, &applied.borrow_and_update(), stream.as_mut())
             }
         };
-        let Some(orders) = orders else { continue };
-        if down.send(Ok(Json::of(&orders)?)).await.is_err() || orders.fenced {
+        let Some(assignments) = assignments else { continue };
+        if down.send(Ok(Json::of(&assignments)?)).await.is_err() || assignments.fenced {
             return Ok(());
         }
     }
 }
 
 /// The answer to a report, after a confirmation of leadership that began after the report came.
-async fn answer(node: &Node, report: Report, told: &mut Option<Told>) -> Result<Assignments> {
+async fn answer(node: &Node, report: Report, stream: &mut Option<AssignmentStream>) -> Result<Assignments> {
     let (server, incarnation, sequence, has) = (report.server, report.incarnation, report.sequence, report.order_version);
-    let heard = hear(node, report)?;
-    node.confirm.leadership().await?;
+    let heard = record_report(node, report)?;
+    node.read_index.confirm_leadership().await?;
     let term = node.leads_in().ok_or_else(|| Error::unavailable("this master does not lead any more"))?;
     let applied = node.state();
-    if !told.as_ref().is_some_and(|t| t.is(server, incarnation)) {
-        *told = None;
+    if !stream.as_ref().is_some_and(|t| t.is(server, incarnation)) {
+        *stream = None;
     }
-    let told = told.get_or_insert_with(|| Told::new(server, incarnation, &applied.state));
-    told.has(has);
-    (told.answers, told.heard) = (sequence, heard);
-    Ok(told.orders(&applied, term))
+    let stream = stream.get_or_insert_with(|| AssignmentStream::new(server, incarnation, &applied.state));
+    stream.acknowledge(has);
+    (stream.answers, stream.heard) = (sequence, heard);
+    Ok(stream.assignments(&applied, term))
 }
 
-/// Notes a report; gives the newest one whose tablets are known. This needs no confirmed leadership, and must not wait for it:
-/// a server is not dead because the leader's own disk is slow.
-fn hear(node: &Node, report: Report) -> Result<Option<u64>> {
+/// Records a report, and returns the newest one whose tablets are known. This must not wait for a leadership check: a slow disk
+/// on the leader must not make a server look dead.
+fn record_report(node: &Node, report: Report) -> Result<Option<u64>> {
     let (applied, now) = (node.state(), node.now());
     if !applied.state.servers.contains_key(&report.server) {
         return Err(Error::refused(format!(
@@ -67,17 +67,17 @@ fn hear(node: &Node, report: Report) -> Result<Option<u64>> {
         )));
     }
     let Some(term) = node.leads_in() else { return Ok(None) };
-    let mut memory = node.memory();
-    memory.lead(term, &applied.state, now);
-    let heard = memory.heard(report, now);
-    drop(memory);
+    let mut soft_state = node.soft_state();
+    soft_state.lead(term, &applied.state, now);
+    let heard = soft_state.record_report(report, now);
+    drop(soft_state);
     node.wake.notify_one();
     Ok(heard)
 }
 
 /// Orders that nobody has asked for, if the change means anything to this server. They extend no lease.
-fn push(node: &Node, applied: &crate::raft::Applied, told: Option<&mut Told>) -> Option<Assignments> {
+fn push(node: &Node, applied: &crate::raft::Applied, stream: Option<&mut AssignmentStream>) -> Option<Assignments> {
     let term = node.leads_in()?;
-    let told = told?;
-    told.is_news(applied).then(|| told.orders(applied, term))
+    let stream = stream?;
+    stream.has_updates(applied).then(|| stream.assignments(applied, term))
 }

@@ -1,6 +1,6 @@
 //! Becoming part of the group: a number for an empty data folder, then a vote.
 
-use super::forward::Others;
+use super::master_clients::MasterClients;
 use super::node::{Node, stopped};
 use crate::identity::{self, Identity};
 use crate::raft::{Disk, NodeId};
@@ -11,36 +11,37 @@ use protocol::rpc::peer_check::master_error;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long an empty folder asks for a number.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Longest wait for one master.
-const ATTEMPT: Duration = Duration::from_secs(30);
-const BACKOFF: Duration = Duration::from_millis(200);
+/// How long a node with an empty data folder keeps asking for an id.
+const NODE_ID_TIMEOUT: Duration = Duration::from_secs(60);
+/// The timeout of one request to one master.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The fixed delay between attempts.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The number of a node whose data folder is empty; the folder is that node's from now on.
 ///
 /// # Errors
 /// `FailedPrecondition` if the masters are of another cluster; `Unavailable` if none gives a number for a minute.
-pub(super) async fn number(disk: &Disk, cluster: &Identity, masters: &[String], others: &Others) -> Result<NodeId> {
+pub(super) async fn number(disk: &Disk, cluster: &Identity, masters: &[String], clients: &MasterClients) -> Result<NodeId> {
     let ask = Command::NewMaster { cluster: cluster.cluster.clone() };
-    let mut last = Error::invalid("no other master is named");
+    let mut last = Error::invalid("`masters` lists no other master");
     let asking = async {
         loop {
             for address in masters {
-                match submit(others, address, &ask).await {
+                match submit(clients, address, &ask).await {
                     Ok(Reply::NewMaster { node }) => return Ok(node),
-                    Ok(other) => return Err(Error::internal(format!("a request for a node number was answered with {other:?}"))),
+                    Ok(other) => return Err(Error::internal(format!("unexpected reply to a request for a node id: {other:?}"))),
                     Err(e) if e.kind == ErrorKind::FailedPrecondition => return Err(e),
                     Err(e) => last = e.context(format!("master {address}")),
                 }
             }
-            tokio::time::sleep(BACKOFF).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     };
-    let given = tokio::time::timeout(PATIENCE, asking).await;
+    let given = tokio::time::timeout(NODE_ID_TIMEOUT, asking).await;
     let node = given
-        .map_err(|_| Error::unavailable(format!("no master gave this one a number within {} s; last: {last}", PATIENCE.as_secs())))??;
-    identity::remember(disk, cluster, node)?;
+        .map_err(|_| Error::unavailable(format!("no master assigned a node id within {} s; last error: {last}", NODE_ID_TIMEOUT.as_secs())))??;
+    identity::save(disk, cluster, node)?;
     Ok(node)
 }
 
@@ -49,14 +50,14 @@ pub(super) async fn group(node: Arc<Node>, address: String, masters: Vec<String>
     let mut stop = node.stop.clone();
     let mut complaint = None;
     loop {
-        let (known, votes) = super::members::standing(&node, node.id);
+        let (known, votes) = super::members::address_and_vote(&node, node.id);
         if votes && known.as_ref() == Some(&address) && super::members::others_at(&node, node.id, &address).is_empty() {
             return;
         }
         if node.leads_in().is_some() {
             // It need not ask anybody: it has moved, or was restored elsewhere.
             if let Err(e) = super::members::join(&node, node.id, address.clone()).await {
-                tracing::warn!(error = %e, "this master's address is not noted yet");
+                tracing::warn!(error = %e, "cannot record this master's address; will retry");
             }
         }
         let command = Command::JoinMaster { node: node.id, address: address.clone() };
@@ -64,7 +65,7 @@ pub(super) async fn group(node: Arc<Node>, address: String, masters: Vec<String>
             if *master == address {
                 continue;
             }
-            match submit(&node.others, master, &command).await {
+            match submit(&node.clients, master, &command).await {
                 Ok(_) => break,
                 Err(e) if complaint.as_ref() != Some(&e) => {
                     tracing::warn!(master, error = %e, "this master is not part of the group yet");
@@ -75,14 +76,14 @@ pub(super) async fn group(node: Arc<Node>, address: String, masters: Vec<String>
         }
         tokio::select! {
             () = stopped(&mut stop) => return,
-            () = tokio::time::sleep(BACKOFF) => {}
+            () = tokio::time::sleep(RETRY_DELAY) => {}
         }
     }
 }
 
-async fn submit(others: &Others, address: &str, command: &Command) -> Result<Reply> {
-    let mut client = others.at(address)?;
-    let asked = tokio::time::timeout(ATTEMPT, client.submit(Json::of(command)?)).await;
+async fn submit(clients: &MasterClients, address: &str, command: &Command) -> Result<Reply> {
+    let mut client = clients.at(address)?;
+    let asked = tokio::time::timeout(REQUEST_TIMEOUT, client.submit(Json::of(command)?)).await;
     asked
         .map_err(|_| Error::deadline(format!("master {address} does not answer")))?
         .map_err(|status| master_error(address, status))?

@@ -82,7 +82,7 @@ impl Threads {
 
     async fn run<T: Send + 'static>(&self, what: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
         let runtime = self.0.as_ref().ok_or_else(|| Error::internal("the master's threads have ended"))?;
-        runtime.spawn(what).await.map_err(|e| Error::internal(format!("a part of the master has panicked: {e}")))?
+        runtime.spawn(what).await.map_err(|e| Error::internal(format!("a task of the master panicked: {e}")))?
     }
 }
 

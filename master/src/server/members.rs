@@ -9,8 +9,8 @@ use protocol::rpc::master::{Command, MasterNode, Reply};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a new node may take for the log or a snapshot.
-const CATCH_UP: Duration = Duration::from_secs(20);
+/// How long a new node may take to receive the log or a snapshot.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 
 type Failure = RaftError<NodeId, ClientWriteError<NodeId, BasicNode>>;
 
@@ -20,9 +20,9 @@ type Failure = RaftError<NodeId, ClientWriteError<NodeId, BasicNode>>;
 /// `FailedPrecondition` for a node of another cluster; `Unavailable`.
 pub(super) async fn number(node: &Node, cluster: String) -> Result<Reply> {
     if cluster != node.cluster {
-        return Err(Error::refused(format!("this master is of cluster {}, not {cluster}: correct `masters` or `store`", node.cluster)));
+        return Err(Error::refused(format!("this master belongs to cluster {}, not {cluster}: correct `masters` or `store`", node.cluster)));
     }
-    let (index, _) = node.propose(crate::entry::What::Command(common::envelope::AsJson(Command::NewMaster { cluster }))).await?;
+    let (index, _) = node.propose(crate::entry::Operation::Command(common::envelope::AsJson(Command::NewMaster { cluster }))).await?;
     Ok(Reply::NewMaster { node: index })
 }
 
@@ -32,7 +32,7 @@ pub(super) async fn number(node: &Node, cluster: String) -> Result<Reply> {
 /// # Errors
 /// `Unavailable` if it cannot be reached, or while another change of the group is under way.
 pub(super) async fn join(node: &Node, id: NodeId, address: String) -> Result<Reply> {
-    let (known, votes) = standing(node, id);
+    let (known, votes) = address_and_vote(node, id);
     if known.as_ref() != Some(&address) {
         let at = BasicNode::new(&address);
         let change = match known {
@@ -48,7 +48,7 @@ pub(super) async fn join(node: &Node, id: NodeId, address: String) -> Result<Rep
         tracing::info!(node = id, address, "a master has joined");
     }
     for replaced in others_at(node, id, &address) {
-        tracing::info!(node = id, replaced, address, "a master has taken the place of one that lost its folder");
+        tracing::info!(node = id, replaced, address, "a new master replaced one that lost its data folder");
         remove(node, replaced).await?;
     }
     Ok(Reply::Done { catalog: node.state().state.version })
@@ -59,14 +59,14 @@ pub(super) async fn join(node: &Node, id: NodeId, address: String) -> Result<Rep
 /// # Errors
 /// `NotFound`; `FailedPrecondition` for the last voter; `Unavailable`.
 pub(super) async fn remove(node: &Node, id: NodeId) -> Result<Reply> {
-    let (known, votes) = standing(node, id);
+    let (known, votes) = address_and_vote(node, id);
     if known.is_none() {
         return Err(Error::not_found(format!("the group has no master node {id}")));
     }
     if votes {
         let voters = node.raft.metrics().borrow().membership_config.membership().voter_ids().count();
         if voters == 1 {
-            return Err(Error::refused(format!("master node {id} is the only one that votes: let another one join first")));
+            return Err(Error::refused(format!("master node {id} is the only voter: add another master first")));
         }
         node.raft.change_membership(ChangeMembers::RemoveVoters(BTreeSet::from([id])), false).await.map_err(|e| failed(id, &e))?;
     } else {
@@ -96,8 +96,8 @@ pub(super) fn list(node: &Node) -> Reply {
     Reply::Masters { nodes: nodes.collect() }
 }
 
-/// A node's address, if the group has it, and whether it votes.
-pub(super) fn standing(node: &Node, id: NodeId) -> (Option<String>, bool) {
+/// A node's address, if it is a member, and whether it is a voter.
+pub(super) fn address_and_vote(node: &Node, id: NodeId) -> (Option<String>, bool) {
     let metrics = node.raft.metrics();
     let metrics = metrics.borrow();
     let members = metrics.membership_config.membership();
@@ -120,13 +120,13 @@ async fn caught_up(node: &Node, id: NodeId) -> Result<()> {
         matched.is_some_and(|log| log.index >= committed)
     };
     let mut metrics = node.raft.metrics();
-    let waited = tokio::time::timeout(CATCH_UP, metrics.wait_for(has)).await;
+    let waited = tokio::time::timeout(CATCH_UP_TIMEOUT, metrics.wait_for(has)).await;
     match waited {
         Ok(Ok(_)) => Ok(()),
-        _ => Err(Error::unavailable(format!("master node {id} has not caught up within {} s: is its address right?", CATCH_UP.as_secs()))),
+        _ => Err(Error::unavailable(format!("master node {id} has not caught up within {} s: check its address", CATCH_UP_TIMEOUT.as_secs()))),
     }
 }
 
 fn failed(id: NodeId, e: &Failure) -> Error {
-    Error::unavailable(format!("the group of masters cannot change for node {id} now: {e}"))
+    Error::unavailable(format!("cannot change the Raft membership for node {id}: {e}"))
 }

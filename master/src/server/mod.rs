@@ -1,19 +1,29 @@
-//! The running master: gRPC, the leader's loop, start and shutdown.
+//! The master server: gRPC services, the leader loop, startup and shutdown.
 //!
-//! `node` is what all of them share; `submit`, `heartbeat` and `watch` are the three calls of
-//! `stele.v1.Master`; `leader` is the loop that carries out what [`crate::policy::decide`] decides; `fencing` ends dead lives' logs, `procedures`
-//! (with `pins`) puts new tablets' manifests and deletes ended ones, `copies` takes snapshots and copies tables; `admin` is what operators see;
-//! `confirm` bundles rounds of leadership confirmation; `forward` hands a follower's
-//! calls to the leader, `members` changes the group, `join` makes this node part of it, `peers` hears the other nodes; `readiness` answers `/readyz`; `start` puts it together, `master` gives it threads of its own.
+//! - `master` gives the server its own runtime, and `start` assembles and stops it.
+//! - `node` holds the state that all parts share. It includes `in_flight` (background tasks) and `master_clients` (connections).
+//! - `service` implements `stele.v1.Master` through `submit`, `heartbeat` and `watch`. On a follower, `forward` relays the calls
+//!   to the leader.
+//! - `assignment_stream` computes the replies of one heartbeat stream.
+//! - `admin` lists servers, tablets, procedures and snapshots for operators.
+//! - `leader` is the loop that commits the decisions of [`crate::policy::decide`].
+//! - `fencing` fences the WALs of dead incarnations.
+//! - `procedures` writes the manifests of new tablets and deletes obsolete tablets, with object pins from `pins`.
+//! - `table_procedures` takes snapshots, and clones, backs up and restores tables.
+//! - `read_index` confirms leadership in batches.
+//! - `members` changes the Raft membership, `join` adds this node to it, and `peers` serves the Raft RPCs.
+//! - `readiness` answers `/readyz`.
 
 mod admin;
 mod assignment_stream;
 mod fencing;
 mod forward;
 mod heartbeat;
+mod in_flight;
 mod join;
 mod leader;
 mod master;
+mod master_clients;
 mod members;
 mod node;
 mod peers;

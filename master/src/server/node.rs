@@ -1,11 +1,9 @@
-use super::fencing::Fencing;
-use super::forward::Others;
-use super::procedures::Working;
-use super::read_index::Confirm;
-use super::table_procedures::Progress;
-use crate::checkpoint::Copier;
-use crate::entry::{Change, Entry, What};
-use crate::policy::{Memory, Now};
+use super::in_flight::{FenceAttempts, ProcedureProgress, RunningTasks};
+use super::master_clients::MasterClients;
+use super::read_index::ReadIndex;
+use crate::checkpoint::Checkpointer;
+use crate::entry::{Change, Entry, Operation};
+use crate::policy::{SoftState, Now};
 use crate::raft::{Applied, NodeId, Raft};
 use common::store::SharedStore;
 use common::time::SharedClock;
@@ -25,23 +23,23 @@ pub(super) struct Node {
     pub(super) clock: SharedClock,
     /// Validates commands before they are proposed.
     pub(super) admission: crate::admission::Admission,
-    pub(super) confirm: Confirm,
-    pub(super) copier: Copier,
+    pub(super) read_index: ReadIndex,
+    pub(super) checkpointer: Checkpointer,
     /// The object store.
     pub(super) store: SharedStore,
-    pub(super) fencing: Fencing,
-    /// Procedures and endings that a task is at.
-    pub(super) working: Working,
+    pub(super) fencing: FenceAttempts,
+    /// The running tasks for procedures and obsolete tablets.
+    pub(super) tasks: RunningTasks,
     /// How far procedures on tables are.
-    pub(super) progress: Progress,
+    pub(super) progress: ProcedureProgress,
     /// What it does with tablets by itself.
     pub(super) policy: MasterConfig,
     /// The cluster's id.
     pub(super) cluster: String,
-    /// The other masters.
-    pub(super) others: Others,
-    /// Guards what the leader has heard; plain, because nothing is awaited under it.
-    memory: Mutex<Memory>,
+    /// Connections to the other masters.
+    pub(super) clients: MasterClients,
+    /// Never held across an await.
+    soft_state: Mutex<SoftState>,
     /// Wakes the leader's loop.
     pub(super) wake: Notify,
     /// True once the master shuts down.
@@ -55,30 +53,30 @@ impl Node {
         raft: Raft,
         applied: watch::Receiver<Arc<Applied>>,
         clock: SharedClock,
-        copier: Copier,
+        checkpointer: Checkpointer,
         store: SharedStore,
         policy: MasterConfig,
         cluster: String,
-        others: Others,
+        clients: MasterClients,
         stop: watch::Receiver<bool>,
     ) -> Self {
-        let confirm = Confirm::start(raft.clone());
+        let read_index = ReadIndex::start(raft.clone());
         Self {
             id,
             raft,
             applied,
             clock,
             admission: crate::admission::Admission::default(),
-            confirm,
-            copier,
+            read_index,
+            checkpointer,
             store,
-            fencing: Fencing::default(),
-            working: Working::default(),
-            progress: Progress::default(),
+            fencing: FenceAttempts::default(),
+            tasks: RunningTasks::default(),
+            progress: ProcedureProgress::default(),
             policy,
             cluster,
-            others,
-            memory: Mutex::default(),
+            clients,
+            soft_state: Mutex::default(),
             wake: Notify::new(),
             stop,
         }
@@ -92,9 +90,8 @@ impl Node {
         self.applied.borrow().clone()
     }
 
-    pub(super) fn memory(&self) -> MutexGuard<'_, Memory> {
-        // Memory stays sound whatever panicked: each of its methods changes one thing.
-        self.memory.lock()
+    pub(super) fn soft_state(&self) -> MutexGuard<'_, SoftState> {
+        self.soft_state.lock()
     }
 
     /// The term this node leads in; `None` if another one leads.
@@ -131,14 +128,14 @@ impl Node {
 
     /// Commits and applies a change of the leader's own.
     pub(super) async fn change(&self, change: Change) -> Result<()> {
-        self.propose(What::Change(change)).await.map(|_| ())
+        self.propose(Operation::Change(change)).await.map(|_| ())
     }
 
     /// Commits and applies an entry; gives its index too.
     ///
     /// # Errors
     /// The state machine's; `Unavailable` if it was not committed or the outcome is unknown.
-    pub(super) async fn propose(&self, what: What) -> Result<(u64, Reply)> {
+    pub(super) async fn propose(&self, what: Operation) -> Result<(u64, Reply)> {
         let entry = Entry { at: self.clock.now(), what };
         match self.raft.client_write(entry).await {
             Ok(response) => Ok((response.log_id.index, response.data.0?)),

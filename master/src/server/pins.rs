@@ -1,7 +1,7 @@
 //! Object pins for the leader's own procedures: entries of the Raft log.
 
 use super::node::Node;
-use crate::entry::What;
+use crate::entry::Operation;
 use common::Result;
 use common::envelope::AsJson;
 use common::ids::{Epoch, TabletId};
@@ -24,7 +24,7 @@ impl NodePins {
     }
 
     async fn commit(&self, command: Command) -> Result<()> {
-        self.node()?.propose(What::Command(AsJson(command))).await.map(|_| ())
+        self.node()?.propose(Operation::Command(AsJson(command))).await.map(|_| ())
     }
 }
 
@@ -54,7 +54,7 @@ impl ObjectPins for NodePins {
 
     async fn deletable(&self, home: TabletId, epoch: Epoch, objects: &[SstableName]) -> Result<Vec<SstableName>> {
         let node = self.node()?;
-        node.confirm.leadership().await?;
+        node.read_index.confirm_leadership().await?;
         node.state().state.deletable(home, epoch, objects)
     }
 }

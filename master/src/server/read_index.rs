@@ -1,20 +1,24 @@
+//! ReadIndex leadership check: confirms with a quorum that this node still leads, before it serves a read or renews a lease.
+//!
+//! Each request is answered by a quorum round that starts after the request. All waiting requests share one round.
+
 use crate::raft::Raft;
 use common::{Error, Result};
 use openraft::error::{CheckIsLeaderError, RaftError};
 use tokio::sync::{mpsc, oneshot};
 
 /// Quorum rounds before a confirmation fails. openraft gives each 100 ms, which a follower that is writing to its disk can miss.
-const ATTEMPTS: usize = 3;
+const MAX_ATTEMPTS: usize = 3;
 
 type Waiter = oneshot::Sender<Result<()>>;
 
-/// Confirms leadership by a quorum round that begins after it was asked for: one round for all that wait.
+/// Confirms leadership with a quorum round that starts after the request. Waiting requests share one round.
 #[derive(Clone, Debug)]
-pub(super) struct Confirm {
+pub(super) struct ReadIndex {
     ask: mpsc::UnboundedSender<Waiter>,
 }
 
-impl Confirm {
+impl ReadIndex {
     /// Ends with the last handle.
     pub(super) fn start(raft: Raft) -> Self {
         let (ask, asked) = mpsc::unbounded_channel();
@@ -22,9 +26,11 @@ impl Confirm {
         Self { ask }
     }
 
+    /// Returns once a quorum has confirmed that this node leads.
+    ///
     /// # Errors
     /// `Unavailable`, if this node does not lead or reaches no quorum.
-    pub(super) async fn leadership(&self) -> Result<()> {
+    pub(super) async fn confirm_leadership(&self) -> Result<()> {
         let (waiter, answer) = oneshot::channel();
         let gone = || Error::unavailable("this master is shutting down");
         self.ask.send(waiter).map_err(|_| gone())?;
@@ -50,7 +56,7 @@ async fn confirm(raft: &Raft) -> Result<()> {
     loop {
         match raft.ensure_linearizable().await {
             Ok(_) => return Ok(()),
-            Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) if attempt < ATTEMPTS => attempt += 1,
+            Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) if attempt < MAX_ATTEMPTS => attempt += 1,
             Err(e) => return Err(Error::unavailable(format!("this master cannot confirm that it leads: {e}"))),
         }
     }

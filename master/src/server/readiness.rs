@@ -27,11 +27,11 @@ impl Readiness for MasterReadiness {
     async fn check(&self) -> Result<()> {
         let node =
             self.0.upgrade().filter(|node| !*node.stop.borrow()).ok_or_else(|| Error::unavailable("this master is shutting down"))?;
-        let (_, votes) = members::standing(&node, node.id);
+        let (_, votes) = members::address_and_vote(&node, node.id);
         if !votes {
             return Err(Error::unavailable("this master is not a voter of the Raft group"));
         }
-        let checked = async { if node.leads_in().is_some() { node.confirm.leadership().await } else { check_follower(&node).await } };
+        let checked = async { if node.leads_in().is_some() { node.read_index.confirm_leadership().await } else { check_follower(&node).await } };
         let late = |_| Error::unavailable("this master does not reach a quorum, or has not caught up with the leader");
         tokio::time::timeout(CHECK_TIMEOUT, checked).await.map_err(late)?
     }
@@ -40,10 +40,10 @@ impl Readiness for MasterReadiness {
 /// Asks the leader for its log position, and waits until this node has applied that entry.
 async fn check_follower(node: &Node) -> Result<()> {
     let address = node.leader_address().ok_or_else(|| Error::unavailable("no master leader is elected"))?;
-    let reply = node.others.at(&address)?.submit(Json::of(&Command::ListMasters)?).await;
+    let reply = node.clients.at(&address)?.submit(Json::of(&Command::ListMasters)?).await;
     let reply = reply.map_err(|status| Error::from(status).context(format!("leader {address}")))?.into_inner().parse()?;
     let Reply::Masters { nodes } = reply else {
-        return Err(Error::internal(format!("a request for the list of masters was answered with {reply:?}")));
+        return Err(Error::internal(format!("unexpected reply to a request for the list of masters: {reply:?}")));
     };
     if !nodes.iter().any(|member| member.node == node.id && member.votes) {
         return Err(Error::unavailable("the leader does not list this master as a voter"));

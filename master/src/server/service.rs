@@ -10,8 +10,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Messages that wait for a slow reader; only the newest state is ever sent, so few are enough.
-const QUEUED: usize = 2;
+/// Messages buffered for a slow reader. Only the newest state is sent, so a few are enough.
+const MAX_QUEUED_MESSAGES: usize = 2;
 
 /// `stele.v1.Master`.
 #[derive(Clone)]
@@ -38,7 +38,7 @@ impl Rpc for Service {
         if let Some(leader) = forward::leader(&self.node, request.metadata()).map_err(not_executed)? {
             return forward::heartbeat(leader, request.into_inner()).await.map(Response::new);
         }
-        let (down, answers) = mpsc::channel(QUEUED);
+        let (down, answers) = mpsc::channel(MAX_QUEUED_MESSAGES);
         tokio::spawn(heartbeat::serve(self.node.clone(), request.into_inner(), down));
         Ok(Response::new(Box::pin(ReceiverStream::new(answers))))
     }
@@ -48,7 +48,7 @@ impl Rpc for Service {
             return forward::watch(leader, request.into_inner()).await.map(Response::new);
         }
         let request = request.into_inner().parse::<WatchRequest>()?;
-        let (down, answers) = mpsc::channel(QUEUED);
+        let (down, answers) = mpsc::channel(MAX_QUEUED_MESSAGES);
         tokio::spawn(watch::serve(self.node.clone(), request, down));
         Ok(Response::new(Box::pin(ReceiverStream::new(answers))))
     }

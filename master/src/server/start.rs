@@ -1,11 +1,11 @@
-use super::forward::Others;
+use super::master_clients::MasterClients;
 use super::node::{Node, stopped};
 use super::peers::PeerService;
 use super::readiness::MasterReadiness;
 use super::service::Service;
 use super::{join, leader};
 use crate::checkpoint;
-use crate::identity::{self, WorkerPriority};
+use crate::identity::{self, Membership};
 use crate::raft::{self, Disk, Started};
 use common::identity::ClusterId;
 use common::limits::MAX_RPC_MESSAGE_BYTES;
@@ -25,8 +25,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tonic::transport::Server;
 
-/// How long a shutdown waits for what is under way, each time it waits.
-const DRAIN: Duration = Duration::from_secs(5);
+/// The limit on each wait during a shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running master node on the runtime that started it.
 pub struct Running {
@@ -34,8 +34,8 @@ pub struct Running {
     pub(super) cluster: String,
     node: Arc<Node>,
     disk: Disk,
-    /// Why it must end, once it must.
-    over: watch::Receiver<Option<Error>>,
+    /// Receives an error once a restored group has replaced this one.
+    fenced: watch::Receiver<Option<Error>>,
     stop: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
 }
@@ -52,14 +52,14 @@ impl Running {
         let store = around.open_store(&config.store)?;
         let RuntimeEnv { clock, net, .. } = around;
         store::prove_create_if_absent(&store).await?;
-        let standing = identity::settle(&disk, &store, !config.masters.is_empty()).await?;
-        let net = peer_check::bind(net, standing.cluster());
-        peer_check::check_masters(&net, &config.masters, &standing.cluster()).await?;
-        let others = Others::new(net.clone());
-        let (identity, id) = match standing {
-            WorkerPriority::Member(identity, id) => (identity, id),
-            WorkerPriority::New(identity) => {
-                let id = join::number(&disk, &identity, &config.masters, &others).await?;
+        let membership = identity::verify_or_create(&disk, &store, !config.masters.is_empty()).await?;
+        let net = peer_check::bind(net, membership.cluster());
+        peer_check::check_masters(&net, &config.masters, &membership.cluster()).await?;
+        let clients = MasterClients::new(net.clone());
+        let (identity, id) = match membership {
+            Membership::Member(identity, id) => (identity, id),
+            Membership::New(identity) => {
+                let id = join::number(&disk, &identity, &config.masters, &clients).await?;
                 (identity, id)
             }
         };
@@ -67,30 +67,30 @@ impl Running {
         let listening = net.listen(config.listen).await.map_err(taken)?;
         let bound = listening.address;
         let address = advertised(&config, bound)?;
-        let founds = identity::is_founder(id).then_some(address.as_str());
-        let Started { raft, machine, alone } = raft::start(&disk, id, founds, net.clone()).await?;
-        let (copier, copying) = checkpoint::open(store.clone(), raft.clone(), id, machine.watch(), alone).await?;
-        let over = copying.watch_over();
+        let bootstrap_address = identity::is_bootstrap_node(id).then_some(address.as_str());
+        let Started { raft, machine, alone } = raft::start(&disk, id, bootstrap_address, net.clone()).await?;
+        let (checkpointer, checkpoint_task) = checkpoint::open(store.clone(), raft.clone(), id, machine.watch(), alone).await?;
+        let fenced = checkpoint_task.watch_fenced();
         let (stop, stopping) = watch::channel(false);
         let (watch, cluster) = (machine.watch(), identity.cluster.clone());
-        let node = Node::new(id, raft, watch, clock, copier, store, config.clone(), cluster, others, stopping.clone());
+        let node = Node::new(id, raft, watch, clock, checkpointer, store, config.clone(), cluster, clients, stopping.clone());
         let node = Arc::new(node);
-        leader::look(&node).await;
+        leader::reconcile(&node).await;
         let tasks = vec![
             tokio::spawn(leader::run(node.clone())),
-            tokio::spawn(copying.run(stopping)),
+            tokio::spawn(checkpoint_task.run(stopping)),
             tokio::spawn(serve(node.clone(), listening, net)),
             tokio::spawn(join::group(node.clone(), address, config.masters)),
         ];
         tracing::info!(address = %bound, cluster = %identity.cluster, node = id, "master started");
-        Ok(Self { address: bound, cluster: identity.cluster, node, disk, over, stop, tasks })
+        Ok(Self { address: bound, cluster: identity.cluster, node, disk, fenced, stop, tasks })
     }
 
     /// See [`super::Master::failed`].
     pub async fn failed(&self) -> Error {
-        let mut over = self.over.clone();
+        let mut fenced = self.fenced.clone();
         tokio::select! {
-            Ok(why) = over.wait_for(Option::is_some) => why.clone().unwrap_or_else(|| Error::fenced("this group of masters is over")),
+            Ok(why) = fenced.wait_for(Option::is_some) => why.clone().unwrap_or_else(|| Error::fenced("this group of masters is over")),
             why = self.raft_failed() => why,
         }
     }
@@ -114,7 +114,7 @@ impl Running {
     pub async fn shutdown(self) -> Result<()> {
         self.stop.send_replace(true);
         for mut task in self.tasks {
-            if tokio::time::timeout(DRAIN, &mut task).await.is_err() {
+            if tokio::time::timeout(SHUTDOWN_TIMEOUT, &mut task).await.is_err() {
                 task.abort();
             }
         }
@@ -155,7 +155,7 @@ async fn serve(node: Arc<Node>, listening: Listening, net: SharedNet) {
     };
     let server = Server::builder().accept_http1(true).layer(ingress).add_service(service).add_service(peers);
     if let Err(e) = server.serve_with_incoming_shutdown(listening.incoming, ended).await {
-        tracing::error!(error = %e, "the master's RPC has ended");
+        tracing::error!(error = %e, "the master's RPC server failed");
     }
 }
 
@@ -166,7 +166,7 @@ async fn wait_free(disk: Disk) {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    if tokio::time::timeout(DRAIN, free).await.is_err() {
+    if tokio::time::timeout(SHUTDOWN_TIMEOUT, free).await.is_err() {
         tracing::warn!("the data folder is still in use after the shutdown");
     }
 }

@@ -1,6 +1,6 @@
 use super::node::Node;
 use super::{admin, members};
-use crate::entry::{Change, What};
+use crate::entry::{Change, Operation};
 use crate::{backup, state};
 use common::envelope::AsJson;
 use common::ids::{ClaimId, TableId};
@@ -15,7 +15,7 @@ use protocol::rpc::master::{Command, INGEST_TTL, Reply};
 pub(super) async fn submit(node: &Node, command: Command) -> Result<Reply> {
     match command {
         Command::GetCatalog => {
-            node.confirm.leadership().await?;
+            node.read_index.confirm_leadership().await?;
             Ok(Reply::Catalog(Box::new(state::catalog(&node.state().state))))
         }
         Command::KeepClaims { claims } => keep_claims(node, &claims),
@@ -25,12 +25,12 @@ pub(super) async fn submit(node: &Node, command: Command) -> Result<Reply> {
         Command::JoinMaster { node: id, address } => members::join(node, id, address).await,
         Command::RemoveMaster { node: id } => members::remove(node, id).await,
         Command::ListMasters => {
-            node.confirm.leadership().await?;
+            node.read_index.confirm_leadership().await?;
             Ok(members::list(node))
         }
         Command::ListServers => seen(node, admin::servers).await,
         Command::ListTablets { table, after, limit } => {
-            node.confirm.leadership().await?;
+            node.read_index.confirm_leadership().await?;
             Ok(admin::tablets(node, table, after.as_ref(), limit as usize))
         }
         Command::ListProcedures => seen(node, admin::procedures).await,
@@ -41,7 +41,7 @@ pub(super) async fn submit(node: &Node, command: Command) -> Result<Reply> {
             commit(node, Command::RestoreTable { location, name, contents }).await
         }
         Command::Deletable { home, epoch, objects } => {
-            node.confirm.leadership().await?;
+            node.read_index.confirm_leadership().await?;
             Ok(Reply::Deletable { objects: node.state().state.deletable(home, epoch, &objects)? })
         }
         // At each opening a tablet says what it names; mostly that is known, and costs no entry.
@@ -55,7 +55,7 @@ pub(super) async fn submit(node: &Node, command: Command) -> Result<Reply> {
 
 /// What this node sees as the leader.
 async fn seen(node: &Node, look: fn(&Node) -> Reply) -> Result<Reply> {
-    node.confirm.leadership().await?;
+    node.read_index.confirm_leadership().await?;
     Ok(look(node))
 }
 
@@ -80,11 +80,11 @@ async fn commit(node: &Node, command: Command) -> Result<Reply> {
             | Command::RegisterServer
     );
     let (command, permit) = node.admission.admit(command, &node.applied, node.clock.now()).await?;
-    let (index, reply) = node.propose(What::Command(AsJson(command))).await?;
+    let (index, reply) = node.propose(Operation::Command(AsJson(command))).await?;
     drop(permit);
     node.wake.notify_one();
     if alters {
-        node.copier.wait(index).await?;
+        node.checkpointer.wait(index).await?;
     }
     Ok(reply)
 }
@@ -106,9 +106,9 @@ fn keep_claims(node: &Node, claims: &[ClaimId]) -> Result<Reply> {
     node.check_leads()?;
     let (applied, now) = (node.state(), node.now());
     let (live, ended): (Vec<ClaimId>, Vec<ClaimId>) = claims.iter().copied().partition(|id| applied.state.claims.contains_key(id));
-    let mut memory = node.memory();
-    live.into_iter().for_each(|id| memory.keep_claim(id, now));
-    drop(memory);
+    let mut soft_state = node.soft_state();
+    live.into_iter().for_each(|id| soft_state.keep_claim(id, now));
+    drop(soft_state);
     if ended.is_empty() {
         return Ok(done(node));
     }
@@ -122,21 +122,21 @@ async fn open_ingest(node: &Node, name: &str, ingest: &str) -> Result<Reply> {
     let applied = node.state();
     let table = applied.state.table_named(name).ok_or_else(|| Error::not_found(format!("table '{name}' does not exist")))?;
     if table.kind != TableKind::Raw {
-        return Err(Error::invalid(format!("table '{name}' is not raw: only raw tables are loaded")));
+        return Err(Error::invalid(format!("table '{name}' is not raw: only raw tables accept a bulk ingest")));
     }
-    node.memory().keep_ingest(ingest, table.id, node.now());
+    node.soft_state().keep_ingest(ingest, table.id, node.now());
     commit_ingests(node).await
 }
 
 async fn close_ingest(node: &Node, ingest: &str) -> Result<Reply> {
     node.check_leads()?;
-    node.memory().end_ingest(ingest);
+    node.soft_state().end_ingest(ingest);
     commit_ingests(node).await
 }
 
 async fn commit_ingests(node: &Node) -> Result<Reply> {
     let state = node.state();
-    let mut open = node.memory().ingesting(INGEST_TTL, node.now());
+    let mut open = node.soft_state().ingesting(INGEST_TTL, node.now());
     open.retain(|table: &TableId| state.state.tables.contains_key(table));
     if open != state.state.ingesting {
         node.change(Change::Ingesting(open)).await?;

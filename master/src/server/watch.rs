@@ -10,13 +10,13 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-/// At least this long between two messages: a burst of changes is sent as one.
-const BURST: Duration = Duration::from_millis(5);
-/// And this much longer for each tablet: whoever follows indexes all of them anew.
-const BURST_PER_TABLET: Duration = Duration::from_micros(2);
-/// How often leadership is confirmed while nothing changes: a master that was cut off must not keep gateways on an old
-/// catalog for longer.
-const CONFIRM_EVERY: Duration = Duration::from_millis(500);
+/// The minimum time between two messages, so that a burst of changes is sent as one.
+const MIN_SEND_INTERVAL: Duration = Duration::from_millis(5);
+/// Extra time between messages for each tablet, because the watcher indexes all tablets again.
+const SEND_INTERVAL_PER_TABLET: Duration = Duration::from_micros(2);
+/// How often leadership is confirmed while nothing changes. It bounds how long a partitioned master keeps gateways on a stale
+/// catalog.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Sends what changes in the catalog, or the part of it that was asked for, whenever it is newer than what the caller knows, until
 /// either side ends.
@@ -35,7 +35,7 @@ async fn follow(node: &Node, request: &WatchRequest, down: &mpsc::Sender<Result<
     let mut known = request.known;
     let mut applied = node.applied.clone();
     let mut stop = node.stop.clone();
-    node.confirm.leadership().await?;
+    node.read_index.confirm_leadership().await?;
     // The catalog follows from the state, so one of this version is this one, whoever has sent it.
     let mut sent = Some(node.state()).filter(|now| now.state.version == known);
     keep_alive(node, request, known, down).await?;
@@ -43,10 +43,10 @@ async fn follow(node: &Node, request: &WatchRequest, down: &mpsc::Sender<Result<
         let newer = tokio::select! {
             () = stopped(&mut stop) => return Err(over()),
             newer = applied.wait_for(|a| a.state.version > known) => Some(newer.map_err(|_| over())?.clone()),
-            () = tokio::time::sleep(CONFIRM_EVERY) => None,
+            () = tokio::time::sleep(LEADER_CHECK_INTERVAL) => None,
         };
         let Some(newer) = newer else {
-            node.confirm.leadership().await?;
+            node.read_index.confirm_leadership().await?;
             keep_alive(node, request, known, down).await?;
             continue;
         };
@@ -56,7 +56,7 @@ async fn follow(node: &Node, request: &WatchRequest, down: &mpsc::Sender<Result<
             state::catalog_changes(before.as_deref(), &shown(&newer.state, request))
         };
         send(node, changes, down).await?;
-        let burst = BURST + BURST_PER_TABLET * u32::try_from(newer.state.tablets.len()).unwrap_or(u32::MAX);
+        let burst = MIN_SEND_INTERVAL + SEND_INTERVAL_PER_TABLET * u32::try_from(newer.state.tablets.len()).unwrap_or(u32::MAX);
         sent = Some(newer);
         tokio::time::sleep(burst).await;
     }
@@ -79,6 +79,6 @@ async fn send(node: &Node, changes: CatalogChanges, down: &mpsc::Sender<Result<J
 fn shown<'a>(state: &'a ClusterState, request: &WatchRequest) -> Cow<'a, ClusterState> {
     match &request.only {
         None => Cow::Borrowed(state),
-        Some(table) => Cow::Owned(state::part_for(state, table)),
+        Some(table) => Cow::Owned(state::upstream_state(state, table)),
     }
 }

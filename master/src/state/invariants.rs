@@ -19,7 +19,7 @@ pub fn check(state: &ClusterState) -> Result<(), String> {
         let derived = table.kind == TableKind::Derived;
         let mut definitions = state.definitions.values().chain(state.retired.values());
         if derived != state.derived.contains_key(id) || derived != definitions.any(|d| d.table == *id) {
-            return Err(format!("table {id} of kind {:?}: books or definition do not fit", table.kind));
+            return Err(format!("table {id} of kind {:?}: its refresh state or definition does not match", table.kind));
         }
     }
     references_exist(state)?;
@@ -88,16 +88,16 @@ fn seeds_lie_beside_production(state: &ClusterState) -> Result<(), String> {
 /// Who owns a tablet is live, and can read all of its logs.
 fn owners_have_lived(state: &ClusterState) -> Result<(), String> {
     for (id, tablet) in &state.tablets {
-        let Some((server, life)) = tablet.owner else {
+        let Some((server, incarnation)) = tablet.owner else {
             if tablet.open {
                 return Err(format!("tablet {id} is open without an owner"));
             }
             continue;
         };
-        let live = state.servers.get(&server).is_some_and(|s| s.live && s.incarnation == life);
-        if !live || !state.may_take(tablet, server, life) || tablet.logs.last().is_none_or(|l| (l.server, l.incarnation) != (server, life))
+        let live = state.servers.get(&server).is_some_and(|s| s.live && s.incarnation == incarnation);
+        if !live || !state.may_take(tablet, server, incarnation) || tablet.logs.last().is_none_or(|l| (l.server, l.incarnation) != (server, incarnation))
         {
-            return Err(format!("tablet {id} belongs to server {server}, incarnation {life}, which is over or does not have its logs"));
+            return Err(format!("tablet {id} belongs to server {server}, incarnation {incarnation}, which is over or does not have its logs"));
         }
     }
     Ok(())
@@ -120,7 +120,7 @@ fn procedures_have_their_tablets(state: &ClusterState) -> Result<(), String> {
         return Err(format!("tablet {id} names a procedure that does not have it"));
     }
     match state.ended.keys().find(|id| state.tablets.contains_key(*id)) {
-        Some(id) => Err(format!("tablet {id} has ended and is one")),
+        Some(id) => Err(format!("tablet {id} is both live and queued for deletion")),
         None => Ok(()),
     }
 }
@@ -135,7 +135,7 @@ fn snapshots_are_whole(state: &ClusterState) -> Result<(), String> {
         }
         let taken = state.copies.get(id).is_some_and(|p| p.is_under_way());
         if s.stage == SnapshotStage::Taking && !taken {
-            return Err(format!("nobody takes snapshot {id}"));
+            return Err(format!("no procedure is taking snapshot {id}"));
         }
         if s.stage != SnapshotStage::Dropping && s.name.is_some() && !names.insert((&s.table.name, &s.name)) {
             return Err(format!("snapshot {id} has the name of another one"));

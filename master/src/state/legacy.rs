@@ -4,8 +4,8 @@
 //! undecodable. A deep GC rule is replaced by an equivalent flat one. Deep `split_at` values are removed from the stored spec,
 //! which needs them only while the table's first tablets are created.
 
-use super::{ClusterState, TableWork};
-use crate::entry::{Entry, What};
+use super::{ClusterState, TableOperation};
+use crate::entry::{Entry, Operation};
 use common::Result;
 use common::schema::{GcRule, MAX_GC_RULE_DEPTH, MAX_SPLIT_VALUE_DEPTH, Table, TableSpec};
 use imbl::OrdMap;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// # Errors
 /// Those of the command.
 pub fn apply_repaired(state: &mut ClusterState, mut entry: Entry) -> Result<Reply> {
-    let What::Command(command) = &mut entry.what else { return super::apply(state, &entry) };
+    let Operation::Command(command) = &mut entry.what else { return super::apply(state, &entry) };
     repair_backup(&mut command.0);
     let mut deep_splits = false;
     for spec in declared_specs(&mut command.0) {
@@ -56,8 +56,8 @@ pub fn repair_state(state: &mut ClusterState) {
         &mut state.copies,
         |procedure| procedure.new_table().is_some_and(|table| is_too_deep(&table.spec)),
         |procedure| match &mut Arc::make_mut(procedure).what {
-            TableWork::Clone { table, .. } | TableWork::Restore { table, .. } => repair_table(Arc::make_mut(table)),
-            TableWork::Snapshot { .. } | TableWork::Backup { .. } => {}
+            TableOperation::Clone { table, .. } | TableOperation::Restore { table, .. } => repair_table(Arc::make_mut(table)),
+            TableOperation::Snapshot { .. } | TableOperation::Backup { .. } => {}
         },
     );
 }

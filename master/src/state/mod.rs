@@ -1,13 +1,21 @@
-//! The cluster's state and how entries change it: pure data, pure functions, no clock, no I/O.
+//! The cluster state machine: pure data and pure functions, with no clock and no I/O.
 //!
-//! An entry is run on a copy that replaces the state only if all of it succeeded, so a command that
-//! fails changes nothing, by construction; copies share what is the same ([`ClusterState`]). Modules: `ids`, `rows` and `copying` hold the data; `tables`,
-//! `system`, `tablets`, `servers`, `fences`, `procedures`, `endings`, `pins`, `snapshots`, `copies`, `clones`, `seeds`, `definitions`, `claims`, `publishing`, `orders`, `alerts` and `watermarks`
-//! change one concern each; `changes` notes who has changed what; `restored` brings a copy up to date; `view`
-//! derives what gateways and tablet servers see, `part` what one derived table depends on; `by_table` finds tablets and followers; `invariants`
-//! says what always holds; `legacy` repairs specs that are nested too deeply.
+//! [`apply`] runs an entry on a clone of the [`ClusterState`], which replaces the state only on success. A failed command
+//! therefore changes nothing. Clones are cheap because they share unchanged data.
+//!
+//! - `model` defines the stored records and their indexes.
+//! - `tablets` changes servers, assignments, pins and tablet procedures.
+//! - `tables` changes schemas, snapshots, table procedures, watermarks and alerts.
+//! - `derived` changes definitions, environments, claims and refresh state.
+//! - `dispatch` routes each entry to one of those three.
+//! - `view` derives what gateways and tablet servers see.
+//! - `upstream_closure` restricts the state to the dependencies of one derived table.
+//! - `restored` brings a checkpoint up to date after a restore.
+//! - `legacy` repairs specs that are nested too deeply.
+//! - [`invariants`] checks the properties of every valid state.
 
 mod derived;
+mod dispatch;
 pub mod invariants;
 mod legacy;
 mod model;
@@ -20,36 +28,33 @@ mod view;
 #[cfg(test)]
 mod tests;
 
-pub use derived::environments::overdue as overdue_retired;
+pub use derived::retirement::overdue as overdue_retired;
+pub use dispatch::apply;
 pub use legacy::{apply_repaired, declared_specs, repair_backup, repair_state};
 pub use model::by_table::ByTable;
-pub use model::records::{Aborted, Claim, Definition, Derived, Fence, Life, Server, Tablet};
-pub use model::table_procedure::{NewPart, TableProcedure, TableStep, TableWork};
-pub use restored::{FAR, Found, FoundManifest, Restored, restore};
+pub use model::records::{AbortedRun, Claim, Definition, DerivedState, Fence, WalRef, Server, Tablet};
+pub use model::table_procedure::{PlannedTablet, TableProcedure, TableStep, TableOperation};
+pub use restored::{RESTORE_GAP, StoreInventory, ManifestSummary, RestoreSummary, restore};
 pub use tables::snapshots::{TableSnapshot, WHY_SCHEDULE, object_name};
-pub use tables::system::{chosen_environments, lacking_system};
+pub use tables::system::{named_environments, outdated_system_tables};
 pub use tablets::pins::Pins;
-pub use tablets::procedures::{Past, Step, UnderWay, parts};
-pub use tablets::tablet_gc::Ending;
-pub use upstream_closure::part_for;
+pub use tablets::procedures::{FinishedProcedure, Step, TabletProcedure, new_tablets};
+pub use tablets::tablet_gc::ObsoleteTablet;
+pub use upstream_closure::upstream_state;
 pub use view::{catalog, catalog_changes, desired, desired_tablet, touched};
 
-use crate::entry::{Change, Entry, What};
 use common::ids::{ClaimId, ProcedureId, RunId, ServerId, TableId, TabletId};
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Result};
-use derived::{change_log, claims, commands, definitions, environments, publishing, seeds};
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, Vector};
 use model::ids::Ids;
-use protocol::catalog::{Alert, AlertKind, Author, ChangeRecord, Notice, RunRecord};
-use protocol::rpc::master::{Command, Reply, Schedule};
+use protocol::catalog::{Alert, AlertKind, ChangeRecord, Notice, RunRecord};
+use protocol::rpc::master::Schedule;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tables::{alerts, ddl, snapshots, system, table_procedures, watermarks};
-use tablets::{assignment, fences, procedures, servers, tablet_gc};
 
 /// Everything that Raft keeps.
 ///
@@ -67,17 +72,17 @@ pub struct ClusterState {
     pub tablets: OrdMap<TabletId, Tablet>,
     /// All servers that were ever registered.
     pub servers: OrdMap<ServerId, Server>,
-    /// The ends of dead lives' logs, as long as some tablet may need them.
+    /// The ends of dead incarnations' logs, as long as some tablet may need them.
     pub fences: Vec<Fence>,
     /// Procedures under way.
     #[serde(default)]
-    pub procedures: OrdMap<ProcedureId, UnderWay>,
+    pub procedures: OrdMap<ProcedureId, TabletProcedure>,
     /// The newest that have ended, oldest first.
     #[serde(default)]
-    pub past: Vector<Past>,
+    pub past: Vector<FinishedProcedure>,
     /// Tablets that are no more, until their objects are deleted.
     #[serde(default)]
-    pub ended: OrdMap<TabletId, Ending>,
+    pub ended: OrdMap<TabletId, ObsoleteTablet>,
     /// Who holds SSTables of other tablets.
     #[serde(default)]
     pub pins: Pins,
@@ -105,7 +110,7 @@ pub struct ClusterState {
     #[serde(default)]
     pub definitions_version: u64,
     /// Where each derived table stands.
-    pub derived: OrdMap<TableId, Derived>,
+    pub derived: OrdMap<TableId, DerivedState>,
     /// Live claims.
     pub claims: OrdMap<ClaimId, Claim>,
     /// Watermarks set by loaders.
@@ -165,203 +170,5 @@ impl ClusterState {
     /// The tablets of a table.
     pub fn tablets_of(&self, table: TableId) -> impl Iterator<Item = (TabletId, &Tablet)> {
         self.tablets.iter().filter(move |(_, t)| t.table == table).map(|(id, t)| (*id, t))
-    }
-}
-
-/// Runs `entry`: all of it, or on an error nothing.
-///
-/// # Errors
-/// Of the command; see [`Command`].
-pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
-    let mut next = state.clone();
-    let reply = match &entry.what {
-        What::Command(command) => {
-            let nobody = Author::default();
-            let author = if let Command::By { author, .. } = &command.0 { author } else { &nobody };
-            let reply = run_command(&mut next, command.0.plain(), entry.at)?;
-            change_log::note(state, &mut next, command.0.plain(), author, entry.at);
-            reply
-        }
-        What::Change(change) => {
-            run_change(&mut next, change, entry.at)?;
-            done()
-        }
-    };
-    if next != *state {
-        next.version += 1;
-        *state = next;
-    }
-    Ok(at_version(reply, state.version))
-}
-
-fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Result<Reply> {
-    match command {
-        Command::CreateTable { spec } => ddl::create_raw(state, spec).map(|table| shown(&table)),
-        Command::ChangeTable { spec } => ddl::change_raw(state, spec).map(|table| shown(&table)),
-        Command::CreateSeed { environment, spec } => {
-            let table = seeds::create(state, environment, spec, at)?;
-            definitions::follow_inputs(state, at);
-            Ok(shown(&table))
-        }
-        Command::DropTable { name } => ddl::drop_raw(state, name, at).map(|()| done()),
-        Command::ApplyDefinitions { sources, put, remove, base, seeds } => {
-            definitions::change(state, &definitions::Wanted { sources, put, remove, base: *base, seeds }, at).map(|()| done())
-        }
-        Command::Promote { environment, expected, base, handovers, completes } => {
-            environments::check_base(state, *base)?;
-            environments::promote(state, environment, expected, handovers, *completes, at).map(|()| done())
-        }
-        Command::DropEnvironment { environment } => environments::drop(state, environment, at).map(|()| done()),
-        Command::PauseDerived { name, paused } => definitions::pause(state, name, *paused).map(|()| done()),
-        Command::MarkDirty { name, windows } => definitions::mark_dirty(state, name, windows).map(|()| done()),
-        Command::OrderRuns { name, order } => commands::order(state, name, order, at).map(|()| done()),
-        Command::Claim { table, fingerprint, windows, whole, runner } => {
-            claims::claim(state, &claims::Wanted { table: *table, fingerprint, windows, whole: *whole, runner }, at)
-        }
-        Command::Publish(publish) => publishing::publish(state, publish, at).map(|version| Reply::Published { version, catalog: 0 }),
-        Command::Abandon { claim, record } => claims::abandon(state, *claim, record.as_deref(), at).map(|()| done()),
-        Command::MoveCursors { table, fingerprint, inputs, version } => {
-            publishing::move_cursors(state, *table, fingerprint, inputs, *version).map(|()| done())
-        }
-        Command::CatchUp { tables } => {
-            publishing::catch_up(state, tables);
-            Ok(done())
-        }
-        Command::ClearRunRecords { runs } => {
-            runs.iter().for_each(|run| drop(state.outbox.remove(run)));
-            Ok(done())
-        }
-        Command::ClearChangeRecords { upto } => {
-            state.changes.retain(|c| c.change > *upto);
-            Ok(done())
-        }
-        Command::Raise { alert } => alerts::raise(state, alert, at).map(|()| done()),
-        Command::Settle { table, trouble, since } => {
-            alerts::settle(state, (*table, *trouble), *since, at);
-            Ok(done())
-        }
-        Command::TakeNotice { notice, taken } => alerts::take(state, *notice, *taken, at).map(|()| done()),
-        Command::EndNotice { notice } => {
-            state.notices.remove(notice);
-            Ok(done())
-        }
-        Command::By { .. } => Err(Error::invalid("a command has one author")),
-        Command::SetWatermark { name, at } => watermarks::set(state, name, *at).map(|()| done()),
-        Command::RegisterServer => Ok(Reply::Registered { server: servers::register(state) }),
-        Command::Begin { procedure } => procedures::begin(state, procedure, "operator", at).map(|procedure| Reply::Begun { procedure }),
-        Command::Cancel { procedure } => match table_procedures::cancel(state, *procedure, at)? {
-            true => Ok(done()),
-            false => procedures::cancel(state, *procedure, "cancelled", at).map(|()| done()),
-        },
-        Command::ProtectTable { name, protected } => ddl::protect(state, name, *protected).map(|()| done()),
-        Command::TakeSnapshot { table, name, expires_after } => {
-            table_procedures::take_snapshot(state, table, name, *expires_after, "operator", at).map(|procedure| Reply::Begun { procedure })
-        }
-        Command::DropSnapshot { table, name } => table_procedures::drop_snapshot(state, table, name, at).map(|()| done()),
-        Command::ScheduleSnapshots { table, schedule } => snapshots::schedule(state, table, *schedule).map(|()| done()),
-        Command::CloneTable { source, name } => {
-            table_procedures::clone_table(state, source, name, at).map(|procedure| Reply::Begun { procedure })
-        }
-        Command::BackupTable { source, location } => {
-            table_procedures::backup_table(state, source, location, at).map(|procedure| Reply::Begun { procedure })
-        }
-        Command::RestoreTable { location, name, contents } => {
-            table_procedures::restore_table(state, location, name, contents.as_deref(), at).map(|procedure| Reply::Begun { procedure })
-        }
-        Command::Drain { server, drain } => servers::drain(state, *server, *drain).map(|()| done()),
-        Command::PinHome { referrer, .. } | Command::NarrowPins { referrer, .. } if !state.may_hold(referrer) => {
-            Err(Error::refused(format!("{referrer} is not being taken: it can hold nothing")))
-        }
-        Command::PinHome { home, referrer } => {
-            state.pins.pin_home(*home, referrer);
-            Ok(done())
-        }
-        Command::NarrowPins { referrer, objects } => {
-            state.pins.narrow(referrer, objects);
-            Ok(done())
-        }
-        Command::ReleasePins { referrer, objects } => {
-            state.pins.release(referrer, objects);
-            Ok(done())
-        }
-        // The entry's own index is the number.
-        Command::NewMaster { .. } => Ok(done()),
-        Command::KeepClaims { .. }
-        | Command::OpenIngest { .. }
-        | Command::CloseIngest { .. }
-        | Command::GetCatalog
-        | Command::JoinMaster { .. }
-        | Command::RemoveMaster { .. }
-        | Command::ListMasters
-        | Command::ListServers
-        | Command::ListTablets { .. }
-        | Command::ListProcedures
-        | Command::ListSnapshots
-        | Command::Deletable { .. } => Err(Error::internal("this command is the leader's, not for the Raft log")),
-    }
-}
-
-fn run_change(state: &mut ClusterState, change: &Change, at: Micros) -> Result<()> {
-    match change {
-        Change::CreateSystemTables => system::create_first_system(state)?,
-        Change::SystemTables(specs) => system::follow_system(state, &specs.0)?,
-        Change::ServerStarted { server, incarnation, address, log } => servers::started(state, (*server, *incarnation), address, *log, at)?,
-        Change::ServerDead { server, incarnation } => servers::dead(state, *server, *incarnation, at),
-        Change::Assign(assignments) => assignments.iter().for_each(|a| assignment::assign(state, a, at)),
-        Change::LogFenced { server, incarnation, position } => {
-            fences::fenced(state, Fence { server: *server, incarnation: *incarnation, position: *position });
-        }
-        Change::TabletsOpened(opened) => {
-            opened.iter().for_each(|(id, epoch)| assignment::opened(state, *id, *epoch));
-            fences::prune(state);
-        }
-        Change::TabletsClosed(closed) => {
-            for (id, epoch) in closed {
-                procedures::closed(state, *id, *epoch, at);
-                tablet_gc::closed(state, *id);
-            }
-            fences::prune(state);
-        }
-        // What cannot begin any more was overtaken.
-        Change::Begin { procedure, why } => drop(procedures::begin(state, &procedure.0, why, at)),
-        Change::SplitChosen { procedure, at: key } => procedures::chosen(state, *procedure, key.as_ref(), at),
-        Change::Derived { procedure } => procedures::derived(state, *procedure, at),
-        Change::DeriveFailed { procedure, error } => procedures::failed(state, *procedure, error, at),
-        Change::GiveUp { procedure, error } => drop(procedures::cancel(state, *procedure, error, at)),
-        // A schedule that asks for what cannot be was overtaken.
-        Change::TakeSnapshot { table, name } => drop(table_procedures::take_snapshot(state, table, name, None, WHY_SCHEDULE, at)),
-        Change::SnapshotPart { procedure, part } => table_procedures::part(state, *procedure, part, at),
-        Change::OutlivedSnapshots(outlived) => table_procedures::drop_outlived(state, outlived),
-        Change::SnapshotGone(id) => snapshots::gone(state, *id),
-        Change::TableDone { procedure } => table_procedures::done(state, *procedure, at),
-        Change::TableFailed { procedure, error } => table_procedures::fail(state, *procedure, error, at),
-        Change::TabletEnded(tablet) => tablet_gc::done(state, *tablet),
-        Change::ForgetRetired => environments::forget_retired(state, at),
-        Change::ExpireClaims(expired) => expired.iter().for_each(|c| claims::abort(state, *c, at)),
-        Change::Verified { table, ahead: false } => restored::verified(state, *table),
-        Change::Verified { table, ahead: true } => restored::ahead(state, *table),
-        Change::Settled { table, applied, dropped } => publishing::settled(state, *table, *applied, dropped),
-        Change::Ingesting(tables) => watermarks::ingesting(state, tables),
-        Change::All(changes) => changes.iter().try_for_each(|change| run_change(state, change, at))?,
-    }
-    Ok(())
-}
-
-/// A reply whose catalog version [`apply`] fills in.
-fn done() -> Reply {
-    Reply::Done { catalog: 0 }
-}
-
-/// As [`done`], with a table.
-fn shown(table: &Table) -> Reply {
-    Reply::Table { table: Box::new(table.clone()), catalog: 0 }
-}
-
-fn at_version(reply: Reply, version: u64) -> Reply {
-    match reply {
-        Reply::Done { .. } => Reply::Done { catalog: version },
-        Reply::Table { table, .. } => Reply::Table { table, catalog: version },
-        Reply::Published { version: published, .. } => Reply::Published { version: published, catalog: version },
-        other => other,
     }
 }

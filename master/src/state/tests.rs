@@ -14,7 +14,7 @@ mod table_procedures;
 mod tables;
 
 use super::{ClusterState, apply, invariants};
-use crate::entry::{Assignment, Change, Entry, What};
+use crate::entry::{Assignment, Change, Entry, Operation};
 use common::envelope::{self, AsJson};
 use common::ids::{ClaimId, Incarnation, RunId, Seq, ServerId, TableId, TabletId};
 use common::schema::TableSpec;
@@ -36,7 +36,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn run(&mut self, what: What) -> Result<Reply> {
+    fn run(&mut self, what: Operation) -> Result<Reply> {
         self.at += 1;
         let before = self.state.clone();
         let entry = Entry { at: Micros(self.at), what };
@@ -51,11 +51,11 @@ impl Cluster {
     }
 
     fn command(&mut self, command: Command) -> Result<Reply> {
-        self.run(What::Command(AsJson(command)))
+        self.run(Operation::Command(AsJson(command)))
     }
 
     fn change(&mut self, change: Change) {
-        self.run(What::Change(change)).unwrap();
+        self.run(Operation::Change(change)).unwrap();
     }
 
     fn raw(&mut self, name: &str) -> TableId {
@@ -89,7 +89,7 @@ impl Cluster {
         }
     }
 
-    /// Registers a server and starts its first life.
+    /// Registers a server and starts its first incarnation.
     fn server(&mut self) -> ServerId {
         let Reply::Registered { server } = self.command(Command::RegisterServer).unwrap() else { panic!() };
         self.start(server, 1);

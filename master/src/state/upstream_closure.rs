@@ -1,11 +1,14 @@
+//! Upstream closure: restricts the cluster state to one derived table and its transitive inputs, for a watcher of only that
+//! table.
+
 use super::ClusterState;
 use common::ids::TableId;
 use std::collections::BTreeSet;
 
-/// What of the state one derived table depends on: the table with all that it reads, however far up. That is all that is
-/// needed to decide on it and to run it. Nothing if no definition makes it.
+/// The part of the state that is needed to schedule and run one derived table: the table and its transitive inputs. It has no
+/// tables if no definition has this name.
 #[must_use]
-pub fn part_for(state: &ClusterState, name: &str) -> ClusterState {
+pub fn upstream_state(state: &ClusterState, name: &str) -> ClusterState {
     let mut wanted: BTreeSet<TableId> = BTreeSet::new();
     let mut next: Vec<TableId> = state.definitions.get(name).map(|d| d.table).into_iter().collect();
     while let Some(id) = next.pop() {

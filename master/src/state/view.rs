@@ -1,6 +1,6 @@
 //! What gateways and tablet servers see of the state, and what of it changes from one state to the next.
 
-use super::{ByTable, ClusterState, Derived, Step, Tablet, UnderWay, differences};
+use super::{ByTable, ClusterState, DerivedState, Step, Tablet, TabletProcedure, differences};
 use crate::entry::WHY_LOAD;
 use common::delta_sync::Part;
 use common::ids::{Incarnation, ProcedureId, Seq, ServerId, TableId, TabletId};
@@ -70,7 +70,7 @@ fn shown(id: TabletId, t: &Tablet) -> catalog::Tablet {
 /// Where derived tables stand depends on their claims too.
 fn published_part(from: &ClusterState, to: &ClusterState) -> Part<RefreshState> {
     let mut part = Part::default();
-    for table in books_changed(from, to) {
+    for table in refresh_state_changed(from, to) {
         match to.derived.get(&table) {
             Some(derived) => part.put.push(published(to, table, derived)),
             None => part.gone.push(table),
@@ -79,12 +79,12 @@ fn published_part(from: &ClusterState, to: &ClusterState) -> Part<RefreshState> 
     part
 }
 
-/// Derived tables whose books or claims differ.
-fn books_changed(from: &ClusterState, to: &ClusterState) -> BTreeSet<TableId> {
-    let books = differences(&from.derived, &to.derived).map(|(id, _)| *id);
+/// Derived tables whose refresh state or claims differ.
+fn refresh_state_changed(from: &ClusterState, to: &ClusterState) -> BTreeSet<TableId> {
+    let refresh_state = differences(&from.derived, &to.derived).map(|(id, _)| *id);
     let claims = differences(&from.claims, &to.claims).map(|(id, _)| id);
     let claimed = claims.flat_map(|id| from.claims.get(id).into_iter().chain(to.claims.get(id))).map(|c| c.table);
-    books.chain(claimed).collect()
+    refresh_state.chain(claimed).collect()
 }
 
 fn definition(name: &str, d: &super::Definition) -> catalog::Definition {
@@ -98,7 +98,7 @@ fn definition(name: &str, d: &super::Definition) -> catalog::Definition {
     }
 }
 
-fn published(state: &ClusterState, table: TableId, d: &Derived) -> RefreshState {
+fn published(state: &ClusterState, table: TableId, d: &DerivedState) -> RefreshState {
     let claims: Vec<_> = state.claims.values().filter(|c| c.table == table).collect();
     let under_way = |c: &&super::Claim| catalog::UnderWay { run: c.run, runner: c.runner.clone(), since: c.since };
     RefreshState {
@@ -121,17 +121,17 @@ fn published(state: &ClusterState, table: TableId, d: &Derived) -> RefreshState 
     }
 }
 
-/// The tablets that one life of a server should hold.
+/// The tablets that one incarnation of a server should hold.
 #[must_use]
 pub fn desired(state: &ClusterState, server: ServerId, incarnation: Incarnation) -> Vec<DesiredTablet> {
     let by_table = ByTable::of(state);
     state.tablets.keys().filter_map(|id| desired_tablet(state, &by_table, *id, (server, incarnation))).collect()
 }
 
-/// What one life of a server should know of a tablet; `None`: it should not hold it. `by_table` is of the same state.
+/// What one incarnation of a server should know of a tablet; `None`: it should not hold it. `by_table` is of the same state.
 #[must_use]
-pub fn desired_tablet(state: &ClusterState, by_table: &ByTable, id: TabletId, life: (ServerId, Incarnation)) -> Option<DesiredTablet> {
-    let tablet = state.tablets.get(&id).filter(|t| t.owner == Some(life) && !is_closing(state, t))?;
+pub fn desired_tablet(state: &ClusterState, by_table: &ByTable, id: TabletId, owner: (ServerId, Incarnation)) -> Option<DesiredTablet> {
+    let tablet = state.tablets.get(&id).filter(|t| t.owner == Some(owner) && !is_closing(state, t))?;
     let derived = state.derived.get(&tablet.table);
     Some(DesiredTablet {
         tablet: id,
@@ -155,14 +155,14 @@ pub fn touched(from: &ClusterState, to: &ClusterState, by_table: &ByTable) -> BT
     let mut touched: BTreeSet<_> = differences(&from.tablets, &to.tablets).map(|(id, _)| *id).collect();
     for (id, _) in differences(&from.procedures, &to.procedures) {
         let either = from.procedures.get(id).into_iter().chain(to.procedures.get(id));
-        touched.extend(either.flat_map(UnderWay::tablets));
+        touched.extend(either.flat_map(TabletProcedure::tablets));
     }
-    let mut tables = books_changed(from, to);
+    let mut tables = refresh_state_changed(from, to);
     for (id, _) in differences(&from.snapshots, &to.snapshots) {
         tables.extend(from.snapshots.get(id).into_iter().chain(to.snapshots.get(id)).map(|s| s.table.id));
     }
-    let books: Vec<_> = tables.iter().flat_map(|id| from.derived.get(id).into_iter().chain(to.derived.get(id))).collect();
-    tables.extend(books.iter().flat_map(|d| &d.inputs).map(|f| f.input));
+    let refresh_state: Vec<_> = tables.iter().flat_map(|id| from.derived.get(id).into_iter().chain(to.derived.get(id))).collect();
+    tables.extend(refresh_state.iter().flat_map(|d| &d.inputs).map(|f| f.input));
     touched.extend(tables.iter().flat_map(|table| by_table.tablets(*table)));
     if from.fences != to.fences {
         touched.extend(to.tablets.iter().filter(|(_, t)| !t.logs.is_empty()).map(|(id, _)| *id));
@@ -175,7 +175,7 @@ fn is_closing(state: &ClusterState, tablet: &Tablet) -> bool {
     under_way(state, tablet).is_some_and(|p| p.step != Step::Choosing)
 }
 
-fn under_way<'a>(state: &'a ClusterState, tablet: &Tablet) -> Option<&'a UnderWay> {
+fn under_way<'a>(state: &'a ClusterState, tablet: &Tablet) -> Option<&'a TabletProcedure> {
     state.procedures.get(&tablet.procedure?)
 }
 

@@ -1,7 +1,7 @@
 //! Raft replication between nodes on slow links.
 
 use super::PeerService;
-use crate::entry::{Entry, What};
+use crate::entry::{Entry, Operation};
 use crate::raft::{self, Disk, NodeId, Raft};
 use common::envelope::AsJson;
 use common::limits::MAX_RPC_MESSAGE_BYTES;
@@ -103,7 +103,7 @@ async fn group(net: &Arc<SlowNet>) -> Raft {
 /// Commits an entry of about `bytes`; returns its index.
 async fn write(leader: &Raft, table: usize, bytes: usize) -> u64 {
     let spec = TableSpec { description: Some("x".repeat(bytes)), ..TableSpec::named(format!("raw.t{table}")) };
-    let entry = Entry { at: Micros(1), what: What::Command(AsJson(Command::CreateTable { spec })) };
+    let entry = Entry { at: Micros(1), what: Operation::Command(AsJson(Command::CreateTable { spec })) };
     tokio::time::timeout(DEADLINE, leader.client_write(entry)).await.expect("the entry is committed").unwrap().log_id.index
 }
 

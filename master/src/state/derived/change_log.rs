@@ -1,4 +1,6 @@
-//! What is changed of tables and definitions is noted in the entry that changes it, with whose change it is and why.
+//! Audit log: compares the states before and after a command, and queues a record for `system.changes`.
+//!
+//! The record has the author and the reason. It is committed in the same Raft entry as the change.
 
 use crate::state::{ClusterState, Definition, differences};
 use common::ids::TableId;
@@ -11,8 +13,8 @@ use protocol::environment::{self, UNDO};
 use protocol::rpc::master::{Command, RunCommand};
 use std::collections::BTreeSet;
 
-/// Records that wait for `system.changes`; past it the oldest are lost, so that an unwritable table stops no change.
-const MAX_WAITING: usize = 10_000;
+/// Records queued for `system.changes`. Beyond this the oldest are dropped, so that an unwritable table blocks no change.
+const MAX_QUEUED_CHANGES: usize = 10_000;
 
 /// What a command has changed, by the names that are shown.
 struct Changed {
@@ -42,7 +44,7 @@ pub(crate) fn note(before: &ClusterState, after: &mut ClusterState, command: &Co
         author: author.clone(),
     };
     after.changes.push_back(record);
-    while after.changes.len() > MAX_WAITING {
+    while after.changes.len() > MAX_QUEUED_CHANGES {
         after.changes.pop_front();
     }
 }

@@ -1,5 +1,10 @@
+//! Claims: a runner's exclusive right to compute some windows of a derived table.
+//!
+//! Granting a claim allocates a run id and fixes the base version. A claim that ends without a publish aborts its run. This
+//! module also queues run records for `system.runs`.
+
 use crate::state::tables::environment_clones;
-use crate::state::{Aborted, Claim, ClusterState, Definition};
+use crate::state::{AbortedRun, Claim, ClusterState, Definition};
 use common::ids::{ClaimId, Seq, TableId};
 use common::time::Micros;
 use common::version::RangeSet;
@@ -7,11 +12,11 @@ use common::{Error, Result};
 use protocol::catalog::RunRecord;
 use protocol::rpc::master::Reply;
 
-/// Run records that wait for `system.runs`; past it the oldest are lost, so that an unwritable log stops no run.
-const MAX_OUTBOX: usize = 10_000;
+/// Run records queued for `system.runs`. Beyond this the oldest are dropped, so that an unwritable table blocks no run.
+const MAX_QUEUED_RUN_RECORDS: usize = 10_000;
 
-/// What a runner asks for.
-pub(crate) struct Wanted<'a> {
+/// A runner's request for a claim.
+pub(crate) struct ClaimRequest<'a> {
     pub(crate) table: TableId,
     pub(crate) fingerprint: &'a str,
     pub(crate) windows: &'a RangeSet,
@@ -24,35 +29,35 @@ pub(crate) struct Wanted<'a> {
 /// # Errors
 /// `NotFound`, `InvalidArgument` for a claim of nothing, `FailedPrecondition` if the definition is another one or
 /// rests, if the table waits for its clone, or another live claim overlaps.
-pub(crate) fn claim(state: &mut ClusterState, wanted: &Wanted<'_>, at: Micros) -> Result<Reply> {
-    check_fingerprint(state, wanted.table, wanted.fingerprint)?;
-    if !wanted.whole && wanted.windows.is_empty() {
-        return Err(Error::invalid(format!("a claim of no windows of table {}", wanted.table)));
+pub(crate) fn claim(state: &mut ClusterState, request: &ClaimRequest<'_>, at: Micros) -> Result<Reply> {
+    check_fingerprint(state, request.table, request.fingerprint)?;
+    if !request.whole && request.windows.is_empty() {
+        return Err(Error::invalid(format!("the claim on table {} has no windows", request.table)));
     }
-    if let Some((name, _)) = definition_of(state, wanted.table).filter(|(_, d)| d.paused) {
+    if let Some((name, _)) = definition_of(state, request.table).filter(|(_, d)| d.paused) {
         return Err(Error::refused(format!("table '{name}' is paused")));
     }
-    if state.derived.get(&wanted.table).is_some_and(|d| d.unverified) {
+    if state.derived.get(&request.table).is_some_and(|d| d.unverified) {
         return Err(Error::refused(format!(
             "table {} waits until all its tablets are open: the masters' state was restored",
-            wanted.table
+            request.table
         )));
     }
-    environment_clones::check_made(state, wanted.table)?;
-    let mut others = state.claims.iter().filter(|(_, c)| c.table == wanted.table);
-    if let Some((id, other)) = others.find(|(_, c)| c.overlaps(wanted.windows, wanted.whole)) {
+    environment_clones::check_made(state, request.table)?;
+    let mut others = state.claims.iter().filter(|(_, c)| c.table == request.table);
+    if let Some((id, other)) = others.find(|(_, c)| c.overlaps(request.windows, request.whole)) {
         return Err(Error::refused(format!("windows are claimed already: claim {id} of run {} by '{}'", other.run, other.runner)));
     }
-    let base = state.derived.get(&wanted.table).map(|d| d.version).unwrap_or_default();
+    let base = state.derived.get(&request.table).map(|d| d.version).unwrap_or_default();
     let (id, run) = (state.ids.claim(), state.ids.run());
     let claim = Claim {
-        table: wanted.table,
+        table: request.table,
         run,
-        fingerprint: wanted.fingerprint.to_owned(),
-        windows: if wanted.whole { RangeSet::all() } else { wanted.windows.clone() },
-        whole: wanted.whole,
+        fingerprint: request.fingerprint.to_owned(),
+        windows: if request.whole { RangeSet::all() } else { request.windows.clone() },
+        whole: request.whole,
         base,
-        runner: wanted.runner.to_owned(),
+        runner: request.runner.to_owned(),
         since: at,
     };
     state.claims.insert(id, claim);
@@ -100,7 +105,7 @@ pub(crate) fn abort(state: &mut ClusterState, id: ClaimId, at: Micros) {
     let Some(claim) = state.claims.get(&id) else { return };
     let (table, run) = (claim.table, claim.run);
     if let Some(derived) = state.derived.get_mut(&table) {
-        derived.aborted.push(Aborted { run, at });
+        derived.aborted.push(AbortedRun { run, at });
     }
     end(state, id);
 }
@@ -121,7 +126,7 @@ pub(crate) fn abandon(state: &mut ClusterState, id: ClaimId, record: Option<&Run
     let Some(record) = record else { return Ok(()) };
     let run = run.unwrap_or(record.run);
     if !state.ids.has_run(run) {
-        return Err(Error::invalid(format!("run {run} was never given")));
+        return Err(Error::invalid(format!("run {run} was never started")));
     }
     log_run(state, RunRecord { run, ..record.clone() });
     Ok(())
@@ -134,7 +139,7 @@ pub(crate) fn log_run(state: &mut ClusterState, record: RunRecord) {
         return;
     }
     state.outbox.insert(record.run, record);
-    while state.outbox.len() > MAX_OUTBOX {
+    while state.outbox.len() > MAX_QUEUED_RUN_RECORDS {
         let Some(oldest) = state.outbox.keys().next().copied() else { return };
         state.outbox.remove(&oldest);
     }

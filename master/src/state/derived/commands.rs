@@ -1,6 +1,9 @@
-use super::definitions::of_name;
+//! Operator commands on a derived table: backfill, invalidate, release, cancel, pause and resume.
+//!
+//! They change the table's definition, refresh state or claims. The runner sees the result in the catalog.
+
 use super::{claims, publishing};
-use crate::state::{Claim, ClusterState, Derived};
+use crate::state::{Claim, ClusterState, Definition, DerivedState};
 use common::ids::{RunId, TableId};
 use common::time::Micros;
 use common::version::RangeSet;
@@ -8,22 +11,22 @@ use common::{Error, Result};
 use protocol::catalog::Backfill;
 use protocol::rpc::master::RunCommand;
 
-/// Cancelled runs of a table that are remembered.
-const CANCELLED: usize = 20;
+/// Cancelled runs that are remembered per table.
+const MAX_CANCELLED_RUNS: usize = 20;
 
 /// Does what somebody wants of the runs of a derived table.
 ///
 /// # Errors
 /// `NotFound` for a table that no definition makes, and for a run that is not under way, unless it was cancelled lately.
 pub(crate) fn order(state: &mut ClusterState, name: &str, order: &RunCommand, at: Micros) -> Result<()> {
-    let table = of_name(state, name)?.table;
+    let table = definition_mut(state, name)?.table;
     if let RunCommand::Cancel { run, pause } = order {
         // It comes again where its answer was lost; its table may go on by then.
         if run.is_some_and(|run| state.derived.get(&table).is_some_and(|d| d.cancelled.contains(&run))) {
             return Ok(());
         }
         cancel(state, name, table, *run, at)?;
-        of_name(state, name)?.paused |= pause;
+        definition_mut(state, name)?.paused |= pause;
         return Ok(());
     }
     let Some(derived) = state.derived.get_mut(&table) else { return Ok(()) };
@@ -41,13 +44,13 @@ pub(crate) fn order(state: &mut ClusterState, name: &str, order: &RunCommand, at
 }
 
 /// Makes windows due by force. Runs that are planned by now do not count for that; the same order again changes nothing.
-pub(crate) fn force(derived: &mut Derived, windows: &RangeSet) {
+fn force(derived: &mut DerivedState, windows: &RangeSet) {
     derived.resumed += u64::from(!windows.subtract(&derived.forced).is_empty());
     derived.forced = derived.forced.union(windows);
 }
 
 /// What was never published is due by itself and no part of the backfill.
-fn backfill(derived: &mut Derived, windows: &RangeSet, hold: bool, at: Micros) {
+fn backfill(derived: &mut DerivedState, windows: &RangeSet, hold: bool, at: Micros) {
     force(derived, windows);
     let begun = derived.backfill.take();
     let hold = hold || begun.as_ref().is_some_and(|b| b.hold);
@@ -57,7 +60,7 @@ fn backfill(derived: &mut Derived, windows: &RangeSet, hold: bool, at: Micros) {
 }
 
 /// As if all inputs had changed: changes of one that is read only as far as it is complete wait until more of it is.
-fn invalidate(derived: &mut Derived, windows: &RangeSet) {
+fn invalidate(derived: &mut DerivedState, windows: &RangeSet) {
     if derived.inputs.is_empty() {
         force(derived, windows);
     }
@@ -76,8 +79,38 @@ fn cancel(state: &mut ClusterState, name: &str, table: TableId, run: Option<RunI
         claims::abort(state, claim, at);
         if let Some(derived) = state.derived.get_mut(&table) {
             derived.cancelled.push(run);
-            derived.cancelled.drain(..derived.cancelled.len().saturating_sub(CANCELLED));
+            derived.cancelled.drain(..derived.cancelled.len().saturating_sub(MAX_CANCELLED_RUNS));
         }
     }
     Ok(())
+}
+
+/// Pauses or resumes a table's runs; one under way goes on.
+///
+/// # Errors
+/// `NotFound`.
+pub(crate) fn pause(state: &mut ClusterState, name: &str, paused: bool) -> Result<()> {
+    let definition = definition_mut(state, name)?;
+    definition.paused = paused;
+    let table = definition.table;
+    if let Some(derived) = state.derived.get_mut(&table).filter(|_| !paused) {
+        derived.resumed += 1;
+    }
+    Ok(())
+}
+
+/// Marks windows due by force.
+///
+/// # Errors
+/// `NotFound`.
+pub(crate) fn mark_dirty(state: &mut ClusterState, name: &str, windows: &RangeSet) -> Result<()> {
+    let table = definition_mut(state, name)?.table;
+    if let Some(d) = state.derived.get_mut(&table) {
+        force(d, windows);
+    }
+    Ok(())
+}
+
+fn definition_mut<'a>(state: &'a mut ClusterState, name: &str) -> Result<&'a mut Definition> {
+    state.definitions.get_mut(name).ok_or_else(|| Error::not_found(format!("no definition makes a table '{name}'")))
 }

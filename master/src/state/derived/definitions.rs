@@ -1,8 +1,12 @@
-use super::{claims, commands, environments, seeds};
+//! Applying definitions: creates, replaces, renames and removes derived tables in one atomic change.
+//!
+//! The resulting dependency graph must be acyclic, and every input must exist. Each derived table gets one cursor per input.
+
+use super::{claims, initial_clone, retirement, seeds};
 use crate::state::model::graph::{Graph, check_acyclic};
 use crate::state::model::names;
-use crate::state::tables::{ddl, environment_clones, system};
-use crate::state::{ClusterState, Definition, Derived};
+use crate::state::tables::{ddl, system};
+use crate::state::{ClusterState, Definition, DerivedState};
 use common::ids::TableId;
 use common::schema::{TableKind, TableSpec};
 use common::time::Micros;
@@ -14,8 +18,8 @@ use protocol::rpc::master::PutDefinition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A change of definitions with what comes along, as [`protocol::rpc::master::Command::ApplyDefinitions`] has it.
-pub(crate) struct Wanted<'a> {
+/// The arguments of [`protocol::rpc::master::Command::ApplyDefinitions`].
+pub(crate) struct ApplyRequest<'a> {
     pub(crate) sources: &'a [TableSpec],
     pub(crate) put: &'a [PutDefinition],
     pub(crate) remove: &'a [String],
@@ -27,24 +31,24 @@ pub(crate) struct Wanted<'a> {
 ///
 /// # Errors
 /// `FailedPrecondition` if definitions have changed since the base; as creating tables, placing seeds and [`apply`] fail.
-pub(crate) fn change(state: &mut ClusterState, wanted: &Wanted<'_>, at: Micros) -> Result<()> {
-    let outdated = environments::check_base(state, wanted.base);
+pub(crate) fn change(state: &mut ClusterState, wanted: &ApplyRequest<'_>, at: Micros) -> Result<()> {
+    let outdated = check_base(state, wanted.base);
     // What is gone cannot be removed again.
     let is_refused = outdated.is_err() || !wanted.remove.is_empty();
-    if wanted.base.is_some() && is_refused && is_made(state, wanted) {
+    if wanted.base.is_some() && is_refused && is_applied(state, wanted) {
         return Ok(());
     }
     outdated?;
     wanted.sources.iter().try_for_each(|spec| ddl::declare_raw(state, spec))?;
     if !wanted.seeds.is_empty() {
-        let kept = environments::undo(state);
+        let kept = retirement::undo_environment(state);
         seeds::place(state, wanted.seeds, &kept, at)?;
     }
     apply(state, wanted.put, wanted.remove, at)
 }
 
-/// Whether all that a change asks for is as it asks for it.
-fn is_made(state: &ClusterState, wanted: &Wanted<'_>) -> bool {
+/// Whether the state already matches the request.
+fn is_applied(state: &ClusterState, wanted: &ApplyRequest<'_>) -> bool {
     let is_there = |spec: &TableSpec| state.table_named(&spec.name).is_some_and(|t| t.kind == TableKind::Raw && t.spec == *spec);
     let serves = |name: &str, put: &PutDefinition| {
         state.definitions.get(name).is_some_and(|d| d.document == put.document && d.fingerprint == put.fingerprint)
@@ -71,21 +75,21 @@ fn apply(state: &mut ClusterState, put: &[PutDefinition], remove: &[String], at:
     for name in remove {
         if let Some(old) = state.definitions.get(name) {
             ddl::check_unprotected(state, old.table)?;
-            environments::leave(state, name, &environments::undo(state), at);
+            retirement::retire(state, name, &retirement::undo_environment(state), at);
         } else if let Some(seed) = seeds::named(state, name) {
             ddl::check_unprotected(state, seed)?;
             ddl::remove(state, seed, at);
         }
     }
     // Before any put: a definition may be given the name that another one leaves.
-    for (old, new) in environments::renamed(state, put) {
-        environments::take_over(state, &old, &new);
+    for (old, new) in renamed(state, put) {
+        rename_definition(state, &old, &new);
     }
     for one in put {
         put_one(state, one, at)?;
     }
     follow_inputs(state, at);
-    system::forget_system(state, at);
+    system::drop_unused_system_tables(state, at);
     if state.definitions != before {
         state.definitions_version += 1;
     }
@@ -104,7 +108,7 @@ fn check_names(state: &ClusterState, put: &[PutDefinition], remove: &[String]) -
         let name = &one.spec.name;
         names::check_dataset(name)?;
         if !environment::of(name).is_empty() {
-            return Err(Error::invalid(format!("definition '{name}': two _ in a dataset stand before an environment's name; write one")));
+            return Err(Error::invalid(format!("definition '{name}': '__' in a dataset name is reserved for environments; use a single '_'")));
         }
         if state.table_named(full).is_some_and(|t| t.kind != TableKind::Derived) {
             return Err(Error::already_exists(format!("table '{full}' exists already and is not made by a definition")));
@@ -122,14 +126,14 @@ fn full_name(put: &PutDefinition) -> String {
 
 /// Checks the graph of definitions as it will be.
 pub(crate) fn check_graph(state: &ClusterState, put: &[PutDefinition], remove: &[String]) -> Result<()> {
-    let remove: Vec<_> = remove.iter().cloned().chain(environments::renamed(state, put).into_iter().map(|(old, _)| old)).collect();
+    let remove: Vec<_> = remove.iter().cloned().chain(renamed(state, put).into_iter().map(|(old, _)| old)).collect();
     let kept = state.definitions.iter().filter(|(name, _)| !remove.contains(name)).map(|(name, d)| (name.clone(), d.inputs.clone()));
     let read: BTreeMap<String, Vec<String>> = kept.chain(put.iter().map(|p| (full_name(p), p.inputs.clone()))).collect();
     let others = state.tables.values().filter(|t| t.kind != TableKind::Derived && !remove.contains(&t.name));
     let others: BTreeSet<_> = others.map(|t| t.name.as_str()).collect();
     let exists = |own: &str| read.contains_key(own) || others.contains(own);
     let resolved: BTreeMap<String, Vec<String>> =
-        (read.iter()).map(|(name, inputs)| (name.clone(), inputs.iter().map(|input| meant(name, input, exists)).collect())).collect();
+        (read.iter()).map(|(name, inputs)| (name.clone(), inputs.iter().map(|input| resolve_input(name, input, exists)).collect())).collect();
     let graph: Graph<'_> = resolved.iter().map(|(name, inputs)| (name.as_str(), inputs.iter().map(String::as_str).collect())).collect();
     for (name, inputs) in &graph {
         let Some(missing) = inputs.iter().find(|i| !others.contains(**i) && !graph.contains_key(**i)) else { continue };
@@ -142,8 +146,8 @@ pub(crate) fn check_graph(state: &ClusterState, put: &[PutDefinition], remove: &
     check_acyclic(&graph)
 }
 
-/// The table that the definition of `reader` means by the name of an input: one of its own environment, if there is.
-fn meant(reader: &str, input: &str, exists: impl Fn(&str) -> bool) -> String {
+/// Resolves an input name in the definition of `reader`. A table in the reader's own environment takes precedence.
+fn resolve_input(reader: &str, input: &str, exists: impl Fn(&str) -> bool) -> String {
     let own = environment::name_in(environment::of(reader), input);
     if exists(&own) { own } else { input.to_owned() }
 }
@@ -159,7 +163,7 @@ fn put_one(state: &mut ClusterState, put: &PutDefinition, at: Micros) -> Result<
         }
         Some(d) => {
             ddl::check_unprotected(state, d.table)?;
-            environments::leave(state, &name, &environments::undo(state), at);
+            retirement::retire(state, &name, &retirement::undo_environment(state), at);
             new_table(state, put, &spec, at)?
         }
         None => new_table(state, put, &spec, at)?,
@@ -183,11 +187,11 @@ fn put_one(state: &mut ClusterState, put: &PutDefinition, at: Micros) -> Result<
 }
 
 fn new_table(state: &mut ClusterState, put: &PutDefinition, spec: &TableSpec, at: Micros) -> Result<TableId> {
-    if let Some(clone) = environment_clones::begin(state, put, spec, at)? {
+    if let Some(clone) = initial_clone::begin(state, put, spec, at)? {
         return Ok(clone);
     }
     let id = ddl::create(state, spec, TableKind::Derived)?.id;
-    state.derived.insert(id, Derived::default());
+    state.derived.insert(id, DerivedState::default());
     Ok(id)
 }
 
@@ -205,7 +209,7 @@ pub(crate) fn change_in_place(state: &mut ClusterState, name: &str, spec: &Table
     recompute(state, table.id, at);
     if environment::of(name).is_empty() {
         let kept = Definition { applied_at: at, in_place: Some(Box::new(table.spec.clone())), ..old };
-        state.retired.insert(environment::name_in(&environments::undo(state), name), kept);
+        state.retired.insert(environment::name_in(&retirement::undo_environment(state), name), kept);
     }
 }
 
@@ -225,7 +229,7 @@ pub(crate) fn follow_inputs(state: &mut ClusterState, at: Micros) {
     for (name, definition) in &state.definitions {
         let Some(derived) = state.derived.get_mut(&definition.table) else { continue };
         let wanted: Vec<_> =
-            (definition.inputs.iter()).filter_map(|input| ids.get(&meant(name, input, |own| ids.contains_key(own))).copied()).collect();
+            (definition.inputs.iter()).filter_map(|input| ids.get(&resolve_input(name, input, |own| ids.contains_key(own))).copied()).collect();
         let (kept, gone): (Vec<_>, Vec<_>) = std::mem::take(&mut derived.inputs).into_iter().partition(|f| wanted.contains(&f.input));
         derived.inputs = kept;
         for followed in gone {
@@ -244,32 +248,34 @@ pub(crate) fn follow_inputs(state: &mut ClusterState, at: Micros) {
     }
 }
 
-pub(crate) fn of_name<'a>(state: &'a mut ClusterState, name: &str) -> Result<&'a mut Definition> {
-    state.definitions.get_mut(name).ok_or_else(|| Error::not_found(format!("no definition makes a table '{name}'")))
-}
-
-/// Pauses or resumes a table's runs; one under way goes on.
+/// Refuses a change that was planned on other definitions.
 ///
 /// # Errors
-/// `NotFound`.
-pub(crate) fn pause(state: &mut ClusterState, name: &str, paused: bool) -> Result<()> {
-    let definition = of_name(state, name)?;
-    definition.paused = paused;
-    let table = definition.table;
-    if let Some(derived) = state.derived.get_mut(&table).filter(|_| !paused) {
-        derived.resumed += 1;
+/// `FailedPrecondition`.
+pub(crate) fn check_base(state: &ClusterState, base: Option<u64>) -> Result<()> {
+    match base.filter(|base| *base != state.definitions_version) {
+        None => Ok(()),
+        Some(base) => Err(Error::refused(format!(
+            "definitions have changed since this was planned (then {base}, now {}): plan again",
+            state.definitions_version
+        ))),
     }
-    Ok(())
 }
 
-/// Marks windows due by force.
-///
-/// # Errors
-/// `NotFound`.
-pub(crate) fn mark_dirty(state: &mut ClusterState, name: &str, windows: &RangeSet) -> Result<()> {
-    let table = of_name(state, name)?.table;
-    if let Some(d) = state.derived.get_mut(&table) {
-        commands::force(d, windows);
+/// The names of definitions that others take over, table and all, each with the new one: in an order in which that is free.
+fn renamed(state: &ClusterState, put: &[PutDefinition]) -> Vec<(String, String)> {
+    let names = |p: &PutDefinition| Some((environment::name_in(&p.environment, p.renamed_from.as_ref()?), environment::name_in(&p.environment, &p.spec.name)));
+    let (mut left, mut moves) = (put.iter().filter_map(names).collect::<Vec<_>>(), Vec::<(String, String)>::new());
+    loop {
+        let serves = |name: &String| state.definitions.contains_key(name) && !moves.iter().any(|(old, _)| old == name);
+        let Some(next) = left.iter().position(|(old, new)| serves(old) && !serves(new)) else { return moves };
+        moves.push(left.remove(next));
     }
-    Ok(())
+}
+
+/// Renames a definition and its table.
+fn rename_definition(state: &mut ClusterState, old: &str, new: &str) {
+    let Some(definition) = state.definitions.remove(old) else { return };
+    ddl::rename(state, definition.table, new);
+    state.definitions.insert(new.to_owned(), definition);
 }

@@ -1,55 +1,16 @@
-//! Environments of derived tables, and what changes have replaced.
+//! Environment promotion and removal. A rollback promotes the environment that holds the retired definitions.
 //!
-//! Environments are told apart by the names of their tables ([`protocol::environment`]), so that putting one in the place of
-//! production is renaming: readers keep reading a name, its rows are others from one version of the state to the next.
+//! A table's name includes its environment ([`protocol::environment`]), so promotion is a rename. Readers keep using the same
+//! name, and its rows switch atomically from one state version to the next.
 
-use super::{claims, definitions, seeds};
-use crate::state::tables::{alerts, ddl, system};
+use super::{claims, definitions, retirement, seeds};
+use crate::state::tables::{ddl, system};
 use crate::state::{ClusterState, Definition};
 use common::schema::TableSpec;
 use common::time::Micros;
 use common::{Error, Result};
 use protocol::environment::{self, NEXT, UNDO, name_in, split};
-use protocol::rpc::master::{Cutover, PutDefinition, UNDO_TTL};
-
-/// Refuses a change that was planned on other definitions.
-///
-/// # Errors
-/// `FailedPrecondition`.
-pub(crate) fn check_base(state: &ClusterState, base: Option<u64>) -> Result<()> {
-    match base.filter(|base| *base != state.definitions_version) {
-        None => Ok(()),
-        Some(base) => Err(Error::refused(format!(
-            "definitions have changed since this was planned (then {base}, now {}): plan again",
-            state.definitions_version
-        ))),
-    }
-}
-
-/// Takes a definition out of its environment: one of production is retired to `kept`, others are dropped with their tables.
-pub(crate) fn leave(state: &mut ClusterState, name: &str, kept: &str, at: Micros) {
-    let Some(mut definition) = state.definitions.remove(name) else { return };
-    if !environment::of(name).is_empty() {
-        return ddl::remove(state, definition.table, at);
-    }
-    claims::abort_all(state, definition.table, at);
-    alerts::forget(state, definition.table);
-    let kept = name_in(kept, name);
-    ddl::rename(state, definition.table, &kept);
-    if let Some(derived) = state.derived.get_mut(&definition.table) {
-        // It follows nothing any more, so that nobody keeps changes for it: put back, it is compared whole.
-        derived.inputs.clear();
-        derived.forced = derived.forced.union(&derived.windows);
-        derived.backfill = None;
-    }
-    definition.applied_at = at;
-    state.retired.insert(kept, definition);
-}
-
-/// Where what is replaced now is kept. It has the version that the change makes: all that it replaces is kept together.
-pub(crate) fn undo(state: &ClusterState) -> String {
-    format!("{UNDO}{}", state.definitions_version + 1)
-}
+use protocol::rpc::master::Cutover;
 
 /// Where the change that applied these definitions keeps what it has replaced so far. `None` if they are of several, or a later one has
 /// replaced something too: changes are taken back in their order.
@@ -62,24 +23,6 @@ fn undo_of(state: &ClusterState, environment: &str, names: &[String]) -> Option<
     let mut needed = names.iter().chain(seeds).map(|name| name_in(&kept, &split(name).1));
     let is_taken = needed.any(|name| state.retired.contains_key(&name) || state.table_named(&name).is_some());
     (!is_taken && !state.retired.keys().any(is_later)).then_some(kept)
-}
-
-/// The names of definitions that others take over, table and all, each with the new one: in an order in which that is free.
-pub(crate) fn renamed(state: &ClusterState, put: &[PutDefinition]) -> Vec<(String, String)> {
-    let names = |p: &PutDefinition| Some((name_in(&p.environment, p.renamed_from.as_ref()?), name_in(&p.environment, &p.spec.name)));
-    let (mut left, mut moves) = (put.iter().filter_map(names).collect::<Vec<_>>(), Vec::<(String, String)>::new());
-    loop {
-        let serves = |name: &String| state.definitions.contains_key(name) && !moves.iter().any(|(old, _)| old == name);
-        let Some(next) = left.iter().position(|(old, new)| serves(old) && !serves(new)) else { return moves };
-        moves.push(left.remove(next));
-    }
-}
-
-/// Lets a definition go on under another name.
-pub(crate) fn take_over(state: &mut ClusterState, old: &str, new: &str) {
-    let Some(definition) = state.definitions.remove(old) else { return };
-    ddl::rename(state, definition.table, new);
-    state.definitions.insert(new.to_owned(), definition);
 }
 
 /// Puts an environment's definitions and seeds in the place of production's.
@@ -106,14 +49,14 @@ pub(crate) fn promote(
     let mut expected = expected.to_vec();
     expected.sort();
     if found != expected {
-        return Err(Error::refused(format!("environment '{environment}' has other definitions than expected: look again")));
+        return Err(Error::refused(format!("environment '{environment}' has other definitions than expected: review it and retry")));
     }
-    let kept = undo_of(state, environment, &names).filter(|_| completes).unwrap_or_else(|| undo(state));
+    let kept = undo_of(state, environment, &names).filter(|_| completes).unwrap_or_else(|| retirement::undo_environment(state));
     for name in &names {
         let Some(definition) = state.definitions.remove(name).or_else(|| state.retired.remove(name)) else { continue };
         match definition.in_place.clone() {
-            Some(spec) => put_back(state, &split(name).1, definition, &spec, at)?,
-            None => take_place(state, &split(name).1, definition, &kept, at)?,
+            Some(spec) => revert_in_place(state, &split(name).1, definition, &spec, at)?,
+            None => replace_production(state, &split(name).1, definition, &kept, at)?,
         }
     }
     seeds::promote(state, environment, &kept, at)?;
@@ -121,7 +64,7 @@ pub(crate) fn promote(
     definitions::check_graph(state, &[], &[])?;
     handovers.iter().for_each(|handover| hand_over(state, handover, at));
     definitions::follow_inputs(state, at);
-    system::forget_system(state, at);
+    system::drop_unused_system_tables(state, at);
     Ok(())
 }
 
@@ -131,14 +74,14 @@ fn hand_over(state: &mut ClusterState, Cutover { reader, was, is }: &Cutover, at
     claims::abort_all(state, *reader, at);
 }
 
-/// Puts a definition with its table in the place of production's.
-fn take_place(state: &mut ClusterState, name: &str, mut definition: Definition, kept: &str, at: Micros) -> Result<()> {
+/// Replaces a production definition and its table.
+fn replace_production(state: &mut ClusterState, name: &str, mut definition: Definition, kept: &str, at: Micros) -> Result<()> {
     // Protection and pauses are of the name: somebody said so of what it serves.
     let protected = state.definitions.get(name).is_some_and(|old| state.protected.remove(&old.table));
     definition.paused |= state.definitions.get(name).is_some_and(|old| old.paused);
-    leave(state, name, kept, at);
+    retirement::retire(state, name, kept, at);
     if state.table_named(name).is_some() {
-        return Err(Error::already_exists(format!("table '{name}' is there and not made by a definition: none can take its place")));
+        return Err(Error::already_exists(format!("table '{name}' exists and is not made by a definition, so a definition cannot replace it")));
     }
     ddl::rename(state, definition.table, name);
     if protected {
@@ -148,10 +91,10 @@ fn take_place(state: &mut ClusterState, name: &str, mut definition: Definition, 
     Ok(())
 }
 
-/// Gives a table that was changed in its place the definition that it had.
-fn put_back(state: &mut ClusterState, name: &str, definition: Definition, spec: &TableSpec, at: Micros) -> Result<()> {
+/// Restores the earlier definition of a table that was changed in place.
+fn revert_in_place(state: &mut ClusterState, name: &str, definition: Definition, spec: &TableSpec, at: Micros) -> Result<()> {
     let Some(paused) = state.definitions.get(name).filter(|now| now.table == definition.table).map(|now| now.paused) else {
-        return Err(Error::refused(format!("table '{name}' was replaced, renamed or retired since: take that back first")));
+        return Err(Error::refused(format!("table '{name}' was replaced, renamed or retired since: roll that change back first")));
     };
     definitions::change_in_place(state, name, spec, &definition.fingerprint, at);
     state.definitions.insert(name.to_owned(), Definition { paused, applied_at: at, in_place: None, ..definition });
@@ -176,25 +119,8 @@ pub(crate) fn drop(state: &mut ClusterState, environment: &str, at: Micros) -> R
     }
     state.definitions_version += 1;
     definitions::follow_inputs(state, at);
-    system::forget_system(state, at);
+    system::drop_unused_system_tables(state, at);
     Ok(())
-}
-
-/// Drops what has been retired for longer than it can be undone.
-pub(crate) fn forget_retired(state: &mut ClusterState, at: Micros) {
-    for name in overdue(state, at) {
-        let table = state.retired.remove(&name).filter(|d| d.in_place.is_none()).map(|d| d.table).or_else(|| seeds::named(state, &name));
-        if let Some(table) = table {
-            ddl::remove(state, table, at);
-        }
-    }
-}
-
-/// Retired definitions, and seeds kept with them, whose time to be put back is over.
-#[must_use]
-pub fn overdue(state: &ClusterState, at: Micros) -> Vec<String> {
-    let is_over = |d: &&Definition| (d.in_place.is_some() || !state.protected.contains(&d.table)) && d.applied_at <= at.before(UNDO_TTL);
-    state.retired.iter().filter(|(_, d)| is_over(d)).map(|(name, _)| name.clone()).chain(seeds::overdue(state, at)).collect()
 }
 
 /// The names of an environment's definitions, in order.

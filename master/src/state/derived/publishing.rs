@@ -1,6 +1,10 @@
+//! Publishing: the commit point of a run. Validates the run against its claim, and updates the table's refresh state.
+//!
+//! The refresh state includes the version, the computed windows, and a cursor and dirty windows for each input.
+
 use super::claims::{check_fingerprint, end, log_run};
 use crate::state::tables::environment_clones;
-use crate::state::{Claim, ClusterState, Derived};
+use crate::state::{Claim, ClusterState, DerivedState};
 use common::ids::{RunId, Seq, TableId};
 use common::time::Micros;
 use common::version::RangeSet;
@@ -8,7 +12,7 @@ use common::{Error, Result};
 use protocol::catalog::{FollowedInput, RunRecord};
 use protocol::rpc::master::{InputProgress, Publish};
 
-/// Publishes a run: one new version if it changed anything, and the books of its windows and inputs.
+/// Publishes a run: one new version if it changed anything, and the refresh state of its windows and inputs.
 ///
 /// # Errors
 /// `FailedPrecondition` if the claim has ended, the definition or an input was replaced, or one of the run's own
@@ -20,7 +24,7 @@ pub(crate) fn publish(state: &mut ClusterState, publish: &Publish, at: Micros) -
     let derived = derived_mut(state, claim.table)?;
     check_inputs(derived, &publish.inputs)?;
     check_windows(derived, &claim, &publish.windows)?;
-    doubt_others(derived, &claim, &publish.inputs);
+    dirty_concurrent_windows(derived, &claim, &publish.inputs);
     let version = if publish.changed { derived.version.next() } else { derived.version };
     if publish.changed {
         derived.version = version;
@@ -71,19 +75,19 @@ pub(crate) fn catch_up(state: &mut ClusterState, tables: &[(TableId, Micros)]) {
     }
 }
 
-fn derived_mut(state: &mut ClusterState, table: TableId) -> Result<&mut Derived> {
-    state.derived.get_mut(&table).ok_or_else(|| Error::internal(format!("derived table {table} has no books")))
+fn derived_mut(state: &mut ClusterState, table: TableId) -> Result<&mut DerivedState> {
+    state.derived.get_mut(&table).ok_or_else(|| Error::internal(format!("derived table {table} has no refresh state")))
 }
 
 /// A run may have been planned before an input was replaced, and claimed after. What it has read is still there then, retired.
-fn check_inputs(derived: &Derived, inputs: &[InputProgress]) -> Result<()> {
+fn check_inputs(derived: &DerivedState, inputs: &[InputProgress]) -> Result<()> {
     match inputs.iter().find(|i| derived.inputs.iter().all(|f| f.input != i.input)) {
         Some(gone) => Err(Error::refused(format!("input table {} was replaced or dropped: run again", gone.input))),
         None => Ok(()),
     }
 }
 
-fn check_windows(derived: &Derived, claim: &Claim, windows: &RangeSet) -> Result<()> {
+fn check_windows(derived: &DerivedState, claim: &Claim, windows: &RangeSet) -> Result<()> {
     if !windows.subtract(&claim.windows).is_empty() {
         return Err(Error::invalid(format!("run {}: windows to publish lie outside its claim", claim.run)));
     }
@@ -97,16 +101,16 @@ fn check_windows(derived: &Derived, claim: &Claim, windows: &RangeSet) -> Result
     }
 }
 
-/// Windows that another runner has published meanwhile, from other versions of an input, are dirty: they may hold a row that came and
-/// went, which the changes between two cursors do not show.
-fn doubt_others(derived: &mut Derived, claim: &Claim, inputs: &[InputProgress]) {
+/// Marks windows dirty that another runner has published meanwhile from other input versions. They may contain a row that was
+/// inserted and deleted again, which the changes between two cursors do not show.
+fn dirty_concurrent_windows(derived: &mut DerivedState, claim: &Claim, inputs: &[InputProgress]) {
     let later = derived.since_base.iter().filter(|(_, version)| *version > claim.base);
     let others = later.fold(RangeSet::empty(), |all, (windows, _)| all.union(windows));
     let moves = |followed: &&mut FollowedInput| inputs.iter().any(|i| i.input == followed.input && i.cursor != followed.cursor);
     derived.inputs.iter_mut().filter(moves).for_each(|followed| followed.dirty = followed.dirty.union(&others));
 }
 
-fn note_windows(derived: &mut Derived, publish: &Publish, cleaned: &RangeSet) {
+fn note_windows(derived: &mut DerivedState, publish: &Publish, cleaned: &RangeSet) {
     derived.windows = derived.windows.union(&publish.windows);
     derived.complete = derived.complete.subtract(&publish.windows).union(&publish.complete.intersect(&publish.windows));
     derived.forced = derived.forced.subtract(cleaned);
@@ -115,14 +119,14 @@ fn note_windows(derived: &mut Derived, publish: &Publish, cleaned: &RangeSet) {
 }
 
 /// Ends a table's backfill if nothing of it is still to come.
-pub(crate) fn end_backfill(derived: &mut Derived) {
+pub(crate) fn end_backfill(derived: &mut DerivedState) {
     let goes_on = derived.backfill.as_ref().is_some_and(|b| !derived.forced.intersect(&derived.windows).intersect(&b.windows).is_empty());
     derived.backfill = derived.backfill.take().filter(|_| goes_on);
 }
 
 /// Cursors are taken as given, even if another run's was further: this run has cleaned windows as of
 /// *its* cursor, and what came after it must be looked at again for them.
-fn progress(derived: &mut Derived, inputs: &[InputProgress], cleaned: &RangeSet) {
+fn progress(derived: &mut DerivedState, inputs: &[InputProgress], cleaned: &RangeSet) {
     for progress in inputs {
         let Some(followed) = derived.inputs.iter_mut().find(|f| f.input == progress.input) else { continue };
         // The same may be said twice.

@@ -1,8 +1,11 @@
-//! Lookup tables that environments have for themselves, as their project's rows differ from production's.
+//! Environment seeds: lookup tables that an environment has its own copy of, because its project's rows differ from
+//! production's.
 //!
-//! They are raw tables under names of their environment, and go where its definitions go: they take the place of production's
-//! with them, are kept as long as what a change has replaced, and are dropped with the rest. Those that get another form, or more other
-//! rows than one write takes, are loaded in an environment of their own first, so that nobody reads half of them.
+//! A seed is a raw table named within its environment, and it shares the lifecycle of that environment's definitions. It is
+//! promoted with them, kept for rollback as long as they are, and dropped with them.
+//!
+//! A seed whose schema changes, or whose changed rows exceed one write, is first loaded in a separate environment. Readers
+//! therefore never see a partly loaded seed.
 
 use crate::state::ClusterState;
 use crate::state::tables::{ddl, snapshots, table_procedures};
@@ -21,10 +24,10 @@ use std::sync::Arc;
 /// `InvalidArgument` for production and for a bad spec, `AlreadyExists` for a table of this name that is none of these.
 pub(crate) fn create(state: &mut ClusterState, environment: &str, spec: &TableSpec, at: Micros) -> Result<Arc<Table>> {
     if environment.is_empty() {
-        return Err(Error::invalid("production's lookup tables are created as any other table"));
+        return Err(Error::invalid("a seed needs an environment: in production, create it as an ordinary table"));
     }
     if !environment::of(&spec.name).is_empty() {
-        return Err(Error::invalid(format!("seed '{}': two _ in a dataset stand before an environment's name; write one", spec.name)));
+        return Err(Error::invalid(format!("seed '{}': '__' in a dataset name is reserved for environments; use a single '_'", spec.name)));
     }
     let spec = TableSpec { name: name_in(environment, &spec.name), ..spec.clone() };
     let other = named(state, &spec.name).filter(|id| state.tables.get(id).is_some_and(|t| t.spec != spec));
@@ -53,8 +56,8 @@ pub(crate) fn place(state: &mut ClusterState, loaded: &str, kept: &str, at: Micr
     for seed in seeds {
         match environment::loaded_for(loaded) {
             Some("") if fits(state, seed) => replace(state, seed, kept, at)?,
-            None | Some("") => settle(state, seed, NEXT, at)?,
-            Some(environment) => settle(state, seed, environment, at)?,
+            None | Some("") => move_to(state, seed, NEXT, at)?,
+            Some(environment) => move_to(state, seed, environment, at)?,
         }
     }
     state.definitions_version += 1;
@@ -68,8 +71,8 @@ fn fits(state: &ClusterState, seed: TableId) -> bool {
     old.is_none_or(|old| old.kind == TableKind::Raw && old.spec.key == new.spec.key && old.spec.columns == new.spec.columns)
 }
 
-/// Gives an environment a seed that was loaded in another one.
-fn settle(state: &mut ClusterState, seed: TableId, environment: &str, at: Micros) -> Result<()> {
+/// Moves a seed from the environment that it was loaded in to `environment`.
+fn move_to(state: &mut ClusterState, seed: TableId, environment: &str, at: Micros) -> Result<()> {
     let Some(name) = state.tables.get(&seed).map(|t| name_in(environment, &split(&t.name).1)) else { return Ok(()) };
     table_procedures::check_free(state, &name)?;
     if let Some(old) = named(state, &name) {
@@ -77,7 +80,7 @@ fn settle(state: &mut ClusterState, seed: TableId, environment: &str, at: Micros
         ddl::remove(state, old, at);
     }
     if state.table_named(&name).is_some() {
-        return Err(Error::already_exists(format!("table '{name}' is made by a definition: a seed cannot take its place")));
+        return Err(Error::already_exists(format!("table '{name}' is made by a definition: a seed cannot replace it")));
     }
     ddl::rename(state, seed, &name);
     state.seeds.insert(seed, at);
@@ -109,19 +112,19 @@ fn replace(state: &mut ClusterState, seed: TableId, kept: &str, at: Micros) -> R
     table_procedures::check_free(state, &name)?;
     if let Some(old) = state.table_named(&name).cloned() {
         if old.kind != TableKind::Raw {
-            return Err(Error::already_exists(format!("table '{name}' is made by a definition: a seed cannot take its place")));
+            return Err(Error::already_exists(format!("table '{name}' is made by a definition: a seed cannot replace it")));
         }
         ddl::rename(state, old.id, &name_in(kept, &name));
         state.seeds.insert(old.id, at);
-        hand_on(state, old.id, seed, at);
+        transfer_settings(state, old.id, seed, at);
     }
     ddl::rename(state, seed, &name);
     state.seeds.remove(&seed);
     Ok(())
 }
 
-/// What somebody has said of a name is said of the table that has it now.
-fn hand_on(state: &mut ClusterState, old: TableId, new: TableId, at: Micros) {
+/// Moves protection, the watermark and the snapshot schedule to the table that now has the name.
+fn transfer_settings(state: &mut ClusterState, old: TableId, new: TableId, at: Micros) {
     if state.protected.remove(&old) {
         state.protected.insert(new);
     }

@@ -1,6 +1,6 @@
-//! What is looked up by table at each change of the state, kept up in the time of what changes.
+//! Secondary index from a table to its tablets and to the derived tables that read it. An update costs O(changes).
 
-use crate::state::{ClusterState, Derived, Tablet, differences};
+use crate::state::{ClusterState, DerivedState, Tablet, differences};
 use common::ids::{TableId, TabletId};
 use imbl::OrdMap;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default)]
 pub struct ByTable {
     /// Of the state that it follows.
-    at: (OrdMap<TabletId, Tablet>, OrdMap<TableId, Derived>),
+    at: (OrdMap<TabletId, Tablet>, OrdMap<TableId, DerivedState>),
     tablets: BTreeMap<TableId, BTreeSet<TabletId>>,
     followers: BTreeMap<TableId, BTreeSet<TableId>>,
 }
@@ -32,7 +32,7 @@ impl ByTable {
         }
         for (id, now) in differences(&derived, &state.derived) {
             let inputs =
-                |derived: Option<&Derived>| -> BTreeSet<TableId> { derived.into_iter().flat_map(|d| &d.inputs).map(|f| f.input).collect() };
+                |derived: Option<&DerivedState>| -> BTreeSet<TableId> { derived.into_iter().flat_map(|d| &d.inputs).map(|f| f.input).collect() };
             change(&mut self.followers, *id, &inputs(derived.get(id)), &inputs(now));
         }
     }

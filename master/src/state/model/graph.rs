@@ -1,3 +1,5 @@
+//! Dependency graph of definitions: takes the inputs of each table by name, and reports a cycle if there is one.
+
 use common::{Error, Result};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +30,7 @@ fn visit<'a>(graph: &Graph<'a>, start: &'a str, done: &mut BTreeSet<&'a str>) ->
             Some(input) if entered.insert(input) => path.push((input, inputs(input))),
             Some(input) => {
                 let circle: Vec<_> = path.iter().map(|(name, _)| *name).skip_while(|name| *name != input).chain([input]).collect();
-                return Err(Error::invalid(format!("definitions read each other in a circle: {}", circle.join(" → "))));
+                return Err(Error::invalid(format!("definitions form a dependency cycle: {}", circle.join(" → "))));
             }
             None => {
                 done.insert(name);

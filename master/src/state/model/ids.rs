@@ -1,3 +1,5 @@
+//! Id allocation: one monotonic counter each for tables, tablets, servers, claims, runs and procedures.
+
 use common::ids::{ClaimId, ProcedureId, RunId, ServerId, TableId, TabletId};
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,12 @@
-//! TODO-DOC
+//! Data model of the cluster state. Serialized field and variant names, and their order, are a stored format.
+//!
+//! - `records` defines tablets, servers, definitions, refresh state and claims.
+//! - `table_procedure` defines snapshot, clone, backup and restore procedures.
+//! - `ids` allocates ids.
+//! - `reference_index` stores object pins.
+//! - `by_table` indexes tablets and readers by table.
+//! - `graph` detects cycles among definitions.
+//! - `names` protects the `system` dataset.
 
 pub(super) mod by_table;
 pub(super) mod graph;

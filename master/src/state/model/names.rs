@@ -1,3 +1,5 @@
+//! Reserved names: rejects user tables in the `system` dataset.
+
 use common::{Error, Result};
 use protocol::environment;
 

@@ -1,3 +1,5 @@
+//! Records of the Raft state: tablets, servers, WAL fences, definitions, the refresh state of derived tables, and claims.
+
 use common::ids::{Epoch, Incarnation, ProcedureId, RunId, Seq, ServerId, TableId};
 use common::key::KeyRange;
 use common::schema::TableSpec;
@@ -16,14 +18,14 @@ pub struct Tablet {
     pub range: KeyRange,
     /// Grows with every assignment; 0: never assigned.
     pub epoch: Epoch,
-    /// Its owner and the owner's life; `None` while it waits for one.
+    /// Its owner and the owner's incarnation; `None` while it waits for one.
     pub owner: Option<(ServerId, Incarnation)>,
     /// Whether the owner has reported it open at this epoch.
     pub open: bool,
-    /// The lives whose logs may hold what it has not flushed, oldest first: the one that its manifest names, and all that
+    /// The incarnations whose logs may hold what it has not flushed, oldest first: the one that its manifest names, and all that
     /// were given it since. They may have acknowledged writes before their report arrived, so they count from the
     /// assignment on.
-    pub logs: Vec<Life>,
+    pub logs: Vec<WalRef>,
     /// When it was last assigned, by the leader's wall clock.
     pub assigned_at: Micros,
     /// The procedure that has it.
@@ -66,14 +68,14 @@ impl Tablet {
     }
 }
 
-/// A life of a server that writes a log.
+/// Identifies the WAL of one tablet server incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Life {
+pub struct WalRef {
     /// The server.
     pub server: ServerId,
-    /// Its life.
+    /// Its incarnation.
     pub incarnation: Incarnation,
-    /// Where that life writes.
+    /// Where that incarnation writes.
     pub log: LogKind,
 }
 
@@ -82,7 +84,7 @@ pub struct Life {
 pub struct Fence {
     /// Whose log.
     pub server: ServerId,
-    /// Of which life.
+    /// Of which incarnation.
     pub incarnation: Incarnation,
     /// Number of the object that ends it.
     pub position: u64,
@@ -91,13 +93,13 @@ pub struct Fence {
 /// A tablet server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Server {
-    /// Its newest life; 0: it has never reported.
+    /// Its newest incarnation; 0: it has never reported.
     pub incarnation: Incarnation,
-    /// Whether that life goes on.
+    /// Whether that incarnation goes on.
     pub live: bool,
     /// Where its RPC listens.
     pub address: String,
-    /// Where its newest life writes its log.
+    /// Where its newest incarnation writes its log.
     pub log: LogKind,
     /// Whether an operator wants it empty.
     #[serde(default)]
@@ -128,9 +130,9 @@ pub struct Definition {
     pub in_place: Option<Box<TableSpec>>,
 }
 
-/// Where a derived table stands.
+/// The refresh state of a derived table.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Derived {
+pub struct DerivedState {
     /// Its newest version; 0: nothing published.
     pub version: Seq,
     /// When that was published.
@@ -164,7 +166,7 @@ pub struct Derived {
     /// Published runs that some tablet has not yet reported as applied, in version order.
     pub runs: Vec<(RunId, Seq)>,
     /// Aborted runs whose staged rows are still to be dropped.
-    pub aborted: Vec<Aborted>,
+    pub aborted: Vec<AbortedRun>,
     /// The newest runs that somebody has ended: who asks again is told that it is done.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cancelled: Vec<RunId>,
@@ -176,7 +178,7 @@ pub struct Derived {
     pub unverified: bool,
 }
 
-impl Derived {
+impl DerivedState {
     /// Output times that are due whatever has changed of the inputs.
     #[must_use]
     pub fn due_anyway(&self) -> RangeSet {
@@ -186,7 +188,7 @@ impl Derived {
 
 /// A run that will never be published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Aborted {
+pub struct AbortedRun {
     /// The run.
     pub run: RunId,
     /// When it was aborted, by the leader's wall clock.

@@ -1,56 +1,56 @@
-//! Who holds what, to be asked from either side in the time of the answer.
+//! Reference index: a two-way index of pins, by pinned item and by referrer. Both lookups are range scans.
 
 use common::ids::{Epoch, TabletId};
 use common::objects::{Referrer, SstableName};
 use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
 
-/// What can be held.
-pub(crate) trait Held: Copy + Ord {
+/// An item that can be pinned.
+pub(crate) trait Pinnable: Copy + Ord {
     /// Nothing comes before it.
     const LEAST: Self;
 }
 
-impl Held for TabletId {
+impl Pinnable for TabletId {
     const LEAST: Self = Self(0);
 }
 
-impl Held for SstableName {
+impl Pinnable for SstableName {
     const LEAST: Self = Self { home: TabletId(0), epoch: Epoch(0), number: 0 };
 }
 
 /// The least referrer: tablets come before snapshots.
 const FIRST: Referrer = Referrer::Tablet(TabletId(0));
 
-/// Holds on things of one kind, by what is held and by who holds. Kept is the first; the second follows from it.
+/// Pins on items of one kind, indexed by item and by referrer. Only the first index is serialized.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "OrdSet<(T, Referrer)>", into = "OrdSet<(T, Referrer)>")]
-#[serde(bound(serialize = "T: Held + Serialize", deserialize = "T: Held + Deserialize<'de>"))]
-pub(crate) struct Holds<T: Held> {
+#[serde(bound(serialize = "T: Pinnable + Serialize", deserialize = "T: Pinnable + Deserialize<'de>"))]
+pub(crate) struct ReferenceIndex<T: Pinnable> {
     by_held: OrdSet<(T, Referrer)>,
     by_holder: OrdSet<(Referrer, T)>,
 }
 
-impl<T: Held> Default for Holds<T> {
+impl<T: Pinnable> Default for ReferenceIndex<T> {
     fn default() -> Self {
         Self { by_held: OrdSet::new(), by_holder: OrdSet::new() }
     }
 }
 
-impl<T: Held> From<OrdSet<(T, Referrer)>> for Holds<T> {
+impl<T: Pinnable> From<OrdSet<(T, Referrer)>> for ReferenceIndex<T> {
     fn from(by_held: OrdSet<(T, Referrer)>) -> Self {
         let by_holder = by_held.iter().map(|(held, referrer)| (referrer.clone(), *held)).collect();
         Self { by_held, by_holder }
     }
 }
 
-impl<T: Held> From<Holds<T>> for OrdSet<(T, Referrer)> {
-    fn from(holds: Holds<T>) -> Self {
+impl<T: Pinnable> From<ReferenceIndex<T>> for OrdSet<(T, Referrer)> {
+    fn from(holds: ReferenceIndex<T>) -> Self {
         holds.by_held
     }
 }
 
-impl<T: Held> Holds<T> {
+impl<T: Pinnable> ReferenceIndex<T> {
     pub(crate) fn insert(&mut self, held: T, referrer: &Referrer) {
         self.by_held.insert((held, referrer.clone()));
         self.by_holder.insert((referrer.clone(), held));

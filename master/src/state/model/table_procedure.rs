@@ -1,6 +1,6 @@
-//! What is kept of procedures on whole tables.
+//! Records of table procedures: the stored form of a running or finished snapshot, clone, backup or restore.
 
-use super::records::Derived;
+use super::records::DerivedState;
 use common::ids::{ProcedureId, TableId, TabletId};
 use common::key::KeyRange;
 use common::schema::Table;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TableProcedure {
     /// What it does.
-    pub what: TableWork,
+    pub what: TableOperation,
     /// Who or what began it.
     pub why: String,
     /// Where it is, or was when it ended.
@@ -26,7 +26,7 @@ pub struct TableProcedure {
     pub error: Option<String>,
 }
 
-/// See the module's page.
+/// The step of a table procedure that is in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TableStep {
@@ -36,10 +36,10 @@ pub enum TableStep {
     Copying,
 }
 
-/// What a procedure does with a table.
+/// The operation that a table procedure performs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum TableWork {
+pub enum TableOperation {
     /// Takes a snapshot of the procedure's own number.
     Snapshot {
         /// `dataset.name`.
@@ -56,10 +56,10 @@ pub enum TableWork {
         /// The new table.
         table: Arc<Table>,
         /// Its tablets in key order; none until the snapshot is taken.
-        makes: Vec<NewPart>,
+        makes: Vec<PlannedTablet>,
         /// The table is there already, and begins with this; `None`: it is a raw one, which appears at the end.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        begins: Option<Box<Beginning>>,
+        begins: Option<Box<CloneOrigin>>,
     },
     /// Copies a snapshot to another place.
     Backup {
@@ -81,36 +81,36 @@ pub enum TableWork {
         /// The new table.
         table: Arc<Table>,
         /// Its tablets in key order.
-        makes: Vec<NewPart>,
+        makes: Vec<PlannedTablet>,
     },
 }
 
-/// What a derived table that begins as a clone has of the other one.
+/// The production table that a derived table is cloned from, as of the start of the clone.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Beginning {
+pub struct CloneOrigin {
     /// The table that is cloned.
     pub of: TableId,
     /// Of that one's definition.
     pub fingerprint: String,
-    /// That one's books when the clone was begun; what it has published since is due in them.
-    pub books: Derived,
+    /// That table's refresh state when the clone started. Windows that it has published since are marked due.
+    pub books: DerivedState,
     /// What it has more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub added: Option<Added>,
+    pub added: Option<AddedColumns>,
 }
 
-/// Columns that a definition adds to the rows of another one.
+/// Columns that a definition adds to the table that it is cloned from.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Added {
+pub struct AddedColumns {
     /// Of the definition; one that takes its place meanwhile may give other rows.
     pub fingerprint: String,
     /// Their names.
     pub columns: Vec<String>,
 }
 
-/// A tablet that a procedure makes.
+/// A tablet that a clone or restore will create.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewPart {
+pub struct PlannedTablet {
     /// Its id.
     pub tablet: TabletId,
     /// Its rows.
@@ -130,19 +130,19 @@ impl TableProcedure {
     #[must_use]
     pub fn describe(&self) -> String {
         match &self.what {
-            TableWork::Snapshot { table, name } => format!("snapshot '{table}@{name}'"),
-            TableWork::Clone { source, table, .. } => format!("clone {source} as '{}'", table.name),
-            TableWork::Backup { source, location, .. } => format!("back up {source} to '{location}'"),
-            TableWork::Restore { location, table, .. } => format!("restore '{}' from '{location}'", table.name),
+            TableOperation::Snapshot { table, name } => format!("snapshot '{table}@{name}'"),
+            TableOperation::Clone { source, table, .. } => format!("clone {source} as '{}'", table.name),
+            TableOperation::Backup { source, location, .. } => format!("back up {source} to '{location}'"),
+            TableOperation::Restore { location, table, .. } => format!("restore '{}' from '{location}'", table.name),
         }
     }
 
     /// The tablets that it makes.
     #[must_use]
-    pub fn makes(&self) -> &[NewPart] {
+    pub fn makes(&self) -> &[PlannedTablet] {
         match &self.what {
-            TableWork::Clone { makes, .. } | TableWork::Restore { makes, .. } => makes,
-            TableWork::Snapshot { .. } | TableWork::Backup { .. } => &[],
+            TableOperation::Clone { makes, .. } | TableOperation::Restore { makes, .. } => makes,
+            TableOperation::Snapshot { .. } | TableOperation::Backup { .. } => &[],
         }
     }
 
@@ -150,17 +150,17 @@ impl TableProcedure {
     #[must_use]
     pub fn new_table(&self) -> Option<&Arc<Table>> {
         match &self.what {
-            TableWork::Clone { table, .. } | TableWork::Restore { table, .. } => Some(table),
-            TableWork::Snapshot { .. } | TableWork::Backup { .. } => None,
+            TableOperation::Clone { table, .. } | TableOperation::Restore { table, .. } => Some(table),
+            TableOperation::Snapshot { .. } | TableOperation::Backup { .. } => None,
         }
     }
 
     /// What the table that it makes begins with, if that is there already.
     #[must_use]
-    pub fn begins(&self) -> Option<&Beginning> {
+    pub fn begins(&self) -> Option<&CloneOrigin> {
         match &self.what {
-            TableWork::Clone { begins, .. } => begins.as_deref(),
-            TableWork::Snapshot { .. } | TableWork::Backup { .. } | TableWork::Restore { .. } => None,
+            TableOperation::Clone { begins, .. } => begins.as_deref(),
+            TableOperation::Snapshot { .. } | TableOperation::Backup { .. } | TableOperation::Restore { .. } => None,
         }
     }
 
@@ -168,9 +168,9 @@ impl TableProcedure {
     #[must_use]
     pub fn snapshot(&self, id: ProcedureId) -> Option<ProcedureId> {
         match &self.what {
-            TableWork::Snapshot { .. } => Some(id),
-            TableWork::Clone { snapshot, .. } | TableWork::Backup { snapshot, .. } => Some(*snapshot),
-            TableWork::Restore { .. } => None,
+            TableOperation::Snapshot { .. } => Some(id),
+            TableOperation::Clone { snapshot, .. } | TableOperation::Backup { snapshot, .. } => Some(*snapshot),
+            TableOperation::Restore { .. } => None,
         }
     }
 }

@@ -1,5 +1,6 @@
-//! What is wrong with derived tables and their sources, and what people are yet to be told of it: each beginning and each end makes one notice,
-//! whoever sees it first.
+//! Alerts on derived tables and their sources, and the queue of undelivered notifications.
+//!
+//! Raising an alert and resolving it each queue exactly one notification, whichever runner reports it first.
 
 use crate::state::ClusterState;
 use common::delta_sync::Keyed;
@@ -8,8 +9,8 @@ use common::time::Micros;
 use common::{Error, Result};
 use protocol::catalog::{Alert, AlertKind, Notice};
 
-/// Notices that wait to be told; past it the oldest are lost.
-const MAX_WAITING: usize = 1_000;
+/// Undelivered notifications. Beyond this the oldest are dropped.
+const MAX_QUEUED_NOTICES: usize = 1_000;
 
 /// Notes that something is wrong with a table, unless that is known.
 ///
@@ -24,7 +25,7 @@ pub(crate) fn raise(state: &mut ClusterState, alert: &Alert, at: Micros) -> Resu
     if !state.alerts.contains_key(&alert.key()) {
         let alert = Alert { since: at, ..alert.clone() };
         state.alerts.insert(alert.key(), alert.clone());
-        tell(state, alert, false, at);
+        queue_notice(state, alert, false, at);
     }
     Ok(())
 }
@@ -34,15 +35,15 @@ pub(crate) fn settle(state: &mut ClusterState, of: (TableId, AlertKind), since: 
     if state.alerts.get(&of).is_some_and(|alert| alert.since == since)
         && let Some(alert) = state.alerts.remove(&of)
     {
-        tell(state, alert, true, at);
+        queue_notice(state, alert, true, at);
     }
 }
 
-fn tell(state: &mut ClusterState, alert: Alert, over: bool, at: Micros) {
+fn queue_notice(state: &mut ClusterState, alert: Alert, over: bool, at: Micros) {
     let name = state.tables.get(&alert.table).map(|t| t.name.clone()).unwrap_or_default();
     let id = state.version + 1;
     state.notices.insert(id, Notice { id, at, over, name, alert, taken: None });
-    while state.notices.len() > MAX_WAITING {
+    while state.notices.len() > MAX_QUEUED_NOTICES {
         let Some(oldest) = state.notices.keys().next().copied() else { return };
         state.notices.remove(&oldest);
     }
@@ -54,7 +55,7 @@ fn tell(state: &mut ClusterState, alert: Alert, over: bool, at: Micros) {
 /// `FailedPrecondition` if it was told, or somebody else has taken it since `taken`.
 pub(crate) fn take(state: &mut ClusterState, notice: u64, taken: Option<Micros>, at: Micros) -> Result<()> {
     let found = state.notices.get_mut(&notice).filter(|n| n.taken == taken);
-    let found = found.ok_or_else(|| Error::refused(format!("notice {notice} is told by somebody else")))?;
+    let found = found.ok_or_else(|| Error::refused(format!("notice {notice} was already delivered or taken by another runner")))?;
     found.taken = Some(at);
     Ok(())
 }

@@ -1,3 +1,5 @@
+//! Table DDL: creates, alters, renames, protects and drops tables. Creating or dropping a table includes its tablets.
+
 use super::{alerts, snapshots, table_procedures};
 use crate::state::ClusterState;
 use crate::state::model::names;
@@ -35,7 +37,7 @@ pub(crate) fn create_raw(state: &mut ClusterState, spec: &TableSpec) -> Result<A
 pub(crate) fn change_raw(state: &mut ClusterState, spec: &TableSpec) -> Result<Arc<Table>> {
     let table = state.existing(&spec.name)?;
     if table.kind != TableKind::Raw {
-        return Err(Error::refused(format!("table '{}' is not declared by clients: it is as Stele makes it", spec.name)));
+        return Err(Error::refused(format!("table '{}' is not declared by clients: Stele manages its schema", spec.name)));
     }
     if table.spec == *spec {
         return Ok(table.clone());
@@ -113,7 +115,7 @@ pub(crate) fn check_unprotected(state: &ClusterState, id: TableId) -> Result<()>
     match state.tables.get(&id).filter(|_| state.protected.contains(&id)) {
         None => Ok(()),
         Some(table) => Err(Error::refused(format!(
-            "table '{}' is protected from being dropped: switch that off first, with `stele admin unprotect {}`",
+            "table '{}' is protected from being dropped: remove the protection first with `stele admin unprotect {}`",
             table.name, table.name
         ))),
     }
@@ -130,7 +132,7 @@ pub(crate) fn drop_raw(state: &mut ClusterState, name: &str, at: Micros) -> Resu
         TableKind::Derived => {
             return Err(Error::refused(format!("table '{name}' is made by a definition: remove the definition instead")));
         }
-        TableKind::System => return Err(Error::invalid(format!("table '{name}' belongs to Stele and stays"))),
+        TableKind::System => return Err(Error::invalid(format!("table '{name}' belongs to Stele and cannot be dropped"))),
     }
     check_unprotected(state, table.id)?;
     let follows = |reader: TableId| state.derived.get(&reader).is_some_and(|d| d.inputs.iter().any(|f| f.input == table.id));

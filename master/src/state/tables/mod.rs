@@ -1,4 +1,12 @@
-//! TODO-DOC
+//! State transitions of tables.
+//!
+//! - `ddl` creates, alters, renames, protects and drops tables.
+//! - `system` maintains the system tables.
+//! - `snapshots` records table snapshots and their schedules.
+//! - `table_procedures` runs snapshots, clones, backups and restores.
+//! - `environment_clones` completes the clone of a production table for an environment.
+//! - `watermarks` records watermarks and open bulk ingests.
+//! - `alerts` records alerts and queues their notifications.
 
 pub(super) mod alerts;
 pub(super) mod ddl;

@@ -1,8 +1,8 @@
-//! Snapshots of tables: for each tablet its manifest at one seq, under a name of its own, whose SSTables are held until the
-//! snapshot is dropped.
+//! Table snapshots: a copy of each tablet's manifest at one seq, stored under the snapshot's name. The SSTables stay pinned
+//! until the snapshot is dropped.
 //!
-//! While one is taken nothing is locked: tablets may be moved, split and merged. A part is what a tablet shows of those keys
-//! that no part shows yet, so in the end the parts cover all keys once, whatever the tablets were meanwhile.
+//! Taking a snapshot locks nothing, so tablets may move, split and merge meanwhile. Each part covers the keys of one tablet that
+//! no earlier part covers. The finished snapshot therefore covers every key exactly once.
 
 use crate::state::ClusterState;
 use common::ids::{ProcedureId, TableId};
@@ -16,12 +16,12 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longest name of a snapshot in bytes.
-const MAX_NAME: usize = 100;
-/// A schedule may ask for this many seconds at least: each snapshot flushes all tablets.
-const MIN_EVERY: u64 = 1;
-/// Snapshots of one schedule that are kept at most: each holds SSTables.
-const MAX_KEEP: u64 = 10_000;
+/// The maximum length of a snapshot name.
+const MAX_NAME_BYTES: usize = 100;
+/// The shortest interval of a schedule. Each snapshot flushes all tablets.
+const MIN_INTERVAL_SECS: u64 = 1;
+/// The most snapshots that one schedule may keep. Each pins SSTables.
+const MAX_KEPT_SNAPSHOTS: u64 = 10_000;
 /// Why the leader takes one by itself.
 pub const WHY_SCHEDULE: &str = "schedule";
 
@@ -91,10 +91,10 @@ pub(crate) fn snapshotted(state: &ClusterState, name: &str) -> Result<Arc<Table>
     match table.kind {
         TableKind::Raw => Ok(table.clone()),
         TableKind::Derived => Err(Error::refused(format!(
-            "table '{name}' is made by a definition, which makes it again at any time: snapshots, clones and backups are of raw tables"
+            "table '{name}' is made by a definition, which can recompute it: only raw tables support snapshots, clones and backups"
         ))),
         TableKind::System => {
-            Err(Error::refused(format!("table '{name}' belongs to Stele: snapshots, clones and backups are of raw tables")))
+            Err(Error::refused(format!("table '{name}' belongs to Stele: only raw tables support snapshots, clones and backups")))
         }
     }
 }
@@ -129,10 +129,10 @@ pub(crate) fn add(
 /// `InvalidArgument`.
 pub(crate) fn check_name(name: &str) -> Result<()> {
     let fits = |c: char| c.is_ascii_alphanumeric() || "._-:".contains(c);
-    if (1..=MAX_NAME).contains(&name.len()) && name.chars().all(fits) {
+    if (1..=MAX_NAME_BYTES).contains(&name.len()) && name.chars().all(fits) {
         return Ok(());
     }
-    Err(Error::invalid(format!("'{name}' cannot name a snapshot: use 1 to {MAX_NAME} of A-Z, a-z, 0-9, '.', '_', '-', ':'")))
+    Err(Error::invalid(format!("'{name}' cannot name a snapshot: use 1 to {MAX_NAME_BYTES} of A-Z, a-z, 0-9, '.', '_', '-', ':'")))
 }
 
 /// The snapshot of this name that is there, or being taken.
@@ -175,7 +175,7 @@ pub(crate) fn discard(state: &mut ClusterState, id: ProcedureId) {
 pub(crate) fn gone(state: &mut ClusterState, id: ProcedureId) {
     if state.snapshots.get(&id).is_some_and(|s| s.stage == SnapshotStage::Dropping) {
         state.snapshots.remove(&id);
-        state.pins.let_go(&object_name(id));
+        state.pins.release_snapshot(&object_name(id));
     }
 }
 
@@ -186,8 +186,8 @@ pub(crate) fn gone(state: &mut ClusterState, id: ProcedureId) {
 pub(crate) fn schedule(state: &mut ClusterState, table: &str, schedule: Option<Schedule>) -> Result<()> {
     let table = snapshotted(state, table)?.id;
     if let Some(Schedule { every, keep }) = schedule {
-        if every < MIN_EVERY || !(1..=MAX_KEEP).contains(&keep) {
-            return Err(Error::invalid(format!("snapshots every {every} s, {keep} kept: use 1 s or more, and keep 1 to {MAX_KEEP}")));
+        if every < MIN_INTERVAL_SECS || !(1..=MAX_KEPT_SNAPSHOTS).contains(&keep) {
+            return Err(Error::invalid(format!("snapshots every {every} s, {keep} kept: use 1 s or more, and keep 1 to {MAX_KEPT_SNAPSHOTS}")));
         }
         state.schedules.insert(table, schedule.unwrap_or(Schedule { every, keep }));
     } else {

@@ -1,4 +1,6 @@
-//! Tables that only Stele writes: production's, and those that each chosen environment has while it has definitions.
+//! System tables, which only Stele writes: creates them, adds missing columns, and drops unused ones.
+//!
+//! Production always has system tables. A user-named environment has its own while it has definitions.
 
 use super::ddl::{create, remove};
 use crate::state::ClusterState;
@@ -10,9 +12,9 @@ use protocol::environment;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The chosen environments that have definitions.
+/// The user-named environments that have definitions.
 #[must_use]
-pub fn chosen_environments(state: &ClusterState) -> BTreeSet<String> {
+pub fn named_environments(state: &ClusterState) -> BTreeSet<String> {
     state.definitions.keys().map(|name| environment::of(name)).filter(|e| environment::is_chosen(e)).map(str::to_owned).collect()
 }
 
@@ -32,10 +34,10 @@ pub(crate) fn create_first_system(state: &mut ClusterState) -> Result<()> {
     Ok(())
 }
 
-/// The system tables of this build that the state does not have, or not with all of their columns. `environments`: its
-/// [`chosen_environments`].
+/// The system tables of this build that are missing from the state or lack columns. `environments` must be the state's
+/// [`named_environments`].
 #[must_use]
-pub fn lacking_system(state: &ClusterState, environments: &BTreeSet<String>) -> Vec<TableSpec> {
+pub fn outdated_system_tables(state: &ClusterState, environments: &BTreeSet<String>) -> Vec<TableSpec> {
     let lacks = |spec: &TableSpec| state.table_named(&spec.name).is_none_or(|table| !lacking_columns(table, spec).is_empty());
     system_tables().into_iter().chain(environments.iter().flat_map(|e| system_tables_of(e))).filter(lacks).collect()
 }
@@ -44,14 +46,13 @@ fn lacking_columns(table: &Table, spec: &TableSpec) -> Vec<ColumnSpec> {
     spec.columns.iter().filter(|c| table.column(&c.name).is_none()).cloned().collect()
 }
 
-/// Creates those of these system tables that are missing, and gives the others the columns that they lack. What a table has beyond
-/// them, a newer build has given it.
+/// Creates missing system tables and adds missing columns. Extra columns come from a newer build and are kept.
 ///
 /// # Errors
 /// As [`create`] and [`Table::redeclared`].
-pub(crate) fn follow_system(state: &mut ClusterState, specs: &[TableSpec]) -> Result<()> {
+pub(crate) fn upgrade_system_tables(state: &mut ClusterState, specs: &[TableSpec]) -> Result<()> {
     // One may have been dropped since the leader looked.
-    let environments = chosen_environments(state);
+    let environments = named_environments(state);
     for spec in specs.iter().filter(|spec| is_wanted(&spec.name, &environments)) {
         let Some(table) = state.table_named(&spec.name) else {
             create(state, spec, TableKind::System)?;
@@ -68,9 +69,9 @@ pub(crate) fn follow_system(state: &mut ClusterState, specs: &[TableSpec]) -> Re
     Ok(())
 }
 
-/// Drops those of environments that are no more.
-pub(crate) fn forget_system(state: &mut ClusterState, at: Micros) {
-    let environments = chosen_environments(state);
+/// Drops the system tables of environments that no longer exist.
+pub(crate) fn drop_unused_system_tables(state: &mut ClusterState, at: Micros) {
+    let environments = named_environments(state);
     let is_left = |table: &&Arc<Table>| table.kind == TableKind::System && !is_wanted(&table.name, &environments);
     for table in state.tables.values().filter(is_left).map(|table| table.id).collect::<Vec<_>>() {
         remove(state, table, at);

@@ -1,18 +1,19 @@
-//! Procedures on whole tables. What a step waits for, and what it says to a death:
+//! Table procedures: the multi-step state machines of snapshots, clones, backups and restores.
 //!
-//! | step | waits for | if a server's life or the leader's ends |
+//! | step | waits for | if a server or the leader fails |
 //! |---|---|---|
-//! | flushing | the owners to flush their tablets, the leader to note each manifest | the next owner is asked, the next leader notes |
-//! | copying | the leader to do what is left: copy the state, put manifests, copy objects | the next leader goes on |
+//! | flushing | the owners to flush their tablets, and the leader to record each manifest | the next owner or leader continues |
+//! | copying | the leader to checkpoint the state, write manifests and copy objects | the next leader continues |
 //!
-//! A clone and a backup of a table begin as a snapshot without a name, which ends with them. A table that is being made is
-//! in no catalog; only its name is taken. It appears whole, with all its tablets, in the entry that ends the procedure.
+//! A clone or backup of a live table starts with an unnamed snapshot, which is dropped when the procedure ends. A new raw table
+//! is not in the catalog while it is being created, but its name is reserved. It appears atomically, with all its tablets, in
+//! the entry that ends the procedure.
 
 use super::environment_clones;
 use super::snapshots::{self, WHY_SCHEDULE};
 use crate::state::model::names::check_dataset;
 use crate::state::tablets::tablet_gc;
-use crate::state::{ClusterState, NewPart, TableProcedure, TableStep, TableWork, Tablet};
+use crate::state::{ClusterState, PlannedTablet, TableProcedure, TableStep, TableOperation, Tablet};
 use common::ids::{ProcedureId, TableId};
 use common::schema::{Table, TableKind, TableSpec};
 use common::time::Micros;
@@ -22,8 +23,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Ended procedures that are remembered.
-const HISTORY: usize = 100;
+/// Finished procedures that are remembered.
+const MAX_FINISHED_PROCEDURES: usize = 100;
 const OPERATOR: &str = "operator";
 
 /// The procedure under way that reads this snapshot, other than the one that takes it.
@@ -41,7 +42,7 @@ pub(crate) fn check_free(state: &ClusterState, name: &str) -> Result<()> {
     let mut makers = state.copies.iter().filter(|(_, p)| makes(p));
     match makers.next() {
         None => Ok(()),
-        Some((id, _)) => Err(Error::already_exists(format!("procedure {id} is making table '{name}': wait for its end, or cancel it"))),
+        Some((id, _)) => Err(Error::already_exists(format!("procedure {id} is making table '{name}': wait for it to finish, or cancel it"))),
     }
 }
 
@@ -67,7 +68,7 @@ pub(crate) fn take_snapshot(
     let expires_at = expires_after.map(|seconds| at.after(Duration::from_secs(seconds)));
     let id = state.ids.procedure();
     snapshots::add(state, id, &table, Some(name), why, expires_at, at);
-    insert(state, id, TableWork::Snapshot { table: table.name.clone(), name: name.to_owned() }, why, TableStep::Flushing, at);
+    insert(state, id, TableOperation::Snapshot { table: table.name.clone(), name: name.to_owned() }, why, TableStep::Flushing, at);
     Ok(id)
 }
 
@@ -76,7 +77,7 @@ pub(crate) fn take_snapshot(
 /// # Errors
 /// `NotFound` without such a source, `FailedPrecondition` for other than raw tables, `AlreadyExists` for the new name.
 pub(crate) fn clone_table(state: &mut ClusterState, source: &TableSource, name: &str, at: Micros) -> Result<ProcedureId> {
-    let same = |p: &TableProcedure| matches!(&p.what, TableWork::Clone { source: s, table, .. } if s == source && table.name == name);
+    let same = |p: &TableProcedure| matches!(&p.what, TableOperation::Clone { source: s, table, .. } if s == source && table.name == name);
     if let Some(id) = under_way(state, same) {
         return Ok(id);
     }
@@ -84,7 +85,7 @@ pub(crate) fn clone_table(state: &mut ClusterState, source: &TableSource, name: 
     let (id, snapshot, shape) = find_source(state, source, at)?;
     let table = Arc::new(copy_of(&shape, state.ids.table(), name)?);
     let step = if snapshot == id { TableStep::Flushing } else { TableStep::Copying };
-    let what = TableWork::Clone { source: source.clone(), snapshot, table, makes: Vec::new(), begins: None };
+    let what = TableOperation::Clone { source: source.clone(), snapshot, table, makes: Vec::new(), begins: None };
     insert(state, id, what, OPERATOR, step, at);
     if step == TableStep::Copying {
         choose_tablets(state, id);
@@ -98,13 +99,13 @@ pub(crate) fn clone_table(state: &mut ClusterState, source: &TableSource, name: 
 /// `NotFound` without such a source, `FailedPrecondition` for other than raw tables, or if another one goes to that place.
 pub(crate) fn backup_table(state: &mut ClusterState, source: &TableSource, location: &str, at: Micros) -> Result<ProcedureId> {
     if let Some(id) = state.backup_under_way(location) {
-        let same = state.copies.get(&id).is_some_and(|p| matches!(&p.what, TableWork::Backup { source: s, .. } if s == source));
-        let other = Error::refused(format!("procedure {id} makes a backup at '{location}': name another place"));
+        let same = state.copies.get(&id).is_some_and(|p| matches!(&p.what, TableOperation::Backup { source: s, .. } if s == source));
+        let other = Error::refused(format!("procedure {id} is writing a backup to '{location}': choose another location"));
         return if same { Ok(id) } else { Err(other) };
     }
     let (id, snapshot, _) = find_source(state, source, at)?;
     let step = if snapshot == id { TableStep::Flushing } else { TableStep::Copying };
-    insert(state, id, TableWork::Backup { source: source.clone(), snapshot, location: location.to_owned() }, OPERATOR, step, at);
+    insert(state, id, TableOperation::Backup { source: source.clone(), snapshot, location: location.to_owned() }, OPERATOR, step, at);
     Ok(id)
 }
 
@@ -119,8 +120,8 @@ pub(crate) fn restore_table(
     contents: Option<&BackupContents>,
     at: Micros,
 ) -> Result<ProcedureId> {
-    let contents = contents.ok_or_else(|| Error::internal("a restore begins with what the leader has read"))?;
-    let same = |p: &TableProcedure| matches!(&p.what, TableWork::Restore { backup, table, .. } if *backup == contents.backup && table.name == name);
+    let contents = contents.ok_or_else(|| Error::internal("the restore command lacks the backup contents that the leader reads"))?;
+    let same = |p: &TableProcedure| matches!(&p.what, TableOperation::Restore { backup, table, .. } if *backup == contents.backup && table.name == name);
     if let Some(id) = under_way(state, same) {
         return Ok(id);
     }
@@ -128,9 +129,9 @@ pub(crate) fn restore_table(
     let id = state.ids.procedure();
     let table = Arc::new(copy_of(&contents.table, state.ids.table(), name)?);
     let parts = contents.parts.iter();
-    let makes = parts.map(|p| NewPart { tablet: state.ids.tablet(), range: p.range.clone(), from: p.tablet }).collect();
+    let makes = parts.map(|p| PlannedTablet { tablet: state.ids.tablet(), range: p.range.clone(), from: p.tablet }).collect();
     let (location, backup, watermark) = (location.to_owned(), contents.backup.clone(), contents.watermark);
-    insert(state, id, TableWork::Restore { location, backup, watermark, table, makes }, OPERATOR, TableStep::Copying, at);
+    insert(state, id, TableOperation::Restore { location, backup, watermark, table, makes }, OPERATOR, TableStep::Copying, at);
     Ok(id)
 }
 
@@ -161,7 +162,7 @@ fn find_source(state: &mut ClusterState, source: &TableSource, at: Micros) -> Re
             let none = || Error::not_found(format!("there is no snapshot '{table}@{snapshot}'"));
             let (found, there) = snapshots::find(state, table, snapshot).ok_or_else(none)?;
             if there.stage != SnapshotStage::Ready {
-                return Err(Error::refused(format!("snapshot '{table}@{snapshot}' is still being taken: wait for its end")));
+                return Err(Error::refused(format!("snapshot '{table}@{snapshot}' is still being taken: wait for it to finish")));
             }
             let shape = there.table.clone();
             Ok((state.ids.procedure(), found, shape))
@@ -183,7 +184,7 @@ fn copy_of(table: &Table, id: TableId, name: &str) -> Result<Table> {
 }
 
 /// Notes a procedure that begins.
-pub(crate) fn insert(state: &mut ClusterState, id: ProcedureId, what: TableWork, why: &str, step: TableStep, at: Micros) {
+pub(crate) fn insert(state: &mut ClusterState, id: ProcedureId, what: TableOperation, why: &str, step: TableStep, at: Micros) {
     let why = why.to_owned();
     state.copies.insert(id, Arc::new(TableProcedure { what, why, step, begun_at: at, ended_at: None, error: None }));
 }
@@ -202,9 +203,9 @@ pub(crate) fn part(state: &mut ClusterState, id: ProcedureId, part: &SnapshotPar
 /// A clone's tablets: one a part of its snapshot.
 fn choose_tablets(state: &mut ClusterState, id: ProcedureId) {
     let ClusterState { copies, snapshots, ids, .. } = state;
-    let Some(TableWork::Clone { snapshot, makes, .. }) = copies.get_mut(&id).map(|p| &mut Arc::make_mut(p).what) else { return };
+    let Some(TableOperation::Clone { snapshot, makes, .. }) = copies.get_mut(&id).map(|p| &mut Arc::make_mut(p).what) else { return };
     let Some(found) = snapshots.get(snapshot) else { return };
-    let part = |p: &SnapshotPartView| NewPart { tablet: ids.tablet(), range: p.range.clone(), from: p.tablet };
+    let part = |p: &SnapshotPartView| PlannedTablet { tablet: ids.tablet(), range: p.range.clone(), from: p.tablet };
     *makes = found.parts.iter().map(part).collect();
 }
 
@@ -212,30 +213,30 @@ fn choose_tablets(state: &mut ClusterState, id: ProcedureId) {
 pub(crate) fn done(state: &mut ClusterState, id: ProcedureId, at: Micros) {
     let Some(p) = state.copies.get(&id).filter(|p| p.is_under_way() && p.step == TableStep::Copying).cloned() else { return };
     match &p.what {
-        TableWork::Snapshot { .. } => {
+        TableOperation::Snapshot { .. } => {
             snapshots::set_stage(state, id, SnapshotStage::Ready);
         }
-        TableWork::Clone { snapshot, table, makes, begins: Some(begins), .. } => {
+        TableOperation::Clone { snapshot, table, makes, begins: Some(begins), .. } => {
             let Some(version) = state.snapshots.get(snapshot).and_then(|s| environment_clones::version(&s.parts, begins)) else {
                 return fail(state, id, "a run was published while the tablets were cloned: the table is computed instead", at);
             };
             environment_clones::done(state, table.id, makes, version, begins, at);
         }
-        TableWork::Clone { snapshot, table, makes, begins: None, .. } => {
+        TableOperation::Clone { snapshot, table, makes, begins: None, .. } => {
             let watermark = state.snapshots.get(snapshot).and_then(|s| s.watermark);
-            appear(state, table, makes, watermark);
+            add_table(state, table, makes, watermark);
         }
-        TableWork::Restore { watermark, table, makes, .. } => appear(state, table, makes, *watermark),
-        TableWork::Backup { .. } => {}
+        TableOperation::Restore { watermark, table, makes, .. } => add_table(state, table, makes, *watermark),
+        TableOperation::Backup { .. } => {}
     }
-    if p.snapshot(id) == Some(id) && !matches!(p.what, TableWork::Snapshot { .. }) {
+    if p.snapshot(id) == Some(id) && !matches!(p.what, TableOperation::Snapshot { .. }) {
         snapshots::discard(state, id);
     }
     end(state, id, None, at);
 }
 
-/// The new table is there, whole.
-fn appear(state: &mut ClusterState, table: &Arc<Table>, makes: &[NewPart], watermark: Option<Micros>) {
+/// Adds the new table and all its tablets to the state.
+fn add_table(state: &mut ClusterState, table: &Arc<Table>, makes: &[PlannedTablet], watermark: Option<Micros>) {
     state.tables.insert(table.id, table.clone());
     for part in makes {
         state.tablets.insert(part.tablet, Tablet::with_manifest(table.id, part.range.clone()));
@@ -251,7 +252,7 @@ pub(crate) fn fail(state: &mut ClusterState, id: ProcedureId, error: &str, at: M
     if p.snapshot(id) == Some(id) {
         snapshots::discard(state, id);
     }
-    p.makes().iter().for_each(|part| tablet_gc::add_unborn(state, part.tablet));
+    p.makes().iter().for_each(|part| tablet_gc::add_uncommitted(state, part.tablet));
     if let Some(table) = p.new_table().filter(|_| p.begins().is_some()) {
         environment_clones::given_up(state, table.id);
     }
@@ -281,7 +282,7 @@ pub(crate) fn drop_snapshot(state: &mut ClusterState, table: &str, name: &str, a
     let found = snapshots::find(state, table, name).map(|(id, snapshot)| (id, snapshot.stage));
     let (id, stage) = found.ok_or_else(|| Error::not_found(format!("there is no snapshot '{table}@{name}'")))?;
     if let Some(user) = user_of(state, id) {
-        return Err(Error::refused(format!("procedure {user} needs snapshot '{table}@{name}': wait for its end, or cancel it")));
+        return Err(Error::refused(format!("procedure {user} needs snapshot '{table}@{name}': wait for it to finish, or cancel it")));
     }
     if stage == SnapshotStage::Taking {
         fail(state, id, "the snapshot was dropped", at);
@@ -313,7 +314,7 @@ fn end(state: &mut ClusterState, id: ProcedureId, error: Option<String>, at: Mic
         (p.ended_at, p.error) = (Some(at), error);
     }
     let ended: Vec<_> = state.copies.iter().filter(|(_, p)| !p.is_under_way()).map(|(id, _)| *id).collect();
-    for old in ended.iter().take(ended.len().saturating_sub(HISTORY)) {
+    for old in ended.iter().take(ended.len().saturating_sub(MAX_FINISHED_PROCEDURES)) {
         state.copies.remove(old);
     }
 }
@@ -322,7 +323,7 @@ impl ClusterState {
     /// The running backup to `location`.
     #[must_use]
     pub fn backup_under_way(&self, location: &str) -> Option<ProcedureId> {
-        under_way(self, |p| matches!(&p.what, TableWork::Backup { location: l, .. } if l == location))
+        under_way(self, |p| matches!(&p.what, TableOperation::Backup { location: l, .. } if l == location))
     }
 
     /// Snapshots that are over, or that a schedule has replaced by newer ones.

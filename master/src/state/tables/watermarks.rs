@@ -1,3 +1,5 @@
+//! Completeness of raw tables: their watermarks, which only advance, and their open bulk ingests.
+
 use crate::state::ClusterState;
 use common::ids::TableId;
 use common::schema::TableKind;

@@ -1,5 +1,7 @@
+//! Tablet assignment: creates tablets, gives each an owner at the next epoch, and records that the owner has opened it.
+
 use crate::entry::Assignment;
-use crate::state::{ClusterState, Life, Tablet};
+use crate::state::{ClusterState, WalRef, Tablet};
 use common::ids::{Epoch, ServerId, TableId, TabletId};
 use common::key::KeyRange;
 use common::time::Micros;
@@ -13,10 +15,10 @@ pub(crate) fn create(state: &mut ClusterState, table: TableId, ranges: Vec<KeyRa
 }
 
 /// Gives a tablet to a live server with the next epoch. An assignment that was overtaken (another
-/// epoch, a life that is over, a log out of reach) does nothing.
+/// epoch, an incarnation that is over, a log out of reach) does nothing.
 pub(crate) fn assign(state: &mut ClusterState, a: &Assignment, at: Micros) {
     let Some(server) = state.servers.get(&a.server).filter(|s| s.live && s.incarnation == a.incarnation) else { return };
-    let life = Life { server: a.server, incarnation: a.incarnation, log: server.log };
+    let wal = WalRef { server: a.server, incarnation: a.incarnation, log: server.log };
     let fits = |t: &Tablet| a.epoch == t.epoch.next() && t.procedure.is_none() && state.may_take(t, a.server, a.incarnation);
     if !state.tablets.get(&a.tablet).is_some_and(fits) {
         return;
@@ -25,13 +27,13 @@ pub(crate) fn assign(state: &mut ClusterState, a: &Assignment, at: Micros) {
         tablet.epoch = a.epoch;
         tablet.owner = Some((a.server, a.incarnation));
         tablet.open = false;
-        tablet.logs.retain(|l| *l != life);
-        tablet.logs.push(life);
+        tablet.logs.retain(|l| *l != wal);
+        tablet.logs.push(wal);
         tablet.assigned_at = at;
     }
 }
 
-/// Gives a tablet that nobody has to the present life of a server, if that may take it; else it waits.
+/// Gives a tablet that nobody has to the present incarnation of a server, if that may take it; else it waits.
 pub(crate) fn give(state: &mut ClusterState, tablet: TabletId, to: ServerId, at: Micros) {
     let Some(epoch) = state.tablets.get(&tablet).map(|t| t.epoch.next()) else { return };
     let Some(incarnation) = state.servers.get(&to).map(|s| s.incarnation) else { return };

@@ -1,7 +1,9 @@
-//! Who holds SSTables of other tablets: what clones, splits, merges and snapshots live on.
+//! Object pins: references to the SSTables of other tablets. A pinned SSTable is not deleted.
+//!
+//! Clones, splits, merges and snapshots use pins to share SSTables without copying them.
 
 use crate::state::ClusterState;
-use crate::state::model::reference_index::Holds;
+use crate::state::model::reference_index::ReferenceIndex;
 use common::ids::{Epoch, TabletId};
 use common::objects::{Referrer, SstableName};
 use common::{Error, Result};
@@ -12,9 +14,9 @@ use std::collections::BTreeSet;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pins {
     /// Holds on everything of a home, what is to come included.
-    whole: Holds<TabletId>,
+    whole: ReferenceIndex<TabletId>,
     /// Holds on single SSTables.
-    objects: Holds<SstableName>,
+    objects: ReferenceIndex<SstableName>,
 }
 
 impl Pins {
@@ -27,7 +29,7 @@ impl Pins {
     pub(crate) fn narrow(&mut self, referrer: &Referrer, objects: &[SstableName]) {
         self.whole.drop_of(referrer);
         self.objects.drop_of(referrer);
-        self.hold_too(referrer, objects);
+        self.add(referrer, objects);
     }
 
     /// The referrer holds none of these any more.
@@ -35,13 +37,13 @@ impl Pins {
         objects.iter().for_each(|name| self.objects.remove(*name, referrer));
     }
 
-    /// The referrer holds these, beside what it does already.
-    pub(crate) fn hold_too(&mut self, referrer: &Referrer, objects: &[SstableName]) {
+    /// Adds these objects to the referrer's pins.
+    pub(crate) fn add(&mut self, referrer: &Referrer, objects: &[SstableName]) {
         foreign(referrer, objects).for_each(|name| self.objects.insert(*name, referrer));
     }
 
-    /// A snapshot holds nothing any more.
-    pub(crate) fn let_go(&mut self, snapshot: &str) {
+    /// Releases all pins of a snapshot.
+    pub(crate) fn release_snapshot(&mut self, snapshot: &str) {
         for referrer in self.whole.snapshots(snapshot).into_iter().chain(self.objects.snapshots(snapshot)) {
             self.narrow(&referrer, &[]);
         }
@@ -113,9 +115,9 @@ mod tests {
         assert!(!pins.objects.holds(name(1, 1)) && pins.objects.holds(name(1, 2)) && pins.hold(TabletId(1)));
         pins.pin_home(TabletId(3), &kept);
         pins.narrow(&child, &[name(1, 1)]);
-        pins.let_go("r");
+        pins.release_snapshot("r");
         assert!(pins.holds_of(&kept) && pins.holds_of(&child));
-        pins.let_go("s");
+        pins.release_snapshot("s");
         assert!(!pins.holds_of(&kept) && pins.holds_of(&child));
         pins.narrow(&child, &[]);
         assert_eq!(pins, Pins::default());

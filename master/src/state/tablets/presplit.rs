@@ -1,3 +1,5 @@
+//! Pre-splitting: turns the `split_at` prefixes of a table spec into the key ranges of its first tablets.
+
 use common::key::KeyRange;
 use common::schema::Table;
 use common::{Error, Result, version};

@@ -1,13 +1,13 @@
-//! Changes of tablets that take several steps. What a step waits for, and what it says to the death of a server:
+//! Tablet procedures: the multi-step state machines of moves, splits and merges.
 //!
-//! | step | waits for | if the owner's life ends |
+//! | step | waits for | if the owner's incarnation ends |
 //! |---|---|---|
-//! | choosing (split without a key) | the owner to name a key | fails: the tablet goes on elsewhere |
-//! | closing | the owner to report the tablet closed, with everything flushed, at its epoch | fails, as above |
-//! | deriving (split, merge) | the leader to put the new tablets' manifests | nothing: nobody owns the tablets |
+//! | choosing (split without a key) | the owner to choose a key | the procedure fails and the tablet is reassigned |
+//! | closing | the owner to report the tablet flushed and closed, at its epoch | the procedure fails and the tablet is reassigned |
+//! | deriving (split, merge) | the leader to write the new tablets' manifests | no effect: the tablets have no owner |
 //!
-//! A tablet that a procedure is closing is missing from its owner's orders, so that it is closed; one that was closed is
-//! given to nobody until the procedure has ended. An ended procedure stays in a short history.
+//! A procedure closes a tablet by omitting it from its owner's assignments. A closed tablet stays unassigned until the procedure
+//! ends. Finished procedures are kept in a short history.
 
 use super::{assignment, tablet_gc};
 use crate::state::{ClusterState, Tablet};
@@ -20,12 +20,12 @@ use protocol::config::LogKind;
 use protocol::rpc::master::Procedure;
 use serde::{Deserialize, Serialize};
 
-/// Ended procedures that are remembered.
-const HISTORY: usize = 100;
+/// Finished procedures that are remembered.
+const MAX_FINISHED_PROCEDURES: usize = 100;
 
-/// A procedure under way.
+/// A running move, split or merge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UnderWay {
+pub struct TabletProcedure {
     /// What it does.
     pub procedure: Procedure,
     /// Who or what began it.
@@ -40,7 +40,7 @@ pub struct UnderWay {
     pub makes: Vec<TabletId>,
 }
 
-/// See the module's page.
+/// The step of a move, split or merge that is in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Step {
@@ -52,20 +52,20 @@ pub enum Step {
     Deriving,
 }
 
-/// A procedure that has ended.
+/// A finished move, split or merge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Past {
+pub struct FinishedProcedure {
     /// Its number.
     pub id: ProcedureId,
     /// As it was.
-    pub was: UnderWay,
+    pub was: TabletProcedure,
     /// When it ended.
     pub ended_at: Micros,
     /// Why it failed.
     pub error: Option<String>,
 }
 
-impl UnderWay {
+impl TabletProcedure {
     /// The tablets that it has, in key order.
     #[must_use]
     pub fn tablets(&self) -> Vec<TabletId> {
@@ -83,7 +83,7 @@ impl UnderWay {
 /// `InvalidArgument` if the procedure makes no sense.
 pub(crate) fn begin(state: &mut ClusterState, procedure: &Procedure, why: &str, at: Micros) -> Result<ProcedureId> {
     let mut under_way =
-        UnderWay { procedure: procedure.clone(), why: why.to_owned(), step: Step::Closing, begun_at: at, home: None, makes: Vec::new() };
+        TabletProcedure { procedure: procedure.clone(), why: why.to_owned(), step: Step::Closing, begun_at: at, home: None, makes: Vec::new() };
     for id in under_way.tablets() {
         free(state, id)?;
     }
@@ -116,7 +116,7 @@ fn gone(tablet: TabletId) -> Error {
 fn free(state: &ClusterState, id: TabletId) -> Result<&Tablet> {
     let tablet = state.tablets.get(&id).ok_or_else(|| gone(id))?;
     if let Some(other) = tablet.procedure {
-        return Err(Error::refused(format!("procedure {other} has tablet {id}: wait for its end")));
+        return Err(Error::refused(format!("procedure {other} is using tablet {id}: wait for it to finish")));
     }
     if !tablet.open {
         return Err(Error::refused(format!("tablet {id} is not open: wait until it is served")));
@@ -157,7 +157,7 @@ fn check_cut(state: &ClusterState, tablet: TabletId, key: &[u8]) -> Result<()> {
 fn check_neighbours(state: &ClusterState, [lower, upper]: [TabletId; 2]) -> Result<()> {
     let (Some(a), Some(b)) = (state.tablets.get(&lower), state.tablets.get(&upper)) else { return Err(gone(lower)) };
     if a.table != b.table || a.range.end.as_ref() != Some(&b.range.start) {
-        return Err(Error::invalid(format!("tablet {upper} does not begin where tablet {lower} ends: name neighbours, the lower first")));
+        return Err(Error::invalid(format!("tablet {upper} does not begin where tablet {lower} ends: specify adjacent tablets, the lower one first")));
     }
     Ok(())
 }
@@ -215,7 +215,7 @@ fn derive_once_all_are_closed(state: &mut ClusterState, id: ProcedureId) {
 pub(crate) fn derived(state: &mut ClusterState, id: ProcedureId, at: Micros) {
     let Some(under_way) = state.procedures.get(&id).filter(|p| p.step == Step::Deriving).cloned() else { return };
     let old: Vec<_> = under_way.tablets().into_iter().filter_map(|t| Some((t, state.tablets.get(&t)?.clone()))).collect();
-    let parts = parts(&under_way, &old);
+    let parts = new_tablets(&under_way, &old);
     end(state, id, None, at);
     for (tablet, was) in old {
         state.tablets.remove(&tablet);
@@ -223,17 +223,17 @@ pub(crate) fn derived(state: &mut ClusterState, id: ProcedureId, at: Micros) {
     }
     for (tablet, range, table) in parts {
         state.tablets.insert(tablet, Tablet::with_manifest(table, range));
-        if let Some((server, life)) = under_way.home
-            && state.servers.get(&server).is_some_and(|s| s.live && s.incarnation == life && !s.draining)
+        if let Some((server, incarnation)) = under_way.home
+            && state.servers.get(&server).is_some_and(|s| s.live && s.incarnation == incarnation && !s.draining)
         {
             assignment::give(state, tablet, server, at);
         }
     }
 }
 
-/// The tablets that a procedure makes of `old`, in key order.
+/// The tablets that a procedure creates from `old`, in key order.
 #[must_use]
-pub fn parts(under_way: &UnderWay, old: &[(TabletId, Tablet)]) -> Vec<(TabletId, KeyRange, TableId)> {
+pub fn new_tablets(under_way: &TabletProcedure, old: &[(TabletId, Tablet)]) -> Vec<(TabletId, KeyRange, TableId)> {
     match (&under_way.procedure, under_way.makes.as_slice(), old) {
         (Procedure::Split { at: Some(key), .. }, [lower, upper], [(_, was)]) => vec![
             (*lower, KeyRange { start: was.range.start.clone(), end: Some(key.clone()) }, was.table),
@@ -251,7 +251,7 @@ pub(crate) fn failed(state: &mut ClusterState, id: ProcedureId, error: &str, at:
     if state.procedures.get(&id).is_some_and(|p| p.step == Step::Deriving) {
         let makes = state.procedures.get(&id).map(|p| p.makes.clone()).unwrap_or_default();
         end(state, id, Some(error.to_owned()), at);
-        makes.into_iter().for_each(|tablet| tablet_gc::add_unborn(state, tablet));
+        makes.into_iter().for_each(|tablet| tablet_gc::add_uncommitted(state, tablet));
     }
 }
 
@@ -262,7 +262,7 @@ pub(crate) fn failed(state: &mut ClusterState, id: ProcedureId, error: &str, at:
 pub(crate) fn cancel(state: &mut ClusterState, id: ProcedureId, why: &str, at: Micros) -> Result<()> {
     match state.procedures.get(&id).map(|p| p.step) {
         None => Err(Error::not_found(format!("procedure {id} is not under way"))),
-        Some(Step::Deriving) => Err(Error::refused(format!("procedure {id} has closed its tablets: it ends by itself"))),
+        Some(Step::Deriving) => Err(Error::refused(format!("cannot cancel procedure {id}: its tablets are already closed; wait for it to finish"))),
         Some(Step::Choosing | Step::Closing) => {
             end(state, id, Some(why.to_owned()), at);
             Ok(())
@@ -270,7 +270,7 @@ pub(crate) fn cancel(state: &mut ClusterState, id: ProcedureId, why: &str, at: M
     }
 }
 
-/// The life that owned a tablet is over: what waited for it fails, and the tablet goes on elsewhere.
+/// The incarnation that owned a tablet is over: what waited for it fails, and the tablet goes on elsewhere.
 pub(crate) fn owner_lost(state: &mut ClusterState, tablet: TabletId, at: Micros) {
     if let Some(id) = state.tablets.get(&tablet).and_then(|t| t.procedure) {
         end(state, id, Some(format!("the server of tablet {tablet} has ended")), at);
@@ -282,7 +282,7 @@ pub(crate) fn tablet_dropped(state: &mut ClusterState, tablet: TabletId, at: Mic
     let Some(id) = state.tablets.get(&tablet).and_then(|t| t.procedure) else { return };
     let makes = state.procedures.get(&id).map(|p| p.makes.clone()).unwrap_or_default();
     end(state, id, Some("the table was dropped".into()), at);
-    makes.into_iter().for_each(|tablet| tablet_gc::add_unborn(state, tablet));
+    makes.into_iter().for_each(|tablet| tablet_gc::add_uncommitted(state, tablet));
 }
 
 fn end(state: &mut ClusterState, id: ProcedureId, error: Option<String>, at: Micros) {
@@ -290,8 +290,8 @@ fn end(state: &mut ClusterState, id: ProcedureId, error: Option<String>, at: Mic
     for tablet in was.tablets() {
         state.change_tablet(tablet, |t| t.procedure = None);
     }
-    state.past.push_back(Past { id, was, ended_at: at, error });
-    while state.past.len() > HISTORY {
+    state.past.push_back(FinishedProcedure { id, was, ended_at: at, error });
+    while state.past.len() > MAX_FINISHED_PROCEDURES {
         state.past.pop_front();
     }
 }

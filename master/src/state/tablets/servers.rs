@@ -1,3 +1,7 @@
+//! Tablet server membership: registration, the start and end of incarnations, and draining.
+//!
+//! When an incarnation ends, its tablets become unassigned and the procedures that waited for it fail.
+
 use super::{procedures, tablet_gc};
 use crate::state::{ClusterState, Server};
 use common::ids::{Incarnation, ServerId};
@@ -17,10 +21,10 @@ pub(crate) fn unknown() -> Server {
     Server { incarnation: Incarnation(0), live: false, address: String::new(), log: LogKind::default(), draining: false }
 }
 
-/// A new life of a server ends all its earlier ones: their tablets wait for an owner.
+/// A new incarnation of a server ends all its earlier ones: their tablets wait for an owner.
 ///
 /// # Errors
-/// `NotFound` for a server that was never registered, `Fenced` for a life that is not newer.
+/// `NotFound` for a server that was never registered, `Fenced` for an incarnation that is not newer.
 pub(crate) fn started(
     state: &mut ClusterState,
     (id, incarnation): (ServerId, Incarnation),
@@ -37,7 +41,7 @@ pub(crate) fn started(
     Ok(())
 }
 
-/// Ends a life; nothing if it is over already.
+/// Ends an incarnation; nothing if it is over already.
 pub(crate) fn dead(state: &mut ClusterState, id: ServerId, incarnation: Incarnation, at: Micros) {
     let Some(server) = state.servers.get_mut(&id).filter(|s| s.incarnation == incarnation) else { return };
     server.live = false;
@@ -54,13 +58,13 @@ pub(crate) fn drain(state: &mut ClusterState, id: ServerId, drain: bool) -> Resu
     Ok(())
 }
 
-/// Takes the tablets of all lives below `before` from their owner.
+/// Takes the tablets of all incarnations below `before` from their owner.
 fn release(state: &mut ClusterState, id: ServerId, before: Incarnation, at: Micros) {
-    let over = |owner: Option<(ServerId, Incarnation)>| owner.is_some_and(|(server, life)| server == id && life < before);
+    let over = |owner: Option<(ServerId, Incarnation)>| owner.is_some_and(|(server, incarnation)| server == id && incarnation < before);
     let lost: Vec<_> = state.tablets.iter().filter(|(_, t)| over(t.owner)).map(|(id, _)| *id).collect();
     for tablet in lost {
         state.change_tablet(tablet, crate::state::Tablet::release);
         procedures::owner_lost(state, tablet, at);
     }
-    tablet_gc::lives_over(state, id, before);
+    tablet_gc::incarnations_ended(state, id, before);
 }

@@ -1,15 +1,17 @@
-//! Tablets that are no more, and whose objects are still to be deleted: dropped, split and merged ones.
+//! Tablet garbage collection queue: dropped, split and merged tablets whose objects are not yet deleted.
+//!
+//! The leader may delete a tablet once no server has it open and none of its SSTables is pinned.
 
 use crate::state::{ClusterState, Tablet};
 use common::ids::{Epoch, Incarnation, ServerId, TabletId};
 use serde::{Deserialize, Serialize};
 
-/// What the end of a tablet waits for.
+/// A tablet that awaits deletion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ending {
+pub struct ObsoleteTablet {
     /// Above its last owner's: with it the leader takes its manifest.
     pub epoch: Epoch,
-    /// A life that may still have it open.
+    /// An incarnation that may still have it open.
     pub owner: Option<(ServerId, Incarnation)>,
     /// Orders of this version or a later one do not name it: a server that has seen them and does not report it has not got it.
     pub since: u64,
@@ -17,12 +19,12 @@ pub struct Ending {
 
 /// A tablet has been taken out of its table.
 pub(crate) fn add(state: &mut ClusterState, tablet: TabletId, was: &Tablet) {
-    state.ended.insert(tablet, Ending { epoch: was.epoch.next(), owner: was.owner, since: state.version + 1 });
+    state.ended.insert(tablet, ObsoleteTablet { epoch: was.epoch.next(), owner: was.owner, since: state.version + 1 });
 }
 
-/// A tablet that was never in a table, but may have a manifest.
-pub(crate) fn add_unborn(state: &mut ClusterState, tablet: TabletId) {
-    state.ended.insert(tablet, Ending { epoch: Epoch(1), owner: None, since: state.version + 1 });
+/// Queues a tablet that never became part of a table, but may have a manifest.
+pub(crate) fn add_uncommitted(state: &mut ClusterState, tablet: TabletId) {
+    state.ended.insert(tablet, ObsoleteTablet { epoch: Epoch(1), owner: None, since: state.version + 1 });
 }
 
 /// Its server has closed a tablet that has ended.
@@ -32,9 +34,9 @@ pub(crate) fn closed(state: &mut ClusterState, tablet: TabletId) {
     }
 }
 
-/// All lives of a server below `before` are over.
-pub(crate) fn lives_over(state: &mut ClusterState, server: ServerId, before: Incarnation) {
-    let is_over = |e: &Ending| e.owner.is_some_and(|(owner, life)| owner == server && life < before);
+/// Records that all incarnations of a server below `before` have ended.
+pub(crate) fn incarnations_ended(state: &mut ClusterState, server: ServerId, before: Incarnation) {
+    let is_over = |e: &ObsoleteTablet| e.owner.is_some_and(|(owner, incarnation)| owner == server && incarnation < before);
     let over: Vec<_> = state.ended.iter().filter(|(_, e)| is_over(e)).map(|(id, _)| *id).collect();
     over.into_iter().for_each(|tablet| closed(state, tablet));
 }

@@ -2,7 +2,7 @@ use super::*;
 use protocol::catalog::Author;
 use protocol::environment;
 
-fn derived(c: &Cluster, name: &str) -> super::super::Derived {
+fn derived(c: &Cluster, name: &str) -> super::super::DerivedState {
     c.state.derived[&c.id(name)].clone()
 }
 
@@ -213,9 +213,9 @@ fn the_part_for_a_table_holds_what_it_reads_however_far_up_and_nothing_else() {
     let chain = vec![put("core.x", "f", &["raw.a"]), put("core.y", "f", &["core.x", "raw.b"]), put("core.z", "f", &["core.y", "raw.c"])];
     c.define(chain).unwrap();
     let names = |part: &ClusterState| part.tables.values().map(|t| t.name.clone()).collect::<Vec<_>>();
-    let part = super::super::part_for(&c.state, "core.y");
+    let part = super::super::upstream_state(&c.state, "core.y");
     assert_eq!(names(&part), ["raw.a", "raw.b", "core.x", "core.y"]);
     assert_eq!(part.tablets.len(), 4);
     assert_eq!(part.definitions.keys().collect::<Vec<_>>(), ["core.x", "core.y"]);
-    assert!(names(&super::super::part_for(&c.state, "raw.a")).is_empty());
+    assert!(names(&super::super::upstream_state(&c.state, "raw.a")).is_empty());
 }

@@ -204,8 +204,8 @@ fn usual_steps() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn what(state: &ClusterState, step: &Step) -> What {
-    let command = |c: Command| What::Command(AsJson(c));
+fn what(state: &ClusterState, step: &Step) -> Operation {
+    let command = |c: Command| Operation::Command(AsJson(c));
     let id = |n: usize| state.table_named(DERIVED[n]).map_or(TableId(999), |t| t.id);
     match step.clone() {
         Step::Create(n, split) => {
@@ -240,7 +240,7 @@ fn what(state: &ClusterState, step: &Step) -> What {
             command(Command::CreateSeed { environment: ENVIRONMENTS[environment].into(), spec: spec(RAW[table]) })
         }
         Step::DropEnvironment(n) => command(Command::DropEnvironment { environment: ENVIRONMENTS[n].into() }),
-        Step::ForgetRetired => What::Change(Change::ForgetRetired),
+        Step::ForgetRetired => Operation::Change(Change::ForgetRetired),
         Step::Undefine(n) => command(undefine(DERIVED[n])),
         Step::Pause(n, paused) => command(Command::PauseDerived { name: DERIVED[n].into(), paused }),
         Step::Claim { table, from, to, whole } => {
@@ -252,48 +252,48 @@ fn what(state: &ClusterState, step: &Step) -> What {
             command(Command::Publish(Box::new(Publish { changed, fingerprint, ..publish(ClaimId(claim), &[(from, to)]) })))
         }
         Step::Abandon(claim) => command(Command::Abandon { claim: ClaimId(claim), record: None }),
-        Step::Expire(claim) => What::Change(Change::ExpireClaims(vec![ClaimId(claim)])),
+        Step::Expire(claim) => Operation::Change(Change::ExpireClaims(vec![ClaimId(claim)])),
         Step::Server => command(Command::RegisterServer),
         Step::Start(s, i, log) => {
-            What::Change(Change::ServerStarted { server: ServerId(s), incarnation: Incarnation(i), address: "h:1".into(), log })
+            Operation::Change(Change::ServerStarted { server: ServerId(s), incarnation: Incarnation(i), address: "h:1".into(), log })
         }
-        Step::Fenced(s, i, position) => What::Change(Change::LogFenced { server: ServerId(s), incarnation: Incarnation(i), position }),
-        Step::Dead(s, i) => What::Change(Change::ServerDead { server: ServerId(s), incarnation: Incarnation(i) }),
-        Step::Assign { tablet, epoch, server, incarnation } => What::Change(Change::Assign(vec![Assignment {
+        Step::Fenced(s, i, position) => Operation::Change(Change::LogFenced { server: ServerId(s), incarnation: Incarnation(i), position }),
+        Step::Dead(s, i) => Operation::Change(Change::ServerDead { server: ServerId(s), incarnation: Incarnation(i) }),
+        Step::Assign { tablet, epoch, server, incarnation } => Operation::Change(Change::Assign(vec![Assignment {
             tablet: TabletId(tablet),
             epoch: epoch.into(),
             server: ServerId(server),
             incarnation: Incarnation(incarnation),
         }])),
-        Step::Opened(t, e) => What::Change(Change::TabletsOpened(vec![(TabletId(t), e.into())])),
+        Step::Opened(t, e) => Operation::Change(Change::TabletsOpened(vec![(TabletId(t), e.into())])),
         Step::OpenAll => {
             let closed = state.tablets.iter().filter(|(_, t)| t.owner.is_some());
-            What::Change(Change::TabletsOpened(closed.map(|(id, t)| (*id, t.epoch)).collect()))
+            Operation::Change(Change::TabletsOpened(closed.map(|(id, t)| (*id, t.epoch)).collect()))
         }
         Step::Begin(procedure) => command(Command::Begin { procedure }),
         Step::Chosen(p, key) => {
-            What::Change(Change::SplitChosen { procedure: ProcedureId(p), at: key.map(|k| bytes::Bytes::from(vec![k])) })
+            Operation::Change(Change::SplitChosen { procedure: ProcedureId(p), at: key.map(|k| bytes::Bytes::from(vec![k])) })
         }
-        Step::Closed(t, e) => What::Change(Change::TabletsClosed(vec![(TabletId(t), e.into())])),
+        Step::Closed(t, e) => Operation::Change(Change::TabletsClosed(vec![(TabletId(t), e.into())])),
         Step::CloseAll => {
             let wanted = state.procedures.values().flat_map(|p| p.tablets());
-            What::Change(Change::TabletsClosed(wanted.map(|t| (t, state.tablets[&t].epoch)).collect()))
+            Operation::Change(Change::TabletsClosed(wanted.map(|t| (t, state.tablets[&t].epoch)).collect()))
         }
-        Step::Derived(p) => What::Change(Change::Derived { procedure: ProcedureId(p) }),
-        Step::DeriveFailed(p) => What::Change(Change::DeriveFailed { procedure: ProcedureId(p), error: "e".into() }),
+        Step::Derived(p) => Operation::Change(Change::Derived { procedure: ProcedureId(p) }),
+        Step::DeriveFailed(p) => Operation::Change(Change::DeriveFailed { procedure: ProcedureId(p), error: "e".into() }),
         Step::Cancel(p) => command(Command::Cancel { procedure: ProcedureId(p) }),
         Step::Drain(s, drain) => command(Command::Drain { server: ServerId(s), drain }),
-        Step::Ended(t) => What::Change(Change::TabletEnded(TabletId(t))),
+        Step::Ended(t) => Operation::Change(Change::TabletEnded(TabletId(t))),
         Step::Pin(home, by) => command(Command::PinHome { home: TabletId(home), referrer: Referrer::Tablet(TabletId(by)) }),
         Step::Take(t, s) => command(Command::TakeSnapshot { table: RAW[t].into(), name: format!("s{s}"), expires_after: Some(1) }),
-        Step::Parts(odd) => What::Change(missing_part(state, odd).unwrap_or(Change::OutlivedSnapshots(Vec::new()))),
+        Step::Parts(odd) => Operation::Change(missing_part(state, odd).unwrap_or(Change::OutlivedSnapshots(Vec::new()))),
         Step::DropSnapshot(t, s) => command(Command::DropSnapshot { table: RAW[t].into(), name: format!("s{s}") }),
         Step::Schedule(t, on) => {
             let schedule = on.then_some(Schedule { every: 1, keep: 1 });
             command(Command::ScheduleSnapshots { table: RAW[t].into(), schedule })
         }
-        Step::Outlived => What::Change(Change::OutlivedSnapshots(state.outlived_snapshots(Micros::MAX))),
-        Step::Gone(id) => What::Change(Change::SnapshotGone(ProcedureId(id))),
+        Step::Outlived => Operation::Change(Change::OutlivedSnapshots(state.outlived_snapshots(Micros::MAX))),
+        Step::Gone(id) => Operation::Change(Change::SnapshotGone(ProcedureId(id))),
         Step::Clone(t, s, name) => command(Command::CloneTable { source: source(t, s), name: RAW[name].into() }),
         Step::Backup(t, s) => command(Command::BackupTable { source: source(t, s), location: format!("file:///{t}") }),
         Step::Restore(name) => {
@@ -302,8 +302,8 @@ fn what(state: &ClusterState, step: &Step) -> What {
             let contents = Some(Box::new(BackupContents { backup: "c-1".into(), table, watermark: Some(Micros(3)), parts }));
             command(Command::RestoreTable { location: "file:///r".into(), name: RAW[name].into(), contents })
         }
-        Step::TableDone(p) => What::Change(Change::TableDone { procedure: ProcedureId(p) }),
-        Step::TableFailed(p) => What::Change(Change::TableFailed { procedure: ProcedureId(p), error: "e".into() }),
+        Step::TableDone(p) => Operation::Change(Change::TableDone { procedure: ProcedureId(p) }),
+        Step::TableFailed(p) => Operation::Change(Change::TableFailed { procedure: ProcedureId(p), error: "e".into() }),
         Step::Protect(t, protected) => command(Command::ProtectTable { name: RAW[t].into(), protected }),
         Step::Raise(t, stale) => {
             let trouble = if stale { AlertKind::Stale } else { AlertKind::Failed };
@@ -314,7 +314,7 @@ fn what(state: &ClusterState, step: &Step) -> What {
             command(Command::Settle { table: first.table, trouble: first.trouble, since: first.since })
         }
         Step::Told => command(Command::EndNotice { notice: state.notices.keys().next().copied().unwrap_or_default() }),
-        Step::Settled(t, v) => What::Change(Change::Settled { table: id(t), applied: Seq(v), dropped: Vec::new() }),
+        Step::Settled(t, v) => Operation::Change(Change::Settled { table: id(t), applied: Seq(v), dropped: Vec::new() }),
     }
 }
 
@@ -395,7 +395,15 @@ impl Following {
     }
 }
 
+/// The short form runs fewer histories, unless `STELE_TEST_LONG=1` or `PROPTEST_CASES` is set.
+fn history_config() -> ProptestConfig {
+    let long = std::env::var("STELE_TEST_LONG").is_ok_and(|value| value == "1");
+    if long || std::env::var_os("PROPTEST_CASES").is_some() { ProptestConfig::default() } else { ProptestConfig::with_cases(64) }
+}
+
 proptest! {
+    #![proptest_config(history_config())]
+
     #[test]
     fn random_histories_keep_the_invariants(history in proptest::collection::vec(steps(), 1..120)) {
         let mut c = Cluster::default();

@@ -66,7 +66,7 @@ fn own_windows_published_after_the_base_refuse_a_run() {
     if let Some(d) = stale.derived.get_mut(&id) {
         d.since_base.push((windows(&[(5, 6)]), Seq(1)));
     }
-    let entry = Entry { at: Micros(99), what: What::Command(AsJson(Command::Publish(Box::new(publish(claim, &[(0, 10)]))))) };
+    let entry = Entry { at: Micros(99), what: Operation::Command(AsJson(Command::Publish(Box::new(publish(claim, &[(0, 10)]))))) };
     assert_eq!(kind(apply(&mut stale, &entry)), ErrorKind::FailedPrecondition);
     assert_eq!(c.publish(publish(claim, &[(0, 10)])).unwrap(), Seq(2), "others' windows do not count");
     assert!(c.state.derived[&id].since_base.is_empty(), "kept for live claims only");

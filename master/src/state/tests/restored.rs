@@ -1,4 +1,4 @@
-use super::super::{FAR, Found, FoundManifest, TableStep, restore};
+use super::super::{RESTORE_GAP, StoreInventory, ManifestSummary, TableStep, restore};
 use super::*;
 use bytes::Bytes;
 use common::ids::{Epoch, ProcedureId};
@@ -18,19 +18,19 @@ fn served() -> (Cluster, ServerId) {
     (c, server)
 }
 
-fn manifest(c: &Cluster, epoch: u64, server: u64, incarnation: u64) -> FoundManifest {
+fn manifest(c: &Cluster, epoch: u64, server: u64, incarnation: u64) -> ManifestSummary {
     let life = (ServerId(server), Incarnation(incarnation));
-    FoundManifest {
+    ManifestSummary {
         table: c.id("raw.a"),
         epoch: Epoch(epoch),
-        lives: [life, life],
+        incarnations: [life, life],
         log: Some(life),
         staged: Vec::new(),
         sstables: Vec::new(),
     }
 }
 
-fn after(c: &mut Cluster, found: &Found) -> super::super::Restored {
+fn after(c: &mut Cluster, found: &StoreInventory) -> super::super::RestoreSummary {
     let restored = restore(&mut c.state, found, Micros(c.at));
     invariants::check(&c.state).unwrap();
     restored
@@ -46,8 +46,8 @@ fn split(c: &mut Cluster) -> ProcedureId {
 #[test]
 fn everything_goes_on_above_what_the_manifests_say() {
     let (mut c, server) = served();
-    // Since the copy the tablet was given to a later life, and to a server that the copy does not know.
-    let mut found = Found::default();
+    // Since the copy the tablet was given to a later incarnation, and to a server that the copy does not know.
+    let mut found = StoreInventory::default();
     found.manifests.insert(TABLET, manifest(&c, 9, 7, 3));
     found.manifests.insert(TabletId(50), manifest(&c, 1, server.0, 4));
     found.logs = [(ServerId(7), Incarnation(3)), (server, Incarnation(6))].into();
@@ -55,30 +55,30 @@ fn everything_goes_on_above_what_the_manifests_say() {
     let restored = after(&mut c, &found);
     assert_eq!(restored.unknown, [TabletId(50)]);
     let tablet = &c.state.tablets[&TABLET];
-    assert!(tablet.epoch > Epoch(9 + FAR - 1) && tablet.owner.is_none() && !tablet.open && c.state.version > before + 1000);
-    let life = super::super::Life { server: ServerId(7), incarnation: Incarnation(3), log: LogKind::Object };
+    assert!(tablet.epoch > Epoch(9 + RESTORE_GAP - 1) && tablet.owner.is_none() && !tablet.open && c.state.version > before + 1000);
+    let life = super::super::WalRef { server: ServerId(7), incarnation: Incarnation(3), log: LogKind::Object };
     assert_eq!(
         (&tablet.logs, c.state.unfenced(c.state.tablets.values())),
         (&vec![life], vec![life]),
         "its rows lie in that log, which is ended first"
     );
-    let lives: Vec<_> = c.state.servers.iter().map(|(id, s)| (id.0, s.incarnation.0, s.live)).collect();
-    assert_eq!(lives, [(server.0, 6, false), (7, 3, false)]);
-    assert!(c.raw("raw.b").0 > FAR);
-    assert!(c.state.tablets.keys().next_back().unwrap().0 > 50 + FAR);
+    let servers: Vec<_> = c.state.servers.iter().map(|(id, s)| (id.0, s.incarnation.0, s.live)).collect();
+    assert_eq!(servers, [(server.0, 6, false), (7, 3, false)]);
+    assert!(c.raw("raw.b").0 > RESTORE_GAP);
+    assert!(c.state.tablets.keys().next_back().unwrap().0 > 50 + RESTORE_GAP);
     let Reply::Registered { server } = c.command(Command::RegisterServer).unwrap() else { panic!() };
-    assert!(server.0 > 7 + FAR);
+    assert!(server.0 > 7 + RESTORE_GAP);
 }
 
 #[test]
 fn a_log_on_a_volume_is_waited_for_and_a_closed_tablet_needs_none() {
     let (mut c, server) = served();
-    let mut found = Found::default();
+    let mut found = StoreInventory::default();
     found.manifests.insert(TABLET, manifest(&c, 1, server.0, 2));
     let restored = after(&mut c, &found);
     assert_eq!(restored.on_volumes, [(TABLET, server)], "no object of it is in the store");
     let (mut c, _) = served();
-    found.manifests.insert(TABLET, FoundManifest { log: None, ..manifest(&c, 1, 1, 2) });
+    found.manifests.insert(TABLET, ManifestSummary { log: None, ..manifest(&c, 1, 1, 2) });
     assert_eq!(after(&mut c, &found).on_volumes, []);
     assert!(c.state.tablets[&TABLET].logs.is_empty());
 }
@@ -89,11 +89,11 @@ fn a_split_whose_parts_have_served_is_done_and_any_other_never_was() {
         let (mut c, _) = served();
         let id = split(&mut c);
         let parts = c.state.procedures[&id].makes.clone();
-        let mut found = Found::default();
+        let mut found = StoreInventory::default();
         let name = SstableName { home: TABLET, epoch: Epoch(1), number: 1 };
         for part in &parts {
             let epoch = u64::from(served_since && *part == parts[1]);
-            found.manifests.insert(*part, FoundManifest { sstables: vec![name], log: None, ..manifest(&c, epoch, 1, 1) });
+            found.manifests.insert(*part, ManifestSummary { sstables: vec![name], log: None, ..manifest(&c, epoch, 1, 1) });
         }
         let restored = after(&mut c, &found);
         assert_eq!((restored.unknown, c.state.procedures.len()), (vec![], 0));
@@ -101,7 +101,7 @@ fn a_split_whose_parts_have_served_is_done_and_any_other_never_was() {
         if served_since {
             assert_eq!(now, parts);
             assert!(c.state.ended.contains_key(&TABLET) && c.state.deletable_tablets().is_empty(), "the parts hold what it had");
-            assert!(parts.iter().all(|p| c.state.tablets[p].epoch >= Epoch(FAR)));
+            assert!(parts.iter().all(|p| c.state.tablets[p].epoch >= Epoch(RESTORE_GAP)));
         } else {
             assert_eq!(now, [TABLET]);
             assert!(parts.iter().all(|p| c.state.ended.contains_key(p)) && c.state.past.back().is_some_and(|p| p.error.is_some()));
@@ -118,7 +118,7 @@ fn a_clone_whose_tablets_have_served_is_a_table_and_any_other_goes_on() {
         let part = SnapshotPartView { tablet: TABLET, range: KeyRange::ALL, seq: Seq(3), bytes: 1 };
         c.change(Change::SnapshotPart { procedure, part });
         let make = c.state.copies[&procedure].makes()[0].tablet;
-        let mut found = Found::default();
+        let mut found = StoreInventory::default();
         found.manifests.insert(make, manifest(&c, u64::from(served_since), 1, 1));
         assert_eq!(after(&mut c, &found).unknown, []);
         assert_eq!(c.state.table_named("raw.b").is_some(), served_since);
@@ -132,8 +132,8 @@ fn a_clone_whose_tablets_have_served_is_a_table_and_any_other_goes_on() {
 fn holds_of_manifests_that_the_copy_does_not_know_count() {
     let (mut c, _) = served();
     let name = SstableName { home: TabletId(30), epoch: Epoch(2), number: 4 };
-    let mut found = Found::default();
-    found.manifests.insert(TABLET, FoundManifest { sstables: vec![name], ..manifest(&c, 1, 1, 1) });
+    let mut found = StoreInventory::default();
+    found.manifests.insert(TABLET, ManifestSummary { sstables: vec![name], ..manifest(&c, 1, 1, 1) });
     after(&mut c, &found);
     assert!(c.state.pins.hold(TabletId(30)));
     c.command(Command::NarrowPins { referrer: Referrer::Tablet(TABLET), objects: Vec::new() }).unwrap();
@@ -146,10 +146,10 @@ fn a_derived_table_is_computed_on_once_its_tablets_show_nothing_that_the_copy_la
     c.define(vec![put("core.x", "f1", &["raw.a"])]).unwrap();
     let table = c.id("core.x");
     let (claim, run, _) = c.claim(table, windows(&[(0, 1)])).unwrap();
-    let mut found = Found::default();
+    let mut found = StoreInventory::default();
     let later = RunId(run.0 + 1);
     let tablet = c.state.tablets_of(table).next().unwrap().0;
-    found.manifests.insert(tablet, FoundManifest { table, staged: vec![run, later], ..manifest(&c, 1, 1, 1) });
+    found.manifests.insert(tablet, ManifestSummary { table, staged: vec![run, later], ..manifest(&c, 1, 1, 1) });
     after(&mut c, &found);
     assert!(!c.state.claims.contains_key(&claim));
     let aborted: Vec<_> = c.state.derived[&table].aborted.iter().map(|a| a.run).collect();

@@ -24,7 +24,7 @@ fn a_higher_incarnation_ends_all_lower_ones() {
     c.assign(tablet, server, 2);
     assert_eq!(c.state.tablets[&tablet].epoch, common::ids::Epoch(2));
     let again = Change::ServerStarted { server, incarnation: Incarnation(2), address: "x".into(), log: LogKind::Disk };
-    assert_eq!(kind(c.run(What::Change(again))), ErrorKind::Fenced);
+    assert_eq!(kind(c.run(Operation::Change(again))), ErrorKind::Fenced);
     c.change(Change::ServerDead { server, incarnation: Incarnation(1) });
     assert!(c.state.servers[&server].live, "an old death does not touch a new life");
 }

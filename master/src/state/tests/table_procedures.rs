@@ -1,3 +1,5 @@
+//! Tests of the state machines of snapshots, clones, backups and restores.
+
 use super::super::{TableStep, desired, object_name};
 use super::*;
 use bytes::Bytes;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::state::lacking_system;
+use crate::state::outdated_system_tables;
 use common::schema::Table;
 use protocol::catalog::system_tables;
 use serde_json::json;
@@ -61,10 +61,10 @@ fn system_tables_get_what_a_newer_build_has_and_keep_what_they_have() {
         (c.state.version, Table::clone(c.state.table_named("system.runs").unwrap()))
     };
     let (first, before) = follow(&mut c, &older);
-    let lacking = lacking_system(&c.state, &Default::default());
+    let lacking = outdated_system_tables(&c.state, &Default::default());
     assert_eq!(lacking.iter().map(|s| s.name.as_str()).collect::<Vec<_>>(), ["system.runs", "system.changes"]);
     let (second, after) = follow(&mut c, &lacking);
-    assert!(second > first && lacking_system(&c.state, &Default::default()).is_empty());
+    assert!(second > first && outdated_system_tables(&c.state, &Default::default()).is_empty());
     let (added, kept) = after.columns.split_last().unwrap();
     assert_eq!((after.id, kept), (before.id, before.columns.as_slice()), "files hold the ids of columns");
     assert!(added.name == new.name && kept.iter().all(|c| c.id < added.id));

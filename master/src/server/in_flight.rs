@@ -1,0 +1,96 @@
+//! In-flight background work of the leader: running procedure tasks, WAL fencing attempts and progress texts.
+//!
+//! The leader loop checks here that it does not start the same work twice. Nothing is replicated, and no lock is held across an
+//! await.
+
+use crate::state::WalRef;
+use common::ids::{Epoch, Incarnation, ProcedureId, ServerId, TabletId};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Concurrent procedure tasks. Each makes several object store requests, and wakes the leader loop when it ends.
+pub(super) const MAX_CONCURRENT_TASKS: usize = 16;
+
+/// The procedure tasks that are running.
+#[derive(Debug, Default)]
+pub(super) struct RunningTasks(Mutex<BTreeSet<Task>>);
+
+/// One unit of background work on a procedure or an obsolete tablet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Task {
+    Derive(ProcedureId),
+    End(TabletId, Epoch),
+    /// A part of a snapshot.
+    Part(ProcedureId, TabletId),
+    /// A procedure on a table.
+    Table(ProcedureId),
+    /// A dropped snapshot.
+    Drop(ProcedureId),
+}
+
+impl RunningTasks {
+    pub(super) fn is_full(&self) -> bool {
+        self.0.lock().len() >= MAX_CONCURRENT_TASKS
+    }
+
+    pub(super) fn begin(&self, work: Task) -> bool {
+        self.0.lock().insert(work)
+    }
+
+    pub(super) fn end(&self, work: Task) {
+        self.0.lock().remove(&work);
+    }
+}
+
+/// The WALs that are being fenced. Each has a nonce that identifies this master's fence across retries.
+#[derive(Debug, Default)]
+pub(super) struct FenceAttempts {
+    nonces: Mutex<BTreeMap<(ServerId, Incarnation), Attempt>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Attempt {
+    nonce: u128,
+    under_way: bool,
+}
+
+impl FenceAttempts {
+    /// Starts an attempt and returns its nonce. `None` if another attempt on this WAL is running.
+    pub(super) fn begin(&self, wal: &WalRef) -> Option<u128> {
+        let mut nonces = self.nonces.lock();
+        let fresh = || Attempt { nonce: common::store::nonce(), under_way: false };
+        let attempt = nonces.entry((wal.server, wal.incarnation)).or_insert_with(fresh);
+        let free = !std::mem::replace(&mut attempt.under_way, true);
+        free.then_some(attempt.nonce)
+    }
+
+    /// Ends an attempt. The nonce is kept for the retry unless the attempt succeeded.
+    pub(super) fn end(&self, wal: &WalRef, done: bool) {
+        let mut nonces = self.nonces.lock();
+        let key = (wal.server, wal.incarnation);
+        if done {
+            nonces.remove(&key);
+        } else if let Some(attempt) = nonces.get_mut(&key) {
+            attempt.under_way = false;
+        }
+    }
+}
+
+/// The progress text of each table procedure that this leader runs.
+#[derive(Debug, Default)]
+pub(super) struct ProcedureProgress(Mutex<BTreeMap<ProcedureId, String>>);
+
+impl ProcedureProgress {
+    /// The latest progress text of a procedure.
+    pub(super) fn of(&self, id: ProcedureId) -> Option<String> {
+        self.0.lock().get(&id).cloned()
+    }
+
+    pub(super) fn set(&self, id: ProcedureId, text: String) {
+        self.0.lock().insert(id, text);
+    }
+
+    pub(super) fn end(&self, id: ProcedureId) {
+        self.0.lock().remove(&id);
+    }
+}

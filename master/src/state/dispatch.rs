@@ -1,0 +1,212 @@
+//! Entry dispatch: applies one Raft entry to the cluster state atomically, and returns the reply.
+//!
+//! The state's version grows only if the entry changed something.
+
+use super::derived::{change_log, claims, commands, definitions, environments, publishing, retirement, seeds};
+use super::tables::{alerts, ddl, snapshots, system, table_procedures, watermarks};
+use super::tablets::{assignment, fences, procedures, servers, tablet_gc};
+use super::{ClusterState, Fence, WHY_SCHEDULE, restored};
+use crate::entry::{Change, Entry, Operation};
+use common::schema::Table;
+use common::time::Micros;
+use common::{Error, Result};
+use protocol::catalog::Author;
+use protocol::rpc::master::{Command, Reply};
+
+/// Runs `entry`: all of it, or on an error nothing.
+///
+/// # Errors
+/// Of the command; see [`Command`].
+pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
+    let mut next = state.clone();
+    let reply = match &entry.what {
+        Operation::Command(command) => {
+            let nobody = Author::default();
+            let author = if let Command::By { author, .. } = &command.0 { author } else { &nobody };
+            let reply = run_command(&mut next, command.0.plain(), entry.at)?;
+            change_log::note(state, &mut next, command.0.plain(), author, entry.at);
+            reply
+        }
+        Operation::Change(change) => {
+            run_change(&mut next, change, entry.at)?;
+            done()
+        }
+    };
+    if next != *state {
+        next.version += 1;
+        *state = next;
+    }
+    Ok(at_version(reply, state.version))
+}
+
+fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Result<Reply> {
+    match command {
+        Command::CreateTable { spec } => ddl::create_raw(state, spec).map(|table| shown(&table)),
+        Command::ChangeTable { spec } => ddl::change_raw(state, spec).map(|table| shown(&table)),
+        Command::CreateSeed { environment, spec } => {
+            let table = seeds::create(state, environment, spec, at)?;
+            definitions::follow_inputs(state, at);
+            Ok(shown(&table))
+        }
+        Command::DropTable { name } => ddl::drop_raw(state, name, at).map(|()| done()),
+        Command::ApplyDefinitions { sources, put, remove, base, seeds } => {
+            definitions::change(state, &definitions::ApplyRequest { sources, put, remove, base: *base, seeds }, at).map(|()| done())
+        }
+        Command::Promote { environment, expected, base, handovers, completes } => {
+            definitions::check_base(state, *base)?;
+            environments::promote(state, environment, expected, handovers, *completes, at).map(|()| done())
+        }
+        Command::DropEnvironment { environment } => environments::drop(state, environment, at).map(|()| done()),
+        Command::PauseDerived { name, paused } => commands::pause(state, name, *paused).map(|()| done()),
+        Command::MarkDirty { name, windows } => commands::mark_dirty(state, name, windows).map(|()| done()),
+        Command::OrderRuns { name, order } => commands::order(state, name, order, at).map(|()| done()),
+        Command::Claim { table, fingerprint, windows, whole, runner } => {
+            claims::claim(state, &claims::ClaimRequest { table: *table, fingerprint, windows, whole: *whole, runner }, at)
+        }
+        Command::Publish(publish) => publishing::publish(state, publish, at).map(|version| Reply::Published { version, catalog: 0 }),
+        Command::Abandon { claim, record } => claims::abandon(state, *claim, record.as_deref(), at).map(|()| done()),
+        Command::MoveCursors { table, fingerprint, inputs, version } => {
+            publishing::move_cursors(state, *table, fingerprint, inputs, *version).map(|()| done())
+        }
+        Command::CatchUp { tables } => {
+            publishing::catch_up(state, tables);
+            Ok(done())
+        }
+        Command::ClearRunRecords { runs } => {
+            runs.iter().for_each(|run| drop(state.outbox.remove(run)));
+            Ok(done())
+        }
+        Command::ClearChangeRecords { upto } => {
+            state.changes.retain(|c| c.change > *upto);
+            Ok(done())
+        }
+        Command::Raise { alert } => alerts::raise(state, alert, at).map(|()| done()),
+        Command::Settle { table, trouble, since } => {
+            alerts::settle(state, (*table, *trouble), *since, at);
+            Ok(done())
+        }
+        Command::TakeNotice { notice, taken } => alerts::take(state, *notice, *taken, at).map(|()| done()),
+        Command::EndNotice { notice } => {
+            state.notices.remove(notice);
+            Ok(done())
+        }
+        Command::By { .. } => Err(Error::invalid("a command can have only one author")),
+        Command::SetWatermark { name, at } => watermarks::set(state, name, *at).map(|()| done()),
+        Command::RegisterServer => Ok(Reply::Registered { server: servers::register(state) }),
+        Command::Begin { procedure } => procedures::begin(state, procedure, "operator", at).map(|procedure| Reply::Begun { procedure }),
+        Command::Cancel { procedure } => match table_procedures::cancel(state, *procedure, at)? {
+            true => Ok(done()),
+            false => procedures::cancel(state, *procedure, "cancelled", at).map(|()| done()),
+        },
+        Command::ProtectTable { name, protected } => ddl::protect(state, name, *protected).map(|()| done()),
+        Command::TakeSnapshot { table, name, expires_after } => {
+            table_procedures::take_snapshot(state, table, name, *expires_after, "operator", at).map(|procedure| Reply::Begun { procedure })
+        }
+        Command::DropSnapshot { table, name } => table_procedures::drop_snapshot(state, table, name, at).map(|()| done()),
+        Command::ScheduleSnapshots { table, schedule } => snapshots::schedule(state, table, *schedule).map(|()| done()),
+        Command::CloneTable { source, name } => {
+            table_procedures::clone_table(state, source, name, at).map(|procedure| Reply::Begun { procedure })
+        }
+        Command::BackupTable { source, location } => {
+            table_procedures::backup_table(state, source, location, at).map(|procedure| Reply::Begun { procedure })
+        }
+        Command::RestoreTable { location, name, contents } => {
+            table_procedures::restore_table(state, location, name, contents.as_deref(), at).map(|procedure| Reply::Begun { procedure })
+        }
+        Command::Drain { server, drain } => servers::drain(state, *server, *drain).map(|()| done()),
+        Command::PinHome { referrer, .. } | Command::NarrowPins { referrer, .. } if !state.may_hold(referrer) => {
+            Err(Error::refused(format!("{referrer} is not being taken, so it cannot pin objects")))
+        }
+        Command::PinHome { home, referrer } => {
+            state.pins.pin_home(*home, referrer);
+            Ok(done())
+        }
+        Command::NarrowPins { referrer, objects } => {
+            state.pins.narrow(referrer, objects);
+            Ok(done())
+        }
+        Command::ReleasePins { referrer, objects } => {
+            state.pins.release(referrer, objects);
+            Ok(done())
+        }
+        // The entry's own index is the number.
+        Command::NewMaster { .. } => Ok(done()),
+        Command::KeepClaims { .. }
+        | Command::OpenIngest { .. }
+        | Command::CloseIngest { .. }
+        | Command::GetCatalog
+        | Command::JoinMaster { .. }
+        | Command::RemoveMaster { .. }
+        | Command::ListMasters
+        | Command::ListServers
+        | Command::ListTablets { .. }
+        | Command::ListProcedures
+        | Command::ListSnapshots
+        | Command::Deletable { .. } => Err(Error::internal("this command is handled by the leader and must not be in the Raft log")),
+    }
+}
+
+fn run_change(state: &mut ClusterState, change: &Change, at: Micros) -> Result<()> {
+    match change {
+        Change::CreateSystemTables => system::create_first_system(state)?,
+        Change::SystemTables(specs) => system::upgrade_system_tables(state, &specs.0)?,
+        Change::ServerStarted { server, incarnation, address, log } => servers::started(state, (*server, *incarnation), address, *log, at)?,
+        Change::ServerDead { server, incarnation } => servers::dead(state, *server, *incarnation, at),
+        Change::Assign(assignments) => assignments.iter().for_each(|a| assignment::assign(state, a, at)),
+        Change::LogFenced { server, incarnation, position } => {
+            fences::fenced(state, Fence { server: *server, incarnation: *incarnation, position: *position });
+        }
+        Change::TabletsOpened(opened) => {
+            opened.iter().for_each(|(id, epoch)| assignment::opened(state, *id, *epoch));
+            fences::prune(state);
+        }
+        Change::TabletsClosed(closed) => {
+            for (id, epoch) in closed {
+                procedures::closed(state, *id, *epoch, at);
+                tablet_gc::closed(state, *id);
+            }
+            fences::prune(state);
+        }
+        // What cannot begin any more was overtaken.
+        Change::Begin { procedure, why } => drop(procedures::begin(state, &procedure.0, why, at)),
+        Change::SplitChosen { procedure, at: key } => procedures::chosen(state, *procedure, key.as_ref(), at),
+        Change::Derived { procedure } => procedures::derived(state, *procedure, at),
+        Change::DeriveFailed { procedure, error } => procedures::failed(state, *procedure, error, at),
+        Change::GiveUp { procedure, error } => drop(procedures::cancel(state, *procedure, error, at)),
+        // A schedule that asks for what cannot be was overtaken.
+        Change::TakeSnapshot { table, name } => drop(table_procedures::take_snapshot(state, table, name, None, WHY_SCHEDULE, at)),
+        Change::SnapshotPart { procedure, part } => table_procedures::part(state, *procedure, part, at),
+        Change::OutlivedSnapshots(outlived) => table_procedures::drop_outlived(state, outlived),
+        Change::SnapshotGone(id) => snapshots::gone(state, *id),
+        Change::TableDone { procedure } => table_procedures::done(state, *procedure, at),
+        Change::TableFailed { procedure, error } => table_procedures::fail(state, *procedure, error, at),
+        Change::TabletEnded(tablet) => tablet_gc::done(state, *tablet),
+        Change::ForgetRetired => retirement::forget_retired(state, at),
+        Change::ExpireClaims(expired) => expired.iter().for_each(|c| claims::abort(state, *c, at)),
+        Change::Verified { table, ahead: false } => restored::verified(state, *table),
+        Change::Verified { table, ahead: true } => restored::ahead(state, *table),
+        Change::Settled { table, applied, dropped } => publishing::settled(state, *table, *applied, dropped),
+        Change::Ingesting(tables) => watermarks::ingesting(state, tables),
+        Change::All(changes) => changes.iter().try_for_each(|change| run_change(state, change, at))?,
+    }
+    Ok(())
+}
+
+/// A reply whose catalog version [`apply`] fills in.
+fn done() -> Reply {
+    Reply::Done { catalog: 0 }
+}
+
+/// As [`done`], with a table.
+fn shown(table: &Table) -> Reply {
+    Reply::Table { table: Box::new(table.clone()), catalog: 0 }
+}
+
+fn at_version(reply: Reply, version: u64) -> Reply {
+    match reply {
+        Reply::Done { .. } => Reply::Done { catalog: version },
+        Reply::Table { table, .. } => Reply::Table { table, catalog: version },
+        Reply::Published { version: published, .. } => Reply::Published { version: published, catalog: version },
+        other => other,
+    }
+}
