@@ -1,4 +1,6 @@
-//! Compares Stele's storage engine with its peers, and measures what it promises alone. See `bench/README.md`.
+//! Benchmarks: compares Stele's storage engine with other engines, and measures storage and derived tables against their targets.
+//!
+//! See `bench/README.md`.
 
 mod arguments;
 mod checksum;
@@ -9,6 +11,7 @@ mod events;
 mod machine;
 mod report;
 mod store;
+mod workload_kind;
 mod workloads;
 
 use anyhow::{Context, Result};
@@ -19,8 +22,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
+use workload_kind::Workload;
 use workloads::compare::{self, Plan};
-use workloads::{Workload, amplification, build, changes, definitions, history, increments, large, latency, live, reopen, slices, updater};
+use workloads::{amplification, build, changes, definitions, history, increments, large, latency, live, reopen, slices, updater};
 
 #[derive(Debug, Parser)]
 #[command(about, long_about = None)]

@@ -1,7 +1,7 @@
-//! Figures of all rounds, their medians and ratios, and the bars they are held against.
+//! The comparison report: takes each round's measurements, and gives medians, ratios and missed targets as Markdown.
 
 use crate::engines::EngineName;
-use crate::workloads::Workload;
+use crate::workload_kind::Workload;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 

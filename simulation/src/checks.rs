@@ -1,7 +1,7 @@
-//! What must hold of everything that was seen, each rule in one place.
+//! Invariant checks: take the recorded history and the final rows, and return the violations. Each invariant is one function.
 
-use crate::clients::TABLE;
 use crate::linear;
+use crate::plan::TABLE;
 use crate::witness::{Ack, Process, Seen};
 use bytes::Bytes;
 use common::ids::{Epoch, TableId, TabletId};

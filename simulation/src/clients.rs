@@ -1,8 +1,9 @@
-//! What clients do: append to lists, change registers, read rows, write rows once, scan them all.
+//! The client workload: list appends, register updates, row reads, write-once rows and full scans.
 
-use crate::cluster::{Stage, World};
 use crate::linear::{Answer, Op};
+use crate::plan::TABLE;
 use crate::witness::{Ack, Put, now};
+use crate::world::{Stage, World};
 use bytes::Bytes;
 use cluster_client::Cluster;
 use common::Result;
@@ -19,8 +20,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// The table that all use.
-pub const TABLE: &str = "sim.rows";
 /// Rows that are changed often; each lies behind one of the letters that keys begin with.
 const SHARED_ROWS: &[&str] = &["c/shared", "h/shared", "n/shared", "t/shared"];
 /// What keys begin with.

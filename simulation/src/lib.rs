@@ -1,13 +1,19 @@
-//! A cluster in one process, on one thread and in virtual time: masters, tablet servers and gateways with their clients, on a
-//! simulated network and object store, under faults that are drawn from a seed. The same seed gives the same run.
+//! Deterministic simulation testing: a whole cluster and its clients in one process, on one thread and in virtual time.
 //!
-//! It is the product's code: the roles get another clock, network, object store, Raft disk and no threads of their own
-//! (`protocol::runtime`). What a run consists of is drawn first (`plan`), its hosts are `cluster`, what clients do is
-//! `clients`, what an operator does `operator`; `witness` notes what is seen from outside, `checks` says what must hold of it,
-//! and `trace` makes one number of all that happened. `clock`, `net`, `store` and `volume` are the surroundings; `run`
-//! puts it together.
+//! A seed determines the workload and the injected faults, so the same seed gives the same run. The roles run production code.
+//! `protocol::runtime` gives them a simulated clock, network and object store, and no threads of their own.
 //!
-//! Only `main` may run it: there the C library's randomness is the seed's, too.
+//! - `plan`: draws the configuration and the faults from the seed.
+//! - `run`: executes a plan, and returns the verdict.
+//! - `cluster`: starts the hosts.
+//! - `world`: the state that all hosts share.
+//! - `clients`, `operator`: the data workload and the admin workload.
+//! - `witness`: records externally visible events.
+//! - `checks`, `linear`: the invariants and the linearizability checker.
+//! - `trace`: hashes all events into one number.
+//! - `clock`, `net`, `store`, `volume`: the simulated clock, network, object store and Raft disk.
+//!
+//! Only `main` may run a simulation, because only that binary also seeds the C library's randomness.
 
 pub mod checks;
 mod clients;
@@ -23,5 +29,6 @@ mod store;
 pub mod trace;
 pub mod volume;
 pub mod witness;
+mod world;
 
 pub use run::{Outcome, run};

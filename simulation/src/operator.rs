@@ -1,8 +1,9 @@
-//! What an operator does: makes the table, moves, splits and merges tablets, and in the end looks whether all is well.
+//! The admin workload: creates the table, moves, splits and merges tablets, and finally waits for the cluster to be healthy.
 
 use crate::checks::Last;
-use crate::clients::{Columns, LETTERS, TABLE, everything};
-use crate::cluster::{Stage, World};
+use crate::clients::{Columns, LETTERS, everything};
+use crate::plan::TABLE;
+use crate::world::{OPERATOR_HOST, Stage, World};
 use bytes::Bytes;
 use cluster_client::Cluster;
 use common::schema::TableSpec;
@@ -14,8 +15,6 @@ use rand::{Rng, SeedableRng};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The operator's host.
-pub const HOST: &str = "operator";
 /// More tablets than a run ever has.
 const MOST_TABLETS: u32 = 1000;
 /// Between looks at what is awaited.
@@ -37,7 +36,7 @@ pub async fn run(world: Arc<World>, seed: u64) -> Result<()> {
     }
     operator.until_all_is_well("at the end").await;
     let last = operator.last_rows().await;
-    world.note(HOST, format_args!("all is well: {} rows", last.puts.len()));
+    world.note(OPERATOR_HOST, format_args!("all is well: {} rows", last.puts.len()));
     world.finish(last);
     Ok(())
 }
@@ -45,9 +44,9 @@ pub async fn run(world: Arc<World>, seed: u64) -> Result<()> {
 /// A gateway's way to the cluster, as soon as there is one.
 pub async fn connect(world: &Arc<World>) -> Arc<Cluster> {
     loop {
-        match Cluster::connect_in(&world.master_addresses(), &world.surroundings(HOST), None).await {
+        match Cluster::connect_in(&world.master_addresses(), &world.surroundings(OPERATOR_HOST), None).await {
             Ok(cluster) => return cluster,
-            Err(e) => world.note(HOST, format_args!("no cluster yet: {e}")),
+            Err(e) => world.note(OPERATOR_HOST, format_args!("no cluster yet: {e}")),
         }
         tokio::time::sleep(LOOK).await;
     }
@@ -95,7 +94,7 @@ impl Operator {
         let Ok(tablets) = self.tablets().await else { return };
         let Some(procedure) = self.choose(&tablets) else { return };
         let begun = self.cluster.submit(Command::Begin { procedure: procedure.clone() }).await;
-        self.world.note(HOST, format_args!("{procedure}: {begun:?}"));
+        self.world.note(OPERATOR_HOST, format_args!("{procedure}: {begun:?}"));
     }
 
     fn choose(&mut self, tablets: &[TabletView]) -> Option<Procedure> {

@@ -1,10 +1,13 @@
-//! What a run consists of: all of it drawn from the seed before it begins.
+//! The plan of a run: its configuration and faults, all drawn from the seed before the run starts.
 
 use common::store::Faults;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use std::time::Duration;
+
+/// The table that all clients use.
+pub const TABLE: &str = "sim.rows";
 
 /// A run.
 #[derive(Clone, Debug)]

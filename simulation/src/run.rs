@@ -1,11 +1,11 @@
-//! One run, from its beginning to its verdict.
+//! The simulation driver: takes a seed, injects the planned faults, and returns the outcome of the checks.
 
 use crate::checks;
 use crate::clock::BEGIN;
-use crate::cluster::{Stage, World, populate};
-use crate::operator;
+use crate::cluster::populate;
 use crate::plan::{Fault, Kind, Plan, Victim};
 use crate::trace::Trace;
+use crate::world::{OPERATOR_HOST, Stage, World};
 use anyhow::{Context, Result};
 use common::store::Faults;
 use parking_lot::Mutex;
@@ -230,7 +230,7 @@ impl Driver {
     }
 
     fn others(&self, victim: &str) -> Vec<String> {
-        let all = self.world.plan.hosts().into_iter().chain([operator::HOST.to_owned()]);
+        let all = self.world.plan.hosts().into_iter().chain([OPERATOR_HOST.to_owned()]);
         all.filter(|host| host != victim).collect()
     }
 }

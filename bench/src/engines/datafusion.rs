@@ -1,11 +1,11 @@
-//! DataFusion's scan of the Parquet engine's rows, on one thread like the others.
+//! DataFusion's scan of the Parquet engine's rows. It uses one thread, like the other engines.
 
 use super::parquet::{Parquet, file_in};
 use super::{Engine, RowRange, Settings, cannot};
 use crate::checksum::{Checksum, ColumnSum};
 use crate::columns::{BATCH_ROWS, NAMES};
 use crate::events::Event;
-use crate::workloads::Workload;
+use crate::workload_kind::Workload;
 use anyhow::{Context, Result};
 use datafusion::prelude::{ParquetReadOptions, SessionConfig, SessionContext};
 use futures::StreamExt;

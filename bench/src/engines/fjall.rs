@@ -6,7 +6,7 @@ use crate::codec;
 use crate::columns::{BATCH_ROWS, ThreeBuilder};
 use crate::events::Event;
 use crate::machine;
-use crate::workloads::Workload;
+use crate::workload_kind::Workload;
 use anyhow::{Context, Result};
 use fjall::config::CompressionPolicy;
 use fjall::{CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode};

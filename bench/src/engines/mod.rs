@@ -1,4 +1,4 @@
-//! The engines behind one trait: each is given typed rows and hands typed rows back.
+//! Engine adapters: one trait that writes and reads typed rows, with one implementation for each compared engine.
 
 #[cfg(feature = "datafusion")]
 mod datafusion;
@@ -14,7 +14,7 @@ pub mod stele;
 
 use crate::checksum::{Checksum, ColumnSum};
 use crate::events::Event;
-use crate::workloads::Workload;
+use crate::workload_kind::Workload;
 use anyhow::Result;
 use clap::ValueEnum;
 use std::path::PathBuf;

@@ -1,11 +1,11 @@
-//! One Parquet file, sorted by key, with LZ4: what a column store keeps of the same rows. It is written once and only scanned.
+//! A columnar baseline: one Parquet file, sorted by key and compressed with LZ4. It is written once and only scanned.
 
 use super::{Engine, RowRange, Settings, cannot};
 use crate::checksum::{Checksum, ColumnSum};
 use crate::codec::{self, Row};
 use crate::columns::{BATCH_ROWS, NAMES, add_rows};
 use crate::events::Event;
-use crate::workloads::Workload;
+use crate::workload_kind::Workload;
 use anyhow::{Context, Result};
 use arrow_array::{ArrayRef, BooleanArray, Float64Array, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use parking_lot::Mutex;

@@ -5,7 +5,7 @@ use crate::checksum::{Checksum, ColumnSum};
 use crate::codec;
 use crate::columns::{BATCH_ROWS, ThreeBuilder};
 use crate::events::Event;
-use crate::workloads::Workload;
+use crate::workload_kind::Workload;
 use anyhow::{Context, Result};
 use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, DBRawIterator, Options, ReadOptions, WaitForCompactOptions, WriteBatch, WriteOptions,

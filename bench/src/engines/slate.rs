@@ -6,7 +6,7 @@ use crate::codec;
 use crate::columns::{BATCH_ROWS, ThreeBuilder};
 use crate::events::Event;
 use crate::machine;
-use crate::workloads::Workload;
+use crate::workload_kind::Workload;
 use anyhow::{Context, Result};
 use slatedb::config::{CompactorOptions, CompressionCodec, FlushOptions, FlushType, ScanOptions, Settings as DbSettings};
 use slatedb::db_cache::SplitCache;

@@ -6,7 +6,7 @@ use crate::codec::{self, Row};
 use crate::columns::{ALL, BATCH_ROWS, NAMES, add_rows};
 use crate::events::Event;
 use crate::machine;
-use crate::workloads::Workload;
+use crate::workload_kind::Workload;
 use anyhow::{Context, Result, bail};
 use arrow_array::RecordBatch;
 use bytes::{Bytes, BytesMut};

@@ -1,12 +1,14 @@
-//! All engines on the same rows: A B C D A B C D …, each figure next to its rivals' in time.
+//! The engine comparison: runs all engines on the same rows.
+//!
+//! Engines are interleaved (A B C D A B C D …), so that competing measurements are close in time.
 
-use super::Workload;
 use super::requests::{Requests, Whole, sorted};
 use crate::checksum::{Checksum, ColumnSum};
 use crate::engines::{self, Engine, EngineName, RowRange, Settings};
 use crate::events::{Event, Generator};
 use crate::machine;
 use crate::report::Results;
+use crate::workload_kind::Workload;
 use anyhow::{Context, Result, ensure};
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! How soon an updater, a new process for one derived table, has the table's due windows claimed.
+//! Updater startup latency: the time from starting a `stele updater` process until it has claimed the due windows.
 
 use super::clicks::{self, click};
 use super::served::Server;
@@ -18,8 +18,8 @@ use tokio::runtime::Runtime;
 const BAR: f64 = 20.0;
 /// The table that it is for, and the files of the project that make it.
 const TABLE: (&str, usize) = ("chain.daily", 2);
-/// Has an updater say when the master has given it the windows, and the words that it does so with.
-const LOG: (&str, &str) = ("warn,gateway::runner::execute=debug", "windows are claimed");
+/// The log filter that makes an updater report its claim, and the message that it logs.
+const LOG: (&str, &str) = ("warn,runner::execute::executor=debug", "windows are claimed");
 
 /// What to measure, and how often.
 #[derive(Debug, Args)]
