@@ -1,4 +1,4 @@
-//! `stele config`: what can be set, and what is.
+//! `stele config`: prints a role's settings schema, an example file, or the effective settings.
 
 use crate::role::{Field, GatewayArgs, Kind, MasterArgs, RoleConfig, Settings, TabletServerArgs, fields, schema};
 use anyhow::Result;
@@ -6,24 +6,25 @@ use clap::{Subcommand, ValueEnum};
 use protocol::config::{GatewayConfig, MasterConfig, TabletServerConfig};
 use std::fmt::Write;
 use std::process::ExitCode;
+use unicode_width::UnicodeWidthStr;
 
-/// Columns of a comment.
-const WIDTH: usize = 100;
+/// The display width at which comments wrap.
+const MAX_COMMENT_WIDTH: usize = 100;
 
-/// What to show.
+/// Subcommands of `stele config`.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
     /// Print the JSON schema of a role's settings.
     Schema {
-        /// Whose.
+        /// The server role.
         role: Role,
     },
-    /// Print a YAML file with all settings of a role, what they mean, and their defaults.
+    /// Print a YAML file with all settings of a role, their descriptions and their defaults.
     Example {
-        /// Whose.
+        /// The server role.
         role: Role,
     },
-    /// Print the settings that a role would run with, given this file, these options and this environment.
+    /// Print a role's effective settings for the given file, options and environment variables.
     #[command(subcommand)]
     Show(ShowCommand),
 }
@@ -39,11 +40,11 @@ pub enum Role {
 /// A role and its options.
 #[derive(Debug, Subcommand)]
 pub enum ShowCommand {
-    /// Of a master.
+    /// Print a master's effective settings.
     Master(MasterArgs),
-    /// Of a tablet server.
+    /// Print a tablet server's effective settings.
     Tabletserver(TabletServerArgs),
-    /// Of a gateway.
+    /// Print a gateway's effective settings.
     Gateway(GatewayArgs),
 }
 
@@ -76,7 +77,7 @@ fn show<T: RoleConfig>(settings: &Settings<T>) -> Result<String> {
 
 /// Settings that have a default are commented out.
 fn example<T: RoleConfig>() -> Result<String> {
-    let mut out = format!("# Settings of a {}. Options and environment variables go before this file.\n", T::ROLE);
+    let mut out = format!("# Settings of a {}. Options and environment variables override this file.\n", T::ROLE);
     for field in fields::<T>() {
         out.push('\n');
         for line in wrapped(&field.doc) {
@@ -106,7 +107,7 @@ fn wrapped(text: &str) -> Vec<String> {
         let last = lines.len() - 1;
         match &mut lines[last] {
             line if line.is_empty() => line.push_str(word),
-            line if line.len() + word.len() < WIDTH => {
+            line if line.width() + word.width() < MAX_COMMENT_WIDTH => {
                 line.push(' ');
                 line.push_str(word);
             }
@@ -122,7 +123,7 @@ mod tests {
 
     fn reads_back<T: RoleConfig + PartialEq>() {
         let text = example::<T>().unwrap();
-        let as_it_is: T = serde_yaml_ng::from_str(&text).unwrap();
+        let as_it_is: T = derived::definition::yaml::read("test.yaml", &text).unwrap();
         // With every setting said.
         let all: String = text
             .lines()
@@ -134,7 +135,7 @@ mod tests {
                     + "\n"
             })
             .collect();
-        let said: T = serde_yaml_ng::from_str(&all).unwrap();
+        let said: T = derived::definition::yaml::read("test.yaml", &all).unwrap();
         assert!(all.lines().filter(|l| !l.starts_with('#') && !l.is_empty()).count() == fields::<T>().len(), "{all}");
         for (name, value) in serde_json::to_value(&as_it_is).unwrap().as_object().unwrap() {
             let default = fields::<T>().into_iter().find(|f| f.name == *name).unwrap().default;

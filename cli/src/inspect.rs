@@ -1,6 +1,6 @@
-//! `stele inspect`: what a stored object holds, and whether it is sound.
+//! `stele inspect`: verifies an SSTable, manifest or WAL segment, and prints its contents.
 //!
-//! It needs no server: it reads the object itself, from a file or a store.
+//! It needs no server, because it reads the object directly from a file or an object store.
 
 use crate::print::{Grid, count, escape};
 use anyhow::{Context, Result, anyhow};
@@ -12,17 +12,17 @@ use std::process::ExitCode;
 use storage::format::{LogBody, LogName, LogRecord, Manifest, NO_SEGMENT, SstableName, SstableRef};
 use storage::inspect::{self, IndexEntry, LogSegment, LogSegmentKind, Sstable};
 
-/// Characters of a cell that are shown.
-const WIDEST: usize = 48;
+/// The maximum display width of a table cell.
+const MAX_CELL_WIDTH: usize = 48;
 
-/// Which kind of object.
+/// Subcommands of `stele inspect`.
 #[derive(Debug, Subcommand)]
 pub enum InspectCommand {
-    /// An SSTable: its properties, columns and blocks.
+    /// Verify an SSTable, and show its properties, columns and blocks.
     Sstable(PathArgs),
-    /// A version of a tablet's manifest, or a tablet's part of a named snapshot.
+    /// Verify and show one version of a tablet's manifest, or a tablet's part of a named snapshot.
     Manifest(PathArgs),
-    /// A segment of a log on a disk, or an object of a log in an object store.
+    /// Verify and show a WAL segment from a disk or an object store.
     Log(PathArgs),
 }
 
@@ -31,7 +31,7 @@ pub enum InspectCommand {
 pub struct PathArgs {
     /// A file, or s3://bucket/…/object, gs://bucket/…/object, az://container/…/object.
     path: String,
-    /// Print blocks and records too, not only their number.
+    /// List every block or record instead of only counting them.
     #[arg(long)]
     all: bool,
 }
@@ -75,7 +75,7 @@ impl Page {
     fn grid(&mut self, grid: &Grid) {
         if !grid.rows.is_empty() {
             self.0.push('\n');
-            self.0.push_str(&grid.render("", WIDEST));
+            self.0.push_str(&grid.render("", MAX_CELL_WIDTH));
         }
     }
 

@@ -1,8 +1,14 @@
-//! `stele`: runs Stele, and talks to it.
+//! The `stele` binary: runs the server roles, and is the command line client.
 //!
-//! Modules import one way: `print`, `client`, `logging` → `role`, `sql`, `table`, `rows`, `admin`, `inspect` → `cluster`, `config`,
-//! `ingest`, `project` → `derived` → `demo`. Everything but the
-//! roles and `inspect` goes over REST, as any other client would.
+//! Client commands use the REST API, as any other client would. Only the roles and `inspect` access storage or RPC directly.
+//!
+//! - `role`, `cluster`, `config`: run and configure servers.
+//! - `table`, `rows`, `ingest`, `sql`: manage, read and load tables.
+//! - `derived`: develops, deploys and operates derived tables.
+//! - `admin`, `inspect`: manage the cluster, and examine stored objects.
+//! - `demo`: runs an example project.
+//! - `client`, `project`: the REST client, and the loader of project files.
+//! - `print`, `terminal`, `logging`, `exit`: output, logs and exit codes.
 
 #[macro_use]
 mod terminal;
@@ -42,45 +48,45 @@ struct Cli {
 enum Command {
     /// Run all roles in one process on a local folder.
     Up(role::UpArgs),
-    /// Play an example project from events to derived tables, and show it.
+    /// Run an example project: load events, build derived tables, and query them.
     Demo(demo::DemoArgs),
-    /// Run a master; found a cluster; restore the masters' state from its copy.
+    /// Run a master, bootstrap a cluster, or restore the masters' state from a checkpoint.
     Master(role::MasterCommand),
     /// Run a tablet server.
     Tabletserver(role::TabletServerArgs),
     /// Run a gateway.
     Gateway(role::GatewayArgs),
-    /// Run what is due of one derived table.
+    /// Compute the due windows of one derived table.
     Updater(role::UpdaterArgs),
-    /// Compute runs for the gateway that has started this process.
+    /// Execute runs for the parent process.
     #[command(hide = true)]
     Worker,
-    /// Run queries and compile projects for the gateway that has started this process.
+    /// Execute queries and compile projects for the parent gateway.
     #[command(hide = true)]
     QueryWorker,
     /// Run a cluster of several processes.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Show what can be set, and what is.
+    /// Show the available and the effective settings of a role.
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Create, list, show and delete tables.
+    /// Create, change, list, show and delete tables.
     #[command(subcommand)]
     Table(table::TableCommand),
     /// Read rows by key.
     #[command(subcommand)]
     Rows(rows::RowsCommand),
-    /// Load NDJSON or CSV, plain or gzip.
+    /// Load NDJSON or CSV files, plain or gzip, into a table.
     Ingest(ingest::IngestArgs),
-    /// Run a query.
+    /// Run a SQL query.
     Sql(sql::SqlArgs),
-    /// Verify a stored object, and say what it holds.
+    /// Verify a stored object, and show its contents.
     #[command(subcommand)]
     Inspect(inspect::InspectCommand),
-    /// See servers and tablets; move, split and merge tablets, drain servers; snapshots, clones and backups of tables.
+    /// Manage servers, tablets, snapshots, clones and backups.
     #[command(subcommand)]
     Admin(admin::AdminCommand),
-    /// Validate, apply and follow derived tables.
+    /// Develop, deploy and operate derived tables.
     #[command(subcommand)]
     Derived(derived::DerivedCommand),
 }

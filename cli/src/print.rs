@@ -1,4 +1,4 @@
-//! Aligned tables and numbers for people.
+//! Terminal output: tables aligned by display width, and readable durations, counts and windows.
 
 mod escape;
 
@@ -12,6 +12,7 @@ use arrow::util::display::{ArrayFormatter, FormatOptions};
 use serde_json::Value;
 use std::fmt::Write;
 use std::time::Duration;
+use unicode_width::UnicodeWidthStr;
 
 /// Text in rows and columns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,10 +37,10 @@ impl Grid {
 
     /// From the Arrow IPC stream of a query's answer.
     pub fn from_ipc(body: &[u8]) -> Result<Self> {
-        let reader = StreamReader::try_new(body, None).context("the answer is not an Arrow stream")?;
+        let reader = StreamReader::try_new(body, None).context("the response is not an Arrow stream")?;
         let mut grid = Self { columns: headings(&reader.schema()), rows: Vec::new() };
         for batch in reader {
-            grid.add(&batch.context("the answer broke off")?)?;
+            grid.add(&batch.context("the response was interrupted")?)?;
         }
         Ok(grid)
     }
@@ -68,11 +69,11 @@ impl Grid {
         Ok(())
     }
 
-    /// The grid as lines: headings, a rule, rows; each cell is cut to `widest` characters.
-    pub fn render(&self, indent: &str, widest: usize) -> String {
-        let cells: Vec<Vec<String>> = self.rows.iter().map(|row| row.iter().map(|c| cut(c.as_deref(), widest)).collect()).collect();
-        let width = |i: usize, heading: &str| cells.iter().map(|row| chars(&row[i])).chain([chars(heading)]).max().unwrap_or(0);
-        let headings: Vec<_> = self.columns.iter().map(|(h, _)| cut(Some(h), usize::MAX)).collect();
+    /// Renders the headings, a rule and the rows. Each cell is truncated to `max_width` terminal columns.
+    pub fn render(&self, indent: &str, max_width: usize) -> String {
+        let cells: Vec<Vec<String>> = self.rows.iter().map(|row| row.iter().map(|c| truncate(c.as_deref(), max_width)).collect()).collect();
+        let width = |i: usize, heading: &str| cells.iter().map(|row| row[i].width()).chain([heading.width()]).max().unwrap_or(0);
+        let headings: Vec<_> = self.columns.iter().map(|(h, _)| truncate(Some(h), usize::MAX)).collect();
         let widths: Vec<_> = headings.iter().enumerate().map(|(i, h)| width(i, h)).collect();
         let mut out = String::new();
         let rule: Vec<_> = widths.iter().map(|w| "─".repeat(*w)).collect();
@@ -85,7 +86,7 @@ impl Grid {
     fn line(&self, indent: &str, cells: &[String], widths: &[usize], out: &mut String) {
         let mut line = indent.to_owned();
         for ((cell, width), (_, right)) in cells.iter().zip(widths).zip(&self.columns) {
-            let pad = " ".repeat(width.saturating_sub(chars(cell)));
+            let pad = " ".repeat(width.saturating_sub(cell.width()));
             // Writing to a string cannot fail.
             let _ = if *right { write!(line, "{pad}{cell}  ") } else { write!(line, "{cell}{pad}  ") };
         }
@@ -106,15 +107,17 @@ fn json_text(value: &Value) -> Option<String> {
     }
 }
 
-fn chars(text: &str) -> usize {
-    text.chars().count()
-}
-
-/// Control characters would break the lines; a long cell ends in `…`.
-fn cut(cell: Option<&str>, widest: usize) -> String {
+/// Replaces control characters, which would break the layout, and truncates a wide cell with `…`.
+fn truncate(cell: Option<&str>, max_width: usize) -> String {
     let text: String = cell.unwrap_or("·").chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     let text = escape_line(&text).into_owned();
-    if chars(&text) <= widest { text } else { text.chars().take(widest.saturating_sub(1)).chain(['…']).collect() }
+    if text.width() <= max_width {
+        return text;
+    }
+    // Prefixes are measured as a whole, because the width of an emoji sequence is not the sum of its characters' widths.
+    let boundaries: Vec<usize> = text.char_indices().map(|(at, _)| at).collect();
+    let fitting = boundaries.partition_point(|at| text[..*at].width() < max_width);
+    format!("{}…", &text[..boundaries[fitting.saturating_sub(1)]])
 }
 
 /// `3.1 ms`, `4.20 s`, `2 min 5 s`.
@@ -151,6 +154,25 @@ mod tests {
         grid.rows.push(vec![None, Some("x\ny".into())]);
         let lines: Vec<_> = grid.render(" ", 8).lines().map(str::to_owned).collect();
         assert_eq!(lines, [" name         n", " ────────  ────", " é            5", " a very …  1234", " ·          x y"]);
+    }
+
+    #[test]
+    fn wide_and_combining_characters_are_aligned_by_display_width() {
+        let mut grid = Grid::with(&["名前", ">n"]);
+        for name in ["東京都", "🎉", "\u{2764}\u{fe0f}", "👩\u{200d}💻", "e\u{301}", "大阪府大阪市"] {
+            grid.push(vec![name.into(), "1".into()]);
+        }
+        let expected = [
+            "名前    n",
+            "──────  ─",
+            "東京都  1",
+            "🎉      1",
+            "\u{2764}\u{fe0f}      1",
+            "👩\u{200d}💻      1",
+            "e\u{301}       1",
+            "大阪…   1",
+        ];
+        assert_eq!(grid.render("", 6).lines().collect::<Vec<_>>(), expected);
     }
 
     #[test]

@@ -36,7 +36,7 @@ impl Project {
         let path = Path::new(name);
         if !path.is_dir() {
             bail!(
-                "there is no example '{name}': the built-in ones are {}; a path to a folder with a {SCRIPT} is taken too",
+                "there is no example '{name}': the built-in ones are {}; a path to a folder with a {SCRIPT} also works",
                 Self::names().join(", ")
             );
         }
@@ -53,7 +53,7 @@ impl Project {
         let whole = path.join("derived").is_dir() || (path.join("sources").is_dir() && !path.ends_with("derived"));
         if !whole && !holds_definitions(path)? {
             bail!(
-                "'{}' is no project: neither a folder 'derived' nor a definition lies in it; `stele derived init FOLDER` writes one",
+                "'{}' is not a project: it has neither a 'derived' folder nor a definition; create one with `stele derived init FOLDER`",
                 path.display()
             );
         }
@@ -90,7 +90,7 @@ impl Project {
     /// What says what the derived tables are: `derived/`, `sources/`, `seeds/`, `macros/` and `stele.yaml`.
     pub fn definitions(&self) -> Result<Definitions> {
         if self.under("derived/").next().is_none() {
-            bail!("'{}' has no definitions: one YAML file a derived table, in a folder 'derived'", self.name);
+            bail!("'{}' has no definitions: add one YAML file per derived table to the 'derived' folder", self.name);
         }
         Ok(self
             .files
@@ -203,7 +203,7 @@ mod tests {
             std::fs::write(dir.path().join(path), text).unwrap();
         }
         let wrong = Project::folder(dir.path()).unwrap_err().to_string();
-        assert!(wrong.contains("is no project") && wrong.contains("stele derived init"), "{wrong}");
+        assert!(wrong.contains("is not a project") && wrong.contains("stele derived init"), "{wrong}");
         std::fs::write(dir.path().join("a.yaml"), "name: a.b\nsql: select 1\n").unwrap();
         assert!(Project::folder(dir.path()).unwrap().definitions().is_ok());
     }

@@ -1,4 +1,4 @@
-//! `stele rows`.
+//! `stele rows`: reads rows by key, and prints them as NDJSON.
 
 use crate::client::{Client, NDJSON, UrlArgs, pipe};
 use anyhow::{Result, anyhow};
@@ -6,12 +6,12 @@ use clap::Subcommand;
 use reqwest::Method;
 use std::process::ExitCode;
 
-/// What to do with rows.
+/// Subcommands of `stele rows`.
 #[derive(Debug, Subcommand)]
 pub enum RowsCommand {
     /// Read rows by key, key prefix and time range, as NDJSON.
     Get {
-        /// dataset.name
+        /// The table, as dataset.name.
         table: String,
         /// Parameters of the read: `user_id=u1 from=2026-01-15 limit=5`.
         ///
@@ -23,7 +23,7 @@ pub enum RowsCommand {
     },
 }
 
-/// Does it.
+/// Runs the command.
 pub async fn run(command: RowsCommand) -> Result<ExitCode> {
     let RowsCommand::Get { table, parameters, url } = command;
     let parameters: Vec<_> = parameters.iter().map(|p| pair(p)).collect::<Result<_>>()?;

@@ -1,4 +1,4 @@
-//! `stele sql`.
+//! `stele sql`: runs a query, and prints the result as a table, CSV, JSON or NDJSON.
 
 use crate::client::{ARROW, Client, NDJSON, UrlArgs, pipe};
 use crate::print::{Grid, count, time};
@@ -12,13 +12,13 @@ use std::time::Instant;
 /// Options of `stele sql`.
 #[derive(Debug, Args)]
 pub struct SqlArgs {
-    /// The query; without one, and without --file, it is read from stdin.
+    /// The query. Without it or --file, the query is read from stdin.
     #[arg(conflicts_with = "file")]
     query: Option<String>,
-    /// File that holds the query.
+    /// Read the query from this file.
     #[arg(short, long)]
     file: Option<PathBuf>,
-    /// How the answer is printed. A table holds the whole answer in memory; the others stream.
+    /// The output format. `table` buffers the whole result in memory, and the others stream it.
     #[arg(long, value_enum, default_value_t = Format::Table)]
     format: Format,
     /// With --format csv: put `'` before text that a spreadsheet would run as a formula.
@@ -28,7 +28,7 @@ pub struct SqlArgs {
     url: UrlArgs,
 }
 
-/// How an answer is printed.
+/// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Format {
     /// Aligned columns.
@@ -37,7 +37,7 @@ enum Format {
     Csv,
     /// One JSON document.
     Json,
-    /// One JSON object a row.
+    /// One JSON object per row.
     Ndjson,
 }
 
@@ -61,7 +61,7 @@ pub async fn run(args: SqlArgs) -> Result<ExitCode> {
         pipe(response).await?;
         return Ok(ExitCode::SUCCESS);
     }
-    let grid = Grid::from_ipc(&response.bytes().await.context("the answer broke off")?)?;
+    let grid = Grid::from_ipc(&response.bytes().await.context("the response was interrupted")?)?;
     let mut out = std::io::stdout().lock();
     out.write_all(grid.render("", usize::MAX).as_bytes())?;
     writeln!(out, "({}, {})", count(grid.rows.len() as u64, "row"), time(began.elapsed()))?;
@@ -71,7 +71,7 @@ pub async fn run(args: SqlArgs) -> Result<ExitCode> {
 /// A query's answer as text, for people and for picking values.
 pub async fn grid(client: &Client, query: &str) -> Result<Grid> {
     let response = client.sql(query, ARROW).await?;
-    Grid::from_ipc(&response.bytes().await.context("the answer broke off")?)
+    Grid::from_ipc(&response.bytes().await.context("the response was interrupted")?)
 }
 
 impl SqlArgs {

@@ -1,4 +1,4 @@
-//! `stele table`.
+//! `stele table`: creates, changes, lists, shows and deletes tables.
 
 use crate::client::{ChangeArgs, Client, UrlArgs};
 use crate::print::Grid;
@@ -11,20 +11,20 @@ use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// What to do with tables.
+/// Subcommands of `stele table`.
 #[derive(Debug, Subcommand)]
 pub enum TableCommand {
-    /// Create tables from YAML or JSON specs; a table that exists with the same spec is left as it is.
+    /// Create tables from YAML or JSON specs. A table that already exists with the same spec is left unchanged.
     Create {
-        /// Specs.
+        /// The spec files.
         #[arg(required = true)]
         files: Vec<PathBuf>,
         #[command(flatten)]
         url: UrlArgs,
     },
-    /// Give tables that are there other specs: more columns, another lateness or GC rule; their rows stay as they are.
+    /// Change the specs of existing tables, such as to add columns or set the lateness or a GC rule. Stored rows are not rewritten.
     Change {
-        /// Specs, YAML or JSON, each with all that its table has.
+        /// The spec files, YAML or JSON. Each must describe its whole table.
         #[arg(required = true)]
         files: Vec<PathBuf>,
         #[command(flatten)]
@@ -37,21 +37,21 @@ pub enum TableCommand {
     },
     /// Show a table as JSON.
     Get {
-        /// dataset.name
+        /// The table, as dataset.name.
         table: String,
         #[command(flatten)]
         url: UrlArgs,
     },
     /// Delete a table with all its rows.
     Delete {
-        /// dataset.name
+        /// The table, as dataset.name.
         table: String,
         #[command(flatten)]
         url: ChangeArgs,
     },
 }
 
-/// Does it.
+/// Runs the command.
 pub async fn run(command: TableCommand) -> Result<ExitCode> {
     match command {
         TableCommand::Create { files, url } => {
@@ -59,7 +59,7 @@ pub async fn run(command: TableCommand) -> Result<ExitCode> {
             let client = Client::new(&url.url)?;
             for spec in specs {
                 create(&client, &spec).await?;
-                println!("table {} is there", spec.name);
+                println!("table {} exists", spec.name);
             }
         }
         TableCommand::Change { files, url } => {
@@ -67,7 +67,7 @@ pub async fn run(command: TableCommand) -> Result<ExitCode> {
             let client = url.client()?;
             for spec in specs {
                 let changed: Value = client.json(client.request(Method::PUT, &["tables", &spec.name]).json(&spec)).await?;
-                println!("table {} is as declared", spec.name);
+                println!("table {} matches its spec", spec.name);
                 for warning in changed["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
                     eprintln!("warning: {}: {warning}", spec.name);
                 }

@@ -1,4 +1,7 @@
-//! `stele admin`: servers, tablets, tables, and what is done with them.
+//! `stele admin`: lists masters, servers and tablets, and starts procedures such as moves, splits and backups.
+//!
+//! - `tables`: snapshots, clones, backups, restores and drop protection.
+//! - `watch`: prints lists, and waits for procedures.
 
 mod tables;
 mod watch;
@@ -10,129 +13,132 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
-use tables::{SnapshotCommand, Source};
-use watch::{LOOK, Show, Wait, begin, list};
+use tables::{SnapshotCommand, SourceArgs};
+use watch::{POLL_INTERVAL, ListArgs, WaitArgs, begin, list};
 
-/// What to see or do.
+/// Subcommands of `stele admin`.
 #[derive(Debug, Subcommand)]
 pub enum AdminCommand {
     /// List the masters.
-    Masters(Show),
-    /// Take a master out of the group for good; one that lost its folder and joins anew at its address does so by itself.
+    Masters(ListArgs),
+    /// Remove a master from the Raft group permanently.
+    ///
+    /// A master that lost its data folder and rejoins at the same address replaces its old entry automatically.
     RemoveMaster {
-        /// The master's number.
+        /// The master's node id.
         node: u64,
         #[command(flatten)]
         url: UrlArgs,
     },
-    /// List tablet servers with what they hold and bear.
-    Servers(Show),
-    /// List tablets with what they hold and bear.
+    /// List tablet servers with their size and load.
+    Servers(ListArgs),
+    /// List tablets with their size and load.
     Tablets {
-        /// Only of this table, dataset.name.
+        /// List only the tablets of this table, as dataset.name.
         table: Option<String>,
         #[command(flatten)]
-        show: Show,
+        show: ListArgs,
     },
-    /// List procedures: those under way and the newest that have ended.
-    Procedures(Show),
-    /// Give a tablet to another server.
+    /// List running and recently finished procedures.
+    Procedures(ListArgs),
+    /// Move a tablet to another server.
     Move {
         /// The tablet's id.
         tablet: u64,
-        /// The server's id [default: the one that bears least].
+        /// The destination server's id [default: the least loaded server].
         #[arg(long)]
         to: Option<u64>,
         #[command(flatten)]
-        wait: Wait,
+        wait: WaitArgs,
     },
-    /// Cut a tablet in two.
+    /// Split a tablet in two.
     Split {
         /// The tablet's id.
         tablet: u64,
-        /// First key parts of the upper half as a JSON array, such as '["user500"]' [default: the middle of its bytes].
+        /// The split key, as a JSON array of key parts such as '["user500"]' [default: the midpoint by size].
         #[arg(long)]
         at: Option<String>,
         #[command(flatten)]
-        wait: Wait,
+        wait: WaitArgs,
     },
-    /// Make one tablet of two neighbours.
+    /// Merge two adjacent tablets.
     Merge {
-        /// The id of the one with the lower keys.
+        /// The id of the tablet with the lower keys.
         lower: u64,
-        /// The id of the one that begins where it ends.
+        /// The id of the tablet that follows it.
         upper: u64,
         #[command(flatten)]
-        wait: Wait,
+        wait: WaitArgs,
     },
-    /// Move all tablets off a server, and give it none.
+    /// Move all tablets off a server, and stop assigning tablets to it.
     Drain {
         /// The server's id.
         server: u64,
         #[command(flatten)]
-        wait: Wait,
+        wait: WaitArgs,
     },
-    /// Let a drained server have tablets again.
+    /// Assign tablets to a drained server again.
     Undrain {
         /// The server's id.
         server: u64,
         #[command(flatten)]
         url: UrlArgs,
     },
-    /// Take, list and drop snapshots of raw tables.
+    /// Create, list, drop and schedule snapshots of raw tables.
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
-    /// Make a raw table over the SSTables of another, without a copy.
+    /// Clone a raw table. The clone shares the source's SSTables, so no data is copied.
     Clone {
         #[command(flatten)]
-        source: Source,
-        /// dataset.name of the new table.
+        source: SourceArgs,
+        /// The new table, as dataset.name.
         name: String,
         #[command(flatten)]
-        wait: Wait,
+        wait: WaitArgs,
     },
-    /// Copy a raw table to a place outside the cluster, which the masters must reach.
+    /// Back up a raw table to a location outside the cluster. The masters must be able to reach the location.
     Backup {
         #[command(flatten)]
-        source: Source,
-        /// s3://bucket/folder, gs://bucket/folder, az://container/folder or file:///folder, without a backup in it.
+        source: SourceArgs,
+        /// The destination, which must not hold a backup yet: s3://bucket/folder, gs://bucket/folder, az://container/folder or
+        /// file:///folder.
         location: String,
         #[command(flatten)]
-        wait: Wait,
+        wait: WaitArgs,
     },
-    /// Make a raw table of a backup (its place as a URL), or of a snapshot (dataset.name@snapshot, or dataset.name --at TIME).
+    /// Create a raw table from a backup (a URL) or from a snapshot (dataset.name@snapshot, or dataset.name --at TIME).
     Restore {
         #[command(flatten)]
-        source: Source,
-        /// dataset.name of the new table.
+        source: SourceArgs,
+        /// The new table, as dataset.name.
         name: String,
         #[command(flatten)]
-        wait: Wait,
+        wait: WaitArgs,
     },
-    /// Refuse to drop a table from now on.
+    /// Protect a table from being dropped.
     Protect {
-        /// dataset.name
+        /// The table, as dataset.name.
         table: String,
         #[command(flatten)]
         url: UrlArgs,
     },
     /// Allow a protected table to be dropped again.
     Unprotect {
-        /// dataset.name
+        /// The table, as dataset.name.
         table: String,
         #[command(flatten)]
         url: UrlArgs,
     },
-    /// End a procedure that has not closed its tablets yet, or that copies a table.
+    /// Cancel a procedure that copies a table, or one that has not closed its tablets yet.
     Cancel {
-        /// The procedure's number.
+        /// The procedure's id.
         procedure: u64,
         #[command(flatten)]
         url: UrlArgs,
     },
 }
 
-/// Does it.
+/// Runs the command.
 pub async fn run(command: AdminCommand) -> Result<ExitCode> {
     match command {
         AdminCommand::Masters(show) => list(&show, &["admin", "masters"], None, "masters").await?,
@@ -156,7 +162,7 @@ pub async fn run(command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::Undrain { server, url } => {
             let client = Client::new(&url.url)?;
             client.done(client.request(Method::DELETE, &["admin", "servers", &server.to_string(), "drain"])).await?;
-            println!("server {server} takes tablets again");
+            println!("server {server} accepts tablets again");
         }
         AdminCommand::Snapshot(command) => tables::snapshots(command).await?,
         AdminCommand::Clone { source, name, wait } => tables::clone(&source, &name, &wait).await?,
@@ -177,11 +183,11 @@ fn parse_key(text: &str) -> Result<Vec<Value>> {
     serde_json::from_str(text).with_context(|| format!("--at '{text}': write a JSON array of key parts, such as '[\"user500\"]'"))
 }
 
-async fn drain(server: u64, wait: &Wait) -> Result<()> {
+async fn drain(server: u64, wait: &WaitArgs) -> Result<()> {
     let client = Client::new(&wait.url.url)?;
     client.done(client.request(Method::PUT, &["admin", "servers", &server.to_string(), "drain"])).await?;
     if wait.no_wait {
-        println!("server {server} is being drained");
+        println!("server {server} is draining");
         return Ok(());
     }
     let began = Instant::now();
@@ -196,6 +202,6 @@ async fn drain(server: u64, wait: &Wait) -> Result<()> {
         if began.elapsed() > Duration::from_secs(wait.timeout) {
             bail!("server {server} still has {left} tablets after {} s: see `stele admin procedures`", wait.timeout);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

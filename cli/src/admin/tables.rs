@@ -1,6 +1,6 @@
-//! What is done with whole tables: snapshots, clones, backups, protection.
+//! Admin commands for whole tables: snapshots, clones, backups, restores and drop protection.
 
-use super::watch::{Show, Wait, begin, list, wait_for};
+use super::watch::{ListArgs, WaitArgs, begin, list, wait_for};
 use crate::client::{Client, UrlArgs};
 use crate::print::Grid;
 use anyhow::{Result, bail};
@@ -8,47 +8,47 @@ use clap::{Args, Subcommand};
 use reqwest::Method;
 use serde_json::{Map, Value, json};
 
-/// What to do with snapshots.
+/// Subcommands of `stele admin snapshot`.
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
-    /// Keep a raw table as it is now, without a copy.
+    /// Take a snapshot of a raw table. No data is copied.
     Create {
-        /// dataset.name
+        /// The table, as dataset.name.
         table: String,
-        /// Its name [default: the time].
+        /// The snapshot's name [default: the current time].
         #[arg(long)]
         name: Option<String>,
-        /// Drop it by itself after this long, such as 7d [default: never].
+        /// Drop the snapshot automatically after this duration, such as 7d [default: never].
         #[arg(long)]
         expires: Option<String>,
         #[command(flatten)]
-        wait: Wait,
+        wait: WaitArgs,
     },
     /// List snapshots.
     List {
-        /// Only of this table, dataset.name; it may be gone.
+        /// List only the snapshots of this table, as dataset.name. The table may have been dropped.
         table: Option<String>,
         #[command(flatten)]
-        show: Show,
+        show: ListArgs,
     },
-    /// Drop a snapshot; what only it holds is deleted.
+    /// Drop a snapshot, and delete the data that only it references.
     Drop {
-        /// dataset.name@snapshot
+        /// The snapshot, as dataset.name@snapshot.
         snapshot: String,
         #[command(flatten)]
         url: UrlArgs,
     },
-    /// Take snapshots of a raw table again and again.
+    /// Take snapshots of a raw table at a regular interval.
     Schedule {
-        /// dataset.name
+        /// The table, as dataset.name.
         table: String,
-        /// From one to the next, such as 1h.
+        /// The interval between snapshots, such as 1h.
         #[arg(long, required_unless_present = "off")]
         every: Option<String>,
-        /// How many are kept.
+        /// The number of snapshots to keep.
         #[arg(long, required_unless_present = "off")]
         keep: Option<u64>,
-        /// Take no more; those there stay.
+        /// Remove the schedule. Existing snapshots are kept.
         #[arg(long, conflicts_with_all = ["every", "keep"])]
         off: bool,
         #[command(flatten)]
@@ -56,17 +56,17 @@ pub enum SnapshotCommand {
     },
 }
 
-/// What is copied.
+/// The source of a clone, backup or restore.
 #[derive(Debug, Args)]
-pub struct Source {
-    /// dataset.name of a raw table as it is now, or dataset.name@snapshot
+pub struct SourceArgs {
+    /// A raw table in its current state (dataset.name), or a snapshot (dataset.name@snapshot).
     source: String,
-    /// The newest snapshot of the table that shows nothing written after this time, such as 2026-01-31T12:00:00Z
+    /// Use the table's newest snapshot that contains no write after this time, such as 2026-01-31T12:00:00Z.
     #[arg(long)]
     at: Option<String>,
 }
 
-impl Source {
+impl SourceArgs {
     fn document(&self, procedure: &str) -> Result<Map<String, Value>> {
         let mut document = Map::from_iter([("procedure".to_owned(), json!(procedure))]);
         match (self.source.split_once('@'), &self.at) {
@@ -118,10 +118,10 @@ pub async fn snapshots(command: SnapshotCommand) -> Result<()> {
             let path = ["admin", "tables", &table, "schedule"];
             if off {
                 client.done(client.request(Method::DELETE, &path)).await?;
-                println!("no more snapshots of {table} are taken by themselves");
+                println!("scheduled snapshots of {table} are disabled");
             } else {
                 client.done(client.request(Method::PUT, &path).json(&json!({"every": every, "keep": keep}))).await?;
-                println!("snapshots of {table} are taken by themselves");
+                println!("scheduled snapshots of {table} are enabled");
             }
             Ok(())
         }
@@ -140,27 +140,27 @@ fn grid(answer: &Value) -> Grid {
 }
 
 /// Begins a clone, and waits for it.
-pub async fn clone(source: &Source, name: &str, wait: &Wait) -> Result<()> {
+pub async fn clone(source: &SourceArgs, name: &str, wait: &WaitArgs) -> Result<()> {
     let mut document = source.document("clone")?;
     document.insert("name".to_owned(), json!(name));
     begin(wait, &Value::Object(document)).await
 }
 
 /// Begins a backup, and waits for it.
-pub async fn back_up(source: &Source, location: &str, wait: &Wait) -> Result<()> {
+pub async fn back_up(source: &SourceArgs, location: &str, wait: &WaitArgs) -> Result<()> {
     let mut document = source.document("backup")?;
     document.insert("location".to_owned(), json!(location));
     begin(wait, &Value::Object(document)).await
 }
 
 /// Begins a restore of a backup, or of a kept snapshot, and waits for it.
-pub async fn restore(source: &Source, name: &str, wait: &Wait) -> Result<()> {
+pub async fn restore(source: &SourceArgs, name: &str, wait: &WaitArgs) -> Result<()> {
     let is_place = source.source.contains("://") || source.source.starts_with('/');
     match (is_place, &source.at) {
         (true, None) => begin(wait, &json!({"procedure": "restore", "location": source.source, "name": name})).await,
-        (true, Some(_)) => bail!("a backup shows one time only: leave out --at"),
+        (true, Some(_)) => bail!("a backup has only one point in time: omit --at"),
         (false, None) if !source.source.contains('@') => {
-            bail!("'{}' is neither a backup's place nor a snapshot: write a URL, dataset.name@snapshot, or add --at TIME", source.source)
+            bail!("'{}' is neither a backup location nor a snapshot: write a URL, dataset.name@snapshot, or add --at TIME", source.source)
         }
         (false, _) => clone(source, name, wait).await,
     }
@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn a_source_is_a_table_a_snapshot_or_a_time() {
         let document = |source: &str, at: Option<&str>| {
-            let source = Source { source: source.into(), at: at.map(Into::into) };
+            let source = SourceArgs { source: source.into(), at: at.map(Into::into) };
             source.document("clone").map(Value::Object).map_err(|e| e.to_string())
         };
         assert_eq!(document("a.b", None), Ok(json!({"procedure": "clone", "table": "a.b"})));

@@ -1,4 +1,4 @@
-//! Lists as they are shown, and procedures as they are waited for.
+//! Prints admin lists, and polls procedures until they finish.
 
 use crate::client::{Client, UrlArgs};
 use crate::print::Grid;
@@ -9,12 +9,12 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::time::{Duration, Instant};
 
-/// Between two looks at what is waited for.
-pub const LOOK: Duration = Duration::from_millis(100);
+/// The interval between polls while a command waits.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How to show a list.
+/// Options of commands that print a list.
 #[derive(Debug, Args)]
-pub struct Show {
+pub struct ListArgs {
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
@@ -22,30 +22,30 @@ pub struct Show {
     pub url: UrlArgs,
 }
 
-/// Whether to wait for the end.
+/// Options of commands that start a procedure.
 #[derive(Debug, Args)]
-pub struct Wait {
-    /// Do not wait for the end.
+pub struct WaitArgs {
+    /// Return at once instead of waiting for completion.
     #[arg(long)]
     pub no_wait: bool,
-    /// Print JSON: the procedure as it ended, or its number with --no-wait.
+    /// Print JSON: the finished procedure, or its id with --no-wait.
     #[arg(long)]
     pub json: bool,
-    /// Seconds to wait at most.
+    /// The maximum time to wait, in seconds.
     #[arg(long, default_value_t = 120)]
     pub timeout: u64,
     #[command(flatten)]
     pub url: UrlArgs,
 }
 
-/// What an answer says that begins a procedure.
+/// The response to a request that starts a procedure.
 #[derive(Debug, Deserialize)]
-pub struct Begun {
+pub struct StartedProcedure {
     id: u64,
 }
 
 /// Shows one member of an answer, which is a list of objects.
-pub async fn list(show: &Show, path: &[&str], table: Option<&str>, member: &str) -> Result<()> {
+pub async fn list(show: &ListArgs, path: &[&str], table: Option<&str>, member: &str) -> Result<()> {
     let client = Client::new(&show.url.url)?;
     let mut answer = page(&client, path, table, None).await?;
     // What a page leaves for the next one is asked for until there is no more.
@@ -61,7 +61,7 @@ pub async fn list(show: &Show, path: &[&str], table: Option<&str>, member: &str)
         return Ok(());
     }
     let rows = answer.remove(member).unwrap_or_default();
-    let rows: Vec<Map<String, Value>> = serde_json::from_value(rows).context("an answer of another shape than expected")?;
+    let rows: Vec<Map<String, Value>> = serde_json::from_value(rows).context("the response has an unexpected format")?;
     print!("{}", Grid::from_json(&rows).render("", usize::MAX));
     Ok(())
 }
@@ -72,14 +72,14 @@ async fn page(client: &Client, path: &[&str], table: Option<&str>, after: Option
 }
 
 /// Begins a procedure, and waits for it.
-pub async fn begin(wait: &Wait, wanted: &Value) -> Result<()> {
+pub async fn begin(wait: &WaitArgs, wanted: &Value) -> Result<()> {
     let client = Client::new(&wait.url.url)?;
     let begun = client.put_json(Method::POST, &["admin", "procedures"], wanted).await?;
     wait_for(&client, wait, begun).await
 }
 
 /// Waits for a procedure's end, and says what it was.
-pub async fn wait_for(client: &Client, wait: &Wait, Begun { id }: Begun) -> Result<()> {
+pub async fn wait_for(client: &Client, wait: &WaitArgs, StartedProcedure { id }: StartedProcedure) -> Result<()> {
     if wait.no_wait {
         if wait.json {
             println!("{}", json!({ "id": id }));
@@ -106,9 +106,9 @@ pub async fn wait_for(client: &Client, wait: &Wait, Begun { id }: Begun) -> Resu
             return Ok(());
         }
         if began.elapsed() > Duration::from_secs(wait.timeout) {
-            bail!("procedure {id} is still under way after {} s: see `stele admin procedures`", wait.timeout);
+            bail!("procedure {id} is still running after {} s: see `stele admin procedures`", wait.timeout);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -1,4 +1,4 @@
-//! Who changes something, and why: `system.changes` keeps it.
+//! Audit metadata for `system.changes`: the user, message and commit that are sent as headers with each change.
 
 use super::{Client, UrlArgs};
 use anyhow::Result;
@@ -7,20 +7,20 @@ use reqwest::header::{HeaderMap, HeaderValue};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-const WHO: &str = "stele-user";
-const WHY: &str = "stele-message";
-const COMMIT: &str = "stele-commit";
-/// Characters of what a repository says at most: the first paragraph of a message may be long, and a gateway refuses 2,000 bytes.
-const LONGEST: usize = 400;
+const USER_HEADER: &str = "stele-user";
+const MESSAGE_HEADER: &str = "stele-message";
+const COMMIT_HEADER: &str = "stele-commit";
+/// The maximum characters of a commit's author, subject or hash. A subject may be long, and a gateway rejects 2,000 bytes.
+const MAX_HEADER_CHARS: usize = 400;
 /// The first that is set names the user.
 const USER: [&str; 4] = ["STELE_USER", "USER", "LOGNAME", "USERNAME"];
 
-/// Where the gateway is, and why something is changed there.
+/// Options of commands whose changes are recorded in `system.changes`.
 #[derive(Clone, Debug, Args)]
 pub struct ChangeArgs {
     #[command(flatten)]
     url: UrlArgs,
-    /// Why: kept in `system.changes`, with the user's name (`STELE_USER`, else `USER`).
+    /// The reason for the change. It is recorded in `system.changes` with the user's name (`STELE_USER`, else `USER`).
     #[arg(long, short, env = "STELE_MESSAGE")]
     message: Option<String>,
 }
@@ -29,7 +29,7 @@ impl ChangeArgs {
     /// A client whose changes are noted with the message.
     pub fn client(&self) -> Result<Client> {
         let mut client = Client::new(&self.url.url)?;
-        put(&mut client.author, WHY, self.message.as_deref());
+        put(&mut client.author, MESSAGE_HEADER, self.message.as_deref());
         Ok(client)
     }
 }
@@ -40,14 +40,14 @@ impl Client {
         let mut git = Command::new("git");
         git.arg("-C").arg(dir).args(["describe", "--always", "--dirty", "--abbrev=40", "--exclude=*"]);
         let found = git.stdin(Stdio::null()).stderr(Stdio::null()).output().ok().filter(|o| o.status.success());
-        put(&mut self.author, COMMIT, found.and_then(|o| String::from_utf8(o.stdout).ok()).as_deref());
+        put(&mut self.author, COMMIT_HEADER, found.and_then(|o| String::from_utf8(o.stdout).ok()).as_deref());
         self
     }
 
     /// Has changes noted as those of a commit and of its author, as far as they are known.
     pub fn on_behalf_of(mut self, author: &str, subject: &str, commit: &str) -> Self {
-        for (name, text) in [(WHO, author), (WHY, subject), (COMMIT, commit)] {
-            put(&mut self.author, name, Some(&text.chars().take(LONGEST).collect::<String>()));
+        for (name, text) in [(USER_HEADER, author), (MESSAGE_HEADER, subject), (COMMIT_HEADER, commit)] {
+            put(&mut self.author, name, Some(&text.chars().take(MAX_HEADER_CHARS).collect::<String>()));
         }
         self
     }
@@ -68,7 +68,7 @@ pub fn made_by(dir: &Path, commit: &str) -> Option<String> {
 /// The user as the environment names them.
 pub(super) fn user() -> HeaderMap {
     let mut author = HeaderMap::new();
-    put(&mut author, WHO, USER.iter().find_map(|name| std::env::var(name).ok().filter(|v| !v.is_empty())).as_deref());
+    put(&mut author, USER_HEADER, USER.iter().find_map(|name| std::env::var(name).ok().filter(|v| !v.is_empty())).as_deref());
     author
 }
 
@@ -87,16 +87,16 @@ mod tests {
     #[test]
     fn a_message_of_several_lines_goes_as_one() {
         let mut author = HeaderMap::new();
-        put(&mut author, WHY, Some("für Ann:\nas asked\n"));
-        put(&mut author, COMMIT, Some(" \n"));
-        assert_eq!(author[WHY].as_bytes(), "für Ann: as asked".as_bytes());
-        assert!(!author.contains_key(COMMIT));
+        put(&mut author, MESSAGE_HEADER, Some("für Ann:\nas asked\n"));
+        put(&mut author, COMMIT_HEADER, Some(" \n"));
+        assert_eq!(author[MESSAGE_HEADER].as_bytes(), "für Ann: as asked".as_bytes());
+        assert!(!author.contains_key(COMMIT_HEADER));
     }
 
     #[test]
     fn a_long_message_of_a_commit_is_cut() {
         let client = Client::new("http://localhost:1").unwrap().on_behalf_of("ann", &"ü".repeat(3_000), "c0ffee");
-        assert_eq!(client.author[WHY].len(), 800);
+        assert_eq!(client.author[MESSAGE_HEADER].len(), 800);
     }
 
     #[test]

@@ -1,4 +1,7 @@
-//! The REST client of every command.
+//! The REST client that commands use to call a gateway.
+//!
+//! - `author`: the audit headers of a request.
+//! - `problem`: converts error responses to errors.
 
 mod author;
 mod problem;
@@ -18,14 +21,14 @@ use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
 pub use author::{ChangeArgs, made_by};
-pub use problem::Refused;
+pub use problem::ErrorResponse;
 
 /// NDJSON, one row a line.
 pub const NDJSON: &str = "application/x-ndjson";
 /// An Arrow IPC stream.
 pub const ARROW: &str = "application/vnd.apache.arrow.stream";
 
-/// Where the gateway is.
+/// The option that selects a gateway.
 #[derive(Clone, Debug, Args)]
 pub struct UrlArgs {
     /// The gateway's address.
@@ -56,7 +59,7 @@ impl Client {
             .read_timeout(Duration::from_secs(600))
             .redirect(Policy::custom(redirect))
             .build()
-            .context("cannot make an HTTP client")?;
+            .context("cannot create an HTTP client")?;
         Ok(Self { http, base, author: author::user() })
     }
 
@@ -92,8 +95,8 @@ impl Client {
     pub async fn json<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T> {
         let response = self.send(request).await?;
         let url = response.url().clone();
-        let body = response.bytes().await.with_context(|| format!("{url}: the answer broke off"))?;
-        serde_json::from_slice(&body).with_context(|| format!("{url}: an answer of another shape than expected"))
+        let body = response.bytes().await.with_context(|| format!("{url}: the response was interrupted"))?;
+        serde_json::from_slice(&body).with_context(|| format!("{url}: the response has an unexpected format"))
     }
 
     /// `GET`, decoded.
@@ -145,7 +148,7 @@ pub async fn pipe(response: Response) -> Result<()> {
     let mut escaper = std::io::stdout().is_terminal().then(StreamEscaper::default);
     let mut body = response.bytes_stream();
     while let Some(chunk) = body.next().await {
-        let chunk: Bytes = chunk.context("the answer broke off")?;
+        let chunk: Bytes = chunk.context("the response was interrupted")?;
         let escaped = escaper.as_mut().map(|escaper| escaper.push(&chunk));
         std::io::stdout().lock().write_all(escaped.as_ref().map_or(&chunk[..], String::as_bytes))?;
     }
@@ -168,7 +171,7 @@ impl std::error::Error for Unreachable {}
 
 /// Whether the same request may be sent again, and after how long.
 pub fn retry_after(e: &anyhow::Error) -> Option<Duration> {
-    let refused = e.downcast_ref::<Refused>()?;
+    let refused = e.downcast_ref::<ErrorResponse>()?;
     let again = matches!(refused.status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE);
     again.then(|| refused.retry_after.unwrap_or(Duration::from_millis(200)))
 }

@@ -1,3 +1,5 @@
+//! Converts an HTTP error response, usually a problem document, to an error with its status and `Retry-After`.
+
 use reqwest::{Response, StatusCode};
 use serde::Deserialize;
 use std::fmt;
@@ -12,9 +14,9 @@ struct Problem {
     detail: Option<String>,
 }
 
-/// What the gateway answered instead of a success.
+/// An error response from the gateway.
 #[derive(Debug)]
-pub struct Refused {
+pub struct ErrorResponse {
     /// The HTTP status.
     pub status: StatusCode,
     /// Its sentence.
@@ -23,27 +25,27 @@ pub struct Refused {
     pub retry_after: Option<Duration>,
 }
 
-impl fmt::Display for Refused {
+impl fmt::Display for ErrorResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
     }
 }
 
-impl std::error::Error for Refused {}
+impl std::error::Error for ErrorResponse {}
 
 /// Reads an answer that is not a success.
-pub async fn refusal(response: Response) -> Refused {
+pub async fn refusal(response: Response) -> ErrorResponse {
     let (status, url) = (response.status(), response.url().clone());
     let seconds = response.headers().get(reqwest::header::RETRY_AFTER).and_then(|v| v.to_str().ok()?.parse().ok());
     let location = response.headers().get(reqwest::header::LOCATION).and_then(|v| v.to_str().ok());
     if let Some(location) = location.filter(|_| status.is_redirection()) {
         let message = format!("{url} redirects to {location} ({status}): give the gateway's final address with --url");
-        return Refused { status, message, retry_after: None };
+        return ErrorResponse { status, message, retry_after: None };
     }
     let body = response.text().await.unwrap_or_default();
     let message =
         message(&body).unwrap_or_else(|| format!("{url} answered {status}: {}", body.trim().chars().take(200).collect::<String>()));
-    Refused { status, message, retry_after: seconds.and_then(|s| Duration::try_from_secs_f64(s).ok()) }
+    ErrorResponse { status, message, retry_after: seconds.and_then(|s| Duration::try_from_secs_f64(s).ok()) }
 }
 
 fn message(body: &str) -> Option<String> {

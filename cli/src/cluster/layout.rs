@@ -1,4 +1,4 @@
-//! Who listens where: `cluster.json` in the cluster's folder.
+//! The addresses and process ids of a local cluster, stored as `cluster.json` in its folder.
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
@@ -14,14 +14,14 @@ const LOOPBACK: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0)
 pub struct Layout {
     /// The object store.
     pub store: String,
-    pub masters: Vec<Seat>,
-    pub tabletservers: Vec<Seat>,
-    pub gateways: Vec<Seat>,
+    pub masters: Vec<ProcessEntry>,
+    pub tabletservers: Vec<ProcessEntry>,
+    pub gateways: Vec<ProcessEntry>,
 }
 
-/// Where a process listens.
+/// One process of the cluster and its address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seat {
+pub struct ProcessEntry {
     /// Its folder and log file are called so.
     pub name: String,
     pub address: SocketAddr,
@@ -29,9 +29,9 @@ pub struct Seat {
     pub pid: Option<u32>,
 }
 
-/// How many there are to be, and where.
+/// The requested process counts, store and address.
 #[derive(Clone, Debug)]
-pub struct Wanted {
+pub struct LayoutSpec {
     pub store: String,
     pub masters: u16,
     pub tabletservers: u16,
@@ -41,27 +41,27 @@ pub struct Wanted {
 }
 
 impl Layout {
-    /// What the folder was laid out as, with as many processes as are wanted; masters stay as many as they were.
-    pub fn settle(dir: &Path, wanted: &Wanted) -> Result<Self> {
+    /// Loads the folder's layout and resizes it to the requested counts. The store and the number of masters cannot change.
+    pub fn load_and_resize(dir: &Path, requested: &LayoutSpec) -> Result<Self> {
         let known = Self::read(dir)?;
         if let Some(known) = &known
-            && (known.store != wanted.store || known.masters.len() != usize::from(wanted.masters))
+            && (known.store != requested.store || known.masters.len() != usize::from(requested.masters))
         {
             bail!(
-                "'{}' is the folder of a cluster with {} masters on '{}': start it with these, or take another folder with --dir",
+                "'{}' is the folder of a cluster with {} masters on '{}': start it with these settings, or choose another folder with --dir",
                 dir.display(),
                 known.masters.len(),
                 known.store
             );
         }
-        let known = known.unwrap_or(Self { store: wanted.store.clone(), masters: vec![], tabletservers: vec![], gateways: vec![] });
+        let known = known.unwrap_or(Self { store: requested.store.clone(), masters: vec![], tabletservers: vec![], gateways: vec![] });
         // Held until all are known, so that no port is found twice.
         let mut held = Vec::new();
         Ok(Self {
             store: known.store,
-            masters: seats("master", wanted.masters, &known.masters, &mut held)?,
-            tabletservers: seats("tabletserver", wanted.tabletservers, &known.tabletservers, &mut held)?,
-            gateways: gateways(wanted, &mut held)?,
+            masters: entries("master", requested.masters, &known.masters, &mut held)?,
+            tabletservers: entries("tabletserver", requested.tabletservers, &known.tabletservers, &mut held)?,
+            gateways: gateways(requested, &mut held)?,
         })
     }
 
@@ -87,36 +87,36 @@ impl Layout {
     }
 
     /// All seats, masters first.
-    pub fn seats_mut(&mut self) -> impl Iterator<Item = &mut Seat> {
+    pub fn entries_mut(&mut self) -> impl Iterator<Item = &mut ProcessEntry> {
         self.masters.iter_mut().chain(&mut self.tabletservers).chain(&mut self.gateways)
     }
 }
 
 /// Known seats keep their addresses: the others have written them down.
-fn seats(role: &str, wanted: u16, known: &[Seat], held: &mut Vec<TcpListener>) -> Result<Vec<Seat>> {
-    let seat = |n: usize| -> Result<Seat> {
+fn entries(role: &str, requested: u16, known: &[ProcessEntry], held: &mut Vec<TcpListener>) -> Result<Vec<ProcessEntry>> {
+    let entry = |n: usize| -> Result<ProcessEntry> {
         let address = match known.get(n) {
-            Some(seat) => seat.address,
+            Some(entry) => entry.address,
             None => free(LOOPBACK, held)?,
         };
-        Ok(Seat { name: format!("{role}-{}", n + 1), address, pid: None })
+        Ok(ProcessEntry { name: format!("{role}-{}", n + 1), address, pid: None })
     };
-    (0..usize::from(wanted)).map(seat).collect()
+    (0..usize::from(requested)).map(entry).collect()
 }
 
-fn gateways(wanted: &Wanted, held: &mut Vec<TcpListener>) -> Result<Vec<Seat>> {
-    let seat = |n: u16| -> Result<Seat> {
-        let port = if wanted.listen.port() == 0 { 0 } else { wanted.listen.port().checked_add(n).context("no port above 65535")? };
-        let address = free(SocketAddr::new(wanted.listen.ip(), port), held)?;
-        Ok(Seat { name: format!("gateway-{}", n + 1), address, pid: None })
+fn gateways(requested: &LayoutSpec, held: &mut Vec<TcpListener>) -> Result<Vec<ProcessEntry>> {
+    let entry = |n: u16| -> Result<ProcessEntry> {
+        let port = if requested.listen.port() == 0 { 0 } else { requested.listen.port().checked_add(n).context("no port above 65535")? };
+        let address = free(SocketAddr::new(requested.listen.ip(), port), held)?;
+        Ok(ProcessEntry { name: format!("gateway-{}", n + 1), address, pid: None })
     };
-    (0..wanted.gateways).map(seat).collect()
+    (0..requested.gateways).map(entry).collect()
 }
 
 /// The address, or with port 0 a free one.
 fn free(address: SocketAddr, held: &mut Vec<TcpListener>) -> Result<SocketAddr> {
     let taken =
-        || format!("cannot listen on {address}: end what listens there, or take another address with --listen (port 0: a free one)");
+        || format!("cannot listen on {address}: stop the process that uses it, or choose another address with --listen (port 0 picks a free port)");
     let listener = TcpListener::bind(address).with_context(taken)?;
     let bound = listener.local_addr()?;
     held.push(listener);
@@ -127,22 +127,22 @@ fn free(address: SocketAddr, held: &mut Vec<TcpListener>) -> Result<SocketAddr> 
 mod tests {
     use super::*;
 
-    fn wanted(masters: u16, tabletservers: u16) -> Wanted {
-        Wanted { store: "/bucket".into(), masters, tabletservers, gateways: 2, listen: LOOPBACK }
+    fn requested(masters: u16, tabletservers: u16) -> LayoutSpec {
+        LayoutSpec { store: "/bucket".into(), masters, tabletservers, gateways: 2, listen: LOOPBACK }
     }
 
     #[test]
     fn a_folder_keeps_its_addresses_and_takes_more_servers() {
         let dir = tempfile::tempdir().unwrap();
-        let first = Layout::settle(dir.path(), &wanted(3, 1)).unwrap();
+        let first = Layout::load_and_resize(dir.path(), &requested(3, 1)).unwrap();
         let mut ports: Vec<_> = first.masters.iter().chain(&first.tabletservers).chain(&first.gateways).map(|s| s.address.port()).collect();
         ports.sort_unstable();
         ports.dedup();
         assert_eq!(ports.len(), 6);
         first.write(dir.path()).unwrap();
-        let second = Layout::settle(dir.path(), &wanted(3, 2)).unwrap();
+        let second = Layout::load_and_resize(dir.path(), &requested(3, 2)).unwrap();
         assert_eq!((&second.masters, &second.tabletservers[0]), (&first.masters, &first.tabletservers[0]));
-        let other = Layout::settle(dir.path(), &wanted(1, 2)).unwrap_err().to_string();
+        let other = Layout::load_and_resize(dir.path(), &requested(1, 2)).unwrap_err().to_string();
         assert!(other.contains("3 masters") && other.contains("--dir"), "{other}");
     }
 }

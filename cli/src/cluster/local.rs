@@ -1,9 +1,9 @@
 //! Starts the processes in order, says when one ends, and ends them in the opposite order.
 
 use super::LocalArgs;
-use super::layout::{Layout, Seat, Wanted};
+use super::layout::{Layout, ProcessEntry, LayoutSpec};
 use super::member::Member;
-use crate::role::{Ends, FolderLock};
+use crate::role::{ShutdownSignal, FolderLock};
 use anyhow::{Context, Result};
 use futures::future::{join_all, select_all};
 use protocol::config::MasterConfig;
@@ -21,21 +21,21 @@ pub async fn run(args: LocalArgs) -> Result<ExitCode> {
     let dir = args.dir.canonicalize().with_context(|| format!("cannot resolve the folder '{}'", args.dir.display()))?;
     let store = args.store.clone().unwrap_or_else(|| dir.join("bucket").display().to_string());
     let (masters, tabletservers, gateways) = (args.masters, args.tabletservers, args.gateways);
-    let layout = Layout::settle(&dir, &Wanted { store, masters, tabletservers, gateways, listen: args.listen })?;
-    let mut ends = Ends::listen()?;
+    let layout = Layout::load_and_resize(&dir, &LayoutSpec { store, masters, tabletservers, gateways, listen: args.listen })?;
+    let mut signals = ShutdownSignal::listen()?;
     let mut cluster = Local { dir: &dir, layout, members: [Vec::new(), Vec::new(), Vec::new()] };
     let started = tokio::select! {
         started = cluster.start() => started.map(|()| true),
-        () = ends.told() => Ok(false),
+        () = signals.requested() => Ok(false),
     };
     if matches!(started, Ok(true)) {
         cluster.say_ready()?;
-        cluster.watch(&mut ends).await?;
+        cluster.watch(&mut signals).await?;
     }
     let ended = tokio::select! {
         ended = cluster.end() => ended?,
         // Dropped, they are killed.
-        () = ends.told() => false,
+        () = signals.requested() => false,
     };
     started?;
     Ok(if ended { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -54,28 +54,28 @@ impl Local<'_> {
         let first = self.layout.masters[0].address.to_string();
         let founder = dir.join(&self.layout.masters[0].name);
         let config = MasterConfig::new(self.layout.masters[0].address, founder, store.clone());
-        master::found(&config).await.context("no cluster is founded")?;
+        master::found(&config).await.context("cannot bootstrap the cluster")?;
         // The others find the first master running.
-        for (n, seat) in self.layout.masters.iter_mut().enumerate() {
-            let folder = dir.join(&seat.name).display().to_string();
+        for (n, entry) in self.layout.masters.iter_mut().enumerate() {
+            let folder = dir.join(&entry.name).display().to_string();
             let mut arguments = vec!["master", "--data-dir", &folder, "--store", &store];
             if n > 0 {
                 arguments.extend(["--masters", &first]);
             }
-            self.members[0].push(start(dir, seat, &arguments).await?);
+            self.members[0].push(start(dir, entry, &arguments).await?);
         }
-        let servers = self.layout.tabletservers.iter_mut().map(|seat| {
+        let servers = self.layout.tabletservers.iter_mut().map(|entry| {
             let (store, masters) = (&store, &masters);
             async move {
-                let folder = dir.join(&seat.name).display().to_string();
+                let folder = dir.join(&entry.name).display().to_string();
                 let arguments = ["tabletserver", "--data-dir", &folder, "--store", store, "--masters", masters];
-                start(dir, seat, &[&arguments[..], &["--memtable-bytes", MEMTABLE_BYTES, "--cache-bytes", CACHE_BYTES]].concat()).await
+                start(dir, entry, &[&arguments[..], &["--memtable-bytes", MEMTABLE_BYTES, "--cache-bytes", CACHE_BYTES]].concat()).await
             }
         });
         self.members[1] = join_all(servers).await.into_iter().collect::<Result<_>>()?;
-        let gateways = self.layout.gateways.iter_mut().map(|seat| {
+        let gateways = self.layout.gateways.iter_mut().map(|entry| {
             let masters = &masters;
-            async move { start(dir, seat, &["gateway", "--masters", masters]).await }
+            async move { start(dir, entry, &["gateway", "--masters", masters]).await }
         });
         self.members[2] = join_all(gateways).await.into_iter().collect::<Result<_>>()?;
         Ok(())
@@ -85,24 +85,24 @@ impl Local<'_> {
         self.layout.write(self.dir)?;
         let lines: Vec<String> =
             self.layout.gateways.iter().map(|g| format!("  REST at http://{}, docs at http://{}/docs", g.address, g.address)).collect();
-        say(&format!("all of them are in {}\n{}\nready", self.dir.join("cluster.json").display(), lines.join("\n")))
+        say(&format!("all processes are listed in {}\n{}\nready", self.dir.join("cluster.json").display(), lines.join("\n")))
     }
 
     /// Until told to end, or until nobody is left.
-    async fn watch(&mut self, ends: &mut Ends) -> Result<()> {
+    async fn watch(&mut self, signals: &mut ShutdownSignal) -> Result<()> {
         while self.members.iter().any(|group| !group.is_empty()) {
             let all = self.members.iter_mut().flatten().map(|m| Box::pin(async move { (m.name.clone(), m.ended().await) }));
             let (name, status) = tokio::select! {
                 (one, _, _) = select_all(all) => one,
-                () = ends.told() => return Ok(()),
+                () = signals.requested() => return Ok(()),
             };
             self.members.iter_mut().for_each(|group| group.retain(|m| m.name != name));
-            self.layout.seats_mut().filter(|s| s.name == name).for_each(|s| s.pid = None);
+            self.layout.entries_mut().filter(|s| s.name == name).for_each(|s| s.pid = None);
             self.layout.write(self.dir)?;
             let status = status.map_or_else(|e| e.to_string(), |s| s.to_string());
             say(&format!("{name} has ended: {status}; its log is {}", self.dir.join(format!("{name}.log")).display()))?;
         }
-        say("nothing runs any more")
+        say("all processes have exited")
     }
 
     /// Clients before servers. Whether all ended well.
@@ -112,15 +112,15 @@ impl Local<'_> {
             let ended = join_all(group.drain(..).map(Member::end)).await;
             well &= ended.into_iter().all(|well| well);
         }
-        self.layout.seats_mut().for_each(|s| s.pid = None);
+        self.layout.entries_mut().for_each(|s| s.pid = None);
         self.layout.write(self.dir)?;
         Ok(well)
     }
 }
 
-async fn start(dir: &Path, seat: &mut Seat, arguments: &[&str]) -> Result<Member> {
-    let member = Member::start(dir, seat, arguments).await?;
-    say(&format!("{:<16} {:<22} process {}", seat.name, seat.address, seat.pid.unwrap_or_default()))?;
+async fn start(dir: &Path, entry: &mut ProcessEntry, arguments: &[&str]) -> Result<Member> {
+    let member = Member::start(dir, entry, arguments).await?;
+    say(&format!("{:<16} {:<22} process {}", entry.name, entry.address, entry.pid.unwrap_or_default()))?;
     Ok(member)
 }
 

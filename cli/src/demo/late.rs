@@ -1,5 +1,7 @@
+//! The last step of the demo: sends late events, and shows the windows that were recomputed.
+
 use super::Demo;
-use super::memory::Memory;
+use super::checkpoint::Checkpoint;
 use super::script::{Generator, Late};
 use super::show::shorten_windows;
 use crate::client::NDJSON;
@@ -12,11 +14,11 @@ use reqwest::Method;
 use std::time::Instant;
 
 /// Sends late events and shows which windows were repaired.
-pub async fn run(demo: &Demo, memory: &mut Memory, tables: &[String]) -> Result<()> {
+pub async fn run(demo: &Demo, checkpoint: &mut Checkpoint, tables: &[String]) -> Result<()> {
     let Some((title, lines)) = events(demo)? else { return Ok(()) };
     demo.screen.section("Late events")?;
-    if memory.late() {
-        return demo.screen.text("an earlier demo has sent them; sending them again would change nothing");
+    if checkpoint.late() {
+        return demo.screen.text("an earlier demo already sent them; sending them again would change nothing");
     }
     let (began, since) = (Instant::now(), SystemClock::shared().now());
     let source = &demo.script.events.source;
@@ -34,10 +36,10 @@ pub async fn run(demo: &Demo, memory: &mut Memory, tables: &[String]) -> Result<
         demo.screen.text(&failed)?;
     }
     let took = began.elapsed();
-    memory.set_late()?;
+    checkpoint.set_late()?;
     let mut runs = sql::grid(&demo.client, &log).await?;
     shorten_windows(&mut runs);
-    demo.screen.done("all tables are fresh again; these windows were computed anew, no other", took)?;
+    demo.screen.done("all tables are fresh again; only these windows were recomputed", took)?;
     demo.screen.grid(&runs)
 }
 

@@ -1,5 +1,7 @@
+//! The first step of the demo: ingests generated events or files, and skips those that are already stored.
+
 use super::Demo;
-use super::memory::Memory;
+use super::checkpoint::Checkpoint;
 use super::script::{Generator, Script};
 use crate::ingest::{Batches, FileSource, Limits, Next, RowSource, Summary, Unit, Upload, upload};
 use crate::{print, sql, table};
@@ -73,16 +75,16 @@ fn identity(files: &[PathBuf], count: Option<usize>) -> Result<String> {
 }
 
 /// Brings the events into their source; those that an earlier demo has brought are passed over.
-pub async fn run(demo: &Demo, feed: Feed, memory: &mut Memory) -> Result<Summary> {
+pub async fn run(demo: &Demo, feed: Feed, checkpoint: &mut Checkpoint) -> Result<Summary> {
     let source = &demo.script.events.source;
     let before = rows(demo).await?;
-    let skip = memory.lines();
+    let skip = checkpoint.lines();
     let (rows_of, total, unit) = feed.open(&table::spec(&demo.client, source).await?)?;
     let complete_until = demo.script.events.complete_until.as_deref().map(Micros::parse).transpose();
     let complete_until = complete_until.map_err(|e| anyhow::anyhow!("demo.yaml: complete_until: {e}"))?;
     let job = Upload { table: source.clone(), parallel: PARALLEL, total, unit, complete_until };
     let batches = Batches::start(rows_of, Limits { skip, ..Limits::default() });
-    let shared = RefCell::new(memory);
+    let shared = RefCell::new(checkpoint);
     let summary = upload(&demo.client, &job, batches, |lines| shared.borrow_mut().set_lines(skip + lines)).await?;
     let after = rows(demo).await?;
     if skip > 0 {
@@ -98,7 +100,7 @@ pub async fn run(demo: &Demo, feed: Feed, memory: &mut Memory) -> Result<Summary
 async fn rows(demo: &Demo) -> Result<u64> {
     let grid = sql::grid(&demo.client, &format!("select count(*) from {}", demo.script.events.source)).await?;
     let cell = grid.rows.first().and_then(|row| row.first()?.as_deref());
-    cell.and_then(|text| text.parse().ok()).context("a count without a number")
+    cell.and_then(|text| text.parse().ok()).context("the row count query returned no number")
 }
 
 /// The generator's lines.

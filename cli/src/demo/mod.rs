@@ -1,10 +1,15 @@
-//! `stele demo`: the main job of an example, from events to derived tables, shown step by step.
+//! `stele demo`: loads an example's events, builds its derived tables, and prints each step.
 //!
-//! `script`, `screen` → `memory`, `load`, `show`, `late` → here.
+//! - `script`: the example's `demo.yaml`.
+//! - `load`: ingests generated events or files.
+//! - `show`: runs the sample reads and queries.
+//! - `late`: sends late events, and shows the recomputed windows.
+//! - `checkpoint`: records progress, so that a second demo resumes.
+//! - `screen`: formats the output.
 
 mod late;
 mod load;
-mod memory;
+mod checkpoint;
 mod screen;
 mod script;
 mod show;
@@ -13,11 +18,11 @@ pub use script::Script;
 
 use crate::client::Client;
 use crate::project::Project;
-use crate::role::{Ends, Local, print_urls};
+use crate::role::{ShutdownSignal, Local, print_urls};
 use crate::{derived, logging, print, table};
 use anyhow::{Context, Result};
 use clap::Args;
-use memory::Memory;
+use checkpoint::Checkpoint;
 use screen::Screen;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -30,19 +35,19 @@ pub struct DemoArgs {
     /// A built-in example (game, chat, github), or the path of a project with a demo.yaml.
     #[arg(long, default_value = "game")]
     example: String,
-    /// Files with events, NDJSON or CSV, plain or gzip, instead of the example's generator.
+    /// Load events from these files instead of generating them: NDJSON or CSV, plain or gzip.
     #[arg(long, num_args = 1..)]
     events: Vec<PathBuf>,
-    /// Folder of all data; a second demo on it goes on where the first ended.
+    /// The data folder. A second demo on the same folder resumes the first.
     #[arg(long, default_value = "./stele-demo")]
     dir: PathBuf,
-    /// Where HTTP listens; port 0 takes a free one.
+    /// The HTTP address. Port 0 picks a free port.
     #[arg(long, default_value = "127.0.0.1:8080")]
     listen: SocketAddr,
-    /// End after the last step instead of staying up.
+    /// Exit after the last step instead of continuing to serve.
     #[arg(long)]
     exit: bool,
-    /// Events to generate, or lines of the files to take.
+    /// The number of events to generate, or of lines to read from the files.
     #[arg(long)]
     count: Option<usize>,
 }
@@ -57,7 +62,7 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
 
     let began = Instant::now();
     let mut local = Local::start(&args.dir, protocol::config::GatewayConfig::new(args.listen, Vec::new())).await?;
-    let mut ends = Ends::listen()?;
+    let mut signals = ShutdownSignal::listen()?;
     let demo = Demo { project, script, screen, client: Client::new(&format!("http://{}", reachable(local.address())))? };
     demo.screen.title(&demo.script.title)?;
     demo.screen.done(&format!("all roles run in this process on '{}'", args.dir.display()), began.elapsed())?;
@@ -65,20 +70,20 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     // Ctrl-C ends the demo at any step; the roles are then shut down as at its end.
     let code = tokio::select! {
         played = demo.play(&args, feed, began) => played?,
-        () = ends.told() => ExitCode::SUCCESS,
+        () = signals.requested() => ExitCode::SUCCESS,
         why = local.failed() => return Err(why),
     };
     if !args.exit && code == ExitCode::SUCCESS {
-        demo.screen.section("Go on")?;
+        demo.screen.section("Next steps")?;
         print_urls(reachable(local.address()))?;
         demo.screen.text(&format!("stele sql --url {} \"select * from system.runs limit 5\"", demo.client.base()))?;
-        demo.screen.text("Ctrl-C ends.")?;
+        demo.screen.text("Press Ctrl-C to stop.")?;
         tokio::select! {
-        () = ends.told() => {}
+        () = signals.requested() => {}
         why = local.failed() => return Err(why),
         }
     }
-    let ended = ends.end(local.shutdown()).await.context("the roles did not end cleanly")?;
+    let ended = signals.end(local.shutdown()).await.context("the roles did not shut down cleanly")?;
     Ok(if ended == ExitCode::SUCCESS { code } else { ended })
 }
 
@@ -92,12 +97,12 @@ struct Demo {
 
 impl Demo {
     async fn play(&self, args: &DemoArgs, feed: load::Feed, began: Instant) -> Result<ExitCode> {
-        let mut memory = Memory::open(&args.dir, &self.project.name, feed.identity())?;
+        let mut checkpoint = Checkpoint::open(&args.dir, &self.project.name, feed.identity())?;
         self.screen.section("Load")?;
         for spec in self.project.sources()? {
             table::create(&self.client, &spec).await.with_context(|| format!("cannot create table '{}'", spec.name))?;
         }
-        let loaded = load::run(self, feed, &mut memory).await?;
+        let loaded = load::run(self, feed, &mut checkpoint).await?;
 
         self.screen.section("Derive")?;
         let started = Instant::now();
@@ -111,10 +116,10 @@ impl Demo {
         self.screen.done("all are fresh", started.elapsed())?;
 
         show::run(self).await?;
-        late::run(self, &mut memory, &applied).await?;
+        late::run(self, &mut checkpoint, &applied).await?;
         self.screen.blank()?;
         let code = if loaded.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE };
-        self.screen.done("the demo is played", began.elapsed())?;
+        self.screen.done("the demo is complete", began.elapsed())?;
         Ok(code)
     }
 }

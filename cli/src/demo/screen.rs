@@ -1,10 +1,12 @@
+//! Formats the demo's headings, timings and tables on stdout.
+
 use crate::print::{self, Grid, escape};
 use anyhow::Result;
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
-/// Cells of the demo's tables are cut here, so that a row stays a line.
-const WIDEST_CELL: usize = 44;
+/// The maximum display width of a table cell, so that a row fits on one line.
+const MAX_CELL_WIDTH: usize = 44;
 
 /// What the demo prints on stdout.
 #[derive(Debug)]
@@ -52,7 +54,7 @@ impl Screen {
 
     /// A table.
     pub fn grid(&self, grid: &Grid) -> Result<()> {
-        self.write(&grid.render("    ", WIDEST_CELL))
+        self.write(&grid.render("    ", MAX_CELL_WIDTH))
     }
 
     fn style(&self, code: &str, text: &str) -> String {

@@ -1,6 +1,7 @@
 //! `demo.yaml`: what `stele demo` does with an example project.
 
-use anyhow::{Context, Result};
+use anyhow::{Result, anyhow};
+use derived::definition::yaml;
 use serde::Deserialize;
 
 /// The script of one example, beside its `sources/` and `derived/` folders. Unknown keys are refused.
@@ -102,7 +103,7 @@ pub struct Late {
 impl Script {
     /// Reads `demo.yaml`.
     pub fn parse(text: &str) -> Result<Self> {
-        serde_yaml_ng::from_str(text).context("demo.yaml")
+        yaml::read("demo.yaml", text).map_err(|e| anyhow!("{e}"))
     }
 }
 

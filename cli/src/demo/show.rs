@@ -1,3 +1,5 @@
+//! Runs the demo's sample reads and queries, and prints the run log.
+
 use super::Demo;
 use super::script::Read;
 use crate::client::NDJSON;

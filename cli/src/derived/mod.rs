@@ -1,7 +1,9 @@
-//! `stele derived`: a file a group of commands.
+//! `stele derived`: the commands for derived tables.
 //!
-//! Modules import one way: `files`, `offline`, `applied`, `git`, `markdown` → `planned`, `status`, `show`, `diff`, `test` → `verify`, `backfill`, `policy` →
-//! all other commands → this one.
+//! - `local`: works on a project's files.
+//! - `deploy`: compares a project with a cluster, and deploys it.
+//! - `operate`: monitors and controls deployed tables.
+//! - `support`: options, requests and output that the commands share.
 
 mod deploy;
 mod local;
@@ -13,43 +15,44 @@ pub use support::upload::apply;
 
 use anyhow::Result;
 use clap::Subcommand;
-use deploy::{ci, diff, environments, preview, sources, sync};
+use deploy::{apply, ci, diff, environments, preview, sources, sync};
 use local::{docs, fmt, init, lineage, lint, show, test, validate};
 use operate::{audit, control, runs, status};
 use std::process::ExitCode;
 use support::offline;
 
-/// What to do with derived tables.
+/// Subcommands of `stele derived`.
 #[derive(Debug, Subcommand)]
 pub enum DerivedCommand {
-    /// Write a small project that validates and whose test holds.
+    /// Create a small example project with a passing unit test.
     Init(init::InitArgs),
-    /// Check all definitions of a folder; nothing is changed.
+    /// Check a project's definitions for errors. Nothing is changed.
     Validate(validate::ValidateArgs),
     #[command(flatten)]
     Show(show::ShowCommand),
-    /// Show what a table or a column comes from, or what comes from it.
+    /// Show the upstream or downstream lineage of a table or a column.
     Lineage(lineage::LineageArgs),
-    /// Bring definitions and SQL files into one layout; comments stay. Exit code 2: files changed.
+    /// Format definitions and SQL files, and keep their comments. Exit code 2: files changed.
     Fmt(fmt::FmtArgs),
-    /// Find what is not wrong and still worth a look. Exit code 2: there is something.
+    /// Report likely mistakes in valid definitions. Exit code 2: there are findings.
     Lint(offline::ProjectArgs),
-    /// Work on `sources/`.
+    /// Manage the project's `sources/` folder.
     #[command(subcommand)]
     Sources(sources::SourcesCommand),
-    /// Run unit tests: rows in, rows out.
+    /// Run a project's unit tests on their fixture rows.
     Test(test::TestArgs),
-    /// Show rows that a definition of a folder would give over a cluster's data; nothing is written.
+    /// Run a local definition on the cluster's data and show the rows. Nothing is written.
     Preview(preview::PreviewArgs),
-    /// Write a static site with the DAG and the lineage of columns.
+    /// Generate a static documentation site with the DAG and column lineage.
     Docs(docs::DocsArgs),
-    /// Hold the tests of definitions against what is published; exit code 2 if one does not hold.
+    /// Run the definitions' data tests on the published rows. Exit code 2: a test failed.
     Audit(audit::AuditArgs),
-    /// Compare the tables of two environments, as they follow from the same rows; exit code 2 if something differs.
+    /// Compare the tables of two environments, as computed from the same input rows. Exit code 2: they differ.
     Diff(diff::DiffArgs),
-    /// Validate, plan, test, and build beside production what changes: a Markdown report for a pull request. Exit code 2: it changes something.
+    /// Validate, test, plan and trial-build a project, and write a Markdown report for a pull request. Exit code 2: there are
+    /// changes.
     Ci(ci::CiArgs),
-    /// Follow a folder or a repository: what is harmless is applied by itself, the rest waits for a person's consent.
+    /// Deploy continuously from a folder or a git repository. Changes that exceed the policy wait for approval.
     Sync(sync::SyncArgs),
     #[command(flatten)]
     Apply(apply::ApplyCommand),
@@ -60,10 +63,10 @@ pub enum DerivedCommand {
     #[command(flatten)]
     Runs(runs::RunsCommand),
     #[command(flatten)]
-    Orders(control::OrderCommand),
+    Orders(control::ControlCommand),
 }
 
-/// Does it.
+/// Runs the command.
 pub async fn run(command: DerivedCommand) -> Result<ExitCode> {
     match command {
         DerivedCommand::Init(args) => init::run(&args),

@@ -1,3 +1,5 @@
+//! Batching: a reader thread groups rows into request bodies, and records the file and line of each row.
+
 use super::source::{Next, RowSource};
 use anyhow::Result;
 use bytes::Bytes;
@@ -5,7 +7,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 /// Batches that wait to be sent.
-const QUEUE: usize = 4;
+const MAX_QUEUED_BATCHES: usize = 4;
 
 /// When a batch is full: more rows a request means fewer round trips, and more to send again.
 #[derive(Clone, Copy, Debug)]
@@ -47,9 +49,9 @@ pub struct Batches {
 impl Batches {
     /// Starts reading.
     pub fn start(mut source: Box<dyn RowSource>, limits: Limits) -> Self {
-        let (sender, receiver) = mpsc::channel(QUEUE);
+        let (sender, receiver) = mpsc::channel(MAX_QUEUED_BATCHES);
         tokio::task::spawn_blocking(move || {
-            let mut reader = Cutter { source: &mut *source, limits, skip: limits.skip };
+            let mut reader = Batcher { source: &mut *source, limits, skip: limits.skip };
             // The receiver is gone when the upload failed: nobody waits for more.
             while let Some(batch) = reader.next().transpose() {
                 let has_failed = batch.is_err();
@@ -62,13 +64,13 @@ impl Batches {
     }
 }
 
-struct Cutter<'a> {
+struct Batcher<'a> {
     source: &'a mut dyn RowSource,
     limits: Limits,
     skip: u64,
 }
 
-impl Cutter<'_> {
+impl Batcher<'_> {
     /// The next batch, `None` at the end.
     fn next(&mut self) -> Result<Option<Batch>> {
         let (mut batch, mut body) = (Batch::default(), Vec::new());
@@ -150,12 +152,12 @@ mod tests {
     #[test]
     fn batches_know_where_their_lines_came_from() {
         let mut source = Numbers(0);
-        let mut cutter = Cutter { source: &mut source, limits: Limits { rows: 4, bytes: 100, skip: 1 }, skip: 1 };
-        let first = cutter.next().unwrap().unwrap();
+        let mut batcher = Batcher { source: &mut source, limits: Limits { rows: 4, bytes: 100, skip: 1 }, skip: 1 };
+        let first = batcher.next().unwrap().unwrap();
         assert_eq!(first.body, "2\n4\n5\n6\n");
         assert_eq!([first.origin(1), first.origin(3), first.origin(9)], ["a:2", "b:5", "line 9 of the request"]);
         assert_eq!((first.bad[0].1, first.lines()), (3, 5));
-        assert_eq!(cutter.next().unwrap().unwrap().body, "7\n");
-        assert!(cutter.next().unwrap().is_none());
+        assert_eq!(batcher.next().unwrap().unwrap().body, "7\n");
+        assert!(batcher.next().unwrap().is_none());
     }
 }

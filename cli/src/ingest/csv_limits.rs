@@ -57,7 +57,7 @@ impl<R> Limited<R> {
         let problem = if self.record.bytes > MAX_INGEST_LINE_BYTES {
             format!("has more than {MAX_INGEST_LINE_BYTES} bytes: look for a quote that is never closed")
         } else if self.record.fields > MAX_FIELDS {
-            format!("has more than {MAX_FIELDS} fields: write one record a line")
+            format!("has more than {MAX_FIELDS} fields: write one record per line")
         } else if is_end && self.state == State::Quoted {
             "has a quote that is never closed: close it, and write a quote inside a field as \"\"".to_owned()
         } else {

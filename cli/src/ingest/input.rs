@@ -1,3 +1,5 @@
+//! Opens a file or stdin, decompresses gzip, and rejects unsupported formats.
+
 use anyhow::{Context, Result, bail};
 use flate2::read::MultiGzDecoder;
 use std::fs::File;
@@ -7,10 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const GZIP_MAGIC: [u8; 2] = [0x1F, 0x8B];
-/// What some editors and exports put in front of UTF-8.
-const MARK: &[u8] = "\u{feff}".as_bytes();
-/// How files begin that people take for rows.
-const FOREIGN: [(&[u8], &str); 6] = [
+/// The UTF-8 byte order mark, which some editors and exports write.
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+/// Magic numbers of unsupported formats that users may mistake for row files.
+const UNSUPPORTED_FORMATS: [(&[u8], &str); 6] = [
     (b"\xFF\xFE", "text in UTF-16"),
     (b"\xFE\xFF", "text in UTF-16"),
     (b"PK\x03\x04", "a ZIP archive"),
@@ -52,11 +54,11 @@ impl Input {
         let mut reader: Box<dyn BufRead + Send> =
             if packed { Box::new(BufReader::with_capacity(BUFFER_BYTES, MultiGzDecoder::new(stored))) } else { Box::new(stored) };
         let start = reader.fill_buf().with_context(|| format!("cannot read '{name}'"))?;
-        if let Some((_, what)) = FOREIGN.iter().find(|(magic, _)| start.starts_with(magic)) {
+        if let Some((_, what)) = UNSUPPORTED_FORMATS.iter().find(|(magic, _)| start.starts_with(magic)) {
             bail!("'{name}' is {what}: rows are read from NDJSON and CSV in UTF-8, plain or gzip");
         }
-        if start.starts_with(MARK) {
-            reader.consume(MARK.len());
+        if start.starts_with(BYTE_ORDER_MARK) {
+            reader.consume(BYTE_ORDER_MARK.len());
         }
         Ok(Self { name, size, reader, read })
     }

@@ -1,8 +1,17 @@
-//! `stele ingest`: files or stdin, as rows of a table.
+//! `stele ingest`: loads NDJSON or CSV from files or stdin into a table.
 //!
-//! A thread reads, unpacks and cuts the input into batches; batches go over REST one after the other (so that of
-//! two rows with one key the later wins), or several at once where the user says that the order does not matter.
-//! `input`, `csv_limits` → `source`, `csv`, `number` → `batch` → `hold`, `progress` → `upload`.
+//! A thread reads, decompresses and batches the input. Batches are sent over REST one at a time, so the later of two rows with the
+//! same key wins. `--parallel` sends several at once, without that guarantee.
+//!
+//! - `input`: opens a file, and decompresses it.
+//! - `source`: the row source trait, and NDJSON lines.
+//! - `csv`: converts CSV records to JSON rows.
+//! - `csv_limits`: bounds the size of a CSV record.
+//! - `number`: adds a row number to each row.
+//! - `batch`: groups rows into requests.
+//! - `upload`: sends and retries the requests.
+//! - `lease`: keeps the bulk ingest open.
+//! - `progress`: the progress bar.
 
 mod batch;
 mod csv;
@@ -32,38 +41,39 @@ use std::process::ExitCode;
 /// Options of `stele ingest`.
 #[derive(Debug, Args)]
 pub struct IngestArgs {
-    /// dataset.name
+    /// The table, as dataset.name.
     table: String,
-    /// Files, plain or gzip; none or `-`: stdin.
+    /// The input files, plain or gzip. With no file or `-`, stdin is read.
     files: Vec<PathBuf>,
-    /// How the rows are written [default: by file name, else ndjson].
+    /// The input format [default: by file extension, else ndjson].
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// CSV: another text than the empty one that means null (`--null NA`).
+    /// A CSV value to read as null, in addition to the empty string (`--null NA`).
     #[arg(long)]
     null: Vec<String>,
-    /// Number the rows, over all files from 1, in this key part or column: rows that come without an id stay apart.
+    /// Store a row number in this key part or column, so that rows without an id stay distinct. Numbers start at 1 and continue
+    /// across files.
     #[arg(long, value_name = "COLUMN")]
     number: Option<String>,
-    /// Set the table's watermark when all rows are stored: nothing older is expected.
+    /// Set the table's watermark to this time once all rows are stored. It declares that no older rows are expected.
     #[arg(long, value_parser = Micros::parse, value_name = "TIME")]
     complete_until: Option<Micros>,
-    /// Rows a request.
+    /// The number of rows in each request.
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     batch: u32,
-    /// Requests at a time. With more than one, of two rows with the same key either may win.
+    /// The number of concurrent requests. With more than one, either of two rows with the same key may win.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=16))]
     parallel: u8,
     #[command(flatten)]
     url: UrlArgs,
 }
 
-/// How rows are written.
+/// An input format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// One JSON object a line.
+    /// One JSON object per line.
     Ndjson,
-    /// Comma-separated with a header; typed by the table's schema, empty is null.
+    /// Comma-separated values with a header. Types come from the table's schema, and an empty field is null.
     Csv,
 }
 
@@ -173,7 +183,7 @@ impl Summary {
             print::count(self.stored, "row"),
             if self.failed > 0 { format!(", {} failed", print::count(self.failed, "row")) } else { String::new() },
             if self.ahead > 0 {
-                format!(", {} of the future (look at clocks and units)", print::count(self.ahead, "row"))
+                format!(", {} in the future (check clocks and units)", print::count(self.ahead, "row"))
             } else {
                 String::new()
             },
@@ -190,7 +200,7 @@ mod tests {
     use std::io::Write;
 
     fn spec(text: &str) -> TableSpec {
-        serde_yaml_ng::from_str(text).unwrap()
+        derived::definition::yaml::read("test.yaml", text).unwrap()
     }
 
     fn rows(source: &mut FileSource) -> Vec<(u64, String)> {

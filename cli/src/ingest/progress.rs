@@ -1,3 +1,5 @@
+//! The progress bar of an upload.
+
 use crate::print::escape_line;
 use anyhow::Result;
 use indicatif::{DecimalBytes, HumanCount, ProgressBar, ProgressStyle};

@@ -1,3 +1,5 @@
+//! The row source trait, and its implementation for NDJSON.
+
 use super::input::Input;
 use anyhow::{Context, Result, bail};
 use common::limits::MAX_INGEST_LINE_BYTES;

@@ -1,5 +1,7 @@
+//! Sends batches to the gateway under a bulk-load lease, retries on backpressure, and reports failed rows.
+
 use super::batch::{Batch, Batches};
-use super::lease::Hold;
+use super::lease::IngestLease;
 use super::progress::{Progress, Unit};
 use crate::client::{Client, NDJSON, retry_after};
 use anyhow::{Context, Result};
@@ -11,9 +13,9 @@ use std::time::{Duration, Instant};
 use tokio_stream::wrappers::ReceiverStream;
 
 /// Failed rows that are shown one by one; the rest is counted.
-const SHOWN_ERRORS: u64 = 100;
-/// A gateway that refuses a batch for so long is taken for gone.
-const PATIENCE: Duration = Duration::from_secs(60);
+const MAX_SHOWN_ERRORS: u64 = 100;
+/// How long a batch is retried while the gateway answers 429 or 503.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What to upload and how.
 #[derive(Clone, Debug)]
@@ -67,7 +69,7 @@ struct RowError {
 /// Sends all batches with a bulk ingest open; errors go to stderr by file and line. `stored` is called after
 /// each batch that is durable, in order, with the lines so far.
 pub async fn upload(client: &Client, job: &Upload, batches: Batches, stored: impl Fn(u64) -> Result<()>) -> Result<Summary> {
-    let hold = Hold::open(client, &job.table).await?;
+    let lease = IngestLease::open(client, &job.table).await?;
     let progress = Progress::start(job.total, job.unit)?;
     let mut summary = Summary::default();
     let answers = ReceiverStream::new(batches.receiver).map(|batch| async {
@@ -88,15 +90,15 @@ pub async fn upload(client: &Client, job: &Upload, batches: Batches, stored: imp
         }
     };
     summary.took = progress.finish();
-    if summary.failed > SHOWN_ERRORS {
-        eprintln!("… and {} more rows failed", summary.failed - SHOWN_ERRORS);
+    if summary.failed > MAX_SHOWN_ERRORS {
+        eprintln!("… and {} more rows failed", summary.failed - MAX_SHOWN_ERRORS);
     }
     outcome.with_context(|| format!("the ingest into {} ended after {}", job.table, summary.sentence()))?;
     if let Some(at) = job.complete_until.filter(|_| summary.failed == 0) {
         // Before its readers go on: without a watermark, a table counts as complete up to now.
         set_watermark(client, &job.table, at).await?;
     }
-    hold.close().await?;
+    lease.close().await?;
     Ok(summary)
 }
 
@@ -117,7 +119,7 @@ async fn send(client: &Client, table: &str, batch: &Batch) -> Result<Answer> {
         match client.json(request).await {
             Ok(answer) => return Ok(answer),
             Err(e) => match retry_after(&e) {
-                Some(wait) if began.elapsed() < PATIENCE => tokio::time::sleep(wait).await,
+                Some(wait) if began.elapsed() < RETRY_TIMEOUT => tokio::time::sleep(wait).await,
                 _ => return Err(e),
             },
         }
@@ -128,7 +130,7 @@ impl Summary {
     fn add(&mut self, batch: &Batch, answer: &Answer, progress: &Progress) {
         let errors = answer.errors.iter().map(|e| format!("{}: {}", batch.origin(e.line), e.error));
         let bad = batch.bad.iter().map(|(name, line, why)| format!("{name}:{line}: {why}"));
-        let room = SHOWN_ERRORS.saturating_sub(self.failed) as usize;
+        let room = MAX_SHOWN_ERRORS.saturating_sub(self.failed) as usize;
         errors.chain(bad).take(room).for_each(|line| progress.say(&line));
         self.stored += answer.rows;
         self.failed += answer.failed + batch.bad.len() as u64;

@@ -1,12 +1,13 @@
-//! Settings in a YAML file, and where in it they stand.
+//! A role's YAML settings file: reads it, rejects unknown settings, and locates settings for error messages.
 
 use super::schema::Field;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
+use derived::definition::yaml::{self, Places};
 use serde_yaml_ng::{Mapping, Value};
 use std::path::{Path, PathBuf};
 
-/// Names that are this alike are taken for one another.
-const ALIKE: f64 = 0.8;
+/// The minimum Jaro-Winkler similarity for a "did you mean" suggestion.
+const MIN_SIMILARITY: f64 = 0.8;
 
 /// A file of settings, all of which exist.
 #[derive(Clone, Debug, Default)]
@@ -21,13 +22,9 @@ impl SettingsFile {
     /// Reads a file of a role that has these settings.
     pub fn read(path: &Path, role: &str, fields: &[Field]) -> Result<Self> {
         let text = std::fs::read_to_string(path).with_context(|| format!("cannot read '{}'", path.display()))?;
-        ::derived::definition::yaml::check_size(&text).map_err(|problem| anyhow::anyhow!("{}: {problem}", path.display()))?;
-        // An empty file is a file without settings.
-        let settings: Option<Mapping> = match serde_yaml_ng::from_str(&text) {
-            Ok(settings) => settings,
-            Err(e) => bail!("{}: {e}", at(path, e.location().map(|l| (l.line(), l.column())))),
-        };
-        let file = Self { path: path.to_owned(), text, settings: settings.unwrap_or_default() };
+        // The reader enforces the size limits, and reads an empty file as an empty map.
+        let settings: Mapping = yaml::read(&path.display().to_string(), &text).map_err(|e| anyhow!("{e}"))?;
+        let file = Self { path: path.to_owned(), text, settings };
         for key in file.settings.keys() {
             file.check(key, role, fields)?;
         }
@@ -35,7 +32,7 @@ impl SettingsFile {
     }
 
     fn check(&self, key: &Value, role: &str, fields: &[Field]) -> Result<()> {
-        let Some(name) = key.as_str() else { bail!("{}: the name of a setting is a text, not {key:?}", self.path.display()) };
+        let Some(name) = key.as_str() else { bail!("{}: a setting name must be a string, not {key:?}", self.path.display()) };
         if fields.iter().any(|f| f.name == name) {
             return Ok(());
         }
@@ -44,36 +41,24 @@ impl SettingsFile {
         bail!("{}: unknown setting '{name}'{meant} (a {role} has {})", self.place(name), names.join(", "))
     }
 
-    /// `file:line:column` of a setting, as far as it is found.
+    /// The `file:line:column` of a setting, or only the file if the setting is not found.
     pub fn place(&self, name: &str) -> String {
-        at(&self.path, position(&self.text, name))
+        match position(&self.text, name) {
+            Some((line, column)) => format!("{}:{line}:{column}", self.path.display()),
+            None => self.path.display().to_string(),
+        }
     }
 }
 
-fn at(path: &Path, position: Option<(usize, usize)>) -> String {
-    match position {
-        Some((line, column)) => format!("{}:{line}:{column}", path.display()),
-        None => path.display().to_string(),
-    }
-}
-
-/// Line and column, from 1, of a key of the outermost map.
+/// The 1-based line and column of a top-level key.
 fn position(text: &str, name: &str) -> Option<(usize, usize)> {
-    let starts = |line: &str| {
-        let bare = line.trim_start();
-        let rest = bare.trim_start_matches(['"', '\'']).strip_prefix(name)?;
-        let is_key = rest.trim_start_matches(['"', '\'']).trim_start().starts_with(':');
-        is_key.then(|| line.len() - bare.len() + 1)
-    };
-    let found = text.lines().enumerate().filter_map(|(n, line)| Some((n + 1, starts(line)?)));
-    // Something deeper may have the same name.
-    found.min_by_key(|(_, column)| *column)
+    Places::of(text).nearest(&[name.to_owned()])
 }
 
 /// The name that was probably meant.
 fn nearest<'a>(name: &str, names: &[&'a str]) -> Option<&'a str> {
     let alike = names.iter().map(|n| (strsim::jaro_winkler(n, name), *n));
-    alike.filter(|(score, _)| *score >= ALIKE).max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, n)| n)
+    alike.filter(|(score, _)| *score >= MIN_SIMILARITY).max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, n)| n)
 }
 
 #[cfg(test)]
@@ -85,7 +70,8 @@ mod tests {
         let text = "# store: not this\nmasters:\n  - store: x\n\"store\" : /b\n";
         assert_eq!(position(text, "store"), Some((4, 1)));
         assert_eq!(position(text, "masters"), Some((2, 1)));
-        assert_eq!(position("{store: /b}", "store"), None);
+        assert_eq!(position("{store: /b}", "store"), Some((1, 2)));
+        assert_eq!(position(text, "listen"), None);
     }
 
     #[test]

@@ -1,3 +1,5 @@
+//! The single-process cluster of `stele up` and `stele demo`.
+
 use super::lock::FolderLock;
 use anyhow::{Context, Result};
 use common::ErrorKind;
@@ -21,14 +23,14 @@ const RUN_MEMORY_BYTES: u64 = 2 << 30;
 /// RPC stays on this machine, on a free port.
 const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-/// A cluster of one: the three roles in this process, on one folder.
+/// A single-node cluster: all three roles in this process, on one data folder.
 pub struct Local {
     master: master::Master,
     tabletserver: tabletserver::TabletServer,
     gateway: gateway::Gateway,
     /// For restarts of the tablet server.
     server_config: TabletServerConfig,
-    around: RuntimeEnv,
+    env: RuntimeEnv,
     _lock: FolderLock,
 }
 
@@ -40,10 +42,10 @@ impl Local {
         let dir = dir.canonicalize().with_context(|| format!("cannot resolve the folder '{}'", dir.display()))?;
         let store = dir.join("bucket").display().to_string();
         // A read is then answered where it is asked for: it waits for no thread but its own.
-        let around = RuntimeEnv { net: InProcessNet::shared(), ..RuntimeEnv::machine(SystemClock::shared()) };
+        let env = RuntimeEnv { net: InProcessNet::shared(), ..RuntimeEnv::machine(SystemClock::shared()) };
 
         let config = MasterConfig::new(LOOPBACK, dir.join("master"), store.clone());
-        let master = master::Master::start_in(config, around.clone()).await.context("the master does not start")?;
+        let master = master::Master::start_in(config, env.clone()).await.context("the master does not start")?;
         let masters = vec![master.local_addr().to_string()];
 
         let server_config = TabletServerConfig {
@@ -57,7 +59,7 @@ impl Local {
             cache_bytes: CACHE_BYTES,
             disk_cache_bytes: None,
         };
-        let tabletserver = tabletserver::TabletServer::start_in(server_config.clone(), around.clone())
+        let tabletserver = tabletserver::TabletServer::start_in(server_config.clone(), env.clone())
             .await
             .context("the tablet server does not start")?;
 
@@ -69,8 +71,8 @@ impl Local {
             write_buffer_bytes: WRITE_BUFFER_BYTES,
             ..gateway
         };
-        let gateway = gateway::Gateway::start_in(config, &around).await.context("the gateway does not start")?;
-        Ok(Self { master, tabletserver, gateway, server_config, around, _lock: lock })
+        let gateway = gateway::Gateway::start_in(config, &env).await.context("the gateway does not start")?;
+        Ok(Self { master, tabletserver, gateway, server_config, env, _lock: lock })
     }
 
     /// Where HTTP listens.
@@ -88,7 +90,7 @@ impl Local {
             let restarted = match ended {
                 Err(e) if e.kind == ErrorKind::Fenced => {
                     tracing::warn!(error = %e, "the tablet server restarts");
-                    tabletserver::TabletServer::start_in(self.server_config.clone(), self.around.clone()).await
+                    tabletserver::TabletServer::start_in(self.server_config.clone(), self.env.clone()).await
                 }
                 Err(e) => Err(e),
                 Ok(()) => return anyhow::anyhow!("the tablet server has stopped"),
@@ -112,7 +114,7 @@ impl Local {
 /// Says early and clearly that the address is taken; the gateway binds it later.
 fn check_free(listen: SocketAddr) -> Result<()> {
     std::net::TcpListener::bind(listen).map(drop).with_context(|| {
-        format!("cannot listen on {listen}: end what listens there, or take another address with --listen (port 0: a free one)")
+        format!("cannot listen on {listen}: stop the process that uses it, or choose another address with --listen (port 0 picks a free port)")
     })
 }
 

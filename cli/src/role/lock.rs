@@ -1,3 +1,5 @@
+//! An exclusive file lock on a data folder.
+
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File, TryLockError};
 use std::io::Write;
@@ -14,7 +16,7 @@ pub struct FolderLock {
 impl FolderLock {
     /// Makes `dir` if absent and locks it.
     pub fn take(dir: &Path) -> Result<Self> {
-        fs::create_dir_all(dir).with_context(|| format!("cannot make the folder '{}'", dir.display()))?;
+        fs::create_dir_all(dir).with_context(|| format!("cannot create the folder '{}'", dir.display()))?;
         let path = dir.join(LOCK_FILE);
         let mut file = File::options()
             .create(true)
@@ -26,7 +28,7 @@ impl FolderLock {
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                bail!("the folder '{}' is in use by {}: end it, or take another folder with --dir", dir.display(), holder(&path))
+                bail!("the folder '{}' is in use by {}: stop it, or choose another folder with --dir", dir.display(), holder(&path))
             }
             Err(TryLockError::Error(e)) => return Err(e).with_context(|| format!("cannot lock '{}'", path.display())),
         }

@@ -1,4 +1,12 @@
-//! The roles: each alone, or all in one process.
+//! Server roles: runs a master, tablet server, gateway or updater, or all roles in one process.
+//!
+//! - `local`: the single-process cluster of `stele up`.
+//! - `updater`: the process that maintains one derived table.
+//! - `settings`: merges options, environment variables and the settings file.
+//! - `schema`: lists a role's settings.
+//! - `file`: reads the settings file.
+//! - `lock`: locks a data folder.
+//! - `signal`: shutdown signals and graceful shutdown.
 
 mod file;
 mod local;
@@ -12,7 +20,7 @@ pub use local::Local;
 pub use lock::FolderLock;
 pub use schema::{Field, Kind, RoleConfig, fields, schema};
 pub use settings::{GatewayArgs, MasterArgs, Settings, TabletServerArgs};
-pub use signal::{END_WITH_STDIN, Ends};
+pub use signal::{END_WITH_STDIN, ShutdownSignal};
 pub use updater::{UpdaterArgs, updater};
 
 use crate::logging;
@@ -29,21 +37,21 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// What a role logs unless told otherwise; openraft's own course is of interest only when it goes wrong.
-const ROLE_LOG: &str = "info,openraft=warn";
-/// Pause between attempts to begin a further life.
-const START_AGAIN: Duration = Duration::from_secs(1);
+/// The default log filter of a role. The `info` messages of openraft are too verbose.
+const ROLE_LOG_FILTER: &str = "info,openraft=warn";
+/// The delay between attempts to start a new incarnation of a tablet server.
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Options of `stele up`.
 #[derive(Debug, Args)]
 pub struct UpArgs {
-    /// Folder of everything: the bucket, the master's state, the tablet server's log.
+    /// The data folder. It holds the object store, the master's state and the tablet server's WAL.
     #[arg(long, default_value = "./stele-data", env = "STELE_DATA_DIR")]
     dir: PathBuf,
-    /// Where HTTP listens; port 0 takes a free one.
+    /// The HTTP address. Port 0 picks a free port.
     #[arg(long, default_value = "127.0.0.1:8080", env = "STELE_LISTEN")]
     listen: SocketAddr,
-    /// Where a JSON document is posted when a derived table has failed, is staler than its `freshness`, and is well again.
+    /// A URL that receives a JSON POST when a derived table fails, becomes staler than its `freshness`, or recovers.
     #[arg(long, env = "STELE_WEBHOOK", value_name = "URL")]
     webhook: Option<String>,
     /// Host names that requests may use besides `localhost` and loopback addresses, such as that of a reverse proxy.
@@ -65,20 +73,20 @@ impl UpArgs {
 /// Runs all roles until told to end, or until one of them fails.
 pub async fn up(args: UpArgs) -> Result<ExitCode> {
     logging::start("warn")?;
-    let mut ends = Ends::listen()?;
-    let Some(mut local) = unless_told(&mut ends, Local::start(&args.dir, args.gateway_config())).await? else {
+    let mut signals = ShutdownSignal::listen()?;
+    let Some(mut local) = unless_shutdown(&mut signals, Local::start(&args.dir, args.gateway_config())).await? else {
         return Ok(ExitCode::SUCCESS);
     };
     announce(local.address())?;
     print_urls(local.address())?;
     tokio::select! {
-        () = ends.told() => {}
+        () = signals.requested() => {}
         why = local.failed() => return Err(why),
     }
-    ends.end(local.shutdown()).await
+    signals.end(local.shutdown()).await
 }
 
-/// `stele master`: runs one, founds a cluster, or brings a cluster's state back.
+/// Options of `stele master`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct MasterCommand {
@@ -90,11 +98,14 @@ pub struct MasterCommand {
 
 #[derive(Debug, Subcommand)]
 enum MasterVerb {
-    /// Found a new cluster: on a store that has none, with an empty data folder. Once; then start the master with the same settings.
-    Init(MasterArgs),
-    /// Bring the state back into an empty data folder from its copy in the object store, when all masters have lost their folders.
+    /// Bootstrap a new cluster on an object store that has none, with an empty data folder.
     ///
-    /// Takes the settings that the master is then started with. Others join it afterwards, as new ones.
+    /// Run this once. Then start the master with the same settings.
+    Init(MasterArgs),
+    /// Restore the masters' state from its checkpoint in the object store, after all masters have lost their data folders.
+    ///
+    /// The data folder must be empty. Pass the settings that the master will be started with. The other masters then join as new
+    /// nodes.
     Restore(MasterArgs),
 }
 
@@ -103,9 +114,9 @@ pub async fn master(args: MasterCommand) -> Result<ExitCode> {
     match args.command {
         None => run_master(args.settings).await,
         Some(MasterVerb::Init(settings)) => {
-            let cluster = master::found(&settings.config()?).await.context("no cluster is founded")?;
+            let cluster = master::found(&settings.config()?).await.context("cannot bootstrap the cluster")?;
             let mut out = std::io::stdout().lock();
-            writeln!(out, "cluster {cluster} is founded: start `stele master` with the same settings")?;
+            writeln!(out, "cluster {cluster} is bootstrapped: start `stele master` with the same settings")?;
             Ok(ExitCode::SUCCESS)
         }
         Some(MasterVerb::Restore(settings)) => restore_master(&settings).await,
@@ -135,29 +146,29 @@ async fn restore_master(args: &MasterArgs) -> Result<ExitCode> {
 
 /// Runs a master until told to end, or until its Raft cannot go on.
 async fn run_master(args: MasterArgs) -> Result<ExitCode> {
-    logging::start(ROLE_LOG)?;
-    let (config, mut ends) = (args.config()?, Ends::listen()?);
+    logging::start(ROLE_LOG_FILTER)?;
+    let (config, mut signals) = (args.config()?, ShutdownSignal::listen()?);
     let starting = async {
         master::check_founded(&config).await.context("the master does not start")?;
         master::Master::start(config, SystemClock::shared()).await.context("the master does not start")
     };
-    let Some(running) = unless_told(&mut ends, starting).await? else { return Ok(ExitCode::SUCCESS) };
+    let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };
     announce(running.local_addr())?;
     tokio::select! {
-        () = ends.told() => {}
+        () = signals.requested() => {}
         why = running.failed() => return Err(why).context("the master has failed"),
     }
-    ends.end(async { Ok(running.shutdown().await?) }).await
+    signals.end(async { Ok(running.shutdown().await?) }).await
 }
 
-/// Runs a tablet server until told to end. One that was taken for dead begins a new life.
+/// Runs a tablet server until shutdown. A server that was declared dead restarts as a new incarnation.
 pub async fn tabletserver(args: TabletServerArgs) -> Result<ExitCode> {
-    logging::start(ROLE_LOG)?;
-    let (mut config, mut ends) = (args.config()?, Ends::listen()?);
+    logging::start(ROLE_LOG_FILTER)?;
+    let (mut config, mut signals) = (args.config()?, ShutdownSignal::listen()?);
     let mut announced = false;
     loop {
         let starting = start_tabletserver(&config, announced);
-        let Some(running) = unless_told(&mut ends, starting).await? else { return Ok(ExitCode::SUCCESS) };
+        let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };
         // Port 0 is a free one once only: others find the next life where this one was.
         config.listen = running.local_addr();
         if !announced {
@@ -165,23 +176,23 @@ pub async fn tabletserver(args: TabletServerArgs) -> Result<ExitCode> {
             announced = true;
         }
         tokio::select! {
-            () = ends.told() => return ends.end(async { Ok(running.shutdown().await?) }).await,
+            () = signals.requested() => return signals.end(async { Ok(running.shutdown().await?) }).await,
             ended = running.wait() => match ended {
-                Err(e) if e.kind == ErrorKind::Fenced => tracing::warn!(error = %e, "a new life of this tablet server begins"),
+                Err(e) if e.kind == ErrorKind::Fenced => tracing::warn!(error = %e, "the tablet server was fenced and restarts as a new incarnation"),
                 other => other.context("the tablet server has failed")?,
             }
         }
     }
 }
 
-/// A life of a tablet server. A first one says what is wrong; a later one has run with these settings before, so it waits
-/// for what does not answer now.
+/// Starts an incarnation of a tablet server. The first start fails on any error. A restart has run with these settings before, so
+/// it retries while a dependency is unavailable.
 async fn start_tabletserver(config: &TabletServerConfig, again: bool) -> Result<tabletserver::TabletServer> {
     loop {
         match tabletserver::TabletServer::start(config.clone(), SystemClock::shared()).await {
             Err(e) if again && e.kind == ErrorKind::Unavailable => {
-                tracing::warn!(error = %e, "the tablet server does not start; it tries again");
-                tokio::time::sleep(START_AGAIN).await;
+                tracing::warn!(error = %e, "the tablet server failed to start; retrying");
+                tokio::time::sleep(RESTART_DELAY).await;
             }
             started => return started.context("the tablet server does not start"),
         }
@@ -190,16 +201,16 @@ async fn start_tabletserver(config: &TabletServerConfig, again: bool) -> Result<
 
 /// Runs a gateway until told to end.
 pub async fn gateway(args: GatewayArgs) -> Result<ExitCode> {
-    logging::start(ROLE_LOG)?;
-    let (config, mut ends) = (args.config()?, Ends::listen()?);
+    logging::start(ROLE_LOG_FILTER)?;
+    let (config, mut signals) = (args.config()?, ShutdownSignal::listen()?);
     let starting = async { gateway::Gateway::start(config, SystemClock::shared()).await.context("the gateway does not start") };
-    let Some(running) = unless_told(&mut ends, starting).await? else { return Ok(ExitCode::SUCCESS) };
+    let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };
     announce(running.local_addr())?;
     tokio::select! {
-        () = ends.told() => {}
+        () = signals.requested() => {}
         why = running.cluster().rejected() => return Err(why).context("the gateway has lost its cluster"),
     }
-    ends.end(async { Ok(running.shutdown().await?) }).await
+    signals.end(async { Ok(running.shutdown().await?) }).await
 }
 
 /// Makes runs for the gateway that has started this process.
@@ -212,10 +223,10 @@ pub async fn worker() -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// What starts, unless the process is told to end before.
-async fn unless_told<T>(ends: &mut Ends, starting: impl Future<Output = Result<T>>) -> Result<Option<T>> {
+/// Awaits `starting`, or returns `None` if a shutdown signal arrives first.
+async fn unless_shutdown<T>(signals: &mut ShutdownSignal, starting: impl Future<Output = Result<T>>) -> Result<Option<T>> {
     tokio::select! {
-        () = ends.told() => Ok(None),
+        () = signals.requested() => Ok(None),
         started = starting => started.map(Some),
     }
 }

@@ -97,7 +97,7 @@ fn given(field: &Field, matches: &mut ArgMatches) -> Option<Value> {
 impl<T: RoleConfig> Args for Settings<T> {
     fn augment_args(command: Command) -> Command {
         let file = Arg::new(FILE).long(FILE).env("STELE_CONFIG").value_name("FILE").value_parser(value_parser!(PathBuf));
-        let file = file.help("YAML file with the same settings; their environment variables and options go before it");
+        let file = file.help("YAML file with the same settings; environment variables and options override it");
         command.arg(file).args(fields::<T>().iter().map(argument))
     }
 

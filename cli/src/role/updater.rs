@@ -1,4 +1,6 @@
-use super::signal::Ends;
+//! `stele updater`: a process that computes the due windows of one derived table.
+
+use super::signal::ShutdownSignal;
 use crate::logging;
 use anyhow::{Result, bail};
 use clap::Args;
@@ -20,16 +22,16 @@ pub struct UpdaterArgs {
     /// RPC addresses of the master nodes, `host:port`.
     #[arg(long, env = "STELE_MASTERS", value_delimiter = ',', required = true)]
     masters: Vec<String>,
-    /// Stay, and run what becomes due, until told to end or the table is removed.
+    /// Keep running and compute windows as they become due, until stopped or until the table is removed.
     #[arg(long)]
     watch: bool,
-    /// Bytes of memory that a run may take, unless the definition says otherwise.
+    /// The memory limit of a run in bytes, unless the definition sets its own.
     #[arg(long, env = "STELE_RUN_MEMORY_BYTES", default_value_t = 2 << 30)]
     run_memory_bytes: u64,
-    /// A cgroup (v2) in which runs get theirs, as for `stele gateway`.
+    /// The cgroup (v2) under which runs get their own cgroups, as for `stele gateway`.
     #[arg(long, env = "STELE_RUN_CGROUP")]
     run_cgroup: Option<PathBuf>,
-    /// Its name in run records.
+    /// The updater's name in run records.
     #[arg(long, env = "STELE_NAME", default_value = "updater")]
     name: String,
 }
@@ -37,29 +39,29 @@ pub struct UpdaterArgs {
 /// Runs what is due of one derived table, and ends; fails if a run does. It also ends when the table is removed.
 pub async fn updater(args: UpdaterArgs) -> Result<ExitCode> {
     logging::start("warn")?;
-    let mut ends = Ends::listen()?;
+    let mut signals = ShutdownSignal::listen()?;
     let cluster = Cluster::connect_for(&args.table, &args.masters, SystemClock::shared()).await?;
     if cluster.catalog().definition(&args.table).is_none() {
-        bail!("no definition makes a table '{}': `stele derived status` shows those that there are", args.table);
+        bail!("there is no derived table '{}': `stele derived status` lists the derived tables", args.table);
     }
     let cgroup = args.run_cgroup.as_deref().map(Cgroup::open).transpose()?;
     let workers = Workers::new(cluster.clone(), 1, args.run_memory_bytes, cgroup);
     let sql = Sql::isolated(cluster.clone(), Arc::new(SessionTemplate::new()?), runner::detect::probe::limits(args.run_memory_bytes));
     let runner = Runner::start_for(args.table.clone(), workers, cluster.clone(), sql, args.name);
-    let told = async {
+    let finished = async {
         if args.watch {
             std::future::pending::<()>().await;
         }
         runner.rested(&args.table).await
     };
     let rested = tokio::select! {
-        () = ends.told() => None,
+        () = signals.requested() => None,
         why = cluster.rejected() => bail!("the updater has lost its cluster: {why}"),
         () = removed(&cluster, &args.table) => {
-            println!("{}: no definition makes it any more, as it was removed or renamed: nothing is left to run", args.table);
+            println!("{}: the table was removed or renamed: nothing is left to run", args.table);
             None
         }
-        status = told => Some(status),
+        status = finished => Some(status),
     };
     runner.stop().await;
     rested.map_or(Ok(ExitCode::SUCCESS), |status| report(&status))

@@ -1,10 +1,12 @@
-//! What changes which definitions a cluster has: plans of changes, and carrying them out.
+//! `plan` and `apply`: compare a project with the deployed definitions, and deploy the changes.
+//!
+//! An apply sends the plan's base, so it fails if the deployed definitions changed after the plan was made.
 
 use crate::client::{ChangeArgs, Client, UrlArgs};
 use crate::derived::support::applied::terms;
-use crate::derived::support::old_windows::{Choice, OldWindows};
+use crate::derived::support::old_windows::{OldWindowFields, OldWindows};
 use crate::derived::support::plan_output::{Plan, PlanFile};
-use crate::derived::support::upload::{self, Sent, report};
+use crate::derived::support::upload::{self, DeployRequest, report};
 use crate::exit::CHANGES;
 use crate::project::Project;
 use anyhow::{Context, Result, bail};
@@ -15,17 +17,17 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// Changes of a cluster's definitions.
+/// The `plan` and `apply` subcommands.
 #[derive(Debug, Subcommand)]
 pub enum ApplyCommand {
-    /// Say what applying a folder would change; exit code 0: nothing, 2: something, 1: an error.
+    /// Show the changes that `apply` would make. Exit code 0: no changes, 2: changes, 1: an error.
     Plan {
         /// A project's folder, or its `derived` folder.
         #[arg(default_value = ".")]
         dir: PathBuf,
         #[command(flatten)]
-        to: Where,
-        /// Write the plan to this file, for `stele derived apply FILE`.
+        to: DeployArgs,
+        /// Save the plan to this file, for `stele derived apply FILE`.
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
         /// Print the plan as JSON.
@@ -34,14 +36,17 @@ pub enum ApplyCommand {
         #[command(flatten)]
         url: UrlArgs,
     },
-    /// Apply the definitions of a folder; those that are wrong, and those that read them, stay as they serve, and the exit code is 1. Or apply a plan, if definitions have not changed since.
+    /// Deploy a project's definitions, or a saved plan.
+    ///
+    /// Invalid definitions and their downstream tables keep their deployed versions, and the exit code is 1. A saved plan is
+    /// rejected if the deployed definitions changed after it was made.
     Apply {
-        /// A project's folder, its `derived` folder, or a file of `stele derived plan --out`.
+        /// A project's folder, its `derived` folder, or a file saved by `stele derived plan --out`.
         #[arg(default_value = ".")]
         from: PathBuf,
         #[command(flatten)]
-        to: Where,
-        /// Do not ask, also where tables get another form or are retired.
+        to: DeployArgs,
+        /// Do not ask for confirmation, even for breaking changes or retired tables.
         #[arg(long, short)]
         yes: bool,
         /// Print JSON.
@@ -52,42 +57,45 @@ pub enum ApplyCommand {
     },
 }
 
-/// What is to be changed.
+/// Options that select the environment and the definitions to deploy.
 #[derive(Clone, Debug, Args)]
-pub struct Where {
-    /// The environment; it has its own tables for what differs from production and for what reads that.
+pub struct DeployArgs {
+    /// The target environment. It gets its own copies of the tables that differ from production, and of their downstream tables.
     #[arg(long, default_value = "prod")]
     env: String,
-    /// How the environment reads what it shares with production: follow, or clone (as it is now; it cannot be promoted so).
+    /// How the environment reads the tables that it shares with production: follow (live data), or clone (a point-in-time copy,
+    /// which prevents promotion).
     #[arg(long, default_value = "follow", value_parser = upload::inputs)]
     inputs: Inputs,
-    /// The environment computes the windows from this time on, and of earlier ones only what these read; `promote` computes the rest.
+    /// In the environment, compute only the windows from this time on, and the earlier windows that they read. `promote` computes
+    /// the rest.
     #[arg(long, value_parser = upload::time, value_name = "TIME")]
     sample_from: Option<String>,
-    /// Retire the definitions that the folder does not have.
+    /// Retire deployed definitions that are not in the project.
     #[arg(long)]
     prune: bool,
     #[command(flatten)]
     old: OldWindows,
-    /// Only these definitions: names (`app.*`), `tag:`, `owner:`, `path:`, `changed`; `+t` with all it reads, `t+` with all that reads it.
+    /// Select definitions by name (`app.*`), `tag:`, `owner:`, `path:` or `changed`. `+t` adds the upstream tables of t, and `t+`
+    /// its downstream tables.
     #[arg(long, value_name = "TERMS", value_parser = terms, conflicts_with = "prune")]
     select: Option<String>,
 }
 
-impl Where {
+impl DeployArgs {
     fn environment(&self) -> &str {
         if self.env == "prod" { "" } else { &self.env }
     }
 
     /// Refuses what somebody says beside a plan that was made without it.
-    fn check_planned(&self, sent: &Sent) -> Result<()> {
-        let old = Choice::from(&self.old);
+    fn check_planned(&self, sent: &DeployRequest) -> Result<()> {
+        let old = OldWindowFields::from(&self.old);
         let is_planned = (self.environment().is_empty() || self.environment() == sent.environment)
             && (self.inputs == Inputs::Follow || self.inputs == sent.inputs)
             && (self.sample_from.is_none() || self.sample_from == sent.sample_from)
             && (!self.prune || sent.prune)
             && (self.select.is_none() || self.select == sent.select)
-            && (old == Choice::default() || old == sent.old);
+            && (old == OldWindowFields::default() || old == sent.old);
         if is_planned {
             return Ok(());
         }
@@ -95,7 +103,7 @@ impl Where {
     }
 }
 
-/// Does it.
+/// Runs the command.
 pub async fn run(command: ApplyCommand) -> Result<ExitCode> {
     match command {
         ApplyCommand::Plan { dir, to, out, json, url } => {
@@ -120,10 +128,10 @@ pub async fn run(command: ApplyCommand) -> Result<ExitCode> {
                     (sent, plan)
                 }
             };
-            if !yes && plan.is_grave() {
+            if !yes && plan.is_breaking() {
                 ask(&plan)?;
             }
-            let found = upload::send(&client, "apply", &Sent { base: Some(plan.base), ..sent }).await?;
+            let found = upload::send(&client, "apply", &DeployRequest { base: Some(plan.base), ..sent }).await?;
             match json {
                 true => println!("{}", serde_json::to_string_pretty(&found)?),
                 false => report(&found),
@@ -133,8 +141,8 @@ pub async fn run(command: ApplyCommand) -> Result<ExitCode> {
     }
 }
 
-fn sent(dir: &Path, to: &Where) -> Result<Sent> {
-    Ok(Sent {
+fn sent(dir: &Path, to: &DeployArgs) -> Result<DeployRequest> {
+    Ok(DeployRequest {
         files: Project::folder(dir)?.definitions()?,
         environment: to.environment().to_owned(),
         variables_of: None,
@@ -142,18 +150,18 @@ fn sent(dir: &Path, to: &Where) -> Result<Sent> {
         sample_from: to.sample_from.clone(),
         prune: to.prune,
         select: to.select.clone(),
-        old: Choice::from(&to.old),
+        old: OldWindowFields::from(&to.old),
         base: None,
     })
 }
 
-async fn plan(client: &Client, sent: &Sent) -> Result<Plan> {
+async fn plan(client: &Client, sent: &DeployRequest) -> Result<Plan> {
     client.put_json(Method::POST, &["derived", "plan"], sent).await
 }
 
 fn show(plan: &Plan, json: bool) -> Result<ExitCode> {
     if json {
-        println!("{}", serde_json::to_string_pretty(plan).context("the plan cannot be shown")?);
+        println!("{}", serde_json::to_string_pretty(plan).context("cannot serialize the plan")?);
         plan.check()?;
     } else {
         plan.check()?;
@@ -165,7 +173,7 @@ fn show(plan: &Plan, json: bool) -> Result<ExitCode> {
 /// Asks before tables that serve get another form or are retired.
 fn ask(plan: &Plan) -> Result<()> {
     if !std::io::stdin().is_terminal() {
-        bail!("{}this needs somebody's consent: look at it with `stele derived plan`, and repeat with --yes", plan.render());
+        bail!("{}this change needs confirmation: review it with `stele derived plan`, and repeat with --yes", plan.render());
     }
     // Stdout is for the outcome, which a program may read.
     eprint!("{}Apply this? [y/N] ", plan.render());

@@ -1,4 +1,6 @@
-//! `ci`: everything that a pull request's reviewer wants to know of a project, as Markdown.
+//! `ci`: validates, tests and plans a project, and writes a Markdown report for a pull request.
+//!
+//! A trial build computes the changed tables in a temporary environment and compares them with production.
 
 use super::diff::{Differences, diff};
 use crate::client::{Client, UrlArgs};
@@ -6,14 +8,14 @@ use crate::derived::local::test::{Outcome, outcomes};
 use crate::derived::operate::audit::newly_failing;
 use crate::derived::operate::status::wait_fresh;
 use crate::derived::support::markdown::{block, cell, code_cell};
-use crate::derived::support::offline::{Loaded, load};
-use crate::derived::support::old_windows::{Choice, OldWindows};
+use crate::derived::support::offline::{LoadedProject, load};
+use crate::derived::support::old_windows::{OldWindowFields, OldWindows};
 use crate::derived::support::plan_output::Plan;
-use crate::derived::support::upload::{self, Sent};
+use crate::derived::support::upload::{self, DeployRequest};
 use crate::exit::CHANGES;
 use crate::print::time;
 use crate::project::Project;
-use crate::role::Ends;
+use crate::role::ShutdownSignal;
 use crate::sql;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
@@ -33,25 +35,26 @@ pub struct CiArgs {
     /// A project's folder, or its `derived` folder.
     #[arg(default_value = ".")]
     dir: PathBuf,
-    /// The environment of the trial: made for it, and dropped afterwards [default: ci_ and a number, with production's variables].
+    /// The environment to create for the trial build and drop afterwards [default: ci_ and a number, with production's variables].
     #[arg(long, value_parser = chosen)]
     env: Option<String>,
-    /// How the trial reads what it shares with production: clone (as it is when the trial begins), or follow.
+    /// How the trial build reads the tables that it shares with production: clone (a copy taken at its start), or follow (live
+    /// data).
     #[arg(long, default_value = "clone", value_parser = upload::inputs)]
     inputs: Inputs,
-    /// The trial computes and compares the windows from this time on; of earlier ones it computes only what these read.
+    /// Compute and compare only the windows from this time on. Earlier windows are computed only if these read them.
     #[arg(long, value_parser = upload::time, value_name = "TIME")]
     sample_from: Option<String>,
-    /// Report the definitions that the folder does not have as retired.
+    /// Report deployed definitions that are not in the project as retired.
     #[arg(long)]
     prune: bool,
-    /// Write the report to this file, not to the screen.
+    /// Write the report to this file instead of stdout.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Print JSON; --out still gets the Markdown.
+    /// Print JSON. The file given by --out still gets Markdown.
     #[arg(long)]
     json: bool,
-    /// Seconds that the trial may take to build its tables.
+    /// The timeout of the trial build, in seconds.
     #[arg(long, default_value_t = 1800, value_name = "SECONDS")]
     timeout: u64,
     #[command(flatten)]
@@ -82,7 +85,7 @@ struct Trial {
     differences: Result<Vec<Differences>>,
 }
 
-/// Does it: 1 if something is wrong, 2 if merging would change something.
+/// Runs the command. The exit code is 1 if a check fails, and 2 if merging would change something.
 pub async fn run(args: CiArgs) -> Result<ExitCode> {
     let client = Client::new(&args.url.url)?;
     let loaded = load(&args.dir, PRODUCTION, &args.url).await?;
@@ -102,15 +105,15 @@ pub async fn run(args: CiArgs) -> Result<ExitCode> {
     Ok(if report.plan.is_some_and(|p| p.changes) { ExitCode::from(CHANGES) } else { ExitCode::SUCCESS })
 }
 
-async fn examine(client: &Client, args: &CiArgs, loaded: &Loaded) -> Result<Report> {
+async fn examine(client: &Client, args: &CiArgs, loaded: &LoadedProject) -> Result<Report> {
     let mut report = Report { problems: loaded.problems(None).into_iter().map(Problem::to_string).collect(), ..Report::default() };
     if !report.problems.is_empty() {
         return Ok(report);
     }
     report.tests = outcomes(loaded, None).await?;
     let sent =
-        Sent { files: Project::folder(&args.dir)?.definitions()?, prune: args.prune, old: Choice::from(&args.old), ..Sent::default() };
-    report.chosen = sent.old != Choice::default();
+        DeployRequest { files: Project::folder(&args.dir)?.definitions()?, prune: args.prune, old: OldWindowFields::from(&args.old), ..DeployRequest::default() };
+    report.chosen = sent.old != OldWindowFields::default();
     let plan: Plan = client.put_json(Method::POST, &["derived", "plan"], &sent).await?;
     if let Err(e) = plan.check() {
         report.problems.push(e.to_string());
@@ -124,21 +127,21 @@ async fn examine(client: &Client, args: &CiArgs, loaded: &Loaded) -> Result<Repo
 }
 
 /// Builds in an environment of its own what a project changes, compares it with production, and drops it, whatever happens.
-async fn trial(client: &Client, args: &CiArgs, sent: Sent, plan: &Plan) -> Result<Trial> {
+async fn trial(client: &Client, args: &CiArgs, sent: DeployRequest, plan: &Plan) -> Result<Trial> {
     let began = Instant::now();
     let number = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     let environment = args.env.clone().unwrap_or_else(|| format!("ci_{number}"));
     if members(client, &environment).await?.is_some() {
-        bail!("environment '{environment}' is there already: drop it, or choose another name");
+        bail!("environment '{environment}' already exists: drop it, or choose another name");
     }
     // With other variables than production's, tables would differ that the change does not touch.
-    let sent = Sent { variables_of: args.env.is_none().then(|| PRODUCTION.to_owned()), sample_from: args.sample_from.clone(), ..sent };
-    let (patience, mut ends) = (Duration::from_secs(args.timeout), Ends::listen()?);
+    let sent = DeployRequest { variables_of: args.env.is_none().then(|| PRODUCTION.to_owned()), sample_from: args.sample_from.clone(), ..sent };
+    let (timeout, mut signals) = (Duration::from_secs(args.timeout), ShutdownSignal::listen()?);
     let differences = tokio::select! {
-        found = tokio::time::timeout(patience, compared(client, &environment, Sent { inputs: args.inputs, ..sent }, plan)) => {
-            found.unwrap_or_else(|_| Err(anyhow!("the tables are not built after {} s", args.timeout)))
+        found = tokio::time::timeout(timeout, compared(client, &environment, DeployRequest { inputs: args.inputs, ..sent }, plan)) => {
+            found.unwrap_or_else(|_| Err(anyhow!("the trial build did not finish within {} s", args.timeout)))
         }
-        () = ends.told() => Err(anyhow!("interrupted")),
+        () = signals.requested() => Err(anyhow!("interrupted")),
     };
     clean(client, &environment, &plan.created().cloned().collect::<Vec<_>>()).await?;
     Ok(Trial { took: began.elapsed(), differences })
@@ -167,8 +170,8 @@ async fn clean(client: &Client, environment: &str, created: &[String]) -> Result
     Ok(())
 }
 
-async fn compared(client: &Client, environment: &str, sent: Sent, plan: &Plan) -> Result<Vec<Differences>> {
-    upload::send(client, "apply", &Sent { environment: environment.to_owned(), ..sent }).await?;
+async fn compared(client: &Client, environment: &str, sent: DeployRequest, plan: &Plan) -> Result<Vec<Differences>> {
+    upload::send(client, "apply", &DeployRequest { environment: environment.to_owned(), ..sent }).await?;
     let Some(tables) = members(client, environment).await? else { return Ok(Vec::new()) };
     // There may be nothing but seeds, which nobody computes.
     if !tables.is_empty()
@@ -224,7 +227,7 @@ impl Report {
         part("Unit tests", self.tests.iter().map(Outcome::markdown).collect());
         part("Rows, compared with production", self.trial.as_ref().map(Trial::markdown).unwrap_or_default());
         if self.chosen && self.trial.is_some() {
-            out.push_str("\nWhere old windows are to stay as they are, they differ only here.\n");
+            out.push_str("\nOld windows that are kept unchanged differ only in this trial build.\n");
         }
         out
     }

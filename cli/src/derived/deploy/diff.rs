@@ -1,4 +1,4 @@
-//! `diff`: what two environments show differently.
+//! `diff`: asks the gateway to compare the tables of two environments, and prints the differences.
 
 use crate::client::{Client, UrlArgs};
 use crate::derived::support::applied::TablesArgs;
@@ -17,13 +17,13 @@ use std::process::ExitCode;
 /// Options of `diff`.
 #[derive(Clone, Debug, Args)]
 pub struct DiffArgs {
-    /// An environment; `prod` is production.
+    /// The first environment. `prod` is production.
     first: String,
-    /// Another one.
+    /// The second environment.
     second: String,
     #[command(flatten)]
     tables: TablesArgs,
-    /// Show the values of some rows that differ, not only their keys.
+    /// Show the values of sample rows that differ, in addition to their keys.
     #[arg(long)]
     values: bool,
     /// Print JSON.
@@ -79,7 +79,7 @@ pub async fn diff(client: &Client, first: &str, second: &str, table: Option<&str
     Ok(client.json::<Found>(request).await?.tables)
 }
 
-/// Does it: 2 if something differs, 1 if something cannot be compared.
+/// Runs the command. The exit code is 2 if tables differ, and 1 if a table cannot be compared.
 pub async fn run(args: DiffArgs) -> Result<ExitCode> {
     let client = Client::new(&args.url.url)?;
     let chosen = args.tables.chosen(&client).await?;
@@ -95,7 +95,7 @@ pub async fn run(args: DiffArgs) -> Result<ExitCode> {
     if args.json {
         println!("{}", serde_json::to_string_pretty(&found)?);
     } else {
-        found.iter().for_each(|d| print!("{}", d.tell(&args.first, &args.second)));
+        found.iter().for_each(|d| print!("{}", d.describe(&args.first, &args.second)));
         if found.is_empty() {
             println!("{} and {} have the same tables", args.first, args.second);
         }
@@ -136,10 +136,10 @@ impl Differences {
     /// The windows that were not compared, for people.
     pub fn left_out(&self) -> Option<String> {
         let windows = Some(crate::print::windows(&self.left_out)).filter(|windows| !windows.is_empty())?;
-        Some(format!("not compared, being outside a sample or of inputs that have changed meanwhile: {}", windows.trim()))
+        Some(format!("not compared (outside the sample, or their inputs changed): {}", windows.trim()))
     }
 
-    fn tell(&self, first: &str, second: &str) -> String {
+    fn describe(&self, first: &str, second: &str) -> String {
         let mut out = format!("{}: {}\n", self.table, self.summary(first, second));
         out.extend(self.tags.iter().map(|(column, tags)| format!("  {column} is tagged {}\n", tags.join(", "))));
         for example in &self.examples {

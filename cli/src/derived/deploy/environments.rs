@@ -1,4 +1,4 @@
-//! Environments: tables beside those that serve.
+//! `env`, `promote` and `rollback`: manage development environments, and swap their tables into production.
 
 use crate::client::{ChangeArgs, Client, UrlArgs};
 use crate::derived::operate::status::wait_fresh;
@@ -10,15 +10,15 @@ use reqwest::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use std::process::ExitCode;
 
-/// Work on environments.
+/// The `env`, `promote` and `rollback` subcommands.
 #[derive(Debug, Subcommand)]
 pub enum EnvironmentCommand {
-    /// List, show or drop environments; `stele derived apply --env NAME` makes one.
+    /// List, show or drop environments. `stele derived apply --env NAME` creates one.
     #[command(subcommand)]
     Env(EnvCommand),
-    /// Put an environment's tables in the place of production's; windows that a sample has left out are computed first.
+    /// Replace production's tables with those of an environment. Windows that a sample left out are computed first.
     Promote {
-        /// Its name.
+        /// The environment's name.
         environment: String,
         /// Print JSON.
         #[arg(long)]
@@ -26,9 +26,9 @@ pub enum EnvironmentCommand {
         #[command(flatten)]
         url: ChangeArgs,
     },
-    /// Take the last change of tables' rows or form back, or the one that is kept under this name.
+    /// Undo the last change to the rows or schemas of tables, or a named earlier change.
     Rollback {
-        /// As `stele derived env list` shows it, undo…
+        /// The undo environment to restore, as shown by `stele derived env list` [default: the newest one].
         kept: Option<String>,
         /// Print JSON.
         #[arg(long)]
@@ -38,7 +38,7 @@ pub enum EnvironmentCommand {
     },
 }
 
-/// Environments one by one.
+/// Subcommands of `stele derived env`.
 #[derive(Debug, Subcommand)]
 pub enum EnvCommand {
     /// List all environments.
@@ -49,9 +49,9 @@ pub enum EnvCommand {
         #[command(flatten)]
         url: UrlArgs,
     },
-    /// Show the tables of one.
+    /// Show the tables of an environment.
     Show {
-        /// Its name.
+        /// The environment's name.
         environment: String,
         /// Print JSON.
         #[arg(long)]
@@ -59,9 +59,9 @@ pub enum EnvCommand {
         #[command(flatten)]
         url: UrlArgs,
     },
-    /// Drop one with its tables.
+    /// Drop an environment and its tables.
     Drop {
-        /// Its name.
+        /// The environment's name.
         environment: String,
         #[command(flatten)]
         url: ChangeArgs,
@@ -90,7 +90,7 @@ struct Table {
     since: String,
 }
 
-/// Does it.
+/// Runs the command.
 pub async fn run(command: EnvironmentCommand) -> Result<ExitCode> {
     match command {
         EnvironmentCommand::Env(EnvCommand::List { json, url }) => show_all(&all(&Client::new(&url.url)?).await?, json)?,
@@ -107,7 +107,7 @@ pub async fn run(command: EnvironmentCommand) -> Result<ExitCode> {
             let client = url.client()?;
             let kept = match kept {
                 Some(kept) => kept,
-                None => newest(&all(&client).await?).context("nothing is kept that a change has replaced")?,
+                None => newest(&all(&client).await?).context("there is no change to roll back")?,
             };
             promote(&client, &kept, json).await?;
         }
@@ -123,7 +123,7 @@ fn named(all: Vec<Environment>, name: &str) -> Result<Environment> {
     let names: Vec<_> = all.iter().map(|e| e.name.clone()).collect();
     match all.into_iter().find(|e| e.name == name) {
         Some(found) => Ok(found),
-        None if names.is_empty() => bail!("there is no environment '{name}', nor any other beside production"),
+        None if names.is_empty() => bail!("there is no environment '{name}': only production exists"),
         None => bail!("there is no environment '{name}': there are {}", names.join(", ")),
     }
 }
@@ -138,7 +138,7 @@ async fn promote(client: &Client, environment: &str, json: bool) -> Result<()> {
     let found = all(client).await?.into_iter().filter(|e| e.name == environment);
     let names: Vec<_> = found.flat_map(|e| e.seeds.into_iter().chain(e.tables)).map(|t| t.name).collect();
     while client.send(client.request(Method::POST, &["environments", environment, "promote"])).await?.status() == StatusCode::ACCEPTED {
-        eprintln!("{environment} has a sample of its windows: the others are computed first");
+        eprintln!("{environment} has only a sample of its windows: computing the rest first");
         let tables: Vec<_> = named(all(client).await?, environment)?.tables.into_iter().map(|t| t.table).collect();
         if let Some(stuck) = wait_fresh(client, &tables).await? {
             bail!("{environment} is not promoted: {stuck}");
@@ -146,8 +146,8 @@ async fn promote(client: &Client, environment: &str, json: bool) -> Result<()> {
     }
     match json {
         true => println!("{:#}", serde_json::json!({ "promoted": environment, "tables": names })),
-        false if environment.starts_with(UNDO) => println!("as before the change: {}; another rollback takes that back", names.join(", ")),
-        false => println!("{environment} serves now; `stele derived rollback` puts back the tables that it has replaced"),
+        false if environment.starts_with(UNDO) => println!("rolled back: {}; another rollback undoes this", names.join(", ")),
+        false => println!("{environment} is promoted; `stele derived rollback` restores the tables that it replaced"),
     }
     Ok(())
 }

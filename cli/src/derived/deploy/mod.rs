@@ -1,4 +1,13 @@
-//! TODO-DOC
+//! Commands that compare a project with a cluster, or deploy it.
+//!
+//! - `apply`: `plan` and `apply`.
+//! - `ci`: the report for a pull request.
+//! - `diff`: compares two environments.
+//! - `environments`: `env`, `promote` and `rollback`.
+//! - `preview`: runs a definition without writing.
+//! - `sources`: writes source files for a cluster's tables.
+//! - `sync`: continuous deployment from a folder or a git repository.
+//! - `sync_policy`: decides which changes `sync` applies without approval.
 
 pub(super) mod apply;
 pub(super) mod ci;

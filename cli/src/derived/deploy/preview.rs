@@ -1,4 +1,4 @@
-//! `preview`: what a definition of the working folder would give over a cluster's data.
+//! `preview`: runs a local definition on a cluster's data and prints the rows. Nothing is written.
 
 use crate::client::{ARROW, Client};
 use crate::derived::local::show::TableArgs;
@@ -16,15 +16,15 @@ use std::process::ExitCode;
 pub struct PreviewArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Rows at most.
+    /// The maximum number of rows to show.
     #[arg(long, default_value_t = 20)]
     limit: u32,
-    /// Only these windows: `2026-01-01`, or `2026-01-01..2026-01-03`.
+    /// Compute only these windows: `2026-01-01`, or `2026-01-01..2026-01-03`.
     #[arg(long, value_name = "TIME")]
     window: Option<String>,
 }
 
-/// Does it.
+/// Runs the command.
 pub async fn run(args: PreviewArgs) -> Result<ExitCode> {
     let files = Project::folder(&args.table.dir)?.definitions()?;
     let body =
@@ -37,7 +37,7 @@ pub async fn run(args: PreviewArgs) -> Result<ExitCode> {
         println!();
         return Ok(ExitCode::SUCCESS);
     }
-    let grid = Grid::from_ipc(&response.bytes().await.context("the answer broke off")?)?;
+    let grid = Grid::from_ipc(&response.bytes().await.context("the response was interrupted")?)?;
     print!("{}", grid.render("", 80));
     println!("({} of its SQL; nothing was written)", count(grid.rows.len() as u64, "row"));
     Ok(ExitCode::SUCCESS)

@@ -1,4 +1,4 @@
-//! `sources pull`: writes what a cluster's tables look like into a project.
+//! `sources pull`: writes a source file for each raw table of a cluster that the project does not declare.
 
 use crate::client::{Client, UrlArgs};
 use crate::derived::support::applied::terms;
@@ -14,10 +14,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// Tables that applications write.
+/// Subcommands of `stele derived sources`.
 #[derive(Debug, Subcommand)]
 pub enum SourcesCommand {
-    /// Write a file for each table of a cluster that the project does not declare; exit code 2 if there was one.
+    /// Write a source file for each raw table that the project does not declare. Exit code 2: files were written.
     Pull(PullArgs),
 }
 
@@ -27,7 +27,7 @@ pub struct PullArgs {
     /// A project's folder.
     #[arg(default_value = ".")]
     dir: PathBuf,
-    /// Only these tables: names, as `raw.*`.
+    /// Select tables by name, such as `raw.*`.
     #[arg(long, value_name = "TERMS", value_parser = terms)]
     select: Option<String>,
     /// Print JSON.
@@ -37,7 +37,7 @@ pub struct PullArgs {
     url: UrlArgs,
 }
 
-/// Does it.
+/// Runs the command.
 pub async fn run(command: SourcesCommand) -> Result<ExitCode> {
     let SourcesCommand::Pull(PullArgs { dir, select, json, url }) = command;
     let client = Client::new(&url.url)?;
@@ -50,9 +50,9 @@ pub async fn run(command: SourcesCommand) -> Result<ExitCode> {
             serde_json::from_value(table.get("spec").unwrap_or(&table).clone()).with_context(|| format!("the gateway's table '{name}'"))?;
         let (path, text) = (dir.join("sources").join(format!("{}.yaml", name.replace('.', "_"))), words(&spec)?);
         if path.exists() {
-            bail!("'{}' is there already, and is of another table", path.display());
+            bail!("'{}' already exists and describes another table", path.display());
         }
-        std::fs::create_dir_all(dir.join("sources")).with_context(|| format!("cannot make '{}'", dir.join("sources").display()))?;
+        std::fs::create_dir_all(dir.join("sources")).with_context(|| format!("cannot create '{}'", dir.join("sources").display()))?;
         std::fs::write(&path, text).with_context(|| format!("cannot write '{}'", path.display()))?;
         if !json {
             println!("{}", path.display());
@@ -90,7 +90,7 @@ async fn raw_tables(client: &Client, select: Option<&str>) -> Result<Vec<String>
     Ok(chosen.into_iter().collect())
 }
 
-/// A source's file, that says nothing but what differs from the defaults.
+/// Renders a source file with only the settings that differ from the defaults.
 fn words(spec: &TableSpec) -> Result<String> {
     let all = serde_json::to_value(spec)?;
     let defaults = serde_json::to_value(TableSpec::named(&spec.name))?;
@@ -106,7 +106,7 @@ fn words(spec: &TableSpec) -> Result<String> {
     }
     // What cannot be read back as it was would be a source that differs from its table.
     let read = Source::parse("sources", &out).map_err(|e| anyhow!("table '{}' cannot be written as a source: {e}", spec.name))?;
-    anyhow::ensure!(read.spec == *spec, "table '{}' has what a source cannot say", spec.name);
+    anyhow::ensure!(read.spec == *spec, "table '{}' has settings that a source file cannot express", spec.name);
     Ok(out)
 }
 

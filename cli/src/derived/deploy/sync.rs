@@ -1,13 +1,16 @@
-//! `sync`: a cluster follows a folder or a repository. What is harmless is applied by itself, the rest waits for a person.
+//! `sync`: continuous deployment from a folder or a git repository.
+//!
+//! The command polls the files and plans each revision. It applies the changes that the policy allows. Other changes wait for
+//! approval.
 
 use super::sync_policy::Policy;
 use crate::client::{Client, UrlArgs};
 use crate::derived::support::git::Git;
 use crate::derived::support::plan_output::Plan;
-use crate::derived::support::upload::{self, Sent, report};
+use crate::derived::support::upload::{self, DeployRequest, report};
 use crate::exit::CHANGES;
 use crate::project::{Definitions, Project};
-use crate::role::Ends;
+use crate::role::ShutdownSignal;
 use anyhow::{Context, Result};
 use clap::Args;
 use reqwest::Method;
@@ -19,34 +22,35 @@ use tempfile::TempDir;
 /// Options of `sync`.
 #[derive(Clone, Debug, Args)]
 pub struct SyncArgs {
-    /// Follow this folder: a project, in a repository or not.
+    /// Deploy from this project folder, which need not be in a git repository.
     #[arg(long, value_name = "DIR", required_unless_present = "git", conflicts_with = "git")]
     dir: Option<PathBuf>,
-    /// Follow this repository, as `git clone` takes it.
+    /// Deploy from this git repository, in any form that `git clone` accepts.
     #[arg(long, value_name = "URL")]
     git: Option<String>,
-    /// The branch of --git.
+    /// The branch to deploy, with --git.
     #[arg(long, default_value = "main", requires = "git")]
     branch: String,
-    /// Where in --git the project lies.
+    /// The project's folder within the repository, with --git.
     #[arg(long, default_value = ".", requires = "git", value_name = "FOLDER")]
     path: PathBuf,
-    /// Seconds that one git command may take, such as a fetch.
+    /// The timeout of each git command, such as a fetch, in seconds.
     #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     git_timeout: u64,
-    /// The environment.
+    /// The target environment.
     #[arg(long, default_value = "prod")]
     env: String,
-    /// What is applied without a person's consent: `{apply: additive, max_bytes: 10000000000, prune: false}` are the defaults; also `nothing`, `metadata`, `all`.
+    /// A YAML file that limits the changes applied without approval. The defaults are `{apply: additive, max_bytes: 10000000000,
+    /// prune: false}`. `apply` can also be `nothing`, `metadata` or `all`.
     #[arg(long, value_name = "FILE")]
     policy: Option<PathBuf>,
-    /// Consent to this commit: it is applied whatever the policy says.
+    /// Approve this commit, so that it is applied regardless of the policy.
     #[arg(long, value_name = "COMMIT")]
     approve: Option<String>,
-    /// Seconds between two looks.
+    /// The polling interval, in seconds.
     #[arg(long, default_value_t = 30, value_name = "SECONDS")]
     every: u64,
-    /// Look once; exit code 2 if something was applied or waits.
+    /// Poll once and exit. Exit code 2: changes were applied or are waiting for approval.
     #[arg(long)]
     once: bool,
     /// Print a line of JSON for each outcome.
@@ -66,31 +70,31 @@ struct Revision {
     files: Definitions,
 }
 
-/// What became of a revision.
+/// The result of syncing one revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
-enum Fate {
+enum SyncOutcome {
     Same,
     Applied,
-    /// For a person's consent.
+    /// Waiting for approval.
     Waits,
 }
 
-/// Does it, until it is ended.
+/// Runs the command until it is stopped, or once with `--once`.
 pub async fn run(args: SyncArgs) -> Result<ExitCode> {
     let policy = args.policy.as_deref().map_or_else(|| Ok(Policy::default()), Policy::read)?;
-    let place = Place::of(&args).await?;
+    let place = WorkingCopy::of(&args).await?;
     if args.once {
         let (_, fate, said) = round(&args, &policy, &place).await?;
         println!("{said}");
-        return Ok(if fate == Fate::Same { ExitCode::SUCCESS } else { ExitCode::from(CHANGES) });
+        return Ok(if fate == SyncOutcome::Same { ExitCode::SUCCESS } else { ExitCode::from(CHANGES) });
     }
-    let mut ends = Ends::listen()?;
+    let mut signals = ShutdownSignal::listen()?;
     // What is found again is not said again.
-    let mut last: Option<Result<(Revision, Fate), String>> = None;
+    let mut last: Option<Result<(Revision, SyncOutcome), String>> = None;
     loop {
         let (found, said) = tokio::select! {
-            () = ends.told() => return Ok(ExitCode::SUCCESS),
+            () = signals.requested() => return Ok(ExitCode::SUCCESS),
             done = round(&args, &policy, &place) => match done {
                 Ok((revision, fate, said)) => (Ok((revision, fate)), said),
                 // The next look may find a cluster that answers, or files that are right.
@@ -103,42 +107,42 @@ pub async fn run(args: SyncArgs) -> Result<ExitCode> {
         last = Some(found);
         tokio::select! {
             () = tokio::time::sleep(Duration::from_secs(args.every.max(1))) => {}
-            () = ends.told() => return Ok(ExitCode::SUCCESS),
+            () = signals.requested() => return Ok(ExitCode::SUCCESS),
         }
     }
 }
 
 /// Looks once: what there is, what became of it, and that in words.
-async fn round(args: &SyncArgs, policy: &Policy, place: &Place) -> Result<(Revision, Fate, String)> {
+async fn round(args: &SyncArgs, policy: &Policy, place: &WorkingCopy) -> Result<(Revision, SyncOutcome, String)> {
     let revision = place.revision().await?;
     let (said, fate) = follow(args, policy, &revision).await?;
     let said = if args.json { serde_json::json!({ "commit": revision.commit, "fate": fate, "said": said }).to_string() } else { said };
     Ok((revision, fate, said))
 }
 
-async fn follow(args: &SyncArgs, policy: &Policy, revision: &Revision) -> Result<(String, Fate)> {
+async fn follow(args: &SyncArgs, policy: &Policy, revision: &Revision) -> Result<(String, SyncOutcome)> {
     let client = Client::new(&args.url.url)?.on_behalf_of(&revision.author, &revision.subject, &revision.commit);
     let environment = if args.env == "prod" { String::new() } else { args.env.clone() };
-    let sent = Sent { files: revision.files.clone(), environment, prune: policy.prune, ..Sent::default() };
+    let sent = DeployRequest { files: revision.files.clone(), environment, prune: policy.prune, ..DeployRequest::default() };
     let plan: Plan = client.put_json(Method::POST, &["derived", "plan"], &sent).await?;
     plan.check().with_context(|| format!("{} cannot be applied", revision.name()))?;
     if !plan.changes {
-        return Ok((format!("{}: {} is what it says", revision.name(), args.env), Fate::Same));
+        return Ok((format!("{}: {} is up to date", revision.name(), args.env), SyncOutcome::Same));
     }
-    let beyond = policy.beyond(&plan);
-    if !beyond.is_empty() && !args.approve.as_ref().is_some_and(|commit| revision.is(commit)) {
+    let violations = policy.violations(&plan);
+    if !violations.is_empty() && !args.approve.as_ref().is_some_and(|commit| revision.is(commit)) {
         let how = match revision.commit.as_str() {
             "" => "apply it by hand".to_owned(),
-            commit => format!("look at it, and consent with --approve {}", &commit[..commit.len().min(12)]),
+            commit => format!("review it, and approve it with --approve {}", &commit[..commit.len().min(12)]),
         };
-        let said = format!("{} waits: {}; {how}\n{}", revision.name(), beyond.join("; "), plan.render().trim_end());
-        return Ok((said, Fate::Waits));
+        let said = format!("{} waits: {}; {how}\n{}", revision.name(), violations.join("; "), plan.render().trim_end());
+        return Ok((said, SyncOutcome::Waits));
     }
-    let found = upload::send(&client, "apply", &Sent { base: Some(plan.base), ..sent }).await?;
+    let found = upload::send(&client, "apply", &DeployRequest { base: Some(plan.base), ..sent }).await?;
     if !args.json {
         report(&found);
     }
-    Ok((format!("{} is applied", revision.name()), Fate::Applied))
+    Ok((format!("{} is applied", revision.name()), SyncOutcome::Applied))
 }
 
 impl Revision {
@@ -155,20 +159,20 @@ impl Revision {
     }
 }
 
-/// Where the files lie.
-struct Place {
+/// The working copy that holds the project's files.
+struct WorkingCopy {
     git: Git,
     folder: PathBuf,
     /// The clone of a repository, which goes with this, and the branch that is fetched into it before each look.
     clone: Option<(TempDir, String)>,
 }
 
-impl Place {
+impl WorkingCopy {
     async fn of(args: &SyncArgs) -> Result<Self> {
         let git = Git { timeout: Duration::from_secs(args.git_timeout) };
         let Some(url) = &args.git else { return Ok(Self { git, folder: args.dir.clone().unwrap_or_default(), clone: None }) };
         // One of its own: what a killed process has left behind is in nobody's way.
-        let clone = tempfile::Builder::new().prefix("stele-sync-").tempdir().context("there is no folder to clone into")?;
+        let clone = tempfile::Builder::new().prefix("stele-sync-").tempdir().context("cannot create a temporary folder for the clone")?;
         git.run(None, &["clone", "--quiet", "--depth=1", "--branch", &args.branch, "--", url, &clone.path().to_string_lossy()]).await?;
         Ok(Self { git, folder: clone.path().join(&args.path), clone: Some((clone, args.branch.clone())) })
     }

@@ -1,7 +1,8 @@
-//! What `sync` applies without a person's consent.
+//! The approval policy of `sync`: takes a plan, and returns the reasons why it needs approval.
 
 use crate::derived::support::plan_output::Plan;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
+use derived::definition::yaml;
 use indicatif::HumanBytes;
 use serde::Deserialize;
 use std::path::Path;
@@ -10,18 +11,18 @@ use std::path::Path;
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Policy {
-    /// The gravest changes.
-    apply: Gravity,
+    /// The most severe kind of change that is applied without approval.
+    apply: Severity,
     /// Bytes that building may read at most.
     max_bytes: u64,
     /// Whether what the project does not have is to be retired: that always waits, unless `all` is applied.
     pub prune: bool,
 }
 
-/// How grave a change is.
+/// The severity of a change, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Gravity {
+enum Severity {
     /// There is none.
     Nothing,
     /// Descriptions, owners, tests, timing: no row differs.
@@ -34,7 +35,7 @@ enum Gravity {
 
 impl Default for Policy {
     fn default() -> Self {
-        Self { apply: Gravity::Additive, max_bytes: 10_000_000_000, prune: false }
+        Self { apply: Severity::Additive, max_bytes: 10_000_000_000, prune: false }
     }
 }
 
@@ -42,28 +43,27 @@ impl Policy {
     /// Reads a file.
     pub fn read(path: &Path) -> Result<Self> {
         let text = std::fs::read_to_string(path).with_context(|| format!("cannot read '{}'", path.display()))?;
-        derived::definition::yaml::check_size(&text).map_err(|why| anyhow::anyhow!("'{}': {why}", path.display()))?;
-        serde_yaml_ng::from_str(&text).with_context(|| format!("'{}' is no policy", path.display()))
+        yaml::read(&path.display().to_string(), &text).map_err(|e| anyhow!("invalid sync policy: {e}"))
     }
 
-    /// Why a plan is not applied by itself; nothing: it is.
-    pub fn beyond(&self, plan: &Plan) -> Vec<String> {
-        let graver = plan.changes().filter(|(change, _)| gravity(change) > self.apply);
-        let mut beyond: Vec<_> = graver.map(|(change, name)| format!("{name} is {change}")).collect();
+    /// The reasons why a plan needs approval. Empty if it can be applied automatically.
+    pub fn violations(&self, plan: &Plan) -> Vec<String> {
+        let graver = plan.changes().filter(|(change, _)| severity(change) > self.apply);
+        let mut violations: Vec<_> = graver.map(|(change, name)| format!("{name} is {change}")).collect();
         let bytes = plan.bytes();
         if bytes > self.max_bytes {
-            beyond.push(format!("it reads up to {}, more than {}", HumanBytes(bytes), HumanBytes(self.max_bytes)));
+            violations.push(format!("it reads up to {}, more than {}", HumanBytes(bytes), HumanBytes(self.max_bytes)));
         }
-        beyond
+        violations
     }
 }
 
-fn gravity(change: &str) -> Gravity {
+fn severity(change: &str) -> Severity {
     match change {
-        "unchanged" => Gravity::Nothing,
-        "metadata" => Gravity::Metadata,
-        "added" | "additive" | "created" | "affected" => Gravity::Additive,
-        _ => Gravity::All,
+        "unchanged" => Severity::Nothing,
+        "metadata" => Severity::Metadata,
+        "added" | "additive" | "created" | "affected" => Severity::Additive,
+        _ => Severity::All,
     }
 }
 
@@ -80,16 +80,16 @@ mod tests {
 
     #[test]
     fn what_is_graver_or_dearer_than_the_policy_waits() {
-        let policy: Policy = serde_yaml_ng::from_str("max_bytes: 100").unwrap();
+        let policy: Policy = yaml::read("test.yaml", "max_bytes: 100").unwrap();
         for (change, bytes, waits) in [("additive", 100, 0), ("metadata", 0, 0), ("changed", 1, 1), ("breaking", 101, 2), ("removed", 0, 1)]
         {
-            assert_eq!(policy.beyond(&plan(change, bytes)).len(), waits, "{change}");
+            assert_eq!(policy.violations(&plan(change, bytes)).len(), waits, "{change}");
         }
         let mut renamed = serde_json::to_value(plan("metadata", 0)).unwrap();
         renamed["tables"][0]["renamed_from"] = "a.old".into();
-        assert_eq!(policy.beyond(&serde_json::from_value(renamed).unwrap()), ["a.b is renamed"]);
-        let none: Policy = serde_yaml_ng::from_str("apply: nothing").unwrap();
-        assert_eq!(none.beyond(&plan("metadata", 0)), ["a.b is metadata"]);
-        assert!(serde_yaml_ng::from_str::<Policy>("max_byte: 1").is_err());
+        assert_eq!(policy.violations(&serde_json::from_value(renamed).unwrap()), ["a.b is renamed"]);
+        let none: Policy = yaml::read("test.yaml", "apply: nothing").unwrap();
+        assert_eq!(none.violations(&plan("metadata", 0)), ["a.b is metadata"]);
+        assert!(yaml::read::<Policy>("test.yaml", "max_byte: 1").is_err());
     }
 }

@@ -1,4 +1,6 @@
-//! `docs`: a static site of a project, with its DAG and the lineage of columns. It needs no server and loads nothing from elsewhere.
+//! `docs`: generates a static documentation site with a project's DAG and column lineage.
+//!
+//! The site needs no server and loads no external resources.
 
 use super::show::describe_all;
 use crate::derived::support::offline::{ProjectArgs, load};
@@ -14,7 +16,7 @@ use std::process::ExitCode;
 pub struct DocsArgs {
     #[command(flatten)]
     project: ProjectArgs,
-    /// The folder of the site.
+    /// The output folder.
     #[arg(long, default_value = "site")]
     out: PathBuf,
 }
@@ -23,7 +25,7 @@ const PAGE: &str = include_str!("docs/index.html");
 const SCRIPT: &str = include_str!("docs/site.js");
 const STYLE: &str = include_str!("docs/site.css");
 
-/// Does it: 2 if the site differs from what was there.
+/// Runs the command. The exit code is 2 if the site's files changed.
 pub async fn run(args: DocsArgs) -> Result<ExitCode> {
     let loaded = load(&args.project.dir, &args.project.more.env, &args.project.more.url).await?;
     let chosen = loaded.chosen(&args.project.more).await?;
@@ -39,7 +41,7 @@ pub async fn run(args: DocsArgs) -> Result<ExitCode> {
     more.sort();
     more.dedup();
     tables.extend(more.into_iter().map(|name| json!({ "name": name, "kind": "table", "inputs": [], "columns": [] })));
-    std::fs::create_dir_all(&args.out).with_context(|| format!("cannot make the folder '{}'", args.out.display()))?;
+    std::fs::create_dir_all(&args.out).with_context(|| format!("cannot create the folder '{}'", args.out.display()))?;
     let data = format!("const TABLES = {};\n", in_script(&Value::Array(tables.clone())));
     let mut changed = false;
     for (name, text) in [("index.html", PAGE), ("site.js", SCRIPT), ("site.css", STYLE), ("data.js", data.as_str())] {

@@ -1,4 +1,4 @@
-//! `fmt`: definitions and SQL files in one layout.
+//! `fmt`: rewrites a project's definitions and SQL files in the canonical format.
 
 use crate::exit::CHANGES;
 use crate::project::Project;
@@ -13,7 +13,7 @@ pub struct FmtArgs {
     /// A project's folder, or its `derived` folder.
     #[arg(default_value = ".")]
     dir: PathBuf,
-    /// Write nothing, only say what would change.
+    /// List the files that would change, without writing them.
     #[arg(long)]
     check: bool,
     /// Print JSON.
@@ -21,7 +21,7 @@ pub struct FmtArgs {
     json: bool,
 }
 
-/// Does it: 2 if files were, or with --check would be, changed.
+/// Runs the command. The exit code is 2 if files changed, or would change with `--check`.
 pub fn run(args: &FmtArgs) -> Result<ExitCode> {
     let whole = args.dir.join("derived").is_dir();
     let files = Project::folder(&args.dir)?;

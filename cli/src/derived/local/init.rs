@@ -1,4 +1,4 @@
-//! `init`: a small project that validates and whose test holds.
+//! `init`: scaffolds a small valid project with a passing unit test, and JSON Schemas for editors.
 
 use super::show::{Kind, schema};
 use crate::exit::CHANGES;
@@ -10,7 +10,7 @@ use std::process::ExitCode;
 /// Options of `init`.
 #[derive(Clone, Debug, Args)]
 pub struct InitArgs {
-    /// The folder, which is made if it is not there.
+    /// The project's folder. It is created if it does not exist.
     #[arg(default_value = ".")]
     dir: PathBuf,
 }
@@ -75,7 +75,7 @@ expect:
   - {user_id: bob, day: 2026-01-15, country: null, events: 1}
 ";
 
-/// Does it.
+/// Runs the command.
 pub fn run(args: &InitArgs) -> Result<ExitCode> {
     let mut files = vec![
         ("sources/events.yaml", SOURCE.to_owned()),
@@ -95,12 +95,12 @@ pub fn run(args: &InitArgs) -> Result<ExitCode> {
         files.push((path, format!("{}\n", serde_json::to_string_pretty(&schema(kind))?)));
     }
     if let Some((taken, _)) = files.iter().find(|(path, _)| !path.starts_with('.') && args.dir.join(path).exists()) {
-        bail!("'{}' is there already: nothing was written", args.dir.join(taken).display());
+        bail!("'{}' already exists: nothing was written", args.dir.join(taken).display());
     }
     for (path, text) in &files {
         let path = args.dir.join(path);
-        let folder = path.parent().context("a file of a project lies in a folder")?;
-        std::fs::create_dir_all(folder).with_context(|| format!("cannot make the folder '{}'", folder.display()))?;
+        let folder = path.parent().context("a project file has no parent folder")?;
+        std::fs::create_dir_all(folder).with_context(|| format!("cannot create the folder '{}'", folder.display()))?;
         std::fs::write(&path, text).with_context(|| format!("cannot write '{}'", path.display()))?;
         println!("{}", path.display());
     }

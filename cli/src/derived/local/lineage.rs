@@ -1,7 +1,7 @@
-//! `lineage`: which tables and columns a table or a column comes from, and which come from it.
+//! `lineage`: prints the upstream or downstream dependencies of a table or a column, as a tree or as JSON.
 
 use super::show::TableArgs;
-use crate::derived::support::offline::{Loaded, load};
+use crate::derived::support::offline::{LoadedProject, load};
 use anyhow::{Result, anyhow};
 use clap::Args;
 use derived::artifact::ancestry::{self, Ancestry, Edges, turned};
@@ -13,18 +13,18 @@ use std::process::ExitCode;
 pub struct LineageArgs {
     #[command(flatten)]
     table: TableArgs,
-    /// Of one column.
+    /// Show the lineage of this column instead of the table.
     #[arg(long, value_name = "COLUMN")]
     column: Option<String>,
-    /// What it comes from [default, with --down: not].
+    /// Show upstream dependencies. This is the default unless --down is given.
     #[arg(long)]
     up: bool,
-    /// What comes from it.
+    /// Show downstream dependents.
     #[arg(long)]
     down: bool,
 }
 
-/// Does it.
+/// Runs the command.
 pub async fn run(args: LineageArgs) -> Result<ExitCode> {
     let loaded = load(&args.table.dir, &args.table.env, &args.table.url).await?;
     let name = &args.table.table;
@@ -54,7 +54,7 @@ pub async fn run(args: LineageArgs) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn tables(loaded: &Loaded) -> Edges {
+fn tables(loaded: &LoadedProject) -> Edges {
     loaded.compiled.items().into_iter().map(|i| (i.name, i.inputs.into_iter().collect())).collect()
 }
 

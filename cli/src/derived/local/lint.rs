@@ -1,4 +1,4 @@
-//! `lint`: what is not wrong and still worth a look.
+//! `lint`: compiles a project, and prints the findings of the lint rules.
 
 use crate::derived::support::offline::{ProjectArgs, load};
 use crate::exit::CHANGES;
@@ -6,7 +6,7 @@ use anyhow::{Result, anyhow, bail};
 use derived::project::lint::{check_off, lint};
 use std::process::ExitCode;
 
-/// Does it: 2 if there are findings.
+/// Runs the command. The exit code is 2 if there are findings.
 pub async fn run(args: ProjectArgs) -> Result<ExitCode> {
     let loaded = load(&args.dir, &args.more.env, &args.more.url).await?;
     check_off(&loaded.project).map_err(|e| anyhow!("{e}"))?;

@@ -1,4 +1,13 @@
-//! TODO-DOC
+//! Commands that work on a project's files. They need no cluster, but some look up undeclared tables or sample rows in one.
+//!
+//! - `docs`: generates a static documentation site.
+//! - `fmt`: formats files.
+//! - `init`: scaffolds a project.
+//! - `lineage`: prints table and column dependencies.
+//! - `lint`: reports lint findings.
+//! - `show`: `list`, `show`, `explain`, `render` and `schema`.
+//! - `test`: runs and creates unit tests.
+//! - `validate`: compiles the project, and reports errors.
 
 pub(super) mod docs;
 pub(super) mod fmt;

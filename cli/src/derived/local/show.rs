@@ -1,8 +1,10 @@
-//! `list`, `show`, `explain`, `render`, `schema`: what a project says, without a cluster.
+//! `list`, `show`, `explain`, `render` and `schema`: describe a locally compiled project.
+//!
+//! They need no cluster. If a gateway is reachable, `show` also reports the deployed definition.
 
 use crate::client::UrlArgs;
 use crate::derived::support::deployed::{self, deployed};
-use crate::derived::support::offline::{Loaded, MoreArgs, ProjectArgs, load};
+use crate::derived::support::offline::{LoadedProject, CommonArgs, ProjectArgs, load};
 use crate::print::Grid;
 use anyhow::{Context, Result, anyhow};
 use clap::{Args, Subcommand, ValueEnum};
@@ -22,12 +24,12 @@ use std::process::ExitCode;
 /// One table of a project.
 #[derive(Clone, Debug, Args)]
 pub struct TableArgs {
-    /// dataset.name
+    /// The table, as dataset.name.
     pub table: String,
     /// A project's folder, or its `derived` folder.
     #[arg(long, default_value = ".")]
     pub dir: PathBuf,
-    /// The environment whose variables of `stele.yaml` count.
+    /// Use this environment's variables from `stele.yaml`.
     #[arg(long, default_value = PRODUCTION)]
     pub env: String,
     /// Print JSON.
@@ -37,26 +39,26 @@ pub struct TableArgs {
     pub url: UrlArgs,
 }
 
-/// What a project says.
+/// Subcommands that describe a project.
 #[derive(Debug, Subcommand)]
 pub enum ShowCommand {
     /// List sources, seeds and derived tables.
     List(ProjectArgs),
-    /// Show one table: columns, types, tags, what it reads and who reads it.
+    /// Show a table's columns, types, tags, inputs and readers.
     Show(TableArgs),
-    /// Say what a table reads per window, what it waits for, and how its rows get in.
+    /// Explain which input ranges each window reads, what it waits for, and how its rows are written.
     Explain(TableArgs),
-    /// Print a table's SQL as it runs.
+    /// Print a table's rendered SQL.
     Render {
         #[command(flatten)]
         table: TableArgs,
-        /// With these window ends: `2026-01-01`, or `2026-01-01..2026-01-03`.
+        /// Fill in the bounds of this window: `2026-01-01`, or `2026-01-01..2026-01-03`.
         #[arg(long, value_name = "TIME")]
         window: Option<String>,
     },
     /// Print the JSON Schema of a kind of file, for editors.
     Schema {
-        /// Of which files.
+        /// The kind of project file.
         #[arg(default_value = "definition")]
         kind: Kind,
     },
@@ -85,7 +87,7 @@ pub fn schema(kind: Kind) -> Value {
     })
 }
 
-/// Does it.
+/// Runs the command.
 pub async fn run(command: ShowCommand) -> Result<ExitCode> {
     match command {
         ShowCommand::List(ProjectArgs { dir, more }) => list(&load(&dir, &more.env, &more.url).await?, &more).await?,
@@ -93,7 +95,7 @@ pub async fn run(command: ShowCommand) -> Result<ExitCode> {
             (Ok(loaded), deployed) if loaded.compiled.items().iter().any(|i| i.name == args.table) => {
                 // What the project says can be shown whatever answers there.
                 let deployed = deployed.unwrap_or_else(|e| {
-                    eprintln!("warning: it is not known what is applied: {e:#}");
+                    eprintln!("warning: cannot fetch the deployed definition: {e:#}");
                     None
                 });
                 show(&loaded, &args, deployed)?;
@@ -119,7 +121,7 @@ pub async fn run(command: ShowCommand) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-async fn list(loaded: &Loaded, more: &MoreArgs) -> Result<()> {
+async fn list(loaded: &LoadedProject, more: &CommonArgs) -> Result<()> {
     let chosen = loaded.chosen(more).await?;
     let all = describe_all(loaded);
     let tables: Vec<_> =
@@ -139,7 +141,7 @@ async fn list(loaded: &Loaded, more: &MoreArgs) -> Result<()> {
 }
 
 /// All tables of a project as JSON, sources and seeds first.
-pub fn describe_all(loaded: &Loaded) -> Vec<Value> {
+pub fn describe_all(loaded: &LoadedProject) -> Vec<Value> {
     let sources = loaded.compiled.sources.iter().map(|s| {
         json!({
             "name": s.spec.name, "kind": "source", "file": s.file, "description": s.spec.description, "owner": s.owner, "tags": s.tags,
@@ -192,7 +194,7 @@ fn describe(a: &Artifact) -> Value {
     })
 }
 
-fn show(loaded: &Loaded, args: &TableArgs, deployed: Option<Value>) -> Result<()> {
+fn show(loaded: &LoadedProject, args: &TableArgs, deployed: Option<Value>) -> Result<()> {
     let mut all = describe_all(loaded);
     let Some(table) = all.iter_mut().find(|t| t["name"] == args.table.as_str()) else {
         return loaded.artifact(&args.table).map(drop);
@@ -209,7 +211,7 @@ fn show(loaded: &Loaded, args: &TableArgs, deployed: Option<Value>) -> Result<()
         }
     }
     if !table["deployed"].is_null() {
-        println!("  applied: {}", deployed::tell(&table["deployed"], Some(&table["fingerprint"])));
+        println!("  applied: {}", deployed::describe(&table["deployed"], Some(&table["fingerprint"])));
     }
     let names = |key: &str| table[key].as_array().into_iter().flatten().filter_map(Value::as_str).collect::<Vec<_>>().join(", ");
     let readers: Vec<_> = loaded.compiled.artifacts().filter(|a| a.input(&args.table).is_some()).map(|a| a.name.as_str()).collect();

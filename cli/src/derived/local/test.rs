@@ -1,10 +1,13 @@
-//! `test`: rows in, rows out, computed here.
+//! `test`: runs a project's unit tests in this process, on fixture rows, and compares the output with the expected rows.
+//!
+//! - `bounds`: checks declared input bounds.
+//! - `create`: generates a unit test from a cluster's rows.
 
 mod bounds;
 mod create;
 
 use crate::derived::support::markdown::{block, code};
-use crate::derived::support::offline::{Loaded, ProjectArgs, load};
+use crate::derived::support::offline::{LoadedProject, ProjectArgs, load};
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use derived::definition::unit_test::UnitTest;
@@ -18,17 +21,17 @@ use std::process::ExitCode;
 pub struct TestArgs {
     #[command(flatten)]
     project: ProjectArgs,
-    /// Check declared `inputs: {back, ahead}`: windows computed from no more than that must be as from all there is, on
-    /// the rows of unit tests and on those of the cluster.
+    /// Check the declared `inputs: {back, ahead}` bounds. A window must give the same rows from the bounded input as from the full
+    /// input. The check uses both unit test fixtures and the cluster's rows.
     #[arg(long)]
     bounds: bool,
-    /// Windows of a table at most for --bounds.
+    /// The maximum number of windows that --bounds checks for each table.
     #[arg(long, default_value_t = 20, requires = "bounds")]
     samples: usize,
-    /// Write a test of this table from what a cluster has now.
+    /// Generate a unit test for this table from the cluster's current rows.
     #[arg(long, value_name = "TABLE", conflicts_with = "bounds")]
     create: Option<String>,
-    /// The window of --create: `2026-01-01`, or `2026-01-01..2026-01-03`.
+    /// The window for --create: `2026-01-01`, or `2026-01-01..2026-01-03`.
     #[arg(long, value_name = "TIME", requires = "create")]
     window: Option<String>,
 }
@@ -56,7 +59,7 @@ impl Outcome {
     }
 }
 
-/// Does it: 1 if a test does not hold.
+/// Runs the command. The exit code is 1 if a test fails.
 pub async fn run(args: TestArgs) -> Result<ExitCode> {
     let loaded = load(&args.project.dir, &args.project.more.env, &args.project.more.url).await?;
     if let Some(table) = &args.create {
@@ -81,13 +84,13 @@ pub async fn run(args: TestArgs) -> Result<ExitCode> {
 }
 
 /// The tests of these tables; `None`: all.
-fn tests(loaded: &Loaded, chosen: Option<&BTreeSet<String>>) -> Result<Vec<UnitTest>> {
+fn tests(loaded: &LoadedProject, chosen: Option<&BTreeSet<String>>) -> Result<Vec<UnitTest>> {
     let tests: Vec<_> = loaded.project.tests().collect::<Result<_, _>>().map_err(|e| anyhow!("{e}"))?;
     Ok(tests.into_iter().filter(|t: &UnitTest| chosen.is_none_or(|c| c.contains(&t.words.table))).collect())
 }
 
 /// How the tests of these tables (`None`: all) end.
-pub async fn outcomes(loaded: &Loaded, chosen: Option<&BTreeSet<String>>) -> Result<Vec<Outcome>> {
+pub async fn outcomes(loaded: &LoadedProject, chosen: Option<&BTreeSet<String>>) -> Result<Vec<Outcome>> {
     let mut outcomes = Vec::new();
     for test in tests(loaded, chosen)? {
         let faults = match one(loaded, &test).await {
@@ -116,6 +119,6 @@ fn report(outcomes: &[Outcome], as_json: bool) -> Result<ExitCode> {
 }
 
 /// What differs; nothing if the test holds.
-async fn one(loaded: &Loaded, test: &UnitTest) -> Result<String> {
+async fn one(loaded: &LoadedProject, test: &UnitTest) -> Result<String> {
     faults(&loaded.compiled, &loaded.cluster, loaded.artifact(&test.words.table)?, test).await.map_err(|e| anyhow!("{e}"))
 }

@@ -1,6 +1,8 @@
-//! `validate`: parses, renders, resolves and types everything.
+//! `validate`: parses, renders, resolves and type-checks a project, and prints its errors.
+//!
+//! With `--watch`, it polls the files and recompiles only the definitions that an edit affects.
 
-use crate::derived::support::offline::{Loaded, ProjectArgs, compiler, load_with};
+use crate::derived::support::offline::{LoadedProject, ProjectArgs, compiler, load_with};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use derived::project::{Compiler, FOLDERS, NodeState};
@@ -10,22 +12,22 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime};
 
-/// How often files are looked at for changes.
-const LOOK: Duration = Duration::from_millis(300);
-/// What has not changed for this long is written whole.
-const SETTLED: Duration = Duration::from_millis(30);
+/// The interval between checks for changed files.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// A file that has not changed for this long is assumed to be completely written.
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(30);
 
 /// Options of `validate`.
 #[derive(Clone, Debug, Args)]
 pub struct ValidateArgs {
     #[command(flatten)]
     project: ProjectArgs,
-    /// Go on, and validate what an edit changes.
+    /// Keep running, and revalidate when files change.
     #[arg(long)]
     watch: bool,
 }
 
-/// Does it.
+/// Runs the command.
 pub async fn run(args: ValidateArgs) -> Result<ExitCode> {
     let mut compiler = compiler()?;
     if !args.watch {
@@ -35,11 +37,11 @@ pub async fn run(args: ValidateArgs) -> Result<ExitCode> {
     loop {
         let stamps = stamps(&args.project.dir)?;
         if seen.as_ref() == Some(&stamps) {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
         if seen.is_some() {
-            tokio::time::sleep(SETTLED).await;
+            tokio::time::sleep(DEBOUNCE_DELAY).await;
             if self::stamps(&args.project.dir)? != stamps {
                 continue;
             }
@@ -92,7 +94,7 @@ async fn once(args: &ValidateArgs, compiler: Compiler) -> Result<(ExitCode, Comp
     Ok((ExitCode::SUCCESS, compiler))
 }
 
-fn show(loaded: &Loaded, chosen: Option<&BTreeSet<String>>) {
+fn show(loaded: &LoadedProject, chosen: Option<&BTreeSet<String>>) {
     for node in loaded.compiled.nodes.iter().filter(|n| chosen.is_none_or(|c| c.contains(&n.name))) {
         match &node.state {
             NodeState::Compiled(artifact) => {
@@ -105,7 +107,7 @@ fn show(loaded: &Loaded, chosen: Option<&BTreeSet<String>>) {
     }
 }
 
-fn as_json(loaded: &Loaded, chosen: Option<&BTreeSet<String>>, problems: &[String]) -> Value {
+fn as_json(loaded: &LoadedProject, chosen: Option<&BTreeSet<String>>, problems: &[String]) -> Value {
     let node = |n: &derived::project::Node| match &n.state {
         NodeState::Compiled(a) => json!({ "name": n.name, "file": n.file, "state": "valid", "warnings": a.warnings }),
         NodeState::Blocked(by) => json!({ "name": n.name, "file": n.file, "state": "blocked", "by": by }),

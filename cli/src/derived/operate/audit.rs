@@ -1,4 +1,4 @@
-//! `audit`: the tests of definitions, held against what a cluster has published.
+//! `audit`: runs the data tests of deployed definitions on their published rows, and prints the failures.
 
 use crate::client::{Client, UrlArgs};
 use crate::derived::support::applied::TablesArgs;
@@ -38,7 +38,7 @@ struct Test {
     keys: Vec<String>,
 }
 
-/// Does it: 2 if a test does not hold.
+/// Runs the command. The exit code is 2 if a test fails.
 pub async fn run(args: AuditArgs) -> Result<ExitCode> {
     let client = Client::new(&args.url.url)?;
     let mut found: Vec<Audited> = Vec::new();

@@ -1,6 +1,6 @@
-//! `backfill`: marks times due, and shows how far the cluster is with them.
+//! `backfill`: marks time ranges for recomputation, and optionally shows progress until they are published.
 
-use super::status::{Backfill, failed_for_good};
+use super::status::{Backfill, permanent_failure};
 use crate::client::{ChangeArgs, Client};
 use crate::derived::support::applied::{TablesArgs, TimesArgs};
 use crate::print;
@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// How often progress is asked for.
-const LOOK: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Options of `backfill`.
 #[derive(Clone, Debug, Args)]
@@ -24,13 +24,13 @@ pub struct BackfillArgs {
     tables: TablesArgs,
     #[command(flatten)]
     times: TimesArgs,
-    /// Let tables that read these times wait until all of them are published, or the table rests or fails for good.
+    /// Make downstream tables wait until the whole range is published, or until the table is paused or fails permanently.
     #[arg(long)]
     hold_downstream: bool,
-    /// Begin nothing: let tables that a backfill holds go on.
+    /// Release the downstream tables that a backfill holds, without starting a new backfill.
     #[arg(long, conflicts_with_all = ["hold_downstream", "from", "to", "wait"])]
     release: bool,
-    /// Show the progress until all is published; `stele derived status` shows it too.
+    /// Show progress until all windows are published. `stele derived status` also shows it.
     #[arg(long)]
     wait: bool,
     /// Print JSON.
@@ -45,14 +45,14 @@ struct Applied {
     backfill: Option<Backfill>,
 }
 
-/// Does it.
+/// Runs the command.
 pub async fn run(args: BackfillArgs) -> Result<ExitCode> {
     let client = args.url.client()?;
     let tables = args.tables.some(&client).await?;
     let body = json!({
         "from": args.times.from.map(Micros::to_rfc3339), "to": args.times.to.map(Micros::to_rfc3339), "hold_downstream": args.hold_downstream,
     });
-    let (verb, outcome) = if args.release { ("release", "holds nobody") } else { ("backfill", "is due again") };
+    let (verb, outcome) = if args.release { ("release", "no longer holds its readers") } else { ("backfill", "is due again") };
     for table in &tables {
         let request = client.request(Method::POST, &["derived", table, verb]);
         client.done(if args.release { request } else { request.json(&body) }).await?;
@@ -89,10 +89,10 @@ async fn follow(client: &Client, tables: &[String]) -> Result<u64> {
         bar.set_length(all);
         // Tables that are done are no longer told of.
         bar.set_position(all - windows + done);
-        if let Some(sentence) = failed_for_good(client, tables).await? {
+        if let Some(sentence) = permanent_failure(client, tables).await? {
             bar.finish_and_clear();
             bail!("{done} of {windows} windows are published; {sentence}");
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

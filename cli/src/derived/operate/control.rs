@@ -1,4 +1,4 @@
-//! Orders to the runner about tables of a cluster.
+//! Operator commands for deployed tables: `backfill`, `invalidate`, `cancel`, `verify`, `pause` and `resume`.
 
 use super::{backfill, verify};
 use crate::client::{ChangeArgs, Client};
@@ -11,13 +11,14 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
-/// Orders about tables.
+/// Subcommands that control the runs of deployed tables.
 #[derive(Debug, Subcommand)]
-pub enum OrderCommand {
-    /// Compute tables anew, or some of their times, whatever their schedules say. The cluster does it, whoever looks on.
+pub enum ControlCommand {
+    /// Recompute tables, or a time range of them, regardless of their schedules. The backfill continues after this command exits.
     #[command(visible_alias = "run")]
     Backfill(backfill::BackfillArgs),
-    /// Make times of tables due as if their inputs had changed there; schedules and intervals say when they run.
+    /// Mark a time range of tables as dirty, as if their inputs had changed. It is recomputed according to their schedules and
+    /// intervals.
     Invalidate {
         #[command(flatten)]
         tables: TablesArgs,
@@ -29,11 +30,11 @@ pub enum OrderCommand {
         #[command(flatten)]
         url: ChangeArgs,
     },
-    /// End a run, or all runs of a table, wherever they are; what they computed stays due. Exit code 2 if one was under way.
+    /// Cancel a run, or all runs of a table. Their windows remain due. Exit code 2: a run was cancelled.
     Cancel {
-        /// A run's number, or dataset.name.
+        /// A run id, or a table as dataset.name.
         run: String,
-        /// Let it begin again at once; else the table rests until `stele derived resume`.
+        /// Let the run restart immediately. Without this option, the table is paused until `stele derived resume`.
         #[arg(long)]
         again: bool,
         /// Print JSON.
@@ -42,14 +43,14 @@ pub enum OrderCommand {
         #[command(flatten)]
         url: ChangeArgs,
     },
-    /// Compare all rows of tables with what their runs have published; exit code 2 if something is wrong.
+    /// Check all stored rows of tables against what their runs published. Exit code 2: damage was found.
     Verify {
         #[command(flatten)]
         tables: TablesArgs,
-        /// Have computed anew what is wrong.
+        /// Recompute the damaged data.
         #[arg(long)]
         repair: bool,
-        /// Build a table that cannot be read anew also if it has frozen windows: they lose their rows.
+        /// Rebuild an unreadable table even if it has frozen windows. Those windows lose their rows.
         #[arg(long, requires = "repair")]
         drop_frozen: bool,
         /// Print JSON.
@@ -58,7 +59,7 @@ pub enum OrderCommand {
         #[command(flatten)]
         url: ChangeArgs,
     },
-    /// Let tables rest: their last good versions serve.
+    /// Pause the runs of tables. Their last published versions stay readable.
     Pause {
         #[command(flatten)]
         tables: TablesArgs,
@@ -68,7 +69,7 @@ pub enum OrderCommand {
         #[command(flatten)]
         url: ChangeArgs,
     },
-    /// End tables' rest, and try again what has failed.
+    /// Resume paused tables, and retry failed runs.
     Resume {
         #[command(flatten)]
         tables: TablesArgs,
@@ -80,21 +81,21 @@ pub enum OrderCommand {
     },
 }
 
-/// Does it.
-pub async fn run(command: OrderCommand) -> Result<ExitCode> {
+/// Runs the command.
+pub async fn run(command: ControlCommand) -> Result<ExitCode> {
     match command {
-        OrderCommand::Backfill(args) => return backfill::run(args).await,
-        OrderCommand::Cancel { run, again, json, url } => return cancel(&url.client()?, &run, again, json).await,
-        OrderCommand::Verify { tables, repair, drop_frozen, json, url } => {
+        ControlCommand::Backfill(args) => return backfill::run(args).await,
+        ControlCommand::Cancel { run, again, json, url } => return cancel(&url.client()?, &run, again, json).await,
+        ControlCommand::Verify { tables, repair, drop_frozen, json, url } => {
             let client = url.client()?;
             return verify::run(&client, tables.names(&client).await?, (repair, drop_frozen), json).await;
         }
-        OrderCommand::Invalidate { tables, times, json, url } => {
+        ControlCommand::Invalidate { tables, times, json, url } => {
             let range = json!({ "from": times.from.map(Micros::to_rfc3339), "to": times.to.map(Micros::to_rfc3339) });
             order(&url, &tables, "invalidate", &range, "is due", json).await?;
         }
-        OrderCommand::Pause { tables, json, url } => order(&url, &tables, "pause", &json!({}), "rests", json).await?,
-        OrderCommand::Resume { tables, json, url } => order(&url, &tables, "resume", &json!({}), "runs again", json).await?,
+        ControlCommand::Pause { tables, json, url } => order(&url, &tables, "pause", &json!({}), "is paused", json).await?,
+        ControlCommand::Resume { tables, json, url } => order(&url, &tables, "resume", &json!({}), "is resumed", json).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -121,12 +122,12 @@ async fn cancel(client: &Client, run: &str, again: bool, json: bool) -> Result<E
     if json {
         println!("{}", serde_json::to_string_pretty(&found)?);
     } else {
-        let then = if again { "it begins again" } else { "its table rests until `stele derived resume`" };
+        let then = if again { "it restarts" } else { "its table is paused until `stele derived resume`" };
         ended.iter().for_each(|r| println!("run {} of {} has ended; {then}", r["run"], r["table"].as_str().unwrap_or_default()));
         match place {
             _ if !ended.is_empty() => {}
-            "runs" => println!("run {run} was cancelled before"),
-            _ => println!("no run of {run} was under way{}", if again { "" } else { "; it rests until `stele derived resume`" }),
+            "runs" => println!("run {run} was already cancelled"),
+            _ => println!("no run of {run} was active{}", if again { "" } else { "; it is paused until `stele derived resume`" }),
         }
     }
     Ok(if ended.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(CHANGES) })

@@ -1,4 +1,4 @@
-//! What runs did, and do.
+//! `runs` and `logs`: list active and finished runs, and describe one run in detail.
 
 use crate::client::{Client, UrlArgs};
 use crate::derived::support::applied::TablesArgs;
@@ -11,17 +11,17 @@ use serde_json::Value;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// What runs did.
+/// The `runs` and `logs` subcommands.
 #[derive(Debug, Subcommand)]
 pub enum RunsCommand {
-    /// Show the runs under way, and the newest that have ended.
+    /// List active and recently finished runs.
     Runs {
         #[command(flatten)]
         tables: TablesArgs,
-        /// Only those that ended so.
+        /// List only the runs with this status.
         #[arg(long, value_parser = ["published", "unchanged", "failed", "abandoned", "cancelled"])]
         status: Option<String>,
-        /// At most so many.
+        /// The maximum number of runs to list.
         #[arg(long, default_value_t = 20)]
         limit: u32,
         /// Print JSON.
@@ -30,9 +30,9 @@ pub enum RunsCommand {
         #[command(flatten)]
         url: UrlArgs,
     },
-    /// Say what a run read, what it changed, and what it failed on; exit code 2 if it failed.
+    /// Show a run's inputs, changes and error. Exit code 2: the run failed.
     Logs {
-        /// Its number, or a table: its newest run.
+        /// A run id, or a table name for that table's newest run.
         run: String,
         /// Print JSON.
         #[arg(long)]
@@ -42,7 +42,7 @@ pub enum RunsCommand {
     },
 }
 
-/// Does it.
+/// Runs the command.
 pub async fn run(command: RunsCommand) -> Result<ExitCode> {
     match command {
         RunsCommand::Runs { tables, status, limit, json, url } => {
@@ -60,7 +60,7 @@ pub async fn run(command: RunsCommand) -> Result<ExitCode> {
             let found = find(&Client::new(&url.url)?, &run).await?;
             match json {
                 true => println!("{}", serde_json::to_string_pretty(&found)?),
-                false => print!("{}", tell(&found)),
+                false => print!("{}", describe(&found)),
             }
             Ok(if found["run"]["status"] == "failed" { ExitCode::from(CHANGES) } else { ExitCode::SUCCESS })
         }
@@ -102,11 +102,11 @@ async fn find(client: &Client, run: &str) -> Result<Value> {
 }
 
 /// A run in sentences.
-fn tell(found: &Value) -> String {
+fn describe(found: &Value) -> String {
     let (ended, under_way) = (&found["run"], &found["under_way"]);
     if ended.is_null() {
         let [run, table, runner, since] = ["run", "table", "runner", "since"].map(|key| text(&under_way[key]));
-        return format!("run {run} of {table} is under way\n  windows: {}\n  by {runner} since {since}\n", windows(&under_way["windows"]));
+        return format!("run {run} of {table} is running\n  windows: {}\n  by {runner} since {since}\n", windows(&under_way["windows"]));
     }
     let [run, table, status, reason] = ["run", "table_name", "status", "reason"].map(|key| text(&ended[key]));
     let mut out = format!("run {run} of {table}: {status} ({reason})\n");
@@ -163,7 +163,7 @@ mod tests {
         let run = json!({ "run": 7, "table_name": "a.b", "status": "failed", "reason": "late data", "duration_ms": 1500, "started_at": "then",
             "runner": "g1", "windows": [["2026-01-01T00:00:00Z", "2026-01-02T00:00:00Z"]], "rows_in": 1, "inputs": ["raw.e@4", "raw.f@5"],
             "waited_for": ["raw.e is not complete, since then"], "rows_out": 2, "rows_changed": 0, "version": 0, "error": "test 'n is not null' does not hold for 1 row: (id = 'x')" });
-        let said = tell(&json!({ "run": run, "under_way": null }));
+        let said = describe(&json!({ "run": run, "under_way": null }));
         for line in [
             "run 7 of a.b: failed (late data)",
             "  windows: 2026-01-01 … 2026-01-02",

@@ -1,4 +1,4 @@
-//! Where derived tables stand.
+//! `status`: prints the state and freshness of deployed tables. Other commands use this module to wait for freshness.
 
 use crate::client::{Client, UrlArgs};
 use crate::derived::support::applied::TablesArgs;
@@ -15,19 +15,19 @@ use serde_json::Value;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// One request of a wait for freshness answers after this time at the latest, so that progress can be shown.
-const STATUS_WAIT: Duration = Duration::from_millis(500);
-/// For the run log to tell of a published run.
-const LOG_PATIENCE: Duration = Duration::from_secs(5);
+/// The long-poll timeout of one status request. It is short so that progress can be shown.
+const LONG_POLL_TIMEOUT: Duration = Duration::from_millis(500);
+/// The maximum wait for a published run to appear in `system.runs`.
+const RUN_LOG_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What goes on.
+/// The `status` subcommand.
 #[derive(Debug, Subcommand)]
 pub enum StatusCommand {
-    /// Show where derived tables stand.
+    /// Show the state and freshness of derived tables.
     Status {
         #[command(flatten)]
         tables: TablesArgs,
-        /// Wait until they have all that was sent so far; fail if one cannot.
+        /// Wait until the tables include all rows written so far. Fail if a table cannot catch up.
         #[arg(long)]
         wait: bool,
         /// Print JSON.
@@ -155,7 +155,7 @@ impl TableStatus {
     }
 }
 
-/// Does it.
+/// Runs the command.
 pub async fn run(command: StatusCommand) -> Result<ExitCode> {
     let StatusCommand::Status { tables, wait, json, url } = command;
     let client = Client::new(&url.url)?;
@@ -171,7 +171,7 @@ pub async fn wait_fresh(client: &Client, tables: &[String]) -> Result<Option<Str
     let began = Instant::now();
     loop {
         let waited = began.elapsed();
-        let status = status(client, tables, Some(STATUS_WAIT)).await?;
+        let status = status(client, tables, Some(LONG_POLL_TIMEOUT)).await?;
         let is_fresh = |t: &TableStatus| t.state == "fresh" && (t.awaited.is_empty() || status.settled);
         let not_fresh: Vec<_> = status.tables.iter().filter(|t| !is_fresh(t) && !t.has_all_but(waited)).collect();
         let Some(first) = not_fresh.first() else {
@@ -187,19 +187,19 @@ pub async fn wait_fresh(client: &Client, tables: &[String]) -> Result<Option<Str
             status.tables.len() - not_fresh.len(),
             status.tables.len(),
             first.table,
-            if first.state == "fresh" { "what it reads comes first" } else { &first.state }
+            if first.state == "fresh" { "waiting for its inputs" } else { &first.state }
         ));
     }
 }
 
-/// Why nothing becomes of these tables by itself any more, if so.
-pub async fn failed_for_good(client: &Client, tables: &[String]) -> Result<Option<String>> {
-    Ok(status(client, tables, Some(STATUS_WAIT)).await?.stuck().map(explain))
+/// Explains why these tables cannot become fresh without intervention, or returns `None` if they can.
+pub async fn permanent_failure(client: &Client, tables: &[String]) -> Result<Option<String>> {
+    Ok(status(client, tables, Some(LONG_POLL_TIMEOUT)).await?.stuck().map(explain))
 }
 
 fn explain(table: &TableStatus) -> String {
     let why = match (table.state.as_str(), table.why()) {
-        ("paused", _) => format!("it rests; `stele derived resume {}` ends that", table.table),
+        ("paused", _) => format!("it is paused; run `stele derived resume {}`", table.table),
         (state, Some(why)) => format!("{state}: {why}"),
         (state, None) => state.to_owned(),
     };
@@ -213,7 +213,7 @@ async fn wait_logged(client: &Client, status: &Status) -> Result<()> {
     // Runs lie by their tables: of all others nothing is read.
     let logged = format!("select run from {} where table_name = '{table}' and run = {run}", system_for(table, RUNS_TABLE));
     let began = Instant::now();
-    while began.elapsed() < LOG_PATIENCE && sql::grid(client, &logged).await?.rows.is_empty() {
+    while began.elapsed() < RUN_LOG_TIMEOUT && sql::grid(client, &logged).await?.rows.is_empty() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     Ok(())

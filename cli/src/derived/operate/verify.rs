@@ -1,4 +1,4 @@
-//! Whether tables hold what their runs have published.
+//! `verify`: asks the gateway to check stored rows against what runs published, and optionally to repair them.
 
 use crate::client::Client;
 use crate::exit::CHANGES;
@@ -40,7 +40,7 @@ pub async fn run(client: &Client, tables: Vec<String>, (repair, drop_frozen): (b
             grid.push(vec![v.table.clone(), v.state.clone(), v.rows.to_string(), error, print::windows(&v.lost), repair]);
         }
         print!("{}", grid.render("", 160));
-        println!("{} looked at", print::count(found.len() as u64, "table"));
+        println!("{} verified", print::count(found.len() as u64, "table"));
     }
     Ok(if found.iter().all(|v| v.state == "sound") { ExitCode::SUCCESS } else { ExitCode::from(CHANGES) })
 }

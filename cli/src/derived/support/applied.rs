@@ -1,4 +1,4 @@
-//! Derived tables of a cluster, named or chosen.
+//! Table selection: resolves names or `--select` terms to deployed tables, and defines the time range options.
 
 use crate::client::Client;
 use anyhow::{Result, bail};
@@ -11,9 +11,10 @@ use serde_json::Value;
 /// Which tables of a cluster.
 #[derive(Clone, Debug, Args)]
 pub struct TablesArgs {
-    /// dataset.name
+    /// The tables, as dataset.name.
     pub tables: Vec<String>,
-    /// Choose tables: names (`app.*`), `tag:`, `owner:`, `path:`; `+t` with all it reads, `t+` with all that reads it.
+    /// Select tables by name (`app.*`), `tag:`, `owner:` or `path:`. `+t` adds the upstream tables of t, and `t+` its downstream
+    /// tables.
     #[arg(long, value_name = "TERMS", value_parser = terms, conflicts_with = "tables")]
     pub select: Option<String>,
 }
@@ -21,10 +22,10 @@ pub struct TablesArgs {
 /// Times of tables.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct TimesArgs {
-    /// From here on [default: the beginning].
+    /// The start of the time range, inclusive [default: no lower bound].
     #[arg(long, value_parser = Micros::parse, value_name = "TIME")]
     pub from: Option<Micros>,
-    /// Before this [default: the end].
+    /// The end of the time range, exclusive [default: no upper bound].
     #[arg(long, value_parser = Micros::parse, value_name = "TIME")]
     pub to: Option<Micros>,
 }
@@ -49,7 +50,7 @@ impl TablesArgs {
         let names: Vec<String> = names.collect();
         // To callers, no name at all may mean every table.
         if let Some(select) = self.select.as_ref().filter(|_| names.is_empty()) {
-            bail!("--select '{select}' chooses no derived table");
+            bail!("--select '{select}' matches no derived table");
         }
         Ok(names)
     }
@@ -59,10 +60,10 @@ impl TablesArgs {
         if self.select.is_some() { self.names(client).await } else { Ok(self.tables.clone()) }
     }
 
-    /// As [`Self::names`], for what nobody does to all tables unasked.
+    /// Like [`Self::names`], but fails if no table is named or selected. It protects commands that must not default to all tables.
     pub async fn some(&self, client: &Client) -> Result<Vec<String>> {
         if self.tables.is_empty() && self.select.is_none() {
-            bail!("say which tables: name them, or choose with --select; '*' chooses all");
+            bail!("no tables given: name them, or use --select ('*' selects all)");
         }
         // A wrong name among several must not leave the order half done.
         for name in self.tables.iter().skip(1) {

@@ -1,6 +1,6 @@
-//! The definition that a cluster has of a table, and whose it is.
+//! Fetches a table's deployed definition, and describes who applied it and from which commit.
 
-use crate::client::{Client, Refused, Unreachable, UrlArgs, made_by};
+use crate::client::{Client, ErrorResponse, Unreachable, UrlArgs, made_by};
 use anyhow::Result;
 use serde_json::{Map, Value};
 use std::path::Path;
@@ -18,13 +18,13 @@ pub async fn deployed(url: &UrlArgs, table: &str, dir: &Path) -> Result<Option<V
             said.insert("commit_author".to_owned(), author.into());
             Ok(Some(said.into()))
         }
-        Err(e) if e.is::<Unreachable>() || e.downcast_ref::<Refused>().is_some_and(|r| r.status.as_u16() == 404) => Ok(None),
+        Err(e) if e.is::<Unreachable>() || e.downcast_ref::<ErrorResponse>().is_some_and(|r| r.status.as_u16() == 404) => Ok(None),
         Err(e) => Err(e),
     }
 }
 
 /// Since when it is applied, whose change that was, and whether a project of this fingerprint says the same.
-pub fn tell(deployed: &Value, project: Option<&Value>) -> String {
+pub fn describe(deployed: &Value, project: Option<&Value>) -> String {
     let text = |key: &str| deployed["applied_by"][key].as_str().filter(|t| !t.is_empty());
     let mut out = deployed["applied_at"].as_str().unwrap_or_default().to_owned();
     // Who follows a repository applies in the name of its authors.
@@ -33,7 +33,7 @@ pub fn tell(deployed: &Value, project: Option<&Value>) -> String {
         out.extend(said.into_iter().flat_map(|t| [before, t]));
     }
     if project.is_some_and(|fingerprint| deployed["fingerprint"] != *fingerprint) {
-        out.push_str(" (the project says something else by now)");
+        out.push_str(" (the project's definition now differs)");
     }
     out
 }
@@ -44,7 +44,7 @@ pub fn show(table: &str, deployed: &Value, json: bool) -> Result<()> {
         println!("{}", serde_json::to_string_pretty(deployed)?);
         return Ok(());
     }
-    println!("{table}\n  applied: {}\n", tell(deployed, None));
+    println!("{table}\n  applied: {}\n", describe(deployed, None));
     let [yaml, source] = ["yaml", "source"].map(|key| deployed[key].as_str().unwrap_or_default().trim_end());
     println!("{yaml}");
     // Inline SQL is there already.
@@ -63,10 +63,10 @@ mod tests {
     fn who_has_applied_it_is_told_apart_from_who_has_written_it() {
         let applied = |who: &str| {
             let by = json!({ "who": who, "why": "asked for", "commit": "c0ffee" });
-            tell(&json!({ "applied_at": "then", "applied_by": by, "commit_author": "Ann <a@b>", "fingerprint": "f" }), Some(&"f".into()))
+            describe(&json!({ "applied_at": "then", "applied_by": by, "commit_author": "Ann <a@b>", "fingerprint": "f" }), Some(&"f".into()))
         };
         assert_eq!(applied("bob"), "then by bob, commit c0ffee of Ann <a@b>: asked for");
         assert_eq!(applied("Ann <a@b>"), "then by Ann <a@b>, commit c0ffee: asked for");
-        assert_eq!(tell(&json!({ "applied_at": "then", "applied_by": null, "commit_author": null }), None), "then");
+        assert_eq!(describe(&json!({ "applied_at": "then", "applied_by": null, "commit_author": null }), None), "then");
     }
 }

@@ -1,4 +1,4 @@
-//! Runs git with a timeout, and leaves no process behind.
+//! Runs git commands with a timeout, and terminates their child processes on timeout or cancellation.
 
 use anyhow::{Context, Result, bail};
 use std::path::Path;
@@ -10,7 +10,7 @@ use tokio::process::Command;
 /// Automatic maintenance stays in the foreground. Detached, it would become a zombie when this process is PID 1 of a container.
 const CONFIG: [&str; 4] = ["-c", "gc.autoDetach=false", "-c", "maintenance.autoDetach=false"];
 /// After SIGTERM, git has this long to remove its lock files before it is killed.
-const GRACE: Duration = Duration::from_secs(2);
+const TERMINATE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The `git` command.
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +34,7 @@ impl Git {
         let mut tree = ProcessTree(pid);
         let Ok(done) = tokio::time::timeout(self.timeout, &mut output).await else {
             drop(tree);
-            let _ = tokio::time::timeout(GRACE, output).await;
+            let _ = tokio::time::timeout(TERMINATE_TIMEOUT, output).await;
             bail!("git {verb} did not finish within {} s: check the remote, or raise --git-timeout", self.timeout.as_secs());
         };
         tree.0 = None;

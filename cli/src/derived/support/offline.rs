@@ -1,7 +1,9 @@
-//! A project on this machine, compiled here: what commands without a cluster work on.
+//! Local compilation: reads a project's folder and compiles it in this process.
+//!
+//! If the project reads tables that it does not declare, their schemas come from the gateway when one is reachable.
 
 use super::plan_output::Plan;
-use super::upload::Sent;
+use super::upload::DeployRequest;
 use crate::client::{Client, Unreachable, UrlArgs};
 use crate::project::Project;
 use anyhow::{Context, Result, anyhow, bail};
@@ -24,16 +26,17 @@ pub struct ProjectArgs {
     #[arg(default_value = ".")]
     pub dir: PathBuf,
     #[command(flatten)]
-    pub more: MoreArgs,
+    pub more: CommonArgs,
 }
 
-/// What all commands on projects take.
+/// Options that all commands on a whole project share.
 #[derive(Clone, Debug, Args)]
-pub struct MoreArgs {
-    /// Only these tables: names (`app.*`), `tag:`, `owner:`, `path:`, `changed` (against production); `+t` with all it reads, `t+` with all that reads it.
+pub struct CommonArgs {
+    /// Select tables by name (`app.*`), `tag:`, `owner:`, `path:` or `changed` (compared with production). `+t` adds the upstream
+    /// tables of t, and `t+` its downstream tables.
     #[arg(long, value_name = "TERMS", value_parser = Selection::parse)]
     pub select: Option<Selection>,
-    /// The environment whose variables of `stele.yaml` count.
+    /// Use this environment's variables from `stele.yaml`.
     #[arg(long, default_value = PRODUCTION)]
     pub env: String,
     /// Print JSON.
@@ -43,9 +46,9 @@ pub struct MoreArgs {
     pub url: UrlArgs,
 }
 
-/// A compiled project.
+/// A locally compiled project.
 #[derive(Debug)]
-pub struct Loaded {
+pub struct LoadedProject {
     /// Where it lies.
     dir: PathBuf,
     /// Its files.
@@ -62,19 +65,19 @@ pub fn compiler() -> Result<Compiler> {
 }
 
 /// Compiles a project with the variables of an environment. What it reads and does not declare is asked of the gateway, if one answers.
-pub async fn load(dir: &Path, environment: &str, url: &UrlArgs) -> Result<Loaded> {
+pub async fn load(dir: &Path, environment: &str, url: &UrlArgs) -> Result<LoadedProject> {
     let (loaded, _) = load_with(compiler()?, dir, environment, url).await?;
     Ok(loaded)
 }
 
 /// As [`load`], with a compiler that may have compiled an earlier state.
-pub async fn load_with(mut compiler: Compiler, dir: &Path, environment: &str, url: &UrlArgs) -> Result<(Loaded, Compiler)> {
+pub async fn load_with(mut compiler: Compiler, dir: &Path, environment: &str, url: &UrlArgs) -> Result<(LoadedProject, Compiler)> {
     let files = Project::folder(dir)?;
     files.definitions()?;
     let project = files.all().in_environment(environment);
     let compiled = compiler.compile(&project, &[]);
     if compiled.unknown.is_empty() {
-        return Ok((Loaded { dir: dir.to_owned(), project, compiled, cluster: Vec::new() }, compiler));
+        return Ok((LoadedProject { dir: dir.to_owned(), project, compiled, cluster: Vec::new() }, compiler));
     }
     let cluster = match raw_tables(&Client::new(&url.url)?).await {
         Ok(tables) => tables,
@@ -82,7 +85,7 @@ pub async fn load_with(mut compiler: Compiler, dir: &Path, environment: &str, ur
         Err(e) => return Err(e),
     };
     let compiled = compiler.compile(&project, &cluster);
-    Ok((Loaded { dir: dir.to_owned(), project, compiled, cluster }, compiler))
+    Ok((LoadedProject { dir: dir.to_owned(), project, compiled, cluster }, compiler))
 }
 
 async fn raw_tables(client: &Client) -> Result<Vec<Table>> {
@@ -95,17 +98,17 @@ async fn raw_tables(client: &Client) -> Result<Vec<Table>> {
     raw.map(table).collect()
 }
 
-impl Loaded {
+impl LoadedProject {
     /// The names that a selection chooses; `None`: all.
-    pub async fn chosen(&self, more: &MoreArgs) -> Result<Option<BTreeSet<String>>> {
+    pub async fn chosen(&self, more: &CommonArgs) -> Result<Option<BTreeSet<String>>> {
         let Some(select) = &more.select else { return Ok(None) };
         let changed = if select.asks_for_changes() { Some(self.changed(more).await.context("--select changed")?) } else { None };
         select.choose(&self.compiled.items(), changed.as_ref()).map(Some).map_err(|e| anyhow!("--select: {e}"))
     }
 
     /// The names of what differs from production.
-    async fn changed(&self, more: &MoreArgs) -> Result<BTreeSet<String>> {
-        let sent = Sent { files: Project::folder(&self.dir)?.definitions()?, variables_of: Some(more.env.clone()), ..Sent::default() };
+    async fn changed(&self, more: &CommonArgs) -> Result<BTreeSet<String>> {
+        let sent = DeployRequest { files: Project::folder(&self.dir)?.definitions()?, variables_of: Some(more.env.clone()), ..DeployRequest::default() };
         let plan: Plan = Client::new(&more.url.url)?.put_json(Method::POST, &["derived", "plan"], &sent).await?;
         Ok(plan.changes().filter(|(how, _)| *how != "unchanged").map(|(_, name)| name.to_owned()).collect())
     }
@@ -126,12 +129,12 @@ impl Loaded {
             Some(NodeState::Failed(problem)) => bail!("{problem}"),
             Some(NodeState::Blocked(by)) => {
                 let causes: Vec<_> = self.problems(None).iter().map(ToString::to_string).collect();
-                bail!("'{name}' reads what is wrong: {}\n{}", by.join(", "), causes.join("\n"))
+                bail!("'{name}' reads invalid tables: {}\n{}", by.join(", "), causes.join("\n"))
             }
             None => {
                 let items = self.compiled.items();
                 if items.iter().any(|i| i.name == name) {
-                    bail!("there is no definition of '{name}': it is a source or a seed, which no SQL makes");
+                    bail!("there is no definition of '{name}': it is a source or a seed, not a derived table");
                 }
                 let near: Vec<_> = items.iter().filter(|i| strsim::jaro_winkler(&i.name, name) > 0.8).map(|i| i.name.as_str()).collect();
                 let hint = if near.is_empty() {

@@ -1,33 +1,34 @@
-//! What becomes of windows that were computed before their definition changed.
+//! Forward-only changes and frozen windows: the options that decide whether existing windows keep their rows after a definition
+//! changes.
 
 use clap::Args;
 use common::time::Micros;
 use serde::{Deserialize, Serialize};
 
-/// As options.
+/// Options for windows that were computed before a definition changed.
 #[derive(Clone, Debug, Default, Args)]
 pub struct OldWindows {
-    /// Windows that cannot be computed anew, as an input no longer holds all that they read, keep their rows; new columns are null.
+    /// Keep the rows of frozen windows, which cannot be recomputed because their input rows are gone. New columns are null in them.
     #[arg(long, conflicts_with = "drop_frozen")]
     keep_frozen: bool,
-    /// Such windows lose their rows.
+    /// Delete the rows of frozen windows.
     #[arg(long)]
     drop_frozen: bool,
-    /// Windows before this time keep the rows that they have, whatever changes.
+    /// Apply the change only from this time on. Earlier windows keep their rows.
     #[arg(long, value_parser = Micros::parse, value_name = "FROM")]
     forward_only: Option<Micros>,
 }
 
-/// As the gateway takes them.
+/// The request fields for [`OldWindows`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Choice {
+pub struct OldWindowFields {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     frozen: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     forward_only: Option<String>,
 }
 
-impl From<&OldWindows> for Choice {
+impl From<&OldWindows> for OldWindowFields {
     fn from(old: &OldWindows) -> Self {
         let frozen = match (old.keep_frozen, old.drop_frozen) {
             (true, _) => Some("keep".to_owned()),

@@ -1,7 +1,7 @@
-//! A plan as the gateway makes it, on screen and in a file.
+//! Change plans: decodes the gateway's plan, renders it as text or Markdown, and saves it to a file with its request.
 
 use super::markdown::{cell, code_cell};
-use super::upload::Sent;
+use super::upload::DeployRequest;
 use crate::print::{self, Grid};
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
@@ -75,7 +75,7 @@ struct Entry {
 
 impl Entry {
     /// How it differs, at its gravest: whoever reads a table by its old name finds nothing there any more.
-    fn gravest(&self) -> &str {
+    fn most_severe_change(&self) -> &str {
         if self.renamed_from.is_some() { "renamed" } else { &self.change }
     }
 
@@ -90,9 +90,9 @@ impl Entry {
         let parts = [
             self.renamed_from.as_ref().map(|old| format!("was {old}")),
             listed("new:", &self.columns_added),
-            listed("lost or other:", &self.columns_lost),
+            listed("dropped or changed:", &self.columns_lost),
             windows,
-            (self.frozen > 0).then(|| format!("{} cannot be", print::count(self.frozen, "window"))),
+            (self.frozen > 0).then(|| format!("{} frozen", print::count(self.frozen, "window"))),
             bytes,
             listed("read by", &self.affects),
             listed("waits for", &self.blocked_by),
@@ -107,8 +107,8 @@ impl Plan {
         if self.problems.is_empty() { Ok(()) } else { bail!(self.problems.join("\n")) }
     }
 
-    /// Whether tables that serve get another form, or are retired.
-    pub fn is_grave(&self) -> bool {
+    /// Whether the plan has a breaking change, rebuilds a seed, or retires a table.
+    pub fn is_breaking(&self) -> bool {
         let is_rebuilt = self.seeds.iter().any(|s| s.status == "rebuilt");
         is_rebuilt || self.tables.iter().any(|t| matches!(t.change.as_str(), "breaking" | "removed"))
     }
@@ -118,7 +118,7 @@ impl Plan {
         let created = self.created().map(|name| ("created", name.as_str()));
         let seeds = self.seeds.iter().map(|s| (s.status.as_str(), s.name.as_str()));
         let sources = self.change.iter().map(|s| (s.change.as_str(), s.name.as_str()));
-        created.chain(sources).chain(seeds).chain(self.tables.iter().map(|t| (t.gravest(), t.name.as_str())))
+        created.chain(sources).chain(seeds).chain(self.tables.iter().map(|t| (t.most_severe_change(), t.name.as_str())))
     }
 
     /// Sources that are created; tables of seeds are told of as such.
@@ -134,7 +134,7 @@ impl Plan {
     /// What differs: how, what, and what there is to say of it.
     fn lines(&self) -> Vec<[String; 3]> {
         let mut lines: Vec<_> = self.created().map(|source| ["created".into(), source.clone(), "source".into()]).collect();
-        let sources = self.change.iter().map(|s| [s.change.clone(), s.name.clone(), format!("source: other {}", s.keys.join(", "))]);
+        let sources = self.change.iter().map(|s| [s.change.clone(), s.name.clone(), format!("source: changed {}", s.keys.join(", "))]);
         lines.extend(sources);
         for seed in self.seeds.iter().filter(|s| s.status != "unchanged") {
             let rows = format!("seed: {} written, {} deleted", print::count(seed.written, "row"), seed.deleted);
@@ -170,12 +170,12 @@ impl Plan {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct PlanFile {
     plan: Plan,
-    sent: Sent,
+    sent: DeployRequest,
 }
 
 impl PlanFile {
     /// This plan of these files.
-    pub fn new(plan: &Plan, sent: &Sent) -> Self {
+    pub fn new(plan: &Plan, sent: &DeployRequest) -> Self {
         Self { plan: plan.clone(), sent: sent.clone() }
     }
 
@@ -193,7 +193,7 @@ impl PlanFile {
     }
 
     /// What to send, and the plan of it.
-    pub fn into_parts(self) -> (Sent, Plan) {
+    pub fn into_parts(self) -> (DeployRequest, Plan) {
         (self.sent, self.plan)
     }
 }

@@ -1,6 +1,6 @@
-//! Definitions sent to a gateway, and what it found in them.
+//! Uploads a project's definitions to a gateway, and prints the result for each table.
 
-use super::old_windows::Choice;
+use super::old_windows::OldWindowFields;
 use crate::client::Client;
 use crate::project::Definitions;
 use anyhow::{Result, bail};
@@ -55,9 +55,9 @@ pub struct Finding {
     warnings: Vec<String>,
 }
 
-/// Definitions with where they belong.
+/// The body of a plan or apply request: a project's files and the deployment options.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Sent {
+pub struct DeployRequest {
     /// By path.
     pub files: Definitions,
     /// Empty: production.
@@ -69,7 +69,7 @@ pub struct Sent {
     pub prune: bool,
     /// What becomes of windows that were computed before.
     #[serde(flatten)]
-    pub old: Choice,
+    pub old: OldWindowFields,
     /// How an environment reads what it shares with production.
     #[serde(default)]
     pub inputs: Inputs,
@@ -79,19 +79,19 @@ pub struct Sent {
     /// Only these definitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub select: Option<String>,
-    /// Refused once definitions are others than a plan was based on.
+    /// The base of the plan. The apply fails if the deployed definitions have changed since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub base: Option<u64>,
 }
 
 /// Sends definitions to be validated or applied.
-pub async fn send(client: &Client, verb: &str, sent: &Sent) -> Result<Findings> {
+pub async fn send(client: &Client, verb: &str, sent: &DeployRequest) -> Result<Findings> {
     client.put_json(Method::POST, &["derived", verb], sent).await
 }
 
 /// Applies definitions; gives the names of their tables.
 pub async fn apply(client: &Client, files: &Definitions) -> Result<Vec<String>> {
-    let sent = Sent { files: files.clone(), ..Sent::default() };
+    let sent = DeployRequest { files: files.clone(), ..DeployRequest::default() };
     Ok(send(client, "apply", &sent).await?.tables.into_iter().map(|t| t.name).collect())
 }
 

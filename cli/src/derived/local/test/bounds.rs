@@ -1,8 +1,10 @@
-//! `test --bounds`: the author's promise that a window needs no more of an input than `back` and `ahead` around it.
+//! `test --bounds`: checks that a window needs no input rows outside its declared `back` and `ahead` bounds.
+//!
+//! Sample windows are computed twice, from the bounded input and from the full input. The results must be equal.
 
 use super::Outcome;
-use crate::client::{Client, Refused, Unreachable};
-use crate::derived::support::offline::{Loaded, ProjectArgs};
+use crate::client::{Client, ErrorResponse, Unreachable};
+use crate::derived::support::offline::{LoadedProject, ProjectArgs};
 use crate::print;
 use crate::project::Project;
 use anyhow::{Result, anyhow};
@@ -17,7 +19,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Computes windows of tested tables twice: from what they say that they read, and from all there is.
-pub async fn on_fixtures(loaded: &Loaded, tests: &[UnitTest], samples: usize) -> Result<Vec<Outcome>> {
+pub async fn on_fixtures(loaded: &LoadedProject, tests: &[UnitTest], samples: usize) -> Result<Vec<Outcome>> {
     let mut outcomes = Vec::new();
     for test in tests {
         let artifact = loaded.artifact(&test.words.table)?;
@@ -34,7 +36,7 @@ pub async fn on_fixtures(loaded: &Loaded, tests: &[UnitTest], samples: usize) ->
 }
 
 /// The same with a cluster's rows, for the tables that declare bounds (`None`: for all of them). Says so where that cannot be done.
-pub async fn on_cluster(loaded: &Loaded, project: &ProjectArgs, chosen: Option<&BTreeSet<String>>, samples: usize) -> Result<Vec<Outcome>> {
+pub async fn on_cluster(loaded: &LoadedProject, project: &ProjectArgs, chosen: Option<&BTreeSet<String>>, samples: usize) -> Result<Vec<Outcome>> {
     let (client, files) = (Client::new(&project.more.url.url)?, Project::folder(&project.dir)?.definitions()?);
     let is_wanted = |a: &&Artifact| chosen.is_none_or(|c| c.contains(&a.name)) && a.inputs.iter().any(|input| input.declared);
     let mut outcomes = Vec::new();
@@ -45,10 +47,10 @@ pub async fn on_cluster(loaded: &Loaded, project: &ProjectArgs, chosen: Option<&
         let faults = match client.put_json::<Value>(Method::POST, &["derived", "bounds"], &asked).await {
             Err(e) if e.is::<Unreachable>() || is_not_there(&e) => Err(e.to_string()),
             Err(e) => Ok(format!("{e:#}\n")),
-            Ok(found) if found["windows"] == 0 => Err("its inputs have none".to_owned()),
+            Ok(found) if found["windows"] == 0 => Err("its inputs have no rows".to_owned()),
             Ok(found) if found["wrong"] == json!([]) => Ok(String::new()),
             Ok(found) => {
-                Ok(format!("{}: rows are others from {} than from all there is\n", print::windows(&found["wrong"]), declared(artifact)))
+                Ok(format!("{}: rows differ between the bounded input {} and the full input\n", print::windows(&found["wrong"]), declared(artifact)))
             }
         };
         match faults {
@@ -61,10 +63,10 @@ pub async fn on_cluster(loaded: &Loaded, project: &ProjectArgs, chosen: Option<&
 
 /// Whether the cluster lacks what a definition reads, as it is in these files.
 fn is_not_there(e: &anyhow::Error) -> bool {
-    e.downcast_ref::<Refused>().is_some_and(|refused| refused.status == StatusCode::CONFLICT)
+    e.downcast_ref::<ErrorResponse>().is_some_and(|refused| refused.status == StatusCode::CONFLICT)
 }
 
-async fn one(loaded: &Loaded, artifact: &Artifact, test: &UnitTest, samples: usize) -> Result<String> {
+async fn one(loaded: &LoadedProject, artifact: &Artifact, test: &UnitTest, samples: usize) -> Result<String> {
     let table = Arc::new(made_by(artifact).map_err(|e| anyhow!("{e}"))?);
     let rehearsal = rehearsal(&loaded.compiled, &loaded.cluster, artifact, test).map_err(|e| anyhow!("{e}"))?;
     let key: Vec<String> = table.key.iter().filter(|p| !p.hidden).map(|p| p.name.clone()).collect();
@@ -75,7 +77,7 @@ async fn one(loaded: &Loaded, artifact: &Artifact, test: &UnitTest, samples: usi
         let found = diff(&key, whole, narrowed);
         if !found.is_empty() {
             faults.push_str(&format!(
-                "window {} to {} is other from {} than from all there is:\n{found}",
+                "window {} to {} differs between the bounded input {} and the full input:\n{found}",
                 window.0,
                 window.1,
                 declared(artifact)

@@ -1,8 +1,8 @@
-//! `test --create`: a test of a table as it is in a cluster now.
+//! `test --create`: generates a unit test file from a table's current input and output rows in a cluster.
 
 use crate::client::{Client, NDJSON};
 use crate::derived::local::show::range;
-use crate::derived::support::offline::{Loaded, ProjectArgs};
+use crate::derived::support::offline::{LoadedProject, ProjectArgs};
 use crate::exit::CHANGES;
 use anyhow::{Context, Result, bail};
 use common::time::{Micros, TimeRange};
@@ -10,15 +10,15 @@ use derived::Artifact;
 use derived::definition::unit_test::{FixtureRow, TestWindow, UnitTestFile};
 use std::process::ExitCode;
 
-/// Rows of an input in a test at most: more are no example.
-const ROWS: usize = 500;
+/// The maximum number of rows of one table in a generated test. More would not be readable.
+const MAX_FIXTURE_ROWS: usize = 500;
 
 /// Writes `tests/<table>_<start>.yaml`.
-pub async fn run(loaded: &Loaded, project: &ProjectArgs, table: &str, window: Option<&str>) -> Result<ExitCode> {
+pub async fn run(loaded: &LoadedProject, project: &ProjectArgs, table: &str, window: Option<&str>) -> Result<ExitCode> {
     let artifact = loaded.artifact(table)?;
     let window = match (&artifact.window, window) {
-        (Some(_), None) => bail!("'{table}' has windows: say which one, as in --window 2026-01-01"),
-        (None, Some(_)) => bail!("'{table}' has no windows: leave --window out"),
+        (Some(_), None) => bail!("'{table}' has windows: choose one, as in --window 2026-01-01"),
+        (None, Some(_)) => bail!("'{table}' has no windows: omit --window"),
         (_, text) => text.map(|text| range(artifact, text)).transpose()?,
     };
     let client = Client::new(&project.more.url.url)?;
@@ -44,14 +44,14 @@ pub async fn run(loaded: &Loaded, project: &ProjectArgs, table: &str, window: Op
     }
     let filter = window.and_then(|window| published(artifact, window));
     if matches!(artifact.strategy, derived::artifact::Strategy::Merge(_)) {
-        bail!("'{table}' merges: what it shows comes of all windows, so no window of it is a test; write one by hand");
+        bail!("'{table}' merges the rows of all windows, so a test cannot be generated from one window; write one by hand");
     }
     words.expect = rows(&client, loaded, table, filter.as_deref()).await?;
     let start = window.map(|(start, _)| format!("_{}", start.to_rfc3339().chars().take(10).collect::<String>())).unwrap_or_default();
     let folder = if project.dir.join("derived").is_dir() { project.dir.join("tests") } else { project.dir.join("../tests") };
     let path = folder.join(format!("{}{start}.yaml", table.replace('.', "_")));
-    anyhow::ensure!(!path.exists(), "'{}' is there already: nothing was written", path.display());
-    std::fs::create_dir_all(&folder).with_context(|| format!("cannot make the folder '{}'", folder.display()))?;
+    anyhow::ensure!(!path.exists(), "'{}' already exists: nothing was written", path.display());
+    std::fs::create_dir_all(&folder).with_context(|| format!("cannot create the folder '{}'", folder.display()))?;
     std::fs::write(&path, serde_yaml_ng::to_string(&words)?).with_context(|| format!("cannot write '{}'", path.display()))?;
     println!("{}: {} rows expected", path.display(), words.expect.len());
     if !private.is_empty() {
@@ -61,7 +61,7 @@ pub async fn run(loaded: &Loaded, project: &ProjectArgs, table: &str, window: Op
 }
 
 /// The columns of a table that have privacy tags.
-fn tagged(loaded: &Loaded, table: &str) -> Vec<String> {
+fn tagged(loaded: &LoadedProject, table: &str) -> Vec<String> {
     match loaded.artifact(table) {
         Ok(artifact) => artifact.columns.iter().filter(|c| !c.tags.is_empty()).map(|c| c.name.clone()).collect(),
         Err(_) => {
@@ -96,20 +96,20 @@ fn within(column: &str, date: bool, times: TimeRange) -> String {
     if ends.is_empty() { "true".into() } else { format!("(\"{column}\" is null or ({}))", ends.join(" and ")) }
 }
 
-async fn rows(client: &Client, loaded: &Loaded, table: &str, filter: Option<&str>) -> Result<Vec<FixtureRow>> {
+async fn rows(client: &Client, loaded: &LoadedProject, table: &str, filter: Option<&str>) -> Result<Vec<FixtureRow>> {
     let filter = filter.map(|f| format!("where {f}")).unwrap_or_default();
     let known = loaded.table(table);
     let attributes = known.as_ref().and_then(|t| t.undeclared.and_then(|id| t.family_by_id(id))).map(|f| f.name.as_str());
-    let answer = client.sql(&format!("select * from {table} {filter} limit {}", ROWS + 1), NDJSON).await?;
-    let text = answer.text().await.context("the answer broke off")?;
+    let answer = client.sql(&format!("select * from {table} {filter} limit {}", MAX_FIXTURE_ROWS + 1), NDJSON).await?;
+    let text = answer.text().await.context("the response was interrupted")?;
     let rows = text.lines().filter(|l| !l.trim().is_empty()).map(|line| {
-        let row: FixtureRow = serde_json::from_str(line).context("a row of the answer is no JSON object")?;
+        let row: FixtureRow = serde_json::from_str(line).context("a row of the response is not a JSON object")?;
         Ok(flattened(row, attributes))
     });
     let rows: Vec<FixtureRow> = rows.collect::<Result<_>>()?;
     anyhow::ensure!(
-        rows.len() <= ROWS,
-        "'{table}' has more than {ROWS} rows for it: that is no test to read; choose a smaller window, or write it by hand"
+        rows.len() <= MAX_FIXTURE_ROWS,
+        "'{table}' has more than {MAX_FIXTURE_ROWS} rows for this window, too many for a test: choose a smaller window, or write it by hand"
     );
     Ok(rows)
 }
