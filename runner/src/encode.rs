@@ -169,7 +169,7 @@ pub fn time_within(window: &OutputWindow, column: Option<&TypedColumn>, row: usi
             "time column '{name}' is {at}, outside the window {} to {} that was computed",
             piece.start, piece.end
         ))),
-        None => Err(Error::invalid(format!("time column '{name}' is null; a row without a time lies in no window, filter it out"))),
+        None => Err(Error::invalid(format!("time column '{name}' is null; a row without a time belongs to no window, so filter it out"))),
     }
 }
 
@@ -203,7 +203,7 @@ pub fn key_text(table: &Table, key: &[u8]) -> String {
 
 fn same_unique_key(other: usize, key: &str) -> Error {
     Error::invalid(format!(
-        "has the same unique key as row {other}: {key}; make the query give one row for it, or declare another unique key"
+        "has the same unique key as row {other}: {key}; make the query return one row for it, or declare another unique key"
     ))
 }
 
@@ -236,7 +236,7 @@ impl Columns {
     }
 
     fn bucket(&self, table: &Table, salt: &Salt, row: usize) -> Result<Value> {
-        let (at, part) = table.key_part(&salt.column).ok_or_else(|| Error::internal("a salt of what is no key part"))?;
+        let (at, part) = table.key_part(&salt.column).ok_or_else(|| Error::internal("the salt column is not a key part"))?;
         let (value, mut encoded) = (self.key[at].as_ref().and_then(|column| column.value(row)), Vec::new());
         part.codec.encode(value.as_ref(), &mut encoded).map_err(|e| e.context(format!("key part '{}'", part.name)))?;
         Ok(Value::Int64(salt.bucket(&encoded)))

@@ -154,7 +154,7 @@ async fn drain(cluster: Arc<Cluster>) {
     loop {
         let version = cluster.catalog().version;
         if let Err(e) = outbox::drain(&cluster).await {
-            tracing::debug!(error = %e, "run records wait");
+            tracing::debug!(error = %e, "cannot drain run records; retrying");
             tokio::time::sleep(OUTBOX_POLL_INTERVAL).await;
         }
         // A timeout here is only a reason to look again.

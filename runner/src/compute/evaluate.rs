@@ -134,7 +134,7 @@ fn rows_in_windows(work: &RunSpec, windows: &RangeSet, queried: Option<(Micros, 
         let times = TypedColumn::of(&batch, &window.time_column, time_type(window), 1)?;
         let at = |row| times.value(row).and_then(|v| instant(window, &v));
         let mask: BooleanArray = (0..batch.num_rows()).map(|row| Some(at(row).is_none_or(|at| contains_time(windows, at)))).collect();
-        filter_record_batch(&batch, &mask).map_err(|e| Error::internal(format!("an output cannot be cut to its windows: {e}")))
+        filter_record_batch(&batch, &mask).map_err(|e| Error::internal(format!("cannot filter the query output to its windows: {e}")))
     };
     batches.into_iter().map(keep).collect()
 }

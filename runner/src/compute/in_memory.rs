@@ -86,7 +86,7 @@ impl InMemoryRun {
 fn queries(artifact: &Artifact, range: Option<(Micros, Micros)>) -> Result<Vec<Query>> {
     match (&artifact.window, range) {
         (Some(w), None) if w.per_window => Err(Error::invalid(format!(
-            "table '{}' is the union of its windows: say which ones, as in window: {{start: 2026-01-01}}",
+            "table '{}' is the union of its windows: specify the windows, as in window: {{start: 2026-01-01}}",
             artifact.name
         ))),
         (None, Some(_)) => Err(Error::invalid(format!("table '{}' has no windows: leave window out", artifact.name))),
@@ -132,7 +132,7 @@ impl<'a> Sink<'a> {
         let rows = match self {
             Self::Plain(rows) => rows.finish()?,
             Self::Parts(parts) => {
-                let Strategy::Merge(rules) = &artifact.strategy else { return Err(Error::internal("parts of no merge")) };
+                let Strategy::Merge(rules) = &artifact.strategy else { return Err(Error::internal("merge parts were produced for a table without the merge strategy")) };
                 Fold { table, rules }.rows(&parts.finish()?)?
             }
         };
@@ -158,7 +158,7 @@ fn shown(json: &JsonRows, (key, cells): &(Bytes, Vec<OutputCell>)) -> Result<Sho
     let mut text = String::new();
     json.write(&Row { key: key.clone(), cells: seen.collect() }, Shape::Values, &mut text)?;
     let row: HashMap<String, Box<RawValue>> =
-        serde_json::from_str(&text).map_err(|e| Error::internal(format!("a row is written as what is no JSON: {e}")))?;
+        serde_json::from_str(&text).map_err(|e| Error::internal(format!("a row was serialized as invalid JSON: {e}")))?;
     Ok(row.into_iter().filter(|(_, v)| v.get() != "null").map(|(name, v)| (name, v.get().to_owned())).collect())
 }
 

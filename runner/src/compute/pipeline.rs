@@ -111,7 +111,7 @@ async fn widened(
 ) -> Result<Option<Delta>> {
     let Some(alone) = added_columns::alone(work) else { return Ok(None) };
     let Rows::Plain(rows) = counted(compute(session, &alone, record.run, None, &RangeSet::empty()).await?, record, stages).rows else {
-        return Err(Error::internal(format!("table '{}': columns are added to parts", work.table.name)));
+        return Err(Error::internal(format!("table '{}': cannot add columns to merge parts", work.table.name)));
     };
     let (windows, mut widening) = (work.windows(), AddedColumnsDelta::new(work, &rows, record.started_at));
     each(base.rows(work.artifact.window.as_ref().map(|w| (w, &windows))), |row| widening.stored(row)).await?;
@@ -142,7 +142,7 @@ async fn difference(base: &TargetSnapshot<'_>, work: &RunSpec, computed: Compute
         }
         Rows::Parts(parts) => {
             let Strategy::Merge(rules) = &work.artifact.strategy else {
-                return Err(Error::internal(format!("table '{}': parts of no merge", work.table.name)));
+                return Err(Error::internal(format!("table '{}': merge parts were produced for a table without the merge strategy", work.table.name)));
             };
             let fold = Fold { table: &work.table, rules };
             // Of one more than are read by themselves, all are.
@@ -169,7 +169,7 @@ async fn stage(base: &TargetSnapshot<'_>, work: &RunSpec, found: Delta, partial:
 
 fn appended_before(work: &RunSpec, key: &[u8]) -> Error {
     let key = key_text(&work.table, key);
-    Error::invalid(format!("table '{}': a row with the key ({key}) was appended before: make the query give another key", work.table.name))
+    Error::invalid(format!("table '{}': a row with the key ({key}) was appended before: change the query to return a different key", work.table.name))
 }
 
 async fn each(mut batches: BoxStream<'static, Result<Vec<Row>>>, mut take: impl FnMut(Row) -> Result<()>) -> Result<()> {

@@ -266,7 +266,7 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions)
     if !options.environment.is_empty() {
         environment::check(&options.environment).map_err(Error::invalid)?;
     } else if options.sample_from.is_some() {
-        return Err(Error::invalid("production has all its windows: name an environment for the sample, or leave it out"));
+        return Err(Error::invalid("production cannot be sampled: name an environment for the sample, or omit the sample"));
     }
     let variables_of = options.variables_of.as_ref().unwrap_or(&options.environment);
     let compiled = compile(cluster, sql, project(&options.files, variables_of)).await?;
@@ -302,7 +302,7 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions)
         plan.doubt_additions(&compiled, &catalog, |old, new| sql.keeps_rows(old, new));
         Ok(Planned { plan, seeds: compiled.seeds, apart })
     });
-    planned.await.map_err(|e| Error::internal(format!("a planner ended: {e}")))?
+    planned.await.map_err(|e| Error::internal(format!("the planning task failed: {e}")))?
 }
 
 /// See [`PlanOptions::fixed`].
@@ -311,7 +311,7 @@ async fn fixed(cluster: &Cluster, options: &ApplyOptions, compiled: &Compiled) -
         return Ok(Vec::new());
     }
     if options.environment.is_empty() {
-        return Err(Error::invalid("production follows its inputs: name an environment, or leave inputs out"));
+        return Err(Error::invalid("production always follows its inputs: name an environment, or omit inputs"));
     }
     let read: BTreeSet<_> = compiled.artifacts().flat_map(|a| &a.inputs).map(|input| &input.name).collect();
     let (catalog, mut fixed) = (cluster.catalog(), Vec::new());
@@ -323,7 +323,7 @@ async fn fixed(cluster: &Cluster, options: &ApplyOptions, compiled: &Compiled) -
 
 fn selected(compiled: &Compiled, catalog: &Catalog, wanted: PlanOptions<'_>, select: &Selection, seeds: &[String]) -> Result<Compiled> {
     if wanted.prune {
-        return Err(Error::invalid("what a project does not have cannot be selected: retire it without a selection"));
+        return Err(Error::invalid("prune cannot be combined with a selection: prune in a separate apply without a selection"));
     }
     only(compiled, catalog, wanted, select, seeds)
 }
@@ -342,7 +342,7 @@ pub(crate) async fn compile(cluster: &Arc<Cluster>, sql: &Arc<Sql>, project: Pro
     let (tables, sql) = (raw_tables(cluster), sql.clone());
     // Compiling is work for a thread of its own.
     let compiled = tokio::task::spawn_blocking(move || sql.compile(&project, &tables));
-    compiled.await.map_err(|e| Error::internal(format!("a compiler ended: {e}")))?
+    compiled.await.map_err(|e| Error::internal(format!("the compilation task failed: {e}")))?
 }
 
 /// The tables that a project may read without declaring them.

@@ -83,7 +83,7 @@ pub(crate) fn queries(artifact: &Artifact, window: Option<&str>, now: Micros) ->
         (None, None) => Ok(artifact.queries(None).into_iter().map(|q| Query { sql: at_run_time(&q.sql, now), ..q }).collect()),
         (None, Some(_)) => Err(Error::invalid(format!("window: '{}' has no windows", artifact.name))),
         (Some(w), None) if w.per_window => {
-            Err(Error::invalid(format!("'{}' is the union of its windows: say which, as in window=2026-01-01", artifact.name)))
+            Err(Error::invalid(format!("'{}' is the union of its windows: specify the windows, as in window=2026-01-01", artifact.name)))
         }
         (Some(_), None) => Ok(vec![Query { sql: artifact.sql.clone(), windows: None }]),
         (Some(w), Some(text)) => {
@@ -92,7 +92,7 @@ pub(crate) fn queries(artifact: &Artifact, window: Option<&str>, now: Micros) ->
             if windows > MAX_QUERIES {
                 let name = &artifact.name;
                 return Err(Error::invalid(format!(
-                    "window: {windows} windows of '{name}' are as many queries: ask for {MAX_QUERIES} at most"
+                    "window: {windows} windows of '{name}' need one query each: ask for {MAX_QUERIES} at most"
                 )));
             }
             Ok(artifact.queries(Some((start, end))))
@@ -178,7 +178,7 @@ async fn as_view(session: &SessionContext, artifact: &Artifact, now: Micros) -> 
     if let Some(why) = no_query {
         let name = &artifact.name;
         return Err(Error::refused(format!(
-            "'{name}' is read and not applied as it is here, and no one query gives it: {why}; apply it to an environment first"
+            "'{name}' is an input with unapplied changes and cannot be computed by a single query: {why}; apply it to an environment first"
         )));
     }
     let plan = window_plan::plan(&session.state(), &at_run_time(&artifact.sql, now)).await?;

@@ -73,7 +73,7 @@ pub fn reshaped(catalog: &Catalog, seeds: &[Seed]) -> Result<Vec<String>> {
         let TableSpec { description, key, columns, notes, .. } = seed.spec.clone();
         if table.kind != TableKind::Raw || (TableSpec { description, key, columns, notes, ..table.spec.clone() }) != seed.spec {
             return Err(Error::refused(format!(
-                "{}: table '{}' is there and was not made for a seed: give the seed another name",
+                "{}: table '{}' already exists and is not a seed table: give the seed another name",
                 seed.file, seed.spec.name
             )));
         }

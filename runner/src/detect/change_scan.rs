@@ -126,10 +126,10 @@ pub async fn filtered_changes(
             return Ok(times.changed(followed.input).and(followed.input, &candidates.times));
         }
         match batches.try_next().await {
-            Ok(Some(batch)) => times.add(followed.input, &change_filter.into_iter().fold(batch, |batch, change_filter| change_filter.filter_changes(batch)))?,
+            Ok(Some(batch)) => times.add(followed.input, &change_filter.into_iter().fold(batch, |batch, filter| filter.filter_changes(batch)))?,
             Ok(None) => break,
             Err(e) if e.kind == ErrorKind::ChangesLost => {
-                tracing::warn!(input = %followed.table.name, error = %e, "changes are lost: all that they can reach is due");
+                tracing::warn!(input = %followed.table.name, error = %e, "input changes are lost: all windows that they can affect are due");
                 times.unknown = true;
             }
             Err(e) => return Err(e),

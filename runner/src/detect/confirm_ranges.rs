@@ -33,18 +33,18 @@ pub struct CandidateRanges {
 }
 
 impl CandidateRanges {
-    /// The `reported` times at which a change would affect `reader_state`. `None` if there are none.
+    /// The `reported` times at which a change would affect the `reader`. `None` if there are none.
     #[must_use]
-    pub fn of(artifact: &Artifact, input: &Input, reported: &RangeSet, reader_state: &ReaderState) -> Option<Self> {
+    pub fn of(artifact: &Artifact, input: &Input, reported: &RangeSet, reader: &ReaderState) -> Option<Self> {
         let reached = artifact.dirty(input, reported);
         let read = |&(start, end): &(Micros, Micros)| {
             let ends = Some((start, end)).filter(|_| start != Micros::MIN && end != Micros::MAX);
             artifact.reads(input, ends).map_or((Micros::MIN, Micros::MAX), |times| (times.start, times.end))
         };
-        let at_stake = reached.intersect(&reader_state.at_rest.union(&reader_state.closed));
+        let at_stake = reached.intersect(&reader.at_rest.union(&reader.closed));
         let at_stake = artifact.window.as_ref().map_or(at_stake.clone(), |window| window.windows.align_out(&at_stake));
-        let times = reported.intersect(&at_stake.ranges().iter().map(read).chain([(Micros::MIN, reader_state.earliest)]).collect());
-        (!times.is_empty()).then(|| Self { times, counts: !reached.intersect(&reader_state.closed).is_empty() })
+        let times = reported.intersect(&at_stake.ranges().iter().map(read).chain([(Micros::MIN, reader.earliest)]).collect());
+        (!times.is_empty()).then(|| Self { times, counts: !reached.intersect(&reader.closed).is_empty() })
     }
 
     /// From the first of them to the last.

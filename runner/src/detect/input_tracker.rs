@@ -60,7 +60,7 @@ struct Scanned {
 }
 
 /// Windows that this tick is the first to find dirty.
-pub struct NewDirtyWindows {
+pub struct NewChanges {
     /// The derived table.
     pub table: TableId,
     /// Its windows that they reach.
@@ -78,7 +78,7 @@ pub struct Tick {
     /// The tables some fact of which is other than in the tick before; `None`: any may be.
     pub touched: Option<BTreeSet<String>>,
     /// What is new.
-    pub news: Vec<NewDirtyWindows>,
+    pub news: Vec<NewChanges>,
 }
 
 /// Tracks the input changes of all definitions.
@@ -257,7 +257,7 @@ impl InputTracker {
             match self.versions.poll(&self.cluster, &self.catalog, table, first).await {
                 Ok(true) => names.extend(readers.iter().cloned()),
                 Ok(false) => {}
-                Err(e) => tracing::warn!(table = %table.name, error = %e, "an input cannot be looked at"),
+                Err(e) => tracing::warn!(table = %table.name, error = %e, "cannot poll an input"),
             }
             as_of = as_of.min(self.versions.at(table.id));
         }
@@ -278,7 +278,7 @@ impl InputTracker {
         Ok(())
     }
 
-    async fn follow_all(&mut self, names: &BTreeSet<String>, busy: &BTreeSet<TableId>, decisions: &Decider) -> Vec<NewDirtyWindows> {
+    async fn follow_all(&mut self, names: &BTreeSet<String>, busy: &BTreeSet<TableId>, decisions: &Decider) -> Vec<NewChanges> {
         let (mut news, mut scans, undecided) = (Vec::new(), SharedScans::default(), Decision::default());
         for name in names {
             self.again.remove(name);
@@ -295,7 +295,7 @@ impl InputTracker {
                 Err(e) => {
                     // Tried again at each tick, and told once.
                     if self.lost.get(name) != Some(&e.message) {
-                        tracing::warn!(table = %name, error = %e, "inputs could not be followed");
+                        tracing::warn!(table = %name, error = %e, "cannot track input changes");
                     }
                     self.lost.insert(name.clone(), e.message);
                     self.again.insert(name.clone());
@@ -306,7 +306,7 @@ impl InputTracker {
     }
 
     /// Turns what changed of a definition's inputs since its cursors into windows.
-    async fn follow(&mut self, compiled: &CompiledDefinition, busy: bool, decision: &Decision, scans: &mut SharedScans) -> Result<Vec<NewDirtyWindows>> {
+    async fn follow(&mut self, compiled: &CompiledDefinition, busy: bool, decision: &Decision, scans: &mut SharedScans) -> Result<Vec<NewChanges>> {
         let (catalog, name) = (self.catalog.clone(), &compiled.artifact.name);
         let Some(own) = catalog.table(name).map(|t| t.id) else { return Ok(Vec::new()) };
         let (mut lookups, mut found, mut pins) = (LookupChanges::default(), Vec::new(), HashMap::new());
@@ -331,8 +331,8 @@ impl InputTracker {
                 self.pending.remove(&key);
                 continue;
             };
-            let follows = InputEdge { key, compiled, input, table, cursor, decision };
-            found.push((key, self.scan(&follows, to, &mut lookups, scans).await?));
+            let edge = InputEdge { key, compiled, input, table, cursor, decision };
+            found.push((key, self.scan(&edge, to, &mut lookups, scans).await?));
         }
         let reached = match found.iter().any(|(_, s)| s.lookups) {
             true => lookups.windows(&self.sql, &compiled.artifact, pins).await?,
@@ -346,7 +346,7 @@ impl InputTracker {
                 new = reached.clone();
             }
             if !new.is_empty() {
-                news.push(NewDirtyWindows { table: key.0, windows: new, retries: compiled.artifact.timing.retries });
+                news.push(NewChanges { table: key.0, windows: new, retries: compiled.artifact.timing.retries });
             }
             self.pending.insert(key, scan.windows.clone());
             self.scans.insert(key, scan);
@@ -362,8 +362,8 @@ impl InputTracker {
         }
     }
 
-    async fn scan(&mut self, follows: &InputEdge<'_>, to: VersionMap, lookups: &mut LookupChanges, scans: &mut SharedScans) -> Result<Scanned> {
-        let InputEdge { key, compiled, input, table, cursor, decision } = *follows;
+    async fn scan(&mut self, edge: &InputEdge<'_>, to: VersionMap, lookups: &mut LookupChanges, scans: &mut SharedScans) -> Result<Scanned> {
+        let InputEdge { key, compiled, input, table, cursor, decision } = *edge;
         let known = self.scans.get(&key).filter(|scan| scan.from == cursor.cursor).cloned();
         let blank = || Scan { from: cursor.cursor.clone(), to: cursor.cursor.clone(), windows: RangeSet::empty(), late_rows: 0 };
         let mut scanned = Scanned { scan: known.unwrap_or_else(blank), new: RangeSet::empty(), lookups: false };
@@ -375,7 +375,7 @@ impl InputTracker {
             let between = (&scanned.scan.to, &to);
             let (changed, leading) = match LookupChanges::applies_to(&compiled.artifact, input) {
                 true => lookups.changed(&self.cluster, &compiled.artifact, &followed, between).await?,
-                false => (self.changed(follows, &followed, &scanned.scan.windows, between, scans).await?, false),
+                false => (self.changed(edge, &followed, &scanned.scan.windows, between, scans).await?, false),
             };
             self.versions.lower_earliest(table.id, changed.earliest);
             scanned.lookups = leading;
@@ -393,57 +393,57 @@ impl InputTracker {
     /// What changed of an input, as exactly as it matters to a reader of which the `pending` windows are due already.
     async fn changed(
         &self,
-        follows: &InputEdge<'_>,
+        edge: &InputEdge<'_>,
         followed: &TrackedInput<'_>,
         pending: &RangeSet,
         between: (&VersionMap, &VersionMap),
         scans: &mut SharedScans,
     ) -> Result<InputChanges> {
-        let InputEdge { key: (reader, _), compiled, input, table, decision, .. } = *follows;
-        if let Some(changed) = self.changed_ahead(follows, between.0, between.1) {
+        let InputEdge { key: (reader, _), compiled, input, table, decision, .. } = *edge;
+        if let Some(changed) = self.changed_ahead(edge, between.0, between.1) {
             return Ok(changed);
         }
         let Some(reported) = scans.times(&self.cluster, followed, between).await? else {
-            return self.filtered_changes(follows, followed, None, between, scans).await;
+            return self.filtered(edge, followed, None, between, scans).await;
         };
         let computed = self.catalog.published(reader).map(|p| p.windows.subtract(pending)).unwrap_or_default();
-        let reader_state =
-            ReaderState { at_rest: computed.union(&decision.failed), closed: decision.closed.clone(), earliest: self.versions.begin(table.id) };
+        let at_rest = computed.union(&decision.failed);
+        let reader_state = ReaderState { at_rest, closed: decision.closed.clone(), earliest: self.versions.begin(table.id) };
         let Some(candidates) = CandidateRanges::of(&compiled.artifact, input, &reported, &reader_state) else {
             return Ok(InputChanges::default().and(input, &reported));
         };
-        Ok(self.filtered_changes(follows, followed, Some(&candidates), between, scans).await?.and(input, &reported.subtract(&candidates.times)))
+        Ok(self.filtered(edge, followed, Some(&candidates), between, scans).await?.and(input, &reported.subtract(&candidates.times)))
     }
 
     /// The changes without the rows that the reader's SQL filters out, where filtering may save a run. Readers share the first,
     /// unfiltered scan, and most changes reach only windows that are due anyway.
-    async fn filtered_changes(
+    async fn filtered(
         &self,
-        follows: &InputEdge<'_>,
+        edge: &InputEdge<'_>,
         followed: &TrackedInput<'_>,
         candidates: Option<&CandidateRanges>,
         between: (&VersionMap, &VersionMap),
         scans: &mut SharedScans,
     ) -> Result<InputChanges> {
-        let InputEdge { key: (reader, _), compiled, input, .. } = *follows;
+        let InputEdge { key: (reader, _), compiled, input, .. } = *edge;
         let changed = scans.changed(&self.cluster, followed, candidates, between).await?;
         let reached = compiled.artifact.dirty(input, &changed.times);
         let is_computed = self.catalog.published(reader).is_some_and(|p| !p.windows.intersect(&reached).is_empty());
         if self.filters_changes
             && is_computed
             && compiled.has_change_filter(&self.sql, &input.name).await
-            && let Some(filtered_changes) = probe::filter_changes(&self.sql, &compiled.artifact, followed, candidates, between).await?
+            && let Some(filtered) = probe::filter_changes(&self.sql, &compiled.artifact, followed, candidates, between).await?
         {
             // Where the reader begins does not depend on its conditions.
-            return Ok(InputChanges { earliest: changed.earliest, ..filtered_changes });
+            return Ok(InputChanges { earliest: changed.earliest, ..filtered });
         }
         Ok(changed)
     }
 
     /// What changed of a derived input in `(from, to]` at most, where that reaches no window that its reader has computed: all of those
     /// are due whichever rows it was, so no tablet need be asked. `None`: it may reach one.
-    fn changed_ahead(&self, follows: &InputEdge<'_>, from: &VersionMap, to: &VersionMap) -> Option<InputChanges> {
-        let InputEdge { key: (reader, _), compiled, input, table, .. } = *follows;
+    fn changed_ahead(&self, edge: &InputEdge<'_>, from: &VersionMap, to: &VersionMap) -> Option<InputChanges> {
+        let InputEdge { key: (reader, _), compiled, input, table, .. } = *edge;
         // A run writes rows of its own windows, unless it folds them into those of others.
         let is_cut = input.time.as_ref().is_some_and(|time| time.windows.is_some());
         let folds = matches!(self.definitions.compiled.get(&table.name)?.artifact.strategy, Strategy::Merge(_));

@@ -40,7 +40,7 @@ fn first_of(times: &ArrayRef) -> Result<Option<Micros>> {
     }
     match times.as_primitive_opt::<Date32Type>() {
         Some(dates) => Ok(min(dates).map(|day| Micros(i64::from(day).saturating_mul(DAY_MICROS)))),
-        None => Err(Error::internal(format!("a time column is a {}", times.data_type()))),
+        None => Err(Error::internal(format!("a time column has the unexpected type {}", times.data_type()))),
     }
 }
 

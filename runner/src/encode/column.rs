@@ -102,7 +102,7 @@ impl TypedColumn {
 /// A cast that can name the first row that does not fit.
 fn cast_rows(array: &ArrayRef, ty: ValueType, first_row: usize) -> Result<ArrayRef> {
     let lossy = CastOptions { safe: true, ..CastOptions::default() };
-    let wrong = |e| Error::invalid(format!("{} does not turn into {ty}: {e}", array.data_type()));
+    let wrong = |e| Error::invalid(format!("{} cannot be converted to {ty}: {e}", array.data_type()));
     let cast = cast_with_options(array, &arrow_type(ty), &lossy).map_err(wrong)?;
     if cast.null_count() == array.logical_null_count() {
         return Ok(cast);
@@ -129,14 +129,14 @@ fn to_json(array: &ArrayRef) -> Result<ArrayRef> {
     let options = EncoderOptions::default().with_explicit_nulls(true);
     let field = Arc::new(Field::new("value", array.data_type().clone(), true));
     let mut encoder =
-        make_encoder(&field, array, &options).map_err(|e| Error::invalid(format!("{} does not turn into json: {e}", array.data_type())))?;
+        make_encoder(&field, array, &options).map_err(|e| Error::invalid(format!("{} cannot be converted to json: {e}", array.data_type())))?;
     let mut texts = Vec::with_capacity(array.len());
     for row in 0..array.len() {
         let mut text = Vec::new();
         if !array.is_null(row) {
             encoder.encode(row, &mut text);
         }
-        let text = String::from_utf8(text).map_err(|_| Error::internal("a JSON encoder wrote what is not UTF-8"))?;
+        let text = String::from_utf8(text).map_err(|_| Error::internal("the JSON encoder produced invalid UTF-8"))?;
         texts.push((!array.is_null(row)).then_some(text));
     }
     Ok(Arc::new(StringArray::from(texts)))

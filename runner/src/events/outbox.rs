@@ -88,7 +88,7 @@ fn row<const N: usize>(table: &Table, key: &[Option<Value>], at: Micros, values:
 
 /// A record as a row of `system.runs`.
 fn row_of(table: &Table, record: &RunRecord) -> Result<RowMutation> {
-    let run = i64::try_from(record.run.0).map_err(|_| Error::internal("a run number beyond 2^63"))?;
+    let run = i64::try_from(record.run.0).map_err(|_| Error::internal("the run number exceeds 2^63"))?;
     let key = [text(&record.table), Some(Value::Timestamp(record.started_at)), Some(Value::Int64(run))];
     let values = [
         ("status", text(&record.status)),

@@ -49,7 +49,7 @@ impl Webhook {
         }
         // Following a redirect would turn the POST into a GET without the notice.
         let client = Client::builder().timeout(REQUEST_TIMEOUT).redirect(redirect::Policy::none()).build();
-        Ok(Self { url, client: client.map_err(|e| Error::internal(format!("no HTTP client: {e}")))? })
+        Ok(Self { url, client: client.map_err(|e| Error::internal(format!("cannot create the HTTP client: {e}")))? })
     }
 
     async fn post(&self, body: &Value) -> std::result::Result<(), String> {
@@ -68,7 +68,7 @@ pub async fn report(cluster: Arc<Cluster>, mut seen: mpsc::Receiver<Vec<Command>
     while let Some(commands) = seen.recv().await {
         for command in commands {
             if let Err(e) = cluster.submit(command).await {
-                tracing::debug!(error = %e, "an alert waits");
+                tracing::debug!(error = %e, "cannot submit an alert");
             }
         }
     }
@@ -91,7 +91,7 @@ pub async fn deliver(cluster: Arc<Cluster>, webhook: Webhook) {
             continue;
         }
         if let Err(e) = cluster.submit(Command::TakeNotice { notice: notice.id, taken: notice.taken }).await {
-            tracing::debug!(error = %e, "a notice is left to others");
+            tracing::debug!(error = %e, "cannot take a notice; another gateway may deliver it");
             mine = None;
             let _ = tokio::time::timeout(BASE_RETRY_DELAY, cluster.catalog_after(catalog.version)).await;
             continue;
@@ -111,14 +111,14 @@ pub async fn deliver(cluster: Arc<Cluster>, webhook: Webhook) {
 async fn try_deliver(cluster: &Cluster, webhook: &Webhook, notice: &Notice) -> bool {
     let Err(error) = webhook.post(&body(cluster, notice)).await else { return true };
     let is_too_old = notice.at.after(MAX_NOTICE_AGE) < cluster.clock().now();
-    tracing::warn!(table = %notice.name, %error, given_up = is_too_old, "the webhook was not told of a table");
+    tracing::warn!(table = %notice.name, %error, given_up = is_too_old, "webhook delivery failed");
     is_too_old
 }
 
 /// Nobody else tells it while the master is away, so this goes on.
 async fn end(cluster: &Cluster, notice: u64) {
     while let Err(e) = cluster.submit(Command::EndNotice { notice }).await {
-        tracing::debug!(error = %e, "that a notice was told waits");
+        tracing::debug!(error = %e, "cannot mark a notice as delivered; retrying");
         tokio::time::sleep(BASE_RETRY_DELAY).await;
     }
 }

@@ -33,7 +33,7 @@ impl Backend {
         };
         made.unwrap_or_else(|| {
             Err(Error::invalid(format!(
-                "the run took longer than {} s and was ended: make its query do less, or allow more with `timeout`",
+                "the run took longer than {} s and was ended: simplify its query, or raise `timeout`",
                 limit.as_secs_f64()
             )))
         })

@@ -50,7 +50,7 @@ impl Claims {
                 self.with(|live| live.insert(claim));
                 Ok(Claim { claims: self.clone(), id: claim, run, base, table, publishing: AtomicBool::new(false), settled: false })
             }
-            other => Err(Error::internal(format!("a claim was answered with {other:?}"))),
+            other => Err(Error::internal(format!("unexpected reply to a claim: {other:?}"))),
         }
     }
 
@@ -66,7 +66,7 @@ impl Claims {
                 Ok(_) => {}
                 // Published just now, as a rule. Who has lost his claim otherwise learns it from `Claim::cancelled`.
                 Err(e) if e.kind == ErrorKind::FailedPrecondition => tracing::debug!(error = %e, "some claims have ended"),
-                Err(e) => tracing::warn!(error = %e, "claims could not be kept; their runs may have to be redone"),
+                Err(e) => tracing::warn!(error = %e, "cannot renew claims; their runs may have to be repeated"),
             }
         }
     }
@@ -81,7 +81,7 @@ impl Claims {
     pub async fn end(&self, claims: Vec<ClaimId>) {
         for claim in claims {
             if let Err(e) = self.cluster.submit(Command::Abandon { claim, record: None }).await {
-                tracing::debug!(%claim, error = %e, "a claim could not be ended; it ends by itself");
+                tracing::debug!(%claim, error = %e, "cannot release a claim; it will expire");
             }
         }
     }

@@ -179,7 +179,7 @@ impl Executor {
         self.pass(Step::Staged).await;
         claim.publishing();
         let Reply::Published { version, .. } = self.cluster.submit(Command::Publish(Box::new(publish))).await? else {
-            return Err(Error::internal("a publish was answered with something else"));
+            return Err(Error::internal("unexpected reply to a publish"));
         };
         self.pass(Step::Published).await;
         record.status = if changed { "published" } else { "unchanged" }.into();

@@ -46,7 +46,7 @@ pub async fn comparable_versions(cluster: &Arc<Cluster>, runner: &Arc<Runner>, t
     let derived: Vec<_> = upstream.derived.iter().map(|(table, _)| table.name.as_str()).collect();
     let lagging = runner.lagging(&derived, CATCH_UP_TIMEOUT).await;
     if let Some(stale) = derived.iter().find_map(|name| lagging.iter().find(|t| t.table == *name)) {
-        return Err(Error::refused(format!("'{}' is {}: its rows are of other versions of its inputs", stale.table, stale.state)));
+        return Err(Error::refused(format!("'{}' is {}: its rows were computed from other versions of its inputs", stale.table, stale.state)));
     }
     let catalog = cluster.catalog();
     let (mut moved, mut names) = (RangeSet::empty(), Vec::new());
@@ -61,12 +61,12 @@ pub async fn comparable_versions(cluster: &Arc<Cluster>, runner: &Arc<Runner>, t
     }
     if moved.covers(Micros::MIN, Micros::MAX) {
         let names = names.join(", ");
-        return Err(Error::refused(format!("{names} changed meanwhile, and any row may follow from that: try again")));
+        return Err(Error::refused(format!("{names} changed meanwhile, which may affect any row: try again")));
     }
     let unsampled = upstream.spread(|artifact| artifact.sample_from().map_or_else(RangeSet::empty, |from| RangeSet::of(Micros::MIN, from)));
     let moved = tables.iter().filter_map(|t| unsampled.get(t.name.as_str())).fold(moved, |all, windows| all.union(windows));
     if moved.covers(Micros::MIN, Micros::MAX) {
-        return Err(Error::refused("any row may follow from windows that a sample has left out: apply all of the environment again"));
+        return Err(Error::refused("any row may depend on windows that a sample omits: apply the whole environment again"));
     }
     Ok(ComparableVersions { catalog, moved })
 }
@@ -94,7 +94,7 @@ impl UpstreamTables {
             return Ok(());
         }
         let definition =
-            catalog.definition(&table.name).ok_or_else(|| Error::refused(format!("'{}' is kept, but follows nothing", table.name)))?;
+            catalog.definition(&table.name).ok_or_else(|| Error::refused(format!("'{}' has no active definition", table.name)))?;
         let artifact = Artifact::from_document(&definition.document)?.placed(&table.name, |input| {
             catalog.resolve(definition.environment(), input).map_or_else(|| input.to_owned(), |t| t.name.clone())
         })?;

@@ -255,7 +255,7 @@ impl<'a> RowComparer<'a> {
             let (Some(json), Some(row)) = (&self.values, row) else { return Ok(None) };
             let mut text = String::new();
             json[which].write(&row, Shape::Values, &mut text)?;
-            serde_json::from_str(&text).map(Some).map_err(|e| Error::internal(format!("a row is written as what is no JSON: {e}")))
+            serde_json::from_str(&text).map(Some).map_err(|e| Error::internal(format!("a row was serialized as invalid JSON: {e}")))
         };
         Ok(Example { key, first: shown(0, first)?, second: shown(1, second)? })
     }

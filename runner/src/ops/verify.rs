@@ -121,7 +121,7 @@ impl Verified {
             return Ok(());
         }
         (self.state, self.windows, self.lost) = ("altered", windows_json(altered), windows_json(&altered.intersect(frozen)));
-        self.error = Some("rows do not add up to what runs have published".into());
+        self.error = Some("rows do not match the counts and checksums that runs published".into());
         let windows = altered.subtract(frozen);
         if repair != Repair::No && !windows.is_empty() {
             let which = if windows == *altered { "these windows" } else { "those that are not frozen" };
@@ -152,7 +152,7 @@ async fn add_up(base: &TargetSnapshot<'_>, artifact: &Artifact) -> Result<Sums> 
 /// Has a table built anew beside itself; what is done, for people. One that is being built, as a clone of a damaged one, begins again.
 async fn rebuild(cluster: &Arc<Cluster>, damaged: &Definition, repair: Repair) -> Result<&'static str> {
     if !["", NEXT].contains(&damaged.environment()) {
-        return Err(Error::refused(format!("table '{}' is not of production: drop its environment and apply it again", damaged.name)));
+        return Err(Error::refused(format!("table '{}' is not a production table: drop its environment and apply it again", damaged.name)));
     }
     let catalog = cluster.catalog();
     let definition = match catalog.definition(&name_in(NEXT, &damaged.name)).filter(|_| damaged.environment().is_empty()) {

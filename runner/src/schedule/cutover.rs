@@ -38,7 +38,7 @@ pub async fn promote(cluster: Arc<Cluster>, catalog: Arc<Catalog>, ready: Vec<De
     let mut compared = Vec::new();
     for definition in &ready {
         // Such as a table that is built anew because it cannot be read.
-        let unknown = |e: &Error| tracing::info!(table = %definition.name, error = %e, "its readers are due as a whole");
+        let unknown = |e: &Error| tracing::info!(table = %definition.name, error = %e, "cannot compare the rebuilt table; its readers are recomputed in full");
         compared.extend(Compared::of(&cluster, definition, &staying).await.inspect_err(unknown).ok().flatten());
     }
     // Last, as readers go on meanwhile.
@@ -53,7 +53,7 @@ pub async fn promote(cluster: Arc<Cluster>, catalog: Arc<Catalog>, ready: Vec<De
         Command::Promote { environment: NEXT.into(), expected, base: Some(catalog.definitions_version), handovers, completes: true };
     let author = Author { who: format!("runner {runner}"), why: "what was built has caught up".into(), ..Author::default() };
     if let Err(e) = noted(author, cluster.submit(command)).await {
-        tracing::warn!(error = %e, "changed definitions could not take their place; tried again");
+        tracing::warn!(error = %e, "cannot promote rebuilt tables; retrying");
     }
 }
 

@@ -374,7 +374,7 @@ impl Scheduler {
         let (work, forced, outcome) = match done {
             Ok(done) => done,
             Err(e) => {
-                tracing::error!(error = %e, "a run ended in a panic");
+                tracing::error!(error = %e, "a run panicked");
                 // Which one is not said: those that still run are found busy by their claims.
                 self.touched.extend(self.running.drain().map(|(name, _)| name));
                 self.large.clear();
@@ -398,7 +398,7 @@ impl Scheduler {
                 self.last.insert(work.table.name.clone(), *record);
             }
             Outcome::Outdated(error) => {
-                tracing::info!(table = %work.table.name, %error, "a run was outdated and is decided anew");
+                tracing::info!(table = %work.table.name, %error, "a run was outdated and will be planned again");
                 self.resting.insert(id, clock.monotonic() + OUTDATED_RETRY_DELAY);
             }
             Outcome::Failed(error) => {
@@ -430,7 +430,7 @@ impl Scheduler {
         commands.extend((!tables.is_empty()).then_some(Command::CatchUp { tables }));
         for command in commands {
             if let Err(e) = cluster.submit(command).await {
-                tracing::debug!(error = %e, "the books of a table were not moved on");
+                tracing::debug!(error = %e, "cannot persist the refresh progress of a table");
             }
         }
     }

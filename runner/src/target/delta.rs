@@ -130,7 +130,7 @@ impl<'a> DeltaBuilder<'a> {
 
     fn elsewhere(&self, stored: &StoredRow, time: Micros) -> Error {
         Error::invalid(format!(
-            "table '{}': the key ({}) is already taken by a row at {time}, in a window of its own; add the time column to the key",
+            "table '{}': the key ({}) is already taken by a row at {time}, in another window; add the time column to the key",
             self.table.name,
             key_text(self.table, &stored.key)
         ))

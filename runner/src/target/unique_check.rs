@@ -135,7 +135,7 @@ impl Rule<'_> {
         Error::invalid(match self.test {
             Some(test) => format!("table '{name}': test '{test}' does not hold: the rows ({a}) and ({b}) have the same value"),
             None => format!(
-                "table '{name}': the rows ({a}) and ({b}) have the same unique key: {}; make the query give one row for it, or declare \
+                "table '{name}': the rows ({a}) and ({b}) have the same unique key: {}; make the query return one row for it, or declare \
                  another unique key",
                 describe(&self.columns, values)
             ),

@@ -70,7 +70,7 @@ async fn an_added_column_is_computed_alone() {
 async fn windows_that_are_due_for_more_are_computed_whole() {
     let mut world = World::with(DAILY).await;
     world.runner.take().unwrap().stop().await;
-    // The same keys with other values: only the books can tell.
+    // The same keys with other values: only the refresh state shows the difference.
     world.put(&[("u1".into(), 24, 98, 9)]).await;
     world.apply(&[("t.yaml", &wider(DAILY))]).await;
     world.runner = Some(Runner::start(world.cluster.clone(), world.sql.clone(), "second".into()));

@@ -377,7 +377,7 @@ async fn a_sample_is_completed_at_once_whatever_its_schedule_and_with_the_frozen
     // Until the masters know that it waits for its next scheduled time.
     let id = world.cluster.table("test__dev.counts").unwrap().id;
     let mut catalog = world.cluster.catalog();
-    while catalog.published(id).is_none_or(|books| books.caught_up.is_none()) {
+    while catalog.published(id).is_none_or(|state| state.caught_up.is_none()) {
         catalog = tokio::time::timeout(DEADLINE, world.cluster.catalog_after(catalog.version)).await.unwrap();
     }
     assert_eq!([world.refusal().await, world.refusal().await], [None, None]);

@@ -35,7 +35,7 @@ async fn rows_that_come_too_late_are_counted_once() {
     world.fresh().await;
     world.put(&[("late".into(), 1, 97, 0), ("late".into(), 30, 98, 0), ("early".into(), 80, 99, 0)]).await;
     assert_eq!(world.settled().await.tables[0].late_rows, 2);
-    // The next run takes them into the books.
+    // The next run adds them to the refresh state.
     world.complete_until(4 * 24).await;
     assert_eq!(world.settled().await.tables[0].late_rows, 2);
     assert_eq!(world.cluster.catalog().published.values().next().unwrap().late_rows, 2);

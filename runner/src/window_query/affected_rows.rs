@@ -55,11 +55,11 @@ impl ChangedRows {
         let (mut both, mut old) = (Vec::with_capacity(batches.len()), Vec::with_capacity(batches.len()));
         for batch in batches {
             let named = columns.iter().map(|c| batch.column_by_name(c).cloned());
-            let named = named.collect::<Option<Vec<_>>>().ok_or_else(|| Error::internal("a change without an asked column"))?;
+            let named = named.collect::<Option<Vec<_>>>().ok_or_else(|| Error::internal("a changed row lacks a requested column"))?;
             let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
             // What crossed the wire may differ in field metadata.
             let rows = RecordBatch::try_new_with_options(schema.clone(), named, &options).map_err(wrong)?;
-            let image = batch.column_by_name(IMAGE_COLUMN).ok_or_else(|| Error::internal("a change without its image"))?;
+            let image = batch.column_by_name(IMAGE_COLUMN).ok_or_else(|| Error::internal("a changed row lacks its image column"))?;
             let is_old: BooleanArray = image.as_primitive::<Int8Type>().iter().map(|i| Some(i == Some(OLD_IMAGE))).collect();
             old.push(filter_record_batch(&rows, &is_old).map_err(wrong)?);
             both.push(rows);

@@ -45,7 +45,7 @@ impl NewRows {
         let batches = changed_rows(cluster, table, &columns, since, &driver.version, usize::MAX).await?;
         let batches = batches.map_err(|why| {
             Error::invalid(format!(
-                "table '{}': {why}, so which rows of it are new cannot be told: run it anew as a whole (stele derived backfill)",
+                "table '{}': {why}, so its new rows cannot be identified: recompute the whole table (stele derived backfill)",
                 work.table.name
             ))
         })?;
@@ -62,7 +62,7 @@ impl NewRows {
             });
             let kept = filter_record_batch(batch, &keep.collect::<Result<BooleanArray>>()?).map_err(internal)?;
             let named = columns.iter().map(|c| kept.column_by_name(c).cloned()).collect::<Option<Vec<_>>>();
-            let named = named.ok_or_else(|| Error::internal("a change without an asked column"))?;
+            let named = named.ok_or_else(|| Error::internal("a changed row lacks a requested column"))?;
             new.push(RecordBatch::try_new(schema.clone(), named).map_err(internal)?);
         }
         let count = new.iter().map(RecordBatch::num_rows).sum();
@@ -109,7 +109,7 @@ fn key(table: &Table, batch: &RecordBatch, row: usize) -> Result<Vec<ScalarValue
 }
 
 fn image(batch: &RecordBatch) -> Result<&datafusion::arrow::array::ArrayRef> {
-    batch.column_by_name(IMAGE_COLUMN).ok_or_else(|| Error::internal("a change without its image"))
+    batch.column_by_name(IMAGE_COLUMN).ok_or_else(|| Error::internal("a changed row lacks its image column"))
 }
 
 fn internal(error: datafusion::arrow::error::ArrowError) -> Error {

@@ -101,7 +101,7 @@ pub async fn path(cluster: &Arc<Cluster>, session: &SessionState, work: &RunSpec
         }
     }
     let positions = work.artifact.key_positions().unwrap_or_default();
-    let sql = work.artifact.queries(None).pop().ok_or_else(|| Error::internal("a definition without a query"))?.sql;
+    let sql = work.artifact.queries(None).pop().ok_or_else(|| Error::internal("the definition has no query"))?.sql;
     let plan = window_plan::plan(session, &sql).await?;
     Ok(Some(match values(session, &plan, &positions, &changes, MAX_KEYS).await? {
         AffectedRows::Unknown(why) => RefreshPath::Whole(why),

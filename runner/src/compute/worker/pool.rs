@@ -46,7 +46,7 @@ impl Workers {
     /// Executes `work` on top of `base` in a worker and updates `record`. Returns `None` if that takes longer than `limit`,
     /// not counting the wait for a slot. A worker that has not answered, for whatever reason, is killed.
     pub async fn execute(&self, work: &RunSpec, base: Seq, record: &mut RunRecord, limit: Duration) -> Option<Result<bool>> {
-        let Ok(_slot) = self.slots.acquire().await else { return Some(Err(Error::unavailable("the gateway is ending"))) };
+        let Ok(_slot) = self.slots.acquire().await else { return Some(Err(Error::unavailable("the gateway is shutting down"))) };
         tokio::time::timeout(limit, self.execute_now(work, base, record)).await.ok()
     }
 

@@ -77,16 +77,16 @@ impl Worker {
     }
 
     async fn send(&mut self, message: &Message) -> Result<()> {
-        self.child.input.send(encode(message)?).await.map_err(|e| Error::unavailable(format!("a worker takes nothing more: {e}")))
+        self.child.input.send(encode(message)?).await.map_err(|e| Error::unavailable(format!("cannot send to the worker process: {e}")))
     }
 }
 
 fn exit_error(exit: &Exit, memory: u64) -> Error {
     let limit = format!("its limit is {} (`memory` in its definition)", ByteSize::b(memory).display().iec());
     match exit.cause() {
-        ExitCause::OutOfMemory => Error::exhausted(format!("the run needed more memory than it may have: {limit}"), OOM_RETRY_DELAY),
+        ExitCause::OutOfMemory => Error::exhausted(format!("the run needed more memory than allowed: {limit}"), OOM_RETRY_DELAY),
         ExitCause::Killed => Error::exhausted(
-            format!("the run's process was killed, as happens when its cgroup or the machine has no more memory: {limit}"),
+            format!("the run's process was killed, probably because its cgroup or the machine ran out of memory: {limit}"),
             OOM_RETRY_DELAY,
         ),
         _ => Error::internal(format!("the run's process ended {exit}; {limit}")),

@@ -26,7 +26,7 @@ pub fn diff(key: &[String], want: Vec<ShownRow>, got: Vec<ShownRow>) -> String {
         let _ = writeln!(out, "+ {}", text(&row));
     }
     if !out.is_empty() {
-        out.push_str("(- expected and not there, + there and not expected, ~ expected → there)\n");
+        out.push_str("(- missing, + unexpected, ~ expected → actual)\n");
     }
     out
 }
