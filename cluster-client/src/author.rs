@@ -1,4 +1,4 @@
-//! Whose changes of the cluster these are: said once, where a request begins, and noted with each command that it leads to.
+//! Change attribution: a task-local author is set where a request starts, and is attached to the master commands that it causes.
 
 use protocol::catalog::Author;
 use protocol::rpc::master::Command;
@@ -7,12 +7,12 @@ tokio::task_local! {
     static AUTHOR: Author;
 }
 
-/// Does `work`; what it changes of tables and definitions is noted in `system.changes` as this author's.
+/// Runs `work`, and attributes its changes of tables and definitions to `author` in `system.changes`.
 pub async fn noted<T>(author: Author, work: impl Future<Output = T>) -> T {
     AUTHOR.scope(author, work).await
 }
 
-/// The command with its author, if it changes what is noted and somebody has said who.
+/// Attaches the task's author to a command, if an author is set and `system.changes` records such commands.
 pub(super) fn with_current_author(command: Command) -> Command {
     let is_noted = matches!(
         command,

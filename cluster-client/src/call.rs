@@ -1,3 +1,8 @@
+//! Tablet RPCs with timeouts and retries.
+//!
+//! A table, a tablet and a request go in, and the response of the tablet's current owner comes out. An attempt is abandoned when
+//! it times out or when the catalog shows that the tablet has changed owner. Retries use exponential backoff.
+
 use super::Cluster;
 use super::view::View;
 use common::backoff::Backoff;
@@ -9,10 +14,10 @@ use protocol::rpc::tablets_service::tablets_client::TabletsClient;
 use std::time::Duration;
 use tonic::{Code, Response, Status};
 
-/// How long a tablet that moves, restarts or pushes back is waited for.
+/// How long a request is retried while its tablet moves, restarts or applies backpressure.
 pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One attempt. A server that is gone is noticed sooner, by its connection; this is for one that is stuck.
+/// The timeout of one attempt, for a stuck server. A dead server is noticed sooner, through its connection.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// After a tablet has moved, a live former owner gets this long to answer. A dead one gets no time.
@@ -67,9 +72,9 @@ impl Cluster {
         tokio::select! {
             biased;
             answer = call => answer.map_err(call_error),
-            () = self.abandoned(route) => Err(Error::unavailable(format!("tablet {tablet} has left its server, which does not answer"))),
+            () = self.abandoned(route) => Err(Error::unavailable(format!("tablet {tablet} has moved, and its former server is not responding"))),
             () = tokio::time::sleep(ATTEMPT_TIMEOUT) => {
-                Err(Error::unavailable(format!("the server of tablet {tablet} has said nothing for {} s", ATTEMPT_TIMEOUT.as_secs())))
+                Err(Error::unavailable(format!("the server of tablet {tablet} has not responded for {} s", ATTEMPT_TIMEOUT.as_secs())))
             }
         }
     }
@@ -141,7 +146,7 @@ fn call_error(status: Status) -> Error {
     status.into()
 }
 
-/// Whether the same call may succeed a little later.
+/// Whether the same call may succeed on a retry.
 pub(super) fn is_transient(error: &Error) -> bool {
     error.is_retryable() || error.kind == ErrorKind::Unavailable
 }

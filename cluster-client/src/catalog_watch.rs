@@ -1,4 +1,5 @@
-//! Follows the catalog of the master leader, and records whether a leader is in reach.
+//! The catalog watch: applies the master leader's stream of catalog changes to the local view, and records whether a leader is
+//! reachable.
 
 use super::channels::Channels;
 use super::master::{MASTER_MAX_DELAY, MasterClient};
@@ -59,7 +60,7 @@ pub(super) async fn bind_to_cluster(channels: &Channels, masters: &[String]) -> 
     Ok(())
 }
 
-/// The task that keeps a view up to date.
+/// The background task that keeps the local view current.
 pub(super) struct CatalogWatcher {
     pub(super) master: MasterClient,
     pub(super) channels: Channels,
@@ -141,7 +142,7 @@ impl CatalogWatcher {
         }
         let old = self.views.borrow().clone();
         if changes.version > old.catalog().version {
-            let newer = old.after(changes).ok_or_else(|| Error::unavailable("changes of the catalog were lost: all of it is asked for"))?;
+            let newer = old.after(changes).ok_or_else(|| Error::unavailable("catalog changes were missed: requesting the full catalog"))?;
             self.views.send_replace(Arc::new(newer));
         }
         Ok(())
@@ -157,5 +158,5 @@ impl CatalogWatcher {
 }
 
 fn silent(address: &str) -> Error {
-    Error::unavailable(format!("master {address} is silent"))
+    Error::unavailable(format!("master {address} is not responding"))
 }

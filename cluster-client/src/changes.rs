@@ -1,4 +1,4 @@
-//! What has changed of a table between two versions: the rows, or only their event times.
+//! Change data capture (CDC): two versions of a table go in, and the changed rows, or only their event times, come out.
 
 use super::call::Client;
 use super::ipc::BatchReader;
@@ -14,7 +14,7 @@ use protocol::catalog::Tablet;
 use protocol::rpc::tablet::{ChangedTimes, ChangesRequest};
 use std::sync::Arc;
 
-/// A tablet with the seqs `(from, to]` of its changes.
+/// A tablet and the sequence numbers `(from, to]` of its changes.
 type ChangedTablet = (Tablet, Seq, Seq);
 
 /// The tablets that may have changes of rows which are not hidden.

@@ -1,3 +1,7 @@
+//! The connection pool: an address goes in, and a gRPC client for that master or tablet server comes out.
+//!
+//! Remote connections are opened lazily and reused. A peer in the same process is called through the in-process transport.
+
 use common::identity::ClusterId;
 use common::{Result, limits};
 use parking_lot::Mutex;
@@ -21,12 +25,12 @@ pub(super) struct Channels {
     open: Arc<Mutex<HashMap<PoolKey, HashMap<String, Channel>>>>,
 }
 
-/// Who shares a connection.
+/// Selects the set of connections that a request uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct PoolKey {
-    /// The threads that have made a connection carry all that goes over it: requests must not wait for those of the runner.
+    /// The runtime that opened a connection drives all its I/O. Client requests must not wait for the runner's threads.
     threads: runtime::Id,
-    /// A second one, which does not wait behind the first.
+    /// Selects a second connection, so that a hedged read does not queue behind the first attempt.
     spare: bool,
 }
 

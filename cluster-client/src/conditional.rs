@@ -1,4 +1,5 @@
-//! Sends a write of one row that depends on what the row holds.
+//! Conditional writes: sends a check-and-mutate or read-modify-write of one row. Retries reuse the request id, so they are
+//! idempotent.
 
 use super::Cluster;
 use super::call::{RETRY_TIMEOUT, is_transient};

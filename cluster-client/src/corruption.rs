@@ -1,4 +1,5 @@
-//! Objects that are lost or damaged: looking for them, and noting where a read has come upon one.
+//! Corruption detection: verifies a tablet's objects on request, and records the derived tables whose reads hit a lost or damaged
+//! object.
 
 use super::Cluster;
 use super::call::Client;
@@ -9,7 +10,7 @@ use protocol::catalog::Tablet;
 use protocol::rpc::tablet::StatusRequest;
 use std::collections::BTreeSet;
 
-/// Whether a read may have failed for an object that is lost or damaged.
+/// Whether a read may have failed because an object is lost or corrupt.
 #[must_use]
 pub fn is_damage(error: &Error) -> bool {
     matches!(error.kind, ErrorKind::Corrupt | ErrorKind::NotFound)

@@ -1,8 +1,8 @@
-//! Deletes the rows of key ranges, whatever number of tablets they lie in.
+//! Range deletes across any number of tablets.
 //!
-//! Each tablet deletes its part at once, as one record, and decides it once however often it is asked. There is no moment at
-//! which all parts go together, and nothing is kept of a delete that ends on its way: the same delete again does the rest,
-//! and what was written into the range meanwhile goes with it.
+//! Each tablet deletes its part atomically, as one record, and deduplicates retries. The delete is not atomic across tablets, and
+//! no state is kept for an interrupted delete. Repeating it deletes the rest, including rows written to the range in the
+//! meantime.
 
 use super::Cluster;
 use super::call::{RETRY_TIMEOUT, is_transient};
@@ -52,7 +52,7 @@ fn some_are_deleted(e: Error, parts: usize) -> Error {
     if parts == 0 {
         e
     } else {
-        e.context(format!("the rows of {parts} parts of the range are deleted, send the same again for the others"))
+        e.context(format!("{parts} parts of the range are already deleted, send the same request again for the rest"))
     }
 }
 
@@ -89,7 +89,7 @@ async fn deliver(cluster: &Cluster, table: &Table, part: Part) -> (KeyRange, Res
 }
 
 fn unknown(e: &Error) -> Error {
-    Error::unavailable(format!("it is not known whether all rows of the range are deleted: send the same again ({e})"))
+    Error::unavailable(format!("it is not known whether all rows of the range are deleted: send the same request again ({e})"))
 }
 
 async fn send_once(cluster: &Cluster, table: &Table, part: &Part) -> Result<()> {

@@ -1,5 +1,7 @@
-//! A read that is slow is sent a second time, and the first answer counts: it costs some work more, and saves the wait for a
-//! connection that is stuck or a store's rare slow answer. Off unless configured.
+//! Hedged reads: a slow read is sent a second time, and the first response wins.
+//!
+//! Hedging costs extra work, and cuts the tail latency from a stuck connection or a slow object store request. It is off by
+//! default.
 
 use common::Result;
 use futures::future::{Either, select};
@@ -7,10 +9,9 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-/// One read in so many may be sent twice, so that a tablet server that is slow because it has too much to do is not given
-/// twice as much.
+/// At most one read in this many is hedged, so that hedging does not double the load on an overloaded tablet server.
 const READS_PER_HEDGE: u32 = 10;
-/// Hedges that may be saved up.
+/// The maximum number of unused hedges that accumulate.
 const MAX_SAVED_HEDGES: u32 = 10;
 
 /// When reads are sent twice.

@@ -1,4 +1,4 @@
-//! Decodes the Arrow IPC stream of one tablet server into record batches.
+//! Arrow IPC decoding: the chunks of one tablet server's response go in, and record batches with their resume keys come out.
 
 use super::Cluster;
 use super::call::Route;

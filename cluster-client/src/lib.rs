@@ -1,8 +1,19 @@
-//! The only way from a gateway to the cluster, for REST, SQL and the runner alike.
+//! The cluster client, through which REST, SQL and the runner reach masters and tablet servers.
 //!
-//! [`Cluster`] follows the master's catalog, routes by its tablets and hides moves, restarts and
-//! back-pressure for a bounded time. Parts, one way: `author`, `backoff`, `hedge`, `channels`, `traffic`, `view` → `master` →
-//! `watcher`, `call` → `damage`, `readiness`, `remaining`, `version` → `ipc`, `router` → `conditional`, `delete`, `rows`, `scan`, `stage`.
+//! [`Cluster`] watches the master's catalog and routes each request to the tablets that own its keys. It retries for a bounded
+//! time, which hides tablet moves, restarts and backpressure from callers.
+//!
+//! The modules are:
+//!
+//! - `catalog_watch` keeps the routing table in `view` current, and `readiness` reports on that connection.
+//! - `channels` pools connections, and `traffic` counts received bytes.
+//! - `master` sends commands to the master leader, and `author` attributes them to a user.
+//! - `call` sends one request to a tablet's owner, with timeouts and retries. `hedge` duplicates slow reads.
+//! - `router`, `conditional` and `delete` write rows. `stage` writes the output of runs.
+//! - `version` takes MVCC snapshots.
+//! - `row_stream`, `scan` and `changes` read across tablets, using `remaining_ranges` and `ipc`.
+//! - `corruption` verifies objects and records read failures.
+//! - [`rows`] converts rows, keys and values from and to JSON.
 
 // The fake cluster in `tests` names this crate as other crates do, so that their tests can include it.
 #[cfg(test)]
@@ -64,9 +75,9 @@ use traffic::Traffic;
 use view::View;
 pub use view::near;
 
-/// How long a gateway that starts waits for its first catalog.
+/// How long a starting client waits for its first catalog.
 const FIRST_CATALOG_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a command's effect may take to show in the own catalog view.
+/// How long a command waits for its effect to appear in the local catalog.
 const CATALOG_LAG_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection to all of a cluster. Cheap to share: hold it in an [`Arc`].
@@ -109,10 +120,10 @@ impl Cluster {
         Self::connect_in(masters, &RuntimeEnv::machine(clock), None).await
     }
 
-    /// As [`Self::connect`], in these surroundings; reads of rows that are not answered after `hedge_after` are sent a second time.
+    /// As [`Self::connect`], in the given runtime environment. Row reads that take longer than `hedge_after` are hedged.
     ///
     /// # Errors
-    /// As there.
+    /// As [`Self::connect`].
     pub async fn connect_in(masters: &[String], env: &RuntimeEnv, hedge_after: Option<Duration>) -> Result<Arc<Self>> {
         Self::follow(masters, env, hedge_after, None).await
     }
@@ -135,7 +146,7 @@ impl Cluster {
         let watcher = AbortOnDropHandle::new(tokio::spawn(watcher.run()));
         let seen = matches!(tokio::time::timeout(FIRST_CATALOG_TIMEOUT, view.wait_for(|v| v.catalog().version > 0)).await, Ok(Ok(_)));
         if !seen {
-            return Err(Error::unavailable(format!("no master at {} shows its catalog: is one running?", masters.join(", "))));
+            return Err(Error::unavailable(format!("no master at {} has sent its catalog: is one running?", masters.join(", "))));
         }
         Ok(Arc::new(Self {
             master: Some(master),
@@ -237,7 +248,7 @@ impl Cluster {
         let table = self.table(name)?;
         match table.kind {
             TableKind::Raw => Ok(table),
-            TableKind::Derived => Err(Error::refused(format!("'{name}' is a derived table: only its runs write it; write what it reads"))),
+            TableKind::Derived => Err(Error::refused(format!("'{name}' is a derived table: only its runs write it; write to its inputs instead"))),
             TableKind::System => Err(Error::refused(format!("'{name}' is a system table: only Stele writes it"))),
         }
     }
@@ -272,7 +283,7 @@ impl Cluster {
     /// The master's own; `Unavailable` if no leader answers, when a command that is not harmless to repeat may have been carried out.
     pub async fn submit(&self, command: Command) -> Result<Reply> {
         let master =
-            self.master.as_ref().ok_or_else(|| Error::internal("a process without a way to the masters has a command for them"))?;
+            self.master.as_ref().ok_or_else(|| Error::internal("cannot submit a command: this process has no connection to the masters"))?;
         let reply = master.submit(&author::with_current_author(command)).await?;
         let version = match &reply {
             Reply::Done { catalog } | Reply::Table { catalog, .. } | Reply::Published { catalog, .. } => *catalog,

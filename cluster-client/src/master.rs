@@ -1,3 +1,7 @@
+//! The master client: sends a command to the Raft leader and returns its reply.
+//!
+//! The client tries the masters in turn, with backoff. A command with an unknown outcome is resent only if it is idempotent.
+
 use super::channels::Channels;
 use common::backoff::Backoff;
 use common::grpc_status::was_not_executed;
@@ -11,9 +15,9 @@ use tonic::Status;
 
 /// The longest backoff while looking for a new leader: few clients ask, and an election is over in seconds.
 pub(crate) const MASTER_MAX_DELAY: Duration = Duration::from_millis(200);
-/// How long a leader is looked for.
+/// How long a command is retried while looking for a leader.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// One attempt.
+/// The timeout of one attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sends commands to whichever master leads.

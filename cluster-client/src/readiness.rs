@@ -1,4 +1,4 @@
-//! Health of a process that holds a [`Cluster`].
+//! Readiness checks for a process that holds a [`Cluster`], and detection of masters that belong to another cluster.
 
 use super::Cluster;
 use common::{Error, Result};

@@ -1,4 +1,4 @@
-//! The key ranges that a read or scan has yet to cover, and the tablet that serves the next of them.
+//! Resume state of a read or scan: the key ranges that are still to be covered, and the tablet that serves the next one.
 
 use super::view::View;
 use bytes::Bytes;
@@ -45,7 +45,7 @@ impl RemainingRanges {
     /// The part has a single seq in `at`. Tablets that were merged after `at` was taken have one seq for each parent.
     pub(super) fn next_part(&self, view: &View, table: &Table, at: Option<&VersionMap>) -> Result<(TabletId, KeyRange)> {
         let next = if self.reverse { self.ranges.last() } else { self.ranges.first() };
-        let next = next.ok_or_else(|| Error::internal("a read without ranges went on"))?;
+        let next = next.ok_or_else(|| Error::internal("a read continued after its last range"))?;
         let tablet = if self.reverse { view.tablet_before(table, next.end.as_deref())? } else { view.tablet_at(table, &next.start)? };
         let holds_next = |range: &&KeyRange| match (self.reverse, &next.end) {
             (false, _) => range.contains(&next.start),

@@ -1,12 +1,14 @@
-//! Splits a batch of rows by tablet and sends the pieces.
+//! Write routing: splits a batch of rows into per-tablet requests (pieces), sends them, and returns one result per row.
 //!
-//! The rules: a piece is sent again only under its own request id, until its outcome is known. Rows are cut into
-//! new pieces only while it is certain that they were not written. Pieces of one tablet go one after the other, so
-//! that of two changes to one row the later one wins.
+//! These rules make retries idempotent and keep writes in order:
 //!
-//! A tablet that was split or merged has left what it knew of requests to those that hold its rows now. A piece that it may
-//! have written goes to each of them whole, under the same id: who has inherited the answer repeats it for all rows, who
-//! has not writes those of its own range and refuses the others. Each row's result is that of the tablet that holds it.
+//! - A piece is resent only under its original request id, until its outcome is known.
+//! - Rows are regrouped into new pieces only when they are certain not to have been written.
+//! - The pieces of one tablet are sent sequentially, so that the later of two mutations of a row wins.
+//!
+//! A split or merged tablet passes its deduplication state to its successors. A piece that it may have written is sent whole to
+//! each successor, under the same id. A successor that inherited the response repeats it for all rows. Any other successor writes
+//! the rows in its own range and rejects the rest. Each row takes its result from the tablet that now owns it.
 
 use super::Cluster;
 use super::call::{RETRY_TIMEOUT, is_transient};
@@ -22,12 +24,12 @@ use protocol::rpc::tablet::{RowResult, Target, WriteRequest, WriteResponse};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Bytes of a piece, above which it is cut: several then travel at once, and none nears the message limit.
+/// The size at which a piece is split, which keeps requests far below the RPC message limit.
 const MAX_PIECE_BYTES: usize = 4 << 20;
-/// Tablets that one batch is sent to at a time.
+/// The maximum number of tablets that one batch is sent to concurrently.
 pub(super) const MAX_CONCURRENT_WRITES: usize = 8;
-/// How long a tablet server that has too much to do is tried again. Then its refusal is passed on: the client has more room
-/// to wait than a gateway, where all clients' rows would gather.
+/// How long an overloaded tablet server is retried before its rejection is returned. Rows should wait in the clients, because a
+/// gateway would have to buffer the rows of all of them.
 const OVERLOAD_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
 const _: () = assert!(MAX_PIECE_BYTES + limits::MAX_CELL_BYTES < limits::MAX_RPC_MESSAGE_BYTES);
@@ -43,7 +45,7 @@ struct Piece {
     request: WriteRequest,
 }
 
-/// What a tablet has answered to a piece.
+/// A piece and the tablet's response to it.
 type PieceOutcome = (Piece, Result<WriteResponse>);
 
 pub(super) async fn write(cluster: &Cluster, table: &Table, rows: Vec<RowMutation>, internal: bool) -> Result<Vec<Result<Committed>>> {
@@ -166,7 +168,7 @@ async fn deliver_to_one(cluster: &Cluster, table: &Table, piece: &Piece, mut unc
     }
 }
 
-/// The same request for each of the tablets that hold its rows now.
+/// Copies a request for each tablet that now owns some of its rows.
 fn for_successors(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<Vec<Piece>> {
     let view = cluster.view();
     let mut by_tablet: BTreeMap<TabletId, Vec<(usize, usize)>> = BTreeMap::new();
@@ -191,7 +193,7 @@ pub(super) fn unknown(error: &Error) -> Error {
     Error::unavailable(format!("it is not known whether the row was written: read it, or write it again ({error})"))
 }
 
-/// Enters the outcome of a piece; rows that may be sent anew stay without a result, and `refused` says why.
+/// Records the outcome of a piece. Rows that can be resent get no result yet, and `refused` receives the reason.
 fn record_outcome(results: &mut Results, piece: &Piece, outcome: Result<WriteResponse>, refused: &mut Option<Error>) {
     let asked = piece.request.rows.len();
     let response = match outcome {

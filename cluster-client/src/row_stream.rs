@@ -1,4 +1,6 @@
-//! Reads rows over many tablets as one stream in key order.
+//! Row reads across tablets: a read spec goes in, and one stream of rows in key order comes out.
+//!
+//! After a transient failure the read resumes behind the last returned key. The first request to each tablet may be hedged.
 
 use super::Cluster;
 use super::call::{Client, Route, is_transient};
@@ -40,7 +42,7 @@ struct Cursor {
     backoff: Option<Backoff>,
 }
 
-/// One tablet's rows as they come.
+/// The open response stream of one tablet.
 struct OpenRead {
     route: Route,
     range: KeyRange,

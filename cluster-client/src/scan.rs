@@ -1,8 +1,10 @@
-//! Scans: Arrow batches from one tablet after the other, resumed at the same version when a tablet changes owner.
+//! Columnar scans: streams Arrow batches from one tablet after another, and resumes at the same version after a failover.
+//!
+//! Recovery depends on the kind of scan:
 //!
 //! - An ordered scan resumes after the key that came with its last batch.
-//! - An unordered scan or a partial aggregate has no such key. Its first batches are held back, and it starts over if it fails
-//!   before any is returned. A later failure is reported ([`is_interrupted_scan`]), so that the whole query can start over.
+//! - An unordered scan or a partial aggregate has no such key. Its first batches are buffered, and it restarts if it fails before
+//!   returning any. A later failure is reported ([`is_interrupted_scan`]), so that the whole query can restart.
 
 use super::Cluster;
 use super::call::is_transient;

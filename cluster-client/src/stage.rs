@@ -1,4 +1,6 @@
-//! Staging and publishing at the tablets of derived tables.
+//! Staged writes to derived tables: sends a run's edits to their tablets, and later applies or drops them.
+//!
+//! Staged edits are durable, but invisible until the run is published.
 
 use super::Cluster;
 use super::call::Client;
@@ -14,7 +16,7 @@ use protocol::rpc::tablet::{ApplyRequest, DropStagedRequest, RunVersion, StageRe
 
 /// Bytes of edits at which a part is closed. Each large one becomes SSTables of its own, within the time of one call.
 pub(super) const PART_BYTES: usize = 24 << 20;
-/// Parts of a run that are on their way at a time.
+/// The maximum number of parts of one run that are in flight.
 const MAX_CONCURRENT_PARTS: usize = 4;
 
 /// Who stages rows. Tablet servers take them only for tables that its environment owns.

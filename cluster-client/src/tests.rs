@@ -89,7 +89,7 @@ async fn a_range_is_deleted_in_all_its_tablets() {
     setup.cluster.write(&setup.table, all.map(|k| set(k, "1")).into()).await.unwrap();
     setup.fake.state.lock().faults = vec![Fault::LostAndSplit];
     let e = setup.cluster.delete(&setup.table, vec![KeyRange::prefix(b"d")]).await.unwrap_err();
-    assert!(e.kind == ErrorKind::Unavailable && e.message.contains("send the same again"), "{e}");
+    assert!(e.kind == ErrorKind::Unavailable && e.message.contains("send the same request again"), "{e}");
     assert_eq!(setup.cluster.delete(&setup.table, vec![KeyRange::prefix(b"d")]).await, Ok(1));
     assert_eq!(keys(&setup, ReadSpec::default()).await, ["a", "h", "k", "p", "z"]);
 }

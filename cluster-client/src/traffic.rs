@@ -1,3 +1,5 @@
+//! Read cost counters: the bytes received from tablets, and the object store requests made to produce them.
+
 use protocol::catalog::Cost;
 use std::sync::atomic::{AtomicU64, Ordering};
 

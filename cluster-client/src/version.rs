@@ -1,3 +1,7 @@
+//! MVCC snapshots: finds the current version of a table, and translates a version into the read position for one tablet.
+//!
+//! A raw table's version has one sequence number per tablet. A derived table's version is the one published in the catalog.
+
 use super::Cluster;
 use super::call::RETRY_TIMEOUT;
 use common::backoff::Backoff;
@@ -10,7 +14,7 @@ use futures::future::try_join_all;
 use protocol::catalog::Tablet;
 use protocol::rpc::tablet::{ReadAt, RunVersion, StatusRequest, StatusResponse};
 
-/// How many tablets are asked at once.
+/// The maximum number of tablets that are called concurrently.
 pub(super) const MAX_CONCURRENT_CALLS: usize = 16;
 
 pub(super) async fn status(cluster: &Cluster, table: &Table) -> Result<Vec<(Tablet, StatusResponse)>> {
@@ -86,6 +90,6 @@ async fn derived_at(cluster: &Cluster, table: &Table, version: Seq) -> Result<Re
             let runs = runs.iter().filter(|(_, v)| *v <= version).map(|&(run, v)| RunVersion::new(run, v)).collect();
             Ok(ReadAt { seq: version.0, runs })
         }
-        _ => Err(Error::unavailable(format!("version {version} of '{}' is not known here", table.name))),
+        _ => Err(Error::unavailable(format!("version {version} of '{}' has not reached this process yet: retry", table.name))),
     }
 }

@@ -1,3 +1,6 @@
+//! The routing table: an immutable copy of the catalog that maps names to tables, keys to tablets, and tablets to server
+//! addresses.
+
 use common::ids::{TableId, TabletId};
 use common::schema::Table;
 use common::{Error, Result};
@@ -5,7 +8,7 @@ use protocol::catalog::{Catalog, CatalogChanges, Tablet};
 use std::sync::Arc;
 use strsim::levenshtein;
 
-/// Names further apart than this are no typing mistakes of each other.
+/// The largest edit distance at which a name counts as a misspelling of another.
 const MAX_EDIT_DISTANCE: usize = 3;
 
 /// The catalog as this process last saw it, for routing.
@@ -54,7 +57,7 @@ impl View {
         let tablets = self.tablets(table)?;
         let after = tablets.partition_point(|t| t.range.start.as_ref() <= key);
         let found = after.checked_sub(1).and_then(|i| tablets.get(i)).filter(|t| t.range.contains(key));
-        found.ok_or_else(|| Error::not_mine(format!("table '{}' has no tablet for a key now", table.name)))
+        found.ok_or_else(|| Error::not_mine(format!("table '{}' currently has no tablet for a key", table.name)))
     }
 
     /// The tablet that holds the last keys before `end` (`None`: the last keys of all).
@@ -62,12 +65,12 @@ impl View {
         let tablets = self.tablets(table)?;
         let after = end.map_or(tablets.len(), |end| tablets.partition_point(|t| t.range.start.as_ref() < end));
         let found = after.checked_sub(1).and_then(|i| tablets.get(i));
-        found.ok_or_else(|| Error::not_mine(format!("table '{}' has no tablet for a key now", table.name)))
+        found.ok_or_else(|| Error::not_mine(format!("table '{}' currently has no tablet for a key", table.name)))
     }
 
     /// Where a tablet is served; `NotMine` while it waits for an owner or if it is no more.
     pub(super) fn address(&self, table: TableId, id: TabletId) -> Result<&str> {
-        let tablet = self.tablet(table, id).ok_or_else(|| Error::not_mine(format!("tablet {id} is no more")))?;
+        let tablet = self.tablet(table, id).ok_or_else(|| Error::not_mine(format!("tablet {id} no longer exists")))?;
         let address = self.catalog.address_of(tablet).filter(|_| tablet.open);
         address.ok_or_else(|| Error::not_mine(format!("tablet {id} is not open: it waits for a tablet server")))
     }
@@ -77,7 +80,7 @@ impl View {
     }
 }
 
-/// Up to three of `names` that may have been meant by `name`, nearest first, in quotes.
+/// Returns up to three of `names` that resemble `name`, closest first and quoted, for "did you mean" hints.
 pub fn near<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Vec<String> {
     let last = |n: &str| n.rsplit('.').next().unwrap_or_default().to_owned();
     let wanted = last(name);

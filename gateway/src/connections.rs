@@ -1,7 +1,13 @@
-//! Connections of clients: HTTP/1.1, HTTP/2 and gRPC by one port.
+//! Client connections: serves HTTP/1.1, HTTP/2 and gRPC on one port.
 //!
-//! Each connection has a watchdog that closes it when its client is too slow. Closing a connection drops its handlers and responses.
-//! Parts, one way: `activity` → `socket`, `bodies`, `registry` → [`serve`].
+//! Each connection has a watchdog that closes it when its client is too slow. Closing a connection drops its handlers and
+//! responses.
+//!
+//! The modules are:
+//!
+//! - `activity` tracks the state of one connection.
+//! - `socket` and `bodies` report I/O progress to that state.
+//! - `registry` bounds the number of connections and evicts waiting ones.
 
 mod activity;
 mod bodies;
@@ -38,9 +44,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
-/// Requests that a connection of HTTP/2 carries at a time. Further ones would wait at the client, which then cannot tell a slow
-/// gateway from one that has not heard of it yet. What they hold here is bounded apart: bodies by the connection's window, messages
-/// by what may be held of them.
+/// Concurrent requests per HTTP/2 connection. Further requests would queue in the client, which cannot tell that from a slow
+/// gateway. Their memory is bounded separately, by the connection window and by admission control.
 const MAX_CONCURRENT_STREAMS: u32 = 10_000;
 /// Bytes of bodies that a connection of HTTP/2 may have sent and nobody has read yet. Many times what one request may have, or a few that
 /// are not read for now would hold up all others; and far above what comes until a busy gateway turns to the connection again, or senders

@@ -1,7 +1,12 @@
-//! The gateway: REST and SQL over HTTP, the Bigtable API, routing to tablets, and the runner of derived tables.
+//! The gateway: serves REST, SQL over HTTP and the Bigtable API on one port, and can host the runner of derived tables.
 //!
-//! Modules import one way: `cluster`, `process` → `writes`, `rows`, `isolation` → `sql` → `runner` → `rest`, `bigtable` → `connections` → [`Gateway`], `query_worker`. Without the feature `server` there is
-//! `cluster` alone, for who needs no more.
+//! The modules are:
+//!
+//! - `server` starts and stops a [`Gateway`].
+//! - `connections` accepts client connections and enforces their limits and timeouts.
+//! - [`rest`] and [`bigtable`] implement the two APIs.
+//! - `admission` is admission control for writes.
+//! - [`query_worker`] is the entry point of the child processes that evaluate user SQL.
 
 mod admission;
 pub mod bigtable;

@@ -1,3 +1,5 @@
+//! Gateway startup and graceful shutdown: wires the cluster client, the SQL engine, the runner and both APIs to one listener.
+
 use crate::admission::Admission;
 use crate::bigtable;
 use crate::connections;
@@ -21,13 +23,13 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-/// One that is busy must not keep the others' requests waiting.
+/// At least two, so that one busy thread does not block all requests.
 const MIN_HTTP_THREADS: usize = 2;
 /// A worker maps this much before it has planned anything.
 const MIN_QUERY_MEMORY_BYTES: u64 = 128 << 20;
-/// How long requests under way may take to end.
+/// How long a shutdown waits for requests in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long the runner may take to give its claims back; they expire else.
+/// How long a shutdown waits for the runner to release its claims. Unreleased claims expire.
 const RUNNER_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running gateway.
@@ -126,7 +128,7 @@ impl Gateway {
         if let Some(runner) = &self.runner
             && tokio::time::timeout(RUNNER_STOP_TIMEOUT, runner.stop()).await.is_err()
         {
-            tracing::warn!("claimed windows could not be given back; their claims expire");
+            tracing::warn!("claimed windows could not be released; their claims will expire");
         }
         let abort = self.server.abort_handle();
         match tokio::time::timeout(DRAIN_TIMEOUT, self.server).await {
@@ -134,7 +136,7 @@ impl Gateway {
             Ok(Err(e)) => Err(Error::internal(format!("the HTTP server ended: {e}"))),
             // A client that holds its request open cannot hold the process.
             Err(_) => {
-                tracing::warn!("requests that have not ended for {} s are cut off", DRAIN_TIMEOUT.as_secs());
+                tracing::warn!("aborting requests that are still running after {} s", DRAIN_TIMEOUT.as_secs());
                 abort.abort();
                 Ok(())
             }

@@ -1,3 +1,7 @@
+//! The DataFusion catalog provider: resolves `dataset.name` to a stored table or a virtual system table.
+//!
+//! A session sees the catalog as of its start. An unknown name fails with suggestions of similar names.
+
 use super::error::into_datafusion;
 use super::system;
 use super::table::TabletTable;

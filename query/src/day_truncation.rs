@@ -1,4 +1,4 @@
-//! The day of a time, by a division.
+//! Day truncation: a scalar function that converts a timestamp to a date by integer division, which is faster than Arrow's cast.
 
 use common::time::DAY_MICROS;
 use datafusion::arrow::array::AsArray;

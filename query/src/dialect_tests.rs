@@ -1,4 +1,4 @@
-//! SQL as people bring it from PostgreSQL, DuckDB, Snowflake and BigQuery, with the answers that it has there.
+//! Dialect tests: SQL written for PostgreSQL, DuckDB, Snowflake and BigQuery must give the same results as in those systems.
 
 use super::{from_datafusion, plan, session_with};
 use common::Result;

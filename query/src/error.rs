@@ -1,3 +1,6 @@
+//! Error conversion between DataFusion and Stele. Stele's errors pass through a query unchanged, and all others get an error
+//! kind.
+
 use common::{Error, ErrorKind};
 use datafusion::error::DataFusionError;
 use std::error::Error as StdError;

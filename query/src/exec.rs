@@ -1,3 +1,7 @@
+//! The tablet scan operator: a DataFusion execution plan that streams Arrow batches, with one partition per tablet.
+//!
+//! The `restart` module reruns a query whose scan cannot resume after a failover.
+
 mod restart;
 
 pub use restart::execute_with_restart;

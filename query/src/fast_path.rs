@@ -1,4 +1,7 @@
-//! Plans for few rows, where to optimize them costs more than it saves: half of what a small run took was planning.
+//! Fast-path planning for queries over few rows, where optimization costs more than it saves.
+//!
+//! Full planning can take half of a small run's time. A session on the fast path uses one partition and one logical optimizer
+//! pass, and skips the physical optimizer rules that a plan does not need in order to run.
 
 use datafusion::config::{ConfigEntry, ConfigExtension, ConfigOptions, ExtensionOptions};
 use datafusion::error::{DataFusionError, Result};
@@ -47,7 +50,7 @@ impl ExtensionOptions for FastPath {
     }
 }
 
-/// From now on plans of this session are made for few rows: in one part, and with no more than they need to run.
+/// Puts a session on the fast path: its plans have one partition and only the optimizations that they need to run.
 pub fn plan_briefly(session: &mut SessionState) {
     let options = session.config_mut().options_mut();
     (options.execution.target_partitions, options.optimizer.max_passes) = (1, OPTIMIZER_PASSES);
@@ -62,18 +65,18 @@ pub fn plan_briefly(session: &mut SessionState) {
     session.mark_start_execution();
 }
 
-/// Whether plans are made so.
+/// Whether the session of these options is on the fast path.
 pub(super) fn is_fast_path(options: &ConfigOptions) -> bool {
     options.extensions.get::<FastPath>().is_some()
 }
 
-/// DataFusion's rules for physical plans, most of which rest where plans are made briefly.
+/// Installs DataFusion's physical optimizer rules, wrapped so that the fast path can skip them.
 pub(super) fn with_rules(session: SessionStateBuilder) -> SessionStateBuilder {
     let rules = PhysicalOptimizer::new().rules.into_iter().map(|rule| Arc::new(SkippableRule(rule)) as _);
     session.with_physical_optimizer_rules(rules.collect())
 }
 
-/// A rule that is left out of brief plans which run without it.
+/// A rule that the fast path skips, unless the plan needs it.
 #[derive(Debug)]
 struct SkippableRule(Arc<dyn PhysicalOptimizerRule + Send + Sync>);
 

@@ -1,4 +1,6 @@
-//! What of a query's filters becomes key ranges, event times and conditions on rows.
+//! Predicate pushdown: a scan's filters go in, and key ranges, an event time range and row predicates come out.
+//!
+//! Each filter is reported to DataFusion as exact, inexact or unsupported.
 
 use crate::row_predicates::{self, conditions, value};
 use crate::time_predicates;
@@ -15,7 +17,7 @@ use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::ops::Bound;
 
-/// What one filter says about one column.
+/// The constraint that one filter puts on one column.
 #[derive(Clone, Debug, PartialEq)]
 struct ColumnConstraint {
     column: String,
@@ -31,7 +33,7 @@ enum Constraint {
     Within(TimeRange),
 }
 
-/// The filters of one scan as far as they are understood.
+/// The analyzed filters of one scan.
 #[derive(Debug)]
 pub(super) struct PushedFilters {
     /// One list of facts a filter; `None`: not understood.
@@ -107,7 +109,7 @@ impl ColumnConstraint {
     }
 }
 
-/// All that is known about one column.
+/// The intersection of all constraints on one column.
 #[derive(Debug)]
 struct ColumnBounds {
     one_of: Option<Vec<Option<Value>>>,

@@ -1,4 +1,4 @@
-//! Pushed filters against the same query over all rows.
+//! Tests that compare pushed-down filters with the same query over all rows.
 
 use crate::filter_pushdown::PushedFilters;
 use async_trait::async_trait;

@@ -1,7 +1,15 @@
-//! SQL over the cluster: `DataFusion` with tables that are tablets.
+//! The SQL engine: DataFusion with table providers that scan tablets. SQL goes into [`Sql`], and Arrow record batches come out.
 //!
-//! Parts, one way: `functions`, `error`, `fast_path`, `days`, `times`, `memory`, `wide` → `conditions` → `filters` → `exec` → `table`, `system` → `partial` → `planner`,
-//! `catalog` → [`Sql`].
+//! The modules are:
+//!
+//! - `session` sets up sessions and runs statements. `memory` is their memory pool, and `error` translates their errors.
+//! - `catalog` resolves table names, and `versions` fixes the version of each table that a session reads.
+//! - `table` is the table provider, and `exec` is its scan operator. `system` has the virtual system tables.
+//! - `filter_pushdown`, `row_predicates` and `time_predicates` do predicate pushdown. `residual` restores inexact filters.
+//! - `planner` applies the final rewrites, including `partial_aggregate` and `day_truncation`.
+//! - `fast_path` and `wide` reduce planning time for small runs and for wide tables.
+//! - [`functions`] adds JSON and time functions.
+//! - [`isolation`] runs user SQL in worker processes, which [`process`] starts and limits.
 
 mod catalog;
 mod day_truncation;

@@ -1,4 +1,7 @@
-//! The last look at an optimized plan, before operators are made of it: restores residual filters, and makes it cheaper.
+//! The query planner: applies final rewrites to an optimized logical plan, then creates the physical plan.
+//!
+//! It restores residual filters and tells each scan whether row order and row counts matter. Except on the fast path, it also
+//! pushes aggregates down to tablets and replaces casts from timestamp to date by a division.
 
 use super::residual::restore_filters;
 use super::table::{Usage, used};
@@ -18,7 +21,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner};
 use std::sync::Arc;
 
-/// Functions that give the same of the same rows in whatever order, to the last bit, unless they add floats.
+/// Aggregate functions whose result is bit-identical for any row order, unless they add floats.
 const ORDER_INSENSITIVE: [&str; 12] =
     ["count", "min", "max", "sum", "avg", "bool_and", "bool_or", "bit_and", "bit_or", "bit_xor", "approx_distinct", "median"];
 
@@ -54,7 +57,7 @@ impl QueryPlanner for Planner {
     }
 }
 
-/// Tells tables what is made of them.
+/// Tells each table scan how the query uses its rows.
 fn annotate_scans(plan: LogicalPlan, usage: Usage) -> Result<LogicalPlan> {
     let any_order = match &plan {
         LogicalPlan::TableScan(scan) => {
@@ -76,7 +79,7 @@ fn annotate_scans(plan: LogicalPlan, usage: Usage) -> Result<LogicalPlan> {
     Ok(plan.map_children(|child| annotate_scans(child, Usage { any_order, ..usage }).map(Transformed::yes))?.data)
 }
 
-/// Whether some function may give something else of the same rows in another order.
+/// Whether the result of any of the aggregate's functions may depend on row order.
 fn depends_on_order(aggregate: &Aggregate) -> Result<bool> {
     for expr in &aggregate.aggr_expr {
         let Expr::AggregateFunction(call) = expr.clone().unalias() else { return Ok(true) };

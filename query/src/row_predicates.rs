@@ -1,4 +1,5 @@
-//! Filters as conditions that tablets hold against each row, so that what does not pass stays there.
+//! Row predicate pushdown: converts a filter into predicates that tablets evaluate on each row, so that only matching rows are
+//! sent.
 
 use common::predicate::{Comparison, Predicate, Test};
 use common::schema::Table;
@@ -7,7 +8,7 @@ use common::value::{Value, ValueType};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 
-/// Values of a list that go to tablets at most.
+/// The longest `IN` list that is pushed down as a row predicate.
 const MAX_IN_LIST_VALUES: usize = 1000;
 
 /// Conditions that all hold where a filter does, and nowhere else; `None` if it says what they cannot.

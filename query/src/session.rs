@@ -35,7 +35,7 @@ use std::sync::{Arc, OnceLock};
 
 /// Bytes that operators may hold in a process that has no other limit. Beyond it, sorts, joins and aggregates spill or fail.
 const QUERY_MEMORY_BYTES: usize = 2 << 30;
-/// Largest holders that an error for lack of memory names.
+/// The number of largest memory consumers that an out-of-memory error lists.
 const REPORTED_CONSUMERS: std::num::NonZeroUsize = std::num::NonZeroUsize::new(3).expect("3 is not 0");
 /// Name of the one catalog.
 const CATALOG: &str = "stele";
@@ -269,7 +269,7 @@ fn fill(session: SessionContext, tables: Vec<(String, Arc<dyn TableProvider>)>) 
         if catalog.schema(dataset).is_none() {
             catalog.register_schema(dataset, Arc::new(MemorySchemaProvider::new())).map_err(|e| from_datafusion(&e))?;
         }
-        let schema = catalog.schema(dataset).ok_or_else(|| Error::internal("a registered dataset is not there"))?;
+        let schema = catalog.schema(dataset).ok_or_else(|| Error::internal("a registered dataset is missing"))?;
         schema.register_table(name.to_owned(), table).map_err(|e| from_datafusion(&e))?;
     }
     session.register_catalog(CATALOG, Arc::new(catalog));

@@ -1,4 +1,11 @@
-//! The system tables that nobody writes: what the catalog says, made into rows when a query reads them.
+//! Virtual system tables: their rows are not stored, but computed from the catalog and the run log when a query reads them.
+//!
+//! The modules are:
+//!
+//! - `tables` computes `system.tables`.
+//! - `columns` computes `system.columns`.
+//! - `lineage` computes `system.lineage`.
+//! - `constraints` computes `system.tests`.
 
 mod columns;
 mod constraints;
@@ -28,7 +35,7 @@ pub(super) const CHANGES: &str = "changes";
 /// Their names, in the datasets of those that runs write.
 pub(super) const NAMES: [&str; 4] = ["tables", "columns", "lineage", "tests"];
 
-/// One of them.
+/// One virtual system table.
 #[derive(Debug)]
 pub(super) struct VirtualTable {
     name: &'static str,
@@ -56,7 +63,7 @@ impl VirtualTable {
         let is_own = |name: Option<&str>| Some(self.environment.is_empty() || name.map(environment::of) == Some(&self.environment));
         // Each begins with the name of a table.
         let own: BooleanArray = all.column(0).as_string::<i32>().iter().map(is_own).collect();
-        filter_record_batch(&all, &own).map_err(|e| Error::internal(format!("a system table cannot be made: {e}")))
+        filter_record_batch(&all, &own).map_err(|e| Error::internal(format!("cannot build a system table: {e}")))
     }
 
     async fn all_rows(&self) -> Result<RecordBatch> {
@@ -108,10 +115,10 @@ fn meant(catalog: &Catalog, definition: &Definition, input: &str) -> String {
     catalog.resolve(environment::of(&definition.name), input).map_or_else(|| input.to_owned(), |table| table.name.clone())
 }
 
-/// Columns of a batch, all of which may be null.
+/// Builds a batch from named, nullable columns.
 fn record_batch<const N: usize>(columns: [(&'static str, ArrayRef); N]) -> Result<RecordBatch> {
     let columns = columns.into_iter().map(|(name, values)| (name, values, true));
-    RecordBatch::try_from_iter_with_nullable(columns).map_err(|e| Error::internal(format!("a system table cannot be made: {e}")))
+    RecordBatch::try_from_iter_with_nullable(columns).map_err(|e| Error::internal(format!("cannot build a system table: {e}")))
 }
 
 fn texts<R>(rows: &[R], of: impl Fn(&R) -> Option<String>) -> ArrayRef {

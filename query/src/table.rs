@@ -1,3 +1,5 @@
+//! The table provider for stored tables: a projection, filters and a limit go in, and a scan of the matching tablets comes out.
+
 use super::error::into_datafusion;
 use super::exec::TabletScanExec;
 use super::versions::Versions;

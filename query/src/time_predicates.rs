@@ -1,4 +1,6 @@
-//! Conditions on what an expression makes of a time, as ones on the time itself: `at::date = '2026-01-01'` is a day of `at`.
+//! Time predicate inversion: turns a predicate on an expression of a timestamp into a range of that timestamp.
+//!
+//! For example, `at::date = '2026-01-01'` becomes a one-day range of `at`.
 
 use common::time::{DAY_MICROS, Micros, TimeRange};
 use datafusion::common::{Column, ScalarValue};

@@ -1,4 +1,4 @@
-//! Bundled queries give exactly what ordinary planning gives.
+//! Tests that bundled queries give exactly the results of ordinary planning.
 
 use crate::session::{plan, plan_bundled, run, session_with};
 use datafusion::arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray};

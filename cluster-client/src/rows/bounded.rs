@@ -1,4 +1,4 @@
-//! Size limits that apply while JSON is parsed, before memory is spent on the input.
+//! Input limits for JSON: bounds array lengths and nesting depth during parsing, before memory is spent on the input.
 
 use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 use std::fmt;

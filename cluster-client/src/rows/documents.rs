@@ -1,4 +1,4 @@
-//! Finds parts of a JSON document without decoding the rest of it.
+//! Lazy JSON access: returns the text of a member or an element without decoding the rest of the document.
 
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -68,7 +68,7 @@ impl<'de> Visitor<'de> for Member<'_> {
     }
 }
 
-/// Compares a name without a copy of it.
+/// Compares a member name without allocating.
 struct NameEquals<'n>(&'n str);
 
 impl<'de> DeserializeSeed<'de> for NameEquals<'_> {

@@ -1,4 +1,4 @@
-//! Several reads of one table as one.
+//! K-way merge: several sorted row streams of one table go in, and one sorted stream comes out.
 
 use common::Result;
 use common::row::Row;
@@ -26,14 +26,14 @@ impl Order {
     }
 }
 
-/// One of several reads, with what has come of it.
+/// One input stream and its buffered rows.
 struct MergeInput {
     next: VecDeque<Row>,
     rest: Rows,
 }
 
 impl MergeInput {
-    /// Whether there is a next row.
+    /// Refills the buffer if it is empty. Returns whether a row is available.
     async fn fill(&mut self) -> Result<bool> {
         while self.next.is_empty() {
             let Some(rows) = self.rest.try_next().await? else { return Ok(false) };

@@ -1,6 +1,14 @@
-//! Rows as people and programs write them, and as the cluster holds them.
+//! Row conversion between the forms that clients use and the stored form.
 //!
-//! Parts, one way: `bounded` → `documents`, `projection`, `ranges`, `values` → `json`, `arrow`.
+//! The modules are:
+//!
+//! - [`json`] converts JSON objects to mutations, and rows to JSON objects.
+//! - [`values`] converts single typed values from and to JSON and plain text.
+//! - [`documents`] extracts parts of a JSON document.
+//! - [`bounded`] limits the size and depth of JSON input.
+//! - [`ranges`] turns constraints on key parts into key ranges.
+//! - [`projection`] selects columns when a read names very many.
+//! - [`merge`] merges sorted row streams.
 
 pub mod bounded;
 pub mod documents;

@@ -1,4 +1,4 @@
-//! Projection of very many columns: tablets return a superset, and the gateway drops the rest in linear time.
+//! Column projection for very long column lists: tablets return a superset, and the gateway drops the extra cells in linear time.
 
 use bytes::Bytes;
 use common::ids::FamilyId;

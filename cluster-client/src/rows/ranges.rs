@@ -1,7 +1,7 @@
-//! Key ranges from what is known about key parts: values of the leading ones, bounds of the next.
+//! Key range construction: values of the leading key parts and bounds on the next part go in, and byte ranges come out.
 //!
-//! Encoded parts compare as their values do and none is a prefix of another, so "this part is at least v"
-//! is a range of bytes. A descending part turns the range around; nulls of a nullable part lie at the far end.
+//! The key encoding preserves order and is prefix-free, so "this part is at least v" is a byte range. A descending part reverses
+//! the range. The nulls of a nullable part sort after all values, or before them if the part is descending.
 
 use bytes::Bytes;
 use common::key::{KeyRange, prefix_end};
@@ -60,7 +60,7 @@ fn combined(prefixes: &[Vec<Option<Value>>], values: &[Option<Value>]) -> Result
 
 /// The keys that begin with `prefix` and whose part number `at` lies between the bounds; `None` if there are none.
 fn between(keys: KeySchema<'_>, at: usize, prefix: &[u8], lower: &Bound<Value>, upper: &Bound<Value>) -> Result<Option<KeyRange>> {
-    let codec = keys.unsalted().get(at).map(|p| p.codec).ok_or_else(|| Error::invalid("bounds behind the last key part"))?;
+    let codec = keys.unsalted().get(at).map(|p| p.codec).ok_or_else(|| Error::invalid("bounds were given after the last key part"))?;
     let encoded = |value: &Value| {
         let mut out = prefix.to_vec();
         codec.encode(Some(value), &mut out).map(|()| out).map_err(|e| e.context(format!("key part '{}'", keys.unsalted()[at].name)))

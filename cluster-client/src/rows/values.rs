@@ -1,4 +1,4 @@
-//! Single typed values in JSON and in plain text (query parameters, CSV).
+//! Value conversion: parses and formats single typed values as JSON and as plain text (query parameters, CSV).
 
 use super::bounded::check_depth;
 use base64::Engine;
@@ -9,9 +9,9 @@ use common::value::{Value, ValueType};
 use serde_json::value::RawValue;
 use std::fmt::Write;
 
-/// Longer values are cut in messages.
+/// The length at which a value quoted in a message is truncated.
 const MAX_QUOTED_CHARS: usize = 80;
-/// Whole numbers up to here are exact as floats.
+/// The limit up to which a float represents every integer exactly.
 const MAX_EXACT_INTEGER: f64 = 9_007_199_254_740_992.0;
 
 /// Standard base64, read with or without padding.

@@ -1,60 +1,65 @@
+//! An adaptive concurrency limit (AIMD) with CoDel-style load shedding.
+//!
+//! Write latencies go in, and the limit and the queue deadline come out. Fast responses raise the limit while requests are
+//! queueing, and slow responses lower it. While a queue persists, its timeout is shortened so that excess requests are rejected
+//! early.
+//!
+//! See CoDel (Nichols and Jacobson, 2012), in the form for servers from Maurer, "Fail at Scale" (2015).
+
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a request waits, from when it came, for its way to be free before it is refused.
+/// How long a request may wait for a permit, counted from its arrival, before it is rejected.
 pub const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same while there is always somebody waiting: a queue that does not empty only makes all wait longer.
+/// The queue timeout under sustained overload. A queue that never drains only adds latency.
 const OVERLOAD_QUEUE_TIMEOUT: Duration = Duration::from_millis(250);
-/// What is on its way for longer waits for what went before it, so less should go at a time.
+/// A slower write is taken to be queueing behind earlier ones, and lowers the limit.
 const TARGET_LATENCY: Duration = Duration::from_millis(500);
-/// Requests that may always be on their way, however large and slow they are.
+/// The number of requests that may always be in flight, however large or slow they are.
 pub const MIN_CONCURRENCY: usize = 16;
 
-/// How much may be on its way to tablets at a time, found by how long that takes: fast answers while others wait let more go, slow
-/// ones less. And how long others wait: as long as a queue stands, shortly, so that who cannot be served is told soon (CoDel,
-/// Nichols and Jacobson 2012, in the form for servers of Maurer, "Fail at Scale", 2015).
+/// The limit on the total weight of writes in flight, adapted to their latency.
 #[derive(Debug)]
 pub struct AdaptiveLimit {
     min_limit: usize,
     max_limit: usize,
-    /// Between those two; of any unit.
+    /// Between `min_limit` and `max_limit`, in the caller's unit.
     limit: usize,
-    /// When the limit was lowered last: what began before says nothing of the new one.
+    /// When the limit was last lowered. Writes that started earlier say nothing about the new limit.
     lowered_at: Instant,
-    /// When somebody need not wait last.
+    /// When a request was last admitted without queueing.
     last_unqueued_at: Instant,
 }
 
 impl AdaptiveLimit {
-    /// Begins with the least.
+    /// Starts at `min_limit`.
     pub fn new(min_limit: usize, max_limit: usize, now: Instant) -> Self {
         Self { min_limit, max_limit, limit: min_limit, lowered_at: now, last_unqueued_at: now }
     }
 
-    /// What may be on its way together.
+    /// The total weight that may be in flight.
     pub fn limit(&self) -> usize {
         self.limit
     }
 
-    /// What a request counts for: never so much that [`MIN_CONCURRENCY`] of them would not fit, nor that it would not fit once the limit has fallen
-    /// while it waits.
+    /// The weight of a request. It is capped so that [`MIN_CONCURRENCY`] requests fit, and so that a queued request still fits if
+    /// the limit falls.
     pub fn weight(&self, size: usize) -> usize {
         size.clamp(1, (self.limit / MIN_CONCURRENCY).min(self.min_limit).max(1))
     }
 
-    /// Somebody need not wait.
+    /// Records a request that was admitted without queueing.
     pub fn record_unqueued(&mut self, now: Instant) {
         self.last_unqueued_at = now;
     }
 
-    /// Until when a request that began to come at `arrived_at` may wait. What it has waited for before counts, but nobody loses his place
-    /// for a slow line: there is always a while left.
+    /// The time until which a request may queue. Time since `arrived_at` counts, but a slow upload still gets a short wait.
     pub fn queue_deadline(&self, arrived_at: Instant, now: Instant) -> Instant {
         let timeout = if now - self.last_unqueued_at > QUEUE_TIMEOUT { OVERLOAD_QUEUE_TIMEOUT } else { QUEUE_TIMEOUT };
         (arrived_at + timeout).max(now + OVERLOAD_QUEUE_TIMEOUT)
     }
 
-    /// A request of this weight that went at `began`, after it had to wait or not, is answered.
+    /// Adapts the limit to a write of `weight` that ran from `began` to `now`. `waited` says whether it had to queue.
     pub fn record_completion(&mut self, weight: usize, (began, now): (Instant, Instant), waited: bool) {
         let took = now - began;
         if took > TARGET_LATENCY {

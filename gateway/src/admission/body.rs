@@ -1,3 +1,5 @@
+//! Body buffering: receives a whole request body within the memory budget, and optionally acquires its write permit.
+
 use super::concurrency_limiter::WritePermit;
 use super::controller::Admission;
 use super::upload::Upload;
@@ -10,16 +12,16 @@ use tokio::time::Instant;
 /// Smaller chunks are copied and joined. Each would otherwise pin a read buffer many times its size.
 const SMALL_PIECE_BYTES: usize = 4 << 10;
 
-/// The right to hold a body and to have its rows on their way; given back when dropped.
+/// The memory reservation and the write permit of one body. Both are released on drop.
 pub struct BodyPermit {
     _body: Option<OwnedSemaphorePermit>,
     _rows: WritePermit,
 }
 
-/// Receives a body as [`receive`] does, and then waits until its rows can go.
+/// Receives a body as [`receive`] does, then waits for a write permit.
 ///
 /// # Errors
-/// Those of [`receive`], and `ResourceExhausted` if the rows cannot go soon.
+/// Those of [`receive`], and `ResourceExhausted` if no permit is available in time.
 pub async fn take(body: Body, admission: &Admission, length: impl Fn(&[Bytes]) -> Option<usize>) -> Result<(Vec<Bytes>, BodyPermit)> {
     let arrived_at = Instant::now();
     let (pieces, room) = receive(body, admission, length).await?;
@@ -70,7 +72,7 @@ fn check(bytes: usize, whole: usize) -> Result<()> {
         return Err(Error::invalid(format!("a request of {whole} bytes; at most {most} are allowed: send it in parts")));
     }
     if bytes > whole {
-        return Err(Error::invalid(format!("more than the {whole} bytes that the request says it has")));
+        return Err(Error::invalid(format!("the request body is longer than its declared {whole} bytes")));
     }
     Ok(())
 }

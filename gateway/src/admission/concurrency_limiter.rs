@@ -1,3 +1,8 @@
+//! A concurrency limiter: a resizable FIFO semaphore over the writes in flight to tablets.
+//!
+//! A request's size goes in, and a permit or a rejection with a retry delay comes out. Releasing a permit reports the write's
+//! latency to the adaptive limit.
+
 use super::adaptive_limit::{MIN_CONCURRENCY, QUEUE_TIMEOUT, AdaptiveLimit};
 use super::burst::Burst;
 use common::{Error, Result};
@@ -7,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-/// The way to the tablets, with room for as much as [`AdaptiveLimit`] finds right. Who asks first goes first.
+/// Admits writes in FIFO order, up to the current [`AdaptiveLimit`].
 #[derive(Debug)]
 pub struct ConcurrencyLimiter {
     room: Arc<Semaphore>,
@@ -19,26 +24,26 @@ pub struct ConcurrencyLimiter {
 struct State {
     adaptive: AdaptiveLimit,
     burst: Burst,
-    /// How many go now.
+    /// The number of requests in flight.
     in_flight: usize,
-    /// Permits to take out of those that come back, since the limit was lowered.
+    /// Permits to withhold as they are released, because the limit was lowered.
     owed: usize,
-    /// How many have been refused.
+    /// The number of rejections so far.
     refused: u32,
 }
 
-/// The right to be on one's way; given back when dropped.
+/// The permit for one write in flight. It is released on drop.
 #[derive(Debug)]
 pub struct WritePermit {
     limiter: Arc<ConcurrencyLimiter>,
-    /// `None`: one of few, who go whatever room there is, or a part of a burst.
+    /// `None` for a request admitted under [`MIN_CONCURRENCY`] or the burst allowance.
     permit: Option<OwnedSemaphorePermit>,
     began: Instant,
     waited: bool,
 }
 
 impl ConcurrencyLimiter {
-    /// With room for `min_limit` to `max_limit`, of any unit.
+    /// A limiter whose limit adapts between `min_limit` and `max_limit`, in the caller's unit.
     pub fn new(min_limit: usize, max_limit: usize) -> Arc<Self> {
         let now = Instant::now();
         let state = State { adaptive: AdaptiveLimit::new(min_limit, max_limit, now), burst: Burst::new(0, now), in_flight: 0, owed: 0, refused: 0 };
@@ -52,14 +57,13 @@ impl ConcurrencyLimiter {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // A panic while it was held leaves numbers whole.
         self.state.lock()
     }
 
-    /// The right to go for a request that began to come at `arrived_at`.
+    /// Acquires a permit for a request that started to arrive at `arrived_at`.
     ///
     /// # Errors
-    /// `ResourceExhausted` if there is no room for it soon.
+    /// `ResourceExhausted` if the queue deadline passes.
     pub async fn acquire(self: &Arc<Self>, size: usize, arrived_at: Instant) -> Result<WritePermit> {
         let weight = match self.try_acquire(size) {
             Ok(granted) => return Ok(granted),
@@ -68,12 +72,11 @@ impl ConcurrencyLimiter {
         let queue_deadline = self.state().adaptive.queue_deadline(arrived_at, Instant::now());
         match tokio::time::timeout_at(queue_deadline, self.room.clone().acquire_many_owned(weight)).await {
             Ok(Ok(permit)) => Ok(self.grant(&mut self.state(), Some(permit), true)),
-            _ => Err(Error::exhausted("rows come faster than they are stored: others wait already", self.retry_delay())),
+            _ => Err(Error::exhausted("the gateway is overloaded: rows arrive faster than they can be stored; retry later", self.retry_delay())),
         }
     }
 
-    /// When somebody who is refused may come again: after about a second, never two of them at the same time. Told the same, all who
-    /// are refused together would come back together.
+    /// The `Retry-After` of a rejection: about a second, with jitter so that clients rejected together do not retry together.
     pub fn retry_delay(&self) -> Duration {
         const GOLDEN: u32 = 0x9E37_79B9;
         let mut state = self.state();
@@ -83,20 +86,20 @@ impl ConcurrencyLimiter {
         QUEUE_TIMEOUT.mul_f64(0.5 + part)
     }
 
-    /// The same for a further part of a request of which something has gone already: it waits as long as it takes.
+    /// Acquires a permit for a later part of an admitted request, without a deadline.
     ///
     /// # Errors
-    /// None: its room is never closed.
+    /// None in practice: the semaphore is never closed.
     pub async fn acquire_waiting(self: &Arc<Self>, size: usize) -> Result<WritePermit> {
         let weight = match self.try_acquire(size) {
             Ok(granted) => return Ok(granted),
             Err(weight) => weight,
         };
         let permit = self.room.clone().acquire_many_owned(weight).await;
-        permit.map(|permit| self.grant(&mut self.state(), Some(permit), true)).map_err(|e| Error::internal(format!("a closed way: {e}")))
+        permit.map(|permit| self.grant(&mut self.state(), Some(permit), true)).map_err(|e| Error::internal(format!("the concurrency limiter is closed: {e}")))
     }
 
-    /// If nobody is before it; else its weight.
+    /// Acquires a permit without queueing, or else returns the request's weight.
     fn try_acquire(self: &Arc<Self>, size: usize) -> std::result::Result<WritePermit, u32> {
         let mut state = self.state();
         let weight = u32::try_from(state.adaptive.weight(size)).unwrap_or(u32::MAX);

@@ -1,3 +1,5 @@
+//! The admission controller: bounds a gateway's buffered bytes, concurrent parsing and writes in flight, over all requests.
+
 use super::adaptive_limit::{MIN_CONCURRENCY, QUEUE_TIMEOUT};
 use super::concurrency_limiter::{WritePermit, ConcurrencyLimiter};
 use common::{Error, Result};
@@ -5,17 +7,16 @@ use std::sync::Arc;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-/// Requests that make rows of what they got at a time, for each processor: one computes while the other's body comes.
+/// Requests that may convert their bodies to rows concurrently, per core. One computes while the other receives its body.
 const PARSE_SLOTS_PER_CORE: usize = 2;
-/// Bytes are counted in so many.
+/// The unit in which bytes are counted.
 const UNIT_BYTES: usize = 1 << 10;
-/// Bytes that may always be on their way to tablets, if the gateway may hold so many at all.
+/// The lower bound of the adaptive limit, unless the whole budget is smaller.
 const MIN_IN_FLIGHT_BYTES: usize = 8 << 20;
 /// The burst allowance: about 6 s of 25,000 events a second of 400 bytes. It is at most half of the bytes above [`MIN_IN_FLIGHT_BYTES`].
 const BURST_BYTES: usize = 96 << 20;
 
-/// Bounds what a gateway takes on, over all requests: messages that it holds, those that become rows at a time, and rows on their
-/// way to tablets. Taken on all at once, requests beyond what can be done would all end late, and together.
+/// The admission limits of a gateway. Without them, all requests of an overloaded gateway would finish late, and together.
 #[derive(Debug)]
 pub struct Admission {
     parse_slots: Arc<Semaphore>,
@@ -46,21 +47,21 @@ impl Admission {
         Self { uncounted_bytes: Some(bytes), ..self }
     }
 
-    /// The right to make rows of a body, as long as the permit is; who asks first gets it first.
+    /// Acquires a slot for converting a body to rows, in FIFO order.
     ///
     /// # Errors
-    /// `ResourceExhausted` if it cannot be had for a second.
+    /// `ResourceExhausted` if no slot is free within a second.
     pub async fn parse_slot(&self) -> Result<OwnedSemaphorePermit> {
         match tokio::time::timeout(QUEUE_TIMEOUT, self.parse_slots.clone().acquire_owned()).await {
             Ok(Ok(parse_slot)) => Ok(parse_slot),
             _ => Err(Error::exhausted(
-                "this gateway is asked for more than it can do: requests wait for more than a second",
+                "the gateway is overloaded: requests queue for more than a second; retry later",
                 self.limiter.retry_delay(),
             )),
         }
     }
 
-    /// A turn for a request that is admitted, or has had one before and gave it up: it waits its time.
+    /// Acquires a parse slot without a deadline, for a request that is already admitted.
     pub async fn wait_for_parse_slot(&self) -> Option<OwnedSemaphorePermit> {
         // The semaphore is never closed.
         self.parse_slots.clone().acquire_owned().await.ok()
@@ -109,16 +110,16 @@ impl Admission {
         Error::exhausted(format!("this gateway buffers up to {most} bytes of requests and has no room for more"), self.limiter.retry_delay())
     }
 
-    /// The right of a request that began to come at `arrived_at`, or of its first part, to have `bytes` on their way to tablets until it is
-    /// dropped.
+    /// Acquires a write permit for `bytes`, for a request (or its first part) that started to arrive at `arrived_at`.
     ///
     /// # Errors
-    /// `ResourceExhausted` if it cannot be had soon: at the latest after a second. Never where only few others are on their way.
+    /// `ResourceExhausted` after queueing for at most a second. Never while fewer than [`MIN_CONCURRENCY`] requests are in
+    /// flight.
     pub async fn acquire(&self, bytes: usize, arrived_at: Instant) -> Result<WritePermit> {
         self.limiter.acquire(bytes.div_ceil(UNIT_BYTES), arrived_at).await
     }
 
-    /// The same for a further part of a request: it waits its time.
+    /// Acquires a write permit for a later part of an admitted request, without a deadline.
     ///
     /// # Errors
     /// `Internal`, which does not happen.

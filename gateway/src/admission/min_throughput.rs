@@ -1,4 +1,4 @@
-//! A token bucket that measures how long a sender may still keep its receiver waiting.
+//! Minimum throughput enforcement: a token bucket that measures how long a sender may still keep its receiver waiting.
 
 use std::time::Duration;
 

@@ -1,10 +1,18 @@
-//! What REST and the Bigtable API share of taking rows in: how much at a time, and what becomes of each.
+//! Admission control for writes, shared by REST and the Bigtable API.
 //!
-//! A body that is needed whole is read as fast as it comes, whatever else there is to do, so that requests wait here, where their time
-//! is counted, and not in the windows of HTTP/2, where nobody is told. Then it waits for its way to the tablets, about a second at most
-//! since it began to come, and last for a turn to be made into rows. The lines of an ingest are read in turns, as they are stored.
+//! A body that is needed whole is read as fast as it arrives, whatever the load. Requests therefore queue here, where their wait
+//! is measured, and not invisibly in HTTP/2 flow control. A request then waits for a write permit, for about a second from its
+//! arrival at most. Last, it waits for a parse slot to convert its body to rows. An ingest instead reads its lines under a parse
+//! slot, as fast as they are stored.
 //!
-//! Parts, one way: `adaptive`, `burst` → `limiter` → `admission`, `throughput` → `upload` → `body`; `truncate_middle`; `offload`; [`write_each`].
+//! The modules are:
+//!
+//! - `controller` combines the limits on buffered bytes, parsing and writes in flight.
+//! - `concurrency_limiter` grants write permits. `adaptive_limit` sizes it, and `burst` adds a temporary allowance.
+//! - `body` receives whole bodies. `upload` and `min_throughput` time out slow clients.
+//! - `offload` parses large inputs on the blocking pool.
+//! - `write` writes a batch and returns one result per row.
+//! - `truncate` shortens error messages.
 
 mod adaptive_limit;
 mod body;

@@ -1,7 +1,12 @@
-//! The Bigtable API (`google.bigtable.v2`), for its clients: so far `MutateRow` and `MutateRows`.
+//! The Bigtable API (`google.bigtable.v2`) for Bigtable clients: `MutateRow` and `MutateRows`, on the same port as REST.
 //!
-//! It shares the port of REST. Parts, one way: `counts`, `messages`, `names`, `deadline` → `status` → `body`, `mutations` → `service` →
-//! [`routes`].
+//! The modules are:
+//!
+//! - [`messages`] has the protobuf messages.
+//! - `deadline` parses `grpc-timeout`, and `names` parses table names.
+//! - `body` receives a message under admission control, and `counts` limits its entries before decoding.
+//! - `mutations` converts Bigtable mutations to Stele's, and `service` writes them.
+//! - `status` converts errors to gRPC statuses.
 
 mod body;
 mod counts;
@@ -65,7 +70,7 @@ async fn call(State(api): State<Api>, request: Request) -> Answer {
     let answering = answer(api, request);
     let Some(within) = within else { return answering.await };
     tokio::time::timeout(within, answering).await.unwrap_or_else(|_| {
-        let text = "there is no answer within the time of the call: what was to be written may be there or not";
+        let text = "the call's deadline passed: the write may or may not have been applied";
         status::of_call(&Error::deadline(text)).into_http()
     })
 }
@@ -88,7 +93,7 @@ async fn answer(mut api: Api, request: Request) -> Answer {
 async fn missing(request: Request) -> Answer {
     let method = request.uri().path().trim_start_matches('/').to_owned();
     Status::unimplemented(format!(
-        "{method} is not there: of the Bigtable API there are MutateRow and MutateRows; REST (see /docs) does all else"
+        "{method} is not implemented: only MutateRow and MutateRows are supported; use REST (see /docs) for everything else"
     ))
     .into_http()
 }

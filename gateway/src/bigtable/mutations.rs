@@ -54,7 +54,7 @@ impl<'t> Rows<'t> {
         let wrong = |e: Error| {
             let parts: Vec<_> = self.table.key.iter().map(|p| format!("{}: {}", p.name, p.codec.ty)).collect();
             Error::invalid(format!(
-                "the row key is none of table '{}', whose keys are encoded from {{{}}}: {e}",
+                "the row key is not valid for table '{}', whose keys are encoded from {{{}}}: {e}",
                 self.table.name,
                 parts.join(", ")
             ))
@@ -76,7 +76,7 @@ impl<'t> Rows<'t> {
             Some(Change::DeleteFromRow(_)) => Ok(Mutation::DeleteRow),
             Some(Change::AddToCell(_)) => Err(unknown("AddToCell")),
             Some(Change::MergeToCell(_)) => Err(unknown("MergeToCell")),
-            None => Err(unknown("a kind of mutation that is not known here")),
+            None => Err(unknown("an unknown kind of mutation")),
         }
     }
 
@@ -101,7 +101,7 @@ impl<'t> Rows<'t> {
         self.families.get(name).ok_or_else(|| {
             let known: Vec<_> = self.table.families.iter().filter(|f| !f.hidden).map(|f| f.name.as_str()).collect();
             Error::not_found(format!(
-                "requested column family not found: table '{}' has no '{name}', but {}",
+                "requested column family not found: table '{}' has no '{name}'; its families are {}",
                 self.table.name,
                 known.join(", ")
             ))
@@ -114,7 +114,7 @@ fn stored(declared: Option<&&Column>, qualifier: Bytes) -> Bytes {
 }
 
 fn unknown(kind: &str) -> Error {
-    Error::unimplemented(format!("{kind}: SetCell, DeleteFromColumn, DeleteFromFamily and DeleteFromRow are there"))
+    Error::unimplemented(format!("{kind} is not supported: use SetCell, DeleteFromColumn, DeleteFromFamily or DeleteFromRow"))
 }
 
 /// A cell's timestamp; `own` is what the row says itself.

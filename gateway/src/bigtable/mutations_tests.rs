@@ -63,7 +63,7 @@ fn what_cannot_be_read_again_is_refused() {
     for family in ["g", "hid", ""] {
         let e = refused(set(family, "q", -1, value("v")));
         assert_eq!(e.kind, ErrorKind::NotFound);
-        assert!(e.message.contains(&format!("has no '{family}', but ")) && !e.message.contains(", hid"), "{e}");
+        assert!(e.message.contains(&format!("has no '{family}'; its families are ")) && !e.message.contains(", hid"), "{e}");
     }
     for timestamp in [1, 999, 1001, -2, -1000, i64::MIN] {
         let e = refused(set("f", "q", timestamp, value("v")));
@@ -97,7 +97,7 @@ fn kinds_that_are_not_there_say_so() {
     for (change, name) in [
         (Some(Change::AddToCell(Aggregated {})), "AddToCell"),
         (Some(Change::MergeToCell(Aggregated {})), "MergeToCell"),
-        (None, "not known"),
+        (None, "unknown kind"),
     ] {
         let e = one(&raw(), Wire { mutation: change, timestamp_origin: 0 }).unwrap_err();
         assert!(e.kind == ErrorKind::Unimplemented && e.message.contains(name) && e.message.contains("SetCell"), "{e}");

@@ -12,7 +12,7 @@ pub fn table(name: &str) -> Result<&str> {
             Ok(table)
         }
         _ => Err(Error::invalid(format!(
-            "'{name}' is no table's name: write projects/PROJECT/instances/INSTANCE/tables/DATASET.NAME, with any project and instance"
+            "'{name}' is not a valid table name: write projects/PROJECT/instances/INSTANCE/tables/DATASET.NAME, with any project and instance"
         ))),
     }
 }

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::{Request, Response, Status};
 
-/// Rows whose outcomes are told in one message: clients take 4 MiB at most, and a refusal may have a long reason.
+/// Row results per response message. Clients accept at most 4 MiB, and an error message can be long.
 const MAX_OUTCOMES_PER_MESSAGE: usize = 1_000;
 
-/// The right to make rows of a message. It comes with the call: messages are decoded before a method begins, and of many that were at
-/// once, what else the gateway does, such as to read the next ones, would wait for all.
+/// The parse slot of a call. It is acquired before the call is dispatched, because messages are decoded before the method starts.
+/// Decoding many at once would delay the gateway's other work, such as reading further requests.
 pub type ParseSlot = Arc<Option<OwnedSemaphorePermit>>;
 
 /// The methods that there are.
@@ -68,7 +68,7 @@ fn check(entries: &[RowEntry]) -> Result<()> {
     counts::check_count(entries.iter().map(|e| e.mutations.len()).sum(), "mutations")
 }
 
-/// What became of all rows, in messages of bounded size.
+/// The results of all rows, in messages of bounded size.
 fn responses(outcomes: &[Result<Committed>]) -> Vec<MutateRowsResponse> {
     let row_status = |outcome: &Result<Committed>| outcome.as_ref().err().map_or_else(RpcStatus::default, status::of_row);
     let outcome = |(at, outcome)| RowOutcome { index: at as i64, status: Some(row_status(outcome)) };

@@ -5,7 +5,7 @@ use prost::Message;
 use std::time;
 use tonic::{Code, Status};
 
-/// How long to wait after a refusal that does not say it itself.
+/// The retry delay of a retryable error that has none of its own.
 const DEFAULT_RETRY_DELAY: time::Duration = time::Duration::from_secs(1);
 /// Bytes of an error message. A call sends it in headers, which clients limit to 8 KiB.
 const MAX_MESSAGE_BYTES: usize = 1024;

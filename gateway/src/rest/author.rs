@@ -1,3 +1,5 @@
+//! Change attribution: middleware that reads the author headers, so that `system.changes` records who changed what and why.
+
 use super::problem::ApiError;
 
 use axum::extract::Request;
@@ -6,13 +8,13 @@ use axum::response::{IntoResponse, Response};
 use common::{Error, Result};
 use protocol::catalog::Author;
 
-/// Who sends a request.
+/// The header that names the user.
 pub const USER_HEADER: &str = "stele-user";
-/// Why it changes something.
+/// The header that gives the reason for a change.
 pub const MESSAGE_HEADER: &str = "stele-message";
-/// The version of the files that it applies.
+/// The header that gives the version of the applied files.
 pub const COMMIT_HEADER: &str = "stele-commit";
-/// Bytes of each at most.
+/// The maximum size of each of these headers.
 const MAX_HEADER_BYTES: usize = 2000;
 
 /// Has what a request changes of tables and definitions noted in `system.changes` as its sender's.
@@ -27,7 +29,7 @@ fn author(request: &Request) -> Result<Author> {
     Ok(Author { who: header_text(request, USER_HEADER)?, why: header_text(request, MESSAGE_HEADER)?, commit: header_text(request, COMMIT_HEADER)? })
 }
 
-/// A header as UTF-8, which is what clients send whatever they may.
+/// Reads a header as UTF-8, which clients send in practice. A missing header is empty.
 fn header_text(request: &Request, name: &str) -> Result<String> {
     let Some(value) = request.headers().get(name) else { return Ok(String::new()) };
     match std::str::from_utf8(value.as_bytes()) {

@@ -1,3 +1,5 @@
+//! Request deadlines: middleware that enforces the `stele-timeout` header.
+
 use super::problem::ApiError;
 use axum::extract::Request;
 use axum::http::HeaderMap;
@@ -9,7 +11,7 @@ use std::time::Duration;
 /// How long the sender of a request waits for its answer, in seconds. The response begins within this time, or is 504.
 /// A query or a compilation is also stopped then if its response has begun.
 pub const TIMEOUT_HEADER: &str = "stele-timeout";
-/// Nobody waits longer.
+/// The largest accepted timeout.
 const MAX_TIMEOUT_SECONDS: f64 = 3600.0;
 
 /// The time that a request allows, if it has the header.

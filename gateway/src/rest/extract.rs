@@ -82,7 +82,7 @@ pub fn accepted<'a>(headers: &HeaderMap, offered: &[&'a str]) -> Result<&'a str>
     match found {
         Some(found) => Ok(found),
         None if wanted.is_empty() => Ok(offered[0]),
-        None => Err(Error::invalid(format!("this answers {}; not {}", offered.join(", "), wanted.join(", ")))),
+        None => Err(Error::invalid(format!("this route can respond with {}, but not with {}", offered.join(", "), wanted.join(", ")))),
     }
 }
 

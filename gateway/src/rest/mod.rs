@@ -1,7 +1,14 @@
-//! REST: one file a resource, all described by `/openapi.json` and browsable at `/docs`.
+//! The REST API: its router, and the OpenAPI document that is served at `/openapi.json` and browsable at `/docs`.
 //!
-//! Every error is a problem document. Parts, one way: `problem` → `author`, `deadline`, `lines`, `page`, `json_limits`,
-//! `openapi`, `origin` → `json` → `extract`, `query` → `encode`, `parameters` → the resources → [`router`].
+//! Every error is a problem document. The modules are:
+//!
+//! - `routes` has the handlers, and `app` their shared state. `isolated` forwards user SQL to query workers.
+//! - `origin`, `deadline`, `author` and `parameters` are middleware for origin checks, timeouts, attribution and query
+//!   parameters.
+//! - `extract`, `json`, `json_limits` and `lines` read requests.
+//! - `row_query` parses the parameters of row reads, and `page` encodes page tokens.
+//! - `encode` formats Arrow results as JSON and CSV.
+//! - `problem` builds error responses, and `openapi` documents them.
 
 mod app;
 mod author;

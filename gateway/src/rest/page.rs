@@ -45,7 +45,7 @@ impl PageToken {
     /// # Errors
     /// `InvalidArgument` for a text that is none, or is of another read.
     pub fn decode(text: &str, table: TableId, params: &[(String, Vec<u8>)]) -> Result<Self> {
-        let wrong = || Error::invalid("page_token is not one of this gateway's: pass on next_page_token as it was given");
+        let wrong = || Error::invalid("page_token is invalid: pass next_page_token unchanged");
         let json = URL_SAFE.decode(text).map_err(|_| wrong())?;
         let token: Self = serde_json::from_slice(&json).map_err(|_| wrong())?;
         if (token.table, token.query.as_str()) != (table, fingerprint(params).as_str()) {

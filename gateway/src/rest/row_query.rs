@@ -1,4 +1,4 @@
-//! Which rows a read asks for, from its parameters.
+//! Row query planning: the parameters of a row request go in, and a read spec with its residual filter and projection comes out.
 
 mod params;
 
@@ -240,7 +240,7 @@ impl Parser<'_> {
     /// The keys whose next part, a text, begins with `prefix`.
     fn prefix_ranges(&self, given: &[KeyPartConstraint], prefix: &str) -> Result<Vec<KeyRange>> {
         if self.is_bounded() {
-            return Err(Error::invalid("'prefix' does not go together with 'from' or 'to'"));
+            return Err(Error::invalid("'prefix' cannot be combined with 'from' or 'to'"));
         }
         let values: Vec<_> = given.iter().map(|a| if let KeyPartConstraint::OneOf(v) = a { v[0].clone() } else { None }).collect();
         let part = self.visible().nth(given.len()).filter(|p| matches!(p.codec.ty, ValueType::String | ValueType::Json));
@@ -284,7 +284,7 @@ impl Parser<'_> {
             None => Ok(false),
             Some("asc") => Ok(descending),
             Some("desc") => Ok(!descending),
-            Some(other) => Err(Error::invalid(format!("order: '{}' is none: write asc or desc", shown(other)))),
+            Some(other) => Err(Error::invalid(format!("order: '{}' is invalid: write asc or desc", shown(other)))),
         }
     }
 
@@ -300,7 +300,7 @@ impl Parser<'_> {
         let Some(text) = self.params.text("limit")? else { return Ok(None) };
         match text.parse() {
             Ok(n) if n > 0 => Ok(Some(n)),
-            _ => Err(Error::invalid(format!("limit: '{}' is not a number of rows from 1 on", shown(text)))),
+            _ => Err(Error::invalid(format!("limit: '{}' is not a positive number of rows", shown(text)))),
         }
     }
 }

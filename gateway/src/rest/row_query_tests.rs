@@ -1,4 +1,4 @@
-//! Reads by parameters against what a plain filter over all rows gives.
+//! Tests that compare reads by parameters with a plain filter over all rows.
 
 use super::row_query::{RowParams, RowQuery};
 use cluster_client::rows::json::JsonRows;

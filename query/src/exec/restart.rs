@@ -1,7 +1,7 @@
-//! Restarts a query whose scan was interrupted by a failover and cannot resume.
+//! Query restart: reruns a query whose scan was interrupted by a failover and cannot resume.
 //!
-//! Such scans (unordered rows, partial aggregates) feed aggregates, which produce no output before their input ends.
-//! A query that has returned no batch can therefore run again. Its session keeps the table versions.
+//! Such scans (unordered rows, partial aggregates) feed aggregates, which produce no output before their input ends. A query that
+//! has returned no batch can therefore run again. Its session keeps the table versions.
 
 use crate::error::from_datafusion;
 use cluster_client::is_interrupted_scan;

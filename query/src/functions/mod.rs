@@ -1,7 +1,13 @@
-//! SQL functions beyond DataFusion's: JSON documents, undeclared attributes and C time formats.
+//! SQL functions beyond DataFusion's, for JSON documents, undeclared attributes and C time formats.
 //!
-//! A JSON document is text. A map of undeclared attributes (text → JSON text) is taken as the object it stands
-//! for, so that both kinds are read alike. What is not a JSON document is null to these functions.
+//! A JSON document is text. A map of undeclared attributes (text to JSON text) is treated as a JSON object, so the same functions
+//! read both. Text that is not a JSON document counts as null.
+//!
+//! The modules are:
+//!
+//! - `get` extracts a member or an element, and `operators` plans `->` and `->>` as calls to it.
+//! - `lists` returns the keys, the length or the elements of a document.
+//! - `strftime` formats times.
 
 mod get;
 mod lists;

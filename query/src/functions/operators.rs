@@ -1,3 +1,5 @@
+//! The JSON operators: an expression planner that turns `->` and `->>` into `json_get` and `json_get_text`.
+
 use super::get::{self, Form};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::Expr;

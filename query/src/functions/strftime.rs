@@ -1,3 +1,5 @@
+//! The function `strftime`: formats a timestamp or a date with a C format string, in UTC.
+
 use chrono::format::{Item, StrftimeItems};
 use chrono::{DateTime, Utc};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringBuilder};
@@ -70,7 +72,7 @@ fn texts(times: &ArrayRef, formats: &ArrayRef, single: bool) -> Result<ArrayRef>
         };
         text.clear();
         if write!(text, "{}", time.format_with_items(items.iter())).is_err() {
-            return exec_err!("strftime: '{}' does not fit a time", formats.value(at));
+            return exec_err!("strftime: '{}' cannot format a timestamp", formats.value(at));
         }
         out.append_value(&text);
     }

@@ -1,4 +1,4 @@
-//! Answers of `DuckDB` and Postgres, where both give one.
+//! Tests of the SQL functions against the results of DuckDB and PostgreSQL, where both have one.
 
 use super::register;
 use datafusion::arrow::array::{MapBuilder, RecordBatch, StringBuilder};

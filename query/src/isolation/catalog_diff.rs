@@ -1,4 +1,5 @@
-//! The difference between two versions of the catalog, computed from their shared structure.
+//! Catalog diffs: two catalog versions go in, and the changes between them come out. Shared structure is skipped without
+//! comparing it.
 
 use common::delta_sync::{Keyed, Part};
 use common::schema::Table;

@@ -1,4 +1,5 @@
-//! One request on a query worker: relays the response, and meanwhile keeps the worker's catalog and memory threshold current.
+//! Request supervision: relays one response from a query worker, and meanwhile keeps the worker's catalog and spill threshold
+//! current.
 
 use super::memory::Account;
 use super::wire::FromWorker;

@@ -1,4 +1,4 @@
-//! The main loop of a query worker.
+//! The main loop of a query worker: reads requests and catalog changes from stdin, and writes responses to stdout.
 
 use super::wire::{FromWorker, Headers, ToWorker};
 use crate::process::{introduce, limit, pipe};

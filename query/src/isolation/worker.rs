@@ -1,4 +1,5 @@
-//! The gateway's handle of one query worker.
+//! The gateway's handle to one query worker: starts the process, sends it requests and catalog changes, and removes its spill
+//! files.
 
 use super::catalog_diff::diff;
 use super::memory::{Account, Budget};

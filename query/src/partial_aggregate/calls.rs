@@ -1,4 +1,4 @@
-//! Aggregate functions over rows, as functions over groups of them.
+//! Aggregate call rewriting: a call over rows goes in, and the equivalent call over partial aggregates comes out.
 
 use super::pushdown_path::PushdownPath;
 use common::partial_aggregate::{Function, Grouping, Measure};
@@ -8,7 +8,7 @@ use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Expr, ExprSchemable, ident, when};
 
-/// Functions that do not mind how often a value comes, nor in which order.
+/// Aggregate functions whose result depends on neither duplicates nor order.
 const DUPLICATE_INSENSITIVE: [&str; 7] = ["min", "max", "bool_and", "bool_or", "bit_and", "bit_or", "approx_distinct"];
 
 /// A call that merges what tablets give.

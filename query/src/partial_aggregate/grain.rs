@@ -1,4 +1,4 @@
-//! Which columns expressions look at, and how closely at those that are times.
+//! Time granularity analysis: expressions go in, and the columns that they use come out, each with the coarsest safe truncation.
 
 use common::time::DAY_MICROS;
 use datafusion::arrow::datatypes::DataType;

@@ -1,10 +1,14 @@
-//! Aggregates in two stages: tablets group the rows that a query cannot tell apart, and the query merges these groups.
+//! Aggregate pushdown: tablets compute partial aggregates, and the query merges them.
 //!
-//! Whatever the query looks at on the way to its aggregate, in keys, filters and joins, tells groups apart, times only as closely as it
-//! looks at them; so all expressions stay as they are, and tablets need to know none. This is *eager aggregation* (Yan and Larson, VLDB 1995).
-//! Sums of floats and all else that hangs on the order of rows keep their rows.
+//! Tablets group rows by every column that the query uses below its aggregate: in group keys, filters and joins. Timestamps are
+//! truncated to the precision that the query uses. All expressions therefore stay unchanged, and tablets evaluate none of them.
+//! This is *eager aggregation* (Yan and Larson, VLDB 1995). Float sums and other order-dependent aggregates are not pushed down.
 //!
-//! Parts, one way: `grain`, `path` → `calls` → this one.
+//! The modules are:
+//!
+//! - `pushdown_path` finds the operators between a scan and an aggregate.
+//! - `grain` finds the columns that expressions use, and their time precision.
+//! - `calls` rewrites aggregate calls to merge partial results.
 
 mod calls;
 mod grain;
@@ -42,7 +46,7 @@ fn inputs(aggregate: &Aggregate) -> Vec<(PushdownPath<'_>, TabletTable)> {
     PushdownPath::all(&aggregate.input).into_iter().filter_map(|path| TabletTable::behind(&path.scan.source).map(|table| (path, table))).collect()
 }
 
-/// The tables among which some aggregate has the choice.
+/// The tables below aggregates that have more than one input to choose from.
 fn candidate_tables(plan: &LogicalPlan) -> Result<HashMap<TableId, TabletTable>> {
     let mut all = HashMap::new();
     plan.apply(|node| {

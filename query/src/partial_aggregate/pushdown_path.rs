@@ -1,11 +1,13 @@
-//! The way of rows from a scan up to an aggregate, where each step treats equal rows alike, so that one may stand for all of them.
+//! Aggregate pushdown paths: the operators between a table scan and an aggregate.
+//!
+//! Every operator on a path treats equal rows alike, so one grouped row can stand for all of them.
 
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, Projection, TableScan, ident, lit};
 use std::sync::Arc;
 
-/// See the module's page.
+/// A table scan and the operators through which its rows reach an aggregate.
 pub(super) struct PushdownPath<'a> {
     pub(super) scan: &'a TableScan,
     /// From the scan upward: a node, and by which of its inputs the rows come.

@@ -1,4 +1,4 @@
-//! A child process that runs this binary, as its parent sees it.
+//! Child processes: starts this binary as a worker, exposes its pipes, and classifies its exit.
 
 use super::pipe::codec;
 use common::{Error, Result};

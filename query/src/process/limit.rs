@@ -1,7 +1,7 @@
-//! The hard limit of a worker's memory: by a cgroup of its own where it is given a place for one, else by `RLIMIT_DATA`.
+//! The hard memory limit of a worker: a cgroup of its own if a parent cgroup is configured, otherwise `RLIMIT_DATA`.
 //!
-//! A cgroup counts what the process has in use, and the kernel kills it at the limit; the other counts what it has asked for, and refuses
-//! more. See the kernel's `Documentation/admin-guide/cgroup-v2.rst`.
+//! A cgroup counts memory in use, and the kernel kills the process at the limit. `RLIMIT_DATA` counts requested memory, and
+//! allocations beyond it fail. See the kernel's `Documentation/admin-guide/cgroup-v2.rst`.
 
 use common::{Error, Result};
 use derived::sql::STACK_BYTES;
@@ -13,7 +13,7 @@ pub const BLOCKING_THREADS: usize = 2;
 /// The cgroup of a worker is called so, and then by its process.
 const PREFIX: &str = "worker-";
 
-/// A cgroup (v2) that is ours to make others in, with their memory controlled.
+/// A parent cgroup (v2) with the memory controller, in which each worker gets its own cgroup.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Cgroup(PathBuf);
 
@@ -78,7 +78,7 @@ fn stack_bytes(blocking_threads: usize) -> u64 {
     ((runtime_threads + blocking_threads + 1) * STACK_BYTES) as u64
 }
 
-/// Bytes of this process that count for its limit; 0 if the system does not say.
+/// The bytes of this process that count towards its limit, or 0 if the system does not report them.
 pub fn held_bytes() -> u64 {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let kib = status.lines().find_map(|line| line.strip_prefix("VmData:")?.trim().strip_suffix(" kB")?.parse::<u64>().ok());

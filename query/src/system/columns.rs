@@ -1,4 +1,4 @@
-//! `system.columns`: one row a column or key part, in the order of `select *`.
+//! `system.columns`: one row per column or key part, in the order of `select *`.
 
 use super::{definitions, list, numbers, record_batch, texts};
 use common::Result;

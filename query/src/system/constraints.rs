@@ -1,5 +1,7 @@
-//! `system.tests`: one row a test of a derived table, with how it went last. Runs hold all tests before they publish, so their
-//! records tell: a test fails while the newest failure that names it has windows that no run has published since.
+//! `system.tests`: one row per data test of a derived table, with its latest result.
+//!
+//! Runs check all tests before they publish, so results come from the run log. A test is failing while the newest failure that
+//! names it has windows that no run has published since.
 
 use super::{definitions, numbers, record_batch, texts, times};
 use cluster_client::Cluster;
@@ -18,9 +20,9 @@ use protocol::catalog::{Catalog, RUNS_TABLE};
 use protocol::environment::system_for;
 use std::sync::Arc;
 
-/// The newest runs of a table that are looked at.
+/// The number of recent runs per table that are examined.
 const MAX_RUNS: u64 = 200;
-/// Tables whose runs are read at once.
+/// The maximum number of tables whose runs are read concurrently.
 const MAX_CONCURRENT_READS: usize = 16;
 const COLUMNS: [&str; 5] = ["run", "ended_at", "status", "windows", "error"];
 

@@ -1,5 +1,6 @@
-//! `system.lineage`: one row a column of an input that a column of a derived table is made of. Without `column_name`, the input's
-//! column decides which rows there are.
+//! `system.lineage`: column-level lineage, with one row per pair of a derived column and an input column that it depends on.
+//!
+//! If `column_name` is null, the input column determines which rows exist.
 
 use super::{definitions, meant, record_batch, texts};
 use common::Result;

@@ -1,4 +1,4 @@
-//! `system.tables`: one row a table, with what its definition says of it and where it stands.
+//! `system.tables`: one row per table, with the metadata of its definition and its published state.
 
 use super::{definitions, flags, list, numbers, record_batch, texts, times};
 use common::Result;

@@ -1,4 +1,5 @@
-//! Rewrites a select list to use bundles.
+//! Select list rewriting for wide tables: decides whether a statement qualifies, and replaces each run of plain columns by a
+//! bundle.
 
 use super::table::{Layout, bundle_name};
 use datafusion::arrow::datatypes::Schema;

@@ -1,3 +1,5 @@
+//! Row mutations in JSON: an object with `key`, `set` and `delete` goes in, and one mutation comes out. Deletes precede sets.
+
 use super::input::Object;
 use super::{JsonRows, named};
 use crate::rows::bounded::list;
@@ -105,7 +107,7 @@ impl JsonRows {
                         set.key
                     }
                     (None, Some(key)) => self.key_of(&Object::parse(key.get())?)?,
-                    (None, None) => return Err(Error::invalid("'key' is missing: say of which row to delete")),
+                    (None, None) => return Err(Error::invalid("'key' is missing: give the key of the row to delete from")),
                 };
                 RowMutation { key, mutations }
             }

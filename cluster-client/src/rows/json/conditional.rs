@@ -1,4 +1,4 @@
-//! Conditional writes and read-modify-writes as clients write them.
+//! Conditional writes in JSON: parses check-and-mutate and read-modify-write requests against a table's schema.
 
 use super::JsonRows;
 use super::change::{Change, Delete};
@@ -80,12 +80,12 @@ impl JsonRows {
             tests.push(if exists { some } else { Predicate::Not(Box::new(some)) });
         }
         if tests.is_empty() {
-            return Err(Error::invalid("nothing is asked: give columns and their values under 'if', or 'exists'"));
+            return Err(Error::invalid("the condition is missing: give columns and their values under 'if', or 'exists'"));
         }
         let then = self.branch((&check.key, &key), check.then)?;
         let otherwise = self.branch((&check.key, &key), check.otherwise)?;
         if then.is_empty() && otherwise.is_empty() {
-            return Err(Error::invalid("nothing is to be done: give 'then' or 'else'"));
+            return Err(Error::invalid("nothing to write: give 'then' or 'else'"));
         }
         Ok(CheckAndMutate { key, predicate: Predicate::All(tests), then, otherwise })
     }
@@ -128,7 +128,7 @@ impl JsonRows {
             }
         }
         if rules.is_empty() {
-            return Err(Error::invalid("nothing is to be done: give columns under 'increment' or 'append'"));
+            return Err(Error::invalid("nothing to write: give columns under 'increment' or 'append'"));
         }
         Ok(ReadModifyWrite { timestamp: self.modify_timestamp(&key, &rules, now), key, rules })
     }
@@ -147,7 +147,7 @@ impl JsonRows {
         let by = from_json(ValueType::Int64, json).map_err(|e| Error::invalid(format!("field '{name}': {e}")))?;
         match by {
             Some(Value::Int64(by)) => Ok(ModifyRule { family, qualifier, modify: Modify::Increment(by) }),
-            _ => Err(Error::invalid(format!("field '{name}': {} is no number to add", shown(json.get())))),
+            _ => Err(Error::invalid(format!("field '{name}': {} is not a number to add", shown(json.get())))),
         }
     }
 
@@ -163,7 +163,7 @@ impl JsonRows {
         let column = self.index.by_name(name);
         let ty = column
             .map(|c| c.ty)
-            .ok_or_else(|| Error::invalid(format!("field '{name}' is no declared column: only those can be {what}")))?;
+            .ok_or_else(|| Error::invalid(format!("field '{name}' is not a declared column: only declared columns can be {what}")))?;
         if allowed.contains(&ty) {
             return Ok(ty);
         }

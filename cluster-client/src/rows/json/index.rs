@@ -1,4 +1,4 @@
-//! Hash indexes of a table's declared columns, so that rows of wide tables convert in linear time.
+//! Column indexes: hash maps over a table's declared columns, so that rows of wide tables convert in linear time.
 
 use super::named;
 use bytes::Bytes;

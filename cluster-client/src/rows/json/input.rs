@@ -1,3 +1,5 @@
+//! JSON row parsing: an object goes in, is checked against the schema, and comes out as an encoded key and cells.
+
 use super::{JsonRows, Role, named};
 use crate::rows::bounded::check_depth;
 use crate::rows::documents::member;
@@ -44,7 +46,7 @@ fn no_object(e: &serde_json::Error) -> Error {
     let said = e.to_string();
     Error::invalid(match said.split_once(" at line 1 column ") {
         Some(("trailing characters", column)) => format!(
-            "more than one JSON object: something follows it at column {column}; write one a line, without a comma behind it \
+            "more than one JSON object: something follows it at column {column}; put each on a line of its own, without a trailing comma \
              (curl keeps lines apart with --data-binary, not with -d)"
         ),
         Some((why, column)) => format!("not a JSON object: {why} at column {column}"),
@@ -90,7 +92,7 @@ fn field_error(name: &str, e: impl fmt::Display) -> Error {
 }
 
 fn conflict(field: &str, name: &str) -> Error {
-    field_error(field, format!("gives '{name}' another value than the one it has already"))
+    field_error(field, format!("gives '{name}' a second, different value"))
 }
 
 impl JsonRows {
@@ -226,7 +228,7 @@ impl JsonRows {
     pub(super) fn key_of(&self, object: &Object<'_>) -> Result<Bytes> {
         if self.table.key.is_empty() {
             return match object.members.iter().find(|(name, _)| name != Table::ROW_KEY) {
-                Some((name, _)) => Err(field_error(name, format!("is no key part; a key of '{}' is {{row_key}}", self.table.name))),
+                Some((name, _)) => Err(field_error(name, format!("is not a key part; a key of '{}' is {{row_key}}", self.table.name))),
                 None => self.raw_key(object),
             };
         }
@@ -234,7 +236,7 @@ impl JsonRows {
         for (name, json) in &object.members {
             match self.roles.get(name) {
                 Some(&Role::Part(i)) => self.place_part(i, name, json, &mut parts)?,
-                _ => return Err(field_error(name, format!("is no key part; a key of '{}' is {}", self.table.name, self.key_parts()))),
+                _ => return Err(field_error(name, format!("is not a key part; a key of '{}' is {}", self.table.name, self.key_parts()))),
             }
         }
         self.encode_key(&parts)

@@ -1,4 +1,4 @@
-//! Point lookup by a JSON key: key parts in the form in which rows are written and returned, key ranges out.
+//! Point lookup keys: a JSON object of key parts, in the same form as in rows, goes in, and key ranges come out.
 
 use super::JsonRows;
 use super::input::Object;
@@ -37,7 +37,7 @@ impl JsonRows {
     fn leading_values(&self, object: &Object<'_>) -> Result<Vec<KeyPartConstraint>> {
         let visible = || self.table.key.iter().filter(|part| !part.hidden);
         if let Some((name, _)) = object.members.iter().find(|(name, _)| !visible().any(|part| part.name == *name)) {
-            return Err(Error::invalid(format!("'{}' is no key part; a key is {}", shown(name), self.key_parts())));
+            return Err(Error::invalid(format!("'{}' is not a key part; a key is {}", shown(name), self.key_parts())));
         }
         let given = visible().map_while(|part| Some((part, object.get(&part.name)?)));
         let values = given.map(|(part, json)| Ok(KeyPartConstraint::OneOf(vec![part_value(part, json)?]))).collect::<Result<Vec<_>>>()?;

@@ -1,8 +1,17 @@
-//! JSON objects ↔ rows of a table, by its schema.
+//! The JSON row codec: converts between JSON objects and the rows of a table, according to its schema.
 //!
-//! A typed row is one flat object: key parts, declared columns and, inline, undeclared attributes, which keep the
-//! JSON text that they were written with. Null means absent. A table without key parts has its key under `row_key`
-//! and its families as nested objects `{family: {qualifier: value}}`; bytes that are not UTF-8 are `{"base64": "…"}`.
+//! A typed row is one flat object of key parts, declared columns and undeclared attributes. Undeclared attributes keep the JSON
+//! text that they were written with. Null means absent.
+//!
+//! A table without key parts has its key under `row_key`, and its families as nested objects: `{family: {qualifier: value}}`.
+//! Bytes that are not UTF-8 appear as `{"base64": "…"}`.
+//!
+//! The modules are:
+//!
+//! - `input` parses rows, and `output` formats them.
+//! - `change` parses sets and deletes, and `conditional` parses conditional writes.
+//! - `lookup` parses the keys of point lookups.
+//! - `index` finds declared columns.
 
 mod change;
 mod conditional;

@@ -1,3 +1,5 @@
+//! JSON row formatting: a stored row goes in, and an object with its newest values or with all its cells comes out.
+
 use super::index::ColumnIndex;
 use crate::rows::values::{BASE64, is_json, write_document, write_json, write_string};
 use base64::Engine;

@@ -1,3 +1,5 @@
+//! Tests of the JSON row codec.
+
 use super::*;
 use common::ids::TableId;
 use common::row::{Cell, Mutation};
@@ -85,7 +87,7 @@ fn mistakes_are_named() {
         (r#"{"user":"u","at":"2016-02-01","x":1,"x":2}"#, &["'x'", "twice"]),
         (r#"{"user":"u","at""#, &["not a JSON object", "at column 16"]),
         (r#"{"user":"u"}{"user":"v"}"#, &["more than one JSON object", "column 13", "--data-binary"]),
-        (r#"{"user":"u","at":"2016-02-01"},"#, &["without a comma"]),
+        (r#"{"user":"u","at":"2016-02-01"},"#, &["without a trailing comma"]),
         ("[1]", &["JSON object"]),
     ] {
         let e = events.read(text).unwrap_err();
@@ -222,8 +224,8 @@ fn conditions_and_rules_are_read_by_the_columns_types() {
     assert!(matches!(tests.as_slice(), [Predicate::Not(_), Predicate::Cell(_), Predicate::Cell(_)]), "{tests:?}");
     assert_eq!((found.then.len(), &found.otherwise[..]), (1, &[Mutation::DeleteRow][..]));
     for (text, word) in [
-        (r#"{"key": {"job": "j"}, "then": {"delete": "row"}}"#, "nothing is asked"),
-        (r#"{"key": {"job": "j"}, "exists": true}"#, "nothing is to be done"),
+        (r#"{"key": {"job": "j"}, "then": {"delete": "row"}}"#, "the condition is missing"),
+        (r#"{"key": {"job": "j"}, "exists": true}"#, "nothing to write"),
         (r#"{"key": {"job": "j"}, "if": {"tries": "many"}, "then": {"delete": "row"}}"#, "tries"),
         (r#"{"key": {"jub": "j"}, "exists": true, "then": {"delete": "row"}}"#, "jub"),
     ] {
@@ -235,10 +237,10 @@ fn conditions_and_rules_are_read_by_the_columns_types() {
     let done: Vec<_> = found.rules.iter().map(|r| r.modify.clone()).collect();
     assert_eq!(done, [Modify::Increment(-2), Modify::Append("x".into())]);
     for (text, word) in [
-        (r#"{"key": {"job": "j"}}"#, "nothing is to be done"),
+        (r#"{"key": {"job": "j"}}"#, "nothing to write"),
         (r#"{"key": {"job": "j"}, "increment": {"log": 1}}"#, "only int64 columns"),
         (r#"{"key": {"job": "j"}, "append": {"tries": "x"}}"#, "only string and bytes columns"),
-        (r#"{"key": {"job": "j"}, "increment": {"other": 1}}"#, "no declared column"),
+        (r#"{"key": {"job": "j"}, "increment": {"other": 1}}"#, "not a declared column"),
         (r#"{"key": {"job": "j"}, "append": {"log": null}}"#, "null"),
     ] {
         let e = modify(text).unwrap_err();

@@ -76,12 +76,12 @@ pub async fn modify(
     let wanted = Conditional::Modify(rows.read_modify_write(&body, app.cluster.clock().now())?);
     let done = app.cluster.write_conditionally(&table, &wanted).await?;
     let (Some(row), Some(seq)) = (done.row, done.seq) else {
-        return Err(Error::internal("a read-modify-write without a row in its answer").into());
+        return Err(Error::internal("the response to a read-modify-write has no row").into());
     };
     let row = Row::from(row);
     let timestamp = row.cells.iter().map(|cell| cell.timestamp).min().unwrap_or(Micros(done.timestamp)).to_rfc3339();
     let mut text = String::new();
     rows.write(&row, Shape::Values, &mut text)?;
-    let row = RawValue::from_string(text).map_err(|e| Error::internal(format!("a row that is no JSON: {e}")))?;
+    let row = RawValue::from_string(text).map_err(|e| Error::internal(format!("a row is not valid JSON: {e}")))?;
     Ok(axum::Json(Modified { row, seq, timestamp }))
 }

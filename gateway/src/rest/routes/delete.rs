@@ -64,7 +64,7 @@ fn ranges(rows: &JsonRows, query: &str) -> Result<Vec<KeyRange>> {
     check_bounds(rows, &params)?;
     let query = RowQuery::parse(rows, &params)?;
     if query.filters() {
-        return Err(Error::invalid("'from' and 'to' are of a time that the key does not begin with here: give the key parts before it"));
+        return Err(Error::invalid("'from' and 'to' bound the event time, which is not the next key part: give the key parts before it"));
     }
     let (from, to) = (params.option("from"), params.option("to"));
     if from.is_some() && to.is_some() && from != to && query.spec.ranges.iter().all(KeyRange::is_empty) {
@@ -76,7 +76,7 @@ fn ranges(rows: &JsonRows, query: &str) -> Result<Vec<KeyRange>> {
 /// Requires parameters that select rows, and no others.
 fn check_selection(params: &RowParams) -> Result<()> {
     if let Some(option) = params.first_of(&READ_ONLY_OPTIONS) {
-        return Err(Error::invalid(format!("'{option}' does not go with a delete: name rows by key parts, 'prefix', 'from' and 'to'")));
+        return Err(Error::invalid(format!("'{option}' cannot be used with a delete: name rows by key parts, 'prefix', 'from' and 'to'")));
     }
     if params.part_count() == 0 && params.first_of(&BOUNDS).is_none() {
         return Err(Error::invalid("this would delete all rows: name key parts, 'prefix', 'from' or 'to', or drop the table"));
@@ -126,7 +126,7 @@ mod tests {
             ("", "all rows"),
             ("&&", "all rows"),
             ("table=raw.e", "all rows"),
-            ("user=u1&limit=3", "'limit' does not go"),
+            ("user=u1&limit=3", "'limit' cannot be used"),
             ("from=2026-01-01", "the key parts before it"),
             ("usr=u1", "usr"),
             ("user=u1&user=u2", "more than once"),

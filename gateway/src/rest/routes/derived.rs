@@ -148,7 +148,7 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<Respons
     }
     // Of a thousand tables it is half a megabyte: no small request should wait until that is written down.
     let written = tokio::task::spawn_blocking(move || axum::Json(status).into_response()).await;
-    Ok(written.map_err(|e| Error::internal(format!("where tables stand was not written down: {e}")))?)
+    Ok(written.map_err(|e| Error::internal(format!("cannot serialize the status of derived tables: {e}")))?)
 }
 
 /// Get the definition and status of a derived table.
@@ -160,7 +160,7 @@ pub async fn get(State(app): State<Arc<App>>, Path(name): Path<String>) -> Resul
     let status = status.and_then(|s| s.tables.iter().find(|t| t.table == name).cloned()).map(Arc::unwrap_or_clone);
     // A definition can be read whether its log can or not.
     let applied_by = applied_by(&app, &definition).await.unwrap_or_else(|e| {
-        tracing::debug!(table = %name, error = %e, "it is not known who applied a definition");
+        tracing::debug!(table = %name, error = %e, "cannot look up who applied a definition");
         None
     });
     Ok(axum::Json(DerivedInfo { definition, applied_by, status }))

@@ -106,7 +106,7 @@ pub async fn ingest(State(app): State<Arc<App>>, Path(name): Path<String>, param
     if let Some(ingest) = own
         && let Err(e) = app.cluster.submit(Command::CloseIngest { ingest }).await
     {
-        tracing::debug!(error = %e, "a bulk ingest could not be closed; it ends by itself");
+        tracing::debug!(error = %e, "a bulk ingest could not be closed; it will expire");
     }
     let status = if done.failed == 0 { StatusCode::OK } else { StatusCode::MULTI_STATUS };
     Ok((status, axum::Json(done)).into_response())

@@ -120,7 +120,7 @@ fn limit(params: &Params) -> Result<usize> {
     responses((status = 200, body = Runs)))]
 pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::Json<Runs>, ApiError> {
     if let Some(unknown) = params.all("status").find(|status| !STATUSES.contains(status)) {
-        return Err(Error::invalid(format!("status: no run ends as '{unknown}': write {}", STATUSES.join(", "))).into());
+        return Err(Error::invalid(format!("status: '{unknown}' is not a run status: write {}", STATUSES.join(", "))).into());
     }
     let mut under_way = api::under_way(&app.cluster.catalog());
     let limit = limit(&params)?;
@@ -178,7 +178,7 @@ pub async fn query_objects(app: &App, query: &str, params: Vec<ScalarValue>) -> 
     let batches: Vec<_> = app.sql.query(query, params).await?.try_collect().await.map_err(|e| from_datafusion(&e))?;
     let mut text = String::new();
     batches.iter().try_for_each(|batch| encode::ndjson(batch, &mut text))?;
-    let row = |line| serde_json::from_str(line).map_err(|e| Error::internal(format!("a run is written as what is no JSON: {e}")));
+    let row = |line| serde_json::from_str(line).map_err(|e| Error::internal(format!("a result row is not valid JSON: {e}")));
     text.lines().map(row).collect()
 }
 

@@ -134,7 +134,7 @@ fn json(
 
 fn arrow(batches: SendableRecordBatchStream) -> Result<impl Stream<Item = Result<Bytes>> + Send> {
     let schema: SchemaRef = batches.schema();
-    let failed = |e| Error::internal(format!("the answer does not encode: {e}"));
+    let failed = |e| Error::internal(format!("cannot encode the response: {e}"));
     let mut writer = StreamWriter::try_new(Vec::new(), &schema).map_err(failed)?;
     let marked = batches.map(Some).chain(stream::once(std::future::ready(None)));
     Ok(marked.map(move |item| {

@@ -100,7 +100,7 @@ impl TableInfo {
 pub async fn create(State(app): State<Arc<App>>, Json(spec): Json<TableSpec>) -> Result<Response, ApiError> {
     spec.check()?;
     let Reply::Table { table, .. } = app.cluster.submit(Command::CreateTable { spec }).await? else {
-        return Err(Error::internal("the master answered a table's creation with something else").into());
+        return Err(Error::internal("unexpected reply from the master to a table creation").into());
     };
     Ok((StatusCode::CREATED, axum::Json(TableInfo::of(&table, &app.cluster.catalog()))).into_response())
 }
@@ -119,11 +119,11 @@ pub async fn change(
     Json(spec): Json<TableSpec>,
 ) -> Result<axum::Json<TableInfo>, ApiError> {
     if spec.name != name {
-        return Err(Error::invalid(format!("the spec is of table '{}', and the path of '{name}'", spec.name)).into());
+        return Err(Error::invalid(format!("the spec names table '{}', but the path names '{name}': use the same name in both", spec.name)).into());
     }
     let warnings = app.cluster.catalog().table(&name).map(|old| old.spec.change_warnings(&spec)).unwrap_or_default();
     let Reply::Table { table, .. } = app.cluster.submit(Command::ChangeTable { spec }).await? else {
-        return Err(Error::internal("the master answered a table's change with something else").into());
+        return Err(Error::internal("unexpected reply from the master to a table change").into());
     };
     Ok(axum::Json(TableInfo { warnings, ..TableInfo::of(&table, &app.cluster.catalog()) }))
 }

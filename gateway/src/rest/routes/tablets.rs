@@ -112,5 +112,5 @@ fn page_limit(text: &str) -> Result<u32> {
 /// Where a page begins: behind a table's tablet that begins at a key.
 fn page_place(text: &str) -> Result<(String, Bytes)> {
     let place = text.rsplit_once('/').and_then(|(table, start)| Some((table.to_owned(), hex::decode(start).ok()?.into())));
-    place.ok_or_else(|| Error::invalid(format!("after '{text}' is not what a page gave as `next`")))
+    place.ok_or_else(|| Error::invalid(format!("after '{text}' is invalid: pass `next` of the previous page")))
 }

@@ -201,7 +201,7 @@ fn repeated(name: &str) -> Error {
 fn unknown(table: &Table, name: &str) -> Error {
     let parts = part_names(table).collect::<Vec<_>>().join(", ");
     if table.column(name).is_some() {
-        return Error::invalid(format!("'{name}' is no key part ({parts}): ask for values of columns in SQL, POST /v1/sql"));
+        return Error::invalid(format!("'{name}' is not a key part ({parts}): ask for values of columns in SQL, POST /v1/sql"));
     }
     let near = if name.len() > limits::MAX_TABLE_NAME_BYTES { Vec::new() } else { near(name, part_names(table).chain(OPTIONS)) };
     let hint = if near.is_empty() { format!("rows are read by {parts}") } else { format!("did you mean {}?", near.join(" or ")) };
