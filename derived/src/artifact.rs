@@ -1,12 +1,18 @@
-//! A compiled definition: all that a runner needs, with nothing left to look up in the project.
-//! It is kept in the catalog as JSON.
+//! Compiled definitions. An [`Artifact`] holds everything a runner needs, so a runner never reads the project.
+//!
+//! The catalog stores it as JSON, and parts of it enter the fingerprint. Serialized names must therefore stay stable.
+//!
+//! - [`explain`]: describes an artifact as text or JSON.
+//! - [`ancestry`]: lineage across artifacts.
+//! - [`retained_history`]: windows kept from a previous definition.
+//! - `dev_state`: the state of an artifact in a development environment.
 
 pub mod ancestry;
 mod dev_state;
 pub mod explain;
 pub mod retained_history;
 
-pub use dev_state::Trial;
+pub use dev_state::DevState;
 
 use crate::analysis::bounds::Reach;
 use crate::analysis::lineage::ColumnRef;
@@ -90,7 +96,7 @@ pub struct Artifact {
     pub earlier: Option<RetainedHistory>,
     /// Where it was applied to an environment; a compiler knows of none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub trial: Option<Trial>,
+    pub trial: Option<DevState>,
 }
 
 /// A column of the SQL's result.
@@ -297,6 +303,18 @@ impl Artifact {
         self.spec.unsalted_key().map(|p| self.columns.iter().position(|c| c.name == p.name)).collect()
     }
 
+    /// Whether the rows of some windows are those of an earlier definition.
+    #[must_use]
+    pub fn is_earlier(&self, (start, end): (Micros, Micros)) -> bool {
+        self.earlier.as_ref().is_some_and(|earlier| earlier.windows.covers(start, end))
+    }
+
+    /// Windows that keep rows of an earlier definition and have them.
+    #[must_use]
+    pub fn kept(&self, published: &RangeSet) -> RangeSet {
+        self.earlier.as_ref().map_or_else(RangeSet::empty, |earlier| earlier.windows.intersect(published))
+    }
+
     /// The input of this name.
     #[must_use]
     pub fn input(&self, name: &str) -> Option<&Input> {
@@ -413,7 +431,7 @@ impl OutputWindow {
             }
         };
         if start >= end {
-            return Err(format!("{end} does not lie after {start}"));
+            return Err(format!("the end {end} must be after the start {start}"));
         }
         match [start, end].into_iter().find(|at| self.windows.floor(*at) != *at) {
             Some(within) => Err(format!("no window begins at {within}")),

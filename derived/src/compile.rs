@@ -1,4 +1,13 @@
-//! From a definition and the schemas of what it reads to an [`Artifact`].
+//! Compiler for one definition: the definition and the schemas of its inputs in, an [`Artifact`] out.
+//!
+//! - `session`: parses and plans SQL with DataFusion.
+//! - `check`: rejects non-deterministic functions, and warns about order-dependent results.
+//! - `output`: the columns and the row key of the target table.
+//! - `inputs`, `columns`, `keys`: the time range and columns read of each input, and whether its changes can be traced.
+//! - `append`, `self_reference`: rules for append tables without windows, and for tables that read themselves.
+//! - `expectations`, `references`: data tests that are evaluated in SQL.
+//! - `privacy`: propagation of privacy tags.
+//! - `fingerprint`, `functions`, `additive`: detect whether a change alters the table's rows.
 
 mod additive;
 mod append;
@@ -19,29 +28,29 @@ pub use output::TIE_PART;
 pub use session::NewSession;
 
 pub(crate) use additive::keeps_rows;
-pub(crate) use expectations::{check_text, expected};
+pub(crate) use expectations::{check_text, with_expectation_columns};
 pub(crate) use privacy::{Tags, declared};
-pub(crate) use references::asked;
-pub(crate) use session::{Parsed, Planner};
+pub(crate) use references::with_reference_columns;
+pub(crate) use session::{ParsedSql, Planner};
 
-use crate::analysis::bounds::{Question, Reach, reaches};
+use crate::analysis::bounds::{BoundsRequest, Reach, reaches};
 use crate::analysis::lineage::{self, ColumnRef, Lineage};
 use crate::artifact::{Artifact, FORMAT, OutputWindow, Strategy, Timing};
-use crate::definition::problem::Problem;
+use crate::definition::problem::{KeyError, Problem};
 use crate::definition::{Definition, Late, Meaning, StrategySpec};
 use crate::time::window::Windows;
 use common::schema::{Table, TableSpec};
 use common::time::{Micros, parse_duration};
 use common::value::ValueType;
-use output::{Column, Fault};
+use output::Column;
 use session::Plans;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A table that a definition may read.
+/// A table that definitions may read, with the properties that compilation depends on.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Known {
+pub(crate) struct InputTable {
     pub table: Table,
     /// A definition makes it.
     pub derived: bool,
@@ -55,14 +64,14 @@ pub(crate) struct Known {
     pub appended: bool,
 }
 
-impl Known {
+impl InputTable {
     /// Whether its rows never change: a source that is declared so, or a derived table that is appended to.
     fn is_appended(&self) -> bool {
         if self.derived { self.appended } else { self.table.spec.append_only }
     }
 }
 
-/// A definition that has been read and not yet resolved.
+/// A definition that is parsed and rendered, but not yet resolved against its inputs.
 #[derive(Debug)]
 pub(crate) struct Draft {
     pub file: String,
@@ -74,20 +83,20 @@ pub(crate) struct Draft {
     pub lines_before: usize,
     /// The SQL as written.
     pub source: String,
-    pub parsed: Parsed,
+    pub parsed: ParsedSql,
     /// The SQL without what is asked for tests, if the definition has `tests`.
     pub untested: Option<String>,
 }
 
-/// Attempts after a failed one, if the definition does not say.
-const RETRIES: u32 = 3;
+/// The number of retries of a failed run, if the definition sets none.
+const DEFAULT_RETRIES: u32 = 3;
 
 impl Draft {
     /// Resolves it against the tables that it reads.
     ///
     /// # Errors
     /// What is wrong, with its place.
-    pub fn compile(&self, planner: &Planner, known: &BTreeMap<String, Arc<Known>>) -> Result<(Artifact, Tags), Problem> {
+    pub fn compile(&self, planner: &Planner, known: &BTreeMap<String, Arc<InputTable>>) -> Result<(Artifact, Tags), Problem> {
         self.check_tests(planner)?;
         self.resolve(planner, known).map_err(|(key, message)| match key {
             "sql" => sql_problem(&self.sql_file, &self.yaml, &self.file, self.lines_before, &message),
@@ -108,11 +117,11 @@ impl Draft {
         Ok(())
     }
 
-    fn resolve(&self, planner: &Planner, known: &BTreeMap<String, Arc<Known>>) -> Result<(Artifact, Tags), Fault> {
+    fn resolve(&self, planner: &Planner, known: &BTreeMap<String, Arc<InputTable>>) -> Result<(Artifact, Tags), KeyError> {
         let definition = &self.definition;
         self.check_meaning()?;
         references::check(definition, known)?;
-        let reads: Vec<&Known> = self.parsed.reads.iter().filter_map(|name| known.get(name).map(Arc::as_ref)).collect();
+        let reads: Vec<&InputTable> = self.parsed.reads.iter().filter_map(|name| known.get(name).map(Arc::as_ref)).collect();
         let in_sql = |e: common::Error| ("sql", e.message);
         let plans = planner.plan(&self.parsed).map_err(in_sql)?;
         check::determinism(&plans.analyzed).map_err(in_sql)?;
@@ -190,7 +199,7 @@ impl Draft {
     }
 
     /// Window ends and their meaning go together.
-    fn check_meaning(&self) -> Result<(), Fault> {
+    fn check_meaning(&self) -> Result<(), KeyError> {
         let per_window = self.definition.meaning == Meaning::PerWindow;
         if self.parsed.uses_run_time && self.definition.schedule.as_deref().is_none_or(|s| s == "on_data") {
             return Err((
@@ -215,7 +224,7 @@ impl Draft {
         }
     }
 
-    fn window(&self, columns: &[Column]) -> Result<Option<OutputWindow>, Fault> {
+    fn window(&self, columns: &[Column]) -> Result<Option<OutputWindow>, KeyError> {
         let (Some(spec), Some(time_column)) = (&self.definition.window, &self.definition.time_column) else { return Ok(None) };
         let windows = Windows::try_from(spec.clone()).map_err(|e| ("window", e))?;
         let date = output::find("time_column", "time_column", time_column, columns)?.ty == ValueType::Date;
@@ -237,23 +246,23 @@ impl Draft {
         plans: &Plans,
         columns: &[Column],
         window: Option<&OutputWindow>,
-        reads: &[&Known],
+        reads: &[&InputTable],
         spec: &TableSpec,
-    ) -> Result<BTreeMap<String, (Reach, String)>, Fault> {
+    ) -> Result<BTreeMap<String, (Reach, String)>, KeyError> {
         let tables = reads.iter().map(|k| &k.table);
         let optimized = || planner.optimized(plans).map_err(|e| ("sql", e.message));
         let Some(window) = window else {
             let mut found = BTreeMap::new();
             if let Some(key) = self.key_positions(columns, spec) {
-                keys::add(&mut found, &optimized()?, keys::Asked::Keys(&key), tables);
+                keys::add(&mut found, &optimized()?, keys::TraceTarget::Keys(&key), tables);
             }
             return Ok(found);
         };
         let time_column = columns.iter().position(|c| c.name == window.time_column).unwrap_or_default();
         let mut found = self.time_bounds(plans, time_column, window, reads);
-        let is_bounded = |k: &&Known| found.get(&k.table.name).is_some_and(|(reach, _)| reach.is_bounded());
+        let is_bounded = |k: &&InputTable| found.get(&k.table.name).is_some_and(|(reach, _)| reach.is_bounded());
         if !window.per_window && !reads.iter().all(is_bounded) {
-            keys::add(&mut found, &optimized()?, keys::Asked::Windows(time_column), tables);
+            keys::add(&mut found, &optimized()?, keys::TraceTarget::Windows(time_column), tables);
         }
         Ok(found)
     }
@@ -263,10 +272,10 @@ impl Draft {
         spec.unsalted_key().map(|p| columns.iter().position(|c| c.name == p.name)).collect()
     }
 
-    fn time_bounds(&self, plans: &Plans, time_column: usize, window: &OutputWindow, reads: &[&Known]) -> BTreeMap<String, (Reach, String)> {
-        let time = |k: &&Known| Some((k.table.name.clone(), k.table.time_column.clone()?));
+    fn time_bounds(&self, plans: &Plans, time_column: usize, window: &OutputWindow, reads: &[&InputTable]) -> BTreeMap<String, (Reach, String)> {
+        let time = |k: &&InputTable| Some((k.table.name.clone(), k.table.time_column.clone()?));
         let times: Vec<_> = reads.iter().filter_map(time).collect();
-        reaches(&Question {
+        reaches(&BoundsRequest {
             plan: &plans.analyzed,
             times: &times.iter().map(|(table, column)| (table.as_str(), column.as_str())).collect(),
             time_column,
@@ -275,13 +284,13 @@ impl Draft {
         })
     }
 
-    fn check_start(&self, window: Option<&OutputWindow>, inputs: &[crate::artifact::Input]) -> Result<(), Fault> {
+    fn check_start(&self, window: Option<&OutputWindow>, inputs: &[crate::artifact::Input]) -> Result<(), KeyError> {
         let unknown =
             window.is_some_and(|w| w.start.is_none()) && inputs.iter().all(|i| i.time.is_none() || i.name == self.definition.name);
         if unknown {
             return Err((
                 "window",
-                "window: no input has a time column, so there is no earliest row to begin at: write start, as in start: 2026-01-01".into(),
+                "window: no input has a time column, so the first window cannot be inferred: write start, as in start: 2026-01-01".into(),
             ));
         }
         Ok(())
@@ -289,7 +298,7 @@ impl Draft {
 }
 
 /// A start as written: a date is midnight of the windows' zone.
-fn start(text: &str, windows: &Windows) -> Result<Micros, Fault> {
+fn start(text: &str, windows: &Windows) -> Result<Micros, KeyError> {
     let at = Micros::parse(text).map_err(|e| ("start", format!("start: {e}")))?;
     Ok(if text.trim().len() == "2026-01-01".len() { windows.instant(at) } else { at })
 }
@@ -307,7 +316,7 @@ fn timing(d: &Definition) -> Timing {
         eager: d.eager,
         min_interval: duration(&d.min_interval),
         repair_interval: duration(&d.repair_interval),
-        retries: d.retries.unwrap_or(RETRIES),
+        retries: d.retries.unwrap_or(DEFAULT_RETRIES),
         timeout: duration(&d.timeout),
         memory: d.memory.as_deref().and_then(|text| crate::definition::memory(text).ok()),
         freshness: duration(&d.freshness),

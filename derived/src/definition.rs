@@ -1,12 +1,26 @@
-//! A definition as its author writes it: the YAML of one derived table.
+//! Project file formats: the YAML and CSV that authors write, parsed into typed values.
 //!
-//! Unknown keys are refused, and so is every known key whose effect is not built yet.
+//! [`Definition`] is the YAML of one derived table (a model, in dbt's terms). Unknown keys are errors. So are known keys that are
+//! not implemented. The doc comments of the `JsonSchema` types here are the source of `docs/reference/definition-keys.md`.
+//!
+//! - `parse`: reads a definition and runs the checks that do not need its SQL.
+//! - `source`, `seed`, [`unit_test`]: the other kinds of project file.
+//! - [`yaml`], `positions`, [`problem`]: strict YAML reading, with errors at a line and column.
+//! - `template`: Jinja rendering of SQL.
+//! - [`fold`]: the merge strategy.
+//! - [`row_test`]: data tests.
+//! - [`floats`]: approximate comparison of floats.
+//! - [`formatter`]: the canonical layout of YAML and SQL files.
+//! - `json_schema`: JSON Schemas for editors.
+//! - `serde_helpers`: deserializers for keys that have several forms.
+//! - `unsupported`: known keys that are rejected.
 
 pub mod floats;
 pub mod fold;
 pub mod formatter;
 mod json_schema;
 mod parse;
+mod positions;
 pub mod problem;
 pub mod row_test;
 mod seed;
@@ -19,8 +33,8 @@ pub mod yaml;
 
 pub use json_schema::{Format, json_schema};
 pub use parse::parse;
-pub use seed::{Seed, SeedWords};
-pub use source::{Source, SourceWords};
+pub use seed::{Seed, SeedFile};
+pub use source::{Source, SourceFile};
 
 pub(crate) use parse::{memory, schedule};
 
@@ -32,108 +46,114 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The YAML of one derived table.
+/// The definition of one derived table: an incremental materialized view over a SQL query.
 #[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Definition {
-    /// `dataset.name`.
+    /// The table's name, as `dataset.name`.
     pub name: String,
-    /// The name that the table had so far: it moves with its rows. Of no effect once it has.
+    /// The table's previous name. The table is renamed and keeps its rows. The key has no effect after the rename.
     pub renamed_from: Option<String>,
-    /// For people.
+    /// A description of the table, for documentation.
     pub description: Option<String>,
-    /// For people: who answers for it.
+    /// The person or team responsible for the table. `--select owner:NAME` matches it.
     pub owner: Option<String>,
-    /// For people: labels.
+    /// Labels for the table. `--select tag:NAME` matches them.
     #[serde(default)]
     pub tags: Vec<String>,
-    /// What is known of output columns: a type alone, or a map.
+    /// Properties of output columns, by column name. Each value is either a type or a map of properties.
     #[serde(default, deserialize_with = "serde_helpers::typed")]
     #[schemars(schema_with = "serde_helpers::typed_schema::<ColumnRule>")]
     pub columns: BTreeMap<String, ColumnRule>,
-    /// What must hold of every row, over several of its columns.
+    /// Data tests that every row must pass. Each is a SQL condition and may use several columns.
     #[serde(default)]
     pub tests: Vec<Expectation>,
-    /// How rows get into the table.
+    /// How computed rows are written to the table. Default: `replace`.
     #[serde(default)]
     pub strategy: StrategySpec,
-    /// How the table is cut in time.
+    /// Divides the table into time windows, which are computed separately. Requires `time_column`.
     pub window: Option<WindowSpec>,
-    /// The output column that says which window a row lies in.
+    /// The output column, a timestamp or a date, that assigns each row to a window.
     pub time_column: Option<String>,
-    /// What the table means.
+    /// Whether the SQL describes the whole table or a single window.
     #[serde(default)]
     pub meaning: Meaning,
-    /// A time: nothing before it is computed.
+    /// A date or time. Earlier windows are not computed. Default: the table starts with its inputs' earliest row. Requires
+    /// `window`.
     pub start: Option<String>,
-    /// Rows older than this are dropped, and their windows never computed again; default: all stay.
+    /// The retention period, such as `90d`. Older rows are dropped, and their windows are never recomputed. Default: keep all
+    /// rows. Requires `window`, and is not allowed with `merge`.
     pub keep: Option<String>,
-    /// When due work may start: `on_data`, `every 1h`, or a cron pattern.
+    /// When due work may start: `on_data` (as soon as possible, the default), an interval such as `every 1h`, or a cron pattern.
+    /// The time zone is that of `window`, or else UTC.
     pub schedule: Option<String>,
-    /// Windows run before they are complete.
+    /// Computes windows before their inputs are complete, and updates them as data arrives. Requires `window`, and is not allowed
+    /// with `append`.
     #[serde(default)]
     pub eager: bool,
-    /// Least time between two runs.
+    /// The minimum time between runs for new data. It applies to incomplete windows and to tables without windows.
     pub min_interval: Option<String>,
-    /// Least time between two repairs of complete windows.
+    /// The minimum time between runs that recompute complete windows because of late data. Requires `window`.
     pub repair_interval: Option<String>,
-    /// What happens to appended windows whose input changes later.
+    /// How an `append` table with windows handles late changes to its inputs. Default: `repair`.
     pub late: Option<Late>,
-    /// The row key.
+    /// The table's row key. Required, except with `merge`, where it defaults to the merge key.
     #[serde(default)]
     pub key: KeySpec,
-    /// Refines inputs, by name.
+    /// Overrides how inputs are read and waited for, by table name. The inputs themselves are inferred from the SQL.
     #[serde(default)]
     pub inputs: BTreeMap<String, InputRule>,
-    /// How far behind it may be before status calls it stale.
+    /// How far the table may lag behind its inputs before its status becomes stale, such as `15m`.
     pub freshness: Option<String>,
-    /// Attempts after a failed one.
+    /// How many times a failed run is retried. Default: 3.
     pub retries: Option<u32>,
-    /// A run that takes longer fails.
+    /// The time limit of one run, such as `10m`. A run that takes longer fails. Default: `1h`.
     pub timeout: Option<String>,
-    /// Memory that a run may take, as in `2GiB`; one that needs more fails.
+    /// The memory limit of one run, such as `2GiB`, and at least `256MiB`. A run that needs more fails. Default: the gateway's
+    /// setting.
     pub memory: Option<String>,
-    /// Columns that drop the privacy tags of what they are made of: one, or a list.
+    /// Output columns that do not inherit the privacy tags of their input columns. Give one entry or a list.
     #[serde(default, deserialize_with = "serde_helpers::one_or_more")]
     #[schemars(schema_with = "serde_helpers::one_or_more_schema::<Untag>")]
     pub untag: Vec<Untag>,
-    /// The SQL, or the name of a file beside this one that ends in `.sql`.
+    /// The `SELECT` query, or the name of a `.sql` file in the same folder.
     pub sql: String,
 }
 
-/// What must hold of every row.
+/// A data test: a named SQL condition that every row must satisfy.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Expectation {
-    /// For people: what failures call it.
+    /// The test's name, shown when it fails. It must be unique within the definition.
     pub name: String,
-    /// A condition in SQL over the output columns of one row. A row fails if it is false; null passes, as in a CHECK constraint.
+    /// A SQL condition on the output columns of one row. A row fails if the condition is false. Null passes, as in a `CHECK`
+    /// constraint.
     pub expect: String,
 }
 
-/// A column that drops the privacy tags of what it is made of.
+/// An output column that does not inherit the privacy tags of its input columns.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Untag {
-    /// The output column.
+    /// The name of the output column.
     pub column: String,
-    /// Why that is right, for those who review it.
+    /// Why it is safe to drop the tags. It must not be empty.
     pub reason: String,
 }
 
-/// What is known of an output column.
+/// The properties of one output column.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ColumnRule {
-    /// For people.
+    /// A description of the column, for documentation.
     pub description: Option<String>,
-    /// The type it must have.
+    /// The expected type. Compilation fails if the SQL returns another type, except that a string may be declared as `json`.
     #[serde(rename = "type")]
     pub ty: Option<ValueType>,
-    /// Privacy tags: what a column is made of hands its tags on, and each must be said again or [`Untag`]ged.
+    /// Privacy tags. Each tag of the column's input columns must be repeated here, unless `untag` lists the column.
     #[serde(default)]
     pub tags: Vec<String>,
-    /// What must hold of every row.
+    /// Data tests that the column must pass in every row.
     #[serde(default)]
     pub tests: Vec<ColumnTest>,
 }
@@ -144,123 +164,125 @@ impl From<ValueType> for ColumnRule {
     }
 }
 
-/// What must hold of a column in every row.
+/// A data test on one column. Only `not_null` fails on null values.
 #[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ColumnTest {
-    /// It has a value.
+    /// The value is never null.
     NotNull,
-    /// No two rows have the same value; null is none.
+    /// No two rows have the same non-null value.
     Unique,
-    /// Its value, if it has one, is one of these.
+    /// The value is one of those listed.
     AcceptedValues(Vec<serde_json::Value>),
-    /// Its value, if it has one, lies between these, both included.
+    /// The value lies between `min` and `max`, inclusive.
     Range(RangeSpec),
-    /// Its value, if it has one, is in a column of another table: held when it changes, and again when that table loses rows.
+    /// The value exists in a column of another table. It is checked when the row changes, and again when the other table loses
+    /// rows.
     References(ReferenceSpec),
 }
 
-/// A column of another table.
+/// The column that a `references` test looks values up in.
 #[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReferenceSpec {
-    /// `dataset.name`.
+    /// The referenced table, as `dataset.name`.
     pub table: String,
-    /// Its column; default: of the same name.
+    /// The referenced column. Default: the name of the tested column.
     pub column: Option<String>,
 }
 
-/// A range of values: numbers, texts, or dates and timestamps as text.
+/// The bounds of a `range` test; at least one is required. Write dates and timestamps as strings.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RangeSpec {
-    /// The least that is allowed.
+    /// The smallest allowed value.
     pub min: Option<serde_json::Value>,
-    /// The greatest that is allowed.
+    /// The largest allowed value.
     pub max: Option<serde_json::Value>,
 }
 
-/// How rows get into the table.
+/// The incremental strategy: how computed rows are written to the table.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum StrategySpec {
-    /// Computed windows, or the whole table, are swapped.
+    /// Each run replaces the windows that it computes, or the rows of a table without windows.
     #[default]
     Replace,
-    /// A window is first written when it is complete.
+    /// Each window is first written when it is complete. Without windows, each new row of an append-only input is processed once.
     Append,
-    /// Rows of one key are folded.
+    /// Rows with the same key are combined into one row, by a rule for each column.
     Merge(MergeSpec),
 }
 
-/// The settings of a merge.
+/// The settings of the `merge` strategy.
 #[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MergeSpec {
-    /// The columns that make a row one.
+    /// The columns that identify a row. Rows that are equal in these columns are merged.
     pub key: Vec<String>,
-    /// Orders several rows of one key within a window.
+    /// The column that orders the rows of one key within a window. The rules `latest`, `first` and `coalesce` require it.
     pub order_by: Option<String>,
-    /// How each other column folds.
+    /// The merge rule of each published column outside the key.
     pub columns: BTreeMap<String, Rule>,
 }
 
-/// What a windowed table means.
+/// How the SQL of a table with windows is interpreted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Meaning {
-    /// Its SQL over all of its inputs; windows only say in which pieces it is computed.
+    /// The SQL describes the whole table, over all input rows. Windows only divide the computation.
     #[default]
     Whole,
-    /// The union of its pieces; the SQL uses `window.start` and `window.end`.
+    /// The SQL describes one window and uses `window.start` or `window.end`. The table is the union of its windows.
     PerWindow,
 }
 
-/// What happens to appended windows whose input changes later.
+/// How an `append` table handles input changes in a window that is already written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Late {
-    /// The window is swapped.
+    /// The window is recomputed and replaced.
     #[default]
     Repair,
-    /// Nothing: the window stays as it was first written.
+    /// The window stays as it was first written.
     Ignore,
 }
 
-/// What a window waits for in an input.
+/// What a window waits for in an input before it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Need {
-    /// All that the window reads of it is complete.
+    /// Waits until the input is complete for the time range that the window reads.
     Complete,
-    /// It has any version.
+    /// Waits only until the input has a version, and reads the latest one.
     Latest,
-    /// Nothing: it reads what is complete of it by then, and is computed anew when more is.
+    /// Does not wait for completeness. The window reads only the complete part of the input, and is recomputed when the rest is
+    /// complete.
     LastComplete,
 }
 
-/// Whether an input's changes make windows due.
+/// Whether changes to an input trigger recomputation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OnChange {
-    /// Every change that a window can see.
+    /// Every change that can affect the table triggers recomputation.
     #[default]
     Exact,
-    /// None: the author accepts that rows keep what they were computed from.
+    /// Changes trigger nothing. Rows keep the input values that they were computed from.
     Ignore,
 }
 
-/// The row key of the table.
+/// The row key of a derived table: the `partition` columns, then `cluster`, then the remaining `unique` columns.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct KeySpec {
-    /// First parts. `salt(column, n)` in front of them spreads rows over n key ranges by a hash of that column.
+    /// The leading key columns. A first entry `salt(column, n)` spreads rows over n key ranges by a hash of that column.
     #[serde(default)]
     pub partition: Vec<String>,
-    /// Parts after those; `day desc` puts the newest first.
+    /// The key columns that sort rows within a partition. Add `desc` for descending order: `day desc` puts the newest first.
     #[serde(default)]
     pub cluster: Vec<String>,
-    /// Columns of which no two rows hold the same. Those that partition and cluster lack follow them in the row key.
+    /// Columns whose combined values must be unique. Those not in `partition` or `cluster` are appended to the row key.
     #[serde(default)]
     pub unique: Vec<String>,
 }
@@ -275,7 +297,7 @@ impl KeySpec {
         let mut words: Vec<_> = self.partition.iter().chain(&self.cluster).cloned().collect();
         let is_salt = |words: &String| words.starts_with(Salt::OPENING);
         if words.iter().skip(1).any(is_salt) {
-            return Err("a salt is the first part of partition, and there is one".into());
+            return Err("only one salt is allowed, and it must be the first part of partition".into());
         }
         let Some(first) = words.first().filter(|first| is_salt(first)) else { return Ok((None, words)) };
         // In a list of one line YAML cuts it at its comma.
@@ -289,16 +311,19 @@ impl KeySpec {
     }
 }
 
-/// Refines an input.
+/// Overrides for one input.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct InputRule {
-    /// What a window waits for.
+    /// What a window waits for in this input. Default: `complete` if the time range that a window reads has an upper bound, else
+    /// `latest`.
     pub need: Option<Need>,
-    /// A window needs no more of it than this before its start.
+    /// Declares how far before its start a window reads this input, such as `7d`. It replaces the range inferred from the SQL.
+    /// Default: zero if `ahead` is set.
     pub back: Option<String>,
-    /// A window needs no more of it than this after its end.
+    /// Declares how far after its end a window reads this input, such as `1h`. It replaces the range inferred from the SQL.
+    /// Default: zero if `back` is set.
     pub ahead: Option<String>,
-    /// Whether its changes make windows due.
+    /// Whether changes to this input trigger recomputation. Default: `exact`.
     pub on_change: Option<OnChange>,
 }

@@ -1,16 +1,30 @@
-//! What to run now: a pure decision over a snapshot of facts.
+//! Refresh scheduling: a pure function from a snapshot of the cluster ([`Facts`]) to a [`Decision`] for each derived table.
 //!
-//! A window is *due* when it was never computed, was marked by force, holds changes of an input
-//! (dirty), or was computed before its inputs were complete and they are now. A due window runs when
-//! what it needs of each input is there and no ancestor has a due window that reaches it; an ancestor
-//! that is failed, paused or resting is not waited for, and the run names it as mixed in. Nor is one
-//! that is due again whenever it has run: see [`Progress`].
+//! A window is *due* in any of these cases:
+//!
+//! - It was never computed.
+//! - It was forced, by a backfill or a changed definition.
+//! - It is *dirty*: an input changed in the range that it reads.
+//! - It was computed before its inputs were complete, and they are complete now.
+//!
+//! A due window runs when each input meets its `need` and no ancestor has a due window that affects it. A failed, paused or
+//! throttled ancestor is not waited for, and the run lists it in [`PlannedRun::mixed_with`]. Neither is an ancestor that is due
+//! again after every run: see [`Progress`].
+//!
+//! - `decider`: caches decisions and re-evaluates only the tables that changed.
+//! - `table`: the decision for one table.
+//! - `inputs`: the completeness and pending work of a table's inputs.
+//! - `frontier`, `runnable`: progress tracking under continuous writes.
+//! - `frozen`: windows whose input rows have expired.
+//! - `stretch`: skips over consecutive windows with the same state.
+//! - `group`: batches windows into runs.
 
 mod decider;
 mod frontier;
 mod frozen;
 mod group;
 mod inputs;
+mod runnable;
 mod stretch;
 mod table;
 
@@ -23,9 +37,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use decider::Decider;
-pub use frontier::{Moment, Progress, Soon};
+pub use frontier::{Moment, Progress};
 pub use frozen::{frozen, frozen_until, why_frozen};
 pub use inputs::watermark;
+pub use runnable::RunnableWindows;
 
 /// Everything a decision depends on.
 #[derive(Clone, Copy, Debug)]
@@ -105,7 +120,7 @@ pub struct Decision {
     /// All that is due, run now or not; everything for a table without windows.
     pub due: RangeSet,
     /// Those of them that run now or soon.
-    pub soon: Soon,
+    pub soon: RunnableWindows,
     /// Windows that would be due too if an input were complete there. Further on it is: in between it has failed, or waits itself.
     pub blocked: RangeSet,
     /// Of a table with a schedule: windows that ancestors are about to make due, if their runs change anything.
@@ -181,9 +196,9 @@ pub fn pending(artifact: &Artifact, input: &Input, changed: &RangeSet, read_unti
     artifact.dirty(input, &read).union(&unread.subtract(dirty))
 }
 
-/// What descendants need to know of a table that was decided on. Times are instants.
+/// The part of a table's decision that its descendants depend on. Times are instants.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct State {
+struct TableState {
     /// Due windows that run now or soon: descendants wait for them.
     unsettled: RangeSet,
     /// Those of them that a backfill or a changed definition reaches, here or from an ancestor: no reader overtakes these.

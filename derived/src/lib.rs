@@ -1,13 +1,20 @@
-//! Derived tables, purely: definitions and their project, what a definition's SQL means and reads,
-//! windows, which of them changes make dirty, what is due, and how rows merge. No I/O but reading a
-//! project's files, no clock, no network; the runner executes what is planned here.
+//! Incremental materialized views ("derived tables"): parsing, compilation, change planning and refresh decisions.
 //!
-//! A project is [loaded](project) and compiled into [`Artifact`]s, which are submitted to the master
-//! and read back by runners; [`due::decide`] says what to run now.
+//! A [`Project`] is a folder of YAML and SQL files, like a dbt project. Each definition compiles to an [`Artifact`], which the
+//! master stores and runners read back. [`due::decide`] then says which windows to compute now, and the `runner` crate computes
+//! them.
 //!
-//! Modules import one way: `yaml`, `problem`, `floats`, `window`, `graph`, `sql`, `schedule` (on `window`) → `bounds`, `lineage`, `fold`, `row_test`, `unit_test` →
-//! `touched` → `definition`, `template`, `layout` → `document` → `explain` → `compile` → `project` → `plan` (→ `sound`), `select`, `lint`;
-//! `explain` → `due` → `trial`; `document` → `ancestry`.
+//! This crate reads no clock and uses no network. Its only I/O is reading a project's files.
+//!
+//! - [`sql`]: the SQL dialect, its limits and its rewrites.
+//! - [`time`]: calendar windows and schedules.
+//! - [`analysis`]: static analysis of logical plans: time bounds, affected rows and column lineage.
+//! - [`definition`]: the file formats of a project, and the merge rules and data tests that they declare.
+//! - [`artifact`]: the compiled definition that the catalog stores.
+//! - [`compile`]: compiles one definition to an artifact.
+//! - [`project`]: loads, compiles, selects from and lints a whole project.
+//! - [`due`]: decides which windows are due and which of them can run.
+//! - [`deploy`]: plans the changes between a project and a cluster.
 
 pub mod analysis;
 pub mod artifact;

@@ -1,17 +1,26 @@
-//! A project: the files from which a cluster's derived tables are made.
+//! Projects: the folder of files that defines a cluster's derived tables, like a dbt project.
 //!
-//! | file | holds |
+//! | File | Contents |
 //! |---|---|
-//! | `sources/*.yaml` | a raw table each |
-//! | `seeds/*.csv`, with `*.yaml` beside | a lookup table each, with its rows |
-//! | `derived/*.yaml`, with `*.sql` beside | a derived table each |
+//! | `sources/*.yaml` | one raw table each |
+//! | `seeds/*.csv`, with optional `*.yaml` | one lookup table each, with its rows |
+//! | `derived/*.yaml`, with optional `*.sql` | one derived table each |
 //! | `macros/*.jinja` | macros for SQL |
-//! | `tests/*.yaml` | a unit test each |
-//! | `stele.yaml` | `variables:` for SQL, and `environments:` with their own |
+//! | `tests/*.yaml` | one unit test each |
+//! | `stele.yaml` | `variables:` for SQL, `environments:` that override them, and `lint:` settings |
 //!
-//! A broken file is one failed table; what reads it is blocked; the rest goes on.
+//! A broken file fails its own table and blocks that table's dependents. All other tables still compile.
+//!
+//! - `files`: loads the files and the settings.
+//! - `draft`: parses one definition and renders its SQL.
+//! - `graph`: the dependency graph, with failed and blocked tables.
+//! - `compiler`: incremental compilation.
+//! - `nodes`: the compiled project.
+//! - [`select`]: `--select` expressions.
+//! - [`lint`]: lint rules.
 
 mod compiler;
+mod draft;
 mod files;
 mod graph;
 pub mod lint;

@@ -1,7 +1,15 @@
-//! SQL: its text, and its way to a plan. Wherever it runs, it is read here, in one dialect: PostgreSQL's, with what people bring
-//! from other warehouses. What the planner lacks is written in what it has, or refused with what to write instead.
+//! SQL front end: text in, a statement for DataFusion's planner out. Queries and definitions are both parsed here.
 //!
-//! Parts, one way: `chains`, `limits`, `dialect`, `patterns` → `defined` → `lists`, `refused`, `times` → `statement`; `laterals` → `predicates`; `text`.
+//! The dialect is PostgreSQL's, with common extensions from other warehouses. A construct that DataFusion lacks is rewritten, or
+//! rejected with a suggested alternative.
+//!
+//! - `statement`: the entry point, [`parse`].
+//! - `dialect`: the parser dialect.
+//! - `limits`, `chains`: bound a statement's size and depth, and rebalance long `AND` and `OR` chains.
+//! - `macros`, `patterns`, `lists`, `times`: rewrite functions, date patterns, table functions and time expressions.
+//! - `unsupported`: rejected constructs.
+//! - `laterals`, `predicates`: plan rules for lateral subqueries, and for `EXISTS` and `IN` as values.
+//! - `text`: placeholders, and wrappers around SQL text.
 
 mod chains;
 mod dialect;
@@ -31,11 +39,11 @@ const DECORRELATION: &str = "decorrelate_predicate_subquery";
 /// The rules that sessions need beside DataFusion's for what [`parse`] lets through.
 #[must_use]
 pub fn with_rules(mut session: SessionStateBuilder) -> SessionStateBuilder {
-    session.expr_planners().get_or_insert_default().insert(0, Arc::new(times::Lengths));
+    session.expr_planners().get_or_insert_default().insert(0, Arc::new(times::IntervalComparisonPlanner));
     let mut rules = Optimizer::new().rules;
     let at = rules.iter().position(|rule| rule.name() == DECORRELATION).unwrap_or_default();
-    rules.insert(at, Arc::new(predicates::Values));
-    session.with_analyzer_rule(Arc::new(laterals::Laterals)).with_optimizer_rules(rules)
+    rules.insert(at, Arc::new(predicates::DecorrelateProjections));
+    session.with_analyzer_rule(Arc::new(laterals::InlineLaterals)).with_optimizer_rules(rules)
 }
 
 /// Functions that are read as others, or refused with what to write, by name; a session should have none of them.

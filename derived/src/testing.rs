@@ -14,6 +14,7 @@ use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExp
 use datafusion::logical_expr::{ColumnarValue, ScalarUDF, Signature, Volatility};
 use datafusion::prelude::{SessionConfig, SessionContext};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
+use proptest::test_runner::Config as ProptestConfig;
 use protocol::catalog::{Catalog, Definition};
 use std::sync::Arc;
 
@@ -21,6 +22,12 @@ use std::sync::Arc;
 pub const EVENTS: &str = "name: raw.events\nkey: [user_id: string, at: timestamp desc, event_id: string]\ncolumns: {device: string, cents: int64}\ntime_column: at\nlateness: 1h\n";
 /// A raw table without one.
 pub const USERS: &str = "name: raw.users\nkey: [user_id: string]\ncolumns: {country: string}\n";
+
+/// A proptest configuration with `short` cases, or with `long` cases if `STELE_TEST_LONG=1` is set.
+pub fn cases(short: u32, long: u32) -> ProptestConfig {
+    let is_long = std::env::var("STELE_TEST_LONG").is_ok_and(|value| value == "1");
+    ProptestConfig::with_cases(if is_long { long } else { short })
+}
 
 /// A session as the gateway makes them; of its functions the types alone.
 pub fn session() -> common::Result<SessionContext> {

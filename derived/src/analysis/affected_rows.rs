@@ -1,18 +1,21 @@
-//! Which rows of a plan's result changed rows of its inputs can touch: a generated query.
+//! Affected-row analysis for incremental view maintenance: a plan and changed input rows in, a generated query out.
 //!
-//! Asked for some columns of the result, it gives (at least) their values in every row of the result that a change of
-//! inputs adds, removes or alters. For a table without windows these columns are its row key, so that a run computes only
-//! those keys; for a table with windows the column is its time, so that a change of a lookup makes only those windows due.
+//! For the requested output columns, the query returns at least their values in every row that the changes add, remove or alter.
+//! A table without windows requests its row key, so a run recomputes only those keys. A table with windows requests its time
+//! column, so a change in a lookup table makes only those windows due.
 //!
-//! Two queries over each node of the plan make it up. `touched` gives the asked columns of rows that differ: changed
-//! rows themselves at a scan, their groups at an aggregate, their partitions at a window function, and at a join the rows
-//! of either side that differ, with what they meet on the other side. `present` gives the asked columns of all rows, as
-//! they were or as they are: the other side of such a join. Both may give too much, never too little; so filters on what
-//! only a further join would tell are left out, and a column that an equal join makes equal to one of the changed side is
-//! read from there, without the join. What neither can give (an aggregate, a rank over all rows, a limit) is unknown, and
-//! with it which rows are touched.
+//! Two queries are built recursively for each plan node:
 //!
-//! The plan is the optimized one: subqueries are joins there.
+//! - `touched` returns the requested columns of rows that differ. These are the changed rows at a scan, their groups at an
+//!   aggregate, and their partitions at a window function. At a join, they are the differing rows of either side with their
+//!   matches.
+//! - `present` returns the requested columns of all rows, before or after the change. It supplies the other side of such a join.
+//!
+//! Both may return too many rows, but never too few. A filter that would need an extra join is therefore dropped. A column that
+//! an equi-join equates with a column of the changed side is read from that side, without the join. If neither query can produce
+//! a value (an aggregate result, a rank over all rows, a limit), the affected rows are [`Untraceable`].
+//!
+//! The input is the optimized plan, in which subqueries have become joins.
 
 mod columns;
 mod join;
@@ -45,13 +48,13 @@ pub trait Changes {
 /// Columns of one node's rows.
 type Columns = BTreeSet<Column>;
 
-/// Why it cannot be told which rows are touched, for people.
+/// The reason why the affected rows cannot be determined. The text is stored in artifacts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unknown(pub String);
+pub struct Untraceable(pub String);
 
-type Found<T> = Result<T, Unknown>;
+type Traced<T> = Result<T, Untraceable>;
 
-impl From<DataFusionError> for Unknown {
+impl From<DataFusionError> for Untraceable {
     fn from(error: DataFusionError) -> Self {
         Self(format!("its query cannot be generated: {}", error.strip_backtrace()))
     }
@@ -62,12 +65,12 @@ impl From<DataFusionError> for Unknown {
 ///
 /// # Errors
 /// Why it cannot be told.
-pub fn touched(plan: &LogicalPlan, positions: &[usize], changes: &dyn Changes) -> Found<Option<LogicalPlan>> {
+pub fn touched(plan: &LogicalPlan, positions: &[usize], changes: &dyn Changes) -> Traced<Option<LogicalPlan>> {
     if columns::has_subqueries(plan) {
-        return Err(Unknown("a subquery of its query cannot be followed".into()));
+        return Err(Untraceable("a subquery of its query cannot be followed".into()));
     }
     let asked: Vec<Column> = positions.iter().map(|at| columns::at(plan.schema(), *at)).collect();
-    let walk = node::Walk { changes };
+    let walk = node::QueryBuilder { changes };
     let Some(found) = walk.touched(plan, &asked.iter().cloned().collect())? else { return Ok(None) };
     let named = asked.iter().enumerate().map(|(at, c)| (Expr::Column(c.clone()), Column::new_unqualified(name(at))));
     Ok(Some(relation::distinct(relation::project(found, named)?)))

@@ -1,9 +1,17 @@
-//! What a window reads of each input, found in the plan.
+//! Time-bound inference: an analyzed plan in, the event-time range that a window reads of each input (its [`Reach`]) out.
 //!
-//! A table that means its SQL over the whole of its inputs reads, for the rows of one window, what is mapped into that
-//! window if the output's time column follows from the input's: straight through columns, truncations, projections, filters,
-//! groups, joins and unions, or at some distance through range conditions of joins and subqueries, series, and RANGE frames.
-//! A `per_window` table reads what its filters on window ends leave. Whatever is not found is read in full: right, but slower.
+//! With `meaning: whole`, an input is bounded if the output's time column derives from the input's. The link may be direct,
+//! through columns, truncations, projections, filters, groups, joins and unions. It may also span a distance, through range
+//! conditions of joins and subqueries, series, and `RANGE` frames. With `meaning: per_window`, the filters on the window's bounds
+//! give the range.
+//!
+//! An input without an inferred bound is read in full, which is correct but slower.
+//!
+//! - `plan`, `subqueries`, `frames`: propagate bounds through plan nodes.
+//! - `facts`, `side`: the bounds known at one node.
+//! - `expr`, `conditions`, `local`: recognize time expressions, comparisons and time zone casts.
+//! - `time_map`: monotone functions of time.
+//! - `reach`: the result, which maps windows to input ranges and changes to dirty windows.
 
 mod conditions;
 mod expr;
@@ -12,6 +20,7 @@ mod frames;
 mod local;
 mod plan;
 mod reach;
+mod side;
 mod subqueries;
 mod time_map;
 
@@ -20,16 +29,17 @@ pub use reach::{Bound, Edge, Reach, Span};
 pub use time_map::{Step, TimeMap, Unit};
 
 pub(crate) use conditions::{END_FUNCTION, START_FUNCTION};
-pub(crate) use facts::unnamed;
+pub(crate) use facts::strip_alias;
 
 use datafusion::logical_expr::LogicalPlan;
-use facts::{Facts, Known, Side, column_at};
-use plan::Walk;
+use facts::{Facts, ScanBound, column_at};
+use plan::BoundsVisitor;
+use side::Side;
 use std::collections::BTreeMap;
 
-/// What to look for in a plan.
+/// The input of the analysis: a plan and its time columns.
 #[derive(Debug)]
-pub(crate) struct Question<'a> {
+pub(crate) struct BoundsRequest<'a> {
     /// The analyzed plan.
     pub plan: &'a LogicalPlan,
     /// The time column of each input that has one.
@@ -43,18 +53,18 @@ pub(crate) struct Question<'a> {
 }
 
 /// R(w) of each input that the plan reads, with the reason, for people.
-pub(crate) fn reaches(question: &Question<'_>) -> BTreeMap<String, (Reach, String)> {
-    let mut walk = Walk { times: question.times, scans: Vec::new(), outer: Facts::default() };
-    let facts = walk.facts(question.plan);
-    let schema = question.plan.schema();
-    let traced = facts.trace(&column_at(schema, question.time_column), schema);
+pub(crate) fn reaches(request: &BoundsRequest<'_>) -> BTreeMap<String, (Reach, String)> {
+    let mut walk = BoundsVisitor { times: request.times, scans: Vec::new(), outer: Facts::default() };
+    let facts = walk.facts(request.plan);
+    let schema = request.plan.schema();
+    let traced = facts.trace(&column_at(schema, request.time_column), schema);
     let mut out: BTreeMap<String, (Reach, String)> = BTreeMap::new();
     for (id, scan) in walk.scans.iter().enumerate() {
-        let span = match question.per_window {
+        let span = match request.per_window {
             true => scan.span(),
-            false => span(traced.iter().filter(|known| known.scan == id), question.date),
+            false => span(traced.iter().filter(|known| known.scan == id), request.date),
         };
-        let why = why(span.as_ref(), question.times.contains_key(scan.table.as_str()), question.per_window).to_owned();
+        let why = why(span.as_ref(), request.times.contains_key(scan.table.as_str()), request.per_window).to_owned();
         let found = (span.map_or(Reach::All, |span| Reach::Window(vec![span])), why);
         match out.get_mut(&scan.table) {
             None => {
@@ -67,7 +77,7 @@ pub(crate) fn reaches(question: &Question<'_>) -> BTreeMap<String, (Reach, Strin
 }
 
 /// What window `w` reads of a scan whose event times lie around the output's time.
-fn span<'a>(known: impl Iterator<Item = &'a Known>, date: bool) -> Option<Span> {
+fn span<'a>(known: impl Iterator<Item = &'a ScanBound>, date: bool) -> Option<Span> {
     let (mut lower, mut upper) = (None, None);
     for known in known {
         // What has its ceiling at or after a window's start may lie in the window, and what has its floor before its end.

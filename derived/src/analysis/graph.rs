@@ -1,4 +1,4 @@
-//! The order of tables by what they read.
+//! Dependency graph algorithms over table names: topological sort, reachability and cycle detection.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,8 @@
-//! Which columns of its inputs each output column of a plan is made of.
+//! Column-level lineage: an analyzed plan in, the input columns of each output column out.
 //!
-//! Values are followed, not names: through projections, `*`, macros and common table expressions (which the plan no
-//! longer knows), expressions, aggregates, windows, joins, unions and subqueries. What only decides *which* rows there
-//! are (filters, join conditions, groups) is kept apart, as conditions.
+//! The analysis follows values, not names, through projections, expressions, aggregates, window functions, joins, unions and
+//! subqueries. `*`, macros and common table expressions are already expanded in the plan. Columns that decide which rows exist
+//! (in filters, join conditions and groups) are reported separately, as conditions.
 
 mod walk;
 
@@ -36,7 +36,7 @@ pub(crate) struct Lineage {
 
 /// The lineage of an analyzed plan.
 pub(crate) fn of(plan: &LogicalPlan) -> Lineage {
-    let mut walk = walk::Walk::default();
+    let mut walk = walk::LineageVisitor::default();
     let columns = walk.plan(plan);
     let (conditions, columns) = (walk.named(&walk.conditions), columns.iter().map(|ids| walk.named(ids)).collect());
     Lineage { columns, conditions }

@@ -1,4 +1,4 @@
-//! Lineage over many definitions: which tables and columns one comes from, and which come from it.
+//! Lineage graph across definitions: the tables or columns upstream and downstream of a given one.
 
 use super::Artifact;
 use crate::analysis::lineage::ColumnRef;
@@ -69,7 +69,7 @@ pub fn column(name: &str, table: Option<&Table>, column: &str) -> Result<String>
     Ok(ColumnRef { table: name.to_owned(), column: column.to_owned() }.to_string())
 }
 
-/// What comes from each name, directly.
+/// Reverses the edges, so that each name maps to its direct dependents.
 #[must_use]
 pub fn turned(edges: &Edges) -> Edges {
     let mut out = Edges::new();

@@ -1,4 +1,4 @@
-//! What a definition in an environment of somebody's choice remembers of production.
+//! Development environment state: what an artifact records about production when it is applied to another environment.
 
 use super::Artifact;
 use common::ids::TableId;
@@ -6,24 +6,24 @@ use common::time::Micros;
 use common::version::VersionMap;
 use serde::{Deserialize, Serialize};
 
-/// See the module's page.
+/// The production state that an environment's artifact was planned against, and the options it was applied with.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trial {
-    /// When production had last changed, as it was planned.
+pub struct DevState {
+    /// When production's definitions had last changed at planning time.
     pub base: Micros,
     /// With [clones as inputs](crate::deploy::dev_environment::Inputs::Clone): the versions of production's tables that it reads.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fixed: Vec<(TableId, VersionMap)>,
-    /// Its author knows that it lacks the frozen windows of production's table.
+    /// The author accepted that the table lacks the frozen windows of the production table.
     #[serde(default)]
     pub drops_frozen: bool,
-    /// Earlier windows are not computed until it is to be promoted.
+    /// The start of the sample. Earlier windows are computed only when the environment is about to be promoted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sample_from: Option<Micros>,
 }
 
 impl Artifact {
-    /// See [`Trial::sample_from`].
+    /// See [`DevState::sample_from`].
     #[must_use]
     pub fn sample_from(&self) -> Option<Micros> {
         self.trial.as_ref()?.sample_from

@@ -1,4 +1,7 @@
-//! A compiled definition in words: what it reads of each input and why, and how its rows get in.
+//! `EXPLAIN` for derived tables: renders an artifact as text or JSON.
+//!
+//! The output covers the strategy, the window and the key. For each input, it says which range is read, why, and what a change
+//! costs.
 
 use super::{Artifact, Input, Strategy};
 use crate::analysis::affected_rows::{MAX_CHANGED, MAX_KEYS, MAX_TIMES};
@@ -44,7 +47,7 @@ pub fn explain(artifact: &Artifact) -> String {
     out
 }
 
-/// The explanation for programs; `text` is that of [`explain`].
+/// The explanation as JSON. Its `text` field is the output of [`explain`].
 #[must_use]
 pub fn explained(a: &Artifact) -> Value {
     let input =

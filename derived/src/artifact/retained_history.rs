@@ -1,12 +1,11 @@
-//! Windows that keep the rows of an earlier definition: an input no longer holds what they were computed from, or their
-//! author wants only later ones computed anew.
+//! Retained history: windows that keep the rows of a previous definition.
 //!
-//! A table that is changed in its place has these rows already. One that is built beside it takes them over, once, from the table
-//! that it replaces; columns that this one does not have are null. As soon as it has taken its place, it is that table itself.
+//! Windows are retained when an input no longer holds their source rows, or when the author asks for a forward-only change.
+//!
+//! A table that is changed in place already has these rows. A table that is rebuilt next to the serving table copies them once,
+//! with nulls in new columns. After the cutover, the rebuilt table is itself the source of these rows.
 
-use super::Artifact;
 use common::schema::{Table, TableSpec};
-use common::time::Micros;
 use common::version::RangeSet;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -34,24 +33,25 @@ pub enum Frozen {
 }
 
 impl RetainedHistory {
-    /// `windows` of a definition, taken over from `old`, the table that it makes so far; `beside`: by another table.
+    /// Retains `windows` of the serving table `old` for a definition with the table `spec` and the output `columns`. `beside` is
+    /// true if the rows are copied into another table.
     ///
     /// # Errors
-    /// A sentence: the old rows do not fit the new key, or cannot be told apart by their windows.
-    pub fn of(artifact: &Artifact, old: &Table, windows: RangeSet, beside: bool) -> Result<Self, String> {
-        let (was, is) = (types(&old.spec), types(&artifact.spec));
-        if let Some(part) = artifact.spec.key.iter().find(|p| !p.hidden && was.get(&p.name) != is.get(&p.name)) {
-            return Err(format!("'{}' in the new key is none of the columns that its rows have", part.name));
+    /// A message if the old rows do not fit the new key, or cannot be assigned to windows.
+    pub fn of(spec: &TableSpec, columns: &[&str], old: &Table, windows: RangeSet, beside: bool) -> Result<Self, String> {
+        let (was, is) = (types(&old.spec), types(spec));
+        if let Some(part) = spec.key.iter().find(|p| !p.hidden && was.get(&p.name) != is.get(&p.name)) {
+            return Err(format!("'{}' is in the new key, but the existing rows have no such column of that type", part.name));
         }
         // A merge folds its windows into one row of each key.
-        let time = artifact.spec.time_column.as_ref().filter(|time| was.get(*time) == is.get(*time));
+        let time = spec.time_column.as_ref().filter(|time| was.get(*time) == is.get(*time));
         if beside && time.is_none() {
-            return Err("they do not say in which window they lie: leave --keep-frozen and --forward-only out".into());
+            return Err("they have no time column that assigns them to windows: omit --keep-frozen and --forward-only".into());
         }
-        let published = artifact.columns.iter().filter(|c| is.contains_key(&c.name));
-        let columns = published.map(|c| match was.get(&c.name) == is.get(&c.name) {
-            true => format!("\"{}\"", c.name),
-            false => format!("NULL AS \"{}\"", c.name),
+        let published = columns.iter().copied().filter(|name| is.contains_key(*name));
+        let columns = published.map(|name| match was.get(name) == is.get(name) {
+            true => format!("\"{name}\""),
+            false => format!("NULL AS \"{name}\""),
         });
         let sql = format!("SELECT {} FROM {}", columns.collect::<Vec<_>>().join(", "), old.name);
         Ok(Self { windows, table: old.name.clone(), sql })
@@ -64,23 +64,10 @@ fn types(spec: &TableSpec) -> BTreeMap<String, String> {
     parts.chain(spec.columns.iter().map(|c| (c.name.clone(), c.ty.to_string()))).collect()
 }
 
-impl Artifact {
-    /// Whether the rows of some windows are those of an earlier definition.
-    #[must_use]
-    pub fn is_earlier(&self, (start, end): (Micros, Micros)) -> bool {
-        self.earlier.as_ref().is_some_and(|earlier| earlier.windows.covers(start, end))
-    }
-
-    /// Windows that keep rows of an earlier definition and have them.
-    #[must_use]
-    pub fn kept(&self, published: &RangeSet) -> RangeSet {
-        self.earlier.as_ref().map_or_else(RangeSet::empty, |earlier| earlier.windows.intersect(published))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::artifact::Artifact;
     use crate::testing::compiled;
     use common::ids::TableId;
     use common::schema::TableKind;
@@ -100,7 +87,8 @@ mod tests {
         let folded = artifact(merge, "select user_id, at::date as day, at as first_at");
         let stays = |artifact: &Artifact, old: &Artifact, beside| {
             let old = Table::create(TableId(1), TableKind::Derived, old.spec.clone()).unwrap();
-            RetainedHistory::of(artifact, &old, RangeSet::all(), beside).is_ok()
+            let columns: Vec<&str> = artifact.columns.iter().map(|c| c.name.as_str()).collect();
+            RetainedHistory::of(&artifact.spec, &columns, &old, RangeSet::all(), beside).is_ok()
         };
         assert!(stays(&by_date, &by_date, true) && !stays(&by_time, &by_date, true));
         assert!(stays(&folded, &folded, false) && !stays(&folded, &folded, true));

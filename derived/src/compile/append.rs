@@ -1,7 +1,7 @@
 //! Tables without windows that are appended to: one insert for each new row of the one input that drives them.
 
-use super::Known;
-use super::output::Fault;
+use super::InputTable;
+use crate::definition::problem::KeyError;
 use common::schema::TableSpec;
 use datafusion::common::JoinType;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -12,7 +12,7 @@ use datafusion::logical_expr::logical_plan::Join;
 ///
 /// # Errors
 /// A refusal: the SQL is not row-wise, or no input may drive it.
-pub(super) fn driver(plan: &LogicalPlan, reads: &[&Known]) -> Result<String, Fault> {
+pub(super) fn driver(plan: &LogicalPlan, reads: &[&InputTable]) -> Result<String, KeyError> {
     let may = |name: &str| reads.iter().any(|k| k.table.name == name && k.is_appended());
     let found = walk(plan, &may).map_err(|why| {
         (
@@ -24,13 +24,13 @@ pub(super) fn driver(plan: &LogicalPlan, reads: &[&Known]) -> Result<String, Fau
     match scans {
         1 => Ok(found),
         _ => {
-            Err(("strategy", format!("strategy: append without a window reads {found} {scans} times: its new rows would meet older ones")))
+            Err(("strategy", format!("strategy: append without a window reads {found} {scans} times: its new rows would be joined with older ones")))
         }
     }
 }
 
 /// Refuses a unique key that is only a part of the row key: rows that were appended before are found by their row key alone.
-pub(super) fn check_key(spec: &TableSpec, unique: &[String]) -> Result<(), Fault> {
+pub(super) fn check_key(spec: &TableSpec, unique: &[String]) -> Result<(), KeyError> {
     match spec.unsalted_key().find(|p| !unique.is_empty() && !unique.contains(&p.name)) {
         None => Ok(()),
         Some(part) => Err((
@@ -51,7 +51,7 @@ fn walk(plan: &LogicalPlan, may: &dyn Fn(&str) -> bool) -> Result<String, String
                 (true, None) => Ok(name),
                 (true, Some(_)) => Err("a LIMIT looks at all rows".into()),
                 (false, _) => {
-                    Err(format!("{name} may change: only a source with append_only: true, or another such table, may be what is appended"))
+                    Err(format!("{name} may change: only a source with append_only: true, or another append table without windows, can supply the new rows"))
                 }
             }
         }
@@ -76,7 +76,7 @@ fn lookup(join: &Join, may: &dyn Fn(&str) -> bool) -> Result<String, String> {
         JoinType::Left | JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => walk(&join.left, may),
         JoinType::Right | JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark => walk(&join.right, may),
         JoinType::Inner => walk(&join.left, may).or_else(|why| walk(&join.right, may).map_err(|_| why)),
-        JoinType::Full => Err("a full join gives rows of its own for each side".into()),
+        JoinType::Full => Err("a full join emits unmatched rows from both sides".into()),
     }
 }
 

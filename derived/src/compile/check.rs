@@ -7,10 +7,10 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
 use std::collections::BTreeSet;
 
-/// Functions that depend on when a query runs.
-const CLOCKS: [&str; 4] = ["now", "current_date", "current_time", "current_timestamp"];
-/// Functions whose answer depends on the order of rows.
-const ORDERED: [&str; 8] = ["row_number", "first_value", "last_value", "nth_value", "array_agg", "string_agg", "lag", "lead"];
+/// Functions that return the current time.
+const CLOCK_FUNCTIONS: [&str; 4] = ["now", "current_date", "current_time", "current_timestamp"];
+/// Functions whose result depends on the row order.
+const ORDER_SENSITIVE_FUNCTIONS: [&str; 8] = ["row_number", "first_value", "last_value", "nth_value", "array_agg", "string_agg", "lag", "lead"];
 
 /// Refuses functions whose result is not decided by the inputs.
 ///
@@ -24,12 +24,12 @@ pub(super) fn determinism(plan: &LogicalPlan) -> Result<()> {
         if name == START_FUNCTION || name == END_FUNCTION {
             return;
         }
-        if CLOCKS.contains(&name) {
+        if CLOCK_FUNCTIONS.contains(&name) {
             fault = Some(format!(
                 "{name}() depends on when the query runs: write now(), which is the window's end or the scheduled time, or a column"
             ));
         } else if f.func.signature().volatility == Volatility::Volatile {
-            fault = Some(format!("{name}() gives another result each time: write a hash of key columns, such as md5(user_id || event_id)"));
+            fault = Some(format!("{name}() is not deterministic: write a hash of key columns, such as md5(user_id || event_id)"));
         }
     });
     fault.map_or(Ok(()), |message| Err(Error::invalid(message)))
@@ -46,7 +46,7 @@ pub(super) fn warnings(plan: &LogicalPlan, keys: &[Vec<String>]) -> Vec<String> 
             Expr::AggregateFunction(a) => (a.func.name().to_owned(), a.params.order_by.iter().map(|s| &s.expr).collect()),
             _ => return,
         };
-        if ORDERED.contains(&name.as_str()) && !is_total(&by, keys) {
+        if ORDER_SENSITIVE_FUNCTIONS.contains(&name.as_str()) && !is_total(&by, keys) {
             out.insert(format!("{name} without a total order: rows that compare equal may come in any order; order by a whole key"));
         }
     });

@@ -14,8 +14,8 @@ use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 
 /// What the names of the columns that are asked for begin with.
 const PREFIX: &str = "_expect_";
-/// Words by which a condition would look at other rows, or make more of them.
-const BEYOND_A_ROW: [&str; 3] = ["select", "over", "unnest"];
+/// Keywords with which a condition could read other rows or produce more rows.
+const MULTI_ROW_KEYWORDS: [&str; 3] = ["select", "over", "unnest"];
 
 /// The SQL with a column more for each of these tests.
 fn with(tests: &[Expectation], sql: &str) -> String {
@@ -24,13 +24,13 @@ fn with(tests: &[Expectation], sql: &str) -> String {
     format!("SELECT _q.*, {} FROM (\n{sql}\n) AS _q", columns.join(", "))
 }
 
-/// The SQL with a column more for each test. `None`: the definition has none.
-pub(crate) fn expected(definition: &Definition, sql: &str) -> Option<String> {
+/// Wraps `sql` to add one boolean column for each test. `None` if the definition has no `tests`.
+pub(crate) fn with_expectation_columns(definition: &Definition, sql: &str) -> Option<String> {
     (!definition.tests.is_empty()).then(|| with(&definition.tests, sql))
 }
 
-/// Whether a column of the result is only there for a test.
-pub(super) fn is_asked(column: &str) -> bool {
+/// Whether an output column was added for a test.
+pub(super) fn is_test_column(column: &str) -> bool {
     column.starts_with(PREFIX)
 }
 
@@ -64,12 +64,12 @@ fn tokens(expect: &str) -> Result<Vec<Token>> {
 pub(crate) fn check_text(definition: &Definition, at: usize, planner: &Planner) -> Result<()> {
     let test = &definition.tests[at];
     if test.name.trim().is_empty() || definition.tests[..at].iter().any(|other| other.name == test.name) {
-        return Err(Error::invalid("give it a name of its own"));
+        return Err(Error::invalid("give the test a unique name"));
     }
     check_tokens(&tokens(&test.expect)?)?;
     let parsed = planner.read(&format!("SELECT ({}\n)", test.expect.trim()), definition.window.is_some())?;
     if parsed.uses_window || parsed.uses_run_time {
-        return Err(Error::invalid("it depends on when it is held: select that time as a column, and compare with it"));
+        return Err(Error::invalid("it depends on when the test runs: select that time as a column, and compare with it"));
     }
     Ok(())
 }
@@ -79,8 +79,8 @@ fn check_tokens(tokens: &[Token]) -> Result<()> {
     for token in tokens {
         match token {
             Token::LParen => depth += 1,
-            Token::RParen => depth = depth.checked_sub(1).ok_or_else(|| Error::invalid("a ) closes nothing: write one condition"))?,
-            Token::Word(word) if word.quote_style.is_none() && BEYOND_A_ROW.iter().any(|w| word.value.eq_ignore_ascii_case(w)) => {
+            Token::RParen => depth = depth.checked_sub(1).ok_or_else(|| Error::invalid("unmatched ')': write one condition"))?,
+            Token::Word(word) if word.quote_style.is_none() && MULTI_ROW_KEYWORDS.iter().any(|w| word.value.eq_ignore_ascii_case(w)) => {
                 return Err(Error::invalid(format!("a test sees one row, so no {}: compute that as a column in the SQL", word.value)));
             }
             _ => {}
@@ -99,7 +99,7 @@ pub(super) fn check_resolved(definition: &Definition, at: usize, sql: &str, plan
     }
     let columns: Vec<&str> = fields.iter().map(|field| field.name().as_str()).collect();
     if named(&definition.tests[at].expect, &columns).is_empty() {
-        return Err(Error::invalid("it names no output column: write a condition over some"));
+        return Err(Error::invalid("it names no output column: write a condition on at least one"));
     }
     Ok(())
 }
@@ -134,10 +134,10 @@ mod tests {
             ("lo <= high", "lo"),
             ("low <=", "Expected"),
             ("low + high", "of type Int64"),
-            ("low > 0), (high > 0", "closes nothing"),
+            ("low > 0), (high > 0", "unmatched"),
             ("low < max(high) over ()", "one row"),
             ("low in (select cents from raw.events)", "one row"),
-            ("low < random()", "another result each time"),
+            ("low < random()", "is not deterministic"),
             ("1 < 2", "no output column"),
         ] {
             let found = expecting(expect);

@@ -9,8 +9,8 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
-/// Rows of a VALUES list that the text of a plan shows.
-const SHOWN_VALUES: usize = 5;
+/// The number of rows of a `VALUES` list that DataFusion displays in a plan.
+const DISPLAYED_VALUES_ROWS: usize = 5;
 
 /// All that counts besides the plan. Descriptions, tests and timing do not.
 #[derive(Serialize)]
@@ -50,7 +50,7 @@ pub(super) fn text(plan: &LogicalPlan) -> Result<String> {
     let mut text = plan.display_indent_schema().to_string();
     let walked = plan.apply_with_subqueries(|node| {
         if let LogicalPlan::Values(list) = node {
-            text.extend(list.values.iter().skip(SHOWN_VALUES).flatten().map(|value| format!("\n{value}")));
+            text.extend(list.values.iter().skip(DISPLAYED_VALUES_ROWS).flatten().map(|value| format!("\n{value}")));
         }
         Ok(TreeNodeRecursion::Continue)
     });

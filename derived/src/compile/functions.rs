@@ -6,11 +6,11 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use std::collections::BTreeMap;
 
 /// Functions whose results have changed since the first release, each with its version; all others are of version 1.
-const REVISED: &[(&str, u32)] = &[];
+const FUNCTION_VERSIONS: &[(&str, u32)] = &[];
 
 /// Those of them that a plan uses.
 pub(super) fn revised(plan: &LogicalPlan) -> BTreeMap<String, u32> {
-    used(plan, REVISED)
+    used(plan, FUNCTION_VERSIONS)
 }
 
 fn used(plan: &LogicalPlan, versions: &[(&str, u32)]) -> BTreeMap<String, u32> {

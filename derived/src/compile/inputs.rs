@@ -1,10 +1,10 @@
 //! What a definition reads: as the plan says, refined by its author.
 
-use super::Known;
-use super::output::Fault;
+use super::InputTable;
 use crate::analysis::bounds::{Bound, Edge, Reach, Span, Step, TimeMap};
 use crate::artifact::explain::{length, retention};
 use crate::artifact::{Input, InputTime, OutputWindow};
+use crate::definition::problem::KeyError;
 use crate::definition::{Definition, InputRule, Need, OnChange};
 use common::time::{Micros, parse_duration};
 use common::value::ValueType;
@@ -14,14 +14,14 @@ use std::time::Duration;
 pub(super) fn all(
     definition: &Definition,
     window: Option<&OutputWindow>,
-    reads: &[&Known],
+    reads: &[&InputTable],
     mut found: BTreeMap<String, (Reach, String)>,
-) -> Result<Vec<Input>, Fault> {
+) -> Result<Vec<Input>, KeyError> {
     if let Some(name) = definition.inputs.keys().find(|name| !reads.iter().any(|k| k.table.name == **name)) {
         let names: Vec<_> = reads.iter().map(|k| k.table.name.as_str()).collect();
         return Err(("inputs", format!("inputs: the SQL does not read '{name}'; it reads {}", names.join(", "))));
     }
-    let of = |known: &&Known| {
+    let of = |known: &&InputTable| {
         let whole = || (Reach::All, "the table has neither a window nor a unique key: every change computes it anew".to_owned());
         let found = found.remove(&known.table.name).unwrap_or_else(whole);
         input(known, window, definition.inputs.get(&known.table.name), found)
@@ -29,7 +29,7 @@ pub(super) fn all(
     reads.iter().map(of).collect()
 }
 
-fn input(known: &Known, window: Option<&OutputWindow>, rule: Option<&InputRule>, found: (Reach, String)) -> Result<Input, Fault> {
+fn input(known: &InputTable, window: Option<&OutputWindow>, rule: Option<&InputRule>, found: (Reach, String)) -> Result<Input, KeyError> {
     let time = time(known);
     let promise = rule.filter(|r| r.back.is_some() || r.ahead.is_some()).zip(window);
     let (reach, why) = match promise {
@@ -60,7 +60,7 @@ fn input(known: &Known, window: Option<&OutputWindow>, rule: Option<&InputRule>,
     })
 }
 
-fn time(known: &Known) -> Option<InputTime> {
+fn time(known: &InputTable) -> Option<InputTime> {
     let column = known.table.time_column.clone()?;
     let part = known.table.key_part(&column).map(|(_, p)| p.codec.ty);
     let ty = part.or_else(|| known.table.column(&column).map(|c| c.ty))?;
@@ -68,7 +68,7 @@ fn time(known: &Known) -> Option<InputTime> {
 }
 
 /// The author's promise that a window needs no more than this around it.
-fn declared(known: &Known, time: &Option<InputTime>, window: &OutputWindow, rule: &InputRule) -> Result<(Reach, String), Fault> {
+fn declared(known: &InputTable, time: &Option<InputTime>, window: &OutputWindow, rule: &InputRule) -> Result<(Reach, String), KeyError> {
     let Some(time) = time else {
         return Err(("inputs", format!("inputs: '{}' has no time column, so back and ahead mean nothing: remove them", known.table.name)));
     };
@@ -111,7 +111,7 @@ pub(super) fn warnings(window: Option<&OutputWindow>, inputs: &[Input]) -> Vec<S
 }
 
 /// A table cannot promise to be fresher than what it reads.
-pub(super) fn staleness(freshness: Option<Duration>, reads: &[&Known]) -> Vec<String> {
+pub(super) fn staleness(freshness: Option<Duration>, reads: &[&InputTable]) -> Vec<String> {
     let Some(promised) = freshness else { return Vec::new() };
     let later = reads.iter().filter_map(|k| Some((&k.table.name, k.freshness.filter(|f| *f > promised)?)));
     let said =
@@ -120,9 +120,9 @@ pub(super) fn staleness(freshness: Option<Duration>, reads: &[&Known]) -> Vec<St
 }
 
 /// Inputs that drop rows by their age before a window that reads them can run: no run ever computes such a window.
-pub(super) fn expiry(window: Option<&OutputWindow>, eager: bool, inputs: &[Input], reads: &[&Known]) -> Vec<String> {
+pub(super) fn expiry(window: Option<&OutputWindow>, eager: bool, inputs: &[Input], reads: &[&InputTable]) -> Vec<String> {
     let Some(window) = window else { return Vec::new() };
-    let warning = |(input, known): (&Input, &&Known)| {
+    let warning = |(input, known): (&Input, &&InputTable)| {
         let (time, kept, lateness) = (input.time.as_ref()?, known.table.max_age()?, known.table.lateness());
         let waits = !eager && input.need == Need::Complete && input.reach.has_end();
         let age = |(start, end): (Micros, Micros)| {
@@ -142,8 +142,8 @@ pub(super) fn expiry(window: Option<&OutputWindow>, eager: bool, inputs: &[Input
 
 /// Warns of inputs whose expired rows stay in the result. Expiry is not a change, so it triggers no run. With windows and an event
 /// time that is intended: old windows are frozen. A table that is appended to keeps its rows by design too.
-pub(super) fn expired_rows(window: Option<&OutputWindow>, driver: Option<&str>, inputs: &[Input], reads: &[&Known]) -> Vec<String> {
-    let warning = |(input, known): (&Input, &&Known)| {
+pub(super) fn expired_rows(window: Option<&OutputWindow>, driver: Option<&str>, inputs: &[Input], reads: &[&InputTable]) -> Vec<String> {
+    let warning = |(input, known): (&Input, &&InputTable)| {
         let is_intended = driver.is_some() || input.on_change == OnChange::Ignore || (window.is_some() && input.time.is_some());
         let setting = retention(&known.table).filter(|_| !is_intended)?;
         Some(format!(

@@ -10,10 +10,10 @@ use datafusion::logical_expr::{LogicalPlan, TableSource};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// One input that changed, for a plan that is never run.
-struct Alone<'a>(&'a Table);
+/// Treats one input as changed, to generate a query that is never executed.
+struct SingleChangedInput<'a>(&'a Table);
 
-impl Changes for Alone<'_> {
+impl Changes for SingleChangedInput<'_> {
     fn changed(&self, table: &str) -> Option<Arc<dyn TableSource>> {
         (table == self.0.name).then(|| provider_as_source(Arc::new(EmptyTable::new(self.0.arrow_schema()))))
     }
@@ -23,9 +23,9 @@ impl Changes for Alone<'_> {
     }
 }
 
-/// What is asked of changed rows.
+/// The output columns to which changed rows are traced.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Asked<'a> {
+pub(super) enum TraceTarget<'a> {
     /// Which row keys they touch: the positions of the key's columns in the plan's result.
     Keys(&'a [usize]),
     /// Which windows: the position of the time column.
@@ -36,7 +36,7 @@ pub(super) enum Asked<'a> {
 pub(super) fn add<'a>(
     found: &mut BTreeMap<String, (Reach, String)>,
     optimized: &LogicalPlan,
-    asked: Asked<'_>,
+    asked: TraceTarget<'_>,
     inputs: impl Iterator<Item = &'a Table>,
 ) {
     for table in inputs {
@@ -44,18 +44,18 @@ pub(super) fn add<'a>(
             continue;
         }
         let positions = match &asked {
-            Asked::Keys(positions) => positions,
-            Asked::Windows(position) => std::slice::from_ref(position),
+            TraceTarget::Keys(positions) => positions,
+            TraceTarget::Windows(position) => std::slice::from_ref(position),
         };
-        let told = match (touched(optimized, positions, &Alone(table)), asked) {
-            (Ok(_), Asked::Keys(_)) => {
+        let told = match (touched(optimized, positions, &SingleChangedInput(table)), asked) {
+            (Ok(_), TraceTarget::Keys(_)) => {
                 (Reach::Keys, "the keys that its changed rows lead to are computed anew, unless they are many".to_owned())
             }
-            (Ok(_), Asked::Windows(_)) => {
+            (Ok(_), TraceTarget::Windows(_)) => {
                 (Reach::Keys, "a query leads from its changed rows to the windows that they reach, unless they are many".to_owned())
             }
-            (Err(why), Asked::Keys(_)) => (Reach::All, format!("every change computes the whole anew, as {}", why.0)),
-            (Err(why), Asked::Windows(_)) => match found.remove(&table.name) {
+            (Err(why), TraceTarget::Keys(_)) => (Reach::All, format!("every change computes the whole anew, as {}", why.0)),
+            (Err(why), TraceTarget::Windows(_)) => match found.remove(&table.name) {
                 Some((reach, known)) => (reach, format!("{known}, and {}", why.0)),
                 None => (Reach::All, why.0),
             },

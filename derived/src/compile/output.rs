@@ -4,6 +4,7 @@ use super::{expectations, references};
 use crate::analysis::lineage::ColumnRef;
 use crate::artifact::OutputColumn;
 use crate::definition::fold::{MergeColumn, MergeRules, Part};
+use crate::definition::problem::KeyError;
 use crate::definition::row_test::RowTest;
 use crate::definition::{ColumnTest, Definition, RangeSpec, StrategySpec};
 use common::schema::{ColumnSpec, DATA_FAMILY, FamilySpec, GcRule, KeyPartSpec, PartRole, TableSpec, is_json};
@@ -19,9 +20,6 @@ pub const TIE_PART: &str = "_tie";
 /// The hidden key part that holds the bucket of a salt.
 const SALT_PART: &str = "_salt";
 
-/// A refusal: the key of the definition that it is about, and a sentence.
-pub(super) type Fault = (&'static str, String);
-
 /// A column of the plan's result, with whether it may be null.
 #[derive(Clone, Debug)]
 pub(super) struct Column {
@@ -31,9 +29,9 @@ pub(super) struct Column {
 }
 
 /// The result's columns in order.
-pub(super) fn columns(definition: &Definition, schema: &DFSchema) -> Result<Vec<Column>, Fault> {
+pub(super) fn columns(definition: &Definition, schema: &DFSchema) -> Result<Vec<Column>, KeyError> {
     let mut names = BTreeSet::new();
-    let columns = schema.fields().iter().filter(|field| !is_asked(field.name())).map(|field| {
+    let columns = schema.fields().iter().filter(|field| !is_test_column(field.name())).map(|field| {
         let ty = value_type(field).map_err(|e| ("sql", e))?;
         if !names.insert(field.name().as_str()) {
             return Err(("sql", format!("two output columns are called '{}': name one with AS", field.name())));
@@ -47,11 +45,11 @@ pub(super) fn columns(definition: &Definition, schema: &DFSchema) -> Result<Vec<
     }
 }
 
-fn is_asked(column: &str) -> bool {
-    references::is_asked(column) || expectations::is_asked(column)
+fn is_test_column(column: &str) -> bool {
+    references::is_test_column(column) || expectations::is_test_column(column)
 }
 
-fn column(definition: &Definition, field: &Field, ty: ValueType) -> Result<Column, Fault> {
+fn column(definition: &Definition, field: &Field, ty: ValueType) -> Result<Column, KeyError> {
     let declared = definition.columns.get(field.name()).and_then(|c| c.ty);
     let ty = match declared {
         Some(ValueType::Json) if ty == ValueType::String => ValueType::Json,
@@ -105,12 +103,12 @@ fn unknown(what: &str, name: &str, columns: &[Column]) -> String {
     format!("{what}: '{name}' is not an output column; there are {}", names.join(", "))
 }
 
-pub(super) fn find<'a>(key: &'static str, what: &str, name: &str, columns: &'a [Column]) -> Result<&'a Column, Fault> {
+pub(super) fn find<'a>(key: &'static str, what: &str, name: &str, columns: &'a [Column]) -> Result<&'a Column, KeyError> {
     columns.iter().find(|c| c.name == name).ok_or_else(|| (key, unknown(what, name, columns)))
 }
 
 /// The table's spec, and the rules if it is a merge.
-pub(super) fn table(definition: &Definition, columns: &[Column]) -> Result<(TableSpec, Option<MergeRules>), Fault> {
+pub(super) fn table(definition: &Definition, columns: &[Column]) -> Result<(TableSpec, Option<MergeRules>), KeyError> {
     let merge = match &definition.strategy {
         StrategySpec::Merge(_) => Some(merge_rules(definition, columns)?),
         _ => None,
@@ -156,8 +154,8 @@ fn aged(keep: Duration) -> GcRule {
     GcRule::Union(vec![GcRule::default(), GcRule::MaxAgeSeconds(keep.as_secs())])
 }
 
-fn merge_rules(definition: &Definition, columns: &[Column]) -> Result<MergeRules, Fault> {
-    let StrategySpec::Merge(merge) = &definition.strategy else { return Err(("strategy", "it is no merge".into())) };
+fn merge_rules(definition: &Definition, columns: &[Column]) -> Result<MergeRules, KeyError> {
+    let StrategySpec::Merge(merge) = &definition.strategy else { return Err(("strategy", "the strategy is not merge".into())) };
     if let Some(order_by) = &merge.order_by {
         find("strategy", "strategy.merge.order_by", order_by, columns)?;
     }
@@ -183,7 +181,7 @@ fn merge_rules(definition: &Definition, columns: &[Column]) -> Result<MergeRules
     }
 }
 
-fn key(definition: &Definition, columns: &[Column], merge: Option<&MergeRules>) -> Result<Vec<KeyPartSpec>, Fault> {
+fn key(definition: &Definition, columns: &[Column], merge: Option<&MergeRules>) -> Result<Vec<KeyPartSpec>, KeyError> {
     let (salt, mut words) = definition.key.parts().map_err(|e| ("key", format!("key: {e}")))?;
     if let (Some(merge), true) = (merge, words.is_empty()) {
         words.clone_from(&merge.key);
@@ -211,7 +209,7 @@ fn hidden(name: &str, ty: ValueType, role: PartRole) -> KeyPartSpec {
 }
 
 /// `column`, `column desc` or `column asc`.
-fn part(definition: &Definition, words: &str, columns: &[Column]) -> Result<KeyPartSpec, Fault> {
+fn part(definition: &Definition, words: &str, columns: &[Column]) -> Result<KeyPartSpec, KeyError> {
     let mut split = words.split_whitespace();
     let (name, order) = (split.next().unwrap_or_default(), split.next());
     let descending = match (order, split.next()) {
@@ -232,7 +230,7 @@ fn part(definition: &Definition, words: &str, columns: &[Column]) -> Result<KeyP
     })
 }
 
-pub(super) fn tests(definition: &Definition, columns: &[Column]) -> Result<Vec<RowTest>, Fault> {
+pub(super) fn tests(definition: &Definition, columns: &[Column]) -> Result<Vec<RowTest>, KeyError> {
     let mut out = Vec::new();
     for (column, rule) in &definition.columns {
         for test in &rule.tests {
@@ -251,7 +249,7 @@ pub(super) fn tests(definition: &Definition, columns: &[Column]) -> Result<Vec<R
 }
 
 /// A column that readers see: a merge folds its rows, so of others there is nothing to compare.
-fn published(definition: &Definition, column: &str) -> Result<String, Fault> {
+fn published(definition: &Definition, column: &str) -> Result<String, KeyError> {
     match &definition.strategy {
         StrategySpec::Merge(m) if !m.key.iter().any(|k| k == column) && !m.columns.contains_key(column) => {
             Err(("columns", format!("columns: {column}: unique: the merge does not publish it: add it to strategy.merge.columns")))
@@ -260,7 +258,7 @@ fn published(definition: &Definition, column: &str) -> Result<String, Fault> {
     }
 }
 
-fn range(column: &str, ty: ValueType, range: &RangeSpec) -> Result<RowTest, Fault> {
+fn range(column: &str, ty: ValueType, range: &RangeSpec) -> Result<RowTest, KeyError> {
     let wrong = |e: String| ("columns", format!("columns: {column}: range: {e}"));
     let end = |value: &Option<serde_json::Value>| match value {
         None => Ok(None),
@@ -275,11 +273,11 @@ fn range(column: &str, ty: ValueType, range: &RangeSpec) -> Result<RowTest, Faul
     Ok(test)
 }
 
-fn texts(column: &str, values: &[serde_json::Value]) -> Result<Vec<String>, Fault> {
+fn texts(column: &str, values: &[serde_json::Value]) -> Result<Vec<String>, KeyError> {
     values.iter().map(|v| text(column, v)).collect()
 }
 
-fn text(column: &str, value: &serde_json::Value) -> Result<String, Fault> {
+fn text(column: &str, value: &serde_json::Value) -> Result<String, KeyError> {
     match value {
         serde_json::Value::String(s) => Ok(s.clone()),
         serde_json::Value::Number(n) => Ok(n.to_string()),

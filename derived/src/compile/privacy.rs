@@ -1,10 +1,10 @@
 //! The tag rule: a tagged column that reaches an output column that does not carry the tag is an error, with the path
 //! that it takes. A column may drop its tags only by `untag`, with a reason.
 
-use super::Known;
-use super::output::Fault;
+use super::InputTable;
 use crate::analysis::lineage::ColumnRef;
 use crate::definition::Definition;
+use crate::definition::problem::KeyError;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The privacy tags of a table's columns, each with the path on which it came: `raw.users.email → app.people.mail`.
@@ -22,8 +22,8 @@ pub(crate) fn declared<'a>(table: &str, notes: impl Iterator<Item = (&'a str, &'
 ///
 /// # Errors
 /// The first tag that is neither carried on nor dropped.
-pub(super) fn tags(definition: &Definition, columns: &[(&str, &[ColumnRef])], reads: &[&Known]) -> Result<(Tags, Vec<String>), Fault> {
-    let reads: BTreeMap<&str, &Known> = reads.iter().map(|k| (k.table.name.as_str(), *k)).collect();
+pub(super) fn tags(definition: &Definition, columns: &[(&str, &[ColumnRef])], reads: &[&InputTable]) -> Result<(Tags, Vec<String>), KeyError> {
+    let reads: BTreeMap<&str, &InputTable> = reads.iter().map(|k| (k.table.name.as_str(), *k)).collect();
     let (mut out, mut warnings) = (Tags::new(), Vec::new());
     for untag in &definition.untag {
         if !columns.iter().any(|(name, _)| *name == untag.column) {
@@ -44,7 +44,7 @@ pub(super) fn tags(definition: &Definition, columns: &[(&str, &[ColumnRef])], re
             return Err((
                 key,
                 format!(
-                    "column '{name}' holds what is tagged '{tag}': {path} → {place}; tag it too (columns: {{{name}: {{tags: [{tag}]}}}}), \
+                    "column '{name}' is derived from a column tagged '{tag}': {path} → {place}; tag it too (columns: {{{name}: {{tags: [{tag}]}}}}), \
                      or say why not (untag: {{column: {name}, reason: …}})"
                 ),
             ));
@@ -59,7 +59,7 @@ pub(super) fn tags(definition: &Definition, columns: &[(&str, &[ColumnRef])], re
 }
 
 /// The tags of what a column is made of, each with one path.
-fn inherited(from: &[ColumnRef], reads: &BTreeMap<&str, &Known>) -> BTreeMap<String, String> {
+fn inherited(from: &[ColumnRef], reads: &BTreeMap<&str, &InputTable>) -> BTreeMap<String, String> {
     let tags = from.iter().filter_map(|c| reads.get(c.table.as_str())?.tags.get(&c.column));
     let mut out = BTreeMap::new();
     for (tag, path) in tags.flatten() {
@@ -103,7 +103,7 @@ undeclared: none
     #[test]
     fn a_tag_that_is_lost_in_a_join_fails_validation_with_its_path() {
         let message = refused(JOIN);
-        assert!(message.contains("'mail' holds what is tagged 'contact': raw.people.email → a.x.mail"), "{message}");
+        assert!(message.contains("'mail' is derived from a column tagged 'contact': raw.people.email → a.x.mail"), "{message}");
         assert!(message.contains("columns: {mail: {tags: [contact]}}") && message.contains("untag: {column: mail"), "{message}");
     }
 

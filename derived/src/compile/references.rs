@@ -4,8 +4,8 @@
 //! the test for the rows that it computes, at the versions that it reads; and a change of the other table leads to the rows that it
 //! reaches as a change of any input does: they are computed, and tested, again.
 
-use super::Known;
-use super::output::Fault;
+use super::InputTable;
+use crate::definition::problem::KeyError;
 use crate::definition::row_test::RowTest;
 use crate::definition::{ColumnTest, Definition};
 use std::collections::BTreeMap;
@@ -30,8 +30,9 @@ fn all(definition: &Definition) -> Vec<Reference<'_>> {
     found.collect()
 }
 
-/// The SQL with a column more for each reference: whether its value is null or there. `None`: the definition has no such test.
-pub(crate) fn asked(definition: &Definition, sql: &str) -> Option<String> {
+/// Wraps `sql` to add one column for each `references` test, which is true if the value is null or found. `None` without such
+/// tests.
+pub(crate) fn with_reference_columns(definition: &Definition, sql: &str) -> Option<String> {
     let references = all(definition);
     if references.is_empty() {
         return None;
@@ -44,8 +45,8 @@ pub(crate) fn asked(definition: &Definition, sql: &str) -> Option<String> {
     Some(format!("SELECT _q.*{columns} FROM (\n{sql}\n) AS _q{joins}"))
 }
 
-/// Whether a column of the result is only there for a test.
-pub(super) fn is_asked(column: &str) -> bool {
+/// Whether an output column was added for a test.
+pub(super) fn is_test_column(column: &str) -> bool {
     column.starts_with(PREFIX)
 }
 
@@ -59,7 +60,7 @@ pub(super) fn tests(definition: &Definition) -> impl Iterator<Item = RowTest> {
 }
 
 /// Refuses a reference to what is not there.
-pub(super) fn check(definition: &Definition, known: &BTreeMap<String, Arc<Known>>) -> Result<(), Fault> {
+pub(super) fn check(definition: &Definition, known: &BTreeMap<String, Arc<InputTable>>) -> Result<(), KeyError> {
     for Reference { column, table, to } in all(definition) {
         let wrong = |why: String| Err(("columns", format!("columns: {column}: references: {why}")));
         if table == definition.name {

@@ -1,9 +1,12 @@
-//! A table that reads itself: each window may read earlier ones.
+//! Self-referencing tables: each window may read earlier windows of the same table.
+//!
+//! The definition must declare all of its columns, because the table's schema is needed to plan its SQL. Reading the current
+//! window or a later one is an error.
 
-use super::output::{self, Column, Fault};
-use super::{Draft, Known, Planner, Tags};
+use super::output::{self, Column};
+use super::{Draft, InputTable, Planner, Tags};
 use crate::artifact::{Artifact, Input, OutputWindow};
-use crate::definition::problem::Problem;
+use crate::definition::problem::{KeyError, Problem};
 use crate::definition::{Need, StrategySpec};
 use crate::time::window::Windows;
 use common::ids::TableId;
@@ -12,27 +15,27 @@ use common::time::Micros;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Attempts until the table as declared and as compiled agree in what may be null in its key.
-const ATTEMPTS: usize = 3;
+/// The limit on compilations until the assumed and the compiled table agree in key nullability and privacy tags.
+const MAX_ATTEMPTS: usize = 3;
 
 impl Draft {
-    /// [`Draft::compile`] of a definition that reads the table that it makes, whose columns it must therefore declare.
+    /// Like [`Draft::compile`], for a definition that reads its own table and therefore declares all its columns.
     ///
     /// # Errors
     /// What is wrong, with its place.
-    pub(crate) fn compile_on_itself(
+    pub(crate) fn compile_self_referencing(
         &self,
         planner: &mut Planner,
-        known: &BTreeMap<String, Arc<Known>>,
+        known: &BTreeMap<String, Arc<InputTable>>,
     ) -> Result<(Artifact, Tags), Problem> {
-        let fault = |(key, message): Fault| Problem::at_key(&self.file, &self.yaml, key, message);
+        let fault = |(key, message): KeyError| Problem::at_key(&self.file, &self.yaml, key, message);
         let (mut spec, windows) = self.declared().map_err(fault)?;
         let mut tags = Tags::default();
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             let table = Table::create(TableId(0), TableKind::Derived, spec.clone()).map_err(|e| Problem::in_file(&self.file, e.message))?;
             planner.register(&table).map_err(|e| Problem::in_file(&self.file, e.message))?;
             let mut known = known.clone();
-            let own = Known { table, derived: true, windows: Some(windows.clone()), appended: false, tags: tags.clone(), freshness: None };
+            let own = InputTable { table, derived: true, windows: Some(windows.clone()), appended: false, tags: tags.clone(), freshness: None };
             known.insert(spec.name.clone(), Arc::new(own));
             let (artifact, new_tags) = self.compile(planner, &known).map_err(hint)?;
             if artifact.spec == spec && new_tags == tags {
@@ -47,7 +50,7 @@ impl Draft {
     }
 
     /// The table as its definition declares it.
-    fn declared(&self) -> Result<(TableSpec, Windows), Fault> {
+    fn declared(&self) -> Result<(TableSpec, Windows), KeyError> {
         let definition = &self.definition;
         let Some(window) = &definition.window else {
             return Err((
@@ -63,7 +66,7 @@ impl Draft {
             let ty = rule.ty.ok_or_else(|| undeclared(name))?;
             Ok(Column { name: name.clone(), ty, nullable: true })
         };
-        let columns = definition.columns.iter().map(column).collect::<Result<Vec<_>, Fault>>()?;
+        let columns = definition.columns.iter().map(column).collect::<Result<Vec<_>, KeyError>>()?;
         let keys = definition.key.partition.iter().chain(&definition.key.cluster).filter_map(|w| w.split_whitespace().next());
         for name in keys.chain(definition.time_column.as_deref()) {
             columns.iter().find(|c| c.name == *name).ok_or_else(|| undeclared(name))?;
@@ -83,8 +86,8 @@ fn hint(problem: Problem) -> Problem {
     }
 }
 
-fn undeclared(name: &str) -> Fault {
-    ("columns", format!("columns: the table reads itself, so all its columns are declared with their types: '{name}' is not, or differs"))
+fn undeclared(name: &str) -> KeyError {
+    ("columns", format!("columns: the table reads itself, so all its columns must be declared with their types: '{name}' is missing or has another type"))
 }
 
 /// A column that one of two specs has otherwise than the other.
@@ -98,13 +101,13 @@ fn differing(a: &TableSpec, b: &TableSpec) -> Option<String> {
 }
 
 /// Refuses a self-reference that reads the window itself or later ones.
-pub(super) fn check_reach(name: &str, window: Option<&OutputWindow>, inputs: &[Input]) -> Result<(), Fault> {
+pub(super) fn check_reach(name: &str, window: Option<&OutputWindow>, inputs: &[Input]) -> Result<(), KeyError> {
     let (Some(window), Some(own)) = (window, inputs.iter().find(|i| i.name == name)) else { return Ok(()) };
     if !own.reach.is_bounded() {
-        return Err(("sql", format!("the table reads itself, and not only earlier windows as far as can be told: {}", own.why)));
+        return Err(("sql", format!("the table reads itself, and the SQL does not limit that to earlier windows: {}", own.why)));
     }
     let beyond =
-        || Err(("sql", "the table reads itself up to the window's end or beyond: a window may read only what ends where it starts".into()));
+        || Err(("sql", "the table reads itself up to the window's end or beyond: a window may read only rows before its start".into()));
     if !own.reach.has_end() {
         return beyond();
     }
@@ -114,9 +117,9 @@ pub(super) fn check_reach(name: &str, window: Option<&OutputWindow>, inputs: &[I
     let time = |at: Micros| own.time.as_ref().map_or(at, |t| t.value(at));
     // A year with a leap day and both changes of the clock.
     let (from, until) = (Micros(1_704_067_200_000_000), Micros(1_735_689_600_000_000));
-    let late = window.windows.iter(from, until).take(MOST_WINDOWS).find(|(s, e)| own.reach.reads(&window.windows, *s, *e).end > time(*s));
+    let late = window.windows.iter(from, until).take(MAX_CHECKED_WINDOWS).find(|(s, e)| own.reach.reads(&window.windows, *s, *e).end > time(*s));
     if late.is_some() { beyond() } else { Ok(()) }
 }
 
-/// Windows of a year that are looked at.
-const MOST_WINDOWS: usize = 10_000;
+/// The limit on the windows of the sample year that are checked.
+const MAX_CHECKED_WINDOWS: usize = 10_000;

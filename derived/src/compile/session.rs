@@ -22,9 +22,9 @@ use std::sync::Arc;
 /// Makes an empty session with the gateway's dialect and functions. Its tables are not used.
 pub type NewSession<'a> = &'a dyn Fn() -> Result<SessionContext>;
 
-/// A definition's SQL, read and not yet resolved.
+/// A definition's SQL, parsed but not yet planned.
 #[derive(Debug)]
-pub(crate) struct Parsed {
+pub(crate) struct ParsedSql {
     /// Without a semicolon at its end.
     pub sql: String,
     /// Tables that it reads, `dataset.name`.
@@ -109,7 +109,7 @@ impl Planner {
     ///
     /// # Errors
     /// A sentence: it is not one SELECT, or reads what has no `dataset.name`.
-    pub fn read(&self, sql: &str, windowed: bool) -> Result<Parsed> {
+    pub fn read(&self, sql: &str, windowed: bool) -> Result<ParsedSql> {
         let sql = without_clocks(sql.trim().trim_end_matches(';').trim_end(), if windowed { WINDOW_END } else { RUN_TIME });
         let (uses_window, uses_run_time) = check_placeholders(&sql, windowed)?;
         let with_functions = (uses_window || uses_run_time).then(|| {
@@ -131,23 +131,23 @@ impl Planner {
                 _ => return Err(Error::invalid(format!("table '{reference}': write dataset.name"))),
             }
         }
-        Ok(Parsed { sql, reads, uses_window, uses_run_time, statement })
+        Ok(ParsedSql { sql, reads, uses_window, uses_run_time, statement })
     }
 
     /// Resolves SQL against the schemas of the tables that are [registered](Self::register).
     ///
     /// # Errors
     /// What does not resolve, as DataFusion says it.
-    pub fn plan(&self, parsed: &Parsed) -> Result<Plans> {
+    pub fn plan(&self, parsed: &ParsedSql) -> Result<Plans> {
         let planned = self.state.statement_to_plan(parsed.statement.clone()).now_or_never();
         let plan = planned.ok_or_else(|| Error::internal("planning against schemas alone waited for something"))?;
         let plan = plan.map_err(|e| refusal(&e))?;
         let analyzed = self.state.analyzer().execute_and_check(plan, self.state.config_options(), |_, _| {}).map_err(|e| refusal(&e))?;
         let pruned = self.pruning.optimize(analyzed.clone(), &self.state, |_, _| {}).map_err(|e| refusal(&e))?;
         let plans = Plans { analyzed, pruned };
-        if has_joins_to_be(&plans.analyzed)? && has_joins_to_be(&self.optimized(&plans)?)? {
+        if needs_decorrelation(&plans.analyzed)? && needs_decorrelation(&self.optimized(&plans)?)? {
             return Err(Error::invalid(
-                "a subquery cannot be computed where it stands: let it compare its columns with those of the rows around it by = alone, \
+                "cannot decorrelate a subquery: compare its columns with those of the outer query using only =, \
                  write EXISTS for an IN that may be null, or join the tables",
             ));
         }
@@ -163,8 +163,8 @@ impl Planner {
     }
 }
 
-/// Whether it has a subquery that must become a join to be computed.
-fn has_joins_to_be(plan: &LogicalPlan) -> Result<bool> {
+/// Whether a plan has a subquery that must become a join before it can execute.
+fn needs_decorrelation(plan: &LogicalPlan) -> Result<bool> {
     let mut found = false;
     let look = |node: &LogicalPlan| {
         node.apply_expressions(|e| {
@@ -186,7 +186,7 @@ fn check_placeholders(sql: &str, windowed: bool) -> Result<(bool, bool)> {
         match name.as_str() {
             WINDOW_START | WINDOW_END => uses_window = true,
             RUN_TIME if windowed => {
-                return Err(Error::invalid("run_time is that of a table without a window: write {{ window.end }}"));
+                return Err(Error::invalid("run_time is available only in a table without a window: write {{ window.end }}"));
             }
             RUN_TIME => uses_run_time = true,
             other => {

@@ -1,4 +1,4 @@
-//! When two floats count as the same: in unit tests, and between environments.
+//! Approximate float equality, for unit tests and for comparisons between environments.
 
 /// Floats are the same up to this part of the larger one: sums may come in any order.
 pub const TOLERANCE: f64 = 1e-9;

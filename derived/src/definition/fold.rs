@@ -1,8 +1,10 @@
-//! The merge strategy: what is published for a key is the fold of one part per window, in window
-//! order, by a rule for each column. A part is the fold of the key's rows in that window.
+//! The merge strategy: combines the rows of each key into one row, by a rule for each column.
 //!
-//! Nothing is accumulated across runs: a window that runs again replaces its parts and the key is
-//! folded anew, so every rule is exact under corrections, deletes and any order of runs.
+//! The rows of one key in one window fold into a [`Part`], a partial aggregate. The published row is the fold of the key's parts
+//! in window order.
+//!
+//! Nothing accumulates across runs. A recomputed window replaces its parts, and the key is folded again. Every rule is therefore
+//! exact under corrections, deletes and any order of runs.
 
 mod part;
 mod rules;

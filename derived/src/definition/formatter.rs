@@ -1,12 +1,14 @@
-//! The one layout of definitions: keys in the order of the documentation, SQL keywords in lower case, no trailing space.
-//! Comments stay, and what a file means does too: a layout that would change it is refused.
+//! Formatter for definition and SQL files: text in, canonical text out.
+//!
+//! The canonical layout has keys in a fixed order, SQL keywords in lower case and no trailing whitespace. Comments are preserved.
+//! Formatting a definition fails if it would change the file's meaning.
 
 use super::problem::Problem;
 use super::yaml;
 use serde_yaml_ng::Value;
 
-/// Keys of a definition in the order in which they are written.
-const ORDER: [&str; 25] = [
+/// The canonical order of a definition's keys.
+const KEY_ORDER: [&str; 25] = [
     "name",
     "renamed_from",
     "description",
@@ -111,8 +113,9 @@ const KEYWORDS: [&str; 73] = [
     "sets",
 ];
 
-/// Stands for the end of a line within a text while lines are tidied: what is around it is part of the text. No YAML or SQL has it.
-const MASKED: &str = "\0";
+/// Replaces newlines inside quoted SQL text while whitespace is normalized, so that the text stays intact. YAML and SQL never
+/// contain it.
+const NEWLINE_MASK: &str = "\0";
 
 /// A definition in the one layout.
 ///
@@ -128,7 +131,7 @@ pub fn definition(file: &str, text: &str) -> Result<String, Problem> {
     match same {
         true => Ok(laid),
         false => {
-            Err(Problem::in_file(file, "its layout cannot be changed without changing what it says: put each key at the start of a line"))
+            Err(Problem::in_file(file, "cannot format the file without changing its meaning: put each key at the start of a line"))
         }
     }
 }
@@ -194,10 +197,10 @@ fn blocks(text: &str) -> Option<(Vec<String>, Vec<Block>)> {
 }
 
 fn join(head: &[String], mut blocks: Vec<Block>) -> String {
-    let place = |block: &Block| match ORDER.iter().position(|key| *key == block.key) {
+    let place = |block: &Block| match KEY_ORDER.iter().position(|key| *key == block.key) {
         Some(at) => at,
-        None if block.key == "sql" => ORDER.len() + 1,
-        None => ORDER.len(),
+        None if block.key == "sql" => KEY_ORDER.len() + 1,
+        None => KEY_ORDER.len(),
     };
     blocks.sort_by_key(place);
     let mut lines: Vec<String> = head.to_vec();
@@ -233,10 +236,10 @@ fn plain(text: &str) -> String {
     let end = out.trim_end().len();
     out.truncate(end);
     out.push('\n');
-    out.replace(MASKED, "\n")
+    out.replace(NEWLINE_MASK, "\n")
 }
 
-/// Keywords outside of texts, comments, quoted names and templates in lower case, and ends of lines within texts [`MASKED`].
+/// Keywords outside of texts, comments, quoted names and templates in lower case, and ends of lines within texts [`NEWLINE_MASK`].
 fn lower_keywords(sql: &str) -> String {
     let mut out = String::with_capacity(sql.len());
     let mut rest = sql;
@@ -246,7 +249,7 @@ fn lower_keywords(sql: &str) -> String {
         let is_text = piece.ends_with(['\'', '"', '$']) && !piece.starts_with("--");
         match piece {
             _ if !is_name && KEYWORDS.iter().any(|k| k.eq_ignore_ascii_case(piece)) => out.push_str(&piece.to_ascii_lowercase()),
-            _ if is_text => out.push_str(&piece.replace('\n', MASKED)),
+            _ if is_text => out.push_str(&piece.replace('\n', NEWLINE_MASK)),
             _ => out.push_str(piece),
         }
         rest = after;

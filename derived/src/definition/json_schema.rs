@@ -1,7 +1,7 @@
-//! The format of a project's files as JSON Schema, for editors. It follows the types that read them.
+//! JSON Schemas of the project files, for editors. They are generated from the types that deserialize the files.
 
 use super::unit_test::UnitTestFile;
-use super::{Definition, SeedWords, SourceWords};
+use super::{Definition, SeedFile, SourceFile};
 use schemars::schema_for;
 use serde_json::Value;
 
@@ -23,8 +23,8 @@ pub enum Format {
 pub fn json_schema(format: Format) -> Value {
     match format {
         Format::Definition => schema_for!(Definition),
-        Format::Source => schema_for!(SourceWords),
-        Format::Seed => schema_for!(SeedWords),
+        Format::Source => schema_for!(SourceFile),
+        Format::Seed => schema_for!(SeedFile),
         Format::Test => schema_for!(UnitTestFile),
     }
     .to_value()

@@ -1,13 +1,15 @@
-use super::problem::Problem;
-use super::unsupported::not_built;
+//! Definition parser: YAML text in, a validated `Definition` out. Checks that need the SQL are in `crate::compile`.
+
+use super::problem::{KeyError, Problem};
+use super::unsupported::unsupported_key;
 use super::yaml;
 use super::{Definition, StrategySpec};
 use crate::time::schedule::Schedule;
 use bytesize::ByteSize;
 use serde_yaml_ng::Value;
 
-/// The process of a run takes some 100 MB before it has read a row.
-const LEAST_MEMORY: u64 = 256 << 20;
+/// The lowest `memory` limit. A run's process uses about 100 MB before it reads a row.
+const MIN_MEMORY_BYTES: u64 = 256 << 20;
 
 /// Reads one definition.
 ///
@@ -28,14 +30,12 @@ fn refused(file: &str, text: &str) -> Option<Problem> {
     let Value::Mapping(keys) = &keys else {
         return Some(Problem::in_file(file, "a definition is a map of keys: name, strategy, sql and so on"));
     };
-    let known = keys.keys().filter_map(Value::as_str).find_map(|key| Some((key, not_built(key)?)));
+    let known = keys.keys().filter_map(Value::as_str).find_map(|key| Some((key, unsupported_key(key)?)));
     known.map(|(key, why)| Problem::at_key(file, text, key, format!("{key}: {why}")))
 }
 
-type Fault = (&'static str, String);
-
 /// What can be said without the SQL.
-fn check(d: &Definition) -> Result<(), Fault> {
+fn check(d: &Definition) -> Result<(), KeyError> {
     common::schema::check_table_name(&d.name).map_err(|e| ("name", format!("name: {e}")))?;
     if let Some(old) = &d.renamed_from {
         common::schema::check_table_name(old).map_err(|e| ("renamed_from", format!("renamed_from: {e}")))?;
@@ -63,11 +63,11 @@ fn check(d: &Definition) -> Result<(), Fault> {
 
 /// Bytes that a run may take.
 pub(crate) fn memory(text: &str) -> Result<u64, String> {
-    let bytes = text.parse::<ByteSize>().map_err(|_| format!("'{text}' is no size: write 512MiB or 2GiB"))?.as_u64();
-    if bytes < LEAST_MEMORY {
+    let bytes = text.parse::<ByteSize>().map_err(|_| format!("'{text}' is not a size: write 512MiB or 2GiB"))?.as_u64();
+    if bytes < MIN_MEMORY_BYTES {
         return Err(format!(
-            "{text} is less than the process of a run takes by itself: write {} or more",
-            ByteSize::b(LEAST_MEMORY).display().iec()
+            "{text} is less than a run's process needs to start: write {} or more",
+            ByteSize::b(MIN_MEMORY_BYTES).display().iec()
         ));
     }
     Ok(bytes)
@@ -79,11 +79,11 @@ pub(crate) fn schedule(d: &Definition) -> Result<Option<Schedule>, String> {
     d.schedule.as_deref().map_or(Ok(None), |text| Schedule::parse(text, zone))
 }
 
-fn check_window(d: &Definition) -> Result<(), Fault> {
+fn check_window(d: &Definition) -> Result<(), KeyError> {
     if let Some(window) = &d.window {
         crate::time::window::Windows::try_from(window.clone()).map_err(|e| ("window", format!("window: {e}")))?;
         if d.time_column.is_none() {
-            return Err(("window", "window: also write time_column, the output column that says which window a row lies in".into()));
+            return Err(("window", "window: also write time_column, the output column that assigns each row to a window".into()));
         }
         return Ok(());
     }
@@ -100,13 +100,13 @@ fn check_window(d: &Definition) -> Result<(), Fault> {
     }
 }
 
-fn check_strategy(d: &Definition) -> Result<(), Fault> {
+fn check_strategy(d: &Definition) -> Result<(), KeyError> {
     if d.late.is_some() && d.strategy != StrategySpec::Append {
         return Err(("late", "late: it has an effect only with strategy append".into()));
     }
     match &d.strategy {
         StrategySpec::Merge(_) if d.keep.is_some() => {
-            Err(("keep", "keep: the rows of a merge lie in no window, so they have no age: leave it out".into()))
+            Err(("keep", "keep: merged rows belong to no window, so they have no age: remove keep".into()))
         }
         StrategySpec::Append if d.window.is_none() && d.late.is_some() => {
             Err(("late", "late: it has an effect only on tables with a window: without one, rows are appended as they come".into()))
@@ -127,22 +127,22 @@ fn check_strategy(d: &Definition) -> Result<(), Fault> {
     }
 }
 
-fn check_references(d: &Definition) -> Result<(), Fault> {
+fn check_references(d: &Definition) -> Result<(), KeyError> {
     for (column, test) in d.columns.iter().flat_map(|(column, rule)| rule.tests.iter().map(move |test| (column, test))) {
         let super::ColumnTest::References(to) = test else { continue };
         let wrong = |why: String| ("columns", format!("columns: {column}: references: {why}"));
         common::schema::check_table_name(&to.table).map_err(wrong)?;
         if to.column.as_deref().unwrap_or(column).contains('"') || column.contains('"') {
-            return Err(wrong("a column's name has no quotes".into()));
+            return Err(wrong("a column's name must not contain double quotes".into()));
         }
     }
     Ok(())
 }
 
-fn check_tags(d: &Definition) -> Result<(), Fault> {
+fn check_tags(d: &Definition) -> Result<(), KeyError> {
     for untag in &d.untag {
         if untag.reason.trim().is_empty() {
-            return Err(("untag", format!("untag: {}: give a reason, for those who review it", untag.column)));
+            return Err(("untag", format!("untag: {}: give a reason for dropping the tags", untag.column)));
         }
     }
     Ok(())
@@ -162,7 +162,7 @@ fn fits_merge(key: &super::KeySpec, merge: &[String]) -> bool {
     (parts.is_empty() || parts == merge) && (unique.is_empty() || unique == merge)
 }
 
-fn check_inputs(d: &Definition) -> Result<(), Fault> {
+fn check_inputs(d: &Definition) -> Result<(), KeyError> {
     for (name, rule) in &d.inputs {
         for (key, value) in [("back", &rule.back), ("ahead", &rule.ahead)] {
             let ok = value.as_deref().map_or(Ok(()), |v| common::time::parse_duration(v).map(|_| ()));
@@ -234,7 +234,7 @@ sql: revenue_daily.sql
         for (text, says) in [
             ("keep: 30 days", "only on tables with a window"),
             ("keep: for ever", "not a duration"),
-            ("memory: much", "no size"),
+            ("memory: much", "not a size"),
             ("memory: 1MB", "256.0 MiB or more"),
             ("access: [team]", "privacy"),
             ("schedule: hourly", "on_data"),

@@ -1,7 +1,11 @@
-//! What is wrong with a project's file, and where.
+//! Diagnostics: an error in a project file, with its line and column.
 
+use super::positions::Places;
 use common::{Error, ErrorKind};
 use std::fmt;
+
+/// An error in a definition that has no position yet: the top-level YAML key that it concerns, and the message.
+pub(crate) type KeyError = (&'static str, String);
 
 /// One thing that is wrong.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +34,7 @@ impl Problem {
     /// A problem with what lies at a path of keys and item numbers in a YAML file, or else with the deepest part of it that is there.
     pub fn at_path(file: impl Into<String>, text: &str, path: &[&str], message: impl Into<String>) -> Self {
         let path: Vec<String> = path.iter().map(|p| (*p).to_owned()).collect();
-        let (line, column) = super::yaml::Places::of(text).nearest(&path).unwrap_or((0, 0));
+        let (line, column) = Places::of(text).nearest(&path).unwrap_or((0, 0));
         Self { file: file.into(), line, column, message: message.into() }
     }
 

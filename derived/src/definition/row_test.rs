@@ -1,4 +1,7 @@
-//! Tests of columns and rows, held before a run publishes: most row by row, on what it would publish.
+//! Data tests, such as `not_null` and `accepted_values`, which a run must pass before it publishes.
+//!
+//! Most tests take an Arrow batch of the run's output and return the failing rows. `unique` needs other rows, so the runner
+//! checks it.
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Scalar, StringArray};
 use arrow::compute::kernels::cmp::{gt, lt};
@@ -125,11 +128,11 @@ impl RowTest {
             Self::NotNull { column } => is_null(find(column)?).map_err(wrong),
             Self::Unique { .. } => Ok(none()),
             Self::References { found, .. } => {
-                let found = find(found)?.as_boolean_opt().ok_or_else(|| Error::internal(format!("test '{self}': no answer")))?;
+                let found = find(found)?.as_boolean_opt().ok_or_else(|| Error::internal(format!("test '{self}': its result column is not boolean")))?;
                 Ok(found.iter().map(|held| Some(held != Some(true))).collect())
             }
             Self::Expect { held, .. } => {
-                let held = find(held)?.as_boolean_opt().ok_or_else(|| Error::internal(format!("test '{self}': no answer")))?;
+                let held = find(held)?.as_boolean_opt().ok_or_else(|| Error::internal(format!("test '{self}': its result column is not boolean")))?;
                 Ok(held.iter().map(|held| Some(held == Some(false))).collect())
             }
             Self::AcceptedValues { column, values } => {

@@ -1,7 +1,7 @@
-//! `seeds/*.csv`: lookup tables that lie in the project, with a YAML file of the same name beside them if there is more to say.
+//! Seeds: lookup tables stored in the project as `seeds/*.csv`. An optional YAML file of the same name declares keys and types.
 
 use super::problem::Problem;
-use super::serde_helpers::{self, ColumnWords};
+use super::serde_helpers::{self, ColumnDeclaration};
 use super::source::notes;
 use super::yaml;
 use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, Table, TableKind, TableSpec};
@@ -12,30 +12,31 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
 
-/// The dataset of seeds whose files do not name one.
-const DATASET: &str = "seeds";
+/// The dataset of a seed whose files name none.
+const DEFAULT_DATASET: &str = "seeds";
 
-/// A file of `seeds/` that ends in `.yaml`.
+/// The optional properties of a seed: a lookup table loaded from the CSV file of the same name.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(title = "Seed")]
-pub struct SeedWords {
-    /// `dataset.name`; default: `seeds.` and the file's name, or the file's name if it is `dataset.name.csv`.
+pub struct SeedFile {
+    /// The table's name, as `dataset.name`. Default: `seeds.NAME` for `NAME.csv`, and `DATASET.NAME` for `DATASET.NAME.csv`.
     name: Option<String>,
-    /// For people.
+    /// A description of the table, for documentation.
     description: Option<String>,
-    /// For people: who answers for it.
+    /// The person or team responsible for the table. `--select owner:NAME` matches it.
     owner: Option<String>,
-    /// For people: labels.
+    /// Labels for the table. `--select tag:NAME` matches them.
     #[serde(default)]
     tags: Vec<String>,
-    /// The columns that make a row one; default: the first column.
+    /// The columns of the row key, which must be unique and not empty. Default: the first column.
     #[serde(default)]
     key: Vec<String>,
-    /// Types of columns, `{code: string}` or `{code: {type: string, description: …, tags: […]}}`; of others the type that fits all their values.
+    /// Column types and properties, as `{code: string}` or `{code: {type: string, description: …, tags: […]}}`. Types that are
+    /// not declared are inferred from the values.
     #[serde(default, deserialize_with = "serde_helpers::columns")]
     #[schemars(schema_with = "serde_helpers::columns_schema")]
-    columns: Vec<ColumnWords>,
+    columns: Vec<ColumnDeclaration>,
 }
 
 /// A lookup table of the project.
@@ -65,25 +66,25 @@ impl Seed {
     /// # Errors
     /// What is wrong, with its line.
     pub fn parse(file: &str, text: &str, beside: Option<(&str, &str)>) -> Result<Self, Problem> {
-        let words: SeedWords = beside.map(|(path, text)| yaml::read(path, text)).transpose()?.unwrap_or_default();
+        let declaration: SeedFile = beside.map(|(path, text)| yaml::read(path, text)).transpose()?.unwrap_or_default();
         let said = |key: &str, message: String| match beside {
             Some((path, text)) => Problem::at_key(path, text, key, message),
             None => Problem::in_file(file, message),
         };
-        let sheet = Sheet::read(file, text)?;
-        for name in words.columns.iter().map(|c| &c.name).chain(&words.key) {
+        let sheet = CsvFile::read(file, text)?;
+        for name in declaration.columns.iter().map(|c| &c.name).chain(&declaration.key) {
             if !sheet.columns.contains(name) {
-                let key = if words.key.contains(name) { "key" } else { "columns" };
+                let key = if declaration.key.contains(name) { "key" } else { "columns" };
                 return Err(said(key, format!("{key}: '{file}' has no column '{name}': it has {}", sheet.columns.join(", "))));
             }
         }
-        let key = if words.key.is_empty() { vec![sheet.columns[0].clone()] } else { words.key.clone() };
-        let types = sheet.types(&words.columns);
-        let name = words.name.clone().unwrap_or_else(|| default_name(file));
-        let spec = spec(name, &words, &sheet.columns, &key, &types);
+        let key = if declaration.key.is_empty() { vec![sheet.columns[0].clone()] } else { declaration.key.clone() };
+        let types = sheet.types(&declaration.columns);
+        let name = declaration.name.clone().unwrap_or_else(|| default_name(file));
+        let spec = spec(name, &declaration, &sheet.columns, &key, &types);
         spec.check().map_err(|e| said("name", e.message))?;
         let rows = sheet.rows(file, &types, &key)?;
-        Ok(Self { file: file.into(), spec, owner: words.owner, tags: words.tags, rows })
+        Ok(Self { file: file.into(), spec, owner: declaration.owner, tags: declaration.tags, rows })
     }
 }
 
@@ -91,10 +92,10 @@ impl Seed {
 fn default_name(file: &str) -> String {
     let name = file.rsplit('/').next().unwrap_or(file);
     let stem = name.strip_suffix(".csv").unwrap_or(name);
-    if stem.contains('.') { stem.to_owned() } else { format!("{DATASET}.{stem}") }
+    if stem.contains('.') { stem.to_owned() } else { format!("{DEFAULT_DATASET}.{stem}") }
 }
 
-fn spec(name: String, words: &SeedWords, columns: &[String], key: &[String], types: &[ValueType]) -> TableSpec {
+fn spec(name: String, declaration: &SeedFile, columns: &[String], key: &[String], types: &[ValueType]) -> TableSpec {
     let ty = |name: &String| columns.iter().position(|c| c == name).map_or(ValueType::String, |at| types[at]);
     let part = |name: &String| KeyPartSpec {
         name: name.clone(),
@@ -106,33 +107,33 @@ fn spec(name: String, words: &SeedWords, columns: &[String], key: &[String], typ
     };
     let column = |name: &String| ColumnSpec { name: name.clone(), ty: ty(name), family: DATA_FAMILY.into(), qualifier: None };
     TableSpec {
-        description: words.description.clone(),
+        description: declaration.description.clone(),
         key: key.iter().map(part).collect(),
         columns: columns.iter().filter(|c| !key.contains(c)).map(column).collect(),
-        notes: notes(&words.columns),
+        notes: notes(&declaration.columns),
         undeclared: Some("none".into()),
         ..TableSpec::named(name)
     }
 }
 
-/// A CSV file as text.
-struct Sheet {
+/// The header and the records of a CSV file, as strings.
+struct CsvFile {
     columns: Vec<String>,
     /// Each with its line.
     records: Vec<(usize, Vec<String>)>,
 }
 
-impl Sheet {
+impl CsvFile {
     fn read(file: &str, text: &str) -> Result<Self, Problem> {
         let at = |line: usize, message: String| Problem { file: file.into(), line, column: 0, message };
         let mut reader = csv::ReaderBuilder::new().trim(csv::Trim::All).from_reader(text.as_bytes());
         let columns: Vec<String> = reader.headers().map_err(|e| at(1, fault(&e)))?.iter().map(str::to_owned).collect();
         if columns.iter().all(String::is_empty) {
-            return Err(at(1, "it is empty: its first line names the columns".into()));
+            return Err(at(1, "the file is empty: write the column names on its first line".into()));
         }
         let mut seen = BTreeSet::new();
         if let Some(twice) = columns.iter().find(|c| c.is_empty() || !seen.insert(c.as_str())) {
-            return Err(at(1, format!("column '{twice}' is there twice, or without a name")));
+            return Err(at(1, format!("column '{twice}' appears twice or has no name")));
         }
         // A record ends with its CR: the LF after it counts with the next one.
         let behind = u64::from(reader.position().line() == 1);
@@ -146,7 +147,7 @@ impl Sheet {
     }
 
     /// The declared type of each column, or else the narrowest that fits all its values.
-    fn types(&self, declared: &[ColumnWords]) -> Vec<ValueType> {
+    fn types(&self, declared: &[ColumnDeclaration]) -> Vec<ValueType> {
         const NARROW_FIRST: [ValueType; 5] = [ValueType::Int64, ValueType::Float64, ValueType::Bool, ValueType::Date, ValueType::Timestamp];
         let of = |(at, name): (usize, &String)| {
             let fits = |ty: &ValueType| {
@@ -173,7 +174,7 @@ impl Sheet {
             for ((name, ty), cell) in self.columns.iter().zip(types).zip(cells) {
                 match (cell.is_empty(), key.contains(name)) {
                     (true, true) => {
-                        return Err(at(format!("column '{name}' is part of the key and empty: name another key in a YAML file beside")));
+                        return Err(at(format!("column '{name}' is part of the key and empty: declare another key in the seed's YAML file")));
                     }
                     (true, false) => {}
                     (false, _) => {
@@ -184,7 +185,7 @@ impl Sheet {
             }
             if let Some(other) = lines.insert(places.iter().map(|p| cells[*p].as_str()).collect(), *line) {
                 return Err(at(format!(
-                    "the key ({}) is that of line {other}: remove one, or name a longer key in a YAML file beside",
+                    "the key ({}) duplicates that of line {other}: remove one, or declare a longer key in the seed's YAML file",
                     key.join(", ")
                 )));
             }
@@ -198,9 +199,9 @@ impl Sheet {
 fn fault(e: &csv::Error) -> String {
     match e.kind() {
         csv::ErrorKind::UnequalLengths { expected_len, len, .. } => {
-            format!("it is no CSV: {len} fields where the header has {expected_len}")
+            format!("invalid CSV: {len} fields where the header has {expected_len}")
         }
-        _ => format!("it is no CSV: {e}"),
+        _ => format!("invalid CSV: {e}"),
     }
 }
 
@@ -271,7 +272,7 @@ mod tests {
             ("a,b\n1,2\n1,3\n", None, "seeds/c.csv:3: ", "line 2"),
             ("a,b\n,3\n", None, "seeds/c.csv:2: ", "empty"),
             ("a,b\n1\n", None, "seeds/c.csv:2: ", "1 fields where the header has 2"),
-            ("a,b\r\n1,2\r\n3\r\n", None, "seeds/c.csv:3: ", "no CSV"),
+            ("a,b\r\n1,2\r\n3\r\n", None, "seeds/c.csv:3: ", "invalid CSV"),
             ("a,b\r\n1,2\r\n1,3\r\n", None, "seeds/c.csv:3: ", "line 2"),
             ("a,a\n", None, "seeds/c.csv:1: ", "twice"),
             ("", None, "seeds/c.csv:1: ", "empty"),

@@ -1,4 +1,6 @@
-//! Forms that several files share: one or more, and columns as a map or a list.
+//! Serde helpers for keys that accept several forms: one value or a list, a type or a map, and columns as a map or a list.
+//!
+//! Each deserializer has a companion function that returns its JSON Schema.
 
 use common::schema::DATA_FAMILY;
 use common::value::ValueType;
@@ -36,9 +38,9 @@ pub(super) fn one_or_more_schema<T: JsonSchema>(generator: &mut SchemaGenerator)
     json_schema!({ "oneOf": [one, { "type": "array", "items": one }] })
 }
 
-/// What is said of a column in `sources/` and `seeds/`: its type alone, or a map.
+/// A column as declared in `sources/` or `seeds/`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ColumnWords {
+pub struct ColumnDeclaration {
     /// Its name.
     pub name: String,
     /// Its type.
@@ -53,35 +55,35 @@ pub struct ColumnWords {
     pub qualifier: Option<String>,
 }
 
-/// [`ColumnWords`] without its name.
+/// The properties of one column of a source or a seed.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct ColumnBody {
-    /// Its name, in a list of columns.
+    /// The column's name. Required when `columns` is a list, and not allowed when it is a map.
     name: Option<String>,
-    /// Its type; none for a part of the key, which has its own.
+    /// The column's type. Omit it for a key part of a source, whose type is declared in `key`.
     #[serde(rename = "type")]
     ty: Option<ValueType>,
-    /// For people.
+    /// A description of the column, for documentation.
     description: Option<String>,
-    /// Privacy tags: what is made of the column hands them on.
+    /// Privacy tags. Derived columns that are computed from this column must repeat them or drop them with `untag`.
     #[serde(default)]
     tags: Vec<String>,
-    /// Its family; default `data`.
+    /// The column family of a source's column. Default: `data`.
     family: Option<String>,
-    /// Its qualifier for clients of the Bigtable API; default its name.
+    /// The column qualifier that Bigtable API clients use for a source's column. Default: the column's name.
     qualifier: Option<String>,
 }
 
 impl ColumnBody {
-    fn named<E: de::Error>(self, name: Option<String>) -> Result<ColumnWords, E> {
+    fn named<E: de::Error>(self, name: Option<String>) -> Result<ColumnDeclaration, E> {
         let Self { name: own, ty, description, tags, family, qualifier } = self;
         let name = match (name, own) {
             (Some(name), None) | (None, Some(name)) => name,
             (Some(name), Some(_)) => return Err(E::custom(format!("column '{name}' is named twice: leave `name` out"))),
             (None, None) => return Err(E::custom("a column of a list needs a name")),
         };
-        Ok(ColumnWords { name, ty, description, tags, family: family.unwrap_or_else(|| DATA_FAMILY.into()), qualifier })
+        Ok(ColumnDeclaration { name, ty, description, tags, family: family.unwrap_or_else(|| DATA_FAMILY.into()), qualifier })
     }
 }
 
@@ -127,10 +129,10 @@ pub(super) fn typed_schema<T: JsonSchema>(generator: &mut SchemaGenerator) -> Sc
 }
 
 /// A map of name to type or map, or a list of maps with names.
-pub(super) fn columns<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<ColumnWords>, D::Error> {
+pub(super) fn columns<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<ColumnDeclaration>, D::Error> {
     struct Columns;
     impl<'de> Visitor<'de> for Columns {
-        type Value = Vec<ColumnWords>;
+        type Value = Vec<ColumnDeclaration>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             f.write_str("a map of column name to type, or to a map, or a list of maps with names")

@@ -1,7 +1,7 @@
-//! `sources/*.yaml`: a table that applications write, as derived tables see it.
+//! Sources: `sources/*.yaml` declares a raw table that applications write and derived tables read.
 
 use super::problem::Problem;
-use super::serde_helpers::{self, ColumnWords};
+use super::serde_helpers::{self, ColumnDeclaration};
 use super::yaml;
 use common::schema::{ColumnNote, ColumnSpec, CompactionKind, FamilySpec, KeyPartSpec, TableSpec};
 use common::time::parse_duration;
@@ -10,48 +10,51 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A file of `sources/`.
+/// The declaration of a source: a raw table that applications write.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(title = "Source")]
-pub struct SourceWords {
-    /// `dataset.name`, lower case letters, digits and `_`.
+pub struct SourceFile {
+    /// The table's name, as `dataset.name`. Use lower-case letters, digits and `_`.
     name: String,
-    /// For people.
+    /// A description of the table, for documentation.
     description: Option<String>,
-    /// For people: who answers for it.
+    /// The person or team responsible for the table. `--select owner:NAME` matches it.
     owner: Option<String>,
-    /// For people: labels.
+    /// Labels for the table. `--select tag:NAME` matches them.
     #[serde(default)]
     tags: Vec<String>,
-    /// Typed key parts in order. Empty: row keys are raw bytes, as in Bigtable.
+    /// The typed parts of the row key, in order. If the list is empty, row keys are raw bytes, as in Bigtable.
     #[serde(default)]
     key: Vec<KeyPartSpec>,
-    /// Columns in order: `{price: float64}`, or `{email: {type: string, description: …, tags: [personal]}}`. Key parts may be described here too, without a type.
+    /// The columns in order, as `{price: float64}` or `{email: {type: string, description: …, tags: [personal]}}`. A key part may
+    /// also be listed, without a type, to describe or tag it.
     #[serde(default, deserialize_with = "serde_helpers::columns")]
     #[schemars(schema_with = "serde_helpers::columns_schema")]
-    columns: Vec<ColumnWords>,
-    /// Families by name; those that columns name are added with the default rule.
+    columns: Vec<ColumnDeclaration>,
+    /// Column families, by name. A family that only a column mentions is added with the default garbage collection rule.
     #[serde(default)]
     families: BTreeMap<String, FamilySpec>,
-    /// The key part or timestamp column that holds the event time, if there is one.
+    /// The key part or timestamp column that holds the event time.
     time_column: Option<String>,
-    /// The family that keeps undeclared attributes of a row as JSON, or `none` to refuse them.
+    /// The column family that stores a row's undeclared attributes as JSON, or `none` to reject them.
     undeclared: Option<String>,
-    /// Where in a JSON input row a key part or column is found: a dotted path.
+    /// Maps a key part or column to the dotted path of its value in a JSON input row.
     #[serde(default)]
     from: BTreeMap<String, String>,
-    /// How long after its event time a row may come and still be on time, for the watermark.
+    /// How long after its event time a row may arrive and still count as on time. The watermark trails the clock by this
+    /// duration.
     lateness: Option<String>,
-    /// How long it may be without a new row: past it the webhook is told, and a table that promises to be fresher is warned of.
+    /// The longest expected time without a new row. After it, an alert is sent to the webhook. A derived table that reads this
+    /// source and declares a shorter `freshness` gets a warning.
     freshness: Option<String>,
-    /// Refuses deletes and overwrites.
+    /// Rejects deletes and overwrites.
     #[serde(default)]
     append_only: bool,
-    /// Row-key prefixes, as key part values in key order, at which the new table is cut into tablets.
+    /// Row key prefixes at which a new table is pre-split into tablets. Each is a list of key part values, in key order.
     #[serde(default)]
     split_at: Vec<Vec<serde_json::Value>>,
-    /// How its SSTables are compacted; by default as suits the table.
+    /// The compaction strategy for the table's SSTables. Default: chosen to suit the table.
     compaction: Option<CompactionKind>,
 }
 
@@ -76,45 +79,45 @@ impl Source {
     /// # Errors
     /// What is wrong, with line and column.
     pub fn parse(file: &str, text: &str) -> Result<Self, Problem> {
-        let words: SourceWords = yaml::read(file, text)?;
+        let declaration: SourceFile = yaml::read(file, text)?;
         let at = |key: &str, message: String| Problem::at_key(file, text, key, message);
         let freshness =
-            words.freshness.as_deref().map(parse_duration).transpose().map_err(|e| at("freshness", format!("freshness: {e}")))?;
+            declaration.freshness.as_deref().map(parse_duration).transpose().map_err(|e| at("freshness", format!("freshness: {e}")))?;
         let mut columns = Vec::new();
-        for c in &words.columns {
-            let in_key = words.key.iter().any(|p| p.name == c.name);
+        for c in &declaration.columns {
+            let in_key = declaration.key.iter().any(|p| p.name == c.name);
             let wrong = |message: &str| Problem::at_path(file, text, &["columns", &c.name], format!("column '{}': {message}", c.name));
             match c.ty {
                 Some(ty) if !in_key => {
                     columns.push(ColumnSpec { name: c.name.clone(), ty, family: c.family.clone(), qualifier: c.qualifier.clone() })
                 }
-                Some(_) => return Err(wrong("a part of the key has its type there: leave it out here")),
+                Some(_) => return Err(wrong("the type of a key part is declared in key: remove it here")),
                 None if !in_key => return Err(wrong("it needs a type")),
                 None => {}
             }
         }
         let spec = TableSpec {
-            description: words.description,
-            key: words.key,
+            description: declaration.description,
+            key: declaration.key,
             columns,
-            notes: notes(&words.columns),
-            families: words.families,
-            time_column: words.time_column,
-            undeclared: words.undeclared,
-            from: words.from,
-            lateness: words.lateness,
-            append_only: words.append_only,
-            split_at: words.split_at,
-            compaction: words.compaction,
-            ..TableSpec::named(words.name)
+            notes: notes(&declaration.columns),
+            families: declaration.families,
+            time_column: declaration.time_column,
+            undeclared: declaration.undeclared,
+            from: declaration.from,
+            lateness: declaration.lateness,
+            append_only: declaration.append_only,
+            split_at: declaration.split_at,
+            compaction: declaration.compaction,
+            ..TableSpec::named(declaration.name)
         };
         spec.check().map_err(|e| Problem::at_key(file, text, about(&spec, &e.message), e.message))?;
-        Ok(Self { file: file.into(), spec, owner: words.owner, tags: words.tags, freshness })
+        Ok(Self { file: file.into(), spec, owner: declaration.owner, tags: declaration.tags, freshness })
     }
 }
 
 /// What is said of columns, where anything is.
-pub(super) fn notes(columns: &[ColumnWords]) -> BTreeMap<String, ColumnNote> {
+pub(super) fn notes(columns: &[ColumnDeclaration]) -> BTreeMap<String, ColumnNote> {
     let said = columns.iter().filter(|c| c.description.is_some() || !c.tags.is_empty());
     said.map(|c| (c.name.clone(), ColumnNote { description: c.description.clone(), tags: c.tags.clone() })).collect()
 }
@@ -166,7 +169,7 @@ freshness: 6h
             ("owner", "ownr", "3:1", "did you mean 'owner'"),
             ("type: string", "typ: string", "7:11", "did you mean 'type'"),
             ("type: string", "type: strin", "7:", "did you mean 'string'"),
-            ("{description: the", "{type: string, description: the", "6:3", "leave it out here"),
+            ("{description: the", "{type: string, description: the", "6:3", "remove it here"),
             ("type: string, ", "", "7:3", "needs a type"),
             ("6h", "soon", "10:1", "freshness"),
             ("1h", "soon", "9:1", "lateness"),

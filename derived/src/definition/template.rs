@@ -1,8 +1,10 @@
-//! Templates in SQL: variables and macros, rendered when a project is compiled.
+//! Jinja templating for SQL: renders variables and macros when a project is compiled.
 //!
-//! `{{ var.name }}` is a variable of `stele.yaml`; files of `macros/` are imported by their name
-//! (`{% from "sessions.jinja" import gap %}`). Window ends and the run time are not known yet: they are
-//! opaque and render to placeholders of SQL, in which their arithmetic belongs.
+//! `{{ var.name }}` is a variable from `stele.yaml`. Files in `macros/` are imported by name, as in `{% from "sessions.jinja"
+//! import gap %}`.
+//!
+//! The window bounds and the run time are unknown at compile time. They are opaque values that render to SQL placeholders, so
+//! arithmetic on them must be written in SQL.
 
 mod limits;
 
@@ -99,7 +101,7 @@ impl Renderer {
         }
         check_tags(origin, text)?;
         let mut output = limits::Output::default();
-        let template = self.env.template_from_named_str(MAIN, text).map_err(|e| self.fault(origin, &e))?;
+        let template = self.env.template_from_named_str(MAIN_TEMPLATE, text).map_err(|e| self.fault(origin, &e))?;
         template.render_captured_to(&self.context, &mut output).map_err(|e| self.fault(origin, &e))?;
         let rendered = output.into_string();
         check_placeholders(origin, &rendered)?;
@@ -113,14 +115,14 @@ impl Renderer {
             return problem.clone();
         }
         match error.name() {
-            Some(name) if name != MAIN => problem(Origin { file: &format!("macros/{name}"), lines_before: 0 }, error),
+            Some(name) if name != MAIN_TEMPLATE => problem(Origin { file: &format!("macros/{name}"), lines_before: 0 }, error),
             _ => problem(origin, error),
         }
     }
 }
 
-/// The name of the rendered text; no macro file is called so, as it is no file name.
-const MAIN: &str = "<sql>";
+/// The template name of the SQL being rendered. It is not a file name, so it cannot collide with a macro file.
+const MAIN_TEMPLATE: &str = "<sql>";
 
 fn problem(origin: Origin<'_>, error: &minijinja::Error) -> Problem {
     let mut message = error.detail().map_or_else(|| error.kind().to_string(), str::to_owned);

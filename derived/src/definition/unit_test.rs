@@ -1,4 +1,4 @@
-//! `tests/*.yaml`: rows in, rows out, for one derived table.
+//! Unit tests: `tests/*.yaml` gives the input rows and the expected output rows of one derived table.
 
 use super::problem::Problem;
 use super::yaml;
@@ -11,36 +11,36 @@ use std::collections::BTreeMap;
 /// A row as a JSON object; what it leaves out is null.
 pub type FixtureRow = Map<String, Value>;
 
-/// A file of `tests/`.
+/// A unit test of one derived table: fixed input rows and the expected output.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(title = "Test")]
 pub struct UnitTestFile {
-    /// The derived table, `dataset.name`.
+    /// The derived table to test, as `dataset.name`.
     pub table: String,
-    /// For people: what is shown.
+    /// A description of what the test checks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
-    /// The times to compute; default: all of them.
+    /// The time range to compute. Default: all windows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub window: Option<TestWindow>,
-    /// Rows of inputs, by table; an input that is left out is empty.
+    /// The input rows, by table name. An omitted input has no rows, unless it is a seed.
     #[serde(default)]
     pub inputs: BTreeMap<String, Vec<FixtureRow>>,
-    /// The rows that come out, in any order.
+    /// The expected output rows, in any order.
     pub expect: Vec<FixtureRow>,
-    /// Only the columns that expected rows name are compared.
+    /// Compares only the columns that appear in `expect`.
     #[serde(default, skip_serializing_if = "is_false")]
     pub partial: bool,
 }
 
-/// A range of times.
+/// The time range that a unit test computes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TestWindow {
-    /// A date or an RFC 3339 time, at which a window begins.
+    /// The inclusive start, as a date or an RFC 3339 time. It must be the start of a window.
     pub start: String,
-    /// Exclusive, at which a window ends; default: the end of the window that begins at `start`.
+    /// The exclusive end. It must be the end of a window. Default: the end of the window that begins at `start`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub end: Option<String>,
 }
@@ -78,7 +78,7 @@ impl UnitTest {
         if let Some((start, Some(end))) = window
             && end <= start
         {
-            return Err(Problem::at_path(file, text, &["window", "end"], "window.end: it does not lie after window.start"));
+            return Err(Problem::at_path(file, text, &["window", "end"], "window.end: it must be after window.start"));
         }
         Ok(Self { file: file.into(), words, window })
     }

@@ -1,7 +1,7 @@
-//! Keys of a definition that have a meaning and no effect yet: an error, never ignored.
+//! Unsupported definition keys. A recognized key that has no effect is an error with a hint, and is never ignored.
 
-/// The key's fault, if it is known and not built.
-pub(super) fn not_built(key: &str) -> Option<&'static str> {
+/// The error message for a key that is recognized but not supported.
+pub(super) fn unsupported_key(key: &str) -> Option<&'static str> {
     Some(match key {
         "access" | "masking" | "exports" | "mask" => "privacy rules are not enforced yet: leave the key out and do not rely on it",
         "references" => "write it below a column, as in columns: {user_id: {tests: [{references: {table: core.users}}]}}",

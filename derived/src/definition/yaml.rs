@@ -1,25 +1,27 @@
-//! YAML files of a project: read strictly, and what is wrong with its place.
+//! Strict YAML reader for project and settings files: text in, a typed value or a [`Problem`] with its line and column out.
+//!
+//! [`read`] deserializes a file, [`check_size`] bounds its expansion, and [`Places`] finds the position of a key.
 
 mod size;
 
+pub use super::positions::Places;
+pub use size::check_size;
+
+use super::positions::DuplicateKey;
 use super::problem::Problem;
-use saphyr_parser::{Event, Parser};
 use serde::de::DeserializeOwned;
 use serde_path_to_error::{Segment, Track};
 use serde_yaml_ng::with::singleton_map_recursive;
 use serde_yaml_ng::{Mapping, Value};
-pub use size::check_size;
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
 
-/// Names that are this alike are taken for one another.
-const ALIKE: f64 = 0.75;
+/// The lowest Jaro-Winkler similarity at which a name is suggested for a misspelled one.
+const MIN_SIMILARITY: f64 = 0.75;
 
-/// Reads a file as `T`, whose maps refuse unknown keys.
+/// Deserializes `text` as `T`. An empty file is an empty map. `file` names the file in errors.
 ///
 /// # Errors
-/// What is wrong, at the line and column of the key or value that it is about; for an unknown name with the known ones.
-pub(crate) fn read<T: DeserializeOwned>(file: &str, text: &str) -> Result<T, Problem> {
+/// The problem, at the line and column of the offending key or value. For an unknown name, it lists the valid ones.
+pub fn read<T: DeserializeOwned>(file: &str, text: &str) -> Result<T, Problem> {
     let value = parse(file, text)?;
     // An empty file, or one of comments alone, is a map without keys.
     let value = if value.is_null() { Value::Mapping(Mapping::new()) } else { value };
@@ -55,7 +57,7 @@ pub(crate) fn of_syntax(file: &str, text: &str, error: &serde_yaml_ng::Error) ->
     let at = |(line, column), message: String| Problem { file: file.into(), line, column, message };
     let said = error.to_string();
     if said.contains("duplicate entry")
-        && let Some(Twice { key, first, again }) = Places::of(text).twice
+        && let Some(DuplicateKey { key, first, again }) = Places::of(text).duplicate
     {
         return at(again, format!("'{key}' is there twice, first in line {}: remove one", first.0));
     }
@@ -71,7 +73,7 @@ pub(crate) fn of_syntax(file: &str, text: &str, error: &serde_yaml_ng::Error) ->
 }
 
 fn fault(file: &str, text: &str, mut path: Vec<String>, message: &str) -> Problem {
-    let unknown = Unknown::of(message);
+    let unknown = UnknownName::of(message);
     if let Some(unknown) = &unknown
         && path.last() != Some(&unknown.name)
     {
@@ -86,15 +88,15 @@ fn fault(file: &str, text: &str, mut path: Vec<String>, message: &str) -> Proble
     Problem { file: file.into(), line, column, message }
 }
 
-/// A name that a map or a choice does not have.
-struct Unknown {
+/// An unknown map key or enum variant, with the valid names.
+struct UnknownName {
     /// `key` or `choice`.
     what: &'static str,
     name: String,
     known: Vec<String>,
 }
 
-impl Unknown {
+impl UnknownName {
     /// From serde's sentence: "unknown field `a`, expected one of `b`, `c`".
     fn of(message: &str) -> Option<Self> {
         let what = [("unknown field `", "key"), ("unknown variant `", "choice")];
@@ -108,7 +110,7 @@ impl Unknown {
         let Self { what, name, known } = self;
         let meant = nearest(name, known.iter().map(String::as_str)).map_or_else(String::new, |n| format!(": did you mean '{n}'?"));
         match known.is_empty() {
-            true => format!("unknown {what} '{name}': none is known here"),
+            true => format!("unknown {what} '{name}': none is allowed here"),
             false => format!("unknown {what} '{name}'{meant} (there are {})", known.join(", ")),
         }
     }
@@ -117,106 +119,13 @@ impl Unknown {
 /// The name that was probably meant.
 pub(crate) fn nearest<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let alike = names.map(|n| (strsim::jaro_winkler(n, name), n));
-    alike.filter(|(score, _)| *score >= ALIKE).max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, n)| n)
-}
-
-/// Line and column, from 1, of keys and items of a YAML text by their path.
-#[derive(Debug, Default)]
-pub(crate) struct Places {
-    places: HashMap<Vec<String>, (usize, usize)>,
-    /// The first key that its map has already.
-    twice: Option<Twice>,
-}
-
-/// A key that a map has twice, and where.
-#[derive(Debug)]
-struct Twice {
-    key: String,
-    first: (usize, usize),
-    again: (usize, usize),
-}
-
-/// Where in a document the parser is.
-enum Frame {
-    /// In a sequence, before its item of this number.
-    Sequence(usize),
-    /// In a mapping, before a key.
-    Key,
-    /// In a mapping, before the value of this key.
-    Value(String),
-}
-
-impl Places {
-    /// Those of a text; of one that does not parse, those before what is wrong.
-    pub fn of(text: &str) -> Self {
-        let (mut places, mut frames) = (Self::default(), Vec::new());
-        for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
-            let at = (span.start.line(), span.start.col() + 1);
-            places.step(&mut frames, &event, at);
-        }
-        places
-    }
-
-    fn step(&mut self, frames: &mut Vec<Frame>, event: &Event<'_>, at: (usize, usize)) {
-        match event {
-            Event::Scalar(text, ..) if matches!(frames.last(), Some(Frame::Key)) => {
-                frames.pop();
-                frames.push(Frame::Value(text.to_string()));
-                match self.places.entry(path(frames)) {
-                    Entry::Vacant(free) => _ = free.insert(at),
-                    Entry::Occupied(first) if self.twice.is_none() => {
-                        self.twice = Some(Twice { key: text.to_string(), first: *first.get(), again: at });
-                    }
-                    Entry::Occupied(_) => {}
-                }
-            }
-            Event::Scalar(..) | Event::Alias(_) => {
-                self.places.entry(path(frames)).or_insert(at);
-                next(frames);
-            }
-            Event::MappingStart(..) => {
-                self.places.entry(path(frames)).or_insert(at);
-                frames.push(Frame::Key);
-            }
-            Event::SequenceStart(..) => {
-                self.places.entry(path(frames)).or_insert(at);
-                frames.push(Frame::Sequence(0));
-            }
-            Event::MappingEnd | Event::SequenceEnd => {
-                frames.pop();
-                next(frames);
-            }
-            _ => {}
-        }
-    }
-
-    /// The place of the deepest part of a path that is there.
-    pub fn nearest(&self, path: &[String]) -> Option<(usize, usize)> {
-        (1..=path.len()).rev().find_map(|n| self.places.get(&path[..n])).copied()
-    }
-}
-
-fn path(frames: &[Frame]) -> Vec<String> {
-    let name = |frame: &Frame| match frame {
-        Frame::Sequence(n) => Some(n.to_string()),
-        Frame::Value(key) => Some(key.clone()),
-        Frame::Key => None,
-    };
-    frames.iter().filter_map(name).collect()
-}
-
-/// A value has ended.
-fn next(frames: &mut [Frame]) {
-    match frames.last_mut() {
-        Some(Frame::Sequence(n)) => *n += 1,
-        Some(frame @ Frame::Value(_)) => *frame = Frame::Key,
-        _ => {}
-    }
+    alike.filter(|(score, _)| *score >= MIN_SIMILARITY).max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, n)| n)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::HashMap;
 
     fn place(text: &str, path: &[&str]) -> Option<(usize, usize)> {
         Places::of(text).nearest(&path.iter().map(|p| (*p).to_owned()).collect::<Vec<_>>())

@@ -1,4 +1,4 @@
-//! Environments of somebody's choice: how they read production, and when they may take its place.
+//! Development environments: how they read production's tables, and the preconditions for promotion and rollback.
 
 use crate::artifact::Artifact;
 use crate::due::frozen;
@@ -83,7 +83,7 @@ pub fn check_rollback(catalog: &Catalog, members: &[&Definition]) -> Result<()> 
         let Some(serving) = catalog.definition(&name).filter(|serving| serving.table == member.table) else { continue };
         if let Some((_, until)) = kept(member)?.subtract(&kept(serving)?).ranges().last() {
             return Err(Error::refused(format!(
-                "'{name}' had rows of an earlier definition before {until}, which were computed anew since: apply its old files instead"
+                "'{name}' had rows of an earlier definition before {until}, which have since been recomputed: apply its old files instead"
             )));
         }
     }

@@ -1,4 +1,9 @@
-//! TODO-DOC
+//! Change planning: compares a compiled project with the catalog. The `runner` crate applies the result.
+//!
+//! - [`plan`]: classifies each change and decides where its table is built.
+//! - [`selected_subgraph`]: restricts a project to a `--select` expression.
+//! - [`partial_apply`]: removes the plan entries that broken definitions block.
+//! - [`dev_environment`]: input modes of development environments, and checks before promotion and rollback.
 
 pub mod dev_environment;
 pub mod partial_apply;

@@ -1,14 +1,16 @@
-//! What of a plan can be carried out although some definitions are wrong: a broken file holds up what reads it, and nothing else.
+//! Partial apply: reduces a plan to the part that is safe to apply although some definitions are broken.
+//!
+//! A broken definition blocks its dependents, and breaking changes to the tables that it reads. Unrelated changes proceed.
 
 use super::plan::{Change, Plan};
 use crate::artifact::Artifact;
 use protocol::catalog::Catalog;
 use std::collections::BTreeSet;
 
-/// Takes out of a plan what has to wait for wrong definitions: what reads them, and tables that would lose columns, or the name,
-/// which they, as they serve now, may read.
+/// Removes the entries that must wait for broken definitions. These are their dependents, and tables that would lose a column or
+/// a name that a blocked table's deployed version may read.
 ///
-/// Where something else than definitions is wrong, or something is to be retired, all of it has to wait.
+/// If the plan has any other problem, or removes anything, all of its changes are dropped.
 pub fn hold_back(plan: &mut Plan, catalog: &Catalog) {
     let failed = plan.entries.iter().filter(|e| e.change == Change::Failed).count();
     if plan.problems.len() != failed || !plan.remove.is_empty() {

@@ -1,8 +1,13 @@
-//! What applying a compiled project would change in an environment of a cluster.
+//! Change plans: a compiled project and the catalog in, the changes that an apply would make to one environment out.
 //!
-//! A definition whose table keeps its form is changed in its place: its windows are computed anew one by one. One whose table gets
-//! another form is built beside what serves, in the environment [`NEXT`], together with the changed definitions that read it, and
-//! takes its place when it has caught up.
+//! If a table's schema stays the same, it is changed in place and its windows are recomputed one by one. Otherwise a new table is
+//! built in the environment [`NEXT`], together with the changed definitions that read it. It replaces the serving table once it
+//! has caught up (a blue-green deployment).
+//!
+//! - `sources`, `seeds`: changes to raw tables.
+//! - `frozen`: windows that are not recomputed.
+//! - `sample`: environments that compute only recent windows.
+//! - `widening`: added columns that need no full rebuild.
 
 mod frozen;
 mod sample;
@@ -15,7 +20,7 @@ pub(crate) use sources::loses_tag;
 
 use crate::analysis::graph;
 use crate::artifact::retained_history::Frozen;
-use crate::artifact::{Artifact, Trial};
+use crate::artifact::{Artifact, DevState};
 use crate::definition::problem::Problem;
 use crate::project::{Compiled, NodeState};
 use common::ids::TableId;
@@ -158,7 +163,7 @@ pub struct Plan {
     pub put: Vec<Put>,
     /// Names of definitions to remove, and of seeds that the environment is not to have for itself any more, its mark included.
     pub remove: Vec<String>,
-    /// What is wrong with the project; if anything is, only what [`hold_back`](super::partial_apply::hold_back) leaves may be applied.
+    /// What is wrong with the project; if anything is, only what [`super::partial_apply::hold_back`] leaves may be applied.
     pub problems: Vec<Problem>,
 }
 
@@ -166,7 +171,7 @@ pub struct Plan {
 ///
 /// # Errors
 /// `Internal` if an artifact does not encode.
-pub fn plan(compiled: &Compiled, catalog: &Catalog, wanted: PlanOptions<'_>) -> Result<Plan> {
+pub fn plan(compiled: &Compiled, catalog: &Catalog, options: PlanOptions<'_>) -> Result<Plan> {
     let mut plan = Plan {
         base: catalog.definitions_version,
         entries: Vec::new(),
@@ -176,27 +181,27 @@ pub fn plan(compiled: &Compiled, catalog: &Catalog, wanted: PlanOptions<'_>) -> 
         remove: Vec::new(),
         problems: compiled.problems().cloned().collect(),
     };
-    if wanted.environment.is_empty() {
+    if options.environment.is_empty() {
         plan.create.extend(compiled.seeds.iter().map(|s| &s.spec).filter(|s| catalog.table(&s.name).is_none()).cloned());
     }
-    sources::place(compiled, catalog, wanted, &mut plan);
+    sources::place(compiled, catalog, options, &mut plan);
     let defined = compiled.nodes.iter().map(|node| node.name.as_str()).collect();
-    let beside = seeds::apart(compiled, catalog, wanted, &mut plan.remove);
+    let beside = seeds::apart(compiled, catalog, options, &mut plan.remove);
     let production = catalog.definitions.values().filter(|d| d.environment().is_empty());
     let base = production.map(|d| d.applied_at).max().unwrap_or_default();
-    let sample = wanted.sample_from.map(|from| Sample::of(compiled, from)).unwrap_or_default();
-    let mut placing = Placing { catalog, wanted, defined, beside, base, sample };
+    let sample = options.sample_from.map(|from| Sample::of(compiled, from)).unwrap_or_default();
+    let mut builder = PlanBuilder { catalog, options, defined, beside, base, sample };
     for node in &compiled.nodes {
         let mut entry = Entry::of(&node.name, &node.file);
         match &node.state {
-            NodeState::Compiled(artifact) => placing.place(artifact, &mut entry, &mut plan)?,
+            NodeState::Compiled(artifact) => builder.place(artifact, &mut entry, &mut plan)?,
             NodeState::Failed(_) => entry.change = Change::Failed,
             NodeState::Blocked(by) => (entry.change, entry.blocked_by) = (Change::Blocked, by.clone()),
         }
         plan.entries.push(entry);
     }
-    placing.prune(compiled, &mut plan);
-    tell_affected(&mut plan, catalog);
+    builder.prune(compiled, &mut plan);
+    fill_affected(&mut plan, catalog);
     Ok(plan)
 }
 
@@ -221,32 +226,32 @@ impl Entry {
     }
 }
 
-/// Decides where each definition is built, inputs first.
-struct Placing<'a> {
+/// Decides where each definition is built, in dependency order.
+struct PlanBuilder<'a> {
     catalog: &'a Catalog,
-    wanted: PlanOptions<'a>,
+    options: PlanOptions<'a>,
     /// Names that the project has definitions of.
     defined: BTreeSet<&'a str>,
     /// Names of definitions that are not built in the place of what serves, and of seeds that differ there.
     beside: BTreeSet<String>,
-    /// See [`Trial::base`].
+    /// See [`DevState::base`].
     base: Micros,
     sample: Sample,
 }
 
-impl Placing<'_> {
+impl PlanBuilder<'_> {
     fn place(&mut self, artifact: &Artifact, entry: &mut Entry, plan: &mut Plan) -> Result<()> {
         let renamed = self.renamed(artifact);
         entry.renamed_from = renamed.map(|old| old.name.clone());
         let serving = self.catalog.definition(&artifact.name).or(renamed);
-        let aside = self.wanted.aside();
+        let aside = self.options.aside();
         let name_aside = name_in(aside, &artifact.name);
         let built = self.catalog.definition(&name_aside);
         self.compare(artifact, serving, entry);
-        let stay = self.staying(artifact, (serving, built), entry, &mut plan.problems);
+        let stay = self.retention(artifact, (serving, built), entry, &mut plan.problems);
         let artifact = &Artifact { earlier: stay.earlier, ..artifact.clone() };
         let document = artifact.to_document()?;
-        if entry.change == Change::Unchanged && serving.is_some_and(|serving| !says_the_same(serving, &document)) {
+        if entry.change == Change::Unchanged && serving.is_some_and(|serving| !has_same_document(serving, &document)) {
             entry.change = Change::Metadata;
         }
         entry.inputs = artifact.inputs.iter().map(|i| i.name.clone()).collect();
@@ -279,18 +284,18 @@ impl Placing<'_> {
     }
 
     /// What it is to remember of production; `None` for production itself.
-    fn trial(&self, artifact: &Artifact) -> Option<Trial> {
+    fn trial(&self, artifact: &Artifact) -> Option<DevState> {
         let is_read = |id: TableId| self.catalog.table_by_id(id).is_some_and(|table| artifact.input(&table.name).is_some());
-        let fixed = self.wanted.fixed.iter().filter(|(id, _)| is_read(*id)).cloned().collect();
-        let drops_frozen = self.wanted.frozen == Some(Frozen::Drop);
+        let fixed = self.options.fixed.iter().filter(|(id, _)| is_read(*id)).cloned().collect();
+        let drops_frozen = self.options.frozen == Some(Frozen::Drop);
         let sample_from = self.sample.from(artifact);
-        (!self.wanted.environment.is_empty()).then_some(Trial { base: self.base, fixed, drops_frozen, sample_from })
+        (!self.options.environment.is_empty()).then_some(DevState { base: self.base, fixed, drops_frozen, sample_from })
     }
 
     /// Whether a definition is built beside what serves.
     fn is_beside(&self, artifact: &Artifact, entry: &Entry, dropped: bool) -> bool {
         let reads_beside = artifact.inputs.iter().any(|i| self.beside.contains(&i.name));
-        match self.wanted.environment {
+        match self.options.environment {
             "" => {
                 dropped
                     || matches!(entry.change, Change::Breaking | Change::Additive)
@@ -304,7 +309,7 @@ impl Placing<'_> {
     /// one whose old name has a definition still, or again: that one goes on with the table.
     fn renamed(&self, artifact: &Artifact) -> Option<&Definition> {
         let old = artifact.renamed_from.as_ref().filter(|old| !self.defined.contains(old.as_str()))?;
-        let may = self.wanted.environment.is_empty() && self.catalog.definition(&artifact.name).is_none();
+        let may = self.options.environment.is_empty() && self.catalog.definition(&artifact.name).is_none();
         let old = self.catalog.definition(old).filter(|_| may)?;
         let table = self.catalog.table_by_id(old.table)?;
         table.spec.fits(&TableSpec { name: table.name.clone(), ..artifact.spec.clone() }).then_some(old)
@@ -330,16 +335,16 @@ impl Placing<'_> {
     /// Windows that have been published, and so are computed anew.
     fn windows(&self, artifact: &Artifact, serving: &Definition) -> u64 {
         let Some(published) = self.catalog.published(serving.table) else { return 0 };
-        let wanted = published.windows.intersect(&RangeSet::of(self.sample.from(artifact).unwrap_or(Micros::MIN), Micros::MAX));
+        let sampled = published.windows.intersect(&RangeSet::of(self.sample.from(artifact).unwrap_or(Micros::MIN), Micros::MAX));
         match &artifact.window {
-            Some(w) => wanted.ranges().iter().map(|(start, end)| w.windows.count(*start, *end)).sum(),
+            Some(w) => sampled.ranges().iter().map(|(start, end)| w.windows.count(*start, *end)).sum(),
             None => u64::from(published.version.0 > 0),
         }
     }
 
     fn prune(&self, compiled: &Compiled, plan: &mut Plan) {
-        let environment = self.wanted.environment;
-        if !self.wanted.prune {
+        let environment = self.options.environment;
+        if !self.options.prune {
             return;
         }
         let mut kept: BTreeSet<_> = compiled.nodes.iter().map(|n| name_in(environment, &n.name)).collect();
@@ -352,8 +357,8 @@ impl Placing<'_> {
     }
 }
 
-/// Whether a definition that serves has this document, but for what it remembers of the environment that it has come from.
-fn says_the_same(serving: &Definition, document: &str) -> bool {
+/// Whether the deployed definition has this document, ignoring its [`DevState`].
+fn has_same_document(serving: &Definition, document: &str) -> bool {
     let plain = || Artifact { trial: None, ..Artifact::from_document(&serving.document).ok()? }.to_document().ok();
     serving.document == document || plain().as_deref() == Some(document)
 }
@@ -362,7 +367,7 @@ fn says_the_same(serving: &Definition, document: &str) -> bool {
 fn revised(serving: &Definition, artifact: &Artifact) -> Vec<String> {
     let old = (!artifact.functions.is_empty()).then(|| Artifact::from_document(&serving.document).ok()).flatten();
     let is_other = |(name, version): &(&String, &u32)| old.as_ref().is_some_and(|old| old.functions.get(*name) != Some(version));
-    artifact.functions.iter().filter(is_other).map(|(name, _)| format!("{name}() gives other results since an upgrade")).collect()
+    artifact.functions.iter().filter(is_other).map(|(name, _)| format!("{name}() returns different results since an upgrade")).collect()
 }
 
 /// How a table of another form differs: it only gets more columns, or more than that.
@@ -383,8 +388,8 @@ fn columns(spec: &TableSpec) -> Vec<(String, String)> {
     parts.chain(spec.columns.iter().map(|c| (c.name.clone(), format!("{c:?}")))).collect()
 }
 
-/// Notes who reads, through others too, what changes its rows.
-fn tell_affected(plan: &mut Plan, catalog: &Catalog) {
+/// Fills [`Entry::affects`] with the transitive dependents of each table whose rows change.
+fn fill_affected(plan: &mut Plan, catalog: &Catalog) {
     let mut reads: Vec<(String, Vec<String>)> = plan.entries.iter().map(|e| (e.name.clone(), e.inputs.clone())).collect();
     let known: BTreeSet<_> = reads.iter().map(|(name, _)| name.clone()).collect();
     let others = catalog.definitions.values().filter(|d| d.environment().is_empty() && !known.contains(&d.name));
@@ -404,14 +409,15 @@ fn tell_affected(plan: &mut Plan, catalog: &Catalog) {
 }
 
 impl Plan {
-    /// Calls breaking what gets more columns, if `keeps_rows` does not say of the old definition and the new one that all else stays.
+    /// Reclassifies an additive change as breaking, unless `keeps_rows(old, new)` confirms that the existing columns keep their
+    /// rows.
     pub fn doubt_additions(&mut self, compiled: &Compiled, catalog: &Catalog, keeps_rows: impl Fn(&Artifact, &Artifact) -> bool) {
         for entry in self.entries.iter_mut().filter(|entry| entry.change == Change::Additive) {
             let old = catalog.definition(&entry.name).and_then(|serving| Artifact::from_document(&serving.document).ok());
             if !old.zip(compiled.artifacts().find(|new| new.name == entry.name)).is_some_and(|(old, new)| keeps_rows(&old, new)) {
                 entry.change = Change::Breaking;
                 self.put.iter_mut().filter(|put| put.artifact.name == entry.name).for_each(|put| put.widens = false);
-                entry.warnings.push("beside the new columns, its rows may be others".into());
+                entry.warnings.push("its rows may change, in addition to the new columns".into());
             }
         }
     }

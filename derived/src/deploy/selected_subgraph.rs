@@ -1,4 +1,4 @@
-//! A compiled project, cut down to what somebody has chosen of it.
+//! Selected subgraph: restricts a compiled project to the tables that `--select` matches and the raw tables that they need.
 
 use super::plan::{Change, Entry, Plan, PlanOptions, loses_tag, plan};
 use crate::artifact::Artifact;
@@ -17,8 +17,8 @@ use std::collections::BTreeSet;
 ///
 /// # Errors
 /// `InvalidArgument`, quoting the term that chooses nothing; as [`plan`].
-pub fn only(compiled: &Compiled, catalog: &Catalog, wanted: PlanOptions<'_>, select: &Selection, seeds: &[String]) -> Result<Compiled> {
-    let Plan { entries, create, change, .. } = plan(compiled, catalog, wanted)?;
+pub fn only(compiled: &Compiled, catalog: &Catalog, options: PlanOptions<'_>, select: &Selection, seeds: &[String]) -> Result<Compiled> {
+    let Plan { entries, create, change, .. } = plan(compiled, catalog, options)?;
     let differs = |e: &&Entry| !matches!(e.change, Change::Unchanged | Change::Affected);
     let sources = create.iter().chain(change.iter().map(|change| &change.spec)).map(|spec| &spec.name);
     let changed = entries.iter().filter(differs).map(|e| &e.name).chain(seeds).chain(sources).cloned().collect();

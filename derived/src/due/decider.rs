@@ -1,12 +1,12 @@
 //! Decisions that are kept from one snapshot of facts to the next, so that only what changed is decided anew.
 
-use super::{Decision, Facts, State, table};
+use super::{Decision, Facts, TableState, table};
 use crate::analysis::graph;
 use common::time::TimeRange;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What deciding on a table has altered.
-struct Outcome {
+/// Which results changed when a table was re-evaluated.
+struct Changed {
     decision: bool,
     /// Descendants see the table otherwise.
     state: bool,
@@ -30,11 +30,11 @@ fn put<T: PartialEq>(all: &mut BTreeMap<String, T>, name: &str, new: Option<T>) 
 pub struct Decider {
     /// Names, ancestors first.
     order: Vec<String>,
-    places: BTreeMap<String, usize>,
+    positions: BTreeMap<String, usize>,
     /// Who reads each, by place: always later ones.
     readers: Vec<Vec<usize>>,
     decisions: BTreeMap<String, Decision>,
-    states: BTreeMap<String, State>,
+    states: BTreeMap<String, TableState>,
     /// By place: when the decision is the same, as long as nothing but time goes on.
     holds: Vec<TimeRange>,
 }
@@ -44,11 +44,11 @@ impl Decider {
     pub fn decide_all(&mut self, facts: &Facts<'_>) {
         let inputs = facts.artifacts.values().map(|a| (a.name.as_str(), a.inputs.iter().map(|i| i.name.as_str())));
         self.order = graph::order(inputs).into_iter().map(str::to_owned).collect();
-        self.places = self.order.iter().enumerate().map(|(at, name)| (name.clone(), at)).collect();
+        self.positions = self.order.iter().enumerate().map(|(at, name)| (name.clone(), at)).collect();
         self.readers = vec![Vec::new(); self.order.len()];
         for (at, name) in self.order.iter().enumerate() {
             let inputs = facts.artifacts.get(name).into_iter().flat_map(|a| &a.inputs).filter(|i| i.name != *name);
-            let before: BTreeSet<usize> = inputs.filter_map(|i| self.places.get(&i.name).copied()).collect();
+            let before: BTreeSet<usize> = inputs.filter_map(|i| self.positions.get(&i.name).copied()).collect();
             before.into_iter().for_each(|input| self.readers[input].push(at));
         }
         (self.decisions, self.states) = (BTreeMap::new(), BTreeMap::new());
@@ -61,20 +61,20 @@ impl Decider {
     /// Decides anew on these tables and on those that read what now stands otherwise; the names of those whose decision is another
     /// one. Tables that no definition makes are passed over.
     pub fn decide(&mut self, facts: &Facts<'_>, changed: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<String> {
-        let left = changed.into_iter().filter_map(|name| self.places.get(name.as_ref()).copied()).collect();
-        self.decide_places(facts, left)
+        let left = changed.into_iter().filter_map(|name| self.positions.get(name.as_ref()).copied()).collect();
+        self.decide_positions(facts, left)
     }
 
     /// As [`Self::decide`] on every table for which another time may mean something, failures included.
     pub fn decide_again(&mut self, facts: &Facts<'_>) -> Vec<String> {
         let passed = (0..self.order.len()).filter(|at| !self.holds[*at].contains(facts.now)).collect();
-        self.decide_places(facts, passed)
+        self.decide_positions(facts, passed)
     }
 
-    fn decide_places(&mut self, facts: &Facts<'_>, mut left: BTreeSet<usize>) -> Vec<String> {
+    fn decide_positions(&mut self, facts: &Facts<'_>, mut left: BTreeSet<usize>) -> Vec<String> {
         let mut others = Vec::new();
         while let Some(at) = left.pop_first() {
-            let Outcome { decision, state } = self.decide_one(facts, at);
+            let Changed { decision, state } = self.decide_one(facts, at);
             if state {
                 left.extend(&self.readers[at]);
             }
@@ -85,13 +85,13 @@ impl Decider {
         others
     }
 
-    fn decide_one(&mut self, facts: &Facts<'_>, at: usize) -> Outcome {
+    fn decide_one(&mut self, facts: &Facts<'_>, at: usize) -> Changed {
         let name = &self.order[at];
         let artifact = facts.artifacts.get(name);
         self.holds[at] = artifact.map_or(TimeRange::ALL, |artifact| table::holds(facts, artifact));
         let decided = artifact.and_then(|artifact| table::decide(facts, artifact, &self.states));
         let (decision, state) = decided.unzip();
-        Outcome { decision: put(&mut self.decisions, name, decision), state: put(&mut self.states, name, state) }
+        Changed { decision: put(&mut self.decisions, name, decision), state: put(&mut self.states, name, state) }
     }
 
     /// The decision on one table.
@@ -108,7 +108,7 @@ impl Decider {
     /// Some of the decisions, ancestors first.
     pub fn ancestors_first(&self, wanted: impl Fn(&Decision) -> bool) -> Vec<&Decision> {
         let mut found: Vec<_> = self.decisions().filter(|decision| wanted(decision)).collect();
-        found.sort_by_cached_key(|decision| self.places.get(&decision.table));
+        found.sort_by_cached_key(|decision| self.positions.get(&decision.table));
         found
     }
 

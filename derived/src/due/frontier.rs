@@ -1,11 +1,16 @@
-//! How far tables have followed their inputs while rows keep coming.
+//! Progress tracking with frontiers: how far each table has caught up with its inputs under continuous writes.
 //!
-//! Under a steady stream a table is due again whenever it has run, and readers that waited for it to be done would never run. So its work
-//! is counted in *rounds*: what is due when a run begins is one, and once all of that is published, the table's *frontier* is where those
-//! of its inputs were then. A reader *overtakes* its inputs when their frontiers have passed its own: what it began to wait for is there.
-//! (Frontiers as in Murray et al., "Naiad", SOSP 2013, over the time at which changes were seen.)
+//! Under a steady stream, a table is due again after every run. A dependent that waited for it to finish would starve. Work is
+//! therefore counted in *rounds*. A round consists of the windows that are due when a run begins. Once they are all published,
+//! the table's *frontier* advances to where its inputs' frontiers were at the start of the round.
+//!
+//! A dependent *overtakes* its inputs when their frontiers have passed its own: the data that it began to wait for is published.
+//!
+//! Frontiers follow Murray et al., "Naiad", SOSP 2013. The timestamps here are the times at which changes were observed.
 
-use super::{Decider, Decision};
+use super::Decision;
+use super::decider::Decider;
+use super::runnable::RunnableWindows;
 use crate::artifact::Artifact;
 use common::version::RangeSet;
 use protocol::catalog::Catalog;
@@ -13,21 +18,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How far behind a reader may fall before it overtakes: a short burst is waited out, and then all its inputs are of one moment.
-const PATIENCE: Duration = Duration::from_millis(300);
+/// How long a dependent lags before it overtakes. Waiting out a short burst lets it read all inputs at a consistent point.
+const OVERTAKE_DELAY: Duration = Duration::from_millis(300);
 
-/// Due windows that run now or soon. Those that are neither routine nor lasting wait for an ancestor's backfill or changed definition.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Soon {
-    /// All of them.
-    pub all: RangeSet,
-    /// Due for new and changed rows: what a run lacks of these, the next one mends.
-    pub routine: RangeSet,
-    /// Due by force, or computed once and for all: they wait for every change that came before they were due.
-    pub lasting: RangeSet,
-}
-
-/// What is known when progress is looked at. Times are monotonic.
+/// The inputs of one [`Progress`] update. Times are monotonic.
 pub struct Moment<'a> {
     /// The clock.
     pub now: Duration,
@@ -46,7 +40,7 @@ pub struct Moment<'a> {
 /// Monotonic times before which changes have been followed.
 #[derive(Clone, Copy, Debug)]
 struct Frontier {
-    /// In [routine](Soon::routine) windows.
+    /// In [routine](RunnableWindows::routine) windows.
     routine: Duration,
     /// In all windows; `None`: that is not known to have been so since definitions last changed.
     all: Option<Duration>,
@@ -71,14 +65,14 @@ struct Round {
     leads_to: Frontier,
 }
 
-/// A table that has work to do, or will have.
+/// The progress of a table that has due or upcoming work.
 #[derive(Debug)]
-struct Behind {
+struct LaggingTable {
     own: Frontier,
     /// The earliest of its inputs, when last looked at.
     inputs: Frontier,
     round: Option<Round>,
-    /// [Lasting](Soon::lasting) windows, with a time at which they were due.
+    /// [Lasting](RunnableWindows::lasting) windows, with a time at which they were due.
     lasting: (RangeSet, Duration),
     /// Readers wait for it.
     moves: bool,
@@ -86,7 +80,7 @@ struct Behind {
     rests: bool,
 }
 
-impl Behind {
+impl LaggingTable {
     fn new(own: Frontier) -> Self {
         Self { own, inputs: own, round: None, lasting: (RangeSet::empty(), own.routine), moves: false, rests: false }
     }
@@ -122,22 +116,22 @@ impl Behind {
     }
 
     /// The windows for which its inputs have published what they began to wait for.
-    fn overtaking(&self, soon: &Soon, now: Duration) -> RangeSet {
-        let is_passed = |since: Duration| since < self.inputs.routine && since + PATIENCE <= now;
+    fn overtaking(&self, soon: &RunnableWindows, now: Duration) -> RangeSet {
+        let is_passed = |since: Duration| since < self.inputs.routine && since + OVERTAKE_DELAY <= now;
         let waiting = [(&soon.routine, self.own.routine), (&self.lasting.0, self.lasting.1)];
         waiting.into_iter().filter(|(_, since)| is_passed(*since)).fold(RangeSet::empty(), |all, (windows, _)| all.union(windows))
     }
 
-    /// What it has may be of an ancestor's old definition.
-    fn doubt(&mut self) {
+    /// Forgets the frontier over all windows, because the table's rows may stem from an ancestor's old definition.
+    fn invalidate_frontier(&mut self) {
         self.own.all = None;
         self.round.iter_mut().for_each(|round| round.leads_to.all = None);
     }
 }
 
-/// What the last look went by.
+/// The inputs of the previous update.
 #[derive(Debug, Default)]
-struct Looked {
+struct LastUpdate {
     catalog: Arc<Catalog>,
     /// How many tables could be decided on.
     tables: usize,
@@ -147,9 +141,9 @@ struct Looked {
 /// The frontiers of all tables that are behind, by the runs of one runner.
 #[derive(Debug, Default)]
 pub struct Progress {
-    tables: HashMap<String, Behind>,
+    tables: HashMap<String, LaggingTable>,
     overtaking: BTreeMap<String, RangeSet>,
-    before: Looked,
+    before: LastUpdate,
 }
 
 impl Progress {
@@ -185,19 +179,19 @@ impl Progress {
     /// Moves frontiers on; the tables that overtake with other windows than before, which are to be decided on anew.
     pub fn look(&mut self, at: &Moment<'_>) -> Vec<String> {
         let (mut known, overtook) = (std::mem::take(&mut self.tables), std::mem::take(&mut self.overtaking));
-        let looked = Looked { catalog: at.catalog.clone(), tables: at.artifacts.len(), as_of: Some(at.as_of) };
+        let looked = LastUpdate { catalog: at.catalog.clone(), tables: at.artifacts.len(), as_of: Some(at.as_of) };
         let mut before = std::mem::replace(&mut self.before, looked);
         if (before.catalog.definitions_version, before.tables) != (at.catalog.definitions_version, at.artifacts.len()) {
             let applied = |catalog: &Catalog, name: &str| catalog.definition(name).map(|d| (d.table, d.applied_at));
             known.retain(|name, _| applied(&before.catalog, name) == applied(at.catalog, name));
-            known.values_mut().for_each(Behind::doubt);
+            known.values_mut().for_each(LaggingTable::invalidate_frontier);
             before.as_of = None;
         }
         let is_behind = |d: &Decision| !(d.due.is_empty() && d.blocked.is_empty() && d.awaited.is_empty()) || (at.is_running)(&d.table);
         for decision in at.decisions.ancestors_first(is_behind) {
             let name = &decision.table;
             // One that was not behind at the last look had all there was then.
-            let mut table = known.remove(name).unwrap_or_else(|| Behind::new(Frontier { routine: at.now, all: before.as_of }));
+            let mut table = known.remove(name).unwrap_or_else(|| LaggingTable::new(Frontier { routine: at.now, all: before.as_of }));
             table.follow(decision, self.earliest_input(at, name), (at.is_running)(name), at.now);
             let overtaking = table.overtaking(&decision.soon, at.now);
             if !overtaking.is_empty() && self.inputs(at, name).any(|input| input.moves) {
@@ -210,7 +204,7 @@ impl Progress {
     }
 
     /// The inputs of a table that are behind.
-    fn inputs<'a>(&'a self, at: &'a Moment<'_>, name: &str) -> impl Iterator<Item = &'a Behind> + use<'a> {
+    fn inputs<'a>(&'a self, at: &'a Moment<'_>, name: &str) -> impl Iterator<Item = &'a LaggingTable> + use<'a> {
         at.artifacts.get(name).into_iter().flat_map(|artifact| &artifact.inputs).filter_map(|input| self.tables.get(&input.name))
     }
 

@@ -62,6 +62,6 @@ fn by_input<'a>(artifact: &'a Artifact, catalog: &'a Catalog, now: Micros) -> im
 fn complete(artifact: &Artifact, catalog: &Catalog) -> RangeSet {
     let (environment, serving) = split(&artifact.name);
     let names = [&artifact.name].into_iter().chain(is_chosen(environment).then_some(&serving));
-    let books = names.filter_map(|name| catalog.published(catalog.table(name)?.id));
-    books.fold(RangeSet::empty(), |all, published| all.union(&published.complete))
+    let refresh_states = names.filter_map(|name| catalog.published(catalog.table(name)?.id));
+    refresh_states.fold(RangeSet::empty(), |all, published| all.union(&published.complete))
 }

@@ -4,9 +4,9 @@ use super::PlannedRun;
 use crate::time::window::Windows;
 use common::time::Micros;
 
-/// Windows that run now, one after the other, all for the same reason.
+/// Consecutive windows that are due for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Marks {
+pub(super) struct DueRange {
     pub start: Micros,
     pub end: Micros,
     pub complete: bool,
@@ -16,8 +16,8 @@ pub(super) struct Marks {
 
 /// Joins neighbours that run for the same reason, `max` windows at most, and puts the newest first; every
 /// other run is the oldest left, so that a long backfill gets its share.
-pub(super) fn runs(windows: &Windows, marks: Vec<Marks>, max: usize, whole: bool) -> Vec<PlannedRun> {
-    let mut rows: Vec<Marks> = Vec::new();
+pub(super) fn runs(windows: &Windows, marks: Vec<DueRange>, max: usize, whole: bool) -> Vec<PlannedRun> {
+    let mut rows: Vec<DueRange> = Vec::new();
     for mark in marks {
         match rows.last_mut() {
             Some(last) if joins(last, &mark) => last.end = mark.end,
@@ -41,7 +41,7 @@ pub(super) fn runs(windows: &Windows, marks: Vec<Marks>, max: usize, whole: bool
 }
 
 /// A row cut into pieces of `max` windows; the last may have fewer.
-fn pieces<'a>(windows: &'a Windows, row: &'a Marks, max: usize) -> impl Iterator<Item = (&'a Marks, Micros, Micros)> {
+fn pieces<'a>(windows: &'a Windows, row: &'a DueRange, max: usize) -> impl Iterator<Item = (&'a DueRange, Micros, Micros)> {
     let mut at = row.start;
     std::iter::from_fn(move || {
         let start = at;
@@ -50,6 +50,6 @@ fn pieces<'a>(windows: &'a Windows, row: &'a Marks, max: usize) -> impl Iterator
     })
 }
 
-fn joins(a: &Marks, b: &Marks) -> bool {
+fn joins(a: &DueRange, b: &DueRange) -> bool {
     a.end == b.start && a.complete == b.complete && a.reason == b.reason && a.mixed == b.mixed
 }

@@ -1,6 +1,6 @@
 //! What one table may expect of its inputs.
 
-use super::{Facts, PlannedRun, State, stretch};
+use super::{Facts, PlannedRun, TableState, stretch};
 use crate::artifact::{Artifact, Input, OutputWindow};
 use crate::definition::{Need, OnChange};
 use common::ids::TableId;
@@ -15,14 +15,14 @@ pub(super) struct Inputs<'a> {
     pub facts: &'a Facts<'a>,
     pub artifact: &'a Artifact,
     /// Of other tables.
-    pub states: &'a BTreeMap<String, State>,
+    pub states: &'a BTreeMap<String, TableState>,
     /// Of this table, if it reads itself.
-    pub own: Option<State>,
+    pub own: Option<TableState>,
 }
 
 impl Inputs<'_> {
     /// Where a derived input stands.
-    fn state(&self, name: &str) -> Option<&State> {
+    fn state(&self, name: &str) -> Option<&TableState> {
         if name == self.artifact.name { self.own.as_ref() } else { self.states.get(name) }
     }
 
@@ -80,7 +80,7 @@ impl Inputs<'_> {
         })
     }
 
-    /// Windows that what is being [rebuilt](State::rebuilt) of ancestors keeps waiting.
+    /// Windows that what is being [rebuilt](TableState::rebuilt) of ancestors keeps waiting.
     pub fn rebuilt(&self, published: &RefreshState) -> RangeSet {
         let reached = self.artifact.inputs.iter().filter_map(|i| Some(self.kept_waiting(i, &self.state(&i.name)?.rebuilt, published)));
         reached.fold(RangeSet::empty(), |all, windows| all.union(&windows))
@@ -88,7 +88,7 @@ impl Inputs<'_> {
 
     /// Windows that do not run before an ancestor has, by the name of the input through which it comes.
     pub fn waiting(&self, published: &RefreshState) -> Vec<(&str, RangeSet)> {
-        let waiting = |input: &Input, state: &State| {
+        let waiting = |input: &Input, state: &TableState| {
             let all = self.kept_waiting(input, &state.unsettled, published);
             match self.facts.overtaking.get(&self.artifact.name) {
                 Some(overtaking) => all.subtract(overtaking).union(&self.kept_waiting(input, &state.rebuilt, published)),
@@ -120,7 +120,7 @@ impl Inputs<'_> {
         }
     }
 
-    /// Windows that what is [expected](State::expected) of ancestors reaches.
+    /// Windows that what is [expected](TableState::expected) of ancestors reaches.
     pub fn expected(&self) -> RangeSet {
         let follows = |input: &&Input| self.facts.catalog.table(&input.name).is_none_or(|table| self.artifact.fixed(table.id).is_none());
         let inputs = self.artifact.inputs.iter().filter(follows);
@@ -138,7 +138,7 @@ impl Inputs<'_> {
         self.by_ancestor(|state| &state.held)
     }
 
-    fn by_ancestor(&self, of: impl Fn(&State) -> &BTreeMap<String, RangeSet>) -> BTreeMap<String, RangeSet> {
+    fn by_ancestor(&self, of: impl Fn(&TableState) -> &BTreeMap<String, RangeSet>) -> BTreeMap<String, RangeSet> {
         let mut out: BTreeMap<String, RangeSet> = BTreeMap::new();
         for input in &self.artifact.inputs {
             let Some(state) = self.state(&input.name) else { continue };

@@ -4,28 +4,35 @@ mod sets;
 mod walked;
 mod whole;
 
-use super::group::{self, Marks};
+use super::group::{self, DueRange};
 use super::inputs::Inputs;
-use super::{Decision, Facts, Failure, LATE_DATA, Soon, State, Wait, stretch, why_frozen};
+use super::runnable::RunnableWindows;
+use super::{Decision, Facts, Failure, LATE_DATA, TableState, Wait, stretch, why_frozen};
 use crate::artifact::{Artifact, Input, OutputWindow, Strategy};
 use crate::definition::{Need, OnChange};
+use common::backoff::exponential_delay;
 use common::ids::TableId;
 use common::time::{Micros, TimeRange};
 use common::version::RangeSet;
 use protocol::catalog::RefreshState;
 use protocol::environment::{self, is_chosen};
-use sets::Sets;
+use sets::WindowSets;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use walked::{Held, Walked};
+use walked::{WaitReason, WindowScan};
 
-pub(super) fn decide(facts: &Facts<'_>, artifact: &Artifact, states: &BTreeMap<String, State>) -> Option<(Decision, State)> {
+/// The delay before the first retry of a failed run.
+const BASE_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The cap on the delay between retries.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
+
+pub(super) fn decide(facts: &Facts<'_>, artifact: &Artifact, states: &BTreeMap<String, TableState>) -> Option<(Decision, TableState)> {
     let id = facts.catalog.table(&artifact.name)?.id;
     let blank = RefreshState { table: id, ..RefreshState::default() };
     let published = facts.catalog.published(id).unwrap_or(&blank);
     let inputs = Inputs { facts, artifact, states, own: None };
     let inputs = Inputs { own: itself(&inputs, published), ..inputs };
-    let table = Deciding { facts, artifact, published, backfills: inputs.held(), inputs };
+    let table = TableDecider { facts, artifact, published, backfills: inputs.held(), inputs };
     Some(match &artifact.window {
         Some(window) => table.windowed(window),
         None => table.whole(),
@@ -51,14 +58,15 @@ pub(super) fn holds(facts: &Facts<'_>, artifact: &Artifact) -> TimeRange {
 }
 
 /// What a table that reads itself may expect of its own earlier windows.
-fn itself(inputs: &Inputs<'_>, published: &RefreshState) -> Option<State> {
+fn itself(inputs: &Inputs<'_>, published: &RefreshState) -> Option<TableState> {
     let window = inputs.artifact.window.as_ref().filter(|_| inputs.artifact.reads_itself())?;
     let (start, frozen) = (inputs.start(window), inputs.frozen(&published.windows));
     let before = start.map_or_else(RangeSet::empty, |s| RangeSet::of(Micros::MIN, s));
-    Some(State { complete: published.complete.union(&before).union(&frozen), published: true, begin: start, ..State::default() })
+    Some(TableState { complete: published.complete.union(&before).union(&frozen), published: true, begin: start, ..TableState::default() })
 }
 
-struct Deciding<'a> {
+/// The context for deciding on one table.
+struct TableDecider<'a> {
     facts: &'a Facts<'a>,
     artifact: &'a Artifact,
     published: &'a RefreshState,
@@ -67,8 +75,8 @@ struct Deciding<'a> {
     inputs: Inputs<'a>,
 }
 
-impl Deciding<'_> {
-    fn windowed(&self, window: &OutputWindow) -> (Decision, State) {
+impl TableDecider<'_> {
+    fn windowed(&self, window: &OutputWindow) -> (Decision, TableState) {
         let start = self.inputs.start(window);
         let reached: Vec<_> = self.inputs.unsettled().collect();
         let mut mixed = self.inputs.mixed();
@@ -135,12 +143,12 @@ impl Deciding<'_> {
         };
         let begin = self.inputs.begin(window, start, &self.published.windows);
         let unsettled = soon.union(&coming).union(&own);
-        (decision, State { rebuilt: rebuilt.intersect(&unsettled), unsettled, expected, mixed, held, complete, published, begin })
+        (decision, TableState { rebuilt: rebuilt.intersect(&unsettled), unsettled, expected, mixed, held, complete, published, begin })
     }
 
     /// The windows of a backfill whose readers wait until all of it is published; none once it is, or what is left of it does not run
     /// by itself. `mixed`: windows that wait for what is stuck, here or in an ancestor; `soon`: those that run all the same.
-    fn holds(&self, window: &OutputWindow, sets: &Sets, mixed: &BTreeMap<String, RangeSet>, soon: &RangeSet) -> RangeSet {
+    fn holds(&self, window: &OutputWindow, sets: &WindowSets, mixed: &BTreeMap<String, RangeSet>, soon: &RangeSet) -> RangeSet {
         let backfill = self.published.backfill.as_ref().filter(|b| b.hold && !self.is_paused());
         let Some(backfill) = backfill else { return RangeSet::empty() };
         let asked = window.windows.align_out(&backfill.windows);
@@ -150,8 +158,8 @@ impl Deciding<'_> {
     }
 
     /// Looks at all windows that may be due, one for each row of them that stand alike.
-    fn walk(&self, window: &OutputWindow, sets: &Sets, waiting: &[(&str, RangeSet)], mixed: &BTreeMap<String, RangeSet>) -> Walked {
-        let mut walked = Walked::default();
+    fn walk(&self, window: &OutputWindow, sets: &WindowSets, waiting: &[(&str, RangeSet)], mixed: &BTreeMap<String, RangeSet>) -> WindowScan {
+        let mut walked = WindowScan::default();
         for &(from, to) in sets.candidates.ranges() {
             let mut next = window.windows.floor(from);
             while next < to {
@@ -166,7 +174,7 @@ impl Deciding<'_> {
                 next = self.alike(window, sets, waiting, mixed, (s, e), to);
                 if let Some(due) = sets.due(self, window, mixed, s, e) {
                     let held = self.held(&due, waiting, s, e);
-                    walked.add(Marks { end: next, ..due }, held, self.published.claimed.meets(s, e));
+                    walked.add(DueRange { end: next, ..due }, held, self.published.claimed.meets(s, e));
                 } else if let Some(why) = sets.blocked(self, window, s, e) {
                     walked.block(why, s, next);
                 }
@@ -179,7 +187,7 @@ impl Deciding<'_> {
     fn alike(
         &self,
         window: &OutputWindow,
-        sets: &Sets,
+        sets: &WindowSets,
         waiting: &[(&str, RangeSet)],
         mixed: &BTreeMap<String, RangeSet>,
         (s, e): (Micros, Micros),
@@ -200,11 +208,11 @@ impl Deciding<'_> {
     }
 
     /// Tells apart the windows that run now or soon. `behind_rebuilt`: see [`Inputs::rebuilt`].
-    fn soon(&self, all: &RangeSet, forced: &RangeSet, behind_rebuilt: &RangeSet) -> Soon {
+    fn soon(&self, all: &RangeSet, forced: &RangeSet, behind_rebuilt: &RangeSet) -> RunnableWindows {
         let is_mended = !self.ignores_late() && self.artifact.inputs.iter().all(|input| input.on_change == OnChange::Exact);
         let free = all.subtract(behind_rebuilt);
         let routine = if is_mended { free.subtract(forced) } else { free.subtract(forced).intersect(&self.published.windows) };
-        Soon { all: all.clone(), lasting: free.subtract(&routine), routine }
+        RunnableWindows { all: all.clone(), lasting: free.subtract(&routine), routine }
     }
 
     /// Windows that could run now if they were due. Ancestors may be busy for ever with later ones.
@@ -234,13 +242,13 @@ impl Deciding<'_> {
         let schedule = self.artifact.timing.schedule.as_ref()?;
         let idle = self.facts.idle.get(&self.published.table)?;
         // Who applies a definition to an environment, or completes its sample, is waiting for it.
-        let applied = self.facts.catalog.definition(&self.artifact.name).filter(|_| self.is_tried()).map(|d| d.applied_at);
+        let applied = self.facts.catalog.definition(&self.artifact.name).filter(|_| self.is_in_dev_environment()).map(|d| d.applied_at);
         let opened = schedule.last(self.facts.now).max(applied).is_some_and(|at| at > *idle);
         if opened { None } else { schedule.next(self.facts.now) }
     }
 
-    /// Whether it is of an environment that somebody has named.
-    fn is_tried(&self) -> bool {
+    /// Whether the table belongs to a development environment.
+    fn is_in_dev_environment(&self) -> bool {
         is_chosen(environment::of(&self.artifact.name))
     }
 
@@ -271,45 +279,45 @@ impl Deciding<'_> {
     }
 
     /// Why a due window does not run now.
-    fn held(&self, due: &Marks, waiting: &[(&str, RangeSet)], s: Micros, e: Micros) -> Option<Held> {
+    fn held(&self, due: &DueRange, waiting: &[(&str, RangeSet)], s: Micros, e: Micros) -> Option<WaitReason> {
         if self.is_paused() {
-            return Some(Held::Stuck("the table is paused".into()));
+            return Some(WaitReason::Stuck("the table is paused".into()));
         }
         let failures = self.failures().iter().filter(|f| f.windows.meets(s, e));
         if let Some(held) = failures.max_by_key(|f| f.attempts).and_then(|f| self.after_failure(f)) {
             return Some(held);
         }
         if let Some((name, _)) = waiting.iter().find(|(_, w)| w.meets(s, e)) {
-            return Some(Held::Soon(match self.backfills.iter().find(|(_, w)| w.meets(s, e)) {
+            return Some(WaitReason::Soon(match self.backfills.iter().find(|(_, w)| w.meets(s, e)) {
                 Some((table, _)) => format!("a backfill of {table} holds it; `stele derived backfill {table} --release` ends that"),
                 None => format!("{name} has due windows that reach it"),
             }));
         }
         // A wish of a person is no matter of schedule.
         if let Some(until) = self.unscheduled().filter(|_| due.reason != "backfill") {
-            return Some(Held::Stuck(format!("its schedule starts it at {until}")));
+            return Some(WaitReason::Stuck(format!("its schedule starts it at {until}")));
         }
-        self.resting(due).map(|until| Held::Resting(format!("it rests until {until}")))
+        self.resting(due).map(|until| WaitReason::Throttled(format!("it rests until {until}")))
     }
 
     fn failures(&self) -> &[Failure] {
         self.facts.failures.get(&self.published.table).map(Vec::as_slice).unwrap_or_default()
     }
 
-    fn after_failure(&self, failure: &Failure) -> Option<Held> {
+    fn after_failure(&self, failure: &Failure) -> Option<WaitReason> {
         if failure.attempts > self.artifact.timing.retries {
-            return Some(Held::Stuck(format!("{} attempts failed, the last with: {}", failure.attempts, failure.error)));
+            return Some(WaitReason::Stuck(format!("{} attempts failed, the last with: {}", failure.attempts, failure.error)));
         }
         let again = failure.at.after(backoff(failure.attempts));
-        (self.facts.now < again).then(|| Held::Soon(format!("it failed and is tried again at {again}: {}", failure.error)))
+        (self.facts.now < again).then(|| WaitReason::Soon(format!("it failed and is tried again at {again}: {}", failure.error)))
     }
 
     /// The end of the interval that keeps such a window from running again.
-    fn resting(&self, due: &Marks) -> Option<Micros> {
+    fn resting(&self, due: &DueRange) -> Option<Micros> {
         let (timing, last) = (&self.artifact.timing, self.facts.last_run.get(&self.published.table)?);
         let until = match due.reason {
             // Somebody waits to promote it, and what completes a sample comes to its readers as late data.
-            LATE_DATA if self.is_tried() => return None,
+            LATE_DATA if self.is_in_dev_environment() => return None,
             LATE_DATA => last.repair.after(timing.repair_interval?),
             "new data" if !due.complete || self.artifact.window.is_none() => last.other.after(timing.min_interval?),
             _ => return None,
@@ -318,7 +326,7 @@ impl Deciding<'_> {
     }
 }
 
-/// The time after the n-th failure in a row before the next attempt: 1 s, doubled each time, at most 5 min.
+/// The delay before the next attempt, after `attempts` consecutive failures.
 fn backoff(attempts: u32) -> Duration {
-    Duration::from_secs(1 << attempts.saturating_sub(1).min(9)).min(Duration::from_secs(300))
+    exponential_delay(BASE_RETRY_DELAY, MAX_RETRY_DELAY, attempts.saturating_sub(1))
 }

@@ -1,14 +1,15 @@
 //! Compiling a project, and compiling it again after a change: what has not changed is not compiled anew.
 //!
 //! A draft (a definition that is read, rendered and parsed) stays as long as its texts, the variables and the macros. An
-//! artifact stays as long as its draft and what its inputs look like from outside ([`Known`]). So an edit that keeps a
+//! artifact stays as long as its draft and what its inputs look like from outside ([`InputTable`]). So an edit that keeps a
 //! table's output schema compiles one table.
 
+use super::draft::sql_file;
 use super::files::Project;
 use super::graph::Graph;
-use super::nodes::{Compiled, Node, NodeState, Outline, sql_file};
+use super::nodes::{Compiled, Node, NodeState, Outline};
 use crate::artifact::Artifact;
-use crate::compile::{Draft, Known, NewSession, Planner, keeps_rows};
+use crate::compile::{Draft, InputTable, NewSession, Planner, keeps_rows};
 use crate::definition::problem::Problem;
 use crate::definition::template::{Renderer, Templates};
 use common::Result as CommonResult;
@@ -23,26 +24,28 @@ pub struct Compiler {
     planner: Planner,
     renderer: Renderer,
     /// By file.
-    drafts: HashMap<String, Drafted>,
+    drafts: HashMap<String, CachedDraft>,
     /// By table.
-    done: HashMap<String, Done>,
+    done: HashMap<String, CachedArtifact>,
     /// Definitions that the last compilation resolved anew.
     resolved: usize,
 }
 
+/// A draft, with the texts that it was parsed from.
 #[derive(Debug)]
-struct Drafted {
+struct CachedDraft {
     yaml: String,
     /// The text of the SQL file that it names.
     sql: Option<String>,
     draft: Result<Arc<Draft>, Problem>,
 }
 
+/// A compilation result, with the draft and the inputs that it was compiled from.
 #[derive(Debug)]
-struct Done {
+struct CachedArtifact {
     draft: Arc<Draft>,
-    inputs: Vec<Arc<Known>>,
-    result: Result<(Arc<Artifact>, Arc<Known>), Problem>,
+    inputs: Vec<Arc<InputTable>>,
+    result: Result<(Arc<Artifact>, Arc<InputTable>), Problem>,
 }
 
 impl Compiler {
@@ -115,7 +118,7 @@ impl Compiler {
         Some(Outline { owner: definition.owner.clone(), tags: definition.tags.clone(), inputs: parsed.reads.iter().cloned().collect() })
     }
 
-    fn drafted(&self, project: &Project, path: &str, yaml: &str, before: Option<Drafted>) -> Drafted {
+    fn drafted(&self, project: &Project, path: &str, yaml: &str, before: Option<CachedDraft>) -> CachedDraft {
         if let Some(before) = before.filter(|b| b.yaml == yaml) {
             let names = before.draft.as_ref().ok().map(|d| d.sql_file.as_str()).filter(|f| *f != path);
             if before.draft.is_ok() && names.and_then(|f| project.file(f)) == before.sql.as_deref() {
@@ -124,7 +127,7 @@ impl Compiler {
         }
         let draft = project.draft(path, yaml, &self.renderer, &self.planner).map(Arc::new);
         let sql = draft.as_ref().ok().and_then(|d| sql_file(path, &d.definition.sql)).and_then(|f| project.file(&f)).map(str::to_owned);
-        Drafted { yaml: yaml.to_owned(), sql, draft }
+        CachedDraft { yaml: yaml.to_owned(), sql, draft }
     }
 
     fn nodes(&mut self, graph: &mut Graph) -> Vec<Node> {
@@ -155,33 +158,33 @@ impl Compiler {
         nodes
     }
 
-    fn register(&mut self, known: &Known) -> Result<(), Problem> {
+    fn register(&mut self, known: &InputTable) -> Result<(), Problem> {
         self.planner.register(&known.table).map_err(|e| Problem::in_file("", e.message))
     }
 
     /// One definition whose inputs are all known: as it was compiled before, if it would be compiled the same.
-    fn one(&mut self, draft: Arc<Draft>, graph: &Graph, before: Option<Done>) -> Done {
+    fn one(&mut self, draft: Arc<Draft>, graph: &Graph, before: Option<CachedArtifact>) -> CachedArtifact {
         let inputs: Vec<_> = draft.parsed.reads.iter().filter_map(|r| graph.known.get(r).cloned()).collect();
-        let same = |b: &Done| Arc::ptr_eq(&b.draft, &draft) && b.inputs.len() == inputs.len() && b.inputs.iter().zip(&inputs).all(alike);
+        let same = |b: &CachedArtifact| Arc::ptr_eq(&b.draft, &draft) && b.inputs.len() == inputs.len() && b.inputs.iter().zip(&inputs).all(alike);
         if let Some(before) = before.as_ref().is_some_and(same).then_some(before).flatten() {
             return before;
         }
         self.resolved += 1;
         let registered = inputs.iter().try_for_each(|k| self.register(k));
         let result = registered.and_then(|()| self.resolve(&draft, graph));
-        Done { draft, inputs, result }
+        CachedArtifact { draft, inputs, result }
     }
 
-    fn resolve(&mut self, draft: &Draft, graph: &Graph) -> Result<(Arc<Artifact>, Arc<Known>), Problem> {
+    fn resolve(&mut self, draft: &Draft, graph: &Graph) -> Result<(Arc<Artifact>, Arc<InputTable>), Problem> {
         let (artifact, tags) = match draft.parsed.reads.contains(&draft.definition.name) {
-            true => draft.compile_on_itself(&mut self.planner, &graph.known)?,
+            true => draft.compile_self_referencing(&mut self.planner, &graph.known)?,
             false => draft.compile(&self.planner, &graph.known)?,
         };
         let table =
             Table::create(TableId(0), TableKind::Derived, artifact.spec.clone()).map_err(|e| Problem::in_file(&draft.file, e.message))?;
         // What a merge publishes is folded over windows: its rows lie in none.
         let windows = artifact.window.as_ref().filter(|_| table.time_column.is_some()).map(|w| w.windows.clone());
-        let known = Arc::new(Known {
+        let known = Arc::new(InputTable {
             table,
             derived: true,
             windows,
@@ -193,7 +196,18 @@ impl Compiler {
     }
 }
 
-fn alike((a, b): (&Arc<Known>, &Arc<Known>)) -> bool {
+impl Project {
+    /// Compiles all definitions. `cluster`: raw tables that exist; the project's own sources win over them.
+    #[must_use]
+    pub fn compile(&self, new_session: NewSession<'_>, cluster: &[Table]) -> Compiled {
+        match Compiler::new(new_session) {
+            Ok(mut compiler) => compiler.compile(self, cluster),
+            Err(e) => Compiled { problems: vec![Problem::in_file("", e.message)], ..Compiled::default() },
+        }
+    }
+}
+
+fn alike((a, b): (&Arc<InputTable>, &Arc<InputTable>)) -> bool {
     Arc::ptr_eq(a, b) || a == b
 }
 

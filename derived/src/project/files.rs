@@ -1,3 +1,5 @@
+//! Project loading: reads a project's folder into memory, and gives access to its files by kind and to `stele.yaml`.
+
 use crate::definition::problem::Problem;
 use crate::definition::template::Templates;
 use crate::definition::unit_test::UnitTest;
@@ -133,7 +135,7 @@ impl Project {
     /// YAML files of `seeds/` without a CSV file.
     pub(super) fn stray_seeds(&self) -> impl Iterator<Item = Problem> {
         let stray = |path: &&str| !self.files.contains_key(&format!("{}.csv", path.trim_end_matches(".yml").trim_end_matches(".yaml")));
-        let message = "there is no CSV file of this name beside it: rename or remove it";
+        let message = "there is no CSV file of the same name in this folder: rename or remove it";
         self.yaml_under("seeds/").map(|(path, _)| path).filter(stray).map(move |path| Problem::in_file(path, message))
     }
 

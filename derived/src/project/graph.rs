@@ -2,7 +2,7 @@
 
 use super::nodes::{Node, NodeState};
 use crate::analysis::graph::{cycle, order};
-use crate::compile::{Draft, Known, Tags, declared};
+use crate::compile::{Draft, InputTable, Tags, declared};
 use crate::definition::problem::Problem;
 use crate::definition::{Seed, Source};
 use common::ids::TableId;
@@ -17,7 +17,7 @@ pub(super) struct Graph {
     pub seeds: Vec<Seed>,
     /// The file of each source and seed.
     files: BTreeMap<String, String>,
-    pub known: BTreeMap<String, Arc<Known>>,
+    pub known: BTreeMap<String, Arc<InputTable>>,
     pub drafts: BTreeMap<String, Arc<Draft>>,
     pub failed: Vec<Node>,
     /// What cannot be read, by the name of what is wrong with it.
@@ -54,7 +54,7 @@ impl Graph {
             Ok(table) => {
                 let tags = tags_of(&spec.name, &spec.notes);
                 self.known
-                    .insert(spec.name.clone(), Arc::new(Known { table, derived: false, windows: None, appended: false, tags, freshness }));
+                    .insert(spec.name.clone(), Arc::new(InputTable { table, derived: false, windows: None, appended: false, tags, freshness }));
                 None
             }
             Err(e) => Some(Problem::in_file(file, e.message)),
@@ -72,7 +72,7 @@ impl Graph {
     pub fn add_cluster(&mut self, tables: &[Table]) {
         for table in tables.iter().filter(|t| t.kind == TableKind::Raw) {
             let known = || {
-                Arc::new(Known {
+                Arc::new(InputTable {
                     table: table.clone(),
                     derived: false,
                     windows: None,
@@ -104,7 +104,7 @@ impl Graph {
         }
         if self.known.contains_key(&name) {
             let place = self.files.get(&name).map_or_else(|| "a raw table of the cluster".to_owned(), Clone::clone);
-            let problem = Problem::at_key(file, text, "name", format!("table '{name}' is a source already ({place}): rename one"));
+            let problem = Problem::at_key(file, text, "name", format!("table '{name}' is already a source ({place}): rename one"));
             return self.fail(name, file, problem);
         }
         self.drafts.insert(name, draft);
@@ -144,7 +144,7 @@ impl Graph {
         let near: Vec<&str> = self.known.keys().filter(|k| last(k) == last(unknown)).map(String::as_str).collect();
         let meant = crate::definition::yaml::nearest(unknown, self.known.keys().map(String::as_str));
         let hint = match (near.as_slice(), meant) {
-            ([], None) => format!("there are {}", self.known.keys().take(NAMED).cloned().collect::<Vec<_>>().join(", ")),
+            ([], None) => format!("there are {}", self.known.keys().take(MAX_SUGGESTED_TABLES).cloned().collect::<Vec<_>>().join(", ")),
             ([], Some(meant)) => format!("did you mean {meant}?"),
             (near, _) => format!("did you mean {}?", near.join(", ")),
         };
@@ -162,7 +162,7 @@ impl Graph {
             let Some(members) = cycle(&edges) else { return };
             let members: Vec<String> = members.into_iter().map(str::to_owned).collect();
             let files: Vec<&str> = members.iter().filter_map(|m| self.drafts.get(m)).map(|d| d.file.as_str()).collect();
-            let message = format!("tables read each other in a circle: {} → {} ({})", members.join(" → "), members[0], files.join(", "));
+            let message = format!("tables read each other in a cycle: {} → {} ({})", members.join(" → "), members[0], files.join(", "));
             for name in &members {
                 if let Some(draft) = self.drafts.remove(name) {
                     self.fail(name.clone(), &draft.file, Problem::at_key(&draft.file, &draft.yaml, "sql", message.clone()));
@@ -176,8 +176,8 @@ fn tags_of(table: &str, notes: &BTreeMap<String, ColumnNote>) -> Tags {
     declared(table, notes.iter().map(|(column, note)| (column.as_str(), note.tags.as_slice())))
 }
 
-/// So many tables at most are named to someone who asked for one that is not there.
-const NAMED: usize = 20;
+/// The limit on the table names that the error for an unknown table lists.
+const MAX_SUGGESTED_TABLES: usize = 20;
 
 /// The name that a broken file seems to give its table.
 fn name_in(text: &str) -> Option<String> {

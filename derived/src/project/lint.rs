@@ -1,5 +1,6 @@
-//! What is not wrong and still worth a look: rules with names, each of which a project can turn off in `stele.yaml`
-//! (`lint: {off: [no-owner]}`).
+//! Linter: a compiled project in, findings that are not errors out.
+//!
+//! Each rule has a name, and `stele.yaml` can disable it: `lint: {off: [no-owner]}`.
 
 use crate::artifact::Artifact;
 use crate::definition::problem::Problem;
@@ -22,15 +23,15 @@ pub struct Finding {
 
 /// All rules, with what they ask for.
 pub const RULES: [(&str, &str); 9] = [
-    ("no-description", "each table says what it means"),
-    ("no-owner", "each table says who answers for it"),
-    ("no-column-description", "each output column says what it means"),
+    ("no-description", "each table has a description"),
+    ("no-owner", "each table has an owner"),
+    ("no-column-description", "each output column has a description"),
     ("no-tests", "each table has a unit test, or a test of a column, or a unique key"),
-    ("select-star", "columns are named, so that a new one upstream does not appear unasked"),
+    ("select-star", "columns are named, so that a new upstream column is not added implicitly"),
     ("unused-source", "each source and seed is read"),
     ("unused-macro", "each macro file is used"),
     ("unused-variable", "each variable is used"),
-    ("stale-warning", "compiling warns of nothing"),
+    ("stale-warning", "compilation produces no warnings"),
 ];
 
 /// Checks the rules that a project turns off.
@@ -61,10 +62,10 @@ pub fn lint(project: &Project, compiled: &Compiled) -> Vec<Finding> {
 fn table(artifact: &Artifact, tested: bool) -> Vec<(&'static str, String)> {
     let mut found = Vec::new();
     if artifact.spec.description.is_none() {
-        found.push(("no-description", "it has no description: say what it means".to_owned()));
+        found.push(("no-description", "it has no description: add one".to_owned()));
     }
     if artifact.owner.is_none() {
-        found.push(("no-owner", "it has no owner: say who answers for it".to_owned()));
+        found.push(("no-owner", "it has no owner: name the person or team responsible".to_owned()));
     }
     let described: BTreeSet<&str> = artifact.column_descriptions.iter().map(|(name, _)| name.as_str()).collect();
     let bare: Vec<_> = artifact.columns.iter().map(|c| c.name.as_str()).filter(|c| !described.contains(c)).collect();
@@ -72,11 +73,11 @@ fn table(artifact: &Artifact, tested: bool) -> Vec<(&'static str, String)> {
         found.push(("no-column-description", format!("columns without a description: {}", bare.join(", "))));
     }
     if !tested && artifact.tests.is_empty() && artifact.unique.is_empty() {
-        found.push(("no-tests", "nothing of it is tested: add a file to tests/, tests to columns, or a unique key".to_owned()));
+        found.push(("no-tests", "it has no tests: add a file to tests/, tests to columns, or a unique key".to_owned()));
     }
     // What the compiler puts around SQL to ask for tests is not its author's.
     if has_star(&artifact.sql.replace("SELECT _q.*,", "SELECT")) {
-        found.push(("select-star", "its SQL selects *: name the columns, or a new one upstream appears here unasked".to_owned()));
+        found.push(("select-star", "its SQL selects *: name the columns, or new upstream columns are added implicitly".to_owned()));
     }
     found.extend(artifact.warnings.iter().map(|w| ("stale-warning", w.clone())));
     found

@@ -1,8 +1,8 @@
-//! Choosing tables of a project: `--select "app.users+ tag:finance,+path:derived/daily"`.
+//! Node selection in dbt's style: `--select "app.users+ tag:finance,+path:derived/daily"`.
 //!
-//! A term is a name (with `*` for any text), `tag:`, `owner:`, `path:` (a file, a folder, or with `*`) or `changed`. `+`
-//! before it adds all that it reads, directly or not, `+` after it all that reads it. Terms are joined by spaces or
-//! commas; what any of them chooses is chosen.
+//! A term is a table name, `tag:`, `owner:`, `path:` (a file or a folder) or `changed`. Names and paths may contain the wildcard
+//! `*`. A leading `+` adds all ancestors, and a trailing `+` adds all descendants. Spaces and commas both separate terms, and the
+//! result is the union of all terms.
 
 use crate::analysis::graph;
 use crate::definition::yaml::nearest;
@@ -37,11 +37,11 @@ struct Term {
     up: bool,
     /// All that reads it.
     down: bool,
-    what: What,
+    what: Selector,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum What {
+enum Selector {
     Name(String),
     Tag(String),
     Owner(String),
@@ -62,7 +62,7 @@ impl Selection {
     /// Whether it asks what has changed.
     #[must_use]
     pub fn asks_for_changes(&self) -> bool {
-        self.0.iter().any(|t| t.what == What::Changed)
+        self.0.iter().any(|t| t.what == Selector::Changed)
     }
 
     /// The names of what is chosen. `changed`: what `changed` stands for, if that is known.
@@ -96,13 +96,13 @@ fn term(text: &str) -> Result<Term, String> {
     let down = text.len() > 1 && text.ends_with('+');
     let what = match bare.split_once(':') {
         _ if bare.is_empty() || bare.contains('+') => return Err(format!("selection '{text}': write +table, table+ or +table+")),
-        Some((_, "")) => return Err(format!("selection '{text}': there is nothing behind the colon")),
-        Some(("tag", tag)) => What::Tag(tag.to_owned()),
-        Some(("owner", owner)) => What::Owner(owner.to_owned()),
-        Some(("path", path)) => What::Path(path.trim_end_matches('/').to_owned()),
+        Some((_, "")) => return Err(format!("selection '{text}': a value is missing after the colon")),
+        Some(("tag", tag)) => Selector::Tag(tag.to_owned()),
+        Some(("owner", owner)) => Selector::Owner(owner.to_owned()),
+        Some(("path", path)) => Selector::Path(path.trim_end_matches('/').to_owned()),
         Some((method, _)) => return Err(format!("selection '{text}': '{method}:' is unknown; there are tag:, owner: and path:")),
-        None if bare == "changed" => What::Changed,
-        None => What::Name(bare.to_owned()),
+        None if bare == "changed" => Selector::Changed,
+        None => Selector::Name(bare.to_owned()),
     };
     Ok(Term { text: text.to_owned(), up, down, what })
 }
@@ -110,29 +110,29 @@ fn term(text: &str) -> Result<Term, String> {
 impl Term {
     fn chosen<'a>(&self, items: &'a [Item], changed: Option<&BTreeSet<String>>) -> Result<Vec<&'a str>, String> {
         let is = |item: &&Item| match &self.what {
-            What::Name(pattern) => fits(pattern, &item.name),
-            What::Tag(tag) => item.unread || item.tags.contains(tag),
-            What::Owner(owner) => item.unread || item.owner.as_ref() == Some(owner),
-            What::Path(path) => fits(path, &item.file) || item.file.strip_prefix(path.as_str()).is_some_and(|rest| rest.starts_with('/')),
-            What::Changed => changed.is_some_and(|c| c.contains(&item.name)),
+            Selector::Name(pattern) => fits(pattern, &item.name),
+            Selector::Tag(tag) => item.unread || item.tags.contains(tag),
+            Selector::Owner(owner) => item.unread || item.owner.as_ref() == Some(owner),
+            Selector::Path(path) => fits(path, &item.file) || item.file.strip_prefix(path.as_str()).is_some_and(|rest| rest.starts_with('/')),
+            Selector::Changed => changed.is_some_and(|c| c.contains(&item.name)),
         };
-        if self.what == What::Changed && changed.is_none() {
-            return Err("selection 'changed': what has changed is known only against a cluster: plan a project's folder with it".into());
+        if self.what == Selector::Changed && changed.is_none() {
+            return Err("selection 'changed': changes are found by comparing with a cluster: use it when you plan a project's folder".into());
         }
         let chosen: Vec<_> = items.iter().filter(is).map(|i| i.name.as_str()).collect();
-        if chosen.is_empty() && self.what != What::Changed {
-            return Err(format!("selection '{}' chooses nothing{}", self.text, self.hint(items)));
+        if chosen.is_empty() && self.what != Selector::Changed {
+            return Err(format!("selection '{}' matches no table{}", self.text, self.hint(items)));
         }
         Ok(chosen)
     }
 
     fn hint(&self, items: &[Item]) -> String {
         let (said, near) = match &self.what {
-            What::Name(name) => (name, nearest(name, items.iter().map(|i| i.name.as_str()))),
-            What::Tag(tag) => (tag, nearest(tag, items.iter().flat_map(|i| i.tags.iter().map(String::as_str)))),
-            What::Owner(owner) => (owner, nearest(owner, items.iter().filter_map(|i| i.owner.as_deref()))),
-            What::Path(path) => (path, nearest(path, items.iter().map(|i| i.file.as_str()))),
-            What::Changed => return String::new(),
+            Selector::Name(name) => (name, nearest(name, items.iter().map(|i| i.name.as_str()))),
+            Selector::Tag(tag) => (tag, nearest(tag, items.iter().flat_map(|i| i.tags.iter().map(String::as_str)))),
+            Selector::Owner(owner) => (owner, nearest(owner, items.iter().filter_map(|i| i.owner.as_deref()))),
+            Selector::Path(path) => (path, nearest(path, items.iter().map(|i| i.file.as_str()))),
+            Selector::Changed => return String::new(),
         };
         near.filter(|near| near != said).map_or_else(String::new, |near| format!(": did you mean '{near}'?"))
     }
@@ -239,12 +239,12 @@ mod tests {
         for (text, says) in [
             ("a.xx", "did you mean 'a.x'"),
             ("tag:finanse", "did you mean 'finance'"),
-            ("owner:", "behind the colon"),
+            ("owner:", "after the colon"),
             ("kind:x", "'kind:' is unknown"),
             ("a.x++", "write +table"),
             ("+", "write +table"),
             (" ,", "empty"),
-            ("changed+", "against a cluster"),
+            ("changed+", "with a cluster"),
         ] {
             let e = choose(text).unwrap_err();
             assert!(e.contains(says), "{text}: {e}");

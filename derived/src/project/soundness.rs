@@ -130,7 +130,7 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(16))]
+    #![proptest_config(crate::testing::cases(4, 16))]
 
     // A query in a debug build takes its time, so each case is one query.
     #[test]

@@ -81,7 +81,7 @@ fn subqueries_that_cannot_be_computed_are_refused_before_they_run() {
         one(&format!("select user_id, at::date as day, {latest} as latest from raw.events e"), "")
     };
     assert!(with("=").is_ok());
-    assert!(with("<").unwrap_err().message.contains("by = alone"));
+    assert!(with("<").unwrap_err().message.contains("using only ="));
     let listed = "select user_id, at::date as day, device in (select country from raw.users) as x from raw.events";
     assert!(one(listed, "").unwrap_err().message.contains("write EXISTS"));
 }
@@ -283,7 +283,7 @@ fn a_table_may_read_itself_only_before_each_window() {
         ("b.day = e.day", "up to the window's end"),
         ("b.day <= e.day", "up to the window's end"),
         ("b.day > e.day", "up to the window's end"),
-        ("b.n > 0", "not only earlier windows"),
+        ("b.n > 0", "does not limit that to earlier windows"),
     ] {
         let e = of(&before(on), typed).unwrap_err();
         assert!(e.message.contains(says), "{on}: {e}");

@@ -11,13 +11,13 @@ const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
 /// arguments that are expressions (each level of nested calls would be read twice as often as the one around it), and operators of
 /// any characters, for which `a>=-1` is one.
 #[derive(Debug)]
-pub(super) struct Warehouse;
+pub(super) struct WarehouseDialect;
 
 macro_rules! has {
     ($($what:ident)*) => { $(fn $what(&self) -> bool { true })* };
 }
 
-impl Dialect for Warehouse {
+impl Dialect for WarehouseDialect {
     fn dialect(&self) -> TypeId {
         // What the parser does for PostgreSQL by name, it does here.
         TypeId::of::<PostgreSqlDialect>()

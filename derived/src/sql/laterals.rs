@@ -12,11 +12,11 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::AnalyzerRule;
 use std::sync::Arc;
 
-/// See the module.
+/// Analyzer rule that rewrites a row-wise lateral subquery to projections, filters and unnests over the outer rows.
 #[derive(Debug)]
-pub(super) struct Laterals;
+pub(super) struct InlineLaterals;
 
-impl AnalyzerRule for Laterals {
+impl AnalyzerRule for InlineLaterals {
     fn name(&self) -> &str {
         "laterals_of_single_rows"
     }
@@ -62,7 +62,7 @@ fn longer(join: &Join) -> Result<Option<LogicalPlan>> {
         JoinType::Left if condition.is_none() => true,
         _ => return Ok(None),
     };
-    let beside = Beside { rows: &join.left, keeps_all };
+    let beside = OuterRows { rows: &join.left, keeps_all };
     let Some(rows) = beside.under(lateral)?.filter(|_| join.on.is_empty()) else { return Ok(None) };
     let all = columns(join.left.schema()).map(|c| carried(&c)).chain(columns(lateral.schema()));
     let exprs = all.zip(columns(&join.schema)).map(|(column, called)| named(Expr::Column(column), called)).collect();
@@ -90,14 +90,14 @@ fn carried(column: &Column) -> Column {
     Column::new_unqualified(format!("__beside({})", column.flat_name()))
 }
 
-/// The rows beside a lateral subquery.
-struct Beside<'a> {
+/// The left input of a lateral join.
+struct OuterRows<'a> {
     rows: &'a Arc<LogicalPlan>,
     /// Those for which the subquery gives nothing, too, with nulls.
     keeps_all: bool,
 }
 
-impl Beside<'_> {
+impl OuterRows<'_> {
     /// A plan of the subquery over these rows, whose columns it has as well; `None`: it is not made of single rows.
     fn under(&self, plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
         match plan {

@@ -8,8 +8,8 @@ use datafusion::sql::sqlparser::ast::{
 };
 use std::ops::ControlFlow;
 
-/// Functions that give rows in FROM and a list elsewhere.
-const OF_ROWS: [&str; 6] = ["generate_series", "range", "json_array_elements", "json_array_elements_text", "json_keys", "json_object_keys"];
+/// Functions that return rows in `FROM` and a list elsewhere.
+const SET_RETURNING_FUNCTIONS: [&str; 6] = ["generate_series", "range", "json_array_elements", "json_array_elements_text", "json_keys", "json_object_keys"];
 /// Of these, what the planner can do in FROM by itself, if the arguments are constant: row by row, however many there are.
 const SERIES: [&str; 2] = ["generate_series", "range"];
 /// The element of a list that nothing names.
@@ -68,7 +68,7 @@ fn unnested(table: &mut TableFactor) -> Option<TableFactor> {
     };
     let array_exprs = if is_one_of(name, &["unnest"]) {
         args.iter().map(|arg| plain_arg(arg).cloned()).collect::<Option<Vec<_>>>()?
-    } else if is_one_of(name, &OF_ROWS) && (with_ordinality || !is_one_of(name, &SERIES) || !is_constant(args)) {
+    } else if is_one_of(name, &SET_RETURNING_FUNCTIONS) && (with_ordinality || !is_one_of(name, &SERIES) || !is_constant(args)) {
         vec![call(name, std::mem::take(args))]
     } else {
         return None;

@@ -1,7 +1,9 @@
-//! Functions that other databases have, defined in SQL. A call is read as what it stands for, so that everything after it (types,
-//! lineage, what a window reads) sees only what it knows.
+//! SQL macros: functions of other databases, such as `count_if` and `date_diff`, defined as SQL expressions.
+//!
+//! Calls are expanded during parsing. Type checking, lineage and time-bound inference therefore see only functions that they
+//! know.
 
-use super::dialect::Warehouse;
+use super::dialect::WarehouseDialect;
 use super::patterns;
 use common::{Error, Result};
 use datafusion::sql::sqlparser::ast::{
@@ -11,8 +13,8 @@ use datafusion::sql::sqlparser::ast::{
 use datafusion::sql::sqlparser::parser::Parser;
 use std::ops::ControlFlow;
 
-/// Name, number of arguments, and meaning.
-const DEFINED: [(&str, usize, &str); 29] = [
+/// The name, the number of arguments and the expansion of each macro.
+const MACROS: [(&str, usize, &str); 29] = [
     ("approx_count_distinct", 1, "approx_distinct($1)"),
     ("arg_max", 2, "first_value($1 order by $2 desc) filter (where $2 is not null)"),
     ("arg_min", 2, "first_value($1 order by $2) filter (where $2 is not null)"),
@@ -44,15 +46,15 @@ const DEFINED: [(&str, usize, &str); 29] = [
     ("zeroifnull", 1, "coalesce($1, 0)"),
 ];
 
-/// Others, whose meaning depends on their arguments.
-const MORE: [&str; 4] = ["date_diff", "datediff", "dateadd", "listagg"];
+/// Macros whose expansion depends on their arguments.
+const COMPUTED_MACROS: [&str; 4] = ["date_diff", "datediff", "dateadd", "listagg"];
 
 /// Units of time that calls may name.
 const UNITS: [&str; 8] = ["second", "minute", "hour", "day", "week", "month", "quarter", "year"];
 
 /// The functions that are defined here.
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
-    DEFINED.iter().map(|(name, ..)| *name).chain(MORE)
+    MACROS.iter().map(|(name, ..)| *name).chain(COMPUTED_MACROS)
 }
 
 /// What an expression stands for, if it is a call of a function that is defined here.
@@ -74,7 +76,7 @@ pub(super) fn written(expr: &Expr) -> Result<Option<Expr>> {
             expand(&format!("{name}($1, $2)"), &[at, &Expr::Value(ValueWithSpan { value: format, span: *span })]).map(Some)
         }
         _ => {
-            let found = DEFINED.iter().find(|(known, count, _)| *known == name && *count == args.len());
+            let found = MACROS.iter().find(|(known, count, _)| *known == name && *count == args.len());
             found.map(|(_, _, meaning)| expand(meaning, &args)).transpose()
         }
     }
@@ -82,7 +84,7 @@ pub(super) fn written(expr: &Expr) -> Result<Option<Expr>> {
 
 /// An expression with arguments in place of `$1`, `$2`, ….
 pub(super) fn expand(meaning: &str, args: &[&Expr]) -> Result<Expr> {
-    let parsed = Parser::new(&Warehouse).try_with_sql(meaning).and_then(|mut parser| parser.parse_expr());
+    let parsed = Parser::new(&WarehouseDialect).try_with_sql(meaning).and_then(|mut parser| parser.parse_expr());
     let mut expr = parsed.map_err(|e| Error::internal(format!("'{meaning}' does not parse: {e}")))?;
     let _ = visit_expressions_mut(&mut expr, |part| {
         if let Some(arg) = placed(part, args) {
@@ -135,7 +137,7 @@ fn unit_of(function: &str, unit: &Expr) -> Result<String> {
     };
     let text = text.map(|t| t.to_ascii_lowercase().trim_end_matches('s').to_owned());
     text.filter(|t| UNITS.contains(&t.as_str())).ok_or_else(|| {
-        Error::invalid(format!("{function}: '{unit}' is no unit of time: write one of {}, as in {function}('day', a, b)", UNITS.join(", ")))
+        Error::invalid(format!("{function}: '{unit}' is not a unit of time: write one of {}, as in {function}('day', a, b)", UNITS.join(", ")))
     })
 }
 

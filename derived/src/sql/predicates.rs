@@ -10,11 +10,11 @@ use datafusion::optimizer::decorrelate_predicate_subquery::DecorrelatePredicateS
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
 
-/// See the module.
+/// Optimizer rule that rewrites `EXISTS` and `IN` subqueries in a projection to mark joins.
 #[derive(Debug)]
-pub(super) struct Values;
+pub(super) struct DecorrelateProjections;
 
-impl OptimizerRule for Values {
+impl OptimizerRule for DecorrelateProjections {
     fn name(&self) -> &str {
         "predicates_as_values"
     }
@@ -29,20 +29,20 @@ impl OptimizerRule for Values {
         if !projection.expr.iter().any(|e| e.exists(is_predicate).unwrap_or(false)) {
             return Ok(Transformed::no(LogicalPlan::Projection(projection)));
         }
-        let mut marked = Marked { rows: projection.input.as_ref().clone(), config };
+        let mut marked = MarkJoinBuilder { rows: projection.input.as_ref().clone(), config };
         let exprs = projection.expr.iter().zip(columns(&projection.schema)).map(|(e, called)| Ok(named(marked.value(e.clone())?, called)));
         let exprs = exprs.collect::<Result<Vec<_>>>()?;
         Ok(Transformed::yes(LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(marked.rows))?)))
     }
 }
 
-/// Rows that are marked by whether they meet a subquery, a column for each.
-struct Marked<'a> {
+/// Adds one mark column to a plan for each subquery predicate.
+struct MarkJoinBuilder<'a> {
     rows: LogicalPlan,
     config: &'a dyn OptimizerConfig,
 }
 
-impl Marked<'_> {
+impl MarkJoinBuilder<'_> {
     /// A mark is never null. IN is, where it finds nothing but nulls: so it is one only where there are none, or where null is as
     /// good as false.
     fn value(&mut self, expr: Expr) -> Result<Expr> {

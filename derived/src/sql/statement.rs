@@ -1,7 +1,7 @@
 //! From text to a statement. Wherever SQL runs it is read here: in one dialect, and with what the planner lacks written in what
 //! it has.
 
-use super::dialect::Warehouse;
+use super::dialect::WarehouseDialect;
 use super::{chains, limits, lists, macros, times, unsupported};
 use common::{Error, Result};
 use datafusion::error::DataFusionError;
@@ -17,15 +17,15 @@ use std::ops::ControlFlow;
 pub fn parse(state: &SessionState, sql: &str) -> Result<Statement> {
     limits::check_text(sql)?;
     let limit = state.config_options().sql_parser.recursion_limit.get();
-    let parser = DFParserBuilder::new(sql).with_dialect(&Warehouse).with_recursion_limit(limit).build();
+    let parser = DFParserBuilder::new(sql).with_dialect(&WarehouseDialect).with_recursion_limit(limit).build();
     let mut statements = parser.and_then(|mut parser| parser.parse_statements()).map_err(|e| unread(&e))?;
     let (Some(mut statement), None) = (statements.pop_front(), statements.pop_front()) else {
-        return Err(Error::invalid("there is not one statement but none or several: write one SELECT"));
+        return Err(Error::invalid("expected exactly one statement: write one SELECT"));
     };
     if let Some(sql) = inner(&mut statement) {
         chains::balance(sql);
         limits::check_depth(sql)?;
-        if let ControlFlow::Break(wrong) = sql.visit(&mut Known) {
+        if let ControlFlow::Break(wrong) = sql.visit(&mut StatementRewriter) {
             return Err(wrong);
         }
     }
@@ -60,10 +60,10 @@ fn inner(statement: &mut Statement) -> Option<&mut SqlStatement> {
     }
 }
 
-/// Leaves in a statement only what the planner knows.
-struct Known;
+/// Rewrites or rejects the constructs that DataFusion's planner does not support.
+struct StatementRewriter;
 
-impl VisitorMut for Known {
+impl VisitorMut for StatementRewriter {
     type Break = Error;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {

@@ -1,6 +1,6 @@
 //! The text of queries: window ends put in for their placeholders, and results kept to some windows.
 
-use super::dialect::Warehouse;
+use super::dialect::WarehouseDialect;
 use common::time::Micros;
 use common::{Error, Result};
 use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectName, ObjectNamePart, visit_expressions_mut, visit_relations_mut};
@@ -117,7 +117,7 @@ pub(crate) fn within(sql: &str, column: &str, date: bool, start: Micros, end: Mi
 /// `InvalidArgument` if the SQL does not parse.
 pub(crate) fn rename_tables(sql: &str, renamed: impl Fn(&str) -> Option<String>) -> Result<String> {
     let wrong = |e| Error::invalid(format!("SQL does not parse: {e}"));
-    let mut statements = Parser::parse_sql(&Warehouse, sql).map_err(wrong)?;
+    let mut statements = Parser::parse_sql(&WarehouseDialect, sql).map_err(wrong)?;
     let other = |parts: &[&Ident]| match parts {
         [dataset, name] => renamed(&format!("{}.{}", dataset.value, name.value)),
         _ => None,

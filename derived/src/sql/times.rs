@@ -22,7 +22,7 @@ pub(super) fn written(expr: &Expr) -> common::Result<Option<Expr>> {
             let in_utc = expand("$1 AT TIME ZONE 'UTC'", &[timestamp])?;
             Ok(Some(Expr::AtTimeZone { timestamp: Box::new(in_utc), time_zone: time_zone.clone() }))
         }
-        // `Lengths` sees literals alone.
+        // `IntervalComparisonPlanner` sees literals alone.
         Expr::Cast { expr, data_type: ast::DataType::Interval { fields: None, .. }, .. } if is_text(expr) => {
             let (leading_field, leading_precision, last_field, fractional_seconds_precision) = Default::default();
             let value = expr.clone();
@@ -53,11 +53,11 @@ fn is_instant(expr: &Expr) -> bool {
     }
 }
 
-/// Compares a difference of times with an interval by their lengths. Field by field, one day is more than any number of hours.
+/// Compares a time difference with an interval by length. Compared field by field, one day would exceed any number of hours.
 #[derive(Debug)]
-pub(super) struct Lengths;
+pub(super) struct IntervalComparisonPlanner;
 
-impl ExprPlanner for Lengths {
+impl ExprPlanner for IntervalComparisonPlanner {
     fn plan_binary_op(&self, mut raw: RawBinaryExpr, schema: &DFSchema) -> datafusion::common::Result<PlannerResult<RawBinaryExpr>> {
         use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
         if matches!(raw.op, Eq | NotEq | Lt | LtEq | Gt | GtEq) {

@@ -1,4 +1,6 @@
-//! What parses and would not mean what it says: the planner leaves it out without a word, or refuses it without saying what to write.
+//! Unsupported SQL: constructs that parse, but that DataFusion silently ignores or rejects without a hint.
+//!
+//! Each check takes a syntax node and returns an error message with an alternative.
 
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, JoinOperator, Query, Select, SetExpr, SetOperator, SetQuantifier, TableFactor, WindowType, visit_expressions,
@@ -10,8 +12,8 @@ pub(super) const ASOF: &str = "ASOF JOIN: join all earlier rows, and keep the la
 const ROW_FUNCTION: &str =
     "LATERAL with a function: unnest the list that it gives, as in FROM t, unnest(string_to_array(t.tags, ',')) AS u(tag)";
 
-/// Functions of other databases, with what is written here.
-const ELSEWHERE: [(&str, &str); 25] = [
+/// Functions of other databases, each with its replacement.
+const UNSUPPORTED_FUNCTIONS: [(&str, &str); 25] = [
     ("age", "a - b, or date_diff('day', b, a)"),
     ("dayname", "to_char(at, 'Dy')"),
     ("dayofweek", "extract(dow from at), where Sunday is 0"),
@@ -85,7 +87,7 @@ fn names_a_window(select: &Select) -> bool {
 pub(super) fn in_table(table: &TableFactor) -> Option<String> {
     let found = match table {
         TableFactor::Table { sample: Some(_), .. } | TableFactor::Derived { sample: Some(_), .. } => {
-            "TABLESAMPLE would give other rows each time: choose by a hash, as in WHERE left(md5(event_id), 2) < '1a' for a tenth"
+            "TABLESAMPLE is not deterministic: choose by a hash, as in WHERE left(md5(event_id), 2) < '1a' for a tenth"
         }
         TableFactor::Pivot { .. } => "PIVOT: write an aggregate for each value, as in sum(x) FILTER (WHERE kind = 'a') AS a",
         TableFactor::Unpivot { .. } => "UNPIVOT: write a SELECT for each column, and UNION ALL between them",
@@ -114,10 +116,10 @@ pub(super) fn in_expr(expr: &Expr) -> Option<String> {
 
 /// The functions that are refused by name.
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
-    ELSEWHERE.iter().map(|(name, _)| *name)
+    UNSUPPORTED_FUNCTIONS.iter().map(|(name, _)| *name)
 }
 
 fn elsewhere(name: &str) -> Option<String> {
-    let (name, here) = ELSEWHERE.iter().find(|(other, _)| name.eq_ignore_ascii_case(other))?;
+    let (name, here) = UNSUPPORTED_FUNCTIONS.iter().find(|(other, _)| name.eq_ignore_ascii_case(other))?;
     Some(format!("there is no function {name}: write {here}"))
 }

@@ -1,4 +1,5 @@
-//! When due work may start: at the times of a schedule.
+//! Schedules: an interval (`every 1h`) or a cron pattern in a time zone. Given a time, a schedule returns its previous or next
+//! tick.
 
 use super::window::{WindowSpec, Windows};
 use chrono::{DateTime, Utc};
@@ -17,8 +18,8 @@ pub struct Schedule {
     pub zone: String,
 }
 
-/// A schedule that can be asked.
-enum Times {
+/// A [`Schedule`] after parsing.
+enum ParsedSchedule {
     /// At each multiple of this many µs of the zone's clock.
     Every(i64, Windows),
     Cron(Box<Cron>, Tz),
@@ -37,19 +38,19 @@ impl Schedule {
         schedule.times().map(|_| Some(schedule))
     }
 
-    fn times(&self) -> Result<Times, String> {
+    fn times(&self) -> Result<ParsedSchedule, String> {
         if let Some(every) = self.text.strip_prefix("every ") {
             let every = parse_duration(every)?;
             let micros = i64::try_from(every.as_micros()).unwrap_or(i64::MAX);
             let clock = Windows::try_from(WindowSpec { every: "day".into(), zone: self.zone.clone() })?;
             return match micros {
-                0 => Err("every: a schedule of no time never comes: write at least every 1s".into()),
-                micros => Ok(Times::Every(micros, clock)),
+                0 => Err("every: the interval must not be zero: write at least every 1s".into()),
+                micros => Ok(ParsedSchedule::Every(micros, clock)),
             };
         }
         let zone: Tz = self.zone.parse().map_err(|_| format!("zone '{}' is unknown", self.zone))?;
         match Cron::from_str(&self.text) {
-            Ok(cron) => Ok(Times::Cron(Box::new(cron), zone)),
+            Ok(cron) => Ok(ParsedSchedule::Cron(Box::new(cron), zone)),
             Err(e) => Err(format!("'{}' is neither on_data, nor 'every 1h', nor a cron pattern such as '0 6 * * *': {e}", self.text)),
         }
     }
@@ -58,13 +59,13 @@ impl Schedule {
     #[must_use]
     pub fn last(&self, now: Micros) -> Option<Micros> {
         match self.times().ok()? {
-            Times::Every(every, clock) => {
+            ParsedSchedule::Every(every, clock) => {
                 let local = clock.local(now).0;
                 let at = clock.instant(Micros(local - local.rem_euclid(every)));
                 // A clock set back shows a time twice.
                 Some(if at > now { Micros(at.0 - every) } else { at })
             }
-            Times::Cron(cron, zone) => Some(micros(&cron.find_previous_occurrence(&at(now, zone)?, true).ok()?)),
+            ParsedSchedule::Cron(cron, zone) => Some(micros(&cron.find_previous_occurrence(&at(now, zone)?, true).ok()?)),
         }
     }
 
@@ -72,12 +73,12 @@ impl Schedule {
     #[must_use]
     pub fn next(&self, now: Micros) -> Option<Micros> {
         match self.times().ok()? {
-            Times::Every(every, clock) => {
+            ParsedSchedule::Every(every, clock) => {
                 let local = clock.local(now).0;
                 let at = clock.instant(Micros(local - local.rem_euclid(every) + every));
                 Some(if at <= now { Micros(at.0 + every) } else { at })
             }
-            Times::Cron(cron, zone) => Some(micros(&cron.find_next_occurrence(&at(now, zone)?, false).ok()?)),
+            ParsedSchedule::Cron(cron, zone) => Some(micros(&cron.find_next_occurrence(&at(now, zone)?, false).ok()?)),
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Calendar windows: half-open, in a zone, weeks from Monday, of true length over clock changes.
+//! Tumbling time windows: maps instants to half-open calendar windows in a time zone.
 //!
-//! Window starts are the instants at which the zone's clock shows a full hour, or midnight of a day,
-//! Monday or first of a month; of a midnight that occurs twice the first counts, and one that a clock
-//! change skips is the first instant after it. Windows of a fixed length count from the Unix epoch.
+//! A window starts when the zone's clock shows a full hour, or midnight of a day, a Monday or the first of a month. Windows have
+//! their true length across clock changes. If midnight occurs twice, the first one counts. If a clock change skips midnight, the
+//! window starts at the first instant after it. Fixed-length windows count from the Unix epoch.
 
 use chrono::{DateTime, Datelike, Days, Months, NaiveDate, NaiveDateTime, NaiveTime, Offset, TimeZone};
 use chrono_tz::Tz;
@@ -29,13 +29,13 @@ enum Every {
     Fixed(i64),
 }
 
-/// [`Windows`] as written in a definition.
+/// The size and time zone of a table's windows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct WindowSpec {
-    /// `hour`, `day`, `week`, `month` or a duration (`15m`).
+    /// The window size: `hour`, `day`, `week` (from Monday), `month`, or a fixed duration from `1s` to `366d`, such as `15m`.
     pub every: String,
-    /// An IANA zone.
+    /// The IANA time zone, such as `Europe/Berlin`. Windows of a fixed duration count from the Unix epoch and require UTC.
     #[serde(default = "utc")]
     pub zone: String,
 }
@@ -48,10 +48,9 @@ const HOUR: i64 = 3_600_000_000;
 const DAY: i64 = 24 * HOUR;
 /// 1970-01-05.
 const MONDAY: i64 = 4 * DAY;
-/// Calendar arithmetic holds from the year before year 1 (some clocks' "no time" is 0001-01-01) to 9996; instants
-/// outside are clamped to it.
-const EARLIEST: i64 = -62_160_000_000_000_000;
-const LATEST: i64 = 253_300_000_000_000_000;
+/// Calendar arithmetic covers the years 0 to 9996, because some clocks use 0001-01-01 for "no time". Other instants are clamped.
+const MIN_CALENDAR_MICROS: i64 = -62_160_000_000_000_000;
+const MAX_CALENDAR_MICROS: i64 = 253_300_000_000_000_000;
 
 impl TryFrom<WindowSpec> for Windows {
     type Error = String;
@@ -177,29 +176,29 @@ impl Windows {
     /// All windows that meet `set`; unbounded ends stay unbounded.
     #[must_use]
     pub fn align_out(&self, set: &RangeSet) -> RangeSet {
-        let start = |t: Micros| if t.0 < EARLIEST { Micros::MIN } else { self.floor(t) };
-        let end = |t: Micros| if t.0 > LATEST { Micros::MAX } else { self.ceil(t) };
+        let start = |t: Micros| if t.0 < MIN_CALENDAR_MICROS { Micros::MIN } else { self.floor(t) };
+        let end = |t: Micros| if t.0 > MAX_CALENDAR_MICROS { Micros::MAX } else { self.ceil(t) };
         set.ranges().iter().map(|&(s, e)| (start(s), end(e))).collect()
     }
 
     /// All windows that lie wholly inside `set`; unbounded ends stay unbounded.
     #[must_use]
     pub fn align_in(&self, set: &RangeSet) -> RangeSet {
-        let start = |t: Micros| if t.0 < EARLIEST { Micros::MIN } else { self.ceil(t) };
-        let end = |t: Micros| if t.0 > LATEST { Micros::MAX } else { self.floor(t) };
+        let start = |t: Micros| if t.0 < MIN_CALENDAR_MICROS { Micros::MIN } else { self.ceil(t) };
+        let end = |t: Micros| if t.0 > MAX_CALENDAR_MICROS { Micros::MAX } else { self.floor(t) };
         set.ranges().iter().map(|&(s, e)| (start(s), end(e))).collect()
     }
 
     /// What the zone's clock shows at `t`, as µs since 1970-01-01T00:00:00 of that clock.
     #[must_use]
     pub fn local(&self, t: Micros) -> Micros {
-        if t.0 < EARLIEST || t.0 > LATEST { t } else { Micros(t.0 + self.offset(t)) }
+        if t.0 < MIN_CALENDAR_MICROS || t.0 > MAX_CALENDAR_MICROS { t } else { Micros(t.0 + self.offset(t)) }
     }
 
     /// The first instant at which the zone's clock shows `local` or, if it skips that, something later.
     #[must_use]
     pub fn instant(&self, local: Micros) -> Micros {
-        if local.0 < EARLIEST || local.0 > LATEST || self.zone == Tz::UTC {
+        if local.0 < MIN_CALENDAR_MICROS || local.0 > MAX_CALENDAR_MICROS || self.zone == Tz::UTC {
             return local;
         }
         match self.zone.from_local_datetime(&naive(local)).earliest() {
@@ -325,7 +324,7 @@ impl Windows {
 }
 
 fn clamp(t: Micros) -> Micros {
-    Micros(t.0.clamp(EARLIEST, LATEST))
+    Micros(t.0.clamp(MIN_CALENDAR_MICROS, MAX_CALENDAR_MICROS))
 }
 
 fn naive(t: Micros) -> NaiveDateTime {

@@ -1,7 +1,7 @@
-//! Which columns of a node's rows can be told, and which an expression needs.
+//! Column analysis: which columns of a node the generated queries can produce, and which columns an expression reads.
 
 use super::Columns;
-use crate::analysis::bounds::unnamed;
+use crate::analysis::bounds::strip_alias;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Column, DFSchema, JoinType};
 use datafusion::logical_expr::{Aggregate, Distinct, Expr, LogicalPlan, Operator};
@@ -44,7 +44,7 @@ pub(super) fn has_subqueries(plan: &LogicalPlan) -> bool {
 
 /// The parts of a condition that all must hold.
 pub(super) fn conjuncts(expr: &Expr) -> Vec<&Expr> {
-    match unnamed(expr) {
+    match strip_alias(expr) {
         Expr::BinaryExpr(b) if b.op == Operator::And => [conjuncts(&b.left), conjuncts(&b.right)].concat(),
         other => vec![other],
     }
@@ -90,19 +90,19 @@ pub(super) fn known(plan: &LogicalPlan) -> Columns {
 /// What the columns of an aggregate are, over its input, as far as they are the same in all rows of a group.
 pub(super) fn of_groups(aggregate: &Aggregate) -> Vec<Option<Expr>> {
     let groups = &aggregate.group_expr;
-    if groups.iter().any(|e| matches!(unnamed(e), Expr::GroupingSet(_))) {
+    if groups.iter().any(|e| matches!(strip_alias(e), Expr::GroupingSet(_))) {
         return vec![None; aggregate.schema.fields().len()];
     }
-    let of_group = |expr: &Expr| match unnamed(expr) {
+    let of_group = |expr: &Expr| match strip_alias(expr) {
         Expr::AggregateFunction(f) if ["min", "max", "first_value", "last_value"].contains(&f.func.name()) && f.params.filter.is_none() => {
-            f.params.args.first().filter(|arg| groups.iter().any(|g| unnamed(g) == unnamed(arg))).cloned()
+            f.params.args.first().filter(|arg| groups.iter().any(|g| strip_alias(g) == strip_alias(arg))).cloned()
         }
         _ => None,
     };
     groups.iter().cloned().map(Some).chain(aggregate.aggr_expr.iter().map(of_group)).collect()
 }
 
-/// Whether telling more columns of a node's rows takes no more joins than there are.
-pub(super) fn joins_nothing(plan: &LogicalPlan) -> bool {
+/// Whether a plan has no join, so that requesting more of its columns adds none.
+pub(super) fn has_no_joins(plan: &LogicalPlan) -> bool {
     !plan.exists(|node| Ok(matches!(node, LogicalPlan::Join(_)))).unwrap_or(true)
 }

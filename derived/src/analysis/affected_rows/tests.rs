@@ -1,6 +1,6 @@
-//! Held against what DataFusion computes: no row that differs is missed, and what cannot be told is said.
+//! Differential tests against DataFusion's results: no differing row is missed, and untraceable plans report a reason.
 
-use super::{Changes, Unknown, name, touched};
+use super::{Changes, Untraceable, name, touched};
 use crate::testing::session;
 use datafusion::arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray};
 use datafusion::arrow::util::display::array_value_to_string;
@@ -21,7 +21,7 @@ type Tables = [Table; 3];
 const NAMES: [&str; 3] = ["raw.a", "raw.b", "raw.c"];
 
 /// Queries, and how many of their first columns are asked for.
-const TOLD: [(&str, usize); 34] = [
+const TRACEABLE: [(&str, usize); 34] = [
     ("select k, x, s from raw.a where x > 1", 1),
     ("select s, count(*) as n, sum(x) as x from raw.a group by s", 1),
     ("select s, x, count(*) as n from raw.a where y < 3 group by s, x having count(*) > 1", 2),
@@ -66,7 +66,7 @@ const RUNNING_SUM: &str =
     "select b.k, sum(sum(a.y)) over (partition by b.k / 10 order by b.k) as y from raw.a a right join raw.b b on a.x = b.k group by b.k";
 
 /// Queries of which it cannot be told, with what is said.
-const UNKNOWN: [(&str, &str); 9] = [
+const UNTRACEABLE: [(&str, &str); 9] = [
     ("select k, s from raw.a where k not in (select x from raw.b)", "one null in a NOT IN list"),
     ("select count(*) as n from raw.a", "'n' does not follow"),
     ("select max(s) as s, x from raw.a group by x", "'s' does not follow"),
@@ -194,7 +194,7 @@ fn changed(before: &Tables, other: &Tables, mask: u16) -> Tables {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(crate::testing::cases(6, 24))]
 
     #[test]
     fn changed_rows_give_every_key_that_they_can_touch(
@@ -204,7 +204,7 @@ proptest! {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         // In a debug build a query takes its time, so each case is a few of them.
         for at in 0..4 {
-            let (sql, columns) = TOLD[(query.index(TOLD.len()) + at * 8) % TOLD.len()];
+            let (sql, columns) = TRACEABLE[(query.index(TRACEABLE.len()) + at * 8) % TRACEABLE.len()];
             runtime.block_on(check(sql, columns, &before, &after));
         }
     }
@@ -219,10 +219,10 @@ async fn what_cannot_be_told_is_said() {
     let before = [one_row(1, 1), one_row(1, 1), one_row(1, 1)];
     let after = [one_row(1, 2), one_row(1, 2), one_row(1, 2)];
     let session = context(&after);
-    for (sql, why) in UNKNOWN {
+    for (sql, why) in UNTRACEABLE {
         let plan = plan(&session, sql).await;
         match touched(&plan, &[0], &Differing::of(&before, &after)) {
-            Err(Unknown(said)) => assert!(said.contains(why), "{sql}: {said}"),
+            Err(Untraceable(said)) => assert!(said.contains(why), "{sql}: {said}"),
             Ok(found) => panic!("{sql}: {}", found.unwrap().display_indent()),
         }
     }
@@ -249,7 +249,7 @@ async fn a_key_that_equals_one_of_the_changed_side_is_read_from_there() {
 async fn without_changes_nothing_is_touched() {
     let tables = [one_row(1, 1), one_row(1, 1), Table::new()];
     let session = context(&tables);
-    for (sql, _) in TOLD {
+    for (sql, _) in TRACEABLE {
         assert_eq!(touched(&plan(&session, sql).await, &[0], &Differing::of(&tables, &tables)), Ok(None), "{sql}");
     }
 }

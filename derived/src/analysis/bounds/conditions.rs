@@ -1,8 +1,9 @@
-//! What conditions say of times: which lie near each other, and which near a window's ends.
+//! Predicate analysis: extracts from comparisons the distance between two times, or between a time and a window bound.
 
 use super::expr::{duration, grain, moved};
-use super::facts::{Side, Within, unnamed};
+use super::facts::{Distance, strip_alias};
 use super::reach::{Bound, Edge};
+use super::side::Side;
 use super::time_map::TimeMap;
 use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
@@ -13,17 +14,17 @@ pub(crate) const START_FUNCTION: &str = "__wnd_start";
 /// See [`START_FUNCTION`].
 pub(crate) const END_FUNCTION: &str = "__wnd_end";
 
-/// Where a condition holds, `a` lies [`Within`] some time of `b`.
+/// In rows that satisfy a condition, `a` lies within a [`Distance`] of `b`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Relation<'a> {
+pub(super) struct TimeRelation<'a> {
     pub a: &'a Expr,
     pub b: &'a Expr,
-    pub within: Within,
+    pub within: Distance,
 }
 
 /// The conditions that must all hold.
 pub(super) fn conjuncts(expr: &Expr) -> Vec<&Expr> {
-    match unnamed(expr) {
+    match strip_alias(expr) {
         Expr::BinaryExpr(b) if b.op == Operator::And => [conjuncts(&b.left), conjuncts(&b.right)].concat(),
         other => vec![other],
     }
@@ -38,26 +39,26 @@ pub(super) fn belongs(expr: &Expr, schema: &DFSchema) -> bool {
 /// A condition as comparisons of two expressions.
 fn comparisons(condition: &Expr) -> Vec<(&Expr, Operator, &Expr)> {
     match condition {
-        Expr::BinaryExpr(b) => vec![(unnamed(&b.left), b.op, unnamed(&b.right))],
+        Expr::BinaryExpr(b) => vec![(strip_alias(&b.left), b.op, strip_alias(&b.right))],
         Expr::Between(b) if !b.negated => {
-            vec![(unnamed(&b.expr), Operator::GtEq, unnamed(&b.low)), (unnamed(&b.expr), Operator::LtEq, unnamed(&b.high))]
+            vec![(strip_alias(&b.expr), Operator::GtEq, strip_alias(&b.low)), (strip_alias(&b.expr), Operator::LtEq, strip_alias(&b.high))]
         }
         _ => Vec::new(),
     }
 }
 
 /// What a condition says of times, as expressions over the rows of some schemas.
-pub(super) fn relations<'a>(condition: &'a Expr, schemas: &[&DFSchema]) -> Vec<Relation<'a>> {
+pub(super) fn relations<'a>(condition: &'a Expr, schemas: &[&DFSchema]) -> Vec<TimeRelation<'a>> {
     comparisons(condition).into_iter().filter_map(|(a, op, b)| difference(a, op, b, schemas).or_else(|| order(a, op, b, schemas))).collect()
 }
 
-fn order<'a>(a: &'a Expr, op: Operator, b: &'a Expr, schemas: &[&DFSchema]) -> Option<Relation<'a>> {
+fn order<'a>(a: &'a Expr, op: Operator, b: &'a Expr, schemas: &[&DFSchema]) -> Option<TimeRelation<'a>> {
     // Lists compare by their first elements.
     let is_list = |expr: &Expr| schemas.iter().any(|schema| expr.get_type(*schema).is_ok_and(|ty| ty.is_nested()));
     if is_list(a) || is_list(b) {
         return None;
     }
-    Some(Relation { a, b, within: within(op, 0, || common_grain(a, b, schemas))? })
+    Some(TimeRelation { a, b, within: within(op, 0, || common_grain(a, b, schemas))? })
 }
 
 /// µs: two times that are not equal lie at least so far apart.
@@ -67,33 +68,33 @@ fn common_grain(a: &Expr, b: &Expr, schemas: &[&DFSchema]) -> i64 {
 }
 
 /// `a - b` against a duration.
-fn difference<'a>(left: &'a Expr, op: Operator, right: &'a Expr, schemas: &[&DFSchema]) -> Option<Relation<'a>> {
+fn difference<'a>(left: &'a Expr, op: Operator, right: &'a Expr, schemas: &[&DFSchema]) -> Option<TimeRelation<'a>> {
     let (expr, op, by) = match (duration(right), duration(left)) {
         (Some(by), None) => (left, op, by),
         (None, Some(by)) => (right, op.swap()?, by),
         _ => return None,
     };
     let Expr::BinaryExpr(minus) = uncast(expr) else { return None };
-    let (a, b) = (unnamed(&minus.left), unnamed(&minus.right));
+    let (a, b) = (strip_alias(&minus.left), strip_alias(&minus.right));
     // The duration need not be of the times' grain, but is of whole µs.
     let within = within(op, by, || common_grain(a, b, schemas).min(1)).filter(|_| minus.op == Operator::Minus)?;
-    Some(Relation { a, b, within })
+    Some(TimeRelation { a, b, within })
 }
 
 /// How far `a` lies from `b` where `a op b + by`.
-fn within(op: Operator, by: i64, apart: impl Fn() -> i64) -> Option<Within> {
+fn within(op: Operator, by: i64, apart: impl Fn() -> i64) -> Option<Distance> {
     Some(match op {
-        Operator::Eq | Operator::IsNotDistinctFrom => Within { back: Some(-by), ahead: Some(by) },
-        Operator::LtEq => Within { back: None, ahead: Some(by) },
-        Operator::Lt => Within { back: None, ahead: Some(by - apart()) },
-        Operator::GtEq => Within { back: Some(-by), ahead: None },
-        Operator::Gt => Within { back: Some(-by - apart()), ahead: None },
+        Operator::Eq | Operator::IsNotDistinctFrom => Distance { back: Some(-by), ahead: Some(by) },
+        Operator::LtEq => Distance { back: None, ahead: Some(by) },
+        Operator::Lt => Distance { back: None, ahead: Some(by - apart()) },
+        Operator::GtEq => Distance { back: Some(-by), ahead: None },
+        Operator::Gt => Distance { back: Some(-by - apart()), ahead: None },
         _ => return None,
     })
 }
 
 fn uncast(expr: &Expr) -> &Expr {
-    match unnamed(expr) {
+    match strip_alias(expr) {
         Expr::Cast(cast) => uncast(&cast.expr),
         other => other,
     }
@@ -128,7 +129,7 @@ pub(super) fn limits<'a>(condition: &'a Expr, schema: &DFSchema) -> Vec<(&'a Exp
 
 /// An expression that is a window end, moved or rounded; with months the time from which on, or up to which, it may lie.
 fn edge(expr: &Expr, side: Side, schema: &DFSchema) -> Option<(Edge, TimeMap)> {
-    if let Expr::ScalarFunction(f) = unnamed(expr) {
+    if let Expr::ScalarFunction(f) = strip_alias(expr) {
         match f.name() {
             START_FUNCTION => return Some((Edge::Start, TimeMap::identity())),
             END_FUNCTION => return Some((Edge::End, TimeMap::identity())),

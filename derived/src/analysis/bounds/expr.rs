@@ -1,7 +1,7 @@
-//! Which expressions are functions of time that only round down or move.
+//! Expression analysis: recognizes casts, truncations and interval arithmetic that only round a time down or shift it.
 
-use super::facts::Side;
 use super::local;
+use super::side::Side;
 use super::time_map::{Step, TimeMap, Unit};
 use common::time::{DAY_MICROS, Micros, TimeRange};
 use datafusion::arrow::datatypes::{DataType, IntervalMonthDayNano, TimeUnit};
@@ -9,12 +9,12 @@ use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::{Cast, Expr, ExprSchemable, Operator, TryCast};
 use datafusion::scalar::ScalarValue;
 
-/// µs: longer intervals are not followed, so that no sum of some of them overflows.
-const LONGEST: i64 = i64::MAX / 64;
+/// Longer intervals are not analyzed, so that sums of intervals cannot overflow.
+const MAX_INTERVAL_MICROS: i64 = i64::MAX / 64;
 
-/// What an expression does to the time that another one gives.
+/// The operation that an expression applies to its time operand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Move {
+pub(super) enum TimeTransform {
     /// It changes the type alone.
     Keep,
     /// It rounds down.
@@ -32,7 +32,7 @@ pub(super) struct Interval {
     pub most: i64,
 }
 
-impl Move {
+impl TimeTransform {
     /// From a bound of the inner time to one of the outer.
     pub fn outward(self, side: Side) -> Vec<Step> {
         match (self, side) {
@@ -57,9 +57,9 @@ impl Move {
 }
 
 /// `expr` as a move of the time that another expression gives: `None` if it is anything else.
-pub(super) fn moved<'a>(expr: &'a Expr, schema: &DFSchema) -> Option<(&'a Expr, Move)> {
+pub(super) fn moved<'a>(expr: &'a Expr, schema: &DFSchema) -> Option<(&'a Expr, TimeTransform)> {
     match expr {
-        Expr::Alias(alias) => Some((&alias.expr, Move::Keep)),
+        Expr::Alias(alias) => Some((&alias.expr, TimeTransform::Keep)),
         Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field }) => {
             // What has a zone is a date by its clock, but a timestamp in UTC.
             match (expr.get_type(schema), field.data_type()) {
@@ -69,10 +69,10 @@ pub(super) fn moved<'a>(expr: &'a Expr, schema: &DFSchema) -> Option<(&'a Expr, 
             }
         }
         Expr::ScalarFunction(f) => match (f.func.name(), f.args.as_slice()) {
-            ("date_trunc", [unit, of]) => Some((of, Move::Round(Step::Trunc(Unit::parse(&text(unit)?)?)))),
-            ("date_bin", [stride, of]) => Some((of, Move::Round(Step::Bin { stride: stride_of(stride)?, origin: 0 }))),
+            ("date_trunc", [unit, of]) => Some((of, TimeTransform::Round(Step::Trunc(Unit::parse(&text(unit)?)?)))),
+            ("date_bin", [stride, of]) => Some((of, TimeTransform::Round(Step::Bin { stride: stride_of(stride)?, origin: 0 }))),
             ("date_bin", [stride, of, origin]) => {
-                Some((of, Move::Round(Step::Bin { stride: stride_of(stride)?, origin: instant(origin)?.0 })))
+                Some((of, TimeTransform::Round(Step::Bin { stride: stride_of(stride)?, origin: instant(origin)?.0 })))
             }
             _ => None,
         },
@@ -85,20 +85,20 @@ pub(super) fn moved<'a>(expr: &'a Expr, schema: &DFSchema) -> Option<(&'a Expr, 
             // A part of a day cannot be added to a date.
             let fits =
                 by.least % DAY_MICROS == 0 && by.most % DAY_MICROS == 0 || matches!(of.get_type(schema), Ok(DataType::Timestamp(_, None)));
-            fits.then_some((of, Move::Shift(by)))
+            fits.then_some((of, TimeTransform::Shift(by)))
         }
         _ => None,
     }
 }
 
 /// The date of a time with a zone, which may be rounded down to weeks or months there, as a move of the instant that was given the zone.
-fn local_date<'a>(zoned: &'a Expr, schema: &DFSchema) -> Option<(&'a Expr, Move)> {
+fn local_date<'a>(zoned: &'a Expr, schema: &DFSchema) -> Option<(&'a Expr, TimeTransform)> {
     let (zoned, unit) = match moved(zoned, schema) {
-        Some((of, Move::Round(Step::Trunc(unit)))) if unit.is_of_days() => (of, unit),
+        Some((of, TimeTransform::Round(Step::Trunc(unit)))) if unit.is_of_days() => (of, unit),
         _ => (zoned, Unit::Day),
     };
     let (instant, (least, most)) = local::in_zone(zoned, schema)?;
-    Some((instant, Move::Local(Interval { least, most }, Step::Trunc(unit))))
+    Some((instant, TimeTransform::Local(Interval { least, most }, Step::Trunc(unit))))
 }
 
 /// The column of times that an expression only casts, rounds down or moves, with the times in it for which the expression
@@ -113,10 +113,10 @@ pub fn times_of(mut expr: &Expr, mut given: TimeRange) -> Option<(&Column, TimeR
         }
         let (of, by) = moved(expr, &no_columns)?;
         let step = match by {
-            Move::Keep => None,
-            Move::Round(step) => Some(step),
-            Move::Shift(by) if by.least == by.most => Some(Step::Shift(by.least)),
-            Move::Shift(_) | Move::Local(..) => return None,
+            TimeTransform::Keep => None,
+            TimeTransform::Round(step) => Some(step),
+            TimeTransform::Shift(by) if by.least == by.most => Some(Step::Shift(by.least)),
+            TimeTransform::Shift(_) | TimeTransform::Local(..) => return None,
         };
         let map = TimeMap(step.into_iter().collect());
         given = TimeRange { start: map.first_at_or_after(given.start), end: map.first_at_or_after(given.end) };
@@ -137,9 +137,9 @@ pub(super) fn series(expr: &Expr) -> Option<(&Expr, &Expr)> {
 pub(super) fn grain(expr: &Expr, schema: &DFSchema) -> Option<i64> {
     let finer = |of: &Expr, by: i64| grain(of, schema).map(|g| if by % g == 0 { g } else { 1 });
     match moved(expr, schema) {
-        Some((of, Move::Keep)) => grain(of, schema),
-        Some((_, Move::Round(Step::Trunc(unit)))) if unit.is_of_days() => Some(DAY_MICROS),
-        Some((of, Move::Shift(by))) if by.least == by.most => finer(of, by.least),
+        Some((of, TimeTransform::Keep)) => grain(of, schema),
+        Some((_, TimeTransform::Round(Step::Trunc(unit)))) if unit.is_of_days() => Some(DAY_MICROS),
+        Some((of, TimeTransform::Shift(by))) if by.least == by.most => finer(of, by.least),
         _ => match expr.get_type(schema) {
             Ok(DataType::Date32) => Some(DAY_MICROS),
             Ok(DataType::Timestamp(TimeUnit::Second | TimeUnit::Millisecond | TimeUnit::Microsecond, None)) => Some(1),
@@ -149,10 +149,10 @@ pub(super) fn grain(expr: &Expr, schema: &DFSchema) -> Option<i64> {
 }
 
 /// A cast that keeps µs, or rounds down to a date.
-fn cast(to: &DataType) -> Option<Move> {
+fn cast(to: &DataType) -> Option<TimeTransform> {
     match to {
-        DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, None) => Some(Move::Keep),
-        DataType::Date32 => Some(Move::Round(Step::Trunc(Unit::Day))),
+        DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, None) => Some(TimeTransform::Keep),
+        DataType::Date32 => Some(TimeTransform::Round(Step::Trunc(Unit::Day))),
         _ => None,
     }
 }
@@ -225,7 +225,7 @@ impl Interval {
     }
 
     fn exact(by: i64) -> Option<Self> {
-        (by.abs() <= LONGEST).then_some(Self { least: by, most: by })
+        (by.abs() <= MAX_INTERVAL_MICROS).then_some(Self { least: by, most: by })
     }
 
     /// `n` months are at most `31 n` days. They are at least `30 n` but for a February, and less what the last day of a
@@ -235,7 +235,7 @@ impl Interval {
         let (short, long) = ((30 * n - 5 * ((n + 11) / 12)).max(0) * DAY_MICROS, 31 * n * DAY_MICROS);
         let (least, most) = if months < 0 { (-long, -short) } else { (short, long) };
         let sum = Self { least: self.least.checked_add(least)?, most: self.most.checked_add(most)? };
-        (sum.least.abs() <= LONGEST && sum.most.abs() <= LONGEST).then_some(sum)
+        (sum.least.abs() <= MAX_INTERVAL_MICROS && sum.most.abs() <= MAX_INTERVAL_MICROS).then_some(sum)
     }
 
     pub fn negated(self) -> Self {
@@ -246,7 +246,7 @@ impl Interval {
 /// A literal instant.
 fn instant(expr: &Expr) -> Option<Micros> {
     if let Expr::Cast(Cast { expr, field }) = expr {
-        cast(field.data_type()).filter(|m| *m == Move::Keep)?;
+        cast(field.data_type()).filter(|m| *m == TimeTransform::Keep)?;
         return instant(expr);
     }
     match literal(expr)? {

@@ -1,11 +1,16 @@
-//! What is known of a plan node's expressions.
+//! Dataflow facts: the time bounds known for the expressions of one plan node.
 //!
-//! A fact says of a row of the node in which the expression has the value v: whether it is there, how often, and all its
-//! values depend on no rows of that scan but those whose event time t, through the fact's map, is at most v
-//! ([`Side::Floor`]) or at least v ([`Side::Ceiling`]), and on those without an event time. Where the expression is null,
-//! only the latter are left. Of a list it says this of each of its elements. All times are whole µs, rounded down. What is not known is left out.
+//! Take a row in which a fact's expression has the value v. The row's presence, multiplicity and values depend only on these rows
+//! of the fact's scan:
+//!
+//! - rows whose event time, through the fact's map, is at most v ([`Side::Floor`]) or at least v ([`Side::Ceiling`]);
+//! - rows without an event time.
+//!
+//! If the expression is null, only the second group remains. A fact about a list applies to each element. Times are whole µs,
+//! rounded down. An unknown bound has no fact.
 
-use super::expr::{Move, moved, series};
+use super::expr::{TimeTransform, moved, series};
+use super::side::Side;
 use super::time_map::{Step, TimeMap};
 use common::time::Micros;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -15,33 +20,24 @@ use datafusion::logical_expr::Expr;
 /// A scan, by its place in the plan.
 pub(super) type ScanId = usize;
 
-/// Where the mapped event times lie, seen from an expression's value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Side {
-    /// `map(t) ≤ v`.
-    Floor,
-    /// `v ≤ map(t)`.
-    Ceiling,
-}
-
-/// See the module.
+/// A bound on one scan's event times, relative to the value of `expr`.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Fact {
     pub expr: Expr,
-    pub known: Known,
+    pub known: ScanBound,
 }
 
-/// A fact without its expression.
+/// The bound of a [`Fact`], without its expression.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Known {
+pub(super) struct ScanBound {
     pub scan: ScanId,
     pub side: Side,
     pub map: TimeMap,
 }
 
-/// How far the values of one expression may lie from those of another, µs; `None`: any way.
+/// The maximum distance of one expression's value from another's, in µs. `None` is unbounded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Within {
+pub(super) struct Distance {
     /// Before it.
     pub back: Option<i64>,
     /// After it.
@@ -52,7 +48,7 @@ pub(super) struct Within {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Facts(Vec<Fact>);
 
-impl Within {
+impl Distance {
     /// They are equal.
     pub const EQUAL: Self = Self { back: Some(0), ahead: Some(0) };
 
@@ -71,7 +67,7 @@ impl Within {
     }
 }
 
-impl Known {
+impl ScanBound {
     fn then(mut self, steps: impl IntoIterator<Item = Step>) -> Self {
         for step in steps {
             match (self.map.0.last_mut(), step) {
@@ -88,8 +84,8 @@ impl Known {
     /// Whether it says more than another one of the same scan and side. Both are right; which one is closer may differ from
     /// time to time, and is looked at for one.
     fn is_closer(&self, other: &Self) -> bool {
-        const THEN: Micros = Micros(1_709_210_096_789_012);
-        let (own, others) = (self.map.apply(THEN), other.map.apply(THEN));
+        const SAMPLE_TIME: Micros = Micros(1_709_210_096_789_012);
+        let (own, others) = (self.map.apply(SAMPLE_TIME), other.map.apply(SAMPLE_TIME));
         match self.side {
             Side::Floor => own > others,
             Side::Ceiling => own < others,
@@ -97,10 +93,10 @@ impl Known {
     }
 }
 
-/// An expression without its name.
-pub(crate) fn unnamed(expr: &Expr) -> &Expr {
+/// An expression without its aliases.
+pub(crate) fn strip_alias(expr: &Expr) -> &Expr {
     match expr {
-        Expr::Alias(alias) => unnamed(&alias.expr),
+        Expr::Alias(alias) => strip_alias(&alias.expr),
         other => other,
     }
 }
@@ -114,7 +110,7 @@ pub(super) fn column_at(schema: &DFSchema, at: usize) -> Expr {
 impl Facts {
     /// That a scan's event time is that of its rows.
     pub fn of_scan(scan: ScanId, time: Expr) -> Self {
-        let both = [Side::Floor, Side::Ceiling].map(|side| Known { scan, side, map: TimeMap::identity() });
+        let both = [Side::Floor, Side::Ceiling].map(|side| ScanBound { scan, side, map: TimeMap::identity() });
         Self(both.map(|known| Fact { expr: time.clone(), known }).into())
     }
 
@@ -134,14 +130,14 @@ impl Facts {
     }
 
     /// What is known of an expression over this node's rows: of each scan and side once.
-    pub fn trace(&self, expr: &Expr, schema: &DFSchema) -> Vec<Known> {
-        let mut out: Vec<Known> = Vec::new();
-        let mut add = |found: Known| match out.iter_mut().find(|k| k.scan == found.scan && k.side == found.side) {
+    pub fn trace(&self, expr: &Expr, schema: &DFSchema) -> Vec<ScanBound> {
+        let mut out: Vec<ScanBound> = Vec::new();
+        let mut add = |found: ScanBound| match out.iter_mut().find(|k| k.scan == found.scan && k.side == found.side) {
             Some(known) if found.is_closer(known) => *known = found,
             Some(_) => {}
             None => out.push(found),
         };
-        let expr = unnamed(expr);
+        let expr = strip_alias(expr);
         self.0.iter().filter(|f| f.expr == *expr).for_each(|f| add(f.known.clone()));
         if let Some((of, by)) = moved(expr, schema) {
             self.trace(of, schema).into_iter().for_each(|k| add(k.clone().then(by.outward(k.side))));
@@ -155,13 +151,13 @@ impl Facts {
 
     /// What is known of `expr`, said of another expression over the same rows, of which it lies `within` some time; `of` is that
     /// one's schema. What the other expression moves is known, too: of `d - 1 day = t` that `d = t + 1 day`.
-    pub fn restate(&self, expr: &Expr, schema: &DFSchema, within: Within, as_expr: &Expr, of: &DFSchema) -> Vec<Fact> {
+    pub fn restate(&self, expr: &Expr, schema: &DFSchema, within: Distance, as_expr: &Expr, of: &DFSchema) -> Vec<Fact> {
         let traced = self.trace(expr, schema).into_iter();
         let traced: Vec<_> = traced.filter_map(|known| Some(known.clone().then(within.outward(known.side)?))).collect();
         if traced.is_empty() {
             return Vec::new();
         }
-        let inward = |known: &Known, moves: &[Move]| moves.iter().fold(known.clone(), |known, m| known.clone().then(m.inward(known.side)));
+        let inward = |known: &ScanBound, moves: &[TimeTransform]| moves.iter().fold(known.clone(), |known, m| known.clone().then(m.inward(known.side)));
         let said = undone(as_expr, of).into_iter();
         said.flat_map(|(expr, moves)| {
             traced.iter().map(|known| Fact { expr: expr.clone(), known: inward(known, &moves) }).collect::<Vec<_>>()
@@ -200,12 +196,12 @@ impl IntoIterator for Facts {
 }
 
 /// An expression, and those inside of it that it only moves, each with the moves on the way to it.
-fn undone(expr: &Expr, schema: &DFSchema) -> Vec<(Expr, Vec<Move>)> {
-    let (mut expr, mut moves) = (unnamed(expr), Vec::new());
+fn undone(expr: &Expr, schema: &DFSchema) -> Vec<(Expr, Vec<TimeTransform>)> {
+    let (mut expr, mut moves) = (strip_alias(expr), Vec::new());
     let mut out = vec![(expr.clone(), Vec::new())];
     while let Some((of, by)) = moved(expr, schema) {
         moves.push(by);
-        expr = unnamed(of);
+        expr = strip_alias(of);
         out.push((expr.clone(), moves.clone()));
     }
     out
@@ -214,7 +210,7 @@ fn undone(expr: &Expr, schema: &DFSchema) -> Vec<(Expr, Vec<Move>)> {
 fn rename(expr: &Expr, from: &[Expr], to: &[Expr]) -> Option<Expr> {
     let mut lost = false;
     let renamed = expr.clone().transform_down(|e| {
-        if let Some(at) = from.iter().position(|f| unnamed(f) == &e) {
+        if let Some(at) = from.iter().position(|f| strip_alias(f) == &e) {
             return Ok(Transformed::new(to[at].clone(), true, TreeNodeRecursion::Jump));
         }
         lost |= matches!(e, Expr::Column(_));

@@ -1,4 +1,4 @@
-//! Instants as the clocks of a zone show them.
+//! Time zone analysis: recognizes casts from UTC to a zone, and returns the zone's minimum and maximum UTC offset.
 
 use chrono::{Days, NaiveDate, NaiveTime, Offset, TimeZone};
 use datafusion::arrow::array::timezone::Tz;
@@ -28,8 +28,8 @@ fn given_zone(expr: &Expr) -> Option<(&Expr, &str)> {
 
 /// [`offsets`], looked up once for each zone: these are ten thousand lookups, and the tables of a project share few zones.
 fn ahead(zone: &str) -> Option<(i64, i64)> {
-    static KNOWN: Mutex<BTreeMap<String, (i64, i64)>> = Mutex::new(BTreeMap::new());
-    let mut known = KNOWN.lock();
+    static OFFSET_CACHE: Mutex<BTreeMap<String, (i64, i64)>> = Mutex::new(BTreeMap::new());
+    let mut known = OFFSET_CACHE.lock();
     if !known.contains_key(zone) {
         known.insert(zone.to_owned(), offsets(zone)?);
     }

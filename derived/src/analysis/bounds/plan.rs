@@ -1,11 +1,12 @@
-//! Follows event times from the scans of a plan up to its result, and finds the filters on them.
+//! Plan traversal: propagates event-time facts from the scans to the root, and records the time filters of each scan.
 //!
-//! The plan is the analyzed one: types are resolved, and nothing has been moved.
+//! The input is the analyzed plan. Its types are resolved, and the optimizer has not moved anything.
 
 use super::conditions::{belongs, conjuncts, limits, relations};
-use super::facts::{Facts, ScanId, Side, Within, column_at, unnamed};
+use super::facts::{Facts, ScanId, Distance, column_at, strip_alias};
 use super::frames::framed;
 use super::reach::{Bound, Span};
+use super::side::Side;
 use super::time_map::TimeMap;
 use datafusion::common::{DFSchema, JoinType};
 use datafusion::logical_expr::logical_plan::{Join, Unnest};
@@ -23,9 +24,9 @@ pub(super) struct Scan {
     pub upper: Vec<(TimeMap, Bound)>,
 }
 
-/// A walk over one plan.
+/// The state of one bottom-up traversal.
 #[derive(Debug)]
-pub(super) struct Walk<'a> {
+pub(super) struct BoundsVisitor<'a> {
     /// The time column of each table that has one.
     pub times: &'a BTreeMap<&'a str, &'a str>,
     /// In the order they were met.
@@ -34,7 +35,7 @@ pub(super) struct Walk<'a> {
     pub outer: Facts,
 }
 
-impl Walk<'_> {
+impl BoundsVisitor<'_> {
     /// What is known of a node's rows; finds scans and filters on the way.
     pub fn facts(&mut self, plan: &LogicalPlan) -> Facts {
         let asked = self.subqueries(plan);
@@ -54,7 +55,7 @@ impl Walk<'_> {
             }
             LogicalPlan::Aggregate(a) => {
                 let facts = self.rows(&a.input, asked);
-                if a.group_expr.iter().any(|e| matches!(unnamed(e), Expr::GroupingSet(_))) {
+                if a.group_expr.iter().any(|e| matches!(strip_alias(e), Expr::GroupingSet(_))) {
                     return Facts::default();
                 }
                 project(&facts, a.input.schema(), &a.group_expr, plan.schema())
@@ -68,7 +69,7 @@ impl Walk<'_> {
             LogicalPlan::Distinct(Distinct::All(input)) => self.facts(input),
             LogicalPlan::Distinct(Distinct::On(d)) => {
                 let (facts, schema) = (self.rows(&d.input, asked), d.input.schema());
-                let kept = d.on_expr.iter().flat_map(|e| facts.restate(e, schema, Within::EQUAL, e, schema)).collect();
+                let kept = d.on_expr.iter().flat_map(|e| facts.restate(e, schema, Distance::EQUAL, e, schema)).collect();
                 project(&kept, schema, &d.select_expr, plan.schema())
             }
             LogicalPlan::Sort(s) if s.fetch.is_none() => self.facts(&s.input),
@@ -137,7 +138,7 @@ impl Walk<'_> {
             out.extend(right.iter().cloned());
         }
         let conditions: Vec<_> = join.filter.iter().flat_map(conjuncts).collect();
-        let equal = join.on.iter().map(|(a, b)| (a, b, Within::EQUAL));
+        let equal = join.on.iter().map(|(a, b)| (a, b, Distance::EQUAL));
         let related = conditions.iter().flat_map(|c| relations(c, &[ls, rs])).map(|r| (r.a, r.b, r.within));
         for (a, b, within) in equal.chain(related) {
             // Written in either order; `a` is to be the left one.
@@ -219,7 +220,7 @@ fn project(facts: &Facts, from: &DFSchema, exprs: &[Expr], to: &DFSchema) -> Fac
     let columns: Vec<_> = (0..exprs.len().min(to.fields().len())).map(|i| column_at(to, i)).collect();
     let mut out = facts.rename(&exprs[..columns.len()], &columns);
     for (expr, column) in exprs.iter().zip(&columns) {
-        out.extend(facts.restate(expr, from, Within::EQUAL, column, to));
+        out.extend(facts.restate(expr, from, Distance::EQUAL, column, to));
     }
     out
 }

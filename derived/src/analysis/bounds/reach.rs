@@ -1,7 +1,7 @@
-//! R(w): which event times of an input the window `w` of a table reads, and from that both which
-//! windows a change dirties and what a run has to read.
+//! Input ranges: R(w) is the set of an input's event times that window `w` reads.
 //!
-//! Event times are the values of the input's time column in µs, a date as its midnight without a zone.
+//! R(w) determines both the range that a run scans and the windows that a change makes dirty. An event time is a value of the
+//! input's time column, in µs. A date counts as its midnight, without a zone.
 
 use super::time_map::TimeMap;
 use crate::time::window::Windows;
@@ -231,6 +231,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::testing::cases(64, 256))]
+
         #[test]
         fn a_window_is_dirty_exactly_when_it_reads_the_change(
             span in spans(), every in prop::sample::select(vec!["hour", "day", "week"]),

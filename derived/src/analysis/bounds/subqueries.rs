@@ -1,13 +1,13 @@
-//! Subqueries in expressions: what the rows around them depend on through them.
+//! Subquery analysis: derives time bounds for the outer query's rows from scalar, `EXISTS`, `IN` and set comparison subqueries.
 
 use super::conditions::{belongs, relations};
-use super::facts::{Facts, Within, column_at};
-use super::plan::Walk;
+use super::facts::{Facts, Distance, column_at};
+use super::plan::BoundsVisitor;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
-impl Walk<'_> {
+impl BoundsVisitor<'_> {
     /// What is known, through a node's subqueries, of the rows that they are asked for: the node's input. A subquery that says
     /// nothing of the row it is asked for counts as a whole.
     pub(super) fn subqueries(&mut self, plan: &LogicalPlan) -> Facts {
@@ -33,7 +33,7 @@ impl Walk<'_> {
             let [input] = inputs.as_slice() else { continue };
             out.extend(outer.into_iter().filter(|fact| belongs(&fact.expr, input.schema())));
             if let Some(expr) = one_of.filter(|_| !subquery.schema().fields().is_empty()) {
-                out.extend(facts.restate(&column_at(subquery.schema(), 0), subquery.schema(), Within::EQUAL, &expr, input.schema()));
+                out.extend(facts.restate(&column_at(subquery.schema(), 0), subquery.schema(), Distance::EQUAL, &expr, input.schema()));
             }
         }
         out

@@ -1,5 +1,6 @@
-//! Functions of time that only round down or move: what lies between an input's event time and an
-//! output's. All are monotone, so a range has exactly one range of times that map into it.
+//! Monotone time functions: chains of truncations, bins and shifts that map an input's event time to an output's.
+//!
+//! Because they are monotone, the preimage of a time range is a single range.
 
 use chrono::{DateTime, Datelike, Months, NaiveDate, NaiveTime};
 use common::time::{DAY_MICROS, Micros};

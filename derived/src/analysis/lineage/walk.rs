@@ -1,3 +1,5 @@
+//! Lineage traversal: computes, from the scans up, the set of input columns behind each column of a plan node.
+
 use super::ColumnRef;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, JoinType};
@@ -6,18 +8,18 @@ use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
 use std::collections::{BTreeSet, HashMap};
 
-/// Columns of inputs, by number.
-pub(super) type Ids = BTreeSet<usize>;
+/// A set of input columns, as indexes into the visitor's column list.
+pub(super) type ColumnIds = BTreeSet<usize>;
 
-/// A walk over one plan, from its scans up.
+/// The state of one bottom-up traversal.
 #[derive(Default)]
-pub(super) struct Walk {
+pub(super) struct LineageVisitor {
     refs: Vec<ColumnRef>,
     ids: HashMap<ColumnRef, usize>,
     /// What decides which rows there are.
-    pub conditions: Ids,
+    pub conditions: ColumnIds,
     /// What the columns of a recursive query's own table are made of, as far as is known.
-    recursive: HashMap<String, Vec<Ids>>,
+    recursive: HashMap<String, Vec<ColumnIds>>,
     /// Rows around a subquery, which its expressions may refer to, innermost last.
     outer: Vec<Scope>,
 }
@@ -25,11 +27,11 @@ pub(super) struct Walk {
 /// The columns of a node and what they are made of.
 struct Scope {
     schema: DFSchema,
-    columns: Vec<Ids>,
+    columns: Vec<ColumnIds>,
 }
 
-impl Walk {
-    pub fn named(&self, ids: &Ids) -> Vec<ColumnRef> {
+impl LineageVisitor {
+    pub fn named(&self, ids: &ColumnIds) -> Vec<ColumnRef> {
         let mut named: Vec<_> = ids.iter().map(|id| self.refs[*id].clone()).collect();
         named.sort();
         named
@@ -46,7 +48,7 @@ impl Walk {
     }
 
     /// What each column of a node is made of.
-    pub fn plan(&mut self, plan: &LogicalPlan) -> Vec<Ids> {
+    pub fn plan(&mut self, plan: &LogicalPlan) -> Vec<ColumnIds> {
         match plan {
             LogicalPlan::TableScan(scan) => self.scan(&scan.table_name.to_string(), plan.schema()),
             LogicalPlan::SubqueryAlias(alias) => self.plan(&alias.input),
@@ -60,7 +62,7 @@ impl Walk {
             LogicalPlan::Aggregate(a) => self.aggregate(a, plan.schema().fields().len()),
             LogicalPlan::Window(w) => {
                 let input = self.scope(&w.input);
-                let windows: Vec<Ids> = w.window_expr.iter().map(|e| self.expr(e, &input)).collect();
+                let windows: Vec<ColumnIds> = w.window_expr.iter().map(|e| self.expr(e, &input)).collect();
                 input.columns.into_iter().chain(windows).collect()
             }
             LogicalPlan::Join(join) => self.join(join),
@@ -85,7 +87,7 @@ impl Walk {
             LogicalPlan::Repartition(r) => self.plan(&r.input),
             // Of what is not known everything may be made of everything.
             other => {
-                let all: Ids = other.inputs().into_iter().flat_map(|i| self.plan(i)).flatten().collect();
+                let all: ColumnIds = other.inputs().into_iter().flat_map(|i| self.plan(i)).flatten().collect();
                 vec![all; plan.schema().fields().len()]
             }
         }
@@ -95,33 +97,33 @@ impl Walk {
         Scope { columns: self.plan(plan), schema: plan.schema().as_ref().clone() }
     }
 
-    fn over(&mut self, input: &LogicalPlan, exprs: &[Expr]) -> Vec<Ids> {
+    fn over(&mut self, input: &LogicalPlan, exprs: &[Expr]) -> Vec<ColumnIds> {
         let input = self.scope(input);
         exprs.iter().map(|e| self.expr(e, &input)).collect()
     }
 
-    fn scan(&mut self, table: &str, schema: &DFSchema) -> Vec<Ids> {
+    fn scan(&mut self, table: &str, schema: &DFSchema) -> Vec<ColumnIds> {
         if let Some(columns) = self.recursive.get(table) {
             return columns.clone();
         }
-        schema.fields().iter().map(|f| Ids::from([self.id(table, f.name())])).collect()
+        schema.fields().iter().map(|f| ColumnIds::from([self.id(table, f.name())])).collect()
     }
 
-    fn aggregate(&mut self, a: &Aggregate, width: usize) -> Vec<Ids> {
+    fn aggregate(&mut self, a: &Aggregate, width: usize) -> Vec<ColumnIds> {
         let input = self.scope(&a.input);
         let groups = grouping_set_to_exprlist(&a.group_expr).unwrap_or_default();
-        let mut columns: Vec<Ids> = groups.into_iter().map(|e| self.expr(e, &input)).collect();
+        let mut columns: Vec<ColumnIds> = groups.into_iter().map(|e| self.expr(e, &input)).collect();
         columns.iter().for_each(|ids| self.conditions.extend(ids));
         // Grouping sets add a column that says which set a row is of.
         let hidden = width.saturating_sub(columns.len() + a.aggr_expr.len());
-        columns.extend(vec![Ids::new(); hidden]);
+        columns.extend(vec![ColumnIds::new(); hidden]);
         columns.extend(a.aggr_expr.iter().map(|e| self.expr(e, &input)).collect::<Vec<_>>());
         columns
     }
 
-    fn join(&mut self, join: &Join) -> Vec<Ids> {
+    fn join(&mut self, join: &Join) -> Vec<ColumnIds> {
         let (left, right) = (self.scope(&join.left), self.scope(&join.right));
-        let mut compared = Ids::new();
+        let mut compared = ColumnIds::new();
         for (a, b) in &join.on {
             compared.extend(self.expr(a, &left));
             compared.extend(self.expr(b, &right));
@@ -142,13 +144,13 @@ impl Walk {
     }
 
     /// Until the query's own table adds nothing; what a column is made of only grows, and is finite.
-    fn recursion(&mut self, r: &RecursiveQuery) -> Vec<Ids> {
+    fn recursion(&mut self, r: &RecursiveQuery) -> Vec<ColumnIds> {
         let mut known = self.plan(&r.static_term);
         let shadowed = self.recursive.remove(&r.name);
         loop {
             self.recursive.insert(r.name.clone(), known.clone());
             let more = self.plan(&r.recursive_term);
-            let next: Vec<Ids> = known.iter().zip(more).map(|(a, b)| a.union(&b).copied().collect()).collect();
+            let next: Vec<ColumnIds> = known.iter().zip(more).map(|(a, b)| a.union(&b).copied().collect()).collect();
             if next == known {
                 break;
             }
@@ -165,8 +167,8 @@ impl Walk {
     }
 
     /// What an expression over the rows of `input` is made of.
-    fn expr(&mut self, expr: &Expr, input: &Scope) -> Ids {
-        let mut ids = Ids::new();
+    fn expr(&mut self, expr: &Expr, input: &Scope) -> ColumnIds {
+        let mut ids = ColumnIds::new();
         let walked = expr.apply(|e| {
             match e {
                 Expr::Column(column) => ids.extend(find(column, input)),
@@ -188,7 +190,7 @@ impl Walk {
     }
 
     /// What the columns of a subquery are made of, and what decides which rows it has.
-    fn subquery(&mut self, plan: &LogicalPlan, input: &Scope) -> (Ids, Ids) {
+    fn subquery(&mut self, plan: &LogicalPlan, input: &Scope) -> (ColumnIds, ColumnIds) {
         self.outer.push(Scope { schema: input.schema.clone(), columns: input.columns.clone() });
         let before = std::mem::take(&mut self.conditions);
         let columns = self.plan(plan);
@@ -199,6 +201,6 @@ impl Walk {
     }
 }
 
-fn find(column: &Column, scope: &Scope) -> Ids {
+fn find(column: &Column, scope: &Scope) -> ColumnIds {
     scope.schema.maybe_index_of_column(column).and_then(|at| scope.columns.get(at)).cloned().unwrap_or_default()
 }

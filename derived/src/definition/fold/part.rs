@@ -1,3 +1,5 @@
+//! Merge parts: one window's partial aggregate for one key, its cell encoding, and the total order of values.
+
 use super::Values;
 use bytes::Bytes;
 use common::time::Micros;

@@ -1,26 +1,28 @@
+//! Merge rules: the output type of each rule, and how it combines two values.
+
 use super::part::order;
 use common::value::{Value, ValueType};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How the values of one column fold. "Earlier" and "later" are by window, and within a window by
-/// `order_by`, then by the rows' values. Null counts as no value but for `latest` and `first`.
+/// How the values of one column are merged. Rows are ordered by window, then by `order_by`, then by their values. All rules
+/// except `latest` and `first` skip nulls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Rule {
-    /// That of the last row, null included.
+    /// The value of the last row, even if it is null.
     Latest,
-    /// That of the first row, null included.
+    /// The value of the first row, even if it is null.
     First,
-    /// The latest that is not null.
+    /// The last non-null value.
     Coalesce,
-    /// The least.
+    /// The smallest value.
     Min,
-    /// The greatest.
+    /// The largest value.
     Max,
-    /// The sum; of integers it stops at the type's limits.
+    /// The sum of the values. An integer sum saturates at the limits of `int64`.
     Sum,
-    /// How many are not null.
+    /// The number of non-null values.
     Count,
 }
 

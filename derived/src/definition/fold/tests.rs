@@ -1,3 +1,5 @@
+//! Tests of the merge rules and of the part encoding.
+
 use super::rules::MergeColumn;
 use super::*;
 use common::time::Micros;

@@ -1,4 +1,4 @@
-//! Bounds on the time, output and stack depth of a template.
+//! Resource limits for templates: instructions, output size and expression depth.
 
 use crate::sql::MAX_SQL_BYTES;
 use std::io;

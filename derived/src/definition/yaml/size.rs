@@ -1,4 +1,4 @@
-//! Bounds on what a YAML document expands to, checked without expanding it.
+//! Size limits for YAML documents: bounds alias expansion and nesting depth without expanding the document.
 
 use saphyr_parser::{Event, Parser};
 use std::collections::HashMap;

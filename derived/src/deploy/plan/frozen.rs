@@ -1,7 +1,9 @@
-//! Windows that a changed definition does not compute anew: because an input no longer holds what they read, which somebody must
-//! decide on, or because only later ones are wanted.
+//! Frozen windows and forward-only changes: decides which windows a changed definition does not recompute.
+//!
+//! A window is frozen when an input no longer holds the rows that it reads. The author must choose to keep or drop such windows.
+//! A forward-only change keeps all windows before a given time.
 
-use super::{Change, Entry, Placing};
+use super::{Change, Entry, PlanBuilder};
 use crate::artifact::Artifact;
 use crate::artifact::retained_history::{Frozen, RetainedHistory};
 use crate::definition::problem::Problem;
@@ -10,66 +12,67 @@ use common::time::Micros;
 use common::version::RangeSet;
 use protocol::catalog::Definition;
 
-/// What was found of one changed definition.
+/// What happens to the existing windows of one changed definition.
 #[derive(Default)]
-pub(super) struct Stay {
+pub(super) struct Retention {
     /// Windows that keep their rows.
     pub earlier: Option<RetainedHistory>,
     /// The table is built beside the one that serves, where windows lose their rows.
     pub dropped: bool,
 }
 
-impl Placing<'_> {
-    /// What is to stay of the table that a definition serves; a question to its author is a problem of the plan.
-    pub(super) fn staying(
+impl PlanBuilder<'_> {
+    /// Decides which windows of the serving table are retained. A choice that the author has yet to make is added to `problems`.
+    pub(super) fn retention(
         &self,
         artifact: &Artifact,
         (serving, built): (Option<&Definition>, Option<&Definition>),
         entry: &mut Entry,
         problems: &mut Vec<Problem>,
-    ) -> Stay {
+    ) -> Retention {
         // What was once decided for a definition stays so.
         let same = |d: &&Definition| d.fingerprint == artifact.fingerprint;
         if let Some(serving) = serving.filter(same) {
-            return Stay { earlier: earlier_of(serving), dropped: false };
+            return Retention { earlier: earlier_of(serving), dropped: false };
         }
         // An environment asks nobody before it is promoted, so it may be told later.
-        let is_trial = !self.wanted.environment.is_empty();
-        let keeps = self.wanted.frozen == Some(Frozen::Keep);
-        if let Some(built) = built.filter(same).filter(|_| !(is_trial && keeps)) {
-            return Stay { earlier: earlier_of(built), dropped: true };
+        let is_dev = !self.options.environment.is_empty();
+        let keeps = self.options.frozen == Some(Frozen::Keep);
+        if let Some(built) = built.filter(same).filter(|_| !(is_dev && keeps)) {
+            return Retention { earlier: earlier_of(built), dropped: true };
         }
         let is_other = matches!(entry.change, Change::Changed | Change::Additive | Change::Breaking);
-        let (Some(serving), true, true) = (serving, is_other, !is_trial || keeps) else { return Stay::default() };
+        let (Some(serving), true, true) = (serving, is_other, !is_dev || keeps) else { return Retention::default() };
         let (frozen, later) = self.left(artifact, serving);
         entry.frozen = count(artifact, &frozen);
         let undecided = frozen.subtract(&later);
         let mut refuse = |why: String| {
             problems.push(Problem::in_file(&artifact.file, format!("{}: {why}", artifact.name)));
-            Stay::default()
+            Retention::default()
         };
-        if !undecided.is_empty() && self.wanted.frozen.is_none() {
+        if !undecided.is_empty() && self.options.frozen.is_none() {
             let n = count(artifact, &undecided);
             return refuse(format!(
-                "{n} windows cannot be computed anew, as an input no longer holds all that they read: choose --keep-frozen (their rows stay, new columns are null) or --drop-frozen"
+                "{n} windows cannot be recomputed, because an input no longer holds all the rows that they read: choose --keep-frozen (their rows stay, new columns are null) or --drop-frozen"
             ));
         }
         let kept = if keeps { frozen.union(&later) } else { later };
-        let dropped = self.wanted.frozen == Some(Frozen::Drop) && !undecided.is_empty();
+        let dropped = self.options.frozen == Some(Frozen::Drop) && !undecided.is_empty();
         let table = self.catalog.table_by_id(serving.table).filter(|_| !kept.is_empty());
         // An environment's table of the same form begins as a clone, with all rows.
-        let beside = if is_trial { entry.change != Change::Changed } else { self.is_beside(artifact, entry, dropped) };
-        match table.map(|old| RetainedHistory::of(artifact, old, kept, beside)).transpose() {
-            Ok(earlier) => Stay { earlier, dropped },
-            Err(why) => refuse(format!("rows of earlier windows cannot stay: {why}")),
+        let beside = if is_dev { entry.change != Change::Changed } else { self.is_beside(artifact, entry, dropped) };
+        let columns: Vec<&str> = artifact.columns.iter().map(|c| c.name.as_str()).collect();
+        match table.map(|old| RetainedHistory::of(&artifact.spec, &columns, old, kept, beside)).transpose() {
+            Ok(earlier) => Retention { earlier, dropped },
+            Err(why) => refuse(format!("cannot keep the rows of earlier windows: {why}")),
         }
     }
 
     /// What the author of a new table should know of windows that it never gets, although it is to begin with them.
     pub(super) fn never_built(&self, artifact: &Artifact) -> Vec<String> {
         let start = artifact.window.as_ref().and_then(|w| Some(w.windows.floor(w.start?)));
-        let wanted = start.map_or_else(RangeSet::empty, |start| RangeSet::of(start, self.wanted.now));
-        let never = due::why_frozen(artifact, self.catalog, self.wanted.now, &wanted);
+        let declared = start.map_or_else(RangeSet::empty, |start| RangeSet::of(start, self.options.now));
+        let never = due::why_frozen(artifact, self.catalog, self.options.now, &declared);
         never.iter().filter_map(|(why, windows)| Some(format!("windows before {}: {why}", windows.ranges().last()?.1))).collect()
     }
 
@@ -78,8 +81,8 @@ impl Placing<'_> {
         let (Some(window), Some(published)) = (&artifact.window, self.catalog.published(serving.table)) else { return Default::default() };
         let whole = |set: RangeSet| RangeSet::all().subtract(&window.windows.align_out(&RangeSet::all().subtract(&set)));
         let before = |at: Micros| RangeSet::of(Micros::MIN, window.windows.floor(at));
-        let frozen = due::frozen(artifact, self.catalog, self.wanted.now).intersect(&published.windows);
-        let later = self.wanted.forward_only.map_or_else(RangeSet::empty, before).intersect(&published.windows);
+        let frozen = due::frozen(artifact, self.catalog, self.options.now).intersect(&published.windows);
+        let later = self.options.forward_only.map_or_else(RangeSet::empty, before).intersect(&published.windows);
         (whole(frozen), whole(later))
     }
 }

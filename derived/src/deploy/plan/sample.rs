@@ -1,6 +1,6 @@
-//! Where the tables of an environment begin if only their newer windows are wanted.
+//! Sampled environments: computes the first window of each table when only recent windows are requested.
 //!
-//! A sample is exact: each table is computed from as far back as the sampled windows of its readers read it.
+//! A sample is exact. Each table is computed as far back as the sampled windows of its dependents read it.
 
 use crate::artifact::{Artifact, Input, Strategy};
 use crate::project::Compiled;
@@ -30,7 +30,7 @@ impl Sample {
         Self(begins)
     }
 
-    /// See [`crate::artifact::Trial::sample_from`].
+    /// See [`crate::artifact::DevState::sample_from`].
     pub fn from(&self, artifact: &Artifact) -> Option<Micros> {
         self.0.get(&artifact.name)?.as_ref().ok().copied()
     }
@@ -46,7 +46,7 @@ impl Sample {
 fn first_window(artifact: &Artifact, needed: Result<Micros, String>) -> Result<Micros, String> {
     match &artifact.window {
         None => Err("it has none".into()),
-        Some(_) if matches!(artifact.strategy, Strategy::Merge(_)) => Err("its rows are folded of all of them".into()),
+        Some(_) if matches!(artifact.strategy, Strategy::Merge(_)) => Err("its rows are merged from all windows".into()),
         Some(_) if artifact.reads_itself() => Err("each reads those before it".into()),
         Some(window) => needed.map(|at| window.windows.floor(at)),
     }

@@ -1,4 +1,4 @@
-//! What becomes of the raw tables that a project declares.
+//! Source changes: plans the creation and alteration of the raw tables that a project declares.
 
 use super::{Change, Plan, PlanOptions};
 use crate::definition::problem::Problem;
@@ -22,22 +22,22 @@ pub struct SourceChange {
     pub warnings: Vec<String>,
 }
 
-/// Keys that take nothing from who reads or writes a table as it was.
-const HARMLESS: [&str; 6] = ["columns", "compaction", "description", "from", "notes", "split_at"];
+/// Keys whose change does not break a table's existing readers or writers.
+const COMPATIBLE_KEYS: [&str; 6] = ["columns", "compaction", "description", "from", "notes", "split_at"];
 
 /// Puts into the plan which raw tables are created, which change, and which cannot.
-pub(super) fn place(compiled: &Compiled, catalog: &Catalog, wanted: PlanOptions<'_>, plan: &mut Plan) {
+pub(super) fn place(compiled: &Compiled, catalog: &Catalog, options: PlanOptions<'_>, plan: &mut Plan) {
     for source in &compiled.sources {
         let Some(table) = catalog.table(&source.spec.name) else {
             plan.create.push(source.spec.clone());
             continue;
         };
-        match changed(source, table, wanted) {
+        match changed(source, table, options) {
             Ok(change) => plan.change.extend(change),
             Err(e) => plan.problems.push(Problem::in_file(&source.file, e.message)),
         }
     }
-    let seeds = compiled.seeds.iter().filter(|_| wanted.environment.is_empty());
+    let seeds = compiled.seeds.iter().filter(|_| options.environment.is_empty());
     plan.change.extend(seeds.filter_map(|seed| noted(seed, catalog.table(&seed.spec.name)?)));
 }
 
@@ -51,7 +51,7 @@ fn noted(seed: &Seed, table: &Table) -> Option<SourceChange> {
 }
 
 /// How a table that is there changes. One that an environment shares with production has to hold what is declared, and stays.
-fn changed(source: &Source, table: &Table, wanted: PlanOptions<'_>) -> Result<Option<SourceChange>> {
+fn changed(source: &Source, table: &Table, options: PlanOptions<'_>) -> Result<Option<SourceChange>> {
     let (name, spec) = (&table.name, &source.spec);
     if table.kind != TableKind::Raw {
         return Err(Error::refused(format!("table '{name}' is there already and is no source: give this one another name")));
@@ -60,9 +60,9 @@ fn changed(source: &Source, table: &Table, wanted: PlanOptions<'_>) -> Result<Op
         return Ok(None);
     }
     let new = table.redeclared(spec)?;
-    if !wanted.environment.is_empty() {
+    if !options.environment.is_empty() {
         // One on clones is never promoted.
-        if loses_tag(&table.spec, spec) && wanted.fixed.is_empty() {
+        if loses_tag(&table.spec, spec) && options.fixed.is_empty() {
             return Err(Error::refused(format!(
                 "table '{name}' has privacy tags that this file lacks: `stele derived sources pull`, or apply it to production first"
             )));
@@ -77,7 +77,7 @@ fn changed(source: &Source, table: &Table, wanted: PlanOptions<'_>) -> Result<Op
         };
     }
     let keys = table.spec.differences(spec);
-    let is_harmless = keys.iter().all(|key| HARMLESS.contains(&key.as_str()));
+    let is_harmless = keys.iter().all(|key| COMPATIBLE_KEYS.contains(&key.as_str()));
     let change = match () {
         () if !is_harmless || loses_tag(&table.spec, spec) => Change::Changed,
         () if keys == ["notes"] => Change::Metadata,

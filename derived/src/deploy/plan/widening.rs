@@ -1,12 +1,12 @@
-//! When a table that gets columns can keep the rows that it has, so that only these columns are computed.
+//! Column backfill: decides whether a table that gains columns can keep its rows, so that only the new columns are computed.
 
-use super::Placing;
+use super::PlanBuilder;
 use crate::artifact::{Artifact, Input, Strategy};
 use crate::definition::{Late, OnChange};
 use common::version::RangeSet;
 use protocol::catalog::Definition;
 
-impl Placing<'_> {
+impl PlanBuilder<'_> {
     /// Whether the rows that `serving` has made are those that a definition with more columns would make, if its query of the others
     /// is the same.
     pub(super) fn may_widen(&self, new: &Artifact, serving: &Definition) -> bool {

@@ -1,29 +1,29 @@
 //! Which windows of a table are looked at, and what makes each of them due.
 
-use super::Deciding;
-use super::walked::EARLIER;
+use super::TableDecider;
+use super::walked::WAITS_FOR_EARLIER_WINDOWS;
 use crate::artifact::{OutputWindow, Strategy};
 use crate::definition::Late;
-use crate::due::group::Marks;
+use crate::due::group::DueRange;
 use crate::due::{ADDED_COLUMN, LATE_DATA};
 use common::time::Micros;
 use common::version::RangeSet;
 use std::collections::BTreeMap;
 
-/// Windows of one table, aligned.
-pub(super) struct Sets {
+/// Sets of one table's windows, aligned to window boundaries.
+pub(super) struct WindowSets {
     /// Those to look at.
     pub(super) candidates: RangeSet,
     /// Frozen windows that something would make due.
     pub(super) late: RangeSet,
     pub(super) dirty: RangeSet,
     pub(super) forced: RangeSet,
-    /// See [`Deciding::lacking`].
+    /// See [`TableDecider::lacking`].
     pub(super) lacking: RangeSet,
 }
 
-impl Deciding<'_> {
-    pub(super) fn sets(&self, window: &OutputWindow, start: Option<Micros>, frozen: &RangeSet) -> Sets {
+impl TableDecider<'_> {
+    pub(super) fn sets(&self, window: &OutputWindow, start: Option<Micros>, frozen: &RangeSet) -> WindowSets {
         // An input that no time bounds is always complete, but what is appended is written once the window is.
         let is_appended = matches!(self.artifact.strategy, Strategy::Append { .. });
         let upto = if is_appended { window.windows.floor(self.facts.now) } else { window.windows.next(self.facts.now) };
@@ -34,7 +34,7 @@ impl Deciding<'_> {
         let unfinished = base.subtract(&self.published.complete);
         let candidates = unfinished.union(&dirty).union(&forced).subtract(frozen);
         let never = base.subtract(&self.published.windows);
-        Sets { candidates, late: dirty.union(&forced).union(&never).intersect(frozen), dirty, forced, lacking: self.lacking() }
+        WindowSets { candidates, late: dirty.union(&forced).union(&never).intersect(frozen), dirty, forced, lacking: self.lacking() }
     }
 
     pub(super) fn ignores_late(&self) -> bool {
@@ -42,16 +42,16 @@ impl Deciding<'_> {
     }
 }
 
-impl Sets {
+impl WindowSets {
     /// Whether and why a window is due; `None`: it is not, or waits for its inputs to be complete.
     pub(super) fn due(
         &self,
-        table: &Deciding<'_>,
+        table: &TableDecider<'_>,
         window: &OutputWindow,
         mixed: &BTreeMap<String, RangeSet>,
         s: Micros,
         e: Micros,
-    ) -> Option<Marks> {
+    ) -> Option<DueRange> {
         let published = table.published.windows.covers(s, e);
         let was_complete = table.published.complete.covers(s, e);
         let mixed: Vec<_> = mixed.iter().filter(|(_, w)| w.meets(s, e)).map(|(name, _)| name.clone()).collect();
@@ -77,11 +77,11 @@ impl Sets {
             () if !was_complete && ready && mixed.is_empty() => "new data",
             () => return None,
         };
-        Some(Marks { start: s, end: e, complete: ready && mixed.is_empty(), reason, mixed })
+        Some(DueRange { start: s, end: e, complete: ready && mixed.is_empty(), reason, mixed })
     }
 
     /// Why a window that is not [`Self::due`] would be, if an input were complete there, or had a version; `None`: it would not.
-    pub(super) fn blocked(&self, table: &Deciding<'_>, window: &OutputWindow, s: Micros, e: Micros) -> Option<String> {
+    pub(super) fn blocked(&self, table: &TableDecider<'_>, window: &OutputWindow, s: Micros, e: Micros) -> Option<String> {
         let stands = table.published.windows.covers(s, e) && !self.forced.covers(s, e) && !self.dirty.covers(s, e);
         if stands {
             return None;
@@ -89,7 +89,7 @@ impl Sets {
         let incomplete = table.inputs.incomplete(window, s, e).filter(|_| !table.artifact.timing.eager);
         let Some(input) = incomplete else { return table.inputs.missing() };
         if input == table.artifact.name {
-            return Some(EARLIER.into());
+            return Some(WAITS_FOR_EARLIER_WINDOWS.into());
         }
         Some(format!("{input} is not complete there; `stele derived status {input}` says why"))
     }

@@ -1,29 +1,29 @@
 //! What a walk over the windows of one table finds.
 
-use crate::due::group::Marks;
+use crate::due::group::DueRange;
 use crate::time::window::Windows;
 use common::time::Micros;
 use common::version::RangeSet;
 use std::collections::BTreeMap;
 
-/// What windows of a table that reads itself wait for.
-pub(super) const EARLIER: &str = "earlier windows of the table itself come first";
+/// The wait reason of a self-referencing table's later windows.
+pub(super) const WAITS_FOR_EARLIER_WINDOWS: &str = "earlier windows of the table itself come first";
 
-/// What keeps due windows from running.
-pub(super) enum Held {
-    /// They will run soon: descendants wait.
+/// Why due windows do not run now.
+pub(super) enum WaitReason {
+    /// The windows will run soon, so descendants wait for them.
     Soon(String),
-    /// Nobody waits for them.
+    /// Descendants do not wait for the windows.
     Stuck(String),
-    /// Nobody waits for them either, but they run when their table has rested for long enough.
-    Resting(String),
+    /// The windows run after `min_interval` or `repair_interval` has passed. Descendants do not wait for them.
+    Throttled(String),
 }
 
-/// The due windows of one table.
+/// The due windows of one table, classified by when they run.
 #[derive(Default)]
-pub(super) struct Walked {
+pub(super) struct WindowScan {
     /// Those that run now.
-    pub(super) marks: Vec<Marks>,
+    pub(super) marks: Vec<DueRange>,
     /// Those that run now or soon.
     pub(super) soon: RangeSet,
     /// Those that nobody waits for.
@@ -35,17 +35,17 @@ pub(super) struct Walked {
     pub(super) waits: BTreeMap<String, RangeSet>,
 }
 
-impl Walked {
+impl WindowScan {
     pub(super) fn due(&self) -> RangeSet {
         self.soon.union(&self.stuck)
     }
 
-    pub(super) fn add(&mut self, due: Marks, held: Option<Held>, claimed: bool) {
+    pub(super) fn add(&mut self, due: DueRange, held: Option<WaitReason>, claimed: bool) {
         let (set, why) = match held {
             None => (&mut self.soon, None),
-            Some(Held::Soon(why)) => (&mut self.soon, Some(why)),
-            Some(Held::Stuck(why)) => (&mut self.stuck, Some(why)),
-            Some(Held::Resting(why)) => {
+            Some(WaitReason::Soon(why)) => (&mut self.soon, Some(why)),
+            Some(WaitReason::Stuck(why)) => (&mut self.stuck, Some(why)),
+            Some(WaitReason::Throttled(why)) => {
                 self.resting.insert(due.start, due.end);
                 (&mut self.stuck, Some(why))
             }
@@ -82,7 +82,7 @@ impl Walked {
         let running = self.marks.first().map_or_else(RangeSet::empty, |m| RangeSet::of(m.start, m.end));
         let waiting = due.subtract(&said).subtract(&running);
         if !waiting.is_empty() {
-            let earlier = self.waits.entry(EARLIER.into()).or_default();
+            let earlier = self.waits.entry(WAITS_FOR_EARLIER_WINDOWS.into()).or_default();
             *earlier = earlier.union(&waiting);
         }
     }

@@ -1,26 +1,26 @@
 //! The decision on a table without windows: it is due as a whole, or not at all.
 
-use super::Deciding;
-use super::walked::Held;
-use crate::due::group::Marks;
-use crate::due::{ADDED_COLUMN, Decision, PlannedRun, State, Wait};
+use super::TableDecider;
+use super::walked::WaitReason;
+use crate::due::group::DueRange;
+use crate::due::{ADDED_COLUMN, Decision, PlannedRun, TableState, Wait};
 use common::time::Micros;
 use common::version::RangeSet;
 
-impl Deciding<'_> {
-    pub(super) fn whole(&self) -> (Decision, State) {
+impl TableDecider<'_> {
+    pub(super) fn whole(&self) -> (Decision, TableState) {
         let dirty = self.dirty().union(&self.published.forced);
         let never = self.published.version.0 == 0;
         let mixed = self.inputs.mixed();
         let reached: Vec<_> = self.inputs.unsettled().collect();
         let waiting = self.inputs.waiting(self.published);
         let (mut runs, mut waits) = (Vec::new(), Vec::new());
-        let mut state = State { published: !never, held: self.backfills.clone(), ..State::default() };
+        let mut state = TableState { published: !never, held: self.backfills.clone(), ..TableState::default() };
         let coming = reached.iter().any(|(_, w)| !w.is_empty());
         let (run_time, mut rests) = (self.run_time(), false);
         let is_due = never || !dirty.is_empty() || run_time.is_some_and(|at| !self.published.complete.covers(Micros::MIN, at));
         if is_due {
-            let mut mark = Marks {
+            let mut mark = DueRange {
                 start: Micros::MIN,
                 end: Micros::MAX,
                 complete: mixed.is_empty(),
@@ -28,16 +28,16 @@ impl Deciding<'_> {
                 mixed: Vec::new(),
             };
             mark.mixed = mixed.keys().cloned().collect();
-            let held = self.inputs.missing().map(Held::Soon).or_else(|| self.held(&mark, &waiting, Micros::MIN, Micros::MAX));
-            rests = matches!(held, Some(Held::Resting(_)));
+            let held = self.inputs.missing().map(WaitReason::Soon).or_else(|| self.held(&mark, &waiting, Micros::MIN, Micros::MAX));
+            rests = matches!(held, Some(WaitReason::Throttled(_)));
             match held {
                 None if self.published.claimed.is_empty() => {
                     let (complete, reason, mixed_with) = (mark.complete, mark.reason, mark.mixed);
                     runs.push(PlannedRun { range: None, whole: true, complete, reason, mixed_with, run_time })
                 }
                 None => {}
-                Some(Held::Soon(why)) => waits.push(Wait { windows: RangeSet::all(), why }),
-                Some(Held::Stuck(why) | Held::Resting(why)) => {
+                Some(WaitReason::Soon(why)) => waits.push(Wait { windows: RangeSet::all(), why }),
+                Some(WaitReason::Stuck(why) | WaitReason::Throttled(why)) => {
                     waits.push(Wait { windows: RangeSet::all(), why });
                     state.mixed.insert(self.artifact.name.clone(), RangeSet::all());
                 }

@@ -84,7 +84,7 @@ fn steps() -> impl proptest::strategy::Strategy<Value = Vec<(usize, Step)>> {
 }
 
 proptest::proptest! {
-    #![proptest_config(proptest::prelude::ProptestConfig::with_cases(200))]
+    #![proptest_config(crate::testing::cases(12, 200))]
 
     #[test]
     fn deciding_on_what_changed_gives_what_deciding_on_everything_gives(steps in steps()) {

@@ -211,7 +211,7 @@ fn windows_that_cannot_be_computed_anew_stop_a_plan_until_somebody_decides() {
     for sql in [doubled, more] {
         let asked = planned(sql, PlanOptions::default());
         let e = asked.check().unwrap_err().message;
-        assert!(e.contains("a.x: 5 windows cannot be computed anew") && e.contains("--keep-frozen") && e.contains("--drop-frozen"), "{e}");
+        assert!(e.contains("a.x: 5 windows cannot be recomputed") && e.contains("--keep-frozen") && e.contains("--drop-frozen"), "{e}");
     }
     assert!(planned(counted, PlanOptions::default()).check().is_ok(), "nothing is computed anew");
     let put = |sql: &str, frozen: Option<Frozen>, forward_only: Option<Micros>| {

@@ -1,0 +1,51 @@
+//! First compilation stage: a definition's files in, a `Draft` with rendered and parsed SQL out. It needs no input schemas.
+
+use super::files::Project;
+use crate::compile::{Draft, Planner, with_reference_columns, check_text, with_expectation_columns, sql_problem, test_problem};
+use crate::definition;
+use crate::definition::problem::Problem;
+use crate::definition::template::{Origin, Renderer};
+
+impl Project {
+    /// Reads a definition and its SQL, without resolving it.
+    pub(super) fn draft(&self, file: &str, yaml: &str, renderer: &Renderer, planner: &Planner) -> Result<Draft, Problem> {
+        let definition = definition::parse(file, yaml)?;
+        let (sql_file, lines_before, source) = match sql_file(file, &definition.sql) {
+            Some(path) => {
+                let text = self.file(&path).ok_or_else(|| Problem::at_key(file, yaml, "sql", format!("sql: there is no file '{path}'")))?;
+                (path, 0, text.to_owned())
+            }
+            None => (file.to_owned(), lines_before_inline(yaml), definition.sql.clone()),
+        };
+        let rendered = renderer.render(Origin { file: &sql_file, lines_before }, &source)?;
+        let wrong = |e: common::Error| sql_problem(&sql_file, yaml, file, lines_before, &e.message);
+        let mut parsed = planner.read(&rendered, definition.window.is_some()).map_err(wrong)?;
+        for at in 0..definition.tests.len() {
+            check_text(&definition, at, planner).map_err(|e| test_problem(file, yaml, &definition, at, &e.message))?;
+        }
+        let mut untested = None;
+        // Before references, whose joins bring columns that a condition does not mean.
+        if let Some(sql) = with_expectation_columns(&definition, &parsed.sql) {
+            untested = Some(parsed.sql);
+            parsed = planner.read(&sql, definition.window.is_some()).map_err(wrong)?;
+        }
+        if let Some(sql) = with_reference_columns(&definition, &parsed.sql) {
+            parsed = planner.read(&sql, definition.window.is_some()).map_err(wrong)?;
+        }
+        Ok(Draft { file: file.into(), yaml: yaml.into(), sql_file: sql_file.clone(), lines_before, source, parsed, untested, definition })
+    }
+}
+
+/// The path of the file, if `sql` names one.
+pub(super) fn sql_file(file: &str, sql: &str) -> Option<String> {
+    let sql = sql.trim();
+    let is_name = sql.ends_with(".sql") && !sql.contains(char::is_whitespace);
+    is_name.then(|| file.rsplit_once('/').map_or_else(|| sql.to_owned(), |(folder, _)| format!("{folder}/{sql}")))
+}
+
+/// Lines of a YAML file before its inline SQL.
+fn lines_before_inline(yaml: &str) -> usize {
+    let Some((at, line)) = yaml.lines().enumerate().find(|(_, l)| l.starts_with("sql:")) else { return 0 };
+    let block = line["sql:".len()..].trim_start().starts_with(['|', '>']);
+    at + usize::from(block)
+}
