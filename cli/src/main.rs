@@ -33,7 +33,7 @@ mod table;
 use ::derived::sql::STACK_BYTES;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
-use runner::compute::worker::{BLOCKING_THREADS, WorkerPriority, step_back};
+use runner::compute::worker::{BLOCKING_THREADS, WorkerPriority, lower_priority};
 use std::process::ExitCode;
 
 /// A wide-column store on object storage that keeps SQL-defined tables up to date.
@@ -119,12 +119,12 @@ fn execute(cli: Cli) -> ExitCode {
     match cli.command {
         // Before there are other threads: they do as this one.
         Command::Worker | Command::QueryWorker => {
-            step_back(if matches!(cli.command, Command::Worker) { WorkerPriority::Last } else { WorkerPriority::Behind });
+            lower_priority(if matches!(cli.command, Command::Worker) { WorkerPriority::Last } else { WorkerPriority::Behind });
             runtime.max_blocking_threads(BLOCKING_THREADS);
         }
         // Requests, the log and the master have threads of their own.
         Command::Up(_) | Command::Demo(_) | Command::Gateway(_) => {
-            runtime.on_thread_start(|| step_back(WorkerPriority::Behind));
+            runtime.on_thread_start(|| lower_priority(WorkerPriority::Behind));
         }
         _ => {}
     }

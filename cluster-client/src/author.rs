@@ -8,7 +8,7 @@ tokio::task_local! {
 }
 
 /// Runs `work`, and attributes its changes of tables and definitions to `author` in `system.changes`.
-pub async fn noted<T>(author: Author, work: impl Future<Output = T>) -> T {
+pub async fn with_author<T>(author: Author, work: impl Future<Output = T>) -> T {
     AUTHOR.scope(author, work).await
 }
 

@@ -67,8 +67,8 @@ impl Channels {
     }
 
     fn peer(&self, address: &str, spare: bool) -> Result<Peer> {
-        let here = self.net.offers().and_then(|offers| offers.find(address));
-        here.map_or_else(|| self.get(address, spare).map(Peer::There), |here| Ok(Peer::Here(here)))
+        let here = self.net.local_services().and_then(|offers| offers.find(address));
+        here.map_or_else(|| self.get(address, spare).map(Peer::Remote), |here| Ok(Peer::Local(here)))
     }
 
     pub(super) fn master(&self, address: &str) -> Result<MasterClient<Peer>> {

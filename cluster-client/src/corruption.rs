@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 /// Whether a read may have failed because an object is lost or corrupt.
 #[must_use]
-pub fn is_damage(error: &Error) -> bool {
+pub fn is_corruption(error: &Error) -> bool {
     matches!(error.kind, ErrorKind::Corrupt | ErrorKind::NotFound)
 }
 
@@ -30,7 +30,7 @@ impl Cluster {
 
     /// Notes that a read of a table has failed so. Only derived tables can be made anew.
     pub fn suspect(&self, table: &Table, error: &Error) {
-        if table.kind == TableKind::Derived && is_damage(error) {
+        if table.kind == TableKind::Derived && is_corruption(error) {
             self.suspects.send_if_modified(|suspects| suspects.insert(table.id));
         }
     }

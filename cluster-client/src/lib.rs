@@ -44,7 +44,7 @@ mod version;
 mod view;
 
 use arrow::record_batch::RecordBatch;
-pub use author::noted;
+pub use author::with_author;
 use catalog_watch::{MasterContact, CatalogWatcher};
 use channels::Channels;
 use common::ids::{RunId, Seq, TableId};
@@ -55,7 +55,7 @@ use common::time::SharedClock;
 use common::time::TimeRange;
 use common::version::{RangeSet, VersionMap};
 use common::{Error, Result};
-pub use corruption::is_damage;
+pub use corruption::is_corruption;
 use futures::stream::BoxStream;
 use hedge::Hedge;
 use master::MasterClient;
@@ -277,7 +277,7 @@ impl Cluster {
     }
 
     /// Sends a command to the leading master and returns once the own catalog view shows its effect. It is that of the author
-    /// whose work this is, see [`noted`].
+    /// whose work this is, see [`with_author`].
     ///
     /// # Errors
     /// The master's own; `Unavailable` if no leader answers, when a command that is not harmless to repeat may have been carried out.

@@ -10,7 +10,7 @@ impl Cluster {
     /// `Unavailable`, with the reason.
     pub async fn check_ready(&self) -> Result<()> {
         self.contact.borrow().check()?;
-        let Some(offers) = self.channels.net().offers() else { return Ok(()) };
+        let Some(offers) = self.channels.net().local_services() else { return Ok(()) };
         for role in offers.readiness() {
             role.check().await.map_err(|e| Error::unavailable(e.message))?;
         }

@@ -6,10 +6,6 @@ use common::schema::Table;
 use common::{Error, Result};
 use protocol::catalog::{Catalog, CatalogChanges, Tablet};
 use std::sync::Arc;
-use strsim::levenshtein;
-
-/// The largest edit distance at which a name counts as a misspelling of another.
-const MAX_EDIT_DISTANCE: usize = 3;
 
 /// The catalog as this process last saw it, for routing.
 #[derive(Debug, Default)]
@@ -82,12 +78,5 @@ impl View {
 
 /// Returns up to three of `names` that resemble `name`, closest first and quoted, for "did you mean" hints.
 pub fn near<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let last = |n: &str| n.rsplit('.').next().unwrap_or_default().to_owned();
-    let wanted = last(name);
-    // The length check keeps the quadratic edit distance away from very long names.
-    let edits = |n: &str| if n.len().abs_diff(name.len()) > 4 * MAX_EDIT_DISTANCE { usize::MAX } else { levenshtein(n, name) };
-    let distance = |n: &str| if last(n) == wanted { 0 } else { edits(n) };
-    let mut found: Vec<_> = names.map(|n| (distance(n), n)).filter(|(d, _)| *d <= MAX_EDIT_DISTANCE).collect();
-    found.sort_unstable();
-    found.into_iter().take(3).map(|(_, n)| format!("'{n}'")).collect()
+    common::suggest::closest_tables(name, names).into_iter().map(|table| format!("'{table}'")).collect()
 }

@@ -30,7 +30,7 @@ use common::Error;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
-use protocol::rpc::channel::FRAME;
+use protocol::rpc::channel::MAX_FRAME_BYTES;
 use registry::{Registration, Registry};
 use socket::Socket;
 use std::convert::Infallible;
@@ -105,7 +105,7 @@ async fn connection(stream: TcpStream, registration: Registration, shared: Arc<S
     let _ = stream.set_nodelay(true);
     let (socket, activity) = (Socket::new(stream, registration.activity.clone()), &registration.activity);
     let mut http = Builder::new(TokioExecutor::new());
-    http.http2().max_concurrent_streams(MAX_CONCURRENT_STREAMS).initial_connection_window_size(CONNECTION_WINDOW).max_frame_size(FRAME);
+    http.http2().max_concurrent_streams(MAX_CONCURRENT_STREAMS).initial_connection_window_size(CONNECTION_WINDOW).max_frame_size(MAX_FRAME_BYTES);
     let service = tower::service_fn({
         let (activity, shared) = (activity.clone(), shared.clone());
         move |request: axum::http::Request<_>| respond(request.map(Body::new), activity.clone(), shared.clone())

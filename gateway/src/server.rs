@@ -86,7 +86,7 @@ impl Gateway {
             }
         });
         if let (Some(runner), Some(webhook)) = (&runner, webhook) {
-            runner.tell(webhook);
+            runner.start_alerts(webhook);
         }
         let mut guards = vec![AbortOnDropHandle::new(tokio::spawn(repair_suspects(cluster.clone())))];
         guards.extend(config.runs.then(|| AbortOnDropHandle::new(tokio::spawn(verify_daily(cluster.clone())))));

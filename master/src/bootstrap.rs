@@ -15,7 +15,7 @@ use protocol::config::MasterConfig;
 /// # Errors
 /// `FailedPrecondition` if the store or the folder belongs to another cluster, the settings name masters to join, or the store
 /// ignores create-if-absent; `Unavailable`, `Corrupt`.
-pub async fn found(config: &MasterConfig) -> Result<String> {
+pub async fn bootstrap_cluster(config: &MasterConfig) -> Result<String> {
     if !config.masters.is_empty() {
         return Err(Error::refused(
             "`masters` names an existing cluster: to join it, start a master with that setting on an empty folder",
@@ -34,7 +34,7 @@ pub async fn found(config: &MasterConfig) -> Result<String> {
 ///
 /// # Errors
 /// `FailedPrecondition` if folder and store are both of no cluster, or the store ignores create-if-absent; `Unavailable`, `Corrupt`.
-pub async fn check_founded(config: &MasterConfig) -> Result<()> {
+pub async fn check_bootstrapped(config: &MasterConfig) -> Result<()> {
     if !config.masters.is_empty() || identity::read_folder(&Disk::open(&config.data_dir)?)?.is_some() {
         return Ok(());
     }

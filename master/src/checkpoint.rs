@@ -46,7 +46,7 @@ pub struct CheckpointTask {
 
 /// The copies.
 pub(crate) fn register(store: SharedStore) -> Register {
-    Register::new(store, Path::from("cluster/raft"))
+    Register::new(store, Path::from(common::identity::CHECKPOINT_PREFIX))
 }
 
 /// A copier of this node's state. A node that is `alone` has all that was ever committed, so a copy that is ahead of it says

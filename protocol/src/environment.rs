@@ -58,14 +58,14 @@ pub fn expires(environment: &str) -> bool {
 /// Whether a user named this environment. Production and its internal environments (`next`, `undo…`, `loading…`) are not
 /// user-defined.
 #[must_use]
-pub fn is_chosen(environment: &str) -> bool {
+pub fn is_user_defined(environment: &str) -> bool {
     !environment.is_empty() && environment != NEXT && !expires(environment)
 }
 
 /// The system table of this name that tells of a table: each chosen environment has its own.
 #[must_use]
 pub fn system_for(table: &str, system: &str) -> String {
-    name_in(Some(of(table)).filter(|environment| is_chosen(environment)).unwrap_or_default(), system)
+    name_in(Some(of(table)).filter(|environment| is_user_defined(environment)).unwrap_or_default(), system)
 }
 
 /// Checks the name of an environment that somebody chooses.

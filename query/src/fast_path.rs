@@ -51,7 +51,7 @@ impl ExtensionOptions for FastPath {
 }
 
 /// Puts a session on the fast path: its plans have one partition and only the optimizations that they need to run.
-pub fn plan_briefly(session: &mut SessionState) {
+pub fn enable_fast_path(session: &mut SessionState) {
     let options = session.config_mut().options_mut();
     (options.execution.target_partitions, options.optimizer.max_passes) = (1, OPTIMIZER_PASSES);
     options.extensions.insert(FastPath);
@@ -117,7 +117,7 @@ mod tests {
         let mut session = SessionStateBuilder::new().build();
         session.config_mut().options_mut().optimizer.max_passes = OPTIMIZER_PASSES;
         assert!(!is_fast_path(session.config().options()));
-        plan_briefly(&mut session);
+        enable_fast_path(&mut session);
         assert!(is_fast_path(session.config().options()));
     }
 }

@@ -42,6 +42,6 @@ mod wide_tests;
 
 pub use error::from_datafusion;
 pub use exec::ROWS_SCANNED;
-pub use fast_path::plan_briefly;
+pub use fast_path::enable_fast_path;
 pub use planner::plan_for_run;
 pub use session::{SessionTemplate, Sql, plan, session_with, session_without_tables};

@@ -69,7 +69,7 @@ impl Runner {
     }
 
     /// Starts sending alerts to `webhook` when tables fail, become stale or recover. Only the first call has an effect.
-    pub fn tell(&self, webhook: Webhook) {
+    pub fn start_alerts(&self, webhook: Webhook) {
         let (found, seen) = mpsc::channel(1);
         if self.shared.alerts.set(found).is_ok() {
             let tasks = [
@@ -126,7 +126,7 @@ impl Runner {
 
     /// Waits until all currently visible changes have been detected and no run of `table` is in progress or can start.
     /// Returns the table's status. Never returns if the table has no definition.
-    pub async fn rested(&self, table: &str) -> Arc<TableStatus> {
+    pub async fn wait_until_idle(&self, table: &str) -> Arc<TableStatus> {
         let (asked, mut seen) = (self.cluster.clock().monotonic(), self.shared.seen.subscribe());
         self.shared.wake.notify_one();
         loop {

@@ -177,7 +177,7 @@ impl Heartbeat {
         self.reports.begin(self.sequence);
         look(&self.host.registry, &mut self.reports, now);
         let heard = self.mailbox.heard();
-        self.reports.told(heard.unwrap_or(0));
+        self.reports.acknowledge(heard.unwrap_or(0));
         slot.send(Json::of(&Report {
             server: self.reporter.identity.server,
             incarnation: self.reporter.identity.incarnation,

@@ -17,7 +17,7 @@ use common::threads::Threads;
 use common::time::SharedClock;
 use common::{Error, Result, limits};
 use protocol::config::{LogKind, TabletServerConfig};
-use protocol::rpc::channel::FRAME;
+use protocol::rpc::channel::MAX_FRAME_BYTES;
 use protocol::rpc::in_process::LocalService;
 use protocol::rpc::ingress::IngressLayer;
 use protocol::rpc::net::Listening;
@@ -219,13 +219,13 @@ impl Parts {
         let ingress = IngressLayer { cluster, readiness };
         let offer = reporter
             .net
-            .offers()
-            .map(|offers| offers.offer(reporter.address.clone(), LocalService::new(service.clone()), ingress.readiness.clone()));
+            .local_services()
+            .map(|offers| offers.register(reporter.address.clone(), LocalService::new(service.clone()), ingress.readiness.clone()));
         let rpc = tokio::spawn(async move {
             let mut server = Server::builder()
                 .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
                 .http2_keepalive_timeout(Some(KEEP_ALIVE_INTERVAL))
-                .max_frame_size(FRAME)
+                .max_frame_size(MAX_FRAME_BYTES)
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
                 .accept_http1(true)
                 .layer(ingress);

@@ -54,7 +54,7 @@ impl Local<'_> {
         let first = self.layout.masters[0].address.to_string();
         let founder = dir.join(&self.layout.masters[0].name);
         let config = MasterConfig::new(self.layout.masters[0].address, founder, store.clone());
-        master::found(&config).await.context("cannot bootstrap the cluster")?;
+        master::bootstrap_cluster(&config).await.context("cannot bootstrap the cluster")?;
         // The others find the first master running.
         for (n, entry) in self.layout.masters.iter_mut().enumerate() {
             let folder = dir.join(&entry.name).display().to_string();

@@ -57,8 +57,7 @@ fn position(text: &str, name: &str) -> Option<(usize, usize)> {
 
 /// The name that was probably meant.
 fn nearest<'a>(name: &str, names: &[&'a str]) -> Option<&'a str> {
-    let alike = names.iter().map(|n| (strsim::jaro_winkler(n, name), *n));
-    alike.filter(|(score, _)| *score >= MIN_SIMILARITY).max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, n)| n)
+    common::suggest::most_similar(name, names.iter().copied(), MIN_SIMILARITY)
 }
 
 #[cfg(test)]

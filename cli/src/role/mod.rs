@@ -114,7 +114,7 @@ pub async fn master(args: MasterCommand) -> Result<ExitCode> {
     match args.command {
         None => run_master(args.settings).await,
         Some(MasterVerb::Init(settings)) => {
-            let cluster = master::found(&settings.config()?).await.context("cannot bootstrap the cluster")?;
+            let cluster = master::bootstrap_cluster(&settings.config()?).await.context("cannot bootstrap the cluster")?;
             let mut out = std::io::stdout().lock();
             writeln!(out, "cluster {cluster} is bootstrapped: start `stele master` with the same settings")?;
             Ok(ExitCode::SUCCESS)
@@ -149,7 +149,7 @@ async fn run_master(args: MasterArgs) -> Result<ExitCode> {
     logging::start(ROLE_LOG_FILTER)?;
     let (config, mut signals) = (args.config()?, ShutdownSignal::listen()?);
     let starting = async {
-        master::check_founded(&config).await.context("the master does not start")?;
+        master::check_bootstrapped(&config).await.context("the master does not start")?;
         master::Master::start(config, SystemClock::shared()).await.context("the master does not start")
     };
     let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };

@@ -52,9 +52,9 @@ pub async fn updater(args: UpdaterArgs) -> Result<ExitCode> {
         if args.watch {
             std::future::pending::<()>().await;
         }
-        runner.rested(&args.table).await
+        runner.wait_until_idle(&args.table).await
     };
-    let rested = tokio::select! {
+    let wait_until_idle = tokio::select! {
         () = signals.requested() => None,
         why = cluster.rejected() => bail!("the updater has lost its cluster: {why}"),
         () = removed(&cluster, &args.table) => {
@@ -64,7 +64,7 @@ pub async fn updater(args: UpdaterArgs) -> Result<ExitCode> {
         status = finished => Some(status),
     };
     runner.stop().await;
-    rested.map_or(Ok(ExitCode::SUCCESS), |status| report(&status))
+    wait_until_idle.map_or(Ok(ExitCode::SUCCESS), |status| report(&status))
 }
 
 /// Waits until no definition makes a table any more.

@@ -49,14 +49,14 @@ impl<T: Keyed> Replica<T> {
     /// # Errors
     /// [`Gap`], and nothing is changed.
     pub fn take(&mut self, changes: Changes<T>) -> Result<(), Gap> {
-        self.take_seeing(changes, |_, _| {})
+        self.take_with_observer(changes, |_, _| {})
     }
 
     /// Like [`Self::take`], but calls `see` with the old and the new value of each affected item.
     ///
     /// # Errors
     /// [`Gap`], and nothing is changed.
-    pub fn take_seeing(&mut self, changes: Changes<T>, mut see: impl FnMut(Option<&T>, Option<&T>)) -> Result<(), Gap> {
+    pub fn take_with_observer(&mut self, changes: Changes<T>, mut see: impl FnMut(Option<&T>, Option<&T>)) -> Result<(), Gap> {
         if !self.fits(&changes) {
             return Err(Gap);
         }

@@ -43,7 +43,7 @@ fn what_is_told_is_what_changed() {
     let changes = source.since(Some(8));
     assert_eq!((changes.base, changes.version), (Some(8), 9));
     assert_eq!((changes.part.put, changes.part.gone), (vec![], vec![1]));
-    source.told(9);
+    source.acknowledge(9);
     assert!(source.since(Some(9)).part.is_empty());
     assert_eq!(source.since(Some(8)), Changes::whole(9, vec![item(2, 1)]), "forgotten: all of it");
     assert_eq!(source.since(Some(10)), Changes::whole(9, vec![item(2, 1)]), "a version that never was");
@@ -167,7 +167,7 @@ proptest! {
                 Event::Say(comes) => {
                     if comes {
                         acked = replica.version();
-                        source.told(acked.unwrap_or(0));
+                        source.acknowledge(acked.unwrap_or(0));
                     }
                 }
                 Event::Late(which) if !held.is_empty() => {

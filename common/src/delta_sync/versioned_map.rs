@@ -114,7 +114,7 @@ impl<T: Keyed + Clone + PartialEq> VersionedMap<T> {
 
     /// Records that the receiver has `version`, and drops the history up to it. A request for an older base then gets the whole
     /// list.
-    pub fn told(&mut self, version: u64) {
+    pub fn acknowledge(&mut self, version: u64) {
         let version = version.min(self.version);
         if version <= self.horizon {
             return;

@@ -37,7 +37,7 @@ impl Ancestry {
             walk(edges, root, &mut found, false);
         }
         if down {
-            walk(&turned(edges), root, &mut found, true);
+            walk(&reversed(edges), root, &mut found, true);
         }
         Self { of: root.to_owned(), edges: found }
     }
@@ -71,7 +71,7 @@ pub fn column(name: &str, table: Option<&Table>, column: &str) -> Result<String>
 
 /// Reverses the edges, so that each name maps to its direct dependents.
 #[must_use]
-pub fn turned(edges: &Edges) -> Edges {
+pub fn reversed(edges: &Edges) -> Edges {
     let mut out = Edges::new();
     for (name, from) in edges {
         from.iter().for_each(|f| _ = out.entry(f.clone()).or_default().insert(name.clone()));

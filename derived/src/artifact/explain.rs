@@ -49,7 +49,7 @@ pub fn explain(artifact: &Artifact) -> String {
 
 /// The explanation as JSON. Its `text` field is the output of [`explain`].
 #[must_use]
-pub fn explained(a: &Artifact) -> Value {
+pub fn explain_json(a: &Artifact) -> Value {
     let input =
         |i: &Input| json!({ "name": i.name, "reads": i.reach, "why": i.why, "need": i.need, "on_change": i.on_change, "cost": cost(a, i) });
     json!({

@@ -56,7 +56,7 @@ pub struct UnitTest {
     /// Relative to the project.
     pub file: String,
     /// What it says.
-    pub words: UnitTestFile,
+    pub contents: UnitTestFile,
     /// The times to compute, as written: `None` is all, an open end is that of the window that begins there.
     pub window: Option<(Micros, Option<Micros>)>,
 }
@@ -67,11 +67,11 @@ impl UnitTest {
     /// # Errors
     /// What is wrong, with line and column.
     pub fn parse(file: &str, text: &str) -> Result<Self, Problem> {
-        let words: UnitTestFile = yaml::read(file, text)?;
+        let contents: UnitTestFile = yaml::read(file, text)?;
         let time = |key: &str, text_of: &str| {
             Micros::parse(text_of).map_err(|e| Problem::at_path(file, text, &["window", key], format!("window.{key}: {e}")))
         };
-        let window = match &words.window {
+        let window = match &contents.window {
             None => None,
             Some(w) => Some((time("start", &w.start)?, w.end.as_deref().map(|end| time("end", end)).transpose()?)),
         };
@@ -80,7 +80,7 @@ impl UnitTest {
         {
             return Err(Problem::at_path(file, text, &["window", "end"], "window.end: it must be after window.start"));
         }
-        Ok(Self { file: file.into(), words, window })
+        Ok(Self { file: file.into(), contents, window })
     }
 }
 
@@ -94,7 +94,7 @@ mod tests {
     fn a_test_is_read_and_what_is_wrong_with_it_told() {
         let test = UnitTest::parse("tests/x.yaml", WHOLE).unwrap();
         assert_eq!(test.window, Some((Micros::parse("2026-01-01").unwrap(), None)));
-        assert_eq!(test.words.inputs["raw.events"][0]["at"], "2026-01-01T10:00:00Z");
+        assert_eq!(test.contents.inputs["raw.events"][0]["at"], "2026-01-01T10:00:00Z");
         for (from, to, place, says) in [
             ("expect", "expected", "6:1", "did you mean 'expect'"),
             ("start: 2026-01-01", "start: soon", "2:10", "window.start"),

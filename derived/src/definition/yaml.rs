@@ -118,8 +118,7 @@ impl UnknownName {
 
 /// The name that was probably meant.
 pub(crate) fn nearest<'a>(name: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let alike = names.map(|n| (strsim::jaro_winkler(n, name), n));
-    alike.filter(|(score, _)| *score >= MIN_SIMILARITY).max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, n)| n)
+    common::suggest::most_similar(name, names, MIN_SIMILARITY)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 /// a name that a blocked table's deployed version may read.
 ///
 /// If the plan has any other problem, or removes anything, all of its changes are dropped.
-pub fn hold_back(plan: &mut Plan, catalog: &Catalog) {
+pub fn drop_blocked_entries(plan: &mut Plan, catalog: &Catalog) {
     let failed = plan.entries.iter().filter(|e| e.change == Change::Failed).count();
     if plan.problems.len() != failed || !plan.remove.is_empty() {
         plan.create.clear();

@@ -144,7 +144,7 @@ pub struct Put {
     pub renamed_from: Option<String>,
     /// Its table may begin as a clone of production's, so that only what differs is computed.
     pub cloned: bool,
-    /// So it may although it has more columns, and only these are computed. Not to be trusted before [`Plan::doubt_additions`].
+    /// So it may although it has more columns, and only these are computed. Not to be trusted before [`Plan::verify_additive_changes`].
     pub widens: bool,
 }
 
@@ -163,7 +163,7 @@ pub struct Plan {
     pub put: Vec<Put>,
     /// Names of definitions to remove, and of seeds that the environment is not to have for itself any more, its mark included.
     pub remove: Vec<String>,
-    /// What is wrong with the project; if anything is, only what [`super::partial_apply::hold_back`] leaves may be applied.
+    /// What is wrong with the project; if anything is, only what [`super::partial_apply::drop_blocked_entries`] leaves may be applied.
     pub problems: Vec<Problem>,
 }
 
@@ -411,7 +411,7 @@ fn fill_affected(plan: &mut Plan, catalog: &Catalog) {
 impl Plan {
     /// Reclassifies an additive change as breaking, unless `keeps_rows(old, new)` confirms that the existing columns keep their
     /// rows.
-    pub fn doubt_additions(&mut self, compiled: &Compiled, catalog: &Catalog, keeps_rows: impl Fn(&Artifact, &Artifact) -> bool) {
+    pub fn verify_additive_changes(&mut self, compiled: &Compiled, catalog: &Catalog, keeps_rows: impl Fn(&Artifact, &Artifact) -> bool) {
         for entry in self.entries.iter_mut().filter(|entry| entry.change == Change::Additive) {
             let old = catalog.definition(&entry.name).and_then(|serving| Artifact::from_document(&serving.document).ok());
             if !old.zip(compiled.artifacts().find(|new| new.name == entry.name)).is_some_and(|(old, new)| keeps_rows(&old, new)) {

@@ -22,7 +22,7 @@ use std::time::Duration;
 const OVERTAKE_DELAY: Duration = Duration::from_millis(300);
 
 /// The inputs of one [`Progress`] update. Times are monotonic.
-pub struct Moment<'a> {
+pub struct ProgressInputs<'a> {
     /// The clock.
     pub now: Duration,
     /// The decisions know of every change that was visible by then.
@@ -177,7 +177,7 @@ impl Progress {
     }
 
     /// Moves frontiers on; the tables that overtake with other windows than before, which are to be decided on anew.
-    pub fn look(&mut self, at: &Moment<'_>) -> Vec<String> {
+    pub fn look(&mut self, at: &ProgressInputs<'_>) -> Vec<String> {
         let (mut known, overtook) = (std::mem::take(&mut self.tables), std::mem::take(&mut self.overtaking));
         let looked = LastUpdate { catalog: at.catalog.clone(), tables: at.artifacts.len(), as_of: Some(at.as_of) };
         let mut before = std::mem::replace(&mut self.before, looked);
@@ -204,12 +204,12 @@ impl Progress {
     }
 
     /// The inputs of a table that are behind.
-    fn inputs<'a>(&'a self, at: &'a Moment<'_>, name: &str) -> impl Iterator<Item = &'a LaggingTable> + use<'a> {
+    fn inputs<'a>(&'a self, at: &'a ProgressInputs<'_>, name: &str) -> impl Iterator<Item = &'a LaggingTable> + use<'a> {
         at.artifacts.get(name).into_iter().flat_map(|artifact| &artifact.inputs).filter_map(|input| self.tables.get(&input.name))
     }
 
     /// The earliest frontier among them. Those that are stuck have no say: nobody waits for them.
-    fn earliest_input(&self, at: &Moment<'_>, name: &str) -> Frontier {
+    fn earliest_input(&self, at: &ProgressInputs<'_>, name: &str) -> Frontier {
         let routine = self.inputs(at, name).filter(|input| input.moves).map(|input| input.own.routine).fold(at.now, Ord::min);
         let going_on = self.inputs(at, name).filter(|input| input.moves || input.rests);
         Frontier { routine, all: going_on.map(|input| input.own.all).fold(Some(at.as_of), Ord::min) }

@@ -7,7 +7,7 @@ use common::schema::Table;
 use common::time::Micros;
 use common::version::RangeSet;
 use protocol::catalog::Catalog;
-use protocol::environment::{is_chosen, split};
+use protocol::environment::{is_user_defined, split};
 use std::sync::Arc;
 
 /// Windows that read what an input no longer holds, by its GC rule.
@@ -61,7 +61,7 @@ fn by_input<'a>(artifact: &'a Artifact, catalog: &'a Catalog, now: Micros) -> im
 /// The complete windows of a table. On trial in an environment it counts production's too: it could only publish them empty.
 fn complete(artifact: &Artifact, catalog: &Catalog) -> RangeSet {
     let (environment, serving) = split(&artifact.name);
-    let names = [&artifact.name].into_iter().chain(is_chosen(environment).then_some(&serving));
+    let names = [&artifact.name].into_iter().chain(is_user_defined(environment).then_some(&serving));
     let refresh_states = names.filter_map(|name| catalog.published(catalog.table(name)?.id));
     refresh_states.fold(RangeSet::empty(), |all, published| all.union(&published.complete))
 }

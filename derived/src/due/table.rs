@@ -15,7 +15,7 @@ use common::ids::TableId;
 use common::time::{Micros, TimeRange};
 use common::version::RangeSet;
 use protocol::catalog::RefreshState;
-use protocol::environment::{self, is_chosen};
+use protocol::environment::{self, is_user_defined};
 use sets::WindowSets;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -249,7 +249,7 @@ impl TableDecider<'_> {
 
     /// Whether the table belongs to a development environment.
     fn is_in_dev_environment(&self) -> bool {
-        is_chosen(environment::of(&self.artifact.name))
+        is_user_defined(environment::of(&self.artifact.name))
     }
 
     /// A changed definition marks all that is published; what is altered in the store is marked window by window.

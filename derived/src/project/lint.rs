@@ -48,7 +48,7 @@ pub fn check_off(project: &Project) -> Result<(), Problem> {
 #[must_use]
 pub fn lint(project: &Project, compiled: &Compiled) -> Vec<Finding> {
     let mut found = BTreeSet::new();
-    let tested: BTreeSet<String> = project.tests().filter_map(Result::ok).map(|t| t.words.table).collect();
+    let tested: BTreeSet<String> = project.tests().filter_map(Result::ok).map(|t| t.contents.table).collect();
     for artifact in compiled.artifacts() {
         let of = |rule, message: String| Finding { file: artifact.file.clone(), table: Some(artifact.name.clone()), rule, message };
         found.extend(table(artifact, tested.contains(&artifact.name)).into_iter().map(|(rule, message)| of(rule, message)));

@@ -18,9 +18,9 @@ pub const COMMIT_HEADER: &str = "stele-commit";
 const MAX_HEADER_BYTES: usize = 2000;
 
 /// Has what a request changes of tables and definitions noted in `system.changes` as its sender's.
-pub async fn noted(request: Request, next: Next) -> Response {
+pub async fn with_author(request: Request, next: Next) -> Response {
     match author(&request) {
-        Ok(author) => cluster_client::noted(author, next.run(request)).await,
+        Ok(author) => cluster_client::with_author(author, next.run(request)).await,
         Err(e) => ApiError(e).into_response(),
     }
 }

@@ -36,7 +36,7 @@ pub fn forwarding() -> Router<Arc<App>> {
 /// These routes as a query worker serves them.
 pub fn in_worker(app: Arc<App>) -> Router {
     let router = handlers().into_iter().fold(Router::new(), |router, (path, _, handler)| router.route(path, handler));
-    router.with_state(app).layer(from_fn(author::noted))
+    router.with_state(app).layer(from_fn(author::with_author))
 }
 
 async fn forward(app: Arc<App>, request: Request, workload: Workload) -> Result<Response, ApiError> {

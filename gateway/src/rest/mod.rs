@@ -134,7 +134,7 @@ pub fn router(app: Arc<App>) -> Router {
         .with_state(app)
         .merge(SwaggerUi::new("/docs").external_url_unchecked("/openapi.json", api))
         .fallback(async || StatusCode::NOT_FOUND)
-        .layer(from_fn(author::noted))
+        .layer(from_fn(author::with_author))
         .layer(from_fn(deadline::within))
         .layer(map_response(problem::normalise))
 }

@@ -105,7 +105,7 @@ impl LatestReport {
     fn follow(&mut self, mut report: Report, at: Now) {
         let changes = std::mem::replace(&mut report.tablets, Changes::whole(0, Vec::new()));
         let Self { tablets, sums, .. } = self;
-        if tablets.take_seeing(changes, |was, is| sums.see(was, is)).is_err() {
+        if tablets.take_with_observer(changes, |was, is| sums.see(was, is)).is_err() {
             report.order_version = self.report.order_version;
         }
         (self.report, self.at) = (report, at);

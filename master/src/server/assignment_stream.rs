@@ -75,8 +75,8 @@ impl AssignmentStream {
     pub(super) fn acknowledge(&mut self, version: u64) {
         if self.sent.is_some_and(|sent| version <= sent) && version >= self.list_began() {
             self.has = Some(version);
-            self.list.told(version);
-            self.tables.told(version);
+            self.list.acknowledge(version);
+            self.tables.acknowledge(version);
         } else {
             self.has = None;
         }

@@ -147,8 +147,8 @@ async fn serve(node: Arc<Node>, listening: Listening, net: SharedNet) {
         .max_decoding_message_size(MAX_RPC_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_RPC_MESSAGE_BYTES);
     let offer = net
-        .offers()
-        .map(|offers| offers.offer(listening.address.to_string(), LocalService::new(service.clone()), ingress.readiness.clone()));
+        .local_services()
+        .map(|offers| offers.register(listening.address.to_string(), LocalService::new(service.clone()), ingress.readiness.clone()));
     let ended = async move {
         stopped(&mut stop).await;
         drop(offer);

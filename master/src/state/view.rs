@@ -100,7 +100,7 @@ fn definition(name: &str, d: &super::Definition) -> catalog::Definition {
 
 fn published(state: &ClusterState, table: TableId, d: &DerivedState) -> RefreshState {
     let claims: Vec<_> = state.claims.values().filter(|c| c.table == table).collect();
-    let under_way = |c: &&super::Claim| catalog::UnderWay { run: c.run, runner: c.runner.clone(), since: c.since };
+    let under_way = |c: &&super::Claim| catalog::ActiveRun { run: c.run, runner: c.runner.clone(), since: c.since };
     RefreshState {
         table,
         version: d.version,

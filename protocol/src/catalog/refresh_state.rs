@@ -30,7 +30,7 @@ pub struct RefreshState {
     pub claimed: RangeSet,
     /// The runs that have those claims, oldest first.
     #[serde(default)]
-    pub under_way: Vec<UnderWay>,
+    pub under_way: Vec<ActiveRun>,
     /// The newest runs that somebody has ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cancelled: Vec<RunId>,
@@ -70,7 +70,7 @@ impl MissingColumns {
 
 /// A run that holds a claim on its windows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UnderWay {
+pub struct ActiveRun {
     /// The run.
     pub run: RunId,
     /// Who runs it.

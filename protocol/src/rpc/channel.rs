@@ -13,7 +13,7 @@ const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 /// because a query that waits for one stream while the others fill this window would wait for ever.
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 /// The maximum HTTP/2 frame size. With the default of 16 KiB, a message with rows would take hundreds of frames.
-pub const FRAME: u32 = 256 << 10;
+pub const MAX_FRAME_BYTES: u32 = 256 << 10;
 /// Time for name resolution and the TCP handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between pings, and the time after which an unanswered ping closes the connection.
@@ -59,7 +59,7 @@ fn endpoint(net: &SharedNet, address: &str) -> Result<Endpoint> {
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_INTERVAL)
         .keep_alive_while_idle(true)
-        .max_frame_size(FRAME)
+        .max_frame_size(MAX_FRAME_BYTES)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES))
 }

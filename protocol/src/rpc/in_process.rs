@@ -40,7 +40,7 @@ impl ServiceRegistry {
 
     /// Registers the service of the role at `address` (`host:port`) for callers in this process.
     #[must_use]
-    pub fn offer(&self, address: String, service: LocalService, readiness: SharedReadiness) -> Registration {
+    pub fn register(&self, address: String, service: LocalService, readiness: SharedReadiness) -> Registration {
         self.all().insert(address.clone(), (service, readiness));
         Registration { all: self.clone(), address }
     }
@@ -68,9 +68,9 @@ impl Drop for Registration {
 #[derive(Clone, Debug)]
 pub enum Peer {
     /// A service in this process. It runs on the caller's task.
-    Here(LocalService),
+    Local(LocalService),
     /// A network connection.
-    There(Channel),
+    Remote(Channel),
 }
 
 impl Service<http::Request<Body>> for Peer {
@@ -80,15 +80,15 @@ impl Service<http::Request<Body>> for Peer {
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StdError>> {
         match self {
-            Self::Here(service) => service.poll_ready(cx).map_err(Into::into),
-            Self::There(channel) => channel.poll_ready(cx).map_err(Into::into),
+            Self::Local(service) => service.poll_ready(cx).map_err(Into::into),
+            Self::Remote(channel) => channel.poll_ready(cx).map_err(Into::into),
         }
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         match self {
-            Self::Here(service) => service.call(request).map_err(Into::into).boxed(),
-            Self::There(channel) => channel.call(request).map_err(Into::into).boxed(),
+            Self::Local(service) => service.call(request).map_err(Into::into).boxed(),
+            Self::Remote(channel) => channel.call(request).map_err(Into::into).boxed(),
         }
     }
 }
@@ -112,9 +112,9 @@ mod tests {
     async fn a_service_is_found_as_long_as_it_is_offered() {
         let offers = ServiceRegistry::default();
         let service = service_fn(|_| async { Ok(http::Response::new(Body::empty())) });
-        let offer = offers.offer("localhost:1".into(), LocalService::new(service), Arc::new(Ready));
+        let offer = offers.register("localhost:1".into(), LocalService::new(service), Arc::new(Ready));
         assert!(offers.find("localhost:2").is_none());
-        let peer = Peer::Here(offers.find("localhost:1").unwrap());
+        let peer = Peer::Local(offers.find("localhost:1").unwrap());
         assert_eq!(peer.oneshot(http::Request::new(Body::empty())).await.unwrap().status(), 200);
         drop(offer);
         assert!(offers.find("localhost:1").is_none());

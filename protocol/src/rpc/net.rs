@@ -23,7 +23,7 @@ pub trait Net: Debug + Send + Sync + 'static {
     fn dial(&self, address: String) -> BoxFuture<'static, io::Result<Io>>;
 
     /// The services of the roles in this process. With `None`, all calls go over connections.
-    fn offers(&self) -> Option<&ServiceRegistry> {
+    fn local_services(&self) -> Option<&ServiceRegistry> {
         None
     }
 
@@ -113,7 +113,7 @@ impl Net for InProcessNet {
         Tcp.dial(address)
     }
 
-    fn offers(&self) -> Option<&ServiceRegistry> {
+    fn local_services(&self) -> Option<&ServiceRegistry> {
         Some(&self.0)
     }
 }

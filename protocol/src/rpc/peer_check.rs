@@ -50,8 +50,8 @@ impl Net for Bound {
         self.net.dial(address)
     }
 
-    fn offers(&self) -> Option<&ServiceRegistry> {
-        self.net.offers()
+    fn local_services(&self) -> Option<&ServiceRegistry> {
+        self.net.local_services()
     }
 
     fn user_agent(&self) -> Option<String> {

@@ -28,7 +28,7 @@ use futures::TryStreamExt;
 use futures::stream::BoxStream;
 use protocol::catalog::RunRecord;
 use protocol::environment;
-use query::{Sql, plan_briefly, plan_for_run};
+use query::{Sql, enable_fast_path, plan_for_run};
 use std::sync::Arc;
 
 /// Executes runs in this process.
@@ -68,7 +68,7 @@ impl RunPipeline {
         }
         stages.next(0, "compute");
         if work.small {
-            plan_briefly(&mut session);
+            enable_fast_path(&mut session);
         }
         let base = TargetSnapshot { cluster: &self.cluster, table: &work.table, version: base };
         let (found, extended) = match widened(&session, &base, work, record, stages).await? {

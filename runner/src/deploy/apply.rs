@@ -12,7 +12,7 @@ use derived::Project;
 use derived::artifact::retained_history::Frozen;
 use derived::definition::Seed;
 use derived::deploy::dev_environment::Inputs;
-use derived::deploy::partial_apply::hold_back;
+use derived::deploy::partial_apply::drop_blocked_entries;
 use derived::deploy::plan::{Change, Entry, Plan, PlanOptions, Put, SourceChange, plan};
 use derived::deploy::selected_subgraph::only;
 use derived::project::Compiled;
@@ -180,7 +180,7 @@ pub async fn show_plan(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOp
 pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions) -> Result<Findings> {
     let mut planned = planned(cluster, sql, options).await?;
     if !planned.plan.problems.is_empty() {
-        hold_back(&mut planned.plan, &cluster.catalog());
+        drop_blocked_entries(&mut planned.plan, &cluster.catalog());
         // What is wrong may, as it serves now, read columns that a seed loses.
         let reshapes = options.environment.is_empty() && planned.seeds.iter().any(|seed| planned.is_apart(seed));
         if planned.plan.put.is_empty() || reshapes {
@@ -299,7 +299,7 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions)
             Some(select) => selected(&compiled, &catalog, wanted, select, &differing)?,
         };
         let mut plan = plan(&compiled, &catalog, wanted)?;
-        plan.doubt_additions(&compiled, &catalog, |old, new| sql.keeps_rows(old, new));
+        plan.verify_additive_changes(&compiled, &catalog, |old, new| sql.keeps_rows(old, new));
         Ok(Planned { plan, seeds: compiled.seeds, apart })
     });
     planned.await.map_err(|e| Error::internal(format!("the planning task failed: {e}")))?

@@ -67,12 +67,12 @@ pub async fn unit_tests(cluster: &Arc<Cluster>, sql: &Arc<Sql>, files: &BTreeMap
     let compiled = compile(cluster, sql, project).await?;
     let (tables, mut tests) = (raw_tables(cluster), Vec::new());
     for test in read {
-        let found = match find(&compiled, &test.words.table) {
+        let found = match find(&compiled, &test.contents.table) {
             Ok(artifact) => faults(&compiled, &tables, artifact, &test).await,
             Err(e) => Err(e),
         };
         let found = found.unwrap_or_else(|e| e.message);
-        tests.push(TestOutcome { file: test.file, table: test.words.table, holds: found.is_empty(), faults: found });
+        tests.push(TestOutcome { file: test.file, table: test.contents.table, holds: found.is_empty(), faults: found });
     }
     Ok(Tested { holds: tests.iter().all(|t| t.holds), tests })
 }

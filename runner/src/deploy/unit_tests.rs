@@ -23,20 +23,20 @@ use std::sync::Arc;
 /// # Errors
 /// `InvalidArgument` for rows that do not fit their tables, and as runs fail.
 pub async fn faults(compiled: &Compiled, cluster: &[Table], artifact: &Artifact, test: &UnitTest) -> Result<String> {
-    let table = Arc::new(made_by(artifact)?);
+    let table = Arc::new(output_table(artifact)?);
     let want = wanted(&table, test)?;
-    let inputs = rehearsal(compiled, cluster, artifact, test)?;
+    let inputs = in_memory_run(compiled, cluster, artifact, test)?;
     let mut got = inputs.compute(artifact, &table, range(artifact, test), true).await?;
-    let named: BTreeSet<&String> = test.words.expect.iter().flat_map(serde_json::Map::keys).collect();
+    let named: BTreeSet<&String> = test.contents.expect.iter().flat_map(serde_json::Map::keys).collect();
     for row in &mut got {
-        row.retain(|name, _| !test.words.partial || named.contains(name));
+        row.retain(|name, _| !test.contents.partial || named.contains(name));
     }
     let key: Vec<String> = table.key.iter().filter(|p| !p.hidden).map(|p| p.name.clone()).collect();
     Ok(diff(&key, want, got))
 }
 
 fn wanted(table: &Arc<Table>, test: &UnitTest) -> Result<Vec<ShownRow>> {
-    let rows = test.words.expect.iter().enumerate();
+    let rows = test.contents.expect.iter().enumerate();
     rows.map(|(at, row)| expected(table, row).map_err(|e| Error::invalid(format!("{}: expect: row {}: {e}", test.file, at + 1)))).collect()
 }
 
@@ -44,7 +44,7 @@ fn wanted(table: &Arc<Table>, test: &UnitTest) -> Result<Vec<ShownRow>> {
 ///
 /// # Errors
 /// `InvalidArgument` if its spec is invalid.
-pub fn made_by(artifact: &Artifact) -> Result<Table> {
+pub fn output_table(artifact: &Artifact) -> Result<Table> {
     Table::create(TableId(0), TableKind::Derived, artifact.spec.clone())
 }
 
@@ -52,8 +52,8 @@ pub fn made_by(artifact: &Artifact) -> Result<Table> {
 ///
 /// # Errors
 /// `InvalidArgument` for a table that the definition does not read, and for rows that do not fit their table.
-pub fn rehearsal(compiled: &Compiled, cluster: &[Table], artifact: &Artifact, test: &UnitTest) -> Result<InMemoryRun> {
-    if let Some(name) = test.words.inputs.keys().find(|name| artifact.input(name).is_none()) {
+pub fn in_memory_run(compiled: &Compiled, cluster: &[Table], artifact: &Artifact, test: &UnitTest) -> Result<InMemoryRun> {
+    if let Some(name) = test.contents.inputs.keys().find(|name| artifact.input(name).is_none()) {
         let reads = artifact.inputs.iter().map(|i| i.name.as_str()).collect::<Vec<_>>().join(", ");
         return Err(Error::invalid(format!("{}: inputs: '{}' does not read '{name}'; it reads {reads}", test.file, artifact.name)));
     }
@@ -62,7 +62,7 @@ pub fn rehearsal(compiled: &Compiled, cluster: &[Table], artifact: &Artifact, te
         let table = compiled.table(&input.name, cluster).ok_or_else(|| Error::invalid(format!("table '{}' is not known", input.name)))?;
         let seeded = compiled.seeds.iter().find(|s| s.spec.name == input.name).map(|s| s.rows.as_slice());
         // A seed that a test does not give is as it is in the project.
-        let rows = test.words.inputs.get(&input.name).map(Vec::as_slice).or(seeded).unwrap_or_default();
+        let rows = test.contents.inputs.get(&input.name).map(Vec::as_slice).or(seeded).unwrap_or_default();
         tables.push((Arc::new(table), rows));
     }
     InMemoryRun::new(&tables).map_err(|e| Error::invalid(format!("{}: inputs: {e}", test.file)))
@@ -72,10 +72,10 @@ pub fn rehearsal(compiled: &Compiled, cluster: &[Table], artifact: &Artifact, te
 fn range(artifact: &Artifact, test: &UnitTest) -> Option<(Micros, Micros)> {
     let (start, end) = test.window?;
     let Some(window) = &artifact.window else { return Some((start, end.unwrap_or(start))) };
-    let words = test.words.window.as_ref()?;
+    let contents = test.contents.window.as_ref()?;
     let instant = |text: &str, at: Micros| if text.trim().len() == "2026-01-01".len() { window.windows.instant(at) } else { at };
-    let start = instant(&words.start, start);
-    let end = match (end, words.end.as_deref()) {
+    let start = instant(&contents.start, start);
+    let end = match (end, contents.end.as_deref()) {
         (Some(end), Some(text)) => instant(text, end),
         _ => window.windows.ceil(Micros(start.0 + 1)),
     };

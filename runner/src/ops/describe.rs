@@ -26,7 +26,7 @@ pub struct Rendered {
 /// # Errors
 /// `NotFound`, with the names that come close.
 pub fn explain(cluster: &Cluster, name: &str) -> Result<Value> {
-    Ok(derived::artifact::explain::explained(&applied(cluster, name)?))
+    Ok(derived::artifact::explain::explain_json(&applied(cluster, name)?))
 }
 
 /// A table's SQL; with `window`, the queries that compute these windows.

@@ -1,7 +1,7 @@
 //! Background scrubber: verifies each derived table once a day, and verifies and repairs a table as soon as a read finds corruption.
 
 use super::verify::{Repair, verify};
-use cluster_client::{Cluster, noted};
+use cluster_client::{Cluster, with_author};
 use common::Result;
 use common::ids::TableId;
 use common::time::{DAY_MICROS, Micros};
@@ -67,7 +67,7 @@ async fn daily(cluster: &Arc<Cluster>, definition: &Definition, now: Micros) -> 
 
 async fn repair(cluster: &Arc<Cluster>, definition: &Definition, why: &str) -> Result<()> {
     let author = Author { who: "stele".into(), why: why.into(), ..Author::default() };
-    let found = noted(author, verify(cluster, definition, Repair::Yes)).await?;
+    let found = with_author(author, verify(cluster, definition, Repair::Yes)).await?;
     if let Some(error) = found.error {
         tracing::error!(table = %found.table, error, lost = %found.lost, repair = found.repair, "a derived table is {}", found.state);
     }

@@ -10,7 +10,7 @@ use crate::events::outbox::windows_json;
 use crate::target::snapshot::TargetSnapshot;
 use crate::target::stored_row::{StoredRow, checksum};
 use crate::target::window_records::WindowRecord;
-use cluster_client::{Cluster, is_damage};
+use cluster_client::{Cluster, is_corruption};
 use common::ids::FamilyId;
 use common::key::KeyRange;
 use common::row::Row;
@@ -86,7 +86,7 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Rep
             let frozen = if repair == Repair::DropFrozen && artifact.window.is_none() { RangeSet::empty() } else { frozen };
             found.altered(cluster, &sums.altered(kept.max(folded).unwrap_or(Micros::MIN)), &frozen, repair).await?;
         }
-        Err(e) if is_damage(&e) => {
+        Err(e) if is_corruption(&e) => {
             (found.state, found.error, found.lost) = ("unreadable", Some(e.message), windows_json(&frozen));
             found.repair = match repair {
                 Repair::No => None,

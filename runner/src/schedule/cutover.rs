@@ -5,7 +5,7 @@
 
 use crate::detect::change_scan::{TrackedInput, changed};
 use crate::detect::definition_cache::CompiledDefinition;
-use cluster_client::{Cluster, TabletScan, noted};
+use cluster_client::{Cluster, TabletScan, with_author};
 use common::ids::Seq;
 use common::row::ReadSpec;
 use common::schema::Table;
@@ -52,7 +52,7 @@ pub async fn promote(cluster: Arc<Cluster>, catalog: Arc<Catalog>, ready: Vec<De
     let command =
         Command::Promote { environment: NEXT.into(), expected, base: Some(catalog.definitions_version), handovers, completes: true };
     let author = Author { who: format!("runner {runner}"), why: "what was built has caught up".into(), ..Author::default() };
-    if let Err(e) = noted(author, cluster.submit(command)).await {
+    if let Err(e) = with_author(author, cluster.submit(command)).await {
         tracing::warn!(error = %e, "cannot promote rebuilt tables; retrying");
     }
 }

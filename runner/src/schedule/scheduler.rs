@@ -24,7 +24,7 @@ use common::ids::TableId;
 use common::time::Micros;
 use common::version::RangeSet;
 use derived::Artifact;
-use derived::due::{Decider, Facts, LastRun, Moment, Progress};
+use derived::due::{Decider, Facts, LastRun, ProgressInputs, Progress};
 use protocol::catalog::{Catalog, Definition, RunRecord};
 use protocol::rpc::master::Command;
 use query::Sql;
@@ -170,7 +170,7 @@ impl Scheduler {
 
     /// Moves the frontiers of tables on; those that are to be decided on anew for it.
     fn look_at_progress(&mut self, tick: &Tick, now: Duration) -> BTreeSet<String> {
-        let others = self.progress.look(&Moment {
+        let others = self.progress.look(&ProgressInputs {
             now,
             as_of: self.tracker.as_of(),
             catalog: &tick.catalog,

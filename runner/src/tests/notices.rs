@@ -51,7 +51,7 @@ async fn a_webhook_is_told_once_of_failure_staleness_and_recovery() {
     // Two gateways with the same webhook.
     let other = Runner::start(world.cluster.clone(), world.sql.clone(), "other".into());
     for runner in [world.runner(), &other] {
-        runner.tell(Webhook::new(&receiver.url).unwrap());
+        runner.start_alerts(Webhook::new(&receiver.url).unwrap());
     }
     let strict = COUNTS.replace("sql:", "retries: 0\ncolumns:\n  events: {tests: [{range: {max: 1}}]}\nsql:");
     world.put(&days(3)).await;
@@ -90,7 +90,7 @@ const TICKS: [(&str, &str); 2] = [
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_webhook_is_told_of_a_source_that_is_silent_for_too_long() {
     let (world, mut receiver) = (World::new().await, Receiver::new().await);
-    world.runner().tell(Webhook::new(&receiver.url).unwrap());
+    world.runner().start_alerts(Webhook::new(&receiver.url).unwrap());
     world.apply(&TICKS).await;
     assert_eq!(receiver.next().await, "stale stale raw.ticks");
     world.put_into("raw.ticks", &days(1)).await;

@@ -121,7 +121,7 @@ async fn neither_expiry_nor_late_rows_nor_a_backfill_change_a_frozen_window() {
 async fn a_change_that_needs_frozen_windows_stops_the_plan_and_keep_frozen_leaves_them_their_rows() {
     let world = half_frozen().await;
     let problems = api::show_plan(&world.cluster, &world.sql, &changed(None)).await.unwrap().problems;
-    assert!(problems.iter().any(|p| p.contains("2 windows cannot be computed anew") && p.contains("--keep-frozen")), "{problems:?}");
+    assert!(problems.iter().any(|p| p.contains("2 windows cannot be recomputed") && p.contains("--keep-frozen")), "{problems:?}");
     let rows = rows_after_a_change(&world, Frozen::Keep).await;
     assert_eq!(rows, ["2026-01-01 | 1 | ", "2026-01-02 | 1 | ", "2026-01-03 | 10 | 2", "2026-01-04 | 10 | 0"]);
 }

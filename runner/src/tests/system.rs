@@ -2,7 +2,7 @@
 
 use super::super::api;
 use super::harness::{COUNTS, DEADLINE, World, days};
-use cluster_client::noted;
+use cluster_client::with_author;
 use protocol::catalog::Author;
 
 /// Reads a derived table, and fails for days with more than one event.
@@ -54,7 +54,7 @@ async fn the_catalog_can_be_queried() {
 async fn changes_are_kept_with_who_and_why() {
     let world = World::new().await;
     let author = Author { who: "ann".into(), why: "für Bob".into(), commit: "c0ffee".into() };
-    noted(author, async {
+    with_author(author, async {
         world.apply(&[("counts.yaml", COUNTS)]).await;
         api::pause(&world.cluster, None, "test.counts", true).await.unwrap();
         api::pause(&world.cluster, None, "test.counts", true).await.unwrap();

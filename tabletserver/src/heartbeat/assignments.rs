@@ -107,8 +107,8 @@ impl Mailbox {
             }
         }
         let (mut tablets, mut tables) = (BTreeSet::new(), BTreeSet::new());
-        let seen = self.tables.take_seeing(assignments.tables, |was, is| tables.extend(was.or(is).filter(|_| was != is).map(|t| t.id)));
-        let seen = seen.and_then(|()| self.list.take_seeing(assignments.desired, |was, is| tablets.extend(was.or(is).map(|d| d.tablet))));
+        let seen = self.tables.take_with_observer(assignments.tables, |was, is| tables.extend(was.or(is).filter(|_| was != is).map(|t| t.id)));
+        let seen = seen.and_then(|()| self.list.take_with_observer(assignments.desired, |was, is| tablets.extend(was.or(is).map(|d| d.tablet))));
         if seen.is_err() {
             return;
         }

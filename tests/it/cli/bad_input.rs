@@ -74,7 +74,7 @@ fn a_malformed_line_is_named_and_the_good_rows_are_stored() {
     let done = bad.run(&["ingest", "raw.events", &path]);
     let at = |line: u32| format!("{path}:{line}: ");
     done.fails_with(&[&at(2), &at(3), "yesterday", &at(4), "user_id", &at(5), "level", &at(6)]);
-    assert!(done.out.contains("2 rows stored, 5 rows failed, 1 row of the future"), "{}", done.out);
+    assert!(done.out.contains("2 rows stored, 5 rows failed, 1 row in the future"), "{}", done.out);
     assert_eq!(bad.cluster.http().number("select count(*) from raw.events"), 2);
 }
 

@@ -103,7 +103,7 @@ fn a_source_gets_columns_after_it_has_rows() {
     project.write("derived/daily.yaml", &DAILY.replace("count(*) as events", "count(*) as events, max(color) as color"));
     project.derived(&["apply", "--env", "dev"]).fails_with(&["does not have color yet", "stele table change sources/events.yaml"]);
     let plan = project.derived(&["plan"]);
-    assert!(plan.code == Some(2) && plan.out.contains("raw.events") && plan.out.contains("source: other columns"), "{plan:?}");
+    assert!(plan.code == Some(2) && plan.out.contains("raw.events") && plan.out.contains("source: changed columns"), "{plan:?}");
     assert!(project.derived(&["apply"]).ok().contains("raw.events: changed"));
     project.fresh();
     let red = r#"{"user_id": "u1", "at": "2026-01-02T12:00:00Z", "cents": 7, "color": "red"}"#;
@@ -155,7 +155,7 @@ fn a_sample_is_completed_when_it_is_promoted() {
     assert!(project.sql("select sum(events) as n from app__dev.daily where events = 20").contains("200"), "two days of six");
     assert!(project.sql("select sum(events) as n from app.daily").contains("300"));
     let promoted = project.derived(&["promote", "dev"]);
-    assert!(promoted.code == Some(0) && promoted.err.contains("the others are computed first"), "{promoted:?}");
+    assert!(promoted.code == Some(0) && promoted.err.contains("computing the rest first"), "{promoted:?}");
     assert!(project.sql("select sum(events) as n from app.daily").contains("600"), "whole from its first moment on");
     project.fresh();
     assert!(project.sql("select sum(events) as n from app.totals").contains("600"));
@@ -328,7 +328,7 @@ fn runs_are_told_ordered_and_ended() {
     assert_eq!(project.derived(&["cancel", &run.to_string()]).code, Some(2));
     assert_eq!(project.derived(&["cancel", "app.endless"]).code, Some(0), "none is left");
     let again = project.derived(&["cancel", &run.to_string()]);
-    assert!(again.code == Some(0) && again.out.contains("cancelled before"), "{again:?}");
+    assert!(again.code == Some(0) && again.out.contains("already cancelled"), "{again:?}");
     project.derived(&["cancel", &u32::MAX.to_string()]).fails_with(&["not under way"]);
     let cancelled = || http.get(&format!("/v1/runs/{run}"))["run"]["status"].as_str().map(str::to_owned);
     assert_eq!(
@@ -486,7 +486,7 @@ fn ci_holds_a_new_test_against_the_rows_that_there_are() {
 fn declared_bounds_are_checked_on_the_rows_of_the_cluster() {
     let project = Project::served();
     let sql = "select user_id, day, avg(events) over (partition by user_id order by day rows 2 preceding) + count(*) over (partition by user_id order by day rows 2 preceding) as n from app.daily";
-    for (back, code, says) in [("1d", 1, "2026-01-03 … 2026-01-07: rows are others"), ("4d", 0, "derived/rolling.yaml: holds")] {
+    for (back, code, says) in [("1d", 1, "2026-01-03 … 2026-01-07: rows differ"), ("4d", 0, "derived/rolling.yaml: holds")] {
         let head = DAILY.replace("app.daily", "app.rolling");
         let head = head.split_once("sql:").unwrap().0;
         project.write("derived/rolling.yaml", &format!("{head}inputs: {{app.daily: {{back: {back}}}}}\nsql: {sql}\n"));

@@ -50,7 +50,7 @@ fn a_lost_object_is_found_by_verify_although_its_rows_are_cached() {
     let objects = project.flushed();
     project.serve_again();
     let sound = project.derived(&["verify"]);
-    assert!(sound.code == Some(0) && sound.out.contains("2 tables looked at") && sound.out.contains("30"), "{sound:?}");
+    assert!(sound.code == Some(0) && sound.out.contains("2 tables verified") && sound.out.contains("30"), "{sound:?}");
     objects.iter().for_each(|path| std::fs::remove_file(path).unwrap());
     let lost = project.derived(&["verify", "app.daily", "--json"]);
     assert!(lost.code == Some(2) && lost.out.contains("unreadable") && lost.out.contains("/sst"), "{lost:?}");

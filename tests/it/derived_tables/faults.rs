@@ -286,5 +286,5 @@ fn an_updater_that_watches_ends_when_its_table_is_removed() {
     project.derived(&["apply", "--prune", "--yes"]).ok();
     assert!(wait_for("the updater to end", || updater.try_wait().unwrap()).success());
     let said = String::from_utf8(updater.wait_with_output().unwrap().stdout).unwrap();
-    assert!(said.contains("app.number: no definition makes it any more"), "{said}");
+    assert!(said.contains("app.number: the table was removed or renamed"), "{said}");
 }

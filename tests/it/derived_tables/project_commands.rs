@@ -252,7 +252,7 @@ fn a_test_is_made_of_what_a_cluster_has_and_it_holds() {
     let applied = run(&["derived", "apply", &folder]).ok();
     assert!(applied.contains("seeds.countries: created, 2 rows written"), "{applied}");
     assert_eq!(run(&["derived", "sources", "pull", &folder]).code, Some(0), "seeds are in the project too");
-    run(&["derived", "status", "--select", "raw.events"]).fails_with(&["chooses no derived table"]);
+    run(&["derived", "status", "--select", "raw.events"]).fails_with(&["matches no derived table"]);
     run(&["derived", "status", "app.none", "--json"]).fails_with(&["app.none"]);
     run(&["derived", "status", "--wait"]).ok();
     let made = run(&["derived", "test", &folder, "--create", "app.daily_users", "--window", "2026-01-15"]);
@@ -262,7 +262,7 @@ fn a_test_is_made_of_what_a_cluster_has_and_it_holds() {
     let held = project.run("test", &[]).ok();
     assert_eq!(held.matches(": holds").count(), 2, "{held}");
     let again = run(&["derived", "test", &folder, "--create", "app.daily_users", "--window", "2026-01-15"]);
-    again.fails_with(&["there already"]);
+    again.fails_with(&["already exists"]);
 }
 
 #[test]

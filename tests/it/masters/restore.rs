@@ -83,7 +83,7 @@ fn all_masters_are_lost_and_the_cluster_goes_on_from_the_copy() {
     std::fs::remove_dir_all(cluster.master_folder(0)).unwrap();
     cluster.restore_master(0).fails_with(&["a master at", "answers", "is not lost"]);
     cluster.masters[1].kill();
-    cluster.restore_master(1).fails_with(&["this data folder is that of master node"]);
+    cluster.restore_master(1).fails_with(&["this data folder belongs to master node"]);
     cluster.masters[2].kill();
     for n in [1, 2] {
         std::fs::remove_dir_all(cluster.master_folder(n)).unwrap();
@@ -95,7 +95,7 @@ fn all_masters_are_lost_and_the_cluster_goes_on_from_the_copy() {
 
     let said = cluster.restore_master(0).ok();
     assert!(said.contains("is restored from the copy"), "{said}");
-    cluster.restore_master(0).fails_with(&["this data folder is that of master node"]);
+    cluster.restore_master(0).fails_with(&["this data folder belongs to master node"]);
     cluster.restart_master(0);
     writers.wait_for_more(200);
     let after = wait_for("the tablets", || tablets(&http));

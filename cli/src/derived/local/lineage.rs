@@ -4,7 +4,7 @@ use super::show::TableArgs;
 use crate::derived::support::offline::{LoadedProject, load};
 use anyhow::{Result, anyhow};
 use clap::Args;
-use derived::artifact::ancestry::{self, Ancestry, Edges, turned};
+use derived::artifact::ancestry::{self, Ancestry, Edges, reversed};
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
@@ -49,7 +49,7 @@ pub async fn run(args: LineageArgs) -> Result<ExitCode> {
         tree(&edges, &root, "← ", 1, &mut BTreeSet::new());
     }
     if args.down {
-        tree(&turned(&edges), &root, "→ ", 1, &mut BTreeSet::new());
+        tree(&reversed(&edges), &root, "→ ", 1, &mut BTreeSet::new());
     }
     Ok(ExitCode::SUCCESS)
 }

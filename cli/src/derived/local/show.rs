@@ -108,7 +108,7 @@ pub async fn run(command: ShowCommand) -> Result<ExitCode> {
             let loaded = load(&args.dir, &args.env, &args.url).await?;
             let artifact = loaded.artifact(&args.table)?;
             match args.json {
-                true => println!("{}", serde_json::to_string_pretty(&derived::artifact::explain::explained(artifact))?),
+                true => println!("{}", serde_json::to_string_pretty(&derived::artifact::explain::explain_json(artifact))?),
                 false => print!("{}", derived::artifact::explain::explain(artifact)),
             }
         }

@@ -86,7 +86,7 @@ pub async fn run(args: TestArgs) -> Result<ExitCode> {
 /// The tests of these tables; `None`: all.
 fn tests(loaded: &LoadedProject, chosen: Option<&BTreeSet<String>>) -> Result<Vec<UnitTest>> {
     let tests: Vec<_> = loaded.project.tests().collect::<Result<_, _>>().map_err(|e| anyhow!("{e}"))?;
-    Ok(tests.into_iter().filter(|t: &UnitTest| chosen.is_none_or(|c| c.contains(&t.words.table))).collect())
+    Ok(tests.into_iter().filter(|t: &UnitTest| chosen.is_none_or(|c| c.contains(&t.contents.table))).collect())
 }
 
 /// How the tests of these tables (`None`: all) end.
@@ -97,7 +97,7 @@ pub async fn outcomes(loaded: &LoadedProject, chosen: Option<&BTreeSet<String>>)
             Ok(faults) => faults,
             Err(e) => format!("{e:#}\n"),
         };
-        outcomes.push(Outcome { file: test.file.clone(), table: test.words.table.clone(), faults });
+        outcomes.push(Outcome { file: test.file.clone(), table: test.contents.table.clone(), faults });
     }
     Ok(outcomes)
 }
@@ -120,5 +120,5 @@ fn report(outcomes: &[Outcome], as_json: bool) -> Result<ExitCode> {
 
 /// What differs; nothing if the test holds.
 async fn one(loaded: &LoadedProject, test: &UnitTest) -> Result<String> {
-    faults(&loaded.compiled, &loaded.cluster, loaded.artifact(&test.words.table)?, test).await.map_err(|e| anyhow!("{e}"))
+    faults(&loaded.compiled, &loaded.cluster, loaded.artifact(&test.contents.table)?, test).await.map_err(|e| anyhow!("{e}"))
 }

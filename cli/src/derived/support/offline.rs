@@ -136,7 +136,7 @@ impl LoadedProject {
                 if items.iter().any(|i| i.name == name) {
                     bail!("there is no definition of '{name}': it is a source or a seed, not a derived table");
                 }
-                let near: Vec<_> = items.iter().filter(|i| strsim::jaro_winkler(&i.name, name) > 0.8).map(|i| i.name.as_str()).collect();
+                let near: Vec<_> = common::suggest::all_similar(name, items.iter().map(|i| i.name.as_str()));
                 let hint = if near.is_empty() {
                     "`stele derived list` names them".to_owned()
                 } else {

@@ -37,7 +37,6 @@ use index::ColumnIndex;
 use input::Object;
 use std::collections::HashMap;
 use std::sync::Arc;
-use strsim::levenshtein;
 
 /// Names that a wrong name is compared with at most. Each comparison is an edit distance, and every row may be wrong.
 const MAX_SUGGESTION_NAMES: usize = 200;
@@ -152,7 +151,7 @@ impl JsonRows {
     /// The family of an undeclared attribute that is asked for. A name one letter off a declared column is taken for a mistake.
     fn attribute(&self, name: &str) -> Result<FamilyId> {
         let family = self.table.undeclared.ok_or_else(|| self.unknown(name))?;
-        let alike = |other: &&str| name.len() > 3 && other.len().abs_diff(name.len()) <= size_of::<char>() && levenshtein(other, name) == 1;
+        let alike = |other: &&str| common::suggest::is_typo_of(name, other);
         let Some(meant) = self.suggestions().find(alike) else { return Ok(family) };
         let attrs = self.table.family_by_id(family).map_or("", |f| f.name.as_str());
         Err(Error::invalid(format!(

@@ -40,7 +40,7 @@ impl Stream {
             ["a", "b"].into_iter().for_each(|name| self.w.change(name, EVENTS_ID, days(2, 3)));
         }
         let (decisions, catalog, now) = (&self.decided(), &Arc::new(self.w.catalog.clone()), self.now);
-        self.progress.look(&Moment { now, as_of: now, catalog, artifacts: &self.w.artifacts, decisions, is_running: &|_| false });
+        self.progress.look(&ProgressInputs { now, as_of: now, catalog, artifacts: &self.w.artifacts, decisions, is_running: &|_| false });
         // Readers first: what their inputs publish in this step is new to them.
         for decision in self.decided().into_decisions().into_iter().rev().filter(|decision| !decision.runs.is_empty()) {
             let name = decision.table.trim_start_matches("g.");

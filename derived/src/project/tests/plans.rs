@@ -144,7 +144,7 @@ fn a_table_keeps_its_name_as_long_as_a_wrong_definition_reads_it() {
         let mut plan =
             plan(&compiled(&[("derived/y.yaml", &y), ("derived/reader.yaml", reader)]), &catalog, PlanOptions::default()).unwrap();
         if !plan.problems.is_empty() {
-            crate::deploy::partial_apply::hold_back(&mut plan, &catalog);
+            crate::deploy::partial_apply::drop_blocked_entries(&mut plan, &catalog);
         }
         plan.put.into_iter().map(|put| put.artifact.name).collect::<Vec<_>>()
     };
@@ -162,9 +162,9 @@ fn what_does_not_read_a_wrong_definition_can_be_applied() {
     let project = compiled(&files.iter().map(|(path, text)| (path.as_str(), text.as_str())).collect::<Vec<_>>());
     let mut some = plan(&project, &Catalog::default(), PlanOptions::default()).unwrap();
     let mut none = crate::deploy::plan::Plan { remove: vec!["a.old".into()], ..some.clone() };
-    crate::deploy::partial_apply::hold_back(&mut some, &Catalog::default());
+    crate::deploy::partial_apply::drop_blocked_entries(&mut some, &Catalog::default());
     assert_eq!(some.put.iter().map(|p| p.artifact.name.as_str()).collect::<Vec<_>>(), ["a.good", "a.better"]);
-    crate::deploy::partial_apply::hold_back(&mut none, &Catalog::default());
+    crate::deploy::partial_apply::drop_blocked_entries(&mut none, &Catalog::default());
     assert!(none.is_empty(), "nothing is retired for a project that may lack something");
 }
 

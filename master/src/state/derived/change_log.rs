@@ -107,6 +107,6 @@ fn seeds<'a>(before: &'a ClusterState, after: &'a ClusterState) -> impl Iterator
 fn environment_of(command: &Command, tables: &BTreeSet<String>) -> String {
     match command {
         Command::Promote { environment, .. } | Command::DropEnvironment { environment } => environment.clone(),
-        _ => tables.iter().map(|name| environment::of(name)).find(|e| environment::is_chosen(e)).unwrap_or_default().to_owned(),
+        _ => tables.iter().map(|name| environment::of(name)).find(|e| environment::is_user_defined(e)).unwrap_or_default().to_owned(),
     }
 }

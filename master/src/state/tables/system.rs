@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// The user-named environments that have definitions.
 #[must_use]
 pub fn named_environments(state: &ClusterState) -> BTreeSet<String> {
-    state.definitions.keys().map(|name| environment::of(name)).filter(|e| environment::is_chosen(e)).map(str::to_owned).collect()
+    state.definitions.keys().map(|name| environment::of(name)).filter(|e| environment::is_user_defined(e)).map(str::to_owned).collect()
 }
 
 /// Creates the first system tables, as they were when entries did not say how they are: a log gives the same state whatever build

@@ -35,7 +35,7 @@ const SMALL_RUNS_PER_MEMORY_CHECK: u32 = 16;
 ///
 /// On a contended core the thread gets a tenth of the others' share, or less, so reads do not queue behind it. With 1,000 derived
 /// tables being built on two cores, this halves the p99 latency of small reads.
-pub fn step_back(to: WorkerPriority) {
+pub fn lower_priority(to: WorkerPriority) {
     let lower = ThreadPriorityValue::try_from(to as u8).map(ThreadPriority::Crossplatform);
     // Where the system does not let it, it is one among others.
     let _ = lower.map(thread_priority::set_current_thread_priority);

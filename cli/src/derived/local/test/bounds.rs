@@ -13,7 +13,7 @@ use derived::Artifact;
 use derived::analysis::bounds::Reach;
 use derived::definition::unit_test::UnitTest;
 use reqwest::{Method, StatusCode};
-use runner::deploy::unit_tests::{diff, made_by, rehearsal};
+use runner::deploy::unit_tests::{diff, output_table, in_memory_run};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use std::sync::Arc;
 pub async fn on_fixtures(loaded: &LoadedProject, tests: &[UnitTest], samples: usize) -> Result<Vec<Outcome>> {
     let mut outcomes = Vec::new();
     for test in tests {
-        let artifact = loaded.artifact(&test.words.table)?;
+        let artifact = loaded.artifact(&test.contents.table)?;
         if artifact.window.is_none() || !artifact.inputs.iter().any(|i| i.reach.is_bounded()) {
             continue;
         }
@@ -30,7 +30,7 @@ pub async fn on_fixtures(loaded: &LoadedProject, tests: &[UnitTest], samples: us
             Ok(faults) => faults,
             Err(e) => format!("{e:#}\n"),
         };
-        outcomes.push(Outcome { file: test.file.clone(), table: test.words.table.clone(), faults });
+        outcomes.push(Outcome { file: test.file.clone(), table: test.contents.table.clone(), faults });
     }
     Ok(outcomes)
 }
@@ -67,12 +67,12 @@ fn is_not_there(e: &anyhow::Error) -> bool {
 }
 
 async fn one(loaded: &LoadedProject, artifact: &Artifact, test: &UnitTest, samples: usize) -> Result<String> {
-    let table = Arc::new(made_by(artifact).map_err(|e| anyhow!("{e}"))?);
-    let rehearsal = rehearsal(&loaded.compiled, &loaded.cluster, artifact, test).map_err(|e| anyhow!("{e}"))?;
+    let table = Arc::new(output_table(artifact).map_err(|e| anyhow!("{e}"))?);
+    let in_memory_run = in_memory_run(&loaded.compiled, &loaded.cluster, artifact, test).map_err(|e| anyhow!("{e}"))?;
     let key: Vec<String> = table.key.iter().filter(|p| !p.hidden).map(|p| p.name.clone()).collect();
     let mut faults = String::new();
     for window in windows(artifact, test, samples) {
-        let compute = async |narrowed| rehearsal.compute(artifact, &table, Some(window), narrowed).await.map_err(|e| anyhow!("{e}"));
+        let compute = async |narrowed| in_memory_run.compute(artifact, &table, Some(window), narrowed).await.map_err(|e| anyhow!("{e}"));
         let (whole, narrowed) = (compute(false).await?, compute(true).await?);
         let found = diff(&key, whole, narrowed);
         if !found.is_empty() {
@@ -97,7 +97,7 @@ fn declared(artifact: &Artifact) -> String {
 fn windows(artifact: &Artifact, test: &UnitTest, samples: usize) -> Vec<(Micros, Micros)> {
     let Some(window) = &artifact.window else { return Vec::new() };
     let mut found = BTreeSet::new();
-    for (name, rows) in &test.words.inputs {
+    for (name, rows) in &test.contents.inputs {
         let Some(time) = artifact.input(name).and_then(|i| i.time.as_ref()) else { continue };
         for at in rows.iter().filter_map(|row| Micros::parse(row.get(&time.column)?.as_str()?).ok()) {
             let start = window.windows.floor(at);

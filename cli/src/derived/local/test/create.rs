@@ -22,7 +22,7 @@ pub async fn run(loaded: &LoadedProject, project: &ProjectArgs, table: &str, win
         (_, text) => text.map(|text| range(artifact, text)).transpose()?,
     };
     let client = Client::new(&project.more.url.url)?;
-    let mut words = UnitTestFile {
+    let mut contents = UnitTestFile {
         table: table.to_owned(),
         description: Some("as it was in a cluster".into()),
         window: window.map(|(start, end)| TestWindow { start: start.to_rfc3339(), end: Some(end.to_rfc3339()) }),
@@ -40,20 +40,20 @@ pub async fn run(loaded: &LoadedProject, project: &ProjectArgs, table: &str, win
         let (needed, spared): (Vec<_>, Vec<_>) = tagged(loaded, &input.name).into_iter().partition(is_needed);
         rows.iter_mut().for_each(|row| row.retain(|column, _| !spared.contains(column)));
         private.extend(needed.iter().map(|column| format!("{}.{column}", input.name)));
-        words.inputs.insert(input.name.clone(), rows);
+        contents.inputs.insert(input.name.clone(), rows);
     }
     let filter = window.and_then(|window| published(artifact, window));
     if matches!(artifact.strategy, derived::artifact::Strategy::Merge(_)) {
         bail!("'{table}' merges the rows of all windows, so a test cannot be generated from one window; write one by hand");
     }
-    words.expect = rows(&client, loaded, table, filter.as_deref()).await?;
+    contents.expect = rows(&client, loaded, table, filter.as_deref()).await?;
     let start = window.map(|(start, _)| format!("_{}", start.to_rfc3339().chars().take(10).collect::<String>())).unwrap_or_default();
     let folder = if project.dir.join("derived").is_dir() { project.dir.join("tests") } else { project.dir.join("../tests") };
     let path = folder.join(format!("{}{start}.yaml", table.replace('.', "_")));
     anyhow::ensure!(!path.exists(), "'{}' already exists: nothing was written", path.display());
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot create the folder '{}'", folder.display()))?;
-    std::fs::write(&path, serde_yaml_ng::to_string(&words)?).with_context(|| format!("cannot write '{}'", path.display()))?;
-    println!("{}: {} rows expected", path.display(), words.expect.len());
+    std::fs::write(&path, serde_yaml_ng::to_string(&contents)?).with_context(|| format!("cannot write '{}'", path.display()))?;
+    println!("{}: {} rows expected", path.display(), contents.expect.len());
     if !private.is_empty() {
         eprintln!("warning: it has real values of columns with privacy tags; replace them before it is committed: {}", private.join(", "));
     }
