@@ -44,7 +44,7 @@ impl<'a> Input<'a> {
     }
 
     pub(crate) fn u8(&mut self) -> Result<u8> {
-        let byte = *self.bytes[..self.end].get(self.at).ok_or(Damaged("it ends within a byte"))?;
+        let byte = *self.bytes[..self.end].get(self.at).ok_or(Damaged("the input ends where a byte is expected"))?;
         self.at += 1;
         Ok(byte)
     }
@@ -74,7 +74,7 @@ impl<'a> Input<'a> {
     pub(crate) fn span(&mut self) -> Result<(usize, usize)> {
         let length = usize::try_from(self.u64()?).map_err(|_| Damaged("a length is above the address space"))?;
         if length > self.end.saturating_sub(self.at) {
-            return Err(Damaged("a length reaches over the end"));
+            return Err(Damaged("a length exceeds the remaining input"));
         }
         let from = self.at;
         self.at += length;
@@ -89,7 +89,7 @@ impl<'a> Input<'a> {
     /// The next `length` bytes.
     pub(crate) fn take(&mut self, length: usize) -> Result<&'a [u8]> {
         if length > self.left() {
-            return Err(Damaged("it ends too early"));
+            return Err(Damaged("the input is truncated"));
         }
         let from = self.at;
         self.at += length;
@@ -131,7 +131,7 @@ impl<'a> Walk<'a> {
 
     #[inline]
     pub(crate) fn u8(&mut self) -> Result<u8> {
-        let (byte, rest) = self.rest.split_first().ok_or(Damaged("it ends within a byte"))?;
+        let (byte, rest) = self.rest.split_first().ok_or(Damaged("the input ends where a byte is expected"))?;
         self.rest = rest;
         Ok(*byte)
     }
@@ -169,7 +169,7 @@ impl<'a> Walk<'a> {
     #[inline]
     pub(crate) fn slice(&mut self) -> Result<&'a [u8]> {
         let length = usize::try_from(self.u64()?).map_err(|_| Damaged("a length is above the address space"))?;
-        let (slice, rest) = self.rest.split_at_checked(length).ok_or(Damaged("a length reaches over the end"))?;
+        let (slice, rest) = self.rest.split_at_checked(length).ok_or(Damaged("a length exceeds the remaining input"))?;
         self.rest = rest;
         Ok(slice)
     }

@@ -1,14 +1,20 @@
 //! Stele's storage engine: an ordered, versioned row store on object storage.
 //!
-//! One [`Engine`] runs in a tablet server. It owns one shared write-ahead log, one memory budget and
-//! one block cache, and opens [`Tablet`]s: contiguous row ranges, each a log-structured merge tree of
-//! a memtable and SSTables, with a manifest in the object store.
+//! Each tablet server runs one [`Engine`]. The engine owns one write-ahead log (WAL), one memory budget and one block cache, which its
+//! [`Tablet`]s share. A tablet is a contiguous row range, stored as an LSM tree: memtables, SSTables and a manifest in the object store.
 //!
-//! A write is validated, numbered, appended to the log, made durable, inserted into the memtable, made
-//! visible, acknowledged, in this order. Nothing is readable before it is durable.
+//! A write is validated, assigned a seq (sequence number), appended to the WAL, made durable, inserted into the memtable, made visible
+//! and acknowledged, in this order. No write is readable before it is durable. This crate has no RPC or consensus code.
 //!
-//! Modules import one way: `format` → `log`, `memtable` → `sstable` → `read` → `arrow`, `manifest`,
-//! `compaction` → `procedures` → `tablet` → `engine`. Nothing here knows a network or a consensus protocol.
+//! - `engine`: opens tablets, and runs WAL recovery, SSTable garbage collection and background maintenance.
+//! - `tablet`: the read and write paths and the lifecycle of one tablet.
+//! - `wal`, `memtable`, `sstable`, `manifest`: the components of the LSM tree.
+//! - `read`: merging iterators and MVCC visibility.
+//! - [`mod@arrow`]: scans that return Arrow record batches.
+//! - `compaction`: picks and runs compactions.
+//! - [`procedures`]: snapshots, clones, splits and merges.
+//! - [`mod@format`]: object names and codecs of durable data.
+//! - [`inspect`]: verifies and describes stored objects.
 
 pub mod arrow;
 mod codec;

@@ -1,4 +1,4 @@
-//! Counters of everything the engine does, for a metrics endpoint.
+//! Engine statistics: atomic counters and gauges, which callers read as a [`MetricsSnapshot`].
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -15,8 +15,8 @@ pub(crate) struct RangeDelete {
 impl RangeDelete {
     /// Bytes that one of this range holds in memory, about.
     pub(crate) fn weight(range: &KeyRange) -> usize {
-        const EACH: usize = 96;
-        EACH + range.start.len() + range.end.as_ref().map_or(0, Bytes::len)
+        const OVERHEAD_BYTES: usize = 96;
+        OVERHEAD_BYTES + range.start.len() + range.end.as_ref().map_or(0, Bytes::len)
     }
 
     /// Whether a reader at `at` sees it cover the key.

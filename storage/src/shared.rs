@@ -1,7 +1,7 @@
 //! What all tablets of an engine share.
 
 use crate::EngineConfig;
-use crate::compaction::{Pace, Pool};
+use crate::compaction::{RateLimiter, Pool};
 use crate::format::SstableName;
 use crate::metrics::Metrics;
 use crate::sstable::ReaderContext;
@@ -31,12 +31,12 @@ pub(crate) struct Shared {
     pub(crate) master_time: AtomicI64,
     /// Compactions at once.
     pub(crate) compactions: Semaphore,
-    /// How fast they may go.
-    pub(crate) pace: Pace,
+    /// Bounds the throughput of compactions.
+    pub(crate) rate_limiter: RateLimiter,
     /// Where flushes and compactions run.
     pub(crate) pool: Pool,
-    /// SSTables that a tablet here has given up.
-    pub(crate) graveyard: mpsc::UnboundedSender<Retired>,
+    /// Sends obsolete SSTables of local tablets to garbage collection.
+    pub(crate) gc_queue: mpsc::UnboundedSender<Retired>,
 }
 
 /// An SSTable that a tablet's manifest no longer names and none of its readers holds. Of its own ones the tablet then
@@ -58,10 +58,10 @@ impl Shared {
     }
 }
 
-/// The last part of a budget, one of so many, is given out slowly.
-const PACED_SHARE: usize = 4;
-/// A writer's pause where the budget is all but used up: some pauses make a flush.
-const LONGEST_PAUSE: Duration = Duration::from_millis(20);
+/// Writers are throttled within the last 1/n of a budget.
+const THROTTLE_DIVISOR: usize = 4;
+/// A writer's delay when the budget is almost exhausted. A flush takes about as long as a few such delays.
+const MAX_THROTTLE_DELAY: Duration = Duration::from_millis(20);
 
 /// A number of bytes that may be held together.
 #[derive(Debug)]
@@ -85,20 +85,20 @@ impl Budget {
         self.limit
     }
 
-    /// How long a writer should pause before it takes more: the fuller, the longer, so that writers fall back to the pace
-    /// of flushes before they are refused.
-    pub(crate) fn pace(&self) -> Option<Duration> {
-        let (used, from) = (self.used(), self.limit - self.limit / PACED_SHARE);
+    /// The delay before a writer takes more of the budget. It grows with usage, so that writers slow to the flush rate
+    /// before they are rejected.
+    pub(crate) fn throttle_delay(&self) -> Option<Duration> {
+        let (used, from) = (self.used(), self.limit - self.limit / THROTTLE_DIVISOR);
         let over = used.checked_sub(from).filter(|over| *over > 0)?;
         let share = (over as f64 / (self.limit - from).max(1) as f64).min(1.0);
-        Some(LONGEST_PAUSE.mul_f64(share))
+        Some(MAX_THROTTLE_DELAY.mul_f64(share))
     }
 
-    /// Takes `bytes` once less than the limit is held, so that one request of any size can pass; waits `patience` for it.
+    /// Takes `bytes` once less than the limit is held, so that one request of any size can pass; waits `max_wait` for it.
     ///
     /// # Errors
     /// `ResourceExhausted`.
-    pub(crate) async fn admit(&self, bytes: usize, patience: Duration) -> Result<()> {
+    pub(crate) async fn admit(&self, bytes: usize, max_wait: Duration) -> Result<()> {
         if self.try_admit(bytes) {
             return Ok(());
         }
@@ -111,10 +111,10 @@ impl Budget {
                 freed.await;
             }
         };
-        tokio::time::timeout(patience, admitted).await.map_err(|_| {
+        tokio::time::timeout(max_wait, admitted).await.map_err(|_| {
             let text =
-                format!("{} hold {} of {} bytes: the object store takes data slower than it comes", self.what, self.used(), self.limit);
-            Error::exhausted(text, patience)
+                format!("{} hold {} of {} bytes: the object store cannot keep up with the writes", self.what, self.used(), self.limit);
+            Error::exhausted(text, max_wait)
         })
     }
 
@@ -146,10 +146,10 @@ mod tests {
     fn the_last_quarter_of_a_budget_is_given_out_ever_more_slowly() {
         let budget = Budget::new("things", 1000);
         budget.take(750);
-        assert_eq!(budget.pace(), None);
+        assert_eq!(budget.throttle_delay(), None);
         budget.take(125);
-        assert_eq!(budget.pace(), Some(LONGEST_PAUSE / 2));
+        assert_eq!(budget.throttle_delay(), Some(MAX_THROTTLE_DELAY / 2));
         budget.take(1000);
-        assert_eq!(budget.pace(), Some(LONGEST_PAUSE));
+        assert_eq!(budget.throttle_delay(), Some(MAX_THROTTLE_DELAY));
     }
 }

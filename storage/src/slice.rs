@@ -12,8 +12,8 @@ use common::time::Micros;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Times are cut by hours until the day is this old: late rows then still fall into small SSTables.
-const HOURS_FOR: Duration = Duration::from_secs(48 * 3600);
+/// A day is sliced by hours until it reaches this age, so that late rows still go to small SSTables.
+const HOURLY_SLICE_AGE: Duration = Duration::from_secs(48 * 3600);
 
 /// The age, in seconds, at which a rule condemns every cell, whatever other versions there are; `None`: it never does.
 pub(crate) fn max_age(rule: &GcRule) -> Option<u64> {
@@ -27,7 +27,7 @@ pub(crate) fn max_age(rule: &GcRule) -> Option<u64> {
 
 /// The first day that is still cut by hours.
 pub(crate) fn hours_from(now: Micros) -> Slice {
-    Slice::day(now.before(HOURS_FOR))
+    Slice::day(now.before(HOURLY_SLICE_AGE))
 }
 
 /// A row by slices.
@@ -36,7 +36,7 @@ pub(crate) enum Parts {
     Many(Vec<(SliceKey, RawRow)>),
 }
 
-/// See the module's page.
+/// Assigns rows, cells and tombstones to time slices.
 #[derive(Clone, Debug)]
 pub(crate) struct Slicer {
     table: Arc<Table>,

@@ -15,7 +15,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// See the module's page.
+/// An object store decorator that counts requests by kind.
 #[derive(Debug)]
 pub(crate) struct Counted {
     inner: SharedStore,

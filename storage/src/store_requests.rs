@@ -1,4 +1,4 @@
-//! Requests to the object store, told apart by the reader that they are made for.
+//! Request accounting: attributes object store requests to the reader that caused them.
 
 use futures::future::Either;
 use std::sync::Arc;

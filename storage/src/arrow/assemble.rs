@@ -16,11 +16,11 @@ use std::sync::Arc;
 /// Bytes at which a batch is closed before it has all its rows, so that wide rows do not pile up.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// Blocks of which a batch has rows at most: all of them stay in memory until it is closed, for one row each if few pass.
-const BLOCKS: usize = 128;
+/// Maximum blocks per batch. All stay in memory until the batch is finished, even if a selective filter takes one row from each.
+const MAX_BATCH_BLOCKS: usize = 128;
 
-/// Of a batch of so many rows, what one run brings if it may go out alone, uncopied.
-const ALONE: usize = 8;
+/// A run with at least 1/n of a batch's rows may be returned as its own batch, without copying.
+const ZERO_COPY_RUN_DIVISOR: usize = 8;
 
 /// The rows of a batch in order, by where they come from.
 pub(super) struct Assembly<W> {
@@ -61,20 +61,20 @@ impl<W: ReadWide + Clone> Assembly<W> {
 
     /// Rows that it still takes.
     pub(super) fn room(&self) -> usize {
-        let is_full = self.parts.len() >= BLOCKS || self.built.as_ref().is_some_and(|built| built.bytes() >= BATCH_BYTES);
+        let is_full = self.parts.len() >= MAX_BATCH_BLOCKS || self.built.as_ref().is_some_and(|built| built.bytes() >= BATCH_BYTES);
         if is_full { 0 } else { self.batch_rows - self.rows }
     }
 
     /// Whether what it holds should go out as it is, before more is added: one block's rows that need not be copied.
     pub(super) fn is_large_piece(&self) -> bool {
         let uncopied = self.order.len() == 1 && self.parts.first().is_some_and(|p| p.runs.len() == 1) && !self.reverse;
-        uncopied && self.rows >= self.batch_rows.div_ceil(ALONE)
+        uncopied && self.rows >= self.batch_rows.div_ceil(ZERO_COPY_RUN_DIVISOR)
     }
 
     /// Where a run of a block's rows goes if it is to go out uncopied before what is here, which can wait where the order does not matter.
     pub(super) fn beside(&self, state: &BlockState, run: &Range<usize>) -> Option<Self> {
         let waits = self.rows > 0 && !self.ordered && !self.reverse;
-        let alone = waits && state.passing.is_none() && run.len() >= self.batch_rows.div_ceil(ALONE);
+        let alone = waits && state.passing.is_none() && run.len() >= self.batch_rows.div_ceil(ZERO_COPY_RUN_DIVISOR);
         alone.then(|| Self::new(self.projection.clone(), self.batch_rows, self.ordered, self.reverse))
     }
 

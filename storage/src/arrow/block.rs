@@ -6,12 +6,12 @@ use super::filter::Filter;
 use super::gather::{Piece, gather};
 use super::key_parts::{key_parts, within};
 use super::mask::mask_column;
-use super::merge_free::{Window, unclean};
+use super::merge_free::{Window, needs_mvcc};
 use super::page::{Column, Form, Rows, page_rows, with_value};
 use super::projection::Projection;
-use super::required_columns::{Binding, Needs, Output};
+use super::required_columns::{Binding, RequiredColumns, Output};
 use super::value::wrong;
-use crate::read::Covers;
+use crate::read::FragmentedTombstones;
 use crate::sstable::{Bounds, ColumnPage, ColumnarBlock, OverflowCell, OverflowColumn, WidePage};
 use arrow_array::ArrayRef;
 use arrow_array::builder::BinaryBuilder;
@@ -28,7 +28,7 @@ use std::sync::{Arc, OnceLock};
 pub(super) struct Shape {
     pub(super) projection: Arc<Projection>,
     pub(super) filter: Filter,
-    pub(super) needs: Arc<Needs>,
+    pub(super) needs: Arc<RequiredColumns>,
     pub(super) window: Window,
 }
 
@@ -50,14 +50,14 @@ pub(super) trait ReadWide: Sync {
     fn wide_pages(&self, pages: &[&WidePage]) -> impl Future<Output = Result<Vec<Arc<ColumnPage>>>> + Send;
 }
 
-/// See the module's page.
+/// A scan's state for one block: the rows that pass the filter, and lazily built column arrays.
 #[derive(Debug)]
 pub(super) struct BlockState {
     shape: Arc<Shape>,
     pub(super) block: Arc<ColumnarBlock>,
     binding: Arc<Binding>,
     /// The rows that have to be judged cell by cell; `None`: no row has.
-    pub(super) unclean: Option<BooleanBuffer>,
+    pub(super) needs_mvcc: Option<BooleanBuffer>,
     /// Which rows pass the filter, as far as they are clean; `None`: all.
     pub(super) passing: Option<BooleanBuffer>,
     /// The needed columns.
@@ -73,35 +73,35 @@ impl BlockState {
         shape: Arc<Shape>,
         block: Arc<ColumnarBlock>,
         binding: Arc<Binding>,
-        (bounds, covers): (&Bounds, &Covers),
+        (bounds, covers): (&Bounds, &FragmentedTombstones),
         wide: &impl ReadWide,
     ) -> Result<Self> {
         let covered = is_covered(&block, bounds, covers);
-        let unclean = if covered { Some(BooleanBuffer::new_set(block.rows())) } else { unclean(&block, &binding, &shape.window, bounds)? };
+        let needs_mvcc = if covered { Some(BooleanBuffer::new_set(block.rows())) } else { needs_mvcc(&block, &binding, &shape.window, bounds)? };
         let columns = shape.needs.columns.iter().map(|_| OnceLock::new()).collect();
-        let mut out = Self { shape, block, binding, unclean, passing: None, columns };
-        (out.passing, out.unclean) = out.judge(wide).await?;
+        let mut out = Self { shape, block, binding, needs_mvcc, passing: None, columns };
+        (out.passing, out.needs_mvcc) = out.evaluate_filter(wide).await?;
         Ok(out)
     }
 
-    /// Which rows pass, and which have to be judged cell by cell. A value with a condition that is not of its column's
-    /// type is left to the latter: it may lie in a row that nobody asks for.
-    async fn judge(&self, wide: &impl ReadWide) -> Result<(Option<BooleanBuffer>, Option<BooleanBuffer>)> {
-        let (filter, mut unclean) = (&self.shape.filter, self.unclean.clone());
+    /// Returns the rows that pass the filter, and the rows that need MVCC resolution.
+    /// A filtered value of the wrong type puts its row in the second set, because the scan may never request that row.
+    async fn evaluate_filter(&self, wide: &impl ReadWide) -> Result<(Option<BooleanBuffer>, Option<BooleanBuffer>)> {
+        let (filter, mut needs_mvcc) = (&self.shape.filter, self.needs_mvcc.clone());
         let mut passing = self.keys_passing()?;
         for (condition, need) in filter.columns.iter().zip(&self.shape.needs.conditions) {
             if passing.as_ref().is_some_and(|mask| mask.count_set_bits() == 0) {
                 break;
             }
             self.read([*need], std::slice::from_ref(&(0..self.block.rows())), wide).await?;
-            let (mask, bad) = self.column(*need)?.judge(&condition.check, &self.block)?;
+            let (mask, bad) = self.column(*need)?.evaluate_filter(&condition.check, &self.block)?;
             if !bad.is_empty() {
                 let flags = BooleanBuffer::collect_bool(self.block.rows(), |row| bad.binary_search(&row).is_ok());
-                unclean = Some(unclean.map_or_else(|| flags.clone(), |unclean| &unclean | &flags));
+                needs_mvcc = Some(needs_mvcc.map_or_else(|| flags.clone(), |needs_mvcc| &needs_mvcc | &flags));
             }
             join(&mut passing, mask);
         }
-        Ok((passing, unclean))
+        Ok((passing, needs_mvcc))
     }
 
     fn keys_passing(&self) -> Result<Option<BooleanBuffer>> {
@@ -329,7 +329,7 @@ fn join(all_of: &mut Option<BooleanBuffer>, more: BooleanBuffer) {
     });
 }
 /// Whether a row-range delete may hide some of a block's rows.
-fn is_covered(block: &ColumnarBlock, bounds: &Bounds, covers: &Covers) -> bool {
+fn is_covered(block: &ColumnarBlock, bounds: &Bounds, covers: &FragmentedTombstones) -> bool {
     let Some(last) = block.rows().checked_sub(1) else { return false };
     let meets =
         |range: &KeyRange| range.start.as_ref() <= block.key(last) && range.end.as_ref().is_none_or(|end| end.as_ref() > block.key(0));

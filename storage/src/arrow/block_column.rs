@@ -11,15 +11,15 @@ use common::{Error, Result};
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
-/// See the module's page.
+/// A required column of a block, stored in one page or in several that are loaded on demand.
 #[derive(Debug)]
 pub(super) struct BlockColumn {
     ty: ValueType,
-    place: Place,
+    place: ColumnLocation,
 }
 
 #[derive(Debug)]
-enum Place {
+enum ColumnLocation {
     /// Kept in its page, which is the block's slot of this number.
     Slot(usize),
     /// Made for one scan.
@@ -43,13 +43,13 @@ struct Read {
 }
 
 fn misaligned(rows: usize, due: usize) -> Error {
-    Error::corrupt(format!("a column of {rows} rows where {due} are due"))
+    Error::corrupt(format!("a column has {rows} rows, expected {due}"))
 }
 
 impl BlockColumn {
     /// A column that is in no page.
     pub(super) fn own(column: Column, ty: ValueType) -> Self {
-        Self { ty, place: Place::Own(Box::new(column)) }
+        Self { ty, place: ColumnLocation::Own(Box::new(column)) }
     }
 
     /// The column in a block's slot of this number. Of a wide one nothing is read.
@@ -59,19 +59,19 @@ impl BlockColumn {
     pub(super) fn of_slot(block: &ColumnarBlock, slot: usize, ty: ValueType) -> Result<Self> {
         let Some(page) = block.page(&block.columns()[slot])? else {
             let page = |p: &WidePage| Page { rows: p.first_row..p.first_row + p.rows, read: OnceLock::new() };
-            return Ok(Self { ty, place: Place::Pages(block.columns()[slot].wide().iter().map(page).collect()) });
+            return Ok(Self { ty, place: ColumnLocation::Pages(block.columns()[slot].wide().iter().map(page).collect()) });
         };
         if page_rows(page) != block.rows() {
             return Err(misaligned(page_rows(page), block.rows()));
         }
-        Ok(Self { ty, place: Column::keep(page, ty).map_or(Place::Slot(slot), |own| Place::Own(Box::new(own))) })
+        Ok(Self { ty, place: Column::keep(page, ty).map_or(ColumnLocation::Slot(slot), |own| ColumnLocation::Own(Box::new(own))) })
     }
 
     /// The pages, by number, that have some of these rows and are not there.
     pub(super) fn missing(&self, runs: &[Range<usize>]) -> impl Iterator<Item = usize> {
         let pages = match &self.place {
-            Place::Slot(_) | Place::Own(_) => &[],
-            Place::Pages(pages) => pages.as_slice(),
+            ColumnLocation::Slot(_) | ColumnLocation::Own(_) => &[],
+            ColumnLocation::Pages(pages) => pages.as_slice(),
         };
         let meets = |rows: &Range<usize>| runs.iter().any(|run| run.start < rows.end && rows.start < run.end);
         pages.iter().enumerate().filter(move |(_, page)| page.read.get().is_none() && meets(&page.rows)).map(|(at, _)| at)
@@ -79,7 +79,7 @@ impl BlockColumn {
 
     /// Puts a page in its place.
     pub(super) fn put(&self, number: usize, page: Arc<ColumnPage>) -> Result<()> {
-        let Place::Pages(pages) = &self.place else { return Ok(()) };
+        let ColumnLocation::Pages(pages) = &self.place else { return Ok(()) };
         let place = &pages[number];
         if page_rows(&page) != place.rows.len() {
             return Err(misaligned(page_rows(&page), place.rows.len()));
@@ -90,10 +90,10 @@ impl BlockColumn {
         Ok(())
     }
 
-    /// Which of the block's rows pass, and which have values of another type. All pages are there.
-    pub(super) fn judge(&self, check: &Check, block: &ColumnarBlock) -> Result<(BooleanBuffer, Vec<usize>)> {
+    /// Returns the rows that pass `check`, and the rows whose values have the wrong type. All pages must be loaded.
+    pub(super) fn evaluate_filter(&self, check: &Check, block: &ColumnarBlock) -> Result<(BooleanBuffer, Vec<usize>)> {
         let bad = |column: &Column, first: usize| column.bad.iter().map(|(row, _)| first + row).collect::<Vec<_>>();
-        let Place::Pages(pages) = &self.place else {
+        let ColumnLocation::Pages(pages) = &self.place else {
             let column = self.whole(block)?;
             return Ok((mask_column(check, column, block.rows())?, bad(column, 0)));
         };
@@ -117,7 +117,7 @@ impl BlockColumn {
         wrong: impl Fn(usize, &Error) -> Error,
         out: &mut Vec<Piece<'a>>,
     ) -> Result<()> {
-        let Place::Pages(pages) = &self.place else { return push(self.whole(block)?, rows, 0, wrong, out) };
+        let ColumnLocation::Pages(pages) = &self.place else { return push(self.whole(block)?, rows, 0, wrong, out) };
         let from = pages.partition_point(|page| page.rows.end <= rows.start);
         for page in pages[from..].iter().take_while(|page| page.rows.start < rows.end) {
             let first = page.rows.start;
@@ -135,12 +135,12 @@ impl BlockColumn {
     /// A column in one page.
     fn whole<'a>(&'a self, block: &'a ColumnarBlock) -> Result<&'a Column> {
         match &self.place {
-            Place::Own(column) => Ok(column),
-            Place::Slot(slot) => {
+            ColumnLocation::Own(column) => Ok(column),
+            ColumnLocation::Slot(slot) => {
                 let kept = block.page(&block.columns()[*slot])?.and_then(|page| Column::kept(page, self.ty));
                 kept.ok_or_else(|| Error::internal("a column that was kept is not there"))
             }
-            Place::Pages(_) => Err(Error::internal("a wide column is not in one page")),
+            ColumnLocation::Pages(_) => Err(Error::internal("a wide column is not in one page")),
         }
     }
 }

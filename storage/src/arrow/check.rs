@@ -103,7 +103,7 @@ impl Check {
             ValueType::Bool => Condition::of(test, |v| if let Value::Bool(b) = v { Some(*b) } else { None }).map(Self::Bool),
             ValueType::String | ValueType::Json | ValueType::Bytes => Condition::of(test, |v| bytes(ty, v)).map(Self::Bytes),
         };
-        check.ok_or_else(|| Error::invalid(format!("it is of type {ty}; {test:?} compares with another")))
+        check.ok_or_else(|| Error::invalid(format!("its type is {ty}, but {test:?} compares it with a value of another type")))
     }
 
     /// Whether a value passes.

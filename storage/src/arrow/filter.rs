@@ -59,7 +59,7 @@ impl Filter {
         } else if table.key.is_empty() && name == Table::ROW_KEY {
             self.raw_key.push(Check::new(test, ValueType::Bytes)?);
         } else {
-            return Err(Error::invalid("only key parts and declared columns can have one"));
+            return Err(Error::invalid("only key parts and declared columns can have a condition"));
         }
         Ok(())
     }

@@ -45,9 +45,9 @@ impl Piece<'_> {
     fn share(&self, ty: &DataType) -> Option<ArrayRef> {
         let (from, len) = (self.rows.start, self.rows.len());
         match &self.column.form {
-            Form::Eights { .. } if len <= COPIED => None,
-            Form::Text(array) if len <= COPIED && bytes(array, &self.rows) <= COPIED_BYTES => None,
-            Form::Plain(_) if *ty == DataType::Boolean && len <= COPIED => None,
+            Form::Eights { .. } if len <= MAX_COPIED_ROWS => None,
+            Form::Text(array) if len <= MAX_COPIED_ROWS && bytes(array, &self.rows) <= MAX_COPIED_BYTES => None,
+            Form::Plain(_) if *ty == DataType::Boolean && len <= MAX_COPIED_ROWS => None,
             Form::Eights { values, nulls } => {
                 let nulls = nulls.as_ref().map(|nulls| nulls.slice(from, len));
                 eights(ty, values, from, len, nulls)
@@ -61,11 +61,11 @@ impl Piece<'_> {
     }
 }
 
-/// Rows of a column that are copied instead of shared. To copy what lies in one piece takes next to nothing, and who reads it then
-/// finds it in the processor's cache; to count another user of the memory, and to read from it here and there, waits for memory.
-const COPIED: usize = 512;
-/// Bytes of such texts at most.
-const COPIED_BYTES: usize = 64 << 10;
+/// Maximum rows of a column that are copied instead of shared. A contiguous copy is cheap and leaves the data in the CPU cache.
+/// Sharing costs a reference count update and scattered reads, which both miss that cache.
+const MAX_COPIED_ROWS: usize = 512;
+/// Maximum bytes of strings that are copied instead of shared.
+const MAX_COPIED_BYTES: usize = 64 << 10;
 
 /// Bytes of these texts.
 fn bytes<T: ByteArrayType<Offset = i32>>(array: &GenericByteArray<T>, rows: &Range<usize>) -> usize {
@@ -241,7 +241,7 @@ impl Texts {
 
     /// Where the next text begins.
     fn end(&self) -> Result<i32> {
-        i32::try_from(self.data.len()).map_err(|_| Error::internal("texts of a batch are above 2 GiB"))
+        i32::try_from(self.data.len()).map_err(|_| Error::internal("the strings of one batch exceed 2 GiB"))
     }
 
     fn expand<T: ByteArrayType<Offset = i32>>(&mut self, entries: &GenericByteArray<T>, codes: &UInt32Array, rows: &Range<usize>) {

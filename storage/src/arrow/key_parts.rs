@@ -15,8 +15,8 @@ use common::Result;
 use common::key::{KeyError, PartCodec};
 use common::time::Micros;
 
-/// Of fewer than one in so many rows each is looked up; else all between them are decoded too.
-const FEW: usize = 8;
+/// If fewer than 1/n of the rows are selected, each is looked up separately. Otherwise the whole range is decoded.
+const SPARSE_ROWS_DIVISOR: usize = 8;
 
 /// By part, as far as `wanted` goes: the values of these rows where it says so.
 ///
@@ -53,7 +53,7 @@ fn of_columns(projection: &Projection, block: &ColumnarBlock, rows: &Rows, wante
 fn numbers(column: &KeyColumn, codec: PartCodec, rows: &Rows) -> Option<ArrayRef> {
     let span = codec.is_word().then(|| rows.span())?;
     codec.decode_words(match rows {
-        Rows::List(list) if list.len() * FEW < span.len() => column.words_at(list.values())?,
+        Rows::List(list) if list.len() * SPARSE_ROWS_DIVISOR < span.len() => column.words_at(list.values())?,
         _ => rows.of_span(column.words_in(&span)?),
     })
 }

@@ -1,4 +1,6 @@
-//! Which rows of a block have to be judged cell by cell, because what they show is not simply what their pages hold.
+//! Eligibility for the merge-free fast path: finds the rows of a block whose visible values may differ from the values in its pages.
+//!
+//! Those rows need MVCC resolution, cell by cell. All other rows are read directly from the pages.
 
 use super::required_columns::Binding;
 use crate::format::CellKind;
@@ -31,11 +33,11 @@ impl Window {
     }
 }
 
-/// The rows that have to be judged cell by cell; `None`: no row has.
+/// The rows that need MVCC resolution, cell by cell; `None` if there are none.
 ///
 /// # Errors
 /// `Corrupt`.
-pub(super) fn unclean(block: &ColumnarBlock, binding: &Binding, window: &Window, bounds: &Bounds) -> Result<Option<BooleanBuffer>> {
+pub(super) fn needs_mvcc(block: &ColumnarBlock, binding: &Binding, window: &Window, bounds: &Bounds) -> Result<Option<BooleanBuffer>> {
     let rows = block.rows();
     if !binding.known {
         return Ok(Some(BooleanBuffer::new_set(rows)));
@@ -43,9 +45,9 @@ pub(super) fn unclean(block: &ColumnarBlock, binding: &Binding, window: &Window,
     let plain = window.shows_all(bounds, binding.fresh_from);
     let mut out = if plain { None } else { Some(by_version(block, binding, window)?) };
     if let Some(overflow) = block.overflow()? {
-        let mut judge = OverflowJudge { block, overflow, window, binding, standings: Vec::new() };
+        let mut checker = OverflowChecker { block, overflow, window, binding, standings: Vec::new() };
         for (i, row) in overflow.rows.iter().enumerate().filter(|(_, row)| (**row as usize) < rows) {
-            if !plain || !judge.adds_only(*row as usize, overflow.at(i))? {
+            if !plain || !checker.adds_only(*row as usize, overflow.at(i))? {
                 out.get_or_insert_with(|| unset(rows)).set_bit(*row as usize, true);
             }
         }
@@ -88,8 +90,8 @@ fn by_version(block: &ColumnarBlock, binding: &Binding, window: &Window) -> Resu
     Ok(out)
 }
 
-/// What a block's pages have of a column with cells in the overflow.
-enum WorkerPriority {
+/// The part of a column with overflow cells that is stored in the block's pages.
+enum PageCoverage {
     /// Nobody looks at it.
     Unwanted,
     /// Nothing: the overflow has all of it.
@@ -100,17 +102,17 @@ enum WorkerPriority {
     Wide,
 }
 
-/// Looks at a block's overflow.
-struct OverflowJudge<'b> {
+/// Checks the overflow cells of a block.
+struct OverflowChecker<'b> {
     block: &'b ColumnarBlock,
     overflow: &'b Overflow,
     window: &'b Window,
     binding: &'b Binding,
     /// By place in the dictionary.
-    standings: Vec<Option<WorkerPriority>>,
+    standings: Vec<Option<PageCoverage>>,
 }
 
-impl OverflowJudge<'_> {
+impl OverflowChecker<'_> {
     /// Whether a row's overflow changes nothing of what its pages say, or only adds what they do not have.
     fn adds_only(&mut self, row: usize, cells: &[OverflowCell]) -> Result<bool> {
         for cell in cells {
@@ -122,11 +124,11 @@ impl OverflowJudge<'_> {
                 OverflowColumn::Listed(place) => {
                     let block = self.block;
                     match self.standing(place)? {
-                        WorkerPriority::Unwanted => true,
-                        WorkerPriority::Nothing => plain,
-                        WorkerPriority::Wide => false,
+                        PageCoverage::Unwanted => true,
+                        PageCoverage::Nothing => plain,
+                        PageCoverage::Wide => false,
                         // An older version decides nothing where the newer one is shown.
-                        WorkerPriority::Page(page) => plain && is_older(block, page, row, cell)?,
+                        PageCoverage::Page(page) => plain && is_older(block, page, row, cell)?,
                     }
                 }
             };
@@ -137,16 +139,16 @@ impl OverflowJudge<'_> {
         Ok(true)
     }
 
-    fn standing(&mut self, place: u32) -> Result<&WorkerPriority> {
+    fn standing(&mut self, place: u32) -> Result<&PageCoverage> {
         let at = place as usize;
         if self.standings.len() <= at {
             self.standings.resize_with(at + 1, || None);
         }
         let found = match self.standings[at].take() {
             Some(known) => known,
-            None if self.binding.wanted.get(at).is_some_and(|wanted| !*wanted) => WorkerPriority::Unwanted,
-            None if !self.block.wide(place).is_empty() => WorkerPriority::Wide,
-            None => self.block.column(place)?.map_or(WorkerPriority::Nothing, WorkerPriority::Page),
+            None if self.binding.wanted.get(at).is_some_and(|wanted| !*wanted) => PageCoverage::Unwanted,
+            None if !self.block.wide(place).is_empty() => PageCoverage::Wide,
+            None => self.block.column(place)?.map_or(PageCoverage::Nothing, PageCoverage::Page),
         };
         Ok(self.standings[at].insert(found))
     }

@@ -1,19 +1,28 @@
-//! Scans: rows of a tablet as Arrow record batches.
+//! Columnar scans: reads the rows of a tablet as Arrow record batches.
 //!
-//! What is asked ([`ScanSpec`]) is bound to a table's key parts and columns ([`Projection`] for what is shown,
-//! `filter` for what must hold), read in key order (`scan`), and built into batches.
+//! A [`ScanSpec`] is bound to the table's key parts and columns: [`Projection`] binds the output, and `filter` binds the predicates.
+//! Sources are then merged in key order.
 //!
-//! Sources are merged by key alone (`runs`). Rows of a columnar block that no other source has, that no delete may hide and
-//! no rule condemns (`clean`) go into the batch as they lie: pages become columns (`block`, `page`), which stay with the pages
-//! in the cache, and slices of them are put together (`assemble`, `gather`). Where the order of rows does not matter, such a
-//! run goes on over what others have in between, long ones go out as they are, and no key is put together that is not shown: blocks
-//! are compared by what their keys share. A scan that goes on has what it begins with,
-//! and the blocks behind, read and decoded on other threads (`ahead`). All other rows are joined, judged and built one by
-//! one ([`BatchBuilder`]). Blocks whose value bounds say that nothing passes (`bounds`) are left out where no other source
-//! has rows among theirs (`others`). A scan may give partial aggregates in the place of rows (`groups`).
+//! A row of a columnar block takes the *merge-free* fast path if no other source has its key and no tombstone or GC rule can hide it.
+//! Its pages are converted to Arrow arrays, which are cached with the pages, and batches are assembled from slices of those arrays.
+//! All other rows are merged, resolved under MVCC and appended one at a time ([`BatchBuilder`]).
 //!
-//! A value that does not decode as its column's type is an error that names table, column and key, never null. Only
-//! columns that are shown or have a condition are looked at.
+//! If the output order does not matter, a run of merge-free rows continues past interleaved rows of other sources, and long runs are
+//! returned without copying. Keys are then decoded only if they are projected, because blocks are compared in prefix-compressed form.
+//!
+//! A value that does not decode as its column's type is an error that names the table, column and key. It is never returned as null.
+//! Only projected and filtered columns are checked.
+//!
+//! - `spec`, `plan`, `projection`, `projection_cache`, `required_columns`: the request, bound to a table.
+//! - `filter`, `check`, `mask`: predicate evaluation on rows and arrays.
+//! - `bounds`, `overlap`: skip blocks by their min/max statistics, unless another source has rows in their key range.
+//! - `scan`, `runs`, `position`: the scan loop, the merge of sources by key, and the last key examined.
+//! - `merge_free`: finds the rows that need MVCC resolution.
+//! - `block`, `block_column`, `page`, `key_parts`: convert pages and keys to arrays.
+//! - `assemble`, `gather`: build batches from array slices.
+//! - `builder`, `column`, `value`: build batches row by row.
+//! - `readahead`: reads and decodes the first and the following blocks of a long scan on other threads.
+//! - `groups`: returns partial aggregates instead of rows.
 
 mod assemble;
 mod block;
@@ -44,9 +53,9 @@ mod value;
 pub use builder::BatchBuilder;
 pub use common::predicate::{Comparison, Predicate, Test};
 pub(crate) use groups::scan_groups;
-pub(crate) use plan::{Known, Plan};
+pub(crate) use plan::{ScanTable, Plan};
 pub use position::ScanPosition;
 pub use projection::Projection;
-pub(crate) use projection_cache::Projections;
+pub(crate) use projection_cache::ProjectionCache;
 pub(crate) use scan::scan;
 pub use spec::ScanSpec;

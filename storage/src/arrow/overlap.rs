@@ -1,4 +1,4 @@
-//! What other sources have among the keys of one SSTable.
+//! Overlap check: finds out whether other sources have rows in a key range of one SSTable.
 
 use crate::format::SstableRef;
 use crate::memtable::Memtable;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// The sources that may share rows with one SSTable.
 #[derive(Debug)]
-pub(super) struct Others {
+pub(super) struct OverlappingSources {
     memtables: Vec<Arc<Memtable>>,
     /// First and last key with cells of each other SSTable.
     spans: Vec<(Bytes, Bytes)>,
@@ -18,7 +18,7 @@ pub(super) struct Others {
     last: Option<Bytes>,
 }
 
-impl Others {
+impl OverlappingSources {
     /// `times_are_of_keys`: rows of different event times have different keys, so that SSTables which share no time share
     /// no row.
     pub(super) fn of<R: Deref<Target = Reader>>(sources: &Sources<R>, own: &SstableRef, times_are_of_keys: bool) -> Self {

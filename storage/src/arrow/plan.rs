@@ -4,8 +4,8 @@ use super::block::Shape;
 use super::filter::Filter;
 use super::merge_free::Window;
 use super::position::ScanPosition;
-use super::projection_cache::Projections;
-use super::required_columns::Needs;
+use super::projection_cache::ProjectionCache;
+use super::required_columns::RequiredColumns;
 use super::spec::ScanSpec;
 use crate::event_time::{EventTimes, time_part};
 use crate::raw::{RawRow, Scan, normalize};
@@ -20,7 +20,7 @@ use common::time::{Micros, TimeRange};
 use common::value::{Value, ValueType};
 use std::sync::Arc;
 
-/// See the module's page.
+/// A scan bound to a table and a snapshot.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(super) table: Arc<Table>,
@@ -35,14 +35,14 @@ pub(crate) struct Plan {
     pub(super) row_limit: usize,
 }
 
-/// What is known of the table that is scanned.
+/// The schema information of the scanned table.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Known<'a> {
+pub(crate) struct ScanTable<'a> {
     pub(crate) table: &'a Arc<Table>,
     /// Its GC rules.
     pub(crate) rules: &'a Rules,
     /// Of this table.
-    pub(crate) projections: &'a Projections,
+    pub(crate) projections: &'a ProjectionCache,
 }
 
 impl Plan {
@@ -50,7 +50,7 @@ impl Plan {
     ///
     /// # Errors
     /// `InvalidArgument` for columns that the table does not have, and conditions that do not fit theirs.
-    pub(crate) fn new(known: Known<'_>, spec: &ScanSpec, range: &KeyRange, at: Seq, now: Micros) -> Result<Self> {
+    pub(crate) fn new(known: ScanTable<'_>, spec: &ScanSpec, range: &KeyRange, at: Seq, now: Micros) -> Result<Self> {
         let table = known.table.clone();
         let bound = known.projections.of(&table, &spec.columns)?;
         let projection = bound.projection.clone();
@@ -73,7 +73,7 @@ impl Plan {
             event_times,
             ..Scan::all(ranges, at)
         };
-        let needs = if filter.columns.is_empty() { bound.needs.clone() } else { Arc::new(Needs::new(&projection, &filter)) };
+        let needs = if filter.columns.is_empty() { bound.needs.clone() } else { Arc::new(RequiredColumns::new(&projection, &filter)) };
         Ok(Self {
             view: View::new(known.rules.clone(), &shown, now),
             scan: Arc::new(scan),
@@ -87,8 +87,8 @@ impl Plan {
         })
     }
 
-    /// Judges a row cell by cell: what it shows, if it is there and passes.
-    pub(super) fn judge(&self, row: RawRow) -> Result<Option<Row>> {
+    /// Resolves a row under MVCC, and returns its visible cells if it exists and passes the filter.
+    pub(super) fn resolve_row(&self, row: RawRow) -> Result<Option<Row>> {
         let Some(row) = self.view.resolve(row, self.scan.at) else { return Ok(None) };
         Ok(self.shape.filter.passes(&self.table, &row)?.then_some(row))
     }

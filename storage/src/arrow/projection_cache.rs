@@ -1,32 +1,32 @@
-//! What scans of a table ask for again and again, found instead of made.
+//! Projection cache: keeps the most recently used column lists of a table, already bound to its schema, for repeated scans.
 
 use super::filter::Filter;
 use super::projection::Projection;
-use super::required_columns::Needs;
+use super::required_columns::RequiredColumns;
 use arc_swap::ArcSwap;
 use common::Result;
 use common::schema::Table;
 use std::sync::Arc;
 
-/// Lists of columns that are remembered.
-const HELD: usize = 8;
+/// Maximum column lists in the cache.
+const MAX_CACHED_PROJECTIONS: usize = 8;
 
 /// A list of columns, bound to its table.
 #[derive(Debug)]
 pub(super) struct Bound {
     pub(super) projection: Arc<Projection>,
     /// Of a scan without conditions.
-    pub(super) needs: Arc<Needs>,
+    pub(super) needs: Arc<RequiredColumns>,
 }
 
-/// The lists of columns that scans of one table asked for last.
+/// The most recently scanned column lists of one table.
 #[derive(Debug, Default)]
-pub(crate) struct Projections {
+pub(crate) struct ProjectionCache {
     /// The newest first.
     held: ArcSwap<Vec<Arc<Bound>>>,
 }
 
-impl Projections {
+impl ProjectionCache {
     /// The columns `names` of `table`, which is the same at every call.
     ///
     /// # Errors
@@ -36,11 +36,11 @@ impl Projections {
             return Ok(bound.clone());
         }
         let projection = Arc::new(Projection::new(table.clone(), names)?);
-        let needs = Arc::new(Needs::new(&projection, &Filter::default()));
+        let needs = Arc::new(RequiredColumns::new(&projection, &Filter::default()));
         let bound = Arc::new(Bound { projection, needs });
         // Of two at once one is lost, and made again when it is asked for again.
         let held = self.held.load();
-        self.held.store(Arc::new(std::iter::once(&bound).chain(held.iter().take(HELD - 1)).cloned().collect()));
+        self.held.store(Arc::new(std::iter::once(&bound).chain(held.iter().take(MAX_CACHED_PROJECTIONS - 1)).cloned().collect()));
         Ok(bound)
     }
 }
@@ -55,7 +55,7 @@ mod tests {
     fn what_was_asked_for_lately_is_found_again() {
         let spec = serde_json::json!({ "name": "raw.all", "key": [{"user": "string"}], "columns": {"a": "int64", "b": "int64"} });
         let table = Arc::new(Table::create(TableId(1), TableKind::Raw, serde_json::from_value(spec).unwrap()).unwrap());
-        let known = Projections::default();
+        let known = ProjectionCache::default();
         let of = |names: &[&str]| known.of(&table, &names.iter().map(|n| (*n).to_owned()).collect::<Vec<_>>());
         let (both, swapped, one) = (of(&["a", "b"]).unwrap(), of(&["b", "a"]).unwrap(), of(&["a"]).unwrap());
         for (bound, names) in [(&both, &["a", "b"][..]), (&swapped, &["b", "a"]), (&one, &["a"])] {

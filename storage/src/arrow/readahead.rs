@@ -1,9 +1,9 @@
-//! Reading ahead of a scan, on other threads: pages are decoded and made into arrays there.
+//! Readahead for columnar scans: decodes pages and converts them to Arrow arrays on other threads.
 
 use super::block::Shape;
 use super::page::Column;
-use super::required_columns::{Binding, Needs, Output};
-use crate::sstable::{Beginning, Partitions, Prefetch, Reader, Room};
+use super::required_columns::{Binding, RequiredColumns, Output};
+use crate::sstable::{ScanStart, Partitions, Prefetch, Reader, CacheAdmission};
 use crate::store_requests::Requests;
 use common::{Error, Result};
 use std::ops::Deref;
@@ -13,8 +13,8 @@ use tokio::task::JoinSet;
 /// Reads the beginning of an SSTable's index on another thread: what lies there is read and decoded beside what others begin with.
 ///
 /// # Errors
-/// Those of [`Beginning::read`].
-pub(super) async fn begin<R>(reader: R, begins: Beginning) -> Result<Partitions>
+/// Those of [`ScanStart::read`].
+pub(super) async fn begin<R>(reader: R, begins: ScanStart) -> Result<Partitions>
 where
     R: Deref<Target = Reader> + Send + Sync + 'static,
 {
@@ -29,12 +29,12 @@ where
 
 /// What reads blocks ahead of a scan: with the columns that its conditions need or, if it has none, those that it shows; and with
 /// `keys`, if it needs them in full.
-pub(super) fn read_ahead<R>(reader: R, shape: &Arc<Shape>, binding: &Arc<Binding>, (keys, fill): (bool, bool), room: Room) -> Prefetch
+pub(super) fn read_ahead<R>(reader: R, shape: &Arc<Shape>, binding: &Arc<Binding>, (keys, fill): (bool, bool), room: CacheAdmission) -> Prefetch
 where
     R: Deref<Target = Reader> + Clone + Send + Sync + 'static,
 {
     let (shape, binding) = (shape.clone(), binding.clone());
-    let start = Arc::new(move |entries: Vec<_>, room: Room| {
+    let start = Arc::new(move |entries: Vec<_>, room: CacheAdmission| {
         let (reader, wanted) = (reader.clone(), wanted(&shape.needs));
         let places: Vec<_> = wanted.iter().map(|at| binding.columns[*at]).collect();
         let types: Vec<_> = wanted.iter().map(|at| shape.needs.columns[*at].ty).collect();
@@ -46,7 +46,7 @@ where
     Prefetch { start, room }
 }
 
-fn wanted(needs: &Needs) -> Vec<usize> {
+fn wanted(needs: &RequiredColumns) -> Vec<usize> {
     if !needs.conditions.is_empty() {
         return needs.conditions.clone();
     }

@@ -1,4 +1,4 @@
-//! What a scan needs of a row, and where an SSTable has it.
+//! Required columns: the columns that a scan projects or filters on, and their positions in an SSTable's column dictionary.
 
 use super::filter::Filter;
 use super::projection::{Projection, SlotKind};
@@ -10,19 +10,19 @@ use common::schema::{GcRule, Table};
 use common::time::Micros;
 use common::value::ValueType;
 
-/// The columns that are shown or have a condition, each once, and what each output column is made of.
+/// The projected and filtered columns, without duplicates, and the source of each output column.
 #[derive(Debug)]
-pub(super) struct Needs {
-    pub(super) columns: Vec<Need>,
-    pub(super) maps: Vec<MapNeed>,
+pub(super) struct RequiredColumns {
+    pub(super) columns: Vec<RequiredColumn>,
+    pub(super) maps: Vec<RequiredMap>,
     pub(super) outputs: Vec<Output>,
     /// The column of each of the filter's column conditions.
     pub(super) conditions: Vec<usize>,
 }
 
-/// A declared column.
+/// A required column that the schema declares.
 #[derive(Debug)]
-pub(super) struct Need {
+pub(super) struct RequiredColumn {
     pub(super) family: FamilyId,
     pub(super) qualifier: Bytes,
     pub(super) ty: ValueType,
@@ -31,7 +31,7 @@ pub(super) struct Need {
 
 /// The undeclared columns of a family.
 #[derive(Debug)]
-pub(super) struct MapNeed {
+pub(super) struct RequiredMap {
     pub(super) family: FamilyId,
     /// What their stored qualifiers begin with.
     pub(super) prefix: Bytes,
@@ -46,7 +46,7 @@ pub(super) enum Output {
     Map(usize),
 }
 
-impl Needs {
+impl RequiredColumns {
     pub(super) fn new(projection: &Projection, filter: &Filter) -> Self {
         let mut out = Self { columns: Vec::new(), maps: Vec::new(), outputs: Vec::new(), conditions: Vec::new() };
         // Each place is filled below: an output column has one source.
@@ -60,24 +60,24 @@ impl Needs {
             out.outputs[slot.output] = match slot.kind {
                 SlotKind::Column(ty) => {
                     let name = projection.schema().field(slot.output).name().clone();
-                    Output::Column(out.column(Need { family: slot.family, qualifier: slot.qualifier.clone(), ty, name }))
+                    Output::Column(out.column(RequiredColumn { family: slot.family, qualifier: slot.qualifier.clone(), ty, name }))
                 }
                 SlotKind::Attributes | SlotKind::Family => {
-                    out.maps.push(MapNeed { family: slot.family, prefix: slot.qualifier.clone(), output: slot.output });
+                    out.maps.push(RequiredMap { family: slot.family, prefix: slot.qualifier.clone(), output: slot.output });
                     Output::Map(out.maps.len() - 1)
                 }
             };
         }
         for c in &filter.columns {
-            let need = Need { family: c.family, qualifier: c.qualifier.clone(), ty: c.ty, name: c.name.clone() };
+            let need = RequiredColumn { family: c.family, qualifier: c.qualifier.clone(), ty: c.ty, name: c.name.clone() };
             let at = out.column(need);
             out.conditions.push(at);
         }
         out
     }
 
-    fn column(&mut self, need: Need) -> usize {
-        let same = |n: &Need| n.family == need.family && n.qualifier == need.qualifier;
+    fn column(&mut self, need: RequiredColumn) -> usize {
+        let same = |n: &RequiredColumn| n.family == need.family && n.qualifier == need.qualifier;
         self.columns.iter().position(same).unwrap_or_else(|| {
             self.columns.push(need);
             self.columns.len() - 1
@@ -109,10 +109,10 @@ pub(super) struct Binding {
 }
 
 impl Binding {
-    pub(super) fn new(needs: &Needs, wanted: &Columns, meta: &Meta, table: &Table, now: Micros) -> Self {
+    pub(super) fn new(needs: &RequiredColumns, wanted: &Columns, meta: &Meta, table: &Table, now: Micros) -> Self {
         let dictionary = &meta.dictionary;
         let listed = &dictionary.columns;
-        let place = |n: &Need| dictionary.place(n.family, &n.qualifier);
+        let place = |n: &RequiredColumn| dictionary.place(n.family, &n.qualifier);
         let families: Vec<_> = meta.properties.families.iter().map(|family| table.family_by_id(*family)).collect();
         Self {
             columns: needs.columns.iter().map(place).collect(),
@@ -128,7 +128,7 @@ impl Binding {
     }
 }
 
-impl MapNeed {
+impl RequiredMap {
     fn places(&self, dictionary: &Dictionary) -> Vec<(u32, Bytes)> {
         let listed = dictionary.columns.iter().zip(0..);
         let inside = listed.filter(|(c, _)| c.family == self.family && c.qualifier.starts_with(&self.prefix));

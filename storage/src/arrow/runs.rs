@@ -3,14 +3,14 @@
 
 use super::block::{BlockState, ReadWide, Shape};
 use super::bounds::may_pass;
-use super::overlap::{Others, share_no_time};
+use super::overlap::{OverlappingSources, share_no_time};
 use super::plan::Plan;
 use super::readahead::{begin, read_ahead};
 use super::required_columns::Binding;
 use crate::metrics::Metrics;
 use crate::raw::RawRow;
-use crate::read::{Covers, Source, Sources, sources_of};
-use crate::sstable::{ColumnPage, ColumnarBlock, Reader, Room, WidePage};
+use crate::read::{FragmentedTombstones, Source, Sources, sources_of};
+use crate::sstable::{ColumnPage, ColumnarBlock, Reader, CacheAdmission, WidePage};
 use common::Result;
 use common::ids::Seq;
 use common::schema::Table;
@@ -58,18 +58,18 @@ struct Head<R> {
     /// Key of the last of them, where rows may come in any order.
     last: Vec<u8>,
     /// The block that was read last.
-    at: Option<At<R>>,
+    at: Option<CurrentBlock<R>>,
     binding: Option<Arc<Binding>>,
 }
 
-/// A block, and how its wide columns are read.
+/// A block and the reader of its wide columns.
 #[derive(Clone, Debug)]
-pub(super) struct At<R> {
+pub(super) struct CurrentBlock<R> {
     pub(super) state: Arc<BlockState>,
     pub(super) wide: Wide<R>,
 }
 
-impl<R: Deref<Target = Reader>> At<R> {
+impl<R: Deref<Target = Reader>> CurrentBlock<R> {
     /// Whether some row key is in both blocks.
     fn meets(&self, other: &Self) -> bool {
         self.wide.reader.shares_a_key(&self.state.block, (&other.wide.reader, &other.state.block))
@@ -85,31 +85,31 @@ enum Next {
     Rows(Range<usize>),
 }
 
-/// See the module's page.
+/// Merges sources by key, and returns rows that only one columnar block has as undecoded runs.
 #[derive(Debug)]
 pub(super) struct RunMerge<R> {
     /// In the order of what comes next of them: a table has up to a thousand slices, and each may have the next row.
     heads: VecDeque<Box<Head<R>>>,
     /// Those that have yet to find their place there.
     moved: VecDeque<Box<Head<R>>>,
-    all: All<R>,
+    all: MergeContext<R>,
     /// Every source was asked what comes first.
     started: bool,
     /// Row-range deletes up to the scan's seq.
-    covers: Covers,
+    covers: FragmentedTombstones,
     /// Where they come from, until they are read.
     covering: Option<Sources<R>>,
     at: Seq,
 }
 
-/// What is the same for all sources.
+/// The state shared by all sources.
 #[derive(Debug)]
-struct All<R> {
+struct MergeContext<R> {
     shape: Arc<Shape>,
     /// All sources, if blocks may be left out for their values: those that no other source has rows among.
     others: Option<Sources<R>>,
     fill_cache: bool,
-    room: Room,
+    room: CacheAdmission,
     /// Keys are needed in full.
     keys: bool,
     reverse: bool,
@@ -132,8 +132,8 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
         let any_order = !plan.ordered && !scan.reverse;
         // Blocks are told apart by their coded keys, single rows are looked for in full ones.
         let keys = if any_order { moved.iter().any(|head| head.source.sstable().is_none()) } else { shape.needs_keys() || moved.len() > 1 };
-        let room = Room::of(sources.sstables.iter().map(|s| s.entry()), sources.sstables.first().map_or(0, |s| s.cache_bytes()));
-        let all = All {
+        let room = CacheAdmission::of(sources.sstables.iter().map(|s| s.entry()), sources.sstables.first().map_or(0, |s| s.cache_bytes()));
+        let all = MergeContext {
             shape,
             others,
             room,
@@ -146,7 +146,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
             metrics,
         };
         let heads = VecDeque::new();
-        Self { heads, moved, all, started: false, covers: Covers::default(), covering, at: scan.at }
+        Self { heads, moved, all, started: false, covers: FragmentedTombstones::default(), covering, at: scan.at }
     }
 
     /// The next run; `None` at the end. A run of rows has to be [taken](Self::take_rows) before the next one is asked for.
@@ -162,7 +162,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
                 true => self.apart(at, rows.clone()),
                 false => before(&at.state.block, rows, self.heads.get(1).and_then(|second| second.key()), self.all.reverse),
             };
-            let rows = self.clean(&at.state, rows);
+            let rows = self.merge_free_prefix(&at.state, rows);
             if rows.start < rows.end {
                 return Ok(Some(Run::Rows(rows)));
             }
@@ -171,7 +171,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
     }
 
     /// The block of the run that came last.
-    pub(super) fn at(&self) -> Option<&At<R>> {
+    pub(super) fn at(&self) -> Option<&CurrentBlock<R>> {
         self.heads.front().and_then(|head| head.at.as_ref())
     }
 
@@ -197,7 +197,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
     /// Asks every source what comes next; those at their end go.
     async fn settle(&mut self) -> Result<()> {
         if let Some(sources) = self.covering.take() {
-            self.covers = Covers::new(sources.range_deletes(self.at).await?);
+            self.covers = FragmentedTombstones::new(sources.range_deletes(self.at).await?);
         }
         let all = &self.all;
         let covers = &self.covers;
@@ -224,7 +224,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
         let mut place = self.all.any_order.then_some(0)?;
         loop {
             let head = self.heads.get(place)?;
-            let (at, rows) = head.rows().filter(|(at, _)| at.state.unclean.is_none())?;
+            let (at, rows) = head.rows().filter(|(at, _)| at.state.needs_mvcc.is_none())?;
             match self.rivals(place, at).min_by_key(|(_, other)| other.known_until()) {
                 Some((sooner, other)) if other.known_until() < head.known_until() => place = sooner,
                 _ => {
@@ -237,14 +237,14 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
     }
 
     /// The heads that may have rows of the one at this place, with their places.
-    fn rivals(&self, place: usize, at: &At<R>) -> impl Iterator<Item = (usize, &Head<R>)> {
+    fn rivals(&self, place: usize, at: &CurrentBlock<R>) -> impl Iterator<Item = (usize, &Head<R>)> {
         let shares_time =
             |other: &Head<R>| other.source.sstable().is_none_or(|theirs| !share_no_time(at.wide.reader.entry(), theirs.entry()));
         self.heads.iter().map(Box::as_ref).enumerate().filter(move |(theirs, other)| *theirs != place && shares_time(other))
     }
 
     /// The first of these rows of the first head's block that no other head has, whatever lies between them.
-    fn apart(&self, at: &At<R>, mut rows: Range<usize>) -> Range<usize> {
+    fn apart(&self, at: &CurrentBlock<R>, mut rows: Range<usize>) -> Range<usize> {
         for (_, other) in self.rivals(0, at) {
             let count = match other.rows() {
                 Some((theirs, others)) if at.meets(theirs) => at.state.block.count_apart(&rows, &theirs.state.block, others),
@@ -255,14 +255,14 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
         rows
     }
 
-    /// The first of these rows as far as they need not be judged cell by cell.
-    fn clean(&self, state: &BlockState, rows: Range<usize>) -> Range<usize> {
-        let Some(unclean) = &state.unclean else { return rows };
+    /// The leading rows, in scan order, that need no MVCC resolution.
+    fn merge_free_prefix(&self, state: &BlockState, rows: Range<usize>) -> Range<usize> {
+        let Some(needs_mvcc) = &state.needs_mvcc else { return rows };
         if self.all.reverse {
-            let from = rows.clone().rev().find(|row| unclean.value(*row)).map_or(rows.start, |row| row + 1);
+            let from = rows.clone().rev().find(|row| needs_mvcc.value(*row)).map_or(rows.start, |row| row + 1);
             return from..rows.end;
         }
-        let to = unclean.slice(rows.start, rows.len()).set_indices().next().map_or(rows.end, |at| rows.start + at);
+        let to = needs_mvcc.slice(rows.start, rows.len()).set_indices().next().map_or(rows.end, |at| rows.start + at);
         rows.start..to
     }
 
@@ -283,7 +283,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> RunMerge
 
 impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> Head<R> {
     /// Finds the needed columns in an SSTable's dictionary, and what comes first; false if there is nothing.
-    async fn start(&mut self, all: &All<R>, covers: &Covers) -> Result<bool> {
+    async fn start(&mut self, all: &MergeContext<R>, covers: &FragmentedTombstones) -> Result<bool> {
         if let Some(reader) = self.source.sstable() {
             let reader = reader.clone();
             if let Some(begins) = self.source.begins().filter(|_| all.goes_on) {
@@ -299,7 +299,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> Head<R> 
                 ..Binding::new(&shape.needs, &shape.window.wanted, meta, table, all.now)
             };
             let binding = Arc::new(binding);
-            let skip = all.others.as_ref().map(|sources| Others::of(sources, reader.entry(), times_are_of_keys(table)));
+            let skip = all.others.as_ref().map(|sources| OverlappingSources::of(sources, reader.entry(), times_are_of_keys(table)));
             if let Some(others) = skip {
                 let (shape, binding, metrics) = (shape.clone(), binding.clone(), all.metrics.clone());
                 self.source.set_skip(Arc::new(move |entry, next_key| {
@@ -316,7 +316,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> Head<R> 
     }
 
     /// Finds out what comes next; false at the end.
-    async fn settle(&mut self, all: &All<R>, covers: &Covers) -> Result<bool> {
+    async fn settle(&mut self, all: &MergeContext<R>, covers: &FragmentedTombstones) -> Result<bool> {
         let Some(window) = self.source.window().await? else {
             let row = self.next_row(all).await?;
             return Ok(row.map(|row| self.next = Next::Row(row)).is_some());
@@ -329,7 +329,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> Head<R> 
                 window.block.put_keys_together();
             }
             let state = BlockState::new(all.shape.clone(), window.block, binding.clone(), (&window.bounds, covers), &wide).await?;
-            self.at = Some(At { state: Arc::new(state), wide });
+            self.at = Some(CurrentBlock { state: Arc::new(state), wide });
         }
         if let Some(at) = self.at.as_ref().filter(|_| all.any_order) {
             at.state.block.copy_key(window.rows.end - 1, &mut self.last);
@@ -340,7 +340,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> Head<R> 
     }
 
     /// The next single row. What a memtable has of other times is left out here, or each such row would cut the runs of all blocks.
-    async fn next_row(&mut self, all: &All<R>) -> Result<Option<RawRow>> {
+    async fn next_row(&mut self, all: &MergeContext<R>) -> Result<Option<RawRow>> {
         let times = all.shape.filter.times.as_ref().filter(|_| self.source.sstable().is_none());
         loop {
             match (self.source.next().await?, times) {
@@ -359,7 +359,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static> Head<R> 
     }
 
     /// The block and its rows, if such come next.
-    fn rows(&self) -> Option<(&At<R>, &Range<usize>)> {
+    fn rows(&self) -> Option<(&CurrentBlock<R>, &Range<usize>)> {
         if let Next::Rows(rows) = &self.next { self.at.as_ref().map(|at| (at, rows)) } else { None }
     }
 

@@ -2,7 +2,7 @@
 
 use super::assemble::Assembly;
 use super::plan::Plan;
-use super::runs::{At, Run, RunMerge, Wide};
+use super::runs::{CurrentBlock, Run, RunMerge, Wide};
 use crate::metrics::Metrics;
 use crate::raw::RawRow;
 use crate::read::Sources;
@@ -15,8 +15,8 @@ use std::fmt::Debug;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// Runs looked at without giving out a batch after which others get their turn.
-const RUNS_A_TURN: usize = 4096;
+/// Runs examined without producing a batch after which the scan yields to other tasks.
+const YIELD_RUNS: usize = 4096;
 
 struct State<R, G> {
     plan: Plan,
@@ -51,7 +51,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
             match run {
                 Run::Row(row) => self.row(row)?,
                 Run::Rows(rows) => {
-                    let Some(At { state, wide }) = self.merge.at() else { break };
+                    let Some(CurrentBlock { state, wide }) = self.merge.at() else { break };
                     let mut alone = self.assembly.beside(state, &rows);
                     let assembly = alone.as_mut().unwrap_or(&mut self.assembly);
                     let before = assembly.rows();
@@ -72,7 +72,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
                 }
             }
             looked_at += 1;
-            if looked_at % RUNS_A_TURN == 0 {
+            if looked_at % YIELD_RUNS == 0 {
                 tokio::task::yield_now().await;
             }
         }
@@ -88,7 +88,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
         if self.plan.position.is_some() {
             row.key[..].clone_into(&mut self.last_key);
         }
-        if let Some(row) = self.plan.judge(row)? {
+        if let Some(row) = self.plan.resolve_row(row)? {
             self.assembly.push_row(&row)?;
             self.left -= 1;
         }

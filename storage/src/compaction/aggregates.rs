@@ -4,14 +4,14 @@
 //! both or none, and nothing outside the merge is numbered between them: a delete there would hide the lower part alone, a
 //! value would replace it. The parts are those that stay anyway: what deletes in the merge hide is gone before.
 
-use super::snapshot_list::Points;
+use super::snapshot_list::SnapshotList;
 use crate::format::{CellKind, integer, joined};
 use crate::raw::RawCell;
 use common::ids::Seq;
 
 /// Joins what can be joined of a row's cells, which are in order. `between`: whether something of the row outside the merge
 /// may be numbered from the first to the second seq, both included. `below`: the lowest seq outside.
-pub(super) fn join_parts(cells: Vec<RawCell>, points: &Points, below: Seq, between: impl Fn(Seq, Seq) -> bool) -> Vec<RawCell> {
+pub(super) fn join_parts(cells: Vec<RawCell>, points: &SnapshotList, below: Seq, between: impl Fn(Seq, Seq) -> bool) -> Vec<RawCell> {
     if cells.iter().all(|c| c.kind == CellKind::Value) {
         return cells;
     }

@@ -1,4 +1,13 @@
-//! Compaction: which SSTables to merge is a pure choice, what of each row stays is a pure rule, a worker does it.
+//! Compaction: merges SSTables and drops obsolete versions. Picking and retention are pure functions, and a worker does the I/O.
+//!
+//! - `strategy`: picks the SSTables to merge, drop or move.
+//! - `snapshot_list`: the seqs that must stay readable.
+//! - `retain`, `aggregates`, `range_deletes`: decide which cells and tombstones to keep.
+//! - `worker`: runs one merge.
+//! - `outputs`: writes one series of SSTables per time slice.
+//! - `pool`: the background threads for flushes and compactions.
+//! - `rate_limiter`: bounds compaction throughput.
+//! - `space`: estimates space amplification.
 
 mod aggregates;
 mod outputs;
@@ -13,9 +22,9 @@ mod worker;
 
 pub(crate) use outputs::{Names, Output, Outputs, Target};
 pub(crate) use pool::Pool;
-pub(crate) use rate_limiter::Pace;
+pub(crate) use rate_limiter::RateLimiter;
 pub(crate) use retain::{AGE_SLACK, Below, Between, Retention};
-pub(crate) use snapshot_list::Points;
+pub(crate) use snapshot_list::SnapshotList;
 pub(crate) use space::kept_bytes;
-pub(crate) use strategy::{Choice, MAX_SLICES, Merging, Situation, Strategy, Trigger, keys_meet, months_until};
+pub(crate) use strategy::{Choice, MAX_SLICES, MergePlan, PickerInput, Strategy, Trigger, keys_meet, months_until};
 pub(crate) use worker::{flush, merge};

@@ -16,8 +16,8 @@ use std::sync::Arc;
 
 /// Slices that are open at once; rows of further ones are cut by months.
 const MAX_OPEN: usize = super::MAX_SLICES;
-/// SSTables that are finished at once: the hourly slices of a day take one round trip.
-const FINISH_AT_ONCE: usize = 32;
+/// SSTables that are finished concurrently, so that the hourly slices of a day take one round trip.
+const CONCURRENT_FINISHES: usize = 32;
 
 /// Rows after which it is looked at what is in memory.
 const CHECK_ROWS: usize = 256;
@@ -57,7 +57,7 @@ pub(crate) struct Output {
     pub(crate) low: bool,
 }
 
-/// See the module's page.
+/// The output SSTables of a flush or compaction, one series per time slice.
 pub(crate) struct Outputs {
     target: Target,
     /// Boxed, or a future that may hold one has its kilobytes copied for each row.
@@ -162,7 +162,7 @@ impl Outputs {
     /// All SSTables, once they are durable.
     pub(crate) async fn finish(mut self) -> Result<Vec<Output>> {
         let open = stream::iter(std::mem::take(&mut self.open)).map(|(key, open)| open.finish(key));
-        let finished: Vec<_> = open.buffer_unordered(FINISH_AT_ONCE).try_collect().await?;
+        let finished: Vec<_> = open.buffer_unordered(CONCURRENT_FINISHES).try_collect().await?;
         self.done.extend(finished);
         Ok(self.done)
     }

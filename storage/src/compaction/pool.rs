@@ -6,7 +6,7 @@ use common::{Error, Result};
 use std::future::Future;
 use tokio::task::JoinHandle;
 
-/// See the module's page.
+/// The thread pool for flushes and compactions.
 #[derive(Debug)]
 pub(crate) struct Pool {
     pool: threads::Pool,

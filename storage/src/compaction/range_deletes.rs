@@ -3,7 +3,7 @@
 use super::retain::Retention;
 use crate::range_delete::RangeDelete;
 use crate::raw::RawRow;
-use crate::read::Covers;
+use crate::read::FragmentedTombstones;
 use common::ids::Seq;
 use common::key::KeyRange;
 use std::collections::BTreeSet;
@@ -11,14 +11,14 @@ use std::collections::BTreeSet;
 /// The row-range deletes of a merge's sources.
 #[derive(Debug)]
 pub(super) struct RangeDeletes {
-    all: Covers,
+    all: FragmentedTombstones,
     /// Those that hide a cell which was kept for a reader at an older point.
     needed: BTreeSet<Seq>,
 }
 
 impl RangeDeletes {
     pub(super) fn new(all: Vec<RangeDelete>) -> Self {
-        Self { all: Covers::new(all), needed: BTreeSet::new() }
+        Self { all: FragmentedTombstones::new(all), needed: BTreeSet::new() }
     }
 
     /// Looks at what was kept of a row.

@@ -1,19 +1,19 @@
-//! How fast compactions may go, over all of an engine: a token bucket of bytes of merged rows.
+//! Compaction rate limiter: one token bucket per engine, charged with the bytes of merged rows.
 
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// See the module's page. Bytes are those of rows before encoding, which bounds what is read, written and computed.
+/// A token bucket. It counts row bytes before encoding, which bounds reads, writes and CPU time alike.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct RateLimiter {
     bytes_per_second: f64,
     burst: f64,
     /// Bytes that may be spent now, below 0 if they were spent in advance, and as of when. Held for arithmetic only.
     left: Mutex<(f64, Option<Instant>)>,
 }
 
-impl Pace {
+impl RateLimiter {
     /// So many bytes a second, and at most `burst` at once after a pause.
     pub(crate) fn new(bytes_per_second: u64, burst: u64) -> Self {
         let (bytes_per_second, burst) = (bytes_per_second.max(1) as f64, burst as f64);
@@ -44,13 +44,13 @@ mod tests {
 
     #[test]
     fn a_burst_is_free_and_the_rest_takes_its_time() {
-        let pace = Pace::new(1000, 500);
+        let rate_limiter = RateLimiter::new(1000, 500);
         let now = Instant::now();
         let at = |ms| now + Duration::from_millis(ms);
-        assert_eq!(pace.take(400, at(0)), Duration::ZERO);
-        assert_eq!(pace.take(300, at(0)), Duration::from_millis(200));
-        assert_eq!(pace.take(100, at(100)), Duration::from_millis(200));
-        assert_eq!(pace.take(0, at(300)), Duration::ZERO);
-        assert_eq!(pace.take(1500, at(60_000)), Duration::from_secs(1), "a pause earns no more than the burst");
+        assert_eq!(rate_limiter.take(400, at(0)), Duration::ZERO);
+        assert_eq!(rate_limiter.take(300, at(0)), Duration::from_millis(200));
+        assert_eq!(rate_limiter.take(100, at(100)), Duration::from_millis(200));
+        assert_eq!(rate_limiter.take(0, at(300)), Duration::ZERO);
+        assert_eq!(rate_limiter.take(1500, at(60_000)), Duration::from_secs(1), "a pause earns no more than the burst");
     }
 }

@@ -10,7 +10,7 @@
 //! - a delete goes once nothing outside the merge is numbered below it and no cell that it hides was kept.
 
 use super::aggregates::join_parts;
-use super::snapshot_list::Points;
+use super::snapshot_list::SnapshotList;
 use crate::format::{CellKind, Delete};
 use crate::raw::{RawCell, RawDelete, RawRow};
 use crate::read::Deletes;
@@ -35,7 +35,7 @@ pub(crate) struct Retention {
     gc: Vec<Family>,
     /// Ages are as of this.
     now: Micros,
-    points: Points,
+    points: SnapshotList,
     below: Below,
     between: Between,
     /// The lowest seq outside the merge wherever it has rows.
@@ -58,7 +58,7 @@ impl std::fmt::Debug for Retention {
 
 impl Retention {
     /// Keeps what `points` can tell apart; `now` is the lower of the server's and the master's time.
-    pub(crate) fn new(table: &Table, now: Micros, points: Points, below: Below, between: Between) -> Self {
+    pub(crate) fn new(table: &Table, now: Micros, points: SnapshotList, below: Below, between: Between) -> Self {
         let family = |id, rule: &GcRule| Family { id, rule: rule.clone(), most: most_versions(rule) };
         let gc = table.families.iter().map(|f| family(f.id, &f.gc)).collect();
         Self { gc, now: now.before(AGE_SLACK), points, below, between, lowest: Seq::ZERO }

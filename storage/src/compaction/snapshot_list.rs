@@ -1,20 +1,20 @@
-//! Which old states stay readable.
+//! Snapshot list: the old seqs that must stay readable after a compaction.
 
 use common::ids::Seq;
 
 /// Points kept at most. Further ones hold the floor down instead: everything numbered above the first of them stays.
 pub(crate) const MAX_POINTS: usize = 8;
 
-/// The readable seqs of a tablet: the floor and everything above, and single points below it.
+/// The readable seqs of a tablet: all from the floor (the GC horizon) upward, and individual snapshots below it.
 ///
-/// Invariant: `kept` rises and lies below `floor`.
+/// Invariant: `kept` is ascending and below `floor`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Points {
+pub(crate) struct SnapshotList {
     kept: Vec<Seq>,
     floor: Seq,
 }
 
-impl Points {
+impl SnapshotList {
     /// These points, as far as they lie below `floor`, and all from `floor` on.
     pub(crate) fn new(mut kept: Vec<Seq>, floor: Seq) -> Self {
         kept.retain(|p| *p < floor);
@@ -72,8 +72,8 @@ impl Points {
 mod tests {
     use super::*;
 
-    fn points(kept: &[u64], floor: u64) -> Points {
-        Points::new(kept.iter().copied().map(Seq).collect(), Seq(floor))
+    fn points(kept: &[u64], floor: u64) -> SnapshotList {
+        SnapshotList::new(kept.iter().copied().map(Seq).collect(), Seq(floor))
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::outputs::{Output, Outputs, Target};
 use super::range_deletes::RangeDeletes;
-use super::rate_limiter::Pace;
+use super::rate_limiter::RateLimiter;
 use super::retain::Retention;
 use crate::memtable::{Flushed, Memtable, MemtableCursor};
 use crate::raw::Scan;
@@ -19,17 +19,17 @@ use std::sync::Arc;
 const YIELD_ROWS: usize = 256;
 
 /// Writes what `retention` keeps of all `sources` to new SSTables, none if nothing stays. Without a retention everything
-/// stays. `pace`: how fast, `None` as fast as it goes.
+/// stays. `rate_limiter`: how fast, `None` as fast as it goes.
 pub(crate) async fn merge<R: Deref<Target = Reader> + Clone + Debug>(
     sources: &Sources<R>,
     retention: Option<&Retention>,
     target: Target,
-    pace: Option<&Pace>,
+    rate_limiter: Option<&RateLimiter>,
 ) -> Result<Vec<Output>> {
     let scan = Arc::new(Scan { fill_cache: false, ..Scan::all(vec![KeyRange::ALL], Seq::MAX) });
     let mut outputs = Outputs::new(target);
     let mut ranges = RangeDeletes::new(sources.range_deletes(Seq::MAX).await?);
-    let copied = copy(&mut Merge::new(sources, &scan), retention, &mut outputs, &mut ranges, pace).await;
+    let copied = copy(&mut Merge::new(sources, &scan), retention, &mut outputs, &mut ranges, rate_limiter).await;
     match copied {
         Ok(()) => {
             outputs.add_range_deletes(ranges.keep(retention));
@@ -78,7 +78,7 @@ async fn copy<R: Deref<Target = Reader> + Clone + Debug>(
     retention: Option<&Retention>,
     outputs: &mut Outputs,
     ranges: &mut RangeDeletes,
-    pace: Option<&Pace>,
+    rate_limiter: Option<&RateLimiter>,
 ) -> Result<()> {
     let (mut rows, mut bytes) = (0usize, 0usize);
     while let Some(row) = merge.next().await? {
@@ -96,8 +96,8 @@ async fn copy<R: Deref<Target = Reader> + Clone + Debug>(
         }
         rows += 1;
         if rows.is_multiple_of(YIELD_ROWS) {
-            match pace {
-                Some(pace) => pace.spend(std::mem::take(&mut bytes)).await,
+            match rate_limiter {
+                Some(rate_limiter) => rate_limiter.spend(std::mem::take(&mut bytes)).await,
                 None => tokio::task::yield_now().await,
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! Each is a task of its own. The scheduler never waits for the object store, so slow deletes cannot delay a flush.
 
-use super::wal_recovery::DeadLogs;
+use super::wal_recovery::WalRecovery;
 use super::{Slot, open_tablets};
 use crate::shared::Shared;
 use common::ids::TabletId;
@@ -11,15 +11,16 @@ use std::collections::{BinaryHeap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longest time between two rounds.
-const ROUND: Duration = Duration::from_secs(1);
+/// Maximum time between two maintenance rounds.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time between two looks for compactions that age alone makes due.
-const COMPACT_EVERY: Duration = Duration::from_secs(10);
+/// Time between checks for compactions that are triggered by age alone.
+const PERIODIC_COMPACTION_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Above so many quarters of the log's budget, so many tablets move on in it at a time. Hundreds that were written together fall behind
-/// together, and all at once they would keep reads waiting for a second; but a few at a time do not keep up with a slow store.
-const MOVING: [(usize, usize); 5] = [(3, 2), (4, 8), (5, 32), (6, 128), (8, usize::MAX)];
+/// Pairs of WAL usage, in quarters of its budget, and the number of tablets that release old segments concurrently above that usage.
+/// Hundreds of tablets that were written together become due together, and handling all at once would stall reads for a second.
+/// A constant low limit would not keep up with a slow store.
+const WAL_RELEASE_CONCURRENCY: [(usize, usize); 5] = [(3, 2), (4, 8), (5, 32), (6, 128), (8, usize::MAX)];
 
 type Tablets = Mutex<HashMap<TabletId, Slot>>;
 
@@ -27,14 +28,14 @@ type Tablets = Mutex<HashMap<TabletId, Slot>>;
 pub(super) async fn run(shared: Arc<Shared>, tablets: Arc<Tablets>) {
     let (mut looked, mut round) = (shared.config.clock.monotonic(), 0);
     loop {
-        let _ = tokio::time::timeout(ROUND, shared.wake.notified()).await;
+        let _ = tokio::time::timeout(MAINTENANCE_INTERVAL, shared.wake.notified()).await;
         flush_for_memory(&shared, &tablets);
-        move_on_in_log(&shared, &tablets);
+        release_old_wal_segments(&shared, &tablets);
         // Flushed for other reasons than a full memtable, or taken over like that.
         open_tablets(&tablets).iter().filter(|t| t.is_behind()).for_each(|t| t.compact_in_background());
         // Data ages, and slices with it, also where nothing is written.
         let now = shared.config.clock.monotonic();
-        if now.saturating_sub(looked) >= COMPACT_EVERY {
+        if now.saturating_sub(looked) >= PERIODIC_COMPACTION_INTERVAL {
             looked = now;
             round += 1;
             open_tablets(&tablets).iter().filter(|t| t.may_have_aged(round)).for_each(|t| t.compact_in_background());
@@ -45,21 +46,21 @@ pub(super) async fn run(shared: Arc<Shared>, tablets: Arc<Tablets>) {
 /// Deletes the WAL segments that no manifest needs. Runs until it is aborted.
 pub(super) async fn trim_log(shared: Arc<Shared>, tablets: Arc<Tablets>) {
     loop {
-        tokio::time::sleep(ROUND).await;
+        tokio::time::sleep(MAINTENANCE_INTERVAL).await;
         if let Some(needed) = needed_segment(&shared, &tablets)
             && let Err(e) = shared.log.trim(needed).await
         {
-            tracing::warn!(error = %e, "the log is not trimmed; it is tried again");
+            tracing::warn!(error = %e, "failed to trim the WAL; will retry");
         }
     }
 }
 
 /// Deletes the dead WALs that no manifest names. Runs until it is aborted.
-pub(super) async fn sweep_dead_logs(tablets: Arc<Tablets>, dead_logs: Arc<DeadLogs>) {
+pub(super) async fn delete_obsolete_wals(tablets: Arc<Tablets>, wal_recovery: Arc<WalRecovery>) {
     loop {
-        tokio::time::sleep(ROUND).await;
+        tokio::time::sleep(MAINTENANCE_INTERVAL).await;
         if !is_opening(&tablets) {
-            dead_logs.sweep().await;
+            wal_recovery.sweep().await;
         }
     }
 }
@@ -82,22 +83,22 @@ fn largest_above<T>(all: &[T], mut bytes: impl FnMut(&T) -> usize, limit: usize)
     })
 }
 
-/// Tablets that need more than three quarters of the log's budget move on in it. One that is done wakes the next round.
-fn move_on_in_log(shared: &Shared, tablets: &Tablets) {
+/// Makes tablets that retain more than three quarters of the WAL budget release old segments. Each completion wakes the next round.
+fn release_old_wal_segments(shared: &Shared, tablets: &Tablets) {
     let (bytes, segments) = (shared.config.log_bytes / 4, shared.config.log_segments.div_ceil(4));
     let keep_from = |quarters: usize| shared.log.keep_from(bytes.saturating_mul(quarters as u64), segments.saturating_mul(quarters));
     let open = open_tablets(tablets);
-    furthest_behind(open.iter().map(|t| t.log_from()), keep_from).into_iter().for_each(|at| open[at].move_on());
+    furthest_behind(open.iter().map(|t| t.log_from()), keep_from).into_iter().for_each(|at| open[at].release_old_wal());
 }
 
 /// Which tablets are to move on now, by their places among `needs`, the first segment that each needs. `keep_from` gives the first one
 /// within so many quarters of the budget.
 fn furthest_behind(needs: impl Iterator<Item = u64>, keep_from: impl Fn(usize) -> u64) -> Vec<usize> {
-    let keep = keep_from(MOVING[0].0);
+    let keep = keep_from(WAL_RELEASE_CONCURRENCY[0].0);
     let mut behind: Vec<_> = needs.zip(0..).filter(|(from, _)| *from < keep).collect();
     behind.sort_unstable();
     let Some(&(oldest, _)) = behind.first() else { return Vec::new() };
-    let at_once = MOVING.iter().take_while(|(quarters, _)| oldest < keep_from(*quarters)).last().map_or(0, |(_, tablets)| *tablets);
+    let at_once = WAL_RELEASE_CONCURRENCY.iter().take_while(|(quarters, _)| oldest < keep_from(*quarters)).last().map_or(0, |(_, tablets)| *tablets);
     behind.into_iter().take(at_once).map(|(_, at)| at).collect()
 }
 

@@ -1,10 +1,14 @@
-//! The engine: one a tablet server process.
+//! The [`Engine`]: opens tablets and owns the resources that they share. Each tablet server process has one.
+//!
+//! - `maintenance`: background loops that trigger flushes, compactions and WAL trimming.
+//! - `sstable_gc`: deletes obsolete SSTables.
+//! - `wal_recovery`: reads WALs back for replay, and deletes obsolete ones.
 
 mod maintenance;
 mod sstable_gc;
 mod wal_recovery;
 
-use crate::compaction::{Pace, Pool};
+use crate::compaction::{RateLimiter, Pool};
 use crate::format::LogName;
 use crate::metrics::Metrics;
 use crate::procedures::Procedures;
@@ -23,7 +27,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::JoinSet;
-use wal_recovery::DeadLogs;
+use wal_recovery::WalRecovery;
 
 /// A tablet's place here.
 #[derive(Clone, Debug)]
@@ -38,7 +42,7 @@ pub struct Engine {
     shared: Arc<Shared>,
     /// Held for map operations only.
     tablets: Arc<Mutex<HashMap<TabletId, Slot>>>,
-    dead_logs: Arc<DeadLogs>,
+    wal_recovery: Arc<WalRecovery>,
     /// Ends with the engine.
     tasks: Mutex<JoinSet<()>>,
 }
@@ -59,7 +63,7 @@ impl Engine {
             None => None,
         };
         let cache = Arc::new(BlockCache::new(config.cache_bytes, config.block_bytes).with_disk(disk));
-        let (graveyard, dead) = mpsc::unbounded_channel();
+        let (gc_queue, dead) = mpsc::unbounded_channel();
         let shared = Arc::new(Shared {
             log,
             reader: ReaderContext { store: config.store.clone(), cache, metrics: metrics.clone() },
@@ -69,27 +73,27 @@ impl Engine {
             wake: Notify::new(),
             master_time: AtomicI64::new(i64::MAX),
             compactions: Semaphore::new(config.compaction.concurrent.max(1)),
-            pace: Pace::new(config.compaction.bytes_per_second, config.compaction.burst_bytes),
+            rate_limiter: RateLimiter::new(config.compaction.bytes_per_second, config.compaction.burst_bytes),
             // One more, so that a flush need not wait for compactions.
             pool: Pool::new(config.threads, config.compaction.concurrent.max(1) + 1)?,
-            graveyard,
+            gc_queue,
             config,
         });
         let tablets = Arc::default();
-        let dead_logs = Arc::new(DeadLogs::new(shared.clone()).await?);
+        let wal_recovery = Arc::new(WalRecovery::new(shared.clone()).await?);
         let mut tasks = JoinSet::new();
-        tasks.spawn(sstable_gc::bury(shared.config.store.clone(), shared.config.pins.clone(), dead));
+        tasks.spawn(sstable_gc::run(shared.config.store.clone(), shared.config.pins.clone(), dead));
         if shared.config.background {
             tasks.spawn(maintenance::run(shared.clone(), Arc::clone(&tablets)));
             tasks.spawn(maintenance::trim_log(shared.clone(), Arc::clone(&tablets)));
-            tasks.spawn(maintenance::sweep_dead_logs(Arc::clone(&tablets), dead_logs.clone()));
+            tasks.spawn(maintenance::delete_obsolete_wals(Arc::clone(&tablets), wal_recovery.clone()));
         }
-        Ok(Arc::new(Self { shared, tablets, dead_logs, tasks: Mutex::new(tasks) }))
+        Ok(Arc::new(Self { shared, tablets, wal_recovery, tasks: Mutex::new(tasks) }))
     }
 
     /// Takes note of where the logs of dead lives were ended ([`crate::fence_log`]), so that opening a tablet need not ask the store.
     pub fn note_fences(&self, fences: impl IntoIterator<Item = (LogName, u64)>) {
-        self.dead_logs.note_fences(fences);
+        self.wal_recovery.note_fences(fences);
     }
 
     /// Takes over a tablet: recovers what its last owner logged and did not flush.
@@ -108,14 +112,14 @@ impl Engine {
     pub async fn open_tablet_checked(&self, open: TabletOpen, manifest_epoch: Option<common::ids::Epoch>) -> Result<Tablet> {
         let id = open.tablet;
         self.begin_opening(id)?;
-        let opened = tablet::open(self.shared.clone(), self.dead_logs.as_ref(), open, manifest_epoch).await;
+        let opened = tablet::open(self.shared.clone(), self.wal_recovery.as_ref(), open, manifest_epoch).await;
         let mut tablets = self.tablets.lock();
         match &opened {
             Ok(inner) => tablets.insert(id, Slot::Open(inner.clone())),
             Err(_) => tablets.remove(&id),
         };
         drop(tablets);
-        self.dead_logs.look_again();
+        self.wal_recovery.request_sweep();
         Ok(Tablet::new(opened?))
     }
 
@@ -192,7 +196,7 @@ impl Engine {
 
     #[cfg(test)]
     pub(crate) async fn sweep_for_tests(&self) {
-        self.dead_logs.sweep().await;
+        self.wal_recovery.sweep().await;
     }
 
     /// The error that has ended the WAL for good, if any. Backpressure from a slow store is not a failure.

@@ -1,5 +1,6 @@
-//! Deleting SSTables that no manifest names and no reader holds: only those of the own tablets, and only once nobody
-//! else holds them.
+//! SSTable garbage collection: deletes SSTables that their tablet's manifest no longer references and that no reader holds.
+//!
+//! An engine deletes only the SSTables of its own tablets, and only after all object pins on them are released.
 
 use crate::format::{SstableName, names};
 use crate::pins::ObjectPins;
@@ -13,23 +14,23 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Time between two questions about what others hold.
-const ASK_AGAIN: Duration = Duration::from_secs(30);
+/// Time between checks whether obsolete SSTables are still pinned.
+const PIN_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// What one owner of a tablet has given up.
-type Dead = BTreeMap<(TabletId, Epoch), Vec<SstableName>>;
+/// The obsolete SSTables of each tablet and epoch.
+type ObsoleteSstables = BTreeMap<(TabletId, Epoch), Vec<SstableName>>;
 
-/// Runs until the engine goes. What is held by others is asked about again; after the engine's end the scrub finds it.
-pub(super) async fn bury(store: SharedStore, pins: Arc<dyn ObjectPins>, mut retired: mpsc::UnboundedReceiver<Retired>) {
-    let mut dead = Dead::new();
+/// Runs until the engine stops. Pinned SSTables are checked again later. The scrubber finds those that remain at shutdown.
+pub(super) async fn run(store: SharedStore, pins: Arc<dyn ObjectPins>, mut retired: mpsc::UnboundedReceiver<Retired>) {
+    let mut dead = ObsoleteSstables::new();
     loop {
         let next = if dead.is_empty() {
             retired.recv().await
         } else {
-            match tokio::time::timeout(ASK_AGAIN, retired.recv()).await {
+            match tokio::time::timeout(PIN_CHECK_INTERVAL, retired.recv()).await {
                 Ok(next) => next,
                 Err(_) => {
-                    bury_all(&store, pins.as_ref(), &mut dead).await;
+                    delete_all(&store, pins.as_ref(), &mut dead).await;
                     continue;
                 }
             }
@@ -40,18 +41,18 @@ pub(super) async fn bury(store: SharedStore, pins: Arc<dyn ObjectPins>, mut reti
         while let Ok(more) = retired.try_recv() {
             add(more);
         }
-        bury_all(&store, pins.as_ref(), &mut dead).await;
+        delete_all(&store, pins.as_ref(), &mut dead).await;
     }
 }
 
-async fn bury_all(store: &SharedStore, pins: &dyn ObjectPins, dead: &mut Dead) {
+async fn delete_all(store: &SharedStore, pins: &dyn ObjectPins, dead: &mut ObsoleteSstables) {
     for ((tablet, epoch), objects) in std::mem::take(dead) {
         let left = match give_up(store, pins, (tablet, epoch), &objects).await {
             Ok(left) => left,
             // The next owner, or the tablet's end, decides.
             Err(e) if e.kind == ErrorKind::Fenced => continue,
             Err(e) => {
-                tracing::warn!(tablet = %tablet, error = %e, "sstables that the tablet no longer names stay for now");
+                tracing::warn!(tablet = %tablet, error = %e, "failed to delete obsolete SSTables; keeping them for now");
                 objects
             }
         };
@@ -78,7 +79,7 @@ async fn give_up(
     let free = pins.deletable(tablet, epoch, &own).await?;
     let mut left: Vec<_> = own.into_iter().filter(|name| !free.contains(name)).collect();
     if let Err(e) = delete_objects(store, &Vec::from_iter(free.iter().map(names::sstable))).await {
-        tracing::warn!(error = %e, "an sstable that nobody names is not deleted; it is tried again");
+        tracing::warn!(error = %e, "failed to delete an obsolete SSTable; will retry");
         left.extend(free);
     }
     Ok(left)

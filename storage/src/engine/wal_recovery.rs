@@ -1,6 +1,7 @@
-//! Logs that are read back: those of earlier incarnations of this server, those of others that have died, and its own
-//! for a tablet that was closed here. Each is read by one reader for all its tablets, and deleted when no manifest names
-//! it any more.
+//! WAL recovery: supplies the records that an opening tablet replays.
+//!
+//! The WAL may belong to an earlier incarnation of this server or to another server that died. For a tablet that was closed here, it is
+//! the engine's own WAL. One reader per WAL serves all its tablets. A dead WAL is deleted when no manifest references it.
 
 use crate::LogConfig;
 use crate::format::{LogBody, LogName, LogRecord, NO_SEGMENT, names};
@@ -24,9 +25,9 @@ const CONCURRENT_MANIFESTS: usize = 16;
 
 type Cell = Arc<OnceCell<Arc<LogReader>>>;
 
-/// See the module's page.
+/// Opens WALs for replay, shares their readers between tablets, and deletes dead WALs that are no longer referenced.
 #[derive(Debug)]
-pub(super) struct DeadLogs {
+pub(super) struct WalRecovery {
     shared: Arc<Shared>,
     /// This server's folder of logs, also as a store of their files.
     files: Option<(PathBuf, SharedStore)>,
@@ -38,7 +39,7 @@ pub(super) struct DeadLogs {
     due: AtomicBool,
 }
 
-impl DeadLogs {
+impl WalRecovery {
     pub(super) async fn new(shared: Arc<Shared>) -> Result<Self> {
         let files = match &shared.config.log {
             LogConfig::Disk { dir } => Some((dir.clone(), Arc::new(DurableLocal::open(dir)?) as SharedStore)),
@@ -46,7 +47,7 @@ impl DeadLogs {
         };
         let this = Self { shared, files, logs: Mutex::default(), fences: Mutex::default(), due: AtomicBool::new(true) };
         let found = this.earlier().await.unwrap_or_else(|e| {
-            tracing::warn!(error = %e, "earlier logs of this server are not found");
+            tracing::warn!(error = %e, "failed to list this server's earlier WALs");
             Vec::new()
         });
         this.logs.lock().extend(found.into_iter().map(|log| (log, Cell::default())));
@@ -127,7 +128,7 @@ impl DeadLogs {
             return Err(self.out_of_reach(log));
         }
         let position = fence_log(self.store(), log, common::store::nonce()).await?;
-        tracing::info!(server = %log.server, incarnation = %log.incarnation, position, "a dead log is fenced");
+        tracing::info!(server = %log.server, incarnation = %log.incarnation, position, "fenced a dead WAL");
         Ok(position)
     }
 
@@ -166,8 +167,8 @@ impl DeadLogs {
         ))
     }
 
-    /// A tablet was opened: a dead log may have become free.
-    pub(super) fn look_again(&self) {
+    /// Schedules a sweep. After a tablet is opened, a dead WAL may be unreferenced.
+    pub(super) fn request_sweep(&self) {
         self.due.store(true, Ordering::Release);
     }
 
@@ -177,8 +178,8 @@ impl DeadLogs {
             return;
         }
         if let Err(e) = self.sweep_all().await {
-            tracing::debug!(error = %e, "dead logs stay for now");
-            self.look_again();
+            tracing::debug!(error = %e, "failed to delete dead WALs; keeping them for now");
+            self.request_sweep();
         }
     }
 
@@ -191,7 +192,7 @@ impl DeadLogs {
             self.remove(log).await?;
             self.logs.lock().remove(&log);
             self.fences.lock().remove(&log);
-            tracing::info!(server = %log.server, incarnation = %log.incarnation, "a dead log is deleted");
+            tracing::info!(server = %log.server, incarnation = %log.incarnation, "deleted a dead WAL");
         }
         Ok(())
     }
@@ -234,7 +235,7 @@ fn is_farewell(records: &[(u64, LogRecord)]) -> bool {
 }
 
 #[async_trait::async_trait]
-impl LogSource for DeadLogs {
+impl LogSource for WalRecovery {
     async fn records(&self, need: LogNeed) -> Result<RecordStream> {
         let LogNeed { log, part, from, fence } = need;
         if from == NO_SEGMENT {
@@ -248,6 +249,6 @@ impl LogSource for DeadLogs {
         // What the store lists may have been stale: the next attempt lists anew.
         self.logs.lock().insert(log, Cell::default());
         let text = format!("log of server {} incarnation {}: tablet {} needs segment {from}", log.server, log.incarnation, part.0);
-        Err(Error::corrupt(format!("{text}, there are those from {first} to before {}", reader.end())))
+        Err(Error::corrupt(format!("{text}, but only segments {first}..{} exist", reader.end())))
     }
 }

@@ -1,4 +1,11 @@
-//! Names and codecs of what is durable: reduced rows, log records, manifests. See `FORMAT.md` for the bytes.
+//! Stored formats: object names and codecs of durable data. `FORMAT.md` specifies the bytes.
+//!
+//! - `names`: paths in the object store.
+//! - `manifest`: the contents of a manifest.
+//! - `record`: WAL records.
+//! - `row`: row mutations, reduced to tombstones followed by cells.
+//! - `rows`: the encoded write batch of a WAL record.
+//! - `slice`: the time slices that partition SSTables.
 
 mod manifest;
 pub mod names;
@@ -9,9 +16,9 @@ mod slice;
 
 pub use common::objects::SstableName;
 pub use manifest::{LogName, LogPart, MANIFEST_FORMAT, MANIFEST_MAGIC, Manifest, NO_SEGMENT, SstableRef, StagedRef};
-pub use record::{LogBody, LogRecord, Outcome, RECORD_FORMAT, RECORD_MAGIC, Remembered};
+pub use record::{LogBody, LogRecord, Outcome, RECORD_FORMAT, RECORD_MAGIC, DedupEntry};
 pub use row::{CellKind, Delete, StoredCell, StoredRow};
 pub(crate) use row::{combine, integer, integer_bytes, joined};
-pub use rows::{CellRef, Draft, RowPlace, RowRef, Rows};
+pub use rows::{CellRef, RowsBuilder, RowLocation, RowRef, Rows};
 pub(crate) use rows::{Columns, RowBuffer, Shapes};
 pub use slice::{Slice, SliceKey};

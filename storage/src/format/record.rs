@@ -15,8 +15,8 @@ pub const RECORD_MAGIC: Magic = *b"STLR";
 /// Format version of log records.
 pub const RECORD_FORMAT: u16 = 4;
 
-/// Bytes of a record of rows beside these, about.
-const HEAD: usize = 96;
+/// Approximate size of a rows record, excluding the rows.
+const RECORD_OVERHEAD_BYTES: usize = 96;
 
 /// One record of the log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -71,7 +71,7 @@ pub enum LogBody {
     /// The owner closed the tablet; its manifest names everything above.
     ClosedTablet,
     /// Requests remembered from an earlier log.
-    Requests(Vec<Remembered>),
+    Requests(Vec<DedupEntry>),
     /// A conditional write or a read-modify-write, as what it came to: replay needs no evaluation.
     Conditional {
         /// The request's id, if its sender gave one.
@@ -114,9 +114,9 @@ pub enum LogBody {
     },
 }
 
-/// A request whose repetition gets this result.
+/// A request id and the result that a retry of the request receives.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Remembered {
+pub struct DedupEntry {
     /// Its id.
     pub request: [u8; 16],
     /// Seq of its first row that was not refused.
@@ -142,7 +142,7 @@ pub enum Outcome {
     Modified(Vec<StoredCell>),
     /// A write whose rows were decided apart, by tablets that have been merged since: each refused as not its own what the
     /// others may have taken.
-    Joined(Vec<Remembered>),
+    Joined(Vec<DedupEntry>),
 }
 
 impl LogRecord {
@@ -155,7 +155,7 @@ impl LogRecord {
             LogBody::Write { rows, .. } | LogBody::Stage { rows, .. } => rows.bytes(),
             _ => 0,
         };
-        envelope::encode_about(RECORD_MAGIC, RECORD_FORMAT, self, rows + HEAD)
+        envelope::encode_about(RECORD_MAGIC, RECORD_FORMAT, self, rows + RECORD_OVERHEAD_BYTES)
     }
 
     /// Tablet and epoch of the record at the start of `bytes`, with its whole length.

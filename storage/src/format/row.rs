@@ -142,13 +142,13 @@ pub struct StoredRow {
     pub cells: Vec<StoredCell>,
 }
 
-/// Bytes of memory that a row takes beyond its key and changes, about.
-const ROW: usize = 96;
-/// Bytes of memory that a change takes beyond its qualifier and value, about.
-const CHANGE: usize = 88;
+/// Approximate memory of a row, excluding its key and changes.
+const ROW_OVERHEAD_BYTES: usize = 96;
+/// Approximate memory of a change, excluding its qualifier and value.
+const CHANGE_OVERHEAD_BYTES: usize = 88;
 
-/// A cell's place in a row: family, qualifier, newest timestamp first.
-type Place = (FamilyId, Bytes, std::cmp::Reverse<Micros>);
+/// The sort key of a cell within a row: family, qualifier, newest timestamp first.
+type CellKey = (FamilyId, Bytes, std::cmp::Reverse<Micros>);
 
 impl StoredRow {
     /// Reduces a row mutation: a later delete removes its earlier sets, a later set replaces an earlier
@@ -178,12 +178,12 @@ impl StoredRow {
     #[must_use]
     pub fn weight_before(key: &Bytes, mutations: &[Mutation]) -> usize {
         let change = |m: &Mutation| match m {
-            Mutation::Set { qualifier, value, .. } => CHANGE + qualifier.len() + value.len(),
-            Mutation::Combine { qualifier, .. } => CHANGE + qualifier.len() + size_of::<i64>(),
-            Mutation::DeleteColumn { qualifier, .. } => CHANGE + qualifier.len(),
-            Mutation::DeleteFamily { .. } | Mutation::DeleteRow => CHANGE,
+            Mutation::Set { qualifier, value, .. } => CHANGE_OVERHEAD_BYTES + qualifier.len() + value.len(),
+            Mutation::Combine { qualifier, .. } => CHANGE_OVERHEAD_BYTES + qualifier.len() + size_of::<i64>(),
+            Mutation::DeleteColumn { qualifier, .. } => CHANGE_OVERHEAD_BYTES + qualifier.len(),
+            Mutation::DeleteFamily { .. } | Mutation::DeleteRow => CHANGE_OVERHEAD_BYTES,
         };
-        ROW + key.len() + mutations.iter().map(change).sum::<usize>()
+        ROW_OVERHEAD_BYTES + key.len() + mutations.iter().map(change).sum::<usize>()
     }
 
     /// This mutation followed by `later` of the same key, as one.
@@ -200,18 +200,18 @@ impl StoredRow {
     #[must_use]
     pub fn weight(&self) -> usize {
         let deletes = self.deletes.iter().map(|d| match d {
-            Delete::Column { qualifier, .. } => CHANGE + qualifier.len(),
-            _ => CHANGE,
+            Delete::Column { qualifier, .. } => CHANGE_OVERHEAD_BYTES + qualifier.len(),
+            _ => CHANGE_OVERHEAD_BYTES,
         });
-        let cells = self.cells.iter().map(|c| CHANGE + c.qualifier.len() + c.value.len());
-        ROW + self.key.len() + deletes.sum::<usize>() + cells.sum::<usize>()
+        let cells = self.cells.iter().map(|c| CHANGE_OVERHEAD_BYTES + c.qualifier.len() + c.value.len());
+        ROW_OVERHEAD_BYTES + self.key.len() + deletes.sum::<usize>() + cells.sum::<usize>()
     }
 }
 
 #[derive(Default)]
 struct Reducer {
     deletes: Vec<Delete>,
-    sets: BTreeMap<Place, (CellKind, Bytes)>,
+    sets: BTreeMap<CellKey, (CellKind, Bytes)>,
 }
 
 impl Reducer {
@@ -230,7 +230,7 @@ impl Reducer {
     fn finish(mut self, key: Bytes) -> StoredRow {
         self.deletes.sort_unstable();
         self.deletes.dedup();
-        let cell = |((family, qualifier, timestamp), (kind, value)): (Place, (CellKind, Bytes))| StoredCell {
+        let cell = |((family, qualifier, timestamp), (kind, value)): (CellKey, (CellKind, Bytes))| StoredCell {
             family,
             qualifier,
             timestamp: timestamp.0,

@@ -1,4 +1,6 @@
-//! A tablet's manifest in its register: who puts a version owns the tablet; who loses one has lost it.
+//! Manifest store: reads and writes the versions of a tablet's manifest in its register in the object store.
+//!
+//! The server that writes the next version owns the tablet. An owner that loses the race for a version is fenced.
 
 use crate::format::{Manifest, names};
 use common::ids::TabletId;
@@ -7,8 +9,8 @@ use common::store::SharedStore;
 use common::{Error, ErrorKind, Result};
 use tokio::task::JoinHandle;
 
-/// Old versions are looked for after this many puts.
-const TRIM_EVERY: u64 = 16;
+/// Number of puts between searches for old manifest versions to delete.
+const PUTS_PER_TRIM: u64 = 16;
 
 /// The newest manifest as this owner knows it.
 #[derive(Debug)]
@@ -73,7 +75,7 @@ impl ManifestStore {
             match self.register.put(number, next.epoch.0, &bytes).await {
                 Ok(true) => break,
                 Ok(false) if self.holds(number, &bytes).await? => break,
-                Ok(false) => self.settle(number, &next).await?,
+                Ok(false) => self.resolve_put(number, &next).await?,
                 Err(e) => {
                     if e.kind == ErrorKind::Unavailable {
                         self.unsettled = Some(bytes);
@@ -86,7 +88,7 @@ impl ManifestStore {
         self.number += 1;
         self.current = next;
         self.unsettled = None;
-        if self.number.is_multiple_of(TRIM_EVERY) {
+        if self.number.is_multiple_of(PUTS_PER_TRIM) {
             self.trim_in_background();
         }
         Ok(())
@@ -100,20 +102,20 @@ impl ManifestStore {
         let (register, newest, tablet) = (self.register.clone(), self.number, self.current.tablet);
         self.trimming = Some(tokio::spawn(async move {
             if let Err(e) = register.trim(newest).await {
-                tracing::warn!(error = %e, tablet = %tablet, "old manifests stay for now");
+                tracing::warn!(error = %e, tablet = %tablet, "failed to delete old manifests; keeping them for now");
             }
         }));
     }
 
-    /// Steps over an own version whose put seemed to fail.
-    async fn settle(&mut self, number: u64, next: &Manifest) -> Result<()> {
+    /// Skips a version that this owner wrote although its put appeared to fail.
+    async fn resolve_put(&mut self, number: u64, next: &Manifest) -> Result<()> {
         let own = match self.unsettled.take() {
             Some(bytes) => self.holds(number, &bytes).await?,
             None => false,
         };
         if !own {
             return Err(Error::fenced(format!(
-                "tablet {}: another owner has put manifest {number}; epoch {} is over",
+                "tablet {}: another owner has put manifest {number}, so epoch {} is fenced",
                 next.tablet, next.epoch
             )));
         }

@@ -1,7 +1,7 @@
 //! Row mutations in the buffers that they were encoded in.
 
 use super::key::Key;
-use crate::format::{Columns, RowBuffer, RowPlace, RowRef, Rows, StoredRow};
+use crate::format::{Columns, RowBuffer, RowLocation, RowRef, Rows, StoredRow};
 use crate::raw::{RawDelete, RawRow, Scan};
 use bytes::Bytes;
 use common::ids::Seq;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) seq: Seq,
-    place: RowPlace,
+    place: RowLocation,
     buffer: Arc<RowBuffer>,
 }
 

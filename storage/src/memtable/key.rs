@@ -1,6 +1,6 @@
 //! Row keys in the order of their bytes, most of them told apart without a look at their buffers.
 
-use crate::format::{RowBuffer, RowPlace};
+use crate::format::{RowBuffer, RowLocation};
 use bytes::Bytes;
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -30,11 +30,11 @@ fn order_of_rest(a: &[u8], b: &[u8]) -> Ordering {
 pub(super) struct Key {
     head: Head,
     buffer: Arc<RowBuffer>,
-    place: RowPlace,
+    place: RowLocation,
 }
 
 impl Key {
-    pub(super) fn new(buffer: Arc<RowBuffer>, place: RowPlace) -> Self {
+    pub(super) fn new(buffer: Arc<RowBuffer>, place: RowLocation) -> Self {
         Self { head: head(buffer.key(place)), buffer, place }
     }
 

@@ -1,5 +1,12 @@
-//! The memtable: row key → that row's mutations in seq order. One insert per row mutation, which stays in the buffer that
-//! it was encoded in for the log.
+//! Memtable: an ordered map from row key to the row's mutations in seq order.
+//!
+//! Each row mutation takes one insert. Its data stays in the buffer that was encoded for the WAL.
+//!
+//! - `key`: row keys with an inline prefix for fast comparison.
+//! - `entry`: row mutations with their seqs, and batches of them.
+//! - `versions`: the mutations of one row.
+//! - `cursor`: iterates in key order.
+//! - `times`: the event times and seqs that were written.
 
 mod cursor;
 mod entry;

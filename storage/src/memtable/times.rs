@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// The lowest and the highest of some values.
 type Span<T> = (T, T);
 
-/// See the module's page.
+/// The event times and seqs of the rows that were written to a memtable.
 #[derive(Debug, Default)]
 pub(crate) struct WrittenTimes {
     /// By minutes since 1970.

@@ -11,25 +11,25 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// Mutations of a row above which it becomes a map.
-const FEW: usize = 32;
+/// Above this many mutations, a row is converted to a map.
+const MAX_LISTED_MUTATIONS: usize = 32;
 
-/// Family, qualifier, newest timestamp first, highest seq first: the order of cells.
-type Place = (FamilyId, Bytes, Reverse<Micros>, Reverse<Seq>);
+/// The sort key of a cell: family, qualifier, newest timestamp first, highest seq first.
+type CellKey = (FamilyId, Bytes, Reverse<Micros>, Reverse<Seq>);
 
-/// See the module's page.
+/// The mutations of one row: a list while they are few, then a map of cells.
 #[derive(Clone, Debug)]
 pub(crate) enum Versions {
     One(Entry),
     /// In seq order.
     Few(Vec<Entry>),
-    Many(Box<Many>),
+    Many(Box<CellMap>),
 }
 
-/// A row that was changed often.
+/// The representation of a row with many mutations.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Many {
-    cells: BTreeMap<Place, (CellKind, Bytes)>,
+pub(crate) struct CellMap {
+    cells: BTreeMap<CellKey, (CellKind, Bytes)>,
     deletes: BTreeSet<(Delete, Reverse<Seq>)>,
 }
 
@@ -49,9 +49,9 @@ impl Versions {
     pub(crate) fn push(&mut self, entry: Entry) {
         match self {
             Self::One(first) => *self = Self::Few(vec![first.clone(), entry]),
-            Self::Few(list) if list.len() < FEW => list.push(entry),
+            Self::Few(list) if list.len() < MAX_LISTED_MUTATIONS => list.push(entry),
             Self::Few(list) => {
-                let mut many = Box::<Many>::default();
+                let mut many = Box::<CellMap>::default();
                 list.iter().for_each(|e| many.push(e));
                 many.push(&entry);
                 *self = Self::Many(many);
@@ -134,7 +134,7 @@ impl Entry {
     }
 }
 
-impl Many {
+impl CellMap {
     fn push(&mut self, entry: &Entry) {
         let row = entry.row();
         for c in row.cells() {
@@ -190,7 +190,7 @@ impl Many {
         }
     }
 
-    fn walk(&self, start: Bound<Place>, end: Bound<Place>, scan: &Scan, newest: Option<&Newest<'_>>, out: &mut Vec<RawCell>) {
+    fn walk(&self, start: Bound<CellKey>, end: Bound<CellKey>, scan: &Scan, newest: Option<&Newest<'_>>, out: &mut Vec<RawCell>) {
         let mut cells = self.cells.range((start, end.clone()));
         let (mut column, mut left, mut counted): (Option<(FamilyId, &Bytes)>, u32, Option<Micros>) = (None, 0, None);
         while let Some(((family, qualifier, timestamp, seq), (kind, value))) = cells.next() {
@@ -226,18 +226,18 @@ impl Many {
     }
 }
 
-fn place(row: &RowRef<'_>, c: &CellRef<'_>, seq: Seq) -> Option<Place> {
+fn place(row: &RowRef<'_>, c: &CellRef<'_>, seq: Seq) -> Option<CellKey> {
     let (family, qualifier) = row.column(c.column)?.clone();
     Some((family, qualifier, Reverse(c.timestamp), Reverse(seq)))
 }
 
 /// The first place of a column.
-fn first_of(family: FamilyId, qualifier: Bytes) -> Place {
+fn first_of(family: FamilyId, qualifier: Bytes) -> CellKey {
     (family, qualifier, Reverse(Micros::MAX), Reverse(Seq::MAX))
 }
 
 /// Whether nothing can lie between: what `BTreeMap::range` panics on.
-fn past(start: &Place, end: &Bound<Place>) -> bool {
+fn past(start: &CellKey, end: &Bound<CellKey>) -> bool {
     matches!(end, Bound::Excluded(end) if start >= end)
 }
 
@@ -303,6 +303,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(64, 256)))]
         #[test]
         fn few_and_many_give_the_same(
             ops in prop::collection::vec((prop::collection::vec((1u32..3, prop::sample::select(vec!["", "a", "ab", "b"]), 0i64..4), 0..4), any::<bool>()), 1..31),

@@ -1,7 +1,7 @@
 //! New tablets over the SSTables of others.
 
 use super::{Procedures, Referrer};
-use crate::compaction::Points;
+use crate::compaction::SnapshotList;
 use crate::format::{LogName, Manifest, NO_SEGMENT, SstableName, SstableRef, StagedRef};
 use crate::manifest::ManifestStore;
 use common::ids::{Epoch, Incarnation, Seq, ServerId, TableId, TabletId};
@@ -199,7 +199,7 @@ fn joined(left: &Manifest, right: &Manifest, into: &NewTablet) -> Result<Manifes
         let text = format!("tablets {} and {} have applied versions {} and {}", left.tablet, right.tablet, left.applied, right.applied);
         return Err(Error::refused(format!("{text}: apply what is missing first")));
     }
-    let points = |m: &Manifest| Points::new(m.points.clone(), m.floor);
+    let points = |m: &Manifest| SnapshotList::new(m.points.clone(), m.floor);
     let readable = points(left).meet(&points(right));
     Ok(Manifest {
         flushed: left.flushed.max(right.flushed),
@@ -243,7 +243,7 @@ fn join_references(left: &[SstableRef], right: &[SstableRef]) -> Result<Vec<Ssta
                 there.range_deletes = part.span_of_both(there);
             }
             Some(_) => {
-                let text = format!("the tablets name parts of SSTable {:?} that do not meet", part.name);
+                let text = format!("the tablets reference parts of SSTable {:?} that do not meet", part.name);
                 return Err(Error::refused(format!("{text}: compact one of them first")));
             }
         }

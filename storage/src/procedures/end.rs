@@ -9,8 +9,8 @@ use common::{Error, Result};
 use futures::TryStreamExt;
 use std::collections::BTreeSet;
 
-/// SSTables that the master is asked about at once.
-const BATCH: usize = 256;
+/// SSTables per pin query to the master.
+const PIN_CHECK_BATCH_SIZE: usize = 256;
 
 impl Procedures {
     /// Ends a tablet that has been dropped, split or merged: its manifest names nothing any more, and what nobody else
@@ -69,7 +69,7 @@ impl Procedures {
     /// Deletes those that nobody holds; how many are held.
     async fn delete_unheld(&self, home: TabletId, epoch: Epoch, objects: Vec<SstableName>) -> Result<usize> {
         let mut held = 0;
-        for batch in objects.chunks(BATCH) {
+        for batch in objects.chunks(PIN_CHECK_BATCH_SIZE) {
             let free = self.pins.deletable(home, epoch, batch).await?;
             held += batch.len() - free.len();
             delete_objects(&self.store, &Vec::from_iter(free.iter().map(names::sstable))).await?;

@@ -1,14 +1,18 @@
-//! Snapshots, clones, splits and merges: new manifests over the same SSTables. No data is copied.
+//! Snapshots, clones, splits and merges: each writes new manifests that reference existing SSTables. No data is copied.
 //!
-//! The order that keeps shared data, the same for all of them:
+//! All of them protect the shared SSTables with the same protocol:
 //!
-//! 1. pin the whole source, and every other tablet whose SSTables its manifest names, for the referrer;
-//! 2. read the source's manifest again, until it names no tablet that was not pinned before it was read;
-//! 3. put the referrer's manifest;
-//! 4. narrow the pins to what that names.
+//! 1. Pin the whole source for the referrer, and every other tablet whose SSTables the source's manifest references.
+//! 2. Read the source's manifest again, until it references only tablets that were pinned before that read.
+//! 3. Write the referrer's manifest.
+//! 4. Narrow the pins to the SSTables that this manifest references.
 //!
-//! An owner takes an SSTable out of its manifest, waits for its readers, and asks before it deletes. So what a manifest
-//! read after the pin names cannot go. Who dies on the way leaves pins, nothing else; every step can be repeated.
+//! Before an owner deletes an SSTable, it removes it from its manifest, waits for its readers and checks the pins. An SSTable in a manifest
+//! that was read after pinning therefore cannot be deleted. A crash leaves only pins behind, and every step is idempotent.
+//!
+//! - `snapshot`: creates and deletes snapshots.
+//! - `derive`: clones, splits and merges tablets.
+//! - `end`: retires tablets and deletes their unpinned objects.
 
 mod derive;
 mod end;
@@ -27,8 +31,8 @@ use common::{Error, Result};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// How often the homes of a source's SSTables may change while they are pinned.
-const ATTEMPTS: usize = 8;
+/// Maximum attempts to pin a source while the set of tablets that own its SSTables keeps changing.
+const MAX_PIN_ATTEMPTS: usize = 8;
 
 /// The procedures over one store.
 #[derive(Clone, Debug)]
@@ -64,7 +68,7 @@ impl Procedures {
             self.pins.pin_home(*tablet, referrer).await?;
             pinned.insert(*tablet);
         }
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_PIN_ATTEMPTS {
             let manifest = self.read(source).await?;
             let new: BTreeSet<_> = manifest.named().map(|name| name.home).filter(|home| !pinned.contains(home)).collect();
             if new.is_empty() {
@@ -75,7 +79,7 @@ impl Procedures {
                 pinned.insert(home);
             }
         }
-        Err(Error::unavailable(format!("{source} takes in SSTables of other tablets faster than they can be held: try again")))
+        Err(Error::unavailable(format!("{source} gains SSTables of other tablets faster than they can be pinned: try again")))
     }
 
     async fn read(&self, source: &Source) -> Result<Manifest> {

@@ -6,7 +6,7 @@
 
 use super::merge::{Merge, Sources, clip};
 use super::mvcc::View;
-use super::range_tombstones::Covers;
+use super::range_tombstones::FragmentedTombstones;
 use super::{BATCH_BYTES, BATCH_ROWS};
 use crate::raw::{RawRow, Scan};
 use crate::sstable::Reader;
@@ -109,7 +109,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
     async fn begin(&mut self) -> Result<()> {
         if !self.ranges.is_empty() {
             let (from, to) = self.between;
-            let covered = Covers::new(self.sources.range_deletes(to).await?).ranges(|seq| from < seq);
+            let covered = FragmentedTombstones::new(self.sources.range_deletes(to).await?).ranges(|seq| from < seq);
             self.segments = segments(std::mem::take(&mut self.ranges), covered);
         }
         Ok(())

@@ -1,12 +1,12 @@
 //! Merging memtables and SSTables by row key.
 
 use super::mvcc::View;
-use super::range_tombstones::Covers;
+use super::range_tombstones::FragmentedTombstones;
 use crate::event_time::EventTimes;
 use crate::memtable::{Memtable, MemtableCursor};
 use crate::range_delete::RangeDelete;
 use crate::raw::{RawRow, Scan, normalize};
-use crate::sstable::{Beginning, BlockCursor, ColumnPage, ColumnStats, ColumnarBlock, Partitions, Prefetch, Reader, Section, Skip, Window};
+use crate::sstable::{ScanStart, BlockCursor, ColumnPage, ColumnStats, ColumnarBlock, Partitions, Prefetch, Reader, Section, Skip, Window};
 use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
@@ -64,12 +64,12 @@ impl<R: Deref<Target = Reader>> Source<R> {
         }
     }
 
-    /// See [`BlockCursor::clean_rows`].
-    async fn clean_rows(&mut self, limit: usize, view: &View, out: &mut Vec<Row>) -> Result<usize> {
+    /// See [`BlockCursor::merge_free_rows`].
+    async fn merge_free_rows(&mut self, limit: usize, view: &View, out: &mut Vec<Row>) -> Result<usize> {
         let shows = |column: &ColumnStats, timestamp| view.shows_alone(column.family, timestamp);
         match self {
             Self::Memtable(_) => Ok(0),
-            Self::Sstable(cursor) => cursor.clean_rows(limit, &shows, out).await,
+            Self::Sstable(cursor) => cursor.merge_free_rows(limit, &shows, out).await,
         }
     }
 
@@ -95,7 +95,7 @@ impl<R: Deref<Target = Reader>> Source<R> {
     }
 
     /// See [`BlockCursor::begins`].
-    pub(crate) fn begins(&self) -> Option<Beginning> {
+    pub(crate) fn begins(&self) -> Option<ScanStart> {
         match self {
             Self::Memtable(_) => None,
             Self::Sstable(cursor) => cursor.begins(),
@@ -179,12 +179,12 @@ pub(crate) struct Merge<R> {
     /// Not yet begun.
     waiting: Vec<Source<R>>,
     /// Row-range deletes up to the scan's seq.
-    covers: Covers,
+    covers: FragmentedTombstones,
     /// Where they come from, until they are read.
     covering: Option<Sources<R>>,
     scan: Arc<Scan>,
-    /// Whether [`Self::clean_rows`] is asked for rows.
-    clean: bool,
+    /// Whether [`Self::merge_free_rows`] is asked for rows.
+    merge_free: bool,
 }
 
 impl<R: Deref<Target = Reader> + Clone + Debug> Merge<R> {
@@ -196,7 +196,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug> Merge<R> {
     pub(super) fn pruned(sources: &Sources<R>, scan: &Arc<Scan>, part: impl Fn(&R) -> Arc<Scan>) -> Self {
         let waiting = parts_of(sources, scan, part);
         let covering = sources.have_range_deletes().then(|| sources.clone());
-        Self { heads: Vec::new(), waiting, covers: Covers::default(), covering, scan: scan.clone(), clean: false }
+        Self { heads: Vec::new(), waiting, covers: FragmentedTombstones::default(), covering, scan: scan.clone(), merge_free: false }
     }
 
     /// The next row.
@@ -211,16 +211,16 @@ impl<R: Deref<Target = Reader> + Clone + Debug> Merge<R> {
         }
     }
 
-    /// The merge of a reader who also asks for [`Self::clean_rows`].
-    pub(super) fn with_clean_rows(mut self) -> Self {
+    /// Enables [`Self::merge_free_rows`].
+    pub(super) fn with_merge_free_rows(mut self) -> Self {
         // Rows of which SSTables were left out are not whole.
-        self.clean = !self.scan.event_times.as_ref().is_some_and(EventTimes::is_partial);
+        self.merge_free = !self.scan.event_times.as_ref().is_some_and(EventTimes::is_partial);
         self
     }
 
-    /// Appends what `view` shows of the next rows, as far as one block has them and they need no judging; how many rows that
-    /// were. None, if the next row must be asked for by [`Self::next`].
-    pub(super) async fn clean_rows(&mut self, limit: usize, view: &View, out: &mut Vec<Row>) -> Result<usize> {
+    /// Appends the next rows as `view` sees them, while they are in one block and need no MVCC resolution.
+    /// Returns the number of rows consumed. Zero means that the next row must be read with [`Self::next`].
+    pub(super) async fn merge_free_rows(&mut self, limit: usize, view: &View, out: &mut Vec<Row>) -> Result<usize> {
         self.begin().await?;
         let reverse = self.scan.reverse;
         let Some(((Next::Rows(window), source), others)) = self.heads.split_last_mut() else { return Ok(0) };
@@ -228,7 +228,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug> Merge<R> {
             return Ok(0);
         }
         let limit = limit.min(window.before(others.last().map(|(next, _)| next.key(reverse)), reverse));
-        let passed = if limit == 0 { 0 } else { source.clean_rows(limit, view, out).await? };
+        let passed = if limit == 0 { 0 } else { source.merge_free_rows(limit, view, out).await? };
         window.pass(passed, reverse);
         if window.rows.is_empty() {
             self.renew().await?
@@ -240,7 +240,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug> Merge<R> {
 
     async fn begin(&mut self) -> Result<()> {
         if let Some(sources) = self.covering.take() {
-            self.covers = Covers::new(sources.range_deletes(self.scan.at).await?);
+            self.covers = FragmentedTombstones::new(sources.range_deletes(self.scan.at).await?);
         }
         while let Some(source) = self.waiting.pop() {
             self.place(source).await?;
@@ -305,7 +305,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug> Merge<R> {
     /// Takes the first head's row, which is read already, and looks behind it.
     async fn take(&mut self) -> Result<Option<RawRow>> {
         let Some((next, source)) = self.heads.last_mut() else { return Ok(None) };
-        let Some(behind) = Self::look(source, self.clean).await? else {
+        let Some(behind) = Self::look(source, self.merge_free).await? else {
             let taken = self.heads.pop().map(|(next, _)| next);
             return Ok(taken.and_then(Next::row));
         };
@@ -322,8 +322,8 @@ impl<R: Deref<Target = Reader> + Clone + Debug> Merge<R> {
         }
     }
 
-    async fn look(source: &mut Source<R>, clean: bool) -> Result<Option<Next>> {
-        if clean && let Some(window) = source.window().await? {
+    async fn look(source: &mut Source<R>, merge_free: bool) -> Result<Option<Next>> {
+        if merge_free && let Some(window) = source.window().await? {
             return Ok(Some(Next::Rows(window)));
         }
         Ok(source.next().await?.map(Next::Row))
@@ -331,7 +331,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug> Merge<R> {
 
     /// Puts a source where its next row belongs, unless it is at its end.
     async fn place(&mut self, mut source: Source<R>) -> Result<()> {
-        if let Some(next) = Self::look(&mut source, self.clean).await? {
+        if let Some(next) = Self::look(&mut source, self.merge_free).await? {
             let at = self.heads.partition_point(|(head, _)| self.before(&next, head));
             self.heads.insert(at, (next, source));
         }

@@ -1,4 +1,12 @@
-//! Reads: sources merged by key, then each row judged at a seq.
+//! Row read path: merges memtables and SSTables by key, then resolves each row's visible versions at a seq.
+//!
+//! - `merge`: the merging iterator.
+//! - `mvcc`: visibility of versions.
+//! - `range_tombstones`: finds the row-range deletes that cover a key.
+//! - `combine`: combines the operands of aggregate cells, like a merge operator.
+//! - `point`: point lookups.
+//! - `stream`: range scans as batches of rows.
+//! - `changes`: the rows that changed between two seqs.
 
 mod changes;
 mod combine;
@@ -11,8 +19,8 @@ mod stream;
 pub(crate) use changes::{KeyTimes, changes};
 pub(crate) use merge::{Merge, Source, Sources, sources_of};
 pub(crate) use mvcc::{Deletes, Rules, View, rules};
-pub(crate) use point::{Now, row_now, stored, with_memory};
-pub(crate) use range_tombstones::Covers;
+pub(crate) use point::{NonBlockingRead, row_now, stored, with_memory};
+pub(crate) use range_tombstones::FragmentedTombstones;
 pub(crate) use stream::rows;
 
 /// Rows of a batch at most.

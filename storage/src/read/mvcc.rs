@@ -1,4 +1,4 @@
-//! Judging a row: what is visible of its versions at a seq, after deletes, then GC rules.
+//! MVCC visibility: takes all versions of a row and returns the cells visible at a seq. Tombstones apply first, then GC rules.
 
 use super::combine::Chain;
 use crate::format::{CellKind, Delete};
@@ -128,12 +128,12 @@ impl View {
     pub(crate) fn resolve(&self, row: RawRow, at: Seq) -> Option<Row> {
         let deletes = &Deletes::of(&row.deletes, &row.covers, at);
         let (key, raw) = (row.key, row.cells);
-        let mut judge = Judge::new(self);
+        let mut resolver = VisibilityResolver::new(self);
         let (mut offset, limit) = self.cells;
         let mut cells: Vec<Cell> = Vec::with_capacity(raw.len().min(limit));
         let mut raw = raw.into_iter().filter(|c| c.seq <= at).peekable();
         while let Some(cell) = raw.next() {
-            if !judge.shows(&cell, deletes) {
+            if !resolver.shows(&cell, deletes) {
                 continue;
             }
             let RawCell { family, qualifier, timestamp, mut value, kind, seq } = cell;
@@ -157,7 +157,7 @@ impl View {
             }
             cells.push(Cell { family, qualifier, timestamp, value });
         }
-        let given = !cells.is_empty() || (self.keep_empty_rows && judge.exists);
+        let given = !cells.is_empty() || (self.keep_empty_rows && resolver.exists);
         given.then_some(Row { key, cells })
     }
 
@@ -171,8 +171,8 @@ impl View {
     }
 }
 
-/// Walks a row's cells in order.
-struct Judge<'v> {
+/// Walks a row's cells in order and decides which are visible.
+struct VisibilityResolver<'v> {
     view: &'v View,
     /// The column that is walked, and the timestamp of its last visible-or-hidden version.
     column: Option<(FamilyId, Bytes)>,
@@ -186,7 +186,7 @@ struct Judge<'v> {
     exists: bool,
 }
 
-impl<'v> Judge<'v> {
+impl<'v> VisibilityResolver<'v> {
     fn new(view: &'v View) -> Self {
         Self { view, column: None, rule: None, wanted: false, last: None, newer: 0, shown: 0, exists: false }
     }

@@ -4,7 +4,7 @@ use super::merge::overlaps;
 use super::mvcc::{Deletes, View};
 use crate::memtable::{Memtable, Newest, Versions};
 use crate::raw::{RawCell, RawRow, Scan};
-use crate::sstable::{Clean, Found, KeyHash, Place, Reader};
+use crate::sstable::{MergeFreeRead, Found, KeyHash, RowLookup, Reader};
 use bytes::Bytes;
 use common::Result;
 use common::ids::{FamilyId, Seq};
@@ -13,8 +13,8 @@ use common::time::{Micros, TimeRange};
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// What reading a row came to without a wait.
-pub(crate) enum Now {
+/// The result of reading a row without I/O.
+pub(crate) enum NonBlockingRead {
     /// The row; `None` if nothing of it is asked for and visible.
     Row(Option<Row>),
     /// Something must be read from the store, or the row gathered and judged: [`stored`], [`with_memory`], [`View::resolve`].
@@ -29,29 +29,29 @@ pub(crate) fn row_now<'a>(
     key: &[u8],
     scan: &Scan,
     view: &View,
-) -> Result<Now> {
+) -> Result<NonBlockingRead> {
     if !view.is_plain() || memtables.any(|table| table.has_range_deletes() || table.row(key, |_| ()).is_some()) {
-        return Ok(Now::Unsure);
+        return Ok(NonBlockingRead::Unsure);
     }
     let hash = KeyHash::of_row(key);
     let mut found = None;
     for table in sstables {
         if table.may_cover(key) {
-            return Ok(Now::Unsure);
+            return Ok(NonBlockingRead::Unsure);
         }
         if !overlaps(Some(table.entry().seqs), scan) {
             continue;
         }
         match table.place_now(key, hash, scan)? {
-            Place::Absent => {}
-            Place::Row(place) if found.is_none() => found = Some(place),
-            Place::Row(_) | Place::Unsure => return Ok(Now::Unsure),
+            RowLookup::Absent => {}
+            RowLookup::Row(place) if found.is_none() => found = Some(place),
+            RowLookup::Row(_) | RowLookup::Unsure => return Ok(NonBlockingRead::Unsure),
         }
     }
-    let Some(place) = found else { return Ok(Now::Row(None)) };
-    Ok(match place.clean(scan, |column, timestamp| view.shows_alone(column.family, timestamp))? {
-        Clean::Row(row) => Now::Row(row),
-        Clean::Unsure => Now::Unsure,
+    let Some(place) = found else { return Ok(NonBlockingRead::Row(None)) };
+    Ok(match place.merge_free(scan, |column, timestamp| view.shows_alone(column.family, timestamp))? {
+        MergeFreeRead::Row(row) => NonBlockingRead::Row(row),
+        MergeFreeRead::Unsure => NonBlockingRead::Unsure,
     })
 }
 

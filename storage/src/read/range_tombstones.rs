@@ -1,4 +1,4 @@
-//! Which row-range deletes cover a key.
+//! Fragmented range tombstones: cuts row-range deletes into disjoint fragments, to find the ones that cover a key.
 
 use crate::range_delete::RangeDelete;
 use bytes::Bytes;
@@ -6,14 +6,14 @@ use common::ids::Seq;
 use common::key::KeyRange;
 use std::collections::BTreeSet;
 
-/// Row-range deletes of some sources, cut where one begins or ends: each fragment has its seqs.
+/// The range tombstones of some sources, cut at every start and end key. Each fragment lists its seqs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Covers {
+pub(crate) struct FragmentedTombstones {
     /// In key order, disjoint; those without a delete are left out.
     fragments: Vec<(KeyRange, Vec<Seq>)>,
 }
 
-impl Covers {
+impl FragmentedTombstones {
     pub(crate) fn new(deletes: impl IntoIterator<Item = RangeDelete>) -> Self {
         let mut deletes: Vec<_> = deletes.into_iter().filter(|d| !d.range.is_empty()).collect();
         if deletes.is_empty() {
@@ -74,7 +74,7 @@ mod tests {
         #[test]
         fn a_key_is_covered_by_the_ranges_that_contain_it(list in prop::collection::vec((0u8..20, prop::option::of(0u8..20), 1u64..9), 0..12)) {
             let deletes: Vec<_> = list.into_iter().map(|(a, b, seq)| delete(a, b, seq)).collect();
-            let covers = Covers::new(deletes.clone());
+            let covers = FragmentedTombstones::new(deletes.clone());
             for key in (0..21u8).map(|k| [k, 7]) {
                 let inside: BTreeSet<_> = deletes.iter().filter(|d| d.range.contains(&key)).map(|d| d.seq).collect();
                 prop_assert_eq!(covers.of(&key), inside.into_iter().collect::<Vec<_>>());

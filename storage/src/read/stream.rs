@@ -16,8 +16,8 @@ use std::sync::Arc;
 
 struct State<R, G> {
     merge: Merge<R>,
-    /// Whether the view shows rows that need no judging as they lie in a block.
-    clean: bool,
+    /// Whether the view allows the merge-free fast path.
+    merge_free: bool,
     scan: Arc<Scan>,
     view: View,
     /// Rows that may still be given; 0 ends.
@@ -42,10 +42,10 @@ where
 {
     let scan = Arc::new(scan);
     let left = if limit == 0 { u64::MAX } else { limit };
-    let clean = view.is_plain();
+    let merge_free = view.is_plain();
     let merge = Merge::new(sources, &scan);
-    let merge = if clean { merge.with_clean_rows() } else { merge };
-    let state = State { merge, clean, scan, view, left, metrics, _guard: guard };
+    let merge = if merge_free { merge.with_merge_free_rows() } else { merge };
+    let state = State { merge, merge_free, scan, view, left, metrics, _guard: guard };
     try_unfold(state, |mut state| async move {
         let batch = state.batch().await?;
         state.metrics.rows_read.add(batch.len() as u64);
@@ -58,10 +58,10 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
     async fn batch(&mut self) -> Result<Vec<Row>> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while self.left > 0 && batch.len() < BATCH_ROWS && bytes < BATCH_BYTES {
-            if self.clean {
+            if self.merge_free {
                 let (before, limit) = (batch.len(), BATCH_ROWS - batch.len());
                 let limit = usize::try_from(self.left).map_or(limit, |left| limit.min(left));
-                if self.merge.clean_rows(limit, &self.view, &mut batch).await? > 0 {
+                if self.merge.merge_free_rows(limit, &self.view, &mut batch).await? > 0 {
                     bytes += batch[before..].iter().map(Row::bytes).sum::<usize>();
                     self.left -= (batch.len() - before) as u64;
                     continue;

@@ -27,8 +27,8 @@ const PARTITION_BYTES: u64 = 32 << 10;
 /// Rows are told of what partitions leave once it has changed by one in so many of all bytes.
 const STEP: u64 = 64;
 
-/// For so many bytes it is remembered of one pair of blocks whether they share a key, which takes a hundredth of that.
-const BYTES_A_PAIR: u64 = 8 << 10;
+/// Cache capacity per cached overlap result (whether two blocks share a key). An entry takes about 1% of this.
+const BYTES_PER_OVERLAP_ENTRY: u64 = 8 << 10;
 
 /// Beside the bytes of a block that is not decoded.
 const STORED_EXTRA: u64 = 128;
@@ -137,7 +137,7 @@ impl BlockCache {
             bytes,
             rows: Cache::with_weighter(items(block_bytes as u64), bytes, Bytes),
             partitions: Cache::with_weighter(items(PARTITION_BYTES), bytes / PARTITIONS_SHARE, Bytes),
-            shared: Cache::new(items(BYTES_A_PAIR)),
+            shared: Cache::new(items(BYTES_PER_OVERLAP_ENTRY)),
             told: Mutex::new(0),
             disk: None,
         }

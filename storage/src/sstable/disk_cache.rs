@@ -34,19 +34,19 @@ const MAX_PIECE_BYTES: usize = 2 << 30;
 const PIECE_PREFIX: &str = "foyer-storage-direct-fs-";
 /// Larger entries are not kept.
 const MAX_ENTRY: usize = PIECE_BYTES / 2;
-/// An answer that takes longer is none: a store is not much slower.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// A slower read counts as unanswered, because the object store is not much slower than this.
+const READ_TIMEOUT: Duration = Duration::from_millis(500);
 /// Failures without a success between them after which the disk is not asked any more.
 const MAX_FAILURES: u64 = 16;
 
-/// A range of an SSTable that is always read as one, named by where it begins.
+/// Identifies a byte range of an SSTable by its start offset. The range is always read as a unit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Place {
+struct DiskCacheKey {
     name: SstableName,
     offset: u64,
 }
 
-impl Code for Place {
+impl Code for DiskCacheKey {
     fn encode(&self, writer: &mut impl Write) -> foyer::Result<()> {
         let SstableName { home, epoch, number } = self.name;
         [home.0, epoch.0, number, self.offset].iter().try_for_each(|n| n.encode(writer))
@@ -79,9 +79,9 @@ fn remove_pieces(folder: &std::path::Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// See the module's page.
+/// A secondary cache of stored SSTable bytes on a local disk.
 pub(crate) struct DiskCache {
-    cache: HybridCache<Place, Bytes>,
+    cache: HybridCache<DiskCacheKey, Bytes>,
     metrics: Arc<Metrics>,
     /// In a row.
     failures: AtomicU64,
@@ -114,7 +114,7 @@ impl DiskCache {
             .with_policy(HybridCachePolicy::WriteOnInsertion)
             .with_flush_on_close(false)
             .memory(MEMORY_BYTES)
-            .with_weighter(|_: &Place, stored: &Bytes| stored.len())
+            .with_weighter(|_: &DiskCacheKey, stored: &Bytes| stored.len())
             .storage()
             .with_io_engine_config(PsyncIoEngineConfig::new())
             .with_engine_config(BlockEngineConfig::new(device).with_block_size(piece_bytes(capacity)))
@@ -134,7 +134,7 @@ impl DiskCache {
         let failures = self.failures.fetch_add(1, Ordering::Relaxed) + 1;
         if failures == 1 || failures == MAX_FAILURES {
             let off = failures == MAX_FAILURES;
-            tracing::warn!(error = %why, off, "the disk cache cannot be read; the object store is");
+            tracing::warn!(error = %why, off, "failed to read the disk cache; reading from the object store");
         }
     }
 
@@ -143,7 +143,7 @@ impl DiskCache {
         if self.is_off() {
             return None;
         }
-        let found = match tokio::time::timeout(PATIENCE, self.cache.get(&Place { name, offset: range.start })).await {
+        let found = match tokio::time::timeout(READ_TIMEOUT, self.cache.get(&DiskCacheKey { name, offset: range.start })).await {
             Ok(Ok(found)) => found,
             Ok(Err(e)) => {
                 self.failed(&e);
@@ -163,31 +163,31 @@ impl DiskCache {
     pub(crate) fn insert(&self, name: SstableName, offset: u64, stored: Bytes) {
         if stored.len() <= MAX_ENTRY && !self.is_off() {
             self.metrics.disk_cache_bytes_written.add(stored.len() as u64);
-            self.cache.insert(Place { name, offset }, stored);
+            self.cache.insert(DiskCacheKey { name, offset }, stored);
         }
     }
 
     /// What was read from here turned out damaged.
     pub(crate) fn remove(&self, name: SstableName, offset: u64) {
         self.metrics.disk_cache_failures.add(1);
-        self.cache.remove(&Place { name, offset });
+        self.cache.remove(&DiskCacheKey { name, offset });
     }
 
     /// Whether something is here, most likely.
     pub(crate) fn has(&self, name: SstableName, offset: u64) -> bool {
-        !self.is_off() && self.cache.contains(&Place { name, offset })
+        !self.is_off() && self.cache.contains(&DiskCacheKey { name, offset })
     }
 
     /// Ends it.
     pub(crate) async fn close(&self) {
         if let Err(e) = self.cache.close().await {
-            tracing::warn!(error = %e, "the disk cache is not closed cleanly; it begins empty anyway");
+            tracing::warn!(error = %e, "failed to close the disk cache; it starts empty in any case");
         }
     }
 
     #[cfg(test)]
     pub(crate) async fn find_for_tests(&self, name: SstableName, offset: u64) -> Option<Bytes> {
-        self.cache.get(&Place { name, offset }).await.unwrap().map(|entry| entry.value().clone())
+        self.cache.get(&DiskCacheKey { name, offset }).await.unwrap().map(|entry| entry.value().clone())
     }
 
     /// Waits for what is on its way to the disk, and forgets what lies before it in memory.

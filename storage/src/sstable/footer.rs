@@ -21,31 +21,31 @@ const MAGIC_AT: usize = 92;
 /// Where the footer of version 1 began, which had its magic and version in front.
 const OLD_AT: usize = FOOTER_BYTES - 80;
 
-/// Where a section lies.
+/// The location of a section in the object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct SectionHandle {
     pub(super) offset: u64,
     pub(super) length: u32,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Footer {
-    pub(super) range_deletes: Place,
-    pub(super) partitions: Place,
-    pub(super) filters: Place,
-    pub(super) filter_index: Place,
-    pub(super) top: Place,
-    pub(super) dictionary: Place,
-    pub(super) properties: Place,
+    pub(super) range_deletes: SectionHandle,
+    pub(super) partitions: SectionHandle,
+    pub(super) filters: SectionHandle,
+    pub(super) filter_index: SectionHandle,
+    pub(super) top: SectionHandle,
+    pub(super) dictionary: SectionHandle,
+    pub(super) properties: SectionHandle,
 }
 
 impl Footer {
-    fn sections(&self) -> [Place; SECTIONS] {
+    fn sections(&self) -> [SectionHandle; SECTIONS] {
         [self.range_deletes, self.partitions, self.filters, self.filter_index, self.top, self.dictionary, self.properties]
     }
 
     /// The sections with their names.
-    pub(super) fn named(&self) -> [(&'static str, Place); SECTIONS] {
+    pub(super) fn named(&self) -> [(&'static str, SectionHandle); SECTIONS] {
         let names = ["range deletes", "index partitions", "filter partitions", "filter index", "top index", "dictionary", "properties"];
         let places = self.sections();
         std::array::from_fn(|i| (names[i], places[i]))
@@ -66,13 +66,13 @@ impl Footer {
 
     /// Reads the footer of an object of `size` bytes; its sections lie in order, without gaps, right before it.
     pub(super) fn decode(bytes: &[u8], size: u64) -> Result<Self, String> {
-        let bytes: &[u8; FOOTER_BYTES] = bytes.try_into().map_err(|_| format!("{} bytes are no footer", bytes.len()))?;
+        let bytes: &[u8; FOOTER_BYTES] = bytes.try_into().map_err(|_| format!("{} bytes are not a valid footer", bytes.len()))?;
         let u32_at = |at: usize| u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);
         if &bytes[MAGIC_AT..] != MAGIC {
             return Err(if bytes[OLD_AT..].starts_with(MAGIC) {
-                format!("format version {}, this build reads {OLDEST} to {VERSION}: write the table anew", u32_at(OLD_AT + MAGIC.len()))
+                format!("format version {}, this build reads {OLDEST} to {VERSION}: rewrite the table", u32_at(OLD_AT + MAGIC.len()))
             } else {
-                "it is no SSTable: wrong magic".into()
+                "found no SSTable: wrong magic".into()
             });
         }
         if u32_at(CRC_AT) != crc32c::crc32c(&bytes[..CRC_AT]) {
@@ -83,7 +83,7 @@ impl Footer {
         }
         let place = |i: usize| {
             let at = 12 * i;
-            Place { offset: u64::from(u32_at(at)) | u64::from(u32_at(at + 4)) << 32, length: u32_at(at + 8) }
+            SectionHandle { offset: u64::from(u32_at(at)) | u64::from(u32_at(at + 4)) << 32, length: u32_at(at + 8) }
         };
         let footer = Self {
             range_deletes: place(0),
@@ -101,7 +101,7 @@ impl Footer {
         let mut at = self.range_deletes.offset;
         for section in self.sections() {
             if section.offset != at {
-                return Err("footer: its sections do not join".into());
+                return Err("footer: its sections are not contiguous".into());
             }
             at = at.saturating_add(u64::from(section.length));
         }

@@ -37,7 +37,7 @@ impl Kind {
     }
 }
 
-/// See the module's page. The fields of the same names in [`EngineConfig`] say what they trade.
+/// The sizes and column information that a writer uses. The fields of the same names in [`EngineConfig`] say what they trade.
 #[derive(Clone, Debug)]
 pub(crate) struct Layout {
     pub(crate) block_bytes: usize,

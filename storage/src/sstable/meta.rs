@@ -7,7 +7,7 @@ use super::index::{PARTITION_ENTRIES, PartitionEntry, TopIndex};
 use super::properties::{Dictionary, Properties};
 use common::ids::Seq;
 
-/// See the module's page.
+/// The metadata of an SSTable that stays in memory.
 #[derive(Clone, Debug)]
 pub(crate) struct Meta {
     pub(crate) dictionary: Dictionary,

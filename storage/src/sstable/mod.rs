@@ -1,12 +1,18 @@
-//! SSTables: immutable sorted objects. `FORMAT.md` has the bytes.
+//! SSTables: immutable sorted objects. `FORMAT.md` specifies the bytes.
 //!
 //! ```text
 //! stripes: wide pages, columnar blocks · cell blocks · delete blocks, as they fill
 //! range deletes · index partitions · filter partitions · filter index · top index · dictionary · properties · footer
 //! ```
 //!
-//! Modules import one way: `encode`, `page` → `block` → `stripe`, `section` → `writer`, and `block`, `disk_cache` → `cache`, `meta`, `room` →
-//! `warm` → `writer`, `reader` → `cursor`. The one exception: a lookup of a row that may span blocks is a cursor's.
+//! - `encode`, `page`, `block`: value encodings, checksummed pages and data blocks.
+//! - `index`, `filter`, `range_deletes`, `properties`, `footer`: the metadata sections.
+//! - `writer`, `layout`, `stripe`, `section`, `names`, `statistics`, `upload`: build an SSTable and upload it.
+//! - `reader`, `meta`, `object`, `samples`: open an SSTable, load its blocks, look up rows and sample keys.
+//! - `cursor`: iterates over a section. The reader also uses it to look up a row that may span blocks.
+//! - `cache`, `cache_admission`, `disk_cache`, `warm`: the block cache, its admission policy, the disk cache and cache warming.
+//! - `verify`, `verify_stats`: check a whole SSTable.
+//! - `rename`: rewrites the tail of an SSTable that is copied to another name.
 
 use common::ids::Seq;
 
@@ -45,8 +51,8 @@ pub(crate) use block::column::{ColumnPage, Values};
 pub(crate) use block::columnar::{ColumnarBlock, WidePage};
 pub(crate) use block::overflow::{Overflow, OverflowCell, OverflowColumn};
 pub(crate) use cache::BlockCache;
-pub(crate) use cache_admission::Room;
-pub(crate) use cursor::{Beginning, BlockCursor, Partitions, Prefetch, Skip, Window};
+pub(crate) use cache_admission::CacheAdmission;
+pub(crate) use cursor::{ScanStart, BlockCursor, Partitions, Prefetch, Skip, Window};
 pub(crate) use disk_cache::DiskCache;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use encode::fuzz as fuzz_encoding;
@@ -61,7 +67,7 @@ pub(crate) use layout::Layout;
 pub(crate) use meta::Meta;
 pub(crate) use properties::Dictionary;
 pub use properties::{ColumnStats, Properties};
-pub(crate) use reader::{Clean, Found, Place, Reader, ReaderContext};
+pub(crate) use reader::{MergeFreeRead, Found, RowLookup, Reader, ReaderContext};
 pub use rename::RenamedEnd;
 pub use verify::Sstable;
 pub(crate) use warm::{Fresh, Warm};

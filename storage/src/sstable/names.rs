@@ -8,18 +8,18 @@ use common::ids::FamilyId;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// How far ahead in the row before a column is looked for.
-const AHEAD: usize = 4;
+/// Columns of the previous row that are searched after the expected one.
+const LOOKAHEAD_COLUMNS: usize = 4;
 
-/// The places of the columns of some encoded rows, found once for all of them.
+/// The dictionary indexes of the columns of an encoded batch, resolved once for all its rows.
 #[derive(Debug, Default)]
-pub(super) struct Places {
+pub(super) struct ColumnIndexes {
     columns: Arc<Columns>,
     /// By number; `None`: not yet looked for.
     list: Vec<Option<Option<u32>>>,
 }
 
-impl Places {
+impl ColumnIndexes {
     /// Turns to rows of these columns.
     pub(super) fn turn(&mut self, columns: &Arc<Columns>) {
         if !Arc::ptr_eq(columns, &self.columns) {
@@ -77,7 +77,7 @@ impl Names {
     }
 
     fn predicted(&mut self, family: FamilyId, qualifier: &[u8]) -> Option<u32> {
-        let ahead = self.before.iter().enumerate().skip(self.at).take(AHEAD);
+        let ahead = self.before.iter().enumerate().skip(self.at).take(LOOKAHEAD_COLUMNS);
         let (at, place) = ahead.into_iter().find(|(_, place)| self.is(**place, family, qualifier))?;
         self.at = at + 1;
         Some(*place)

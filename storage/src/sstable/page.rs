@@ -17,12 +17,12 @@ const PLAIN: u8 = 0;
 const LZ4: u8 = 1;
 /// LZ4 cannot expand more: a length above is damage, and claims no memory.
 const MAX_EXPANSION: usize = 255;
-/// Compression that saves less than one part in so many is not worth undoing at every read.
-const WORTH: usize = 16;
-/// The same for a page that whoever reads anything of its block decodes.
-const WORTH_ALWAYS: usize = 3;
+/// Compression must save at least 1/n of a page to justify decompressing it on every read.
+const MIN_SAVING_DIVISOR: usize = 16;
+/// The same threshold for a page that every read of its block decodes.
+const HOT_MIN_SAVING_DIVISOR: usize = 3;
 /// Shorter data is not worth compressing.
-const SHORT: usize = 64;
+const MIN_COMPRESSED_BYTES: usize = 64;
 
 /// Bytes of memory for looks at pages that a thread keeps at most.
 const MAX_SPARE: usize = 1 << 20;
@@ -46,18 +46,18 @@ pub(super) struct PageHead {
 impl PageHead {
     /// Appends `data` as it is to be stored.
     pub(super) fn pack(data: &[u8], out: &mut Vec<u8>) -> Self {
-        Self::pack_if(WORTH, data, out)
+        Self::pack_if(MIN_SAVING_DIVISOR, data, out)
     }
 
     /// The same for data that is decoded whenever something of its block is read.
     pub(super) fn pack_for_all(data: &[u8], out: &mut Vec<u8>) -> Self {
-        Self::pack_if(WORTH_ALWAYS, data, out)
+        Self::pack_if(HOT_MIN_SAVING_DIVISOR, data, out)
     }
 
     /// Compresses what gets smaller by at least one part in `worth`.
     fn pack_if(worth: usize, data: &[u8], out: &mut Vec<u8>) -> Self {
         let from = out.len();
-        let smaller = data.len() >= SHORT && compress(worth, data, out);
+        let smaller = data.len() >= MIN_COMPRESSED_BYTES && compress(worth, data, out);
         if !smaller {
             out.extend_from_slice(data);
         }
@@ -109,12 +109,12 @@ impl PageHead {
         match self.codec {
             PLAIN if stored.len() == length => Ok(true),
             LZ4 if length <= limits::MAX_RECORD_BYTES && length / MAX_EXPANSION <= stored.len() => Ok(false),
-            _ => Err(Damaged("a page of an unknown codec or of another length than promised")),
+            _ => Err(Damaged("a page has an unknown codec or does not have its declared length")),
         }
     }
 
     fn is_whole(&self, length: usize) -> Result<()> {
-        if length == self.length as usize { Ok(()) } else { Err(Damaged("a page is shorter than promised")) }
+        if length == self.length as usize { Ok(()) } else { Err(Damaged("a page is shorter than its declared length")) }
     }
 
     /// Appends it as block headers hold it.
@@ -234,6 +234,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(64, 256)))]
         #[test]
         fn bytes_that_are_no_lz4_are_refused_alike(
             bytes in prop::collection::vec(any::<u8>(), 0..300),

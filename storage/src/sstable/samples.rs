@@ -2,7 +2,7 @@
 
 use super::Section;
 use super::index::IndexEntry;
-use super::reader::{Held, Need, Reader};
+use super::reader::{PinnedReads, Need, Reader};
 use bytes::Bytes;
 use common::Result;
 
@@ -40,7 +40,7 @@ impl Reader {
             match self.partition_now(meta, section, n) {
                 Ok(partition) => index.extend(partition.iter().cloned()),
                 Err(_) => {
-                    let mut held = Held::default();
+                    let mut held = PinnedReads::default();
                     self.fetch(Need::Partition(section, n), true, &mut held).await?;
                     index.extend(held.partitions.iter().flat_map(|(_, _, partition)| partition.iter().cloned()));
                 }

@@ -16,7 +16,7 @@ pub(super) struct FullBlock {
     pub(super) page: Vec<u8>,
 }
 
-/// See the module's page.
+/// Cuts the cells or tombstones of sorted rows into keyed blocks.
 #[derive(Debug)]
 pub(super) struct SectionWriter {
     kind: BlockKind,

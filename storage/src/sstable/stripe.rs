@@ -3,7 +3,7 @@
 use super::block::column::{CellValues, ColumnCells, Exceptions};
 use super::block::overflow::OverflowColumn;
 use super::layout::{Kind, Layout};
-use super::names::{Names, Places};
+use super::names::{Names, ColumnIndexes};
 use crate::format::{CellKind, RowRef};
 use crate::raw::{RawCell, RawRow};
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use std::ops::Range;
 const CELL_BYTES: usize = 2;
 const NO_COLUMN: u32 = u32::MAX;
 
-/// See the module's page.
+/// Rows buffered column by column until they are written as blocks.
 #[derive(Debug, Default)]
 pub(super) struct Stripe {
     key_data: Vec<u8>,
@@ -122,7 +122,7 @@ impl Stripe {
     }
 
     /// Adds a plain row whose columns are those that `places` has turned to.
-    pub(super) fn add_plain(&mut self, row: &RowRef<'_>, seq: Seq, names: (&mut Names, &mut Places), layout: &Layout) {
+    pub(super) fn add_plain(&mut self, row: &RowRef<'_>, seq: Seq, names: (&mut Names, &mut ColumnIndexes), layout: &Layout) {
         let (names, places) = names;
         let own = (row.timestamp().0, seq.0);
         let number = self.begin_row(row.key(), own);

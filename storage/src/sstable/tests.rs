@@ -204,12 +204,8 @@ async fn check(rows: &[RawRow], layout: Layout, scans: &[Scan], cache_bytes: u64
     }
 }
 
-fn cases() -> u32 {
-    std::env::var("PROPTEST_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(64)
-}
-
 proptest! {
-    #![proptest_config(ProptestConfig { cases: cases(), max_shrink_iters: 200, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: crate::tests::cases(16, 64), max_shrink_iters: 200, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
     fn rows_come_back_by_every_scan(
         rows in prop::collection::vec(row(), 0..150),

@@ -1,12 +1,13 @@
-//! One SSTable as it is, for people: every block, page, partition and checksum read, and what it says of itself compared with
-//! what it holds.
+//! SSTable verification, like RocksDB's `sst_dump`: reads every block, page and partition, and returns a description of the SSTable.
+//!
+//! All checksums are verified, and the metadata is compared with the actual contents.
 
 use super::block::Block;
-use super::footer::{FOOTER_BYTES, Footer, Place};
+use super::footer::{FOOTER_BYTES, Footer, SectionHandle};
 use super::index::{Bounds, IndexEntry, PARTITION_ENTRIES, PartitionEntry};
 use super::properties::{ColumnStats, META_FORMAT, PROPERTIES_MAGIC, Properties};
-use super::reader::{Held, Need};
-use super::verify_stats::Tally;
+use super::reader::{PinnedReads, Need};
+use super::verify_stats::ObservedStats;
 use super::{BlockCache, BlockCursor, Meta, Reader, ReaderContext, Section};
 use crate::format::{SstableName, names};
 use crate::range_delete::RangeDelete;
@@ -75,9 +76,9 @@ impl Sstable {
         let delete_blocks = index(&reader, &meta, Section::Deletes).await?;
         check_places(&reader, &footer, &meta, &blocks, &delete_blocks).await?;
         let range_deletes = reader.range_deletes().await?;
-        let tally = count(&reader, &meta, &blocks, &range_deletes).await?;
-        tally.check(&properties).map_err(|why| reader.damaged(footer.properties.offset, &why))?;
-        tally.check_columns(&meta.dictionary).map_err(|why| reader.damaged(footer.dictionary.offset, &why))?;
+        let observed = count(&reader, &meta, &blocks, &range_deletes).await?;
+        observed.check(&properties).map_err(|why| reader.damaged(footer.properties.offset, &why))?;
+        observed.check_columns(&meta.dictionary).map_err(|why| reader.damaged(footer.dictionary.offset, &why))?;
         Ok(Self {
             size,
             sections: footer.named().map(|(name, place)| (name, place.offset, place.length)).into(),
@@ -98,7 +99,7 @@ fn ends(bytes: &Bytes) -> Result<(Footer, Properties)> {
     let at = bytes.len().saturating_sub(FOOTER_BYTES);
     let damaged = |at: u64, why: &str| Error::corrupt(format!("at offset {at}: {why}"));
     let footer = Footer::decode(&bytes[at..], bytes.len() as u64).map_err(|why| damaged(at as u64, &why))?;
-    let Place { offset, length } = footer.properties;
+    let SectionHandle { offset, length } = footer.properties;
     // The footer has checked that its sections lie before it.
     let section = &bytes[offset as usize..offset as usize + length as usize];
     let properties = envelope::decode(PROPERTIES_MAGIC, META_FORMAT, section).map_err(|e| damaged(offset, &e.message))?;
@@ -123,7 +124,7 @@ async fn index(reader: &Reader, meta: &Meta, section: Section) -> Result<Vec<Ind
     };
     let parts = entries.chunks(PARTITION_ENTRIES).zip(meta.top(section));
     if !parts.clone().all(sums) {
-        return Err(reader.damaged(meta.footer.top.offset, "the top index does not sum up its partitions"));
+        return Err(reader.damaged(meta.footer.top.offset, "the top index does not match its partitions"));
     }
     // Partitions check the order inside, the top index that of their first keys.
     match entries.windows(2).find(|w| w[0].first_key > w[1].first_key) {
@@ -154,7 +155,7 @@ fn joined(reader: &Reader, mut places: Vec<Range<u64>>, whole: Range<u64>) -> Re
     let mut at = whole.start;
     for place in places {
         if place.start != at {
-            return Err(reader.damaged(at.min(place.start), "bytes that belong to nothing, or to two things"));
+            return Err(reader.damaged(at.min(place.start), "a gap or an overlap between sections"));
         }
         at = place.end;
     }
@@ -162,9 +163,9 @@ fn joined(reader: &Reader, mut places: Vec<Range<u64>>, whole: Range<u64>) -> Re
 }
 
 /// Reads all rows and deletes.
-async fn count(reader: &Arc<Reader>, meta: &Meta, blocks: &[IndexEntry], range_deletes: &[RangeDelete]) -> Result<Tally> {
+async fn count(reader: &Arc<Reader>, meta: &Meta, blocks: &[IndexEntry], range_deletes: &[RangeDelete]) -> Result<ObservedStats> {
     let scan = Arc::new(Scan { fill_cache: false, ..Scan::all(vec![KeyRange::ALL], Seq::MAX) });
-    let mut held = Held::default();
+    let mut held = PinnedReads::default();
     for n in 0..meta.filter.partitions.len() {
         reader.fetch(Need::Filter(n), false, &mut held).await?;
     }
@@ -172,22 +173,22 @@ async fn count(reader: &Arc<Reader>, meta: &Meta, blocks: &[IndexEntry], range_d
         let asked = reader.ask(meta, meta.filter.row(key), super::KeyHash::of_row(key), &held.filters);
         asked.is_ok_and(|may| may)
     };
-    let mut tally = Tally::default();
+    let mut observed = ObservedStats::default();
     let mut cells = BlockCursor::new(reader.clone(), Section::Cells, scan.clone());
     while let Some(row) = cells.next().await? {
         let entry = blocks[..blocks.partition_point(|e| e.first_key <= row.key)].last();
         let offset = entry.map_or(0, |e| e.offset);
-        tally.see_cells(&row, entry, &meta.dictionary).map_err(|why| reader.damaged(offset, &why))?;
+        observed.see_cells(&row, entry, &meta.dictionary).map_err(|why| reader.damaged(offset, &why))?;
         if !known(&row.key) {
-            return Err(reader.damaged(meta.footer.filter_index.offset, &format!("the filter does not know the row {:?}", row.key)));
+            return Err(reader.damaged(meta.footer.filter_index.offset, &format!("the filter does not contain the row {:?}", row.key)));
         }
     }
     let mut deletes = BlockCursor::new(reader.clone(), Section::Deletes, scan);
     while let Some(row) = deletes.next().await? {
-        tally.see_deletes(&row).map_err(|why| reader.damaged(0, &why))?;
+        observed.see_deletes(&row).map_err(|why| reader.damaged(0, &why))?;
     }
-    range_deletes.iter().for_each(|d| tally.see_range_delete(d));
-    Ok(tally)
+    range_deletes.iter().for_each(|d| observed.see_range_delete(d));
+    Ok(observed)
 }
 
 #[cfg(test)]

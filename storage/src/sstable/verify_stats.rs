@@ -1,4 +1,4 @@
-//! What was found in an SSTable, to be compared with what it says.
+//! Verification statistics: recomputed from the contents of an SSTable, and compared with its stored metadata.
 
 use super::index::{BlockKind, Bounds, IndexEntry};
 use super::properties::{Dictionary, Properties};
@@ -10,9 +10,9 @@ use common::ids::FamilyId;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Debug;
 
-/// See the module's page.
+/// Statistics accumulated from the contents of an SSTable.
 #[derive(Debug)]
-pub(super) struct Tally {
+pub(super) struct ObservedStats {
     rows: u64,
     puts: u64,
     deletes: u64,
@@ -27,7 +27,7 @@ pub(super) struct Tally {
     range_deletes: Vec<RangeDelete>,
 }
 
-impl Default for Tally {
+impl Default for ObservedStats {
     fn default() -> Self {
         Self {
             rows: 0,
@@ -45,7 +45,7 @@ impl Default for Tally {
     }
 }
 
-impl Tally {
+impl ObservedStats {
     /// Sees the next row; `entry` is the last block that begins at or before it.
     pub(super) fn see_cells(&mut self, row: &RawRow, entry: Option<&IndexEntry>, dictionary: &Dictionary) -> Result<(), String> {
         if self.columns.is_empty() {
@@ -133,7 +133,7 @@ fn within(inner: &Bounds, outer: &Bounds) -> bool {
 
 fn widen(keys: &mut Option<(Bytes, Bytes)>, key: &Bytes) -> Result<(), String> {
     match keys {
-        Some((_, last)) if *last >= *key => return Err(format!("row {key:?} lies behind row {last:?}")),
+        Some((_, last)) if *last >= *key => return Err(format!("row {key:?} is out of order: it follows row {last:?}")),
         Some((_, last)) => *last = key.clone(),
         None => *keys = Some((key.clone(), key.clone())),
     }

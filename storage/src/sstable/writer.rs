@@ -9,7 +9,7 @@ use super::block::WideRun;
 use super::filter::FilterBuilder;
 use super::index::{BlockKind, Bounds, IndexEntry};
 use super::layout::Layout;
-use super::names::{Names, Places};
+use super::names::{Names, ColumnIndexes};
 use super::page::PageHead;
 use super::properties::Properties;
 use super::section::{FullBlock, SectionWriter};
@@ -39,7 +39,7 @@ pub(crate) struct Finished {
     pub(crate) fresh: Option<Arc<Fresh>>,
 }
 
-/// See the module's page.
+/// Writes rows in key order to one SSTable.
 #[derive(Debug)]
 pub(crate) struct Writer {
     name: SstableName,
@@ -47,7 +47,7 @@ pub(crate) struct Writer {
     layout: Arc<Layout>,
     names: Names,
     /// Of the rows that come encoded.
-    places: Places,
+    places: ColumnIndexes,
     stripe: Stripe,
     /// Rows before the stripe.
     ordinal: u64,
@@ -85,7 +85,7 @@ impl Writer {
             name,
             upload: Upload::new(store, names::sstable(&name)),
             names: Names::new(),
-            places: Places::default(),
+            places: ColumnIndexes::default(),
             stripe: Stripe::default(),
             ordinal: 0,
             cells: SectionWriter::new(BlockKind::Cells, layout.block_bytes),

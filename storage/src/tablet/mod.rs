@@ -1,4 +1,10 @@
-//! One tablet: the handle that everyone holds, and what it does.
+//! The [`Tablet`] handle: the public API of one open tablet.
+//!
+//! - `state`: the in-memory state and its locks.
+//! - `write`: the write path.
+//! - `read`: point lookups and scans.
+//! - `maintenance`: flush, compaction and WAL rewrite.
+//! - `lifecycle`: open, replay and close.
 
 mod lifecycle;
 mod maintenance;

@@ -81,7 +81,7 @@ async fn flips_do_not_stay(seed: u64, chance: f64, cache_bytes: u64, disk: bool)
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: crate::tests::cases(6, 24), ..ProptestConfig::default() })]
     #[test]
     fn what_a_store_flipped_once_does_not_stay(seed in any::<u64>(), chance in 0.01..0.6f64, small in any::<bool>(), disk in any::<bool>()) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

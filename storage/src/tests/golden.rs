@@ -2,7 +2,7 @@
 //! version number, a reader for both, and a further golden file.
 
 use crate::format::{
-    CellKind, LogBody, LogName, LogPart, LogRecord, Manifest, Outcome, Remembered, Rows, Slice, SliceKey, SstableName, SstableRef,
+    CellKind, LogBody, LogName, LogPart, LogRecord, Manifest, Outcome, DedupEntry, Rows, Slice, SliceKey, SstableName, SstableRef,
     StagedRef, StoredRow,
 };
 use crate::raw::{RawCell, RawDelete, RawRow};
@@ -76,9 +76,9 @@ fn records() -> Vec<LogRecord> {
     let (timestamp, refused) = (Micros(1_700_000_000_000_000), vec![(1, AsJson(common::Error::invalid("no")))]);
     let record = |first, last, body| LogRecord { tablet: TabletId(9), epoch: Epoch(4), first: Seq(first), last: Seq(last), body };
     let remembered =
-        Remembered { request: [1; 16], first: Seq(11), rows: 2, timestamp, refused: refused.clone(), outcome: Outcome::Written };
-    let modified = Remembered { outcome: Outcome::Modified(row().cells), refused: Vec::new(), rows: 1, ..remembered.clone() };
-    let joined = Remembered { outcome: Outcome::Joined(vec![remembered.clone()]), refused: Vec::new(), ..remembered.clone() };
+        DedupEntry { request: [1; 16], first: Seq(11), rows: 2, timestamp, refused: refused.clone(), outcome: Outcome::Written };
+    let modified = DedupEntry { outcome: Outcome::Modified(row().cells), refused: Vec::new(), rows: 1, ..remembered.clone() };
+    let joined = DedupEntry { outcome: Outcome::Joined(vec![remembered.clone()]), refused: Vec::new(), ..remembered.clone() };
     let conditional = |matched, row| LogBody::Conditional { request: Some([2; 16]), timestamp, matched, row };
     vec![
         record(11, 11, LogBody::Write { request: Some([1; 16]), timestamp, refused, rows: Rows::of(&[row()], timestamp) }),

@@ -1,4 +1,4 @@
-//! Tests of the whole engine, each named after the rule that it keeps.
+//! Tests of the whole engine. Each test is named after the invariant that it checks.
 
 mod aggregates;
 mod cached;
@@ -25,3 +25,13 @@ mod staged_sstables;
 mod wal;
 
 pub(crate) use golden::golden;
+
+/// Chooses a size for the form of the tests that `STELE_TEST_LONG` selects.
+pub(crate) fn sized<T>(short: T, long: T) -> T {
+    if std::env::var("STELE_TEST_LONG").is_ok_and(|value| value == "1") { long } else { short }
+}
+
+/// The number of cases of a property test. `PROPTEST_CASES` overrides both forms.
+pub(crate) fn cases(short: u32, long: u32) -> u32 {
+    std::env::var("PROPTEST_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or_else(|| sized(short, long))
+}

@@ -27,7 +27,7 @@ fn changed(file: &[u8], changes: &[(prop::sample::Index, u8, u8)]) -> Vec<u8> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2000))]
+    #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(256, 2000)))]
 
     #[test]
     fn changed_files_are_an_error_or_a_value(changes in changes()) {

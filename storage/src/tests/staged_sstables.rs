@@ -42,8 +42,8 @@ async fn scrub(world: &World, tablet: &Tablet) -> usize {
 }
 
 async fn until_sstables_are(world: &World, count: usize) {
-    let buried = async { while world.objects("tablets/9/sst").await.len() != count {} };
-    tokio::time::timeout(Duration::from_secs(20), buried).await.unwrap();
+    let deleted = async { while world.objects("tablets/9/sst").await.len() != count {} };
+    tokio::time::timeout(Duration::from_secs(20), deleted).await.unwrap();
 }
 
 #[tokio::test]
@@ -218,7 +218,7 @@ async fn follow(steps: Vec<Step>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(8, 48)))]
 
     #[test]
     fn a_tablet_shows_the_runs_that_were_applied_whatever_comes_between(steps in prop::collection::vec(step(), 1..30)) {

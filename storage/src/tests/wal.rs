@@ -1,4 +1,4 @@
-//! The log under tablets: copies to its end, trims, and takeovers, on disk and in the object store.
+//! WAL rewrites, trimming and tablet takeovers, with the WAL on disk and in the object store.
 
 use super::harness::{World, bytes, delete_row, object_log, set, values, write};
 use common::ErrorKind;
@@ -222,7 +222,7 @@ async fn live(seed: u64, tune: fn(&mut crate::EngineConfig)) {
 
 #[tokio::test]
 async fn copies_trims_and_takeovers_at_random_lose_and_resurrect_nothing() {
-    let rounds = std::env::var("STELE_LOG_ROUNDS").ok().and_then(|n| n.parse().ok()).unwrap_or(10);
+    let rounds = std::env::var("STELE_LOG_ROUNDS").ok().and_then(|n| n.parse().ok()).unwrap_or_else(|| crate::tests::sized(2, 10));
     let from: u64 = std::env::var("STELE_LOG_SEED").ok().and_then(|n| n.parse().ok()).unwrap_or_else(rand::random);
     println!("STELE_LOG_SEED={from}");
     for seed in (0..rounds).map(|i| from.wrapping_add(i)) {

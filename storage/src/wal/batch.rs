@@ -1,4 +1,4 @@
-//! Appends that become durable together, in one group or one object.
+//! Group commit batch: the appends that become durable together, in one group on disk or in one object.
 
 use super::index::{Index, Part};
 use crate::format::LogRecord;
@@ -42,7 +42,7 @@ impl EncodedRecords {
 /// Told the segment, or what went wrong.
 pub(super) type Done = oneshot::Sender<Result<u64>>;
 
-/// See the module's page.
+/// The appends of one group commit.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     pieces: Vec<EncodedRecords>,

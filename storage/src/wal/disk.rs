@@ -1,11 +1,11 @@
-//! The log on a local disk: one writer thread, many appends to one write and one fdatasync.
+//! WAL on a local disk. One writer thread commits many appends with one write and one fdatasync.
 
 use super::batch::{Batch, Done, EncodedRecords};
 use super::group::{GroupHeader, HEADER_BYTES, segment_end, segment_header};
 use super::index::Index;
 use super::live::LiveSegments;
 use super::segments::{create_folder, sync_folder};
-use super::{Durable, KEEP_YOUNGER, Log, LogReader};
+use super::{Durable, MIN_SEGMENT_RETENTION, Log, LogReader};
 use crate::format::{LogName, names};
 use crate::metrics::Metrics;
 use common::store::{DurableLocal, SharedStore};
@@ -30,7 +30,7 @@ pub(crate) struct DiskLogConfig {
     pub(crate) clock: SharedClock,
 }
 
-/// See the module's page.
+/// A WAL whose segments are local files.
 #[derive(Debug)]
 pub(crate) struct DiskLog {
     name: LogName,
@@ -110,7 +110,7 @@ impl Log for DiskLog {
     }
 
     async fn trim(&self, needed: u64) -> Result<()> {
-        let (newest, young) = (self.newest(), self.clock.monotonic().saturating_sub(KEEP_YOUNGER));
+        let (newest, young) = (self.newest(), self.clock.monotonic().saturating_sub(MIN_SEGMENT_RETENTION));
         while let Some(number) = self.shared.segments.trimmable(needed.min(newest), young) {
             fail::fail_point!("log-trim-delete", |_| Err(Error::unavailable("failpoint: log-trim-delete")));
             let path = self.folder.join(names::segment(number));

@@ -1,4 +1,4 @@
-//! The frame of a group commit, and a segment's header.
+//! Framing of a WAL file: the segment header and the header of each group commit.
 //!
 //! ```text
 //! magic     4 bytes  b"STLG"
@@ -12,8 +12,8 @@
 //! records
 //! ```
 //!
-//! One group is one write and one fdatasync, and the next is written only after it: so damage that a
-//! later group follows is damage, and damage that nothing follows is a torn tail.
+//! Each group takes one write and one fdatasync, and the next group is written only afterwards.
+//! A damaged group that is followed by a later group is therefore corruption. Damage at the end of the file is a torn tail.
 
 use super::index::{Index, footer};
 use crate::format::LogName;

@@ -1,4 +1,4 @@
-//! What a segment or a log object holds, by tablet: written at its end, so that recovery reads its own tablets' part only.
+//! WAL segment index: the byte ranges of each tablet's records. It ends a segment or object, so that recovery reads only its own tablets.
 //!
 //! ```text
 //! index     envelope STLX, version 1: log, number, parts (tablet, epoch, runs (gap after the run before, length))

@@ -1,9 +1,10 @@
-//! One segment or object of a log as it is, for people: every checksum verified, nothing cut, nothing presumed about its
-//! neighbours.
+//! WAL inspection: describes one segment or object and verifies all its checksums.
+//!
+//! It truncates nothing and makes no assumption about neighbouring segments.
 
 use super::group::{GroupHeader, HEADER_BYTES, later_group_in, read_segment_header};
 use super::index::{FOOTER_BYTES, Index, find_index};
-use super::object::{ObjectHeader, ObjectKind};
+use super::object_format::{ObjectHeader, ObjectKind};
 use crate::format::{LogName, LogRecord};
 use common::{Error, Result};
 
@@ -118,7 +119,7 @@ fn next(bytes: &[u8], at: usize, segment: &LogSegment, index: &mut Index) -> Res
     };
     let Some(header) = GroupHeader::decode(rest) else { return torn(0, "no group header") };
     if header.number != number {
-        return Err(damaged(at, format!("group {} where group {number} is due", header.number)));
+        return Err(damaged(at, format!("found group {}, expected group {number}", header.number)));
     }
     let end = HEADER_BYTES.saturating_add(header.length as usize);
     let Some(body) = rest.get(HEADER_BYTES..end) else { return torn(rest.len(), "the group is cut short") };
@@ -157,7 +158,7 @@ fn records(body: &[u8], count: Option<u32>, offset: usize, index: &mut Index) ->
 /// Checks that the stored index says what was found.
 fn check_index(stored: &[u8], (log, number): (LogName, u64), at: usize, found: &Index) -> Result<()> {
     let stored = Index::decode(stored, log, number, at as u64).map_err(|e| e.context(format!("at offset {at}")))?;
-    if stored == *found { Ok(()) } else { Err(damaged(at, "the index does not say where the records lie")) }
+    if stored == *found { Ok(()) } else { Err(damaged(at, "the index does not match the positions of the records")) }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The segments or objects that a log in use has, oldest first.
+//! Live segment list: the files or objects of the active WAL, oldest first.
 
 use super::index::Index;
 use parking_lot::Mutex;
@@ -17,7 +17,7 @@ pub(super) struct LiveSegment {
     pub(super) index: Arc<Index>,
 }
 
-/// See the module's page.
+/// The segments of the active WAL, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct LiveSegments {
     /// Held for map operations only.

@@ -1,10 +1,16 @@
-//! The write-ahead log: one a server, shared by its tablets, group-committed.
+//! Write-ahead log (WAL) with group commit. Each server has one, shared by its tablets.
 //!
-//! A log is a sequence of numbered segments without gaps: files of a [`DiskLog`], objects of an [`ObjectLog`]. Appends
-//! are durable in the order they were made. A segment is deleted only from the low end, never the newest, and only once
-//! no tablet's *manifest* needs it. Each ends with an index by tablet, so that recovery reads its own tablets' part only.
+//! A WAL is a gapless sequence of numbered segments: the files of a [`DiskLog`] or the objects of an [`ObjectLog`]. Appends become durable
+//! in order. Segments are deleted oldest first, and only when no tablet's *manifest* needs them. The newest is never deleted.
+//! Each segment ends with an index by tablet, so that recovery reads only the records of its own tablets.
 //!
-//! `index`, `batch`, `live`, `group` → `disk`, `object` → `reader`.
+//! - `disk`, `group`: the WAL on a local disk, and its framing.
+//! - `object`, `object_format`: the WAL in the object store, and its format.
+//! - `batch`: the appends of one group commit.
+//! - `index`: the index of a segment.
+//! - `live`, `segments`: the segments of the active WAL, and the listing of stored WALs.
+//! - `reader`, `scan`: read records back, with and without an index.
+//! - `inspect`: verifies and describes one segment.
 
 mod batch;
 mod disk;
@@ -13,6 +19,7 @@ mod index;
 mod inspect;
 mod live;
 mod object;
+mod object_format;
 mod reader;
 mod scan;
 mod segments;
@@ -34,8 +41,8 @@ use std::fmt;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Request ids are remembered this long, so segments younger than this stay.
-const KEEP_YOUNGER: Duration = Duration::from_secs(60);
+/// Younger segments are not deleted, because request ids are deduplicated for this long.
+const MIN_SEGMENT_RETENTION: Duration = Duration::from_secs(60);
 
 /// Resolves to the segment that holds the records, once they are durable.
 pub(crate) type Durable = oneshot::Receiver<Result<u64>>;

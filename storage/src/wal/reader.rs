@@ -1,10 +1,10 @@
-//! Reading a log back: one reader for all tablets that need it, each of which gets its own records as a stream.
+//! WAL reader: one reader serves all tablets that need a WAL, and gives each a stream of its own records.
 //!
-//! Files of a [`super::DiskLog`] and objects of an [`super::ObjectLog`] have the same names, the same index at their end, and are read
-//! through the same interface. Only the newest file may lack its end: it is then scanned, and a torn tail is cut.
+//! Files of a [`super::DiskLog`] and objects of an [`super::ObjectLog`] share their naming, trailing index and read interface.
+//! Only the newest file may lack its index. That file is scanned, and a torn tail is discarded.
 
 use super::index::{Index, Part, find_index};
-use super::object::{ObjectHeader, ObjectKind};
+use super::object_format::{ObjectHeader, ObjectKind};
 use super::scan::{damaged, scan};
 use super::segments::numbers;
 use crate::format::{LogName, LogRecord, names};
@@ -38,7 +38,7 @@ const MAX_CHUNK_REQUESTS: usize = 256;
 /// Records with the segments that hold them, in the order they were appended.
 pub(crate) type RecordStream = BoxStream<'static, Result<(u64, LogRecord)>>;
 
-/// See the module's page.
+/// A reader of one WAL, shared by the tablets that replay it.
 #[derive(Debug)]
 pub(crate) struct LogReader {
     store: SharedStore,

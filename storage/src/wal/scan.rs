@@ -1,4 +1,4 @@
-//! A segment without an end: its groups are read one after the other, until the first that is not whole.
+//! Sequential scan of a WAL segment that has no index: reads groups in order, up to the first incomplete one.
 
 use super::group::{GroupHeader, HEADER_BYTES, check_segment_header, later_group_in};
 use super::index::Index;
@@ -53,7 +53,7 @@ async fn group(file: &mut Window<'_>, at: u64, number: u64, index: &mut Index) -
         return file.torn(at, at, number, "no group header").await;
     };
     if header.number != number {
-        return Err(damaged(file.path, at, &format!("group {} where group {number} is due", header.number)));
+        return Err(damaged(file.path, at, &format!("found group {}, expected group {number}", header.number)));
     }
     let (body_at, length) = (at + HEADER_BYTES as u64, u64::from(header.length));
     if body_at + length > file.size {

@@ -1,4 +1,4 @@
-//! The folders of a server's logs, and which segments lie there.
+//! WAL directories: creates, lists and removes a server's WALs, and lists their segments.
 
 use crate::format::{LogName, names};
 use common::ids::Incarnation;

@@ -2,12 +2,12 @@
 
 use foldhash::HashMap;
 
-/// Places among recent numbers for each that is known, and how many there are at least.
-const SPREAD: usize = 4;
-const LEAST_PLACES: usize = 1 << 10;
-/// Places of a grid at most, and for each row so far: to clear it must not take longer than to hash these.
-const GRID: usize = 1 << 20;
-const GRID_A_ROW: usize = 4;
+/// Slots in the cache of recent integers for each assigned id, and the minimum number of slots.
+const SLOTS_PER_ID: usize = 4;
+const MIN_SLOTS: usize = 1 << 10;
+/// Maximum slots of the grid, in total and per row seen. Clearing the grid must not cost more than hashing those rows.
+const MAX_GRID_SLOTS: usize = 1 << 20;
+const MAX_GRID_SLOTS_PER_ROW: usize = 4;
 /// Entries up to which a map grows eightfold.
 const QUICK_GROWTH: usize = 1 << 12;
 /// In a place of the grid that no row has asked for yet.
@@ -45,8 +45,8 @@ impl Ids {
     fn miss(&mut self, number: i64) -> u32 {
         let id = find(&mut self.all, &mut self.numbers, number);
         if self.recent.is_empty() {
-            self.recent.resize(LEAST_PLACES, 0);
-        } else if self.recent.len() < self.numbers.len() * SPREAD {
+            self.recent.resize(MIN_SLOTS, 0);
+        } else if self.recent.len() < self.numbers.len() * SLOTS_PER_ID {
             self.recent.extend_from_within(..);
         }
         let place = place(number, &self.recent);
@@ -99,7 +99,7 @@ impl Pairs {
             self.stride = seconds + seconds / 4;
             self.grid.clear();
         }
-        let fits = firsts * self.stride <= GRID.min(self.rows * GRID_A_ROW);
+        let fits = firsts * self.stride <= MAX_GRID_SLOTS.min(self.rows * MAX_GRID_SLOTS_PER_ROW);
         if fits {
             self.grid.resize(firsts * self.stride, UNKNOWN);
         }

@@ -82,7 +82,7 @@ impl Key {
     }
 }
 
-/// See the module's page.
+/// Maps rows to group ids.
 #[derive(Debug)]
 pub(super) struct Keys {
     keys: Vec<Key>,

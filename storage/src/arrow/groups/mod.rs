@@ -1,7 +1,12 @@
-//! A scan that gives partial aggregates: rows are grouped as their blocks hold them, texts by the codes of their dictionaries, and the times
-//! of an SSTable that lies within one grain are not even decoded.
+//! Aggregate pushdown: a scan that returns partial aggregates instead of rows.
 //!
-//! Parts, one way: `values`, `ids` → `keys` → `table` → this one.
+//! Rows are grouped in their block representation, and strings by their dictionary codes. Event times are not decoded if the whole
+//! SSTable falls into one time bucket.
+//!
+//! - `values`: a row range of one input column.
+//! - `ids`: assigns dense ids to integers and to pairs of ids.
+//! - `keys`: maps each row to its group.
+//! - `table`: the groups and their accumulators.
 
 mod ids;
 mod keys;
@@ -12,7 +17,7 @@ use super::block::BlockState;
 use super::builder::BatchBuilder;
 use super::page::{Form, Rows};
 use super::plan::Plan;
-use super::runs::{At, Run, RunMerge};
+use super::runs::{CurrentBlock, Run, RunMerge};
 use crate::metrics::Metrics;
 use crate::raw::RawRow;
 use crate::read::Sources;
@@ -34,14 +39,14 @@ const GROUP_BYTES: usize = 32 << 20;
 const LEADING_VALUES: usize = 2048;
 /// A run, or a row that is judged by itself, is as much work as so many rows of a block.
 const RUN_WORK: usize = 64;
-/// Work after which others get their turn: about a millisecond.
-const TURN: usize = 1 << 16;
-/// Turns after which groups go out however few they are: a reader that hears nothing takes the server for stuck.
-const TURNS: usize = 256;
-/// Blocks whose rows wait to be grouped, at most.
-const BLOCKS: usize = 16;
-/// Rows that were judged by themselves and wait, and their bytes, at most.
-const BUILT: (usize, usize) = (4096, 4 << 20);
+/// Units of work after which the scan yields to other tasks: about a millisecond.
+const YIELD_WORK: usize = 1 << 16;
+/// Yields after which the groups are emitted, however few. A client that receives nothing assumes that the server is stuck.
+const MAX_YIELDS_PER_BATCH: usize = 256;
+/// Maximum blocks whose rows wait to be grouped.
+const MAX_PENDING_BLOCKS: usize = 16;
+/// Maximum rows and bytes that wait to be grouped after row-by-row MVCC resolution.
+const MAX_RESOLVED: (usize, usize) = (4096, 4 << 20);
 
 struct State<R, G> {
     plan: Plan,
@@ -49,7 +54,7 @@ struct State<R, G> {
     merge: RunMerge<R>,
     groups: Groups,
     /// Blocks with the rows that were taken of them: where sources interleave, those come a few at a time.
-    taken: Vec<(At<R>, BooleanBufferBuilder)>,
+    taken: Vec<(CurrentBlock<R>, BooleanBufferBuilder)>,
     built: BatchBuilder,
     metrics: Arc<Metrics>,
     /// Held as long as the stream.
@@ -97,9 +102,9 @@ fn no_groups(plan: &Plan, grouping: &Grouping) -> Groups {
 impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State<R, G> {
     /// Reads until it is time for the groups to go out; whether there may be more.
     async fn read(&mut self) -> Result<bool> {
-        for _ in 0..TURNS {
+        for _ in 0..MAX_YIELDS_PER_BATCH {
             let mut work = 0;
-            while work < TURN {
+            while work < YIELD_WORK {
                 work += RUN_WORK;
                 match self.merge.next().await? {
                     None => return Ok(false),
@@ -133,9 +138,9 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
     }
 
     fn take_row(&mut self, row: RawRow) -> Result<()> {
-        let Some(row) = self.plan.judge(row)? else { return Ok(()) };
+        let Some(row) = self.plan.resolve_row(row)? else { return Ok(()) };
         self.built.push(&row)?;
-        if self.built.rows() >= BUILT.0 || self.built.bytes() >= BUILT.1 { self.group_built() } else { Ok(()) }
+        if self.built.rows() >= MAX_RESOLVED.0 || self.built.bytes() >= MAX_RESOLVED.1 { self.group_built() } else { Ok(()) }
     }
 
     async fn take_run(&mut self, rows: Range<usize>) -> Result<()> {
@@ -152,7 +157,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
         if is_last {
             self.group_block(place).await?;
         }
-        if self.taken.len() > BLOCKS { self.group_block(0).await } else { Ok(()) }
+        if self.taken.len() > MAX_PENDING_BLOCKS { self.group_block(0).await } else { Ok(()) }
     }
 
     fn group_built(&mut self) -> Result<()> {
@@ -165,7 +170,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
 
     /// Groups those rows that pass of the block at this place among the taken ones.
     async fn group_block(&mut self, place: usize) -> Result<()> {
-        let (At { state, wide }, mut taken) = self.taken.remove(place);
+        let (CurrentBlock { state, wide }, mut taken) = self.taken.remove(place);
         let taken = taken.finish();
         let passing = state.passing.as_ref().map(|passing| &passing.slice(0, taken.len()) & &taken);
         let Some(rows) = Rows::marked(&passing.unwrap_or(taken)) else { return Ok(()) };

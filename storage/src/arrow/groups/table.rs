@@ -12,18 +12,18 @@ use std::sync::Arc;
 /// Bytes of the texts of a batch at most, unless one group has more.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// See the module's page.
+/// The groups that a scan has found, with their accumulators.
 #[derive(Debug)]
 pub(super) struct Groups {
     pub(super) keys: Keys,
-    measures: Vec<Measured>,
+    measures: Vec<Accumulator>,
     /// By group.
     rows: Vec<i64>,
 }
 
-/// One measure of all groups.
+/// The state of one aggregate for all groups.
 #[derive(Debug)]
-struct Measured {
+struct Accumulator {
     function: Function,
     /// Among [`Grouping::columns`].
     column: usize,
@@ -37,7 +37,7 @@ impl Groups {
         let columns = grouping.columns();
         let measured = |Measure { function, column }: &Measure| {
             let column = columns.iter().position(|name| name == column).expect("a grouping reads what it measures");
-            Measured { function: *function, column, numbers: Vec::new() }
+            Accumulator { function: *function, column, numbers: Vec::new() }
         };
         Self {
             keys: Keys::new(grouping.keys.iter().map(|key| key.grain), first),
@@ -82,7 +82,7 @@ impl Groups {
     }
 }
 
-impl Measured {
+impl Accumulator {
     /// Adds the values of rows of these groups, of which there are `all`.
     fn add(&mut self, values: &Values, groups: &[u32], all: usize) {
         let start = match self.function {

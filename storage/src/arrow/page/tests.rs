@@ -64,6 +64,7 @@ fn pages() -> impl Strategy<Value = (ColumnPage, Vec<Range<usize>>)> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(64, 256)))]
     #[test]
     fn whole_pages_become_what_their_cells_become((page, ranges) in pages()) {
         for ty in ValueType::ALL {

@@ -111,7 +111,7 @@ fn any_between(sources: &[RawRow], from: Seq, to: Seq) -> bool {
     sources.iter().any(|r| r.cells.iter().any(|c| inside(c.seq)) || r.deletes.iter().any(|d| inside(d.seq)))
 }
 
-fn merge(sources: &mut Vec<RawRow>, chosen: &[bool], table: &Table, points: &Points) {
+fn merge(sources: &mut Vec<RawRow>, chosen: &[bool], table: &Table, points: &SnapshotList) {
     let (mut merged, mut others) = (Vec::new(), Vec::new());
     for (i, source) in sources.drain(..).enumerate() {
         if chosen.get(i).copied().unwrap_or(false) { merged.push(source) } else { others.push(source) }
@@ -135,7 +135,7 @@ fn images(sources: &[RawRow], view: &View, at: &[Seq]) -> Vec<Option<Row>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1500, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: crate::tests::cases(256, 1500), failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
     fn merges_of_any_part_change_no_read_at_a_point_or_above_the_floor(
         history in prop::collection::vec((change(), 0usize..5), 1..40),
@@ -144,7 +144,7 @@ proptest! {
         let (table, mut sources) = (table(), sources(&history, 5));
         let view = View::whole(crate::read::rules(&table), NOW);
         let original = sources.clone();
-        let mut points = Points::default();
+        let mut points = SnapshotList::default();
         for (chosen, floor, pins) in merges {
             points = points.advance(Seq(floor.min(history.len() as u64)), pins.into_iter().map(Seq));
             merge(&mut sources, &chosen, &table, &points);
@@ -166,37 +166,37 @@ fn at_the_bottom_deletes_go_with_all_that_they_hide_and_with_nothing_less() {
     let table = table();
     let set = |at| (Change::Set(family(0), 0, Micros(at)), 0);
     let history = vec![set(1), set(2), (Change::Delete(Delete::Row), 0)];
-    let kept = |points: Points| {
+    let kept = |points: SnapshotList| {
         let mut sources = sources(&history, 1);
         merge(&mut sources, &[true], &table, &points);
         (sources[0].cells.len(), sources[0].deletes.len())
     };
-    assert_eq!(kept(Points::new(vec![], Seq(3))), (0, 0));
-    assert_eq!(kept(Points::new(vec![Seq(2)], Seq(3))), (2, 1), "the reader at 2 still sees what the delete hides from others");
-    assert_eq!(kept(Points::new(vec![], Seq(2))), (2, 1));
-    assert_eq!(kept(Points::new(vec![Seq(1)], Seq(3))), (1, 1), "between the points nobody sees the second");
+    assert_eq!(kept(SnapshotList::new(vec![], Seq(3))), (0, 0));
+    assert_eq!(kept(SnapshotList::new(vec![Seq(2)], Seq(3))), (2, 1), "the reader at 2 still sees what the delete hides from others");
+    assert_eq!(kept(SnapshotList::new(vec![], Seq(2))), (2, 1));
+    assert_eq!(kept(SnapshotList::new(vec![Seq(1)], Seq(3))), (1, 1), "between the points nobody sees the second");
 }
 
 #[test]
 fn parts_of_an_aggregate_become_one_where_no_reader_can_tell() {
     let table = table();
     let sum = |source| (Change::Combine(family(0), 0, Micros(1), CellKind::Sum), source);
-    let kept = |history: &History, points: Points| {
+    let kept = |history: &History, points: SnapshotList| {
         let mut sources = sources(history, 2);
         merge(&mut sources, &[true, false], &table, &points);
         let parts = sources.pop().unwrap().cells;
         parts.iter().map(|c| (c.seq.0, c.kind, i64::from_be_bytes(c.value.as_ref().try_into().unwrap()))).collect::<Vec<_>>()
     };
     let three = vec![sum(0), sum(0), sum(0)];
-    assert_eq!(kept(&three, Points::new(vec![], Seq(3))), [(3, CellKind::Value, 2 + 4 + 8)]);
-    assert_eq!(kept(&three, Points::new(vec![Seq(1)], Seq(3))), [(3, CellKind::Sum, 4 + 8), (1, CellKind::Value, 2)]);
-    assert_eq!(kept(&three, Points::new(vec![], Seq(2))), [(3, CellKind::Sum, 8), (2, CellKind::Value, 2 + 4)], "above the floor all stay");
+    assert_eq!(kept(&three, SnapshotList::new(vec![], Seq(3))), [(3, CellKind::Value, 2 + 4 + 8)]);
+    assert_eq!(kept(&three, SnapshotList::new(vec![Seq(1)], Seq(3))), [(3, CellKind::Sum, 4 + 8), (1, CellKind::Value, 2)]);
+    assert_eq!(kept(&three, SnapshotList::new(vec![], Seq(2))), [(3, CellKind::Sum, 8), (2, CellKind::Value, 2 + 4)], "above the floor all stay");
     let over_value = vec![(Change::Set(family(0), 0, Micros(1)), 0), sum(0), sum(0)];
-    assert_eq!(kept(&over_value, Points::new(vec![], Seq(3))), [(3, CellKind::Value, 2 + 4 + 8)]);
+    assert_eq!(kept(&over_value, SnapshotList::new(vec![], Seq(3))), [(3, CellKind::Value, 2 + 4 + 8)]);
     let other_below = vec![sum(1), sum(0), sum(0)];
-    assert_eq!(kept(&other_below, Points::new(vec![], Seq(3))), [(3, CellKind::Sum, 4 + 8)]);
+    assert_eq!(kept(&other_below, SnapshotList::new(vec![], Seq(3))), [(3, CellKind::Sum, 4 + 8)]);
     let other_between = vec![sum(0), (Change::Delete(Delete::Row), 1), sum(0)];
-    assert_eq!(kept(&other_between, Points::new(vec![], Seq(3))), [(3, CellKind::Sum, 8), (1, CellKind::Value, 2)]);
+    assert_eq!(kept(&other_between, SnapshotList::new(vec![], Seq(3))), [(3, CellKind::Sum, 8), (1, CellKind::Value, 2)]);
     let mixed = vec![sum(0), (Change::Combine(family(0), 0, Micros(1), CellKind::Min), 0), sum(1)];
-    assert_eq!(kept(&mixed, Points::new(vec![], Seq(3))), [(2, CellKind::Value, 2)]);
+    assert_eq!(kept(&mixed, SnapshotList::new(vec![], Seq(3))), [(2, CellKind::Value, 2)]);
 }

@@ -1,6 +1,6 @@
-//! Joining slices as they age: hours into days, and the oldest days into months where there are too many.
+//! Time-slice coalescing: merges hourly slices into days as they age, and the oldest days into months if a tablet has too many slices.
 
-use super::{Groups, MAX_INPUTS, Merging, Situation, Trigger, into_one};
+use super::{Groups, MAX_INPUTS, MergePlan, PickerInput, Trigger, into_one};
 use crate::format::{Slice, SliceKey, SstableRef};
 use crate::slice::hours_from;
 use common::time::Micros;
@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 /// Slices of a tablet above which its oldest days are joined into months: each is an object to know, and to open.
 pub(crate) const MAX_SLICES: usize = 1000;
 
-/// What has joined takes the rest of its slice along if that is at most this many times as large.
-const REST: u64 = 4;
+/// A coalescing merge includes the rest of the target slice if that is at most this many times as large.
+const MAX_ABSORB_RATIO: u64 = 4;
 
 /// Times before this belong to months already.
 pub(crate) fn months_until<'a>(slices: impl IntoIterator<Item = &'a SliceKey>) -> Micros {
@@ -21,11 +21,11 @@ pub(crate) fn months_until<'a>(slices: impl IntoIterator<Item = &'a SliceKey>) -
     slices.into_iter().filter_map(month).max().unwrap_or(Micros::MIN)
 }
 
-pub(super) fn join(groups: &Groups<'_>, at: &Situation<'_>) -> Option<Merging> {
+pub(super) fn join(groups: &Groups<'_>, at: &PickerInput<'_>) -> Option<MergePlan> {
     hours_of_old_days(groups, at).or_else(|| oldest_month(groups, at))
 }
 
-fn hours_of_old_days(groups: &Groups<'_>, at: &Situation<'_>) -> Option<Merging> {
+fn hours_of_old_days(groups: &Groups<'_>, at: &PickerInput<'_>) -> Option<MergePlan> {
     let from = hours_from(at.now);
     let day = |key: &SliceKey| match key.slice {
         Some(hour @ Slice::Hour(_)) => Some(Slice::day(hour.times().start)).filter(|day| *day < from),
@@ -34,7 +34,7 @@ fn hours_of_old_days(groups: &Groups<'_>, at: &Situation<'_>) -> Option<Merging>
     wider(groups, at, day).next()
 }
 
-fn oldest_month(groups: &Groups<'_>, at: &Situation<'_>) -> Option<Merging> {
+fn oldest_month(groups: &Groups<'_>, at: &PickerInput<'_>) -> Option<MergePlan> {
     let from = hours_from(at.now).times().start;
     let slices = groups.keys().filter(|key| key.slice.is_some()).count();
     let month = |key: &SliceKey| match key.slice {
@@ -47,9 +47,9 @@ fn oldest_month(groups: &Groups<'_>, at: &Situation<'_>) -> Option<Merging> {
 /// Merges of all slices that `wide` gives one and the same wider slice, oldest first.
 fn wider<'g>(
     groups: &'g Groups<'_>,
-    at: &'g Situation<'_>,
+    at: &'g PickerInput<'_>,
     wide: impl Fn(&SliceKey) -> Option<Slice>,
-) -> impl Iterator<Item = Merging> + 'g {
+) -> impl Iterator<Item = MergePlan> + 'g {
     let mut joined: BTreeMap<SliceKey, Vec<SliceKey>> = BTreeMap::new();
     for key in groups.keys() {
         if let Some(slice) = wide(key) {
@@ -62,7 +62,7 @@ fn wider<'g>(
     oldest.into_iter().filter(free).map(move |(into, from)| {
         let mut inputs: Vec<&SstableRef> = from.iter().filter_map(|key| groups.get(key)).flatten().copied().take(MAX_INPUTS).collect();
         let (bytes, rest) = (size(&inputs), groups.get(&into).map_or(&[][..], Vec::as_slice));
-        if size(rest) <= bytes.saturating_mul(REST) && rest.len() + inputs.len() <= MAX_INPUTS {
+        if size(rest) <= bytes.saturating_mul(MAX_ABSORB_RATIO) && rest.len() + inputs.len() <= MAX_INPUTS {
             inputs.extend(rest);
         }
         into_one(&inputs, Trigger::Join)

@@ -1,7 +1,7 @@
 //! Leveled: level 0 takes flushes; below it each level is a run of disjoint SSTables, `fanout` times as large as the
 //! one above. The sizes follow the data: the last level takes nearly all of it, so little of it is dead.
 
-use super::{Choice, Merging, Trigger, names};
+use super::{Choice, MergePlan, Trigger, names};
 use crate::format::SstableRef;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -74,7 +74,7 @@ impl Leveled {
             return Choice::Move(names(upper), level);
         }
         let inputs: Vec<_> = upper.iter().copied().chain(met).collect();
-        Choice::Merge(Merging { inputs: names(&inputs), level, file_bytes: self.file_bytes, trigger: Trigger::Size })
+        Choice::Merge(MergePlan { inputs: names(&inputs), level, file_bytes: self.file_bytes, trigger: Trigger::Size })
     }
 }
 
@@ -158,7 +158,7 @@ mod tests {
         let files = [at(1, 0, 5, ("a", "f")), at(2, 0, 5, ("c", "h")), at(3, 1, 10, ("a", "b")), at(4, 1, 9, ("i", "k"))];
         let choice = choose(&files);
         assert_eq!(numbers(&choice), [1, 2, 3]);
-        assert!(matches!(choice, Choice::Merge(Merging { level: 1, file_bytes: 10, .. })));
+        assert!(matches!(choice, Choice::Merge(MergePlan { level: 1, file_bytes: 10, .. })));
         assert_eq!(choose(&files[1..]), Choice::Nothing);
     }
 

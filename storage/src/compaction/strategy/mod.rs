@@ -1,8 +1,15 @@
-//! Which SSTables to merge, drop or move: pure functions of what the manifest says, the settings and the time.
+//! Compaction picker: pure functions from the manifest, the settings and the time to the SSTables to merge, drop or move.
 //!
-//! SSTables are grouped by [`SliceKey`]; what is common to all strategies (dropping what has expired, joining hours
-//! into days and days into months, rewriting what is mostly dead) is chosen here, the rest within each group by the
-//! table's strategy. A group with a compaction under way is left alone.
+//! SSTables are grouped by [`SliceKey`]. A group with a running compaction is skipped. Two rules apply to all tables:
+//!
+//! - `obsolete`: drops expired SSTables and rewrites those that are mostly obsolete.
+//! - `coalesce`: merges hours into days and days into months.
+//!
+//! The table's strategy picks the remaining compactions within each group:
+//!
+//! - `leveled`: leveled compaction.
+//! - `size_tiered`: size-tiered compaction.
+//! - `windowed`: time-window compaction.
 
 mod coalesce;
 mod leveled;
@@ -52,12 +59,12 @@ pub(crate) enum Choice {
     /// Put these on another level as they are.
     Move(Vec<SstableName>, u32),
     /// Merge.
-    Merge(Merging),
+    Merge(MergePlan),
 }
 
-/// A merge.
+/// A merge that the picker chose.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Merging {
+pub(crate) struct MergePlan {
     pub(crate) inputs: Vec<SstableName>,
     /// Where the outputs go.
     pub(crate) level: u32,
@@ -66,9 +73,9 @@ pub(crate) struct Merging {
     pub(crate) trigger: Trigger,
 }
 
-/// What is chosen from.
+/// The state from which a compaction is picked.
 #[derive(Clone, Debug)]
-pub(crate) struct Situation<'a> {
+pub(crate) struct PickerInput<'a> {
     pub(crate) files: &'a [&'a SstableRef],
     /// Groups with a compaction under way.
     pub(crate) busy: &'a HashSet<SliceKey>,
@@ -108,7 +115,7 @@ impl Strategy {
     }
 
     /// The next thing to do.
-    pub(crate) fn choose(&self, at: &Situation<'_>) -> Choice {
+    pub(crate) fn choose(&self, at: &PickerInput<'_>) -> Choice {
         let expired = obsolete::expired(self, at);
         if !expired.is_empty() {
             return Choice::Drop(expired);
@@ -122,13 +129,13 @@ impl Strategy {
         match rest {
             // Its outputs need not fit between the others of a level.
             Some(merging) if self.kind == CompactionKind::Leveled && merging.trigger == Trigger::Tombstones => {
-                Choice::Merge(Merging { level: 0, ..merging })
+                Choice::Merge(MergePlan { level: 0, ..merging })
             }
             rest => rest.map_or(Choice::Nothing, Choice::Merge),
         }
     }
 
-    fn within(&self, key: SliceKey, files: &[&SstableRef], at: &Situation<'_>) -> Choice {
+    fn within(&self, key: SliceKey, files: &[&SstableRef], at: &PickerInput<'_>) -> Choice {
         match self.kind {
             CompactionKind::SizeTiered => self.size_tiered.choose(files),
             CompactionKind::Leveled => self.leveled.choose(files),
@@ -137,20 +144,20 @@ impl Strategy {
     }
 
     /// Merges all of `inputs`.
-    pub(crate) fn full(&self, inputs: &[&SstableRef]) -> Merging {
+    pub(crate) fn full(&self, inputs: &[&SstableRef]) -> MergePlan {
         let bytes = inputs.iter().map(|f| f.size).sum();
         let highest = inputs.iter().map(|f| f.level).max().unwrap_or(0);
         let (level, file_bytes) = match self.kind {
             CompactionKind::Leveled => (self.leveled.depth(bytes).max(highest).max(1), self.leveled.file_bytes),
             _ => (highest + 1, u64::MAX),
         };
-        Merging { inputs: names(inputs), level, file_bytes, trigger: Trigger::Full }
+        MergePlan { inputs: names(inputs), level, file_bytes, trigger: Trigger::Full }
     }
 }
 
 type Groups<'a> = BTreeMap<SliceKey, Vec<&'a SstableRef>>;
 
-fn groups<'a>(at: &Situation<'a>) -> Groups<'a> {
+fn groups<'a>(at: &PickerInput<'a>) -> Groups<'a> {
     let mut groups = Groups::new();
     for file in at.files {
         groups.entry(file.slice).or_default().push(file);
@@ -163,7 +170,7 @@ fn names(files: &[&SstableRef]) -> Vec<SstableName> {
 }
 
 /// One SSTable of everything: what strategies without levels make.
-fn into_one(files: &[&SstableRef], trigger: Trigger) -> Merging {
+fn into_one(files: &[&SstableRef], trigger: Trigger) -> MergePlan {
     let level = files.iter().map(|f| f.level).max().unwrap_or(0) + 1;
-    Merging { inputs: names(files), level, file_bytes: u64::MAX, trigger }
+    MergePlan { inputs: names(files), level, file_bytes: u64::MAX, trigger }
 }

@@ -1,6 +1,6 @@
-//! SSTables of which all, or much, is dead.
+//! Obsolete-data compaction: picks SSTables whose data is entirely or largely expired or deleted.
 
-use super::{MAX_INPUTS, Merging, Situation, Strategy, Trigger, into_one};
+use super::{MAX_INPUTS, MergePlan, PickerInput, Strategy, Trigger, into_one};
 use crate::format::{SstableName, SstableRef};
 use common::ids::FamilyId;
 use common::time::Micros;
@@ -31,13 +31,13 @@ fn ranges_meet(a: &SstableRef, b: &SstableRef) -> bool {
 }
 
 /// What lies below the deletes of `file`.
-fn below<'a>(file: &SstableRef, at: &Situation<'a>) -> Vec<&'a SstableRef> {
+fn below<'a>(file: &SstableRef, at: &PickerInput<'a>) -> Vec<&'a SstableRef> {
     let Some((_, highest)) = file.delete_seqs else { return Vec::new() };
     at.files.iter().filter(|f| f.name != file.name && f.seqs.0 <= highest && keys_meet(f, file)).copied().collect()
 }
 
 /// SSTables without anything that a reader can see or that hides something, to be dropped whole.
-pub(super) fn expired(strategy: &Strategy, at: &Situation<'_>) -> Vec<SstableName> {
+pub(super) fn expired(strategy: &Strategy, at: &PickerInput<'_>) -> Vec<SstableName> {
     let gone = |f: &&&SstableRef| !at.busy.contains(&f.slice) && has_expired(strategy, f, at.removal) && below(f, at).is_empty();
     at.files.iter().filter(gone).map(|f| f.name).collect()
 }
@@ -62,7 +62,7 @@ impl Strategy {
 }
 
 /// Deletes with all that they may hide: then they and it go.
-pub(super) fn tombstones(at: &Situation<'_>) -> Option<Merging> {
+pub(super) fn tombstones(at: &PickerInput<'_>) -> Option<MergePlan> {
     at.files.iter().filter(|f| f.deletes >= MIN_DELETES).find_map(|file| {
         // A delete above the floor would only be written again.
         file.delete_seqs.filter(|(_, highest)| *highest <= at.floor)?;
@@ -76,9 +76,9 @@ pub(super) fn tombstones(at: &Situation<'_>) -> Option<Merging> {
 }
 
 /// An SSTable of which about half is too old, or with cells of a dropped family.
-pub(super) fn aged(strategy: &Strategy, at: &Situation<'_>) -> Option<Merging> {
+pub(super) fn aged(strategy: &Strategy, at: &PickerInput<'_>) -> Option<MergePlan> {
     let file = at.files.iter().find(|f| !at.busy.contains(&f.slice) && f.seqs.1 <= at.floor && is_aged(strategy, f, at.removal))?;
-    Some(Merging { level: file.level, ..into_one(&[file], Trigger::Age) })
+    Some(MergePlan { level: file.level, ..into_one(&[file], Trigger::Age) })
 }
 
 fn is_aged(strategy: &Strategy, file: &SstableRef, now: Micros) -> bool {

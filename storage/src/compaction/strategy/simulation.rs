@@ -1,6 +1,6 @@
 //! The strategies on SSTables that are lists of keys: what do they write, and how many SSTables does a read meet?
 
-use super::{Choice, Leveled, Situation, Strategy};
+use super::{Choice, Leveled, PickerInput, Strategy};
 use crate::format::{SliceKey, SstableName, SstableRef};
 use bytes::Bytes;
 use common::ids::{Epoch, FamilyId, Seq, TabletId};
@@ -102,7 +102,7 @@ impl Simulation {
         let files: Vec<_> = self.files.values().map(|(f, _)| f).collect();
         let busy = HashSet::new();
         let now = Micros(0);
-        let choice = self.strategy.choose(&Situation { files: &files, busy: &busy, floor: Seq::MAX, removal: now, now });
+        let choice = self.strategy.choose(&PickerInput { files: &files, busy: &busy, floor: Seq::MAX, removal: now, now });
         match choice {
             Choice::Nothing => return false,
             Choice::Drop(_) => panic!("nothing expires"),

@@ -9,12 +9,12 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Columns above which they are looked for in a map.
-const FEW: usize = 16;
-/// Columns above which a batch does not begin with those of the one before.
-const MOST: usize = 256;
-/// How far ahead of the expected column is looked: rows of one table mostly repeat their columns, and leave some out.
-const AHEAD: usize = 4;
+/// Above this many columns, lookups use a map.
+const MAX_LINEAR_SEARCH_COLUMNS: usize = 16;
+/// Above this many columns, a batch does not start from the previous batch's column list.
+const MAX_REUSED_COLUMNS: usize = 256;
+/// Columns searched after the expected one. Rows of a table mostly repeat the same columns and omit a few.
+const LOOKAHEAD_COLUMNS: usize = 4;
 
 /// Family and stored qualifier of each, in the order of their first cells.
 #[derive(Debug, Default)]
@@ -84,7 +84,7 @@ impl Shapes {
     /// Notes the columns of a batch, of which it has used so many.
     pub(super) fn note(&self, columns: &Arc<Columns>, used: usize) {
         // What most rows do not have should not be listed for each batch.
-        let next = if columns.len() <= MOST && used * 2 >= columns.len() { columns.clone() } else { Arc::default() };
+        let next = if columns.len() <= MAX_REUSED_COLUMNS && used * 2 >= columns.len() { columns.clone() } else { Arc::default() };
         *self.last.lock() = next;
     }
 
@@ -135,7 +135,7 @@ impl Numbering {
 
     /// The number of a column, a new one if it has none.
     pub(super) fn of(&mut self, family: FamilyId, qualifier: &[u8]) -> usize {
-        let ahead = self.next..(self.next + AHEAD).min(self.list.len());
+        let ahead = self.next..(self.next + LOOKAHEAD_COLUMNS).min(self.list.len());
         let n = match ahead.into_iter().find(|n| self.is(*n, family, qualifier)) {
             Some(n) => n,
             None => self.find(family, qualifier).unwrap_or_else(|| self.add(family, qualifier)),
@@ -151,7 +151,7 @@ impl Numbering {
     }
 
     fn find(&mut self, family: FamilyId, qualifier: &[u8]) -> Option<usize> {
-        if self.list.len() <= FEW {
+        if self.list.len() <= MAX_LINEAR_SEARCH_COLUMNS {
             return (0..self.list.len()).find(|n| self.is(*n, family, qualifier));
         }
         if self.known.is_empty() {

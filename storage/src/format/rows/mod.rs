@@ -1,4 +1,6 @@
-//! Rows of a log record as one buffer: made before the log, written there as it is, and what the memtable then holds.
+//! Write batch encoding: the rows of a WAL record in one buffer.
+//!
+//! The buffer is built before the append and written to the WAL unchanged. The memtable then references the same buffer.
 //!
 //! ```text
 //! columns   each: family, length, qualifier
@@ -11,7 +13,11 @@
 //!                        kind (u8), timestamp − the row's (i); length, value
 //! ```
 //!
-//! Integers are varints, those marked (i) signed ones. A row says nothing about the ones before it.
+//! Integers are varints; those marked (i) are signed. The encoding of a row does not depend on earlier rows.
+//!
+//! - `columns`: the column list of a batch.
+//! - `row`: decodes one row.
+//! - `write`: encodes a batch.
 
 mod columns;
 mod row;
@@ -19,7 +25,7 @@ mod write;
 
 pub(crate) use columns::{Columns, Shapes};
 pub use row::{CellRef, RowRef};
-pub use write::Draft;
+pub use write::RowsBuilder;
 
 use super::row::StoredRow;
 use crate::codec::{Damaged, Result, Walk};
@@ -31,13 +37,13 @@ use serde::ser::SerializeTuple;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::sync::Arc;
 
-/// Bytes of memory that a batch takes beside its rows, about.
-const BATCH: usize = 256;
-/// Bytes of memory that a row takes in the memtable beside its encoding, about.
-const ROW: usize = 136;
+/// Approximate memory of a batch, excluding its rows.
+const BATCH_OVERHEAD_BYTES: usize = 256;
+/// Approximate memory of a row in the memtable, excluding its encoded bytes.
+const ROW_OVERHEAD_BYTES: usize = 136;
 
-/// Bytes from the start of a row on that are worth asking for before they are needed.
-const TOUCHED: usize = 512;
+/// Bytes at the start of a row that are worth prefetching into the CPU cache.
+const PREFETCH_BYTES: usize = 512;
 const CACHE_LINE: usize = 64;
 
 /// Encoded rows.
@@ -46,16 +52,16 @@ pub struct Rows {
     columns: Arc<Columns>,
     data: Bytes,
     /// In order.
-    places: Vec<RowPlace>,
+    places: Vec<RowLocation>,
     /// Whether the columns are those of other rows too, which pay for them.
     shared: bool,
     /// How many columns some cell has.
     used: usize,
 }
 
-/// Where the key of a row lies in its buffer, and its length; the rest of the row follows.
+/// The offset and length of a row's key in its buffer. The rest of the row follows the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RowPlace(u64);
+pub struct RowLocation(u64);
 
 /// Bits of a place that are the length.
 const LENGTH_BITS: u32 = 24;
@@ -65,7 +71,7 @@ impl Rows {
     /// Encodes rows; cells with the timestamp `given` are the shortest.
     #[must_use]
     pub fn of(rows: &[StoredRow], given: Micros) -> Self {
-        let mut draft = Draft::default();
+        let mut draft = RowsBuilder::default();
         rows.iter().for_each(|row| draft.push_stored(row, given));
         draft.finish(given)
     }
@@ -96,7 +102,7 @@ impl Rows {
     #[must_use]
     pub fn weight(&self) -> usize {
         let columns = if self.shared { 0 } else { self.columns.weight() };
-        BATCH + columns + self.data.len() + ROW * self.places.len()
+        BATCH_OVERHEAD_BYTES + columns + self.data.len() + ROW_OVERHEAD_BYTES * self.places.len()
     }
 
     /// Takes the columns of rows before if they are the same.
@@ -110,7 +116,7 @@ impl Rows {
     }
 
     /// Gives up where the rows are for a buffer that knows them by their places.
-    pub(crate) fn into_buffer(self, given: Micros) -> (RowBuffer, Vec<RowPlace>) {
+    pub(crate) fn into_buffer(self, given: Micros) -> (RowBuffer, Vec<RowLocation>) {
         (RowBuffer { columns: self.columns, data: self.data, given }, self.places)
     }
 
@@ -122,7 +128,7 @@ impl Rows {
             if key.len() > limits::MAX_KEY_BYTES {
                 return Err(Damaged("a key is too long"));
             }
-            places.push(RowPlace::new(data.len() - walk.left() - key.len(), key.len()));
+            places.push(RowLocation::new(data.len() - walk.left() - key.len(), key.len()));
             row::check(&mut walk, &columns)?;
         }
         let used = columns.len();
@@ -172,24 +178,24 @@ pub(crate) struct RowBuffer {
 
 impl RowBuffer {
     /// A row of it.
-    pub(crate) fn row(&self, place: RowPlace) -> RowRef<'_> {
+    pub(crate) fn row(&self, place: RowLocation) -> RowRef<'_> {
         RowRef::new(&self.columns, &self.data, place, self.given)
     }
 
     /// Reads a byte of each cache line that the row begins with.
-    pub(crate) fn touch(&self, place: RowPlace) -> u8 {
+    pub(crate) fn touch(&self, place: RowLocation) -> u8 {
         let from = place.at().min(self.data.len());
-        let near = &self.data[from..self.data.len().min(from + TOUCHED)];
+        let near = &self.data[from..self.data.len().min(from + PREFETCH_BYTES)];
         near.iter().step_by(CACHE_LINE).fold(0, |sum, byte| sum ^ byte)
     }
 
     /// The key of a row of it.
-    pub(crate) fn key(&self, place: RowPlace) -> &[u8] {
+    pub(crate) fn key(&self, place: RowLocation) -> &[u8] {
         place.of(&self.data)
     }
 
     /// The same, sharing the memory.
-    pub(crate) fn key_bytes(&self, place: RowPlace) -> Bytes {
+    pub(crate) fn key_bytes(&self, place: RowLocation) -> Bytes {
         self.data.slice_ref(self.key(place))
     }
 
@@ -199,7 +205,7 @@ impl RowBuffer {
     }
 }
 
-impl RowPlace {
+impl RowLocation {
     fn new(at: usize, length: usize) -> Self {
         Self((at as u64) << LENGTH_BITS | length as u64)
     }

@@ -1,7 +1,7 @@
 //! Reading one row out of its buffer.
 
 use super::columns::{Columns, UNLISTED};
-use super::{Column, RowPlace};
+use super::{Column, RowLocation};
 use crate::codec::{Damaged, Result, Walk};
 use crate::format::row::{CellKind, Delete, StoredCell, StoredRow};
 use bytes::Bytes;
@@ -54,7 +54,7 @@ impl Head {
 }
 
 impl<'a> RowRef<'a> {
-    pub(super) fn new(columns: &'a Columns, data: &'a Bytes, place: RowPlace, given: Micros) -> Self {
+    pub(super) fn new(columns: &'a Columns, data: &'a Bytes, place: RowLocation, given: Micros) -> Self {
         let key = place.of(data);
         let mut rest = Walk::new(data.get(place.at() + key.len()..).unwrap_or_default());
         let head = Head::take(&mut rest).unwrap_or(Head { flags: 0, timestamp: None });

@@ -71,6 +71,7 @@ fn again(rows: &Rows) -> Rows {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(64, 256)))]
     #[test]
     fn rows_come_back(list in rows(), given in time()) {
         let rows = Rows::of(&list, given);
@@ -83,7 +84,7 @@ proptest! {
     #[test]
     fn a_draft_becomes_what_reducing_makes_of_it(list in prop::collection::vec(prop::collection::vec(mutation(), 1..6), 1..6)) {
         let mutations = |(i, mutations): (usize, &Vec<Mutation>)| RowMutation { key: Bytes::from(format!("{i}")), mutations: mutations.clone() };
-        let (mut draft, mut reduced) = (Draft::default(), Vec::new());
+        let (mut draft, mut reduced) = (RowsBuilder::default(), Vec::new());
         for row in list.iter().enumerate().map(mutations) {
             reduced.push(StoredRow::reduce(row.clone(), Micros(5)));
             draft.push(row);
@@ -124,7 +125,7 @@ fn rows_of_one_shape_name_their_columns_once() {
     let row =
         |_| RowMutation { key: Bytes::from_static(b"key"), mutations: vec![set(1, 0, "value"), set(2, 0, "value"), set(3, 0, "value")] };
     let encoded = |n: usize| {
-        let mut draft = Draft::default();
+        let mut draft = RowsBuilder::default();
         (0..n).map(row).for_each(|row| draft.push(row));
         draft.finish(NOW)
     };
@@ -137,7 +138,7 @@ fn rows_of_one_shape_name_their_columns_once() {
 #[test]
 fn batches_of_one_shape_share_their_columns() {
     let rows = |q| {
-        let mut draft = Draft::default();
+        let mut draft = RowsBuilder::default();
         draft.push(RowMutation { key: Bytes::from_static(b"k"), mutations: vec![set(q, 0, "v")] });
         draft.finish(NOW)
     };
@@ -152,7 +153,7 @@ fn a_batch_begins_with_the_columns_of_the_one_before() {
     let shapes = Shapes::default();
     let batch = |columns: &[u8]| {
         let rows = [RowMutation { key: Bytes::from_static(b"k"), mutations: columns.iter().map(|q| set(*q, 0, "v")).collect() }];
-        let mut draft = Draft::for_rows(&rows, &shapes);
+        let mut draft = RowsBuilder::for_rows(&rows, &shapes);
         rows.clone().into_iter().for_each(|row| draft.push(row));
         let made = draft.finish(NOW);
         made.hand_on(&shapes);

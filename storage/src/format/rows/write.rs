@@ -2,7 +2,7 @@
 
 use super::columns::{Numbering, Shapes};
 use super::row::{COLUMN, COUNT_SHIFT, DELETES, FAMILY, MIXED, OWN_TIMESTAMP, ROW};
-use super::{BATCH, RowPlace, Rows};
+use super::{BATCH_OVERHEAD_BYTES, RowLocation, Rows};
 use crate::codec::{put_bytes, put_i64, put_u64};
 use crate::format::row::{CellKind, Delete, StoredCell, StoredRow};
 use bytes::Bytes;
@@ -11,20 +11,20 @@ use common::ids::FamilyId;
 use common::row::{Mutation, RowMutation};
 use common::time::{Micros, TimeRange};
 
-/// Stands for the timestamp that the server will give.
-const GIVEN: Micros = Micros(0);
+/// Placeholder for the timestamp that the server will assign.
+const SERVER_TIMESTAMP: Micros = Micros(0);
 
-/// Rows on their way into one buffer. Row mutations are reduced as far as they can be now.
+/// Encodes rows into one buffer. Row mutations are reduced as far as is possible at this stage.
 #[derive(Debug, Default)]
-pub struct Draft {
+pub struct RowsBuilder {
     columns: Numbering,
     data: Vec<u8>,
-    places: Vec<RowPlace>,
+    places: Vec<RowLocation>,
     /// Those whose reduction the timestamp decides, by number; nothing of them is in `data`.
     whole: Vec<(usize, RowMutation)>,
 }
 
-impl Draft {
+impl RowsBuilder {
     /// Makes room for these rows, which mostly have the columns of those before.
     #[must_use]
     pub(crate) fn for_rows(rows: &[RowMutation], shapes: &Shapes) -> Self {
@@ -61,7 +61,7 @@ impl Draft {
     #[must_use]
     pub fn weight(&self) -> usize {
         let whole: usize = self.whole.iter().map(|(_, row)| StoredRow::weight_before(&row.key, &row.mutations)).sum();
-        BATCH + self.data.len() + super::ROW * self.places.len() + whole
+        BATCH_OVERHEAD_BYTES + self.data.len() + super::ROW_OVERHEAD_BYTES * self.places.len() + whole
     }
 
     /// Adds a row mutation.
@@ -97,11 +97,11 @@ impl Draft {
         if Sets::sort(&mut row.mutations) {
             self.push(row);
         } else if let Some(given) = independent(&row.mutations) {
-            let reduced = StoredRow::reduce(row, GIVEN);
-            self.put_stored(&reduced, given.then_some(GIVEN));
+            let reduced = StoredRow::reduce(row, SERVER_TIMESTAMP);
+            self.put_stored(&reduced, given.then_some(SERVER_TIMESTAMP));
         } else {
             self.whole.push((self.places.len(), row));
-            self.places.push(RowPlace::MISSING);
+            self.places.push(RowLocation::MISSING);
         }
     }
 
@@ -129,7 +129,7 @@ impl Draft {
     fn begin(&mut self, key: &[u8], timestamp: Option<Micros>, flags: u64) {
         self.columns.begin_row();
         put_bytes(&mut self.data, key);
-        self.places.push(RowPlace::new(self.data.len() - key.len(), key.len()));
+        self.places.push(RowLocation::new(self.data.len() - key.len(), key.len()));
         put_u64(&mut self.data, flags | if timestamp.is_some() { OWN_TIMESTAMP } else { 0 });
         timestamp.into_iter().for_each(|t| put_i64(&mut self.data, t.0));
     }
@@ -170,7 +170,7 @@ impl Draft {
             if let Some((_, row)) = whole.next_if(|(at, _)| *at == n) {
                 out.push_stored(&StoredRow::reduce(row, given), given);
             } else if let Some((from, to)) = spans.next() {
-                out.places.push(RowPlace::new(out.data.len() + place.at() - from, place.length()));
+                out.places.push(RowLocation::new(out.data.len() + place.at() - from, place.length()));
                 out.data.extend_from_slice(&data[from..to]);
             }
         }
@@ -178,7 +178,7 @@ impl Draft {
     }
 }
 
-impl RowPlace {
+impl RowLocation {
     /// That of a row which is not encoded yet.
     const MISSING: Self = Self(0);
 

@@ -249,7 +249,7 @@ pub(in crate::sstable) fn decode(raw: &RawPage, rows: usize, given: Option<Seq>)
     if input.is_done() {
         Ok(ColumnPage { present, values, exceptions, memo: Memo::default() })
     } else {
-        Err(Damaged("a page goes on behind its values"))
+        Err(Damaged("a page has trailing bytes after its values"))
     }
 }
 

@@ -5,7 +5,7 @@ use super::super::encode::KeyColumn;
 use super::super::object::Object;
 use super::super::page::{PageHead, RawPage};
 use super::column::{self, ColumnPage};
-use super::hash_index::Points;
+use super::hash_index::HashIndex;
 use super::keys::{BlockKeys, Coded};
 use super::overflow::{self, Overflow};
 use super::versions::{Versions, VersionsSlot};
@@ -16,7 +16,7 @@ use common::Result;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// See the module's page. Rows count from 0 within the block.
+/// A columnar block in memory, decoded lazily. Rows count from 0 within the block.
 #[derive(Debug)]
 pub(crate) struct ColumnarBlock {
     pub(super) object: Arc<Object>,
@@ -25,7 +25,7 @@ pub(crate) struct ColumnarBlock {
     pub(super) first_ordinal: u64,
     pub(super) keys: BlockKeys,
     /// Made when a single row is first looked for; `None` if there are too many rows.
-    pub(super) points: OnceLock<Option<Points>>,
+    pub(super) points: OnceLock<Option<HashIndex>>,
     pub(in crate::sstable) row_reads: RowReads,
     pub(super) versions: VersionsSlot,
     /// In the order of family and qualifier.
@@ -47,13 +47,13 @@ pub(in crate::sstable) struct RowReads {
 }
 
 impl RowReads {
-    /// One read for so many rows is about what it takes to lay out the block [by rows](super::rowwise::Rowwise).
-    const ROWS_A_READ: usize = 16;
-    const LEAST: usize = 4;
+    /// Building the [row-major copy](super::rowwise::Rowwise) of a block costs about one point read per this many rows.
+    const ROWS_PER_READ: usize = 16;
+    const MIN_READS: usize = 4;
 
     /// Counts a read; whether it is time to lay out the rows, of which there are so many.
     pub(in crate::sstable) fn is_due(&self, rows: usize) -> bool {
-        let due = (rows / Self::ROWS_A_READ).max(Self::LEAST) as u32;
+        let due = (rows / Self::ROWS_PER_READ).max(Self::MIN_READS) as u32;
         (self.reads.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(due) && !self.in_vain.load(Ordering::Relaxed)
     }
 
@@ -150,7 +150,7 @@ impl ColumnarBlock {
     /// The row of exactly this key. The first time it takes as long as hashing all keys: for blocks that stay in memory.
     pub(in crate::sstable) fn row_of(&self, key: &[u8], hash: KeyHash) -> Option<usize> {
         let keys = self.keys.full();
-        match self.points.get_or_init(|| Points::of(keys)) {
+        match self.points.get_or_init(|| HashIndex::of(keys)) {
             Some(points) => points.find(keys, key, hash),
             None => self.search(key).ok(),
         }

@@ -1,19 +1,19 @@
-//! Where in a block a key is: a hash table over its keys, made when single rows of it are asked for again.
+//! Data block hash index: maps a key to its row in a block. It is built in memory once a block gets repeated point lookups.
 
 use super::keys::Keys;
 use crate::sstable::filter::KeyHash;
 
-/// See the module's page. Open addressing: a key's row stands at the first place from its hash on that holds it.
+/// A hash table with linear probing from the keys of a block to their rows.
 #[derive(Debug)]
-pub(super) struct Points {
+pub(super) struct HashIndex {
     /// Rows + 1, 0 where there is none; at least twice as many places as rows, a power of two.
     places: Box<[u16]>,
 }
 
-/// Bytes that it takes for each row, at most.
-pub(super) const BYTES_A_ROW: usize = 8;
+/// Maximum memory of the index per row.
+pub(super) const MAX_BYTES_PER_ROW: usize = 8;
 
-impl Points {
+impl HashIndex {
     /// `None` if the block has more rows than places can name.
     pub(super) fn of(keys: &Keys) -> Option<Self> {
         u16::try_from(keys.len()).ok()?;
@@ -57,13 +57,14 @@ mod tests {
     use std::collections::BTreeSet;
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(64, 256)))]
         #[test]
         fn each_key_is_found_at_its_row_and_no_other_is(
             all in prop::collection::btree_set(prop::collection::vec(any::<u8>(), 0..4), 0..200),
             asked in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..4), 20),
         ) {
             let keys = Keys { offsets: OffsetBuffer::from_lengths(all.iter().map(Vec::len)), data: all.iter().flatten().copied().collect() };
-            let points = Points::of(&keys).unwrap();
+            let points = HashIndex::of(&keys).unwrap();
             let found = |key: &[u8]| points.find(&keys, key, KeyHash::of_row(key));
             for (row, key) in all.iter().enumerate() {
                 prop_assert_eq!(found(key), Some(row));

@@ -14,7 +14,7 @@ use super::super::layout::MAX_BLOCK_ROWS;
 use super::super::page::{PageHead, RawPage};
 use super::Object;
 use super::columnar::{ColumnInfo, ColumnSlot, ColumnarBlock, OverflowSlot, Pages, RowReads, WidePage};
-use super::hash_index::BYTES_A_ROW as POINT_BYTES;
+use super::hash_index::MAX_BYTES_PER_ROW as POINT_BYTES;
 use super::keys::{BlockKeys, KeyCoding};
 use super::versions::VersionsSlot;
 use crate::codec::{Damaged, Input, Result, put_u64};
@@ -138,7 +138,7 @@ impl Parser<'_> {
             _ => Some(OverflowSlot { raw: self.page()?, decoded: OnceLock::new() }),
         };
         if self.page_at != self.bytes.len() || !self.input.is_done() {
-            return Err(Damaged("the pages of a block are not all of it"));
+            return Err(Damaged("the pages of a block do not add up to its length"));
         }
         let unpacked = if keys.head.stored < keys.head.length { keys.head.length as usize } else { 0 };
         let keys = BlockKeys::decode(if flags & PARTED == 0 { KeyCoding::Front } else { KeyCoding::Parted }, &keys.open()?, rows)?;
@@ -164,7 +164,7 @@ impl Parser<'_> {
     fn page(&mut self) -> Result<RawPage> {
         let head = PageHead::read(&mut self.input)?;
         let to = self.page_at.checked_add(head.stored as usize).filter(|to| *to <= self.bytes.len());
-        let to = to.ok_or(Damaged("a page reaches over its block's end"))?;
+        let to = to.ok_or(Damaged("a page extends past the end of its block"))?;
         let stored = self.bytes.slice(self.page_at..to);
         self.page_at = to;
         self.weight += u64::from(head.length);

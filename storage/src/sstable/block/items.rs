@@ -53,15 +53,15 @@ pub(in crate::sstable) fn put_delete(out: &mut Vec<u8>, delete: &RawDelete, base
     }
 }
 
-/// Which cells of a file a scan wants.
+/// The cells of an SSTable that a scan selects.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::sstable) struct Wanted<'a> {
+pub(in crate::sstable) struct CellSelection<'a> {
     scan: &'a Scan,
     /// Whether each column of the dictionary is wanted; empty: not known yet.
     listed: &'a [bool],
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> CellSelection<'a> {
     /// For one row: columns are looked at as they come.
     pub(in crate::sstable) fn new(scan: &'a Scan) -> Self {
         Self { scan, listed: &[] }
@@ -107,7 +107,7 @@ pub(in crate::sstable) fn read_cells(
     block: &Block,
     body: (usize, usize),
     dictionary: &Dictionary,
-    wanted: &Wanted<'_>,
+    wanted: &CellSelection<'_>,
     out: &mut Vec<RawCell>,
 ) -> Result<()> {
     let Base { seq: base, timestamp: mut last } = block.base();

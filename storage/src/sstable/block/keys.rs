@@ -1,6 +1,6 @@
 //! The keys of a columnar block, which are put together only for who needs them in full.
 
-use super::super::encode::{FrontCoded, PartedKeys, decode_keys, encode_keys, front_coded_bytes};
+use super::super::encode::{FrontCoded, ColumnarKeys, decode_keys, encode_keys, front_coded_bytes};
 use crate::codec::{self, Input};
 use arrow_buffer::OffsetBuffer;
 use bytes::Bytes;
@@ -18,7 +18,7 @@ pub(super) struct BlockKeys {
 #[derive(Debug)]
 pub(super) enum Coded {
     Front(FrontCoded),
-    Parted(PartedKeys),
+    Parted(ColumnarKeys),
 }
 
 /// Which of the two a page is.
@@ -33,7 +33,7 @@ impl KeyCoding {
     pub(in crate::sstable) fn encode(keys: &[&[u8]], parts: Option<&[Vec<&[u8]>]>, out: &mut Vec<u8>) -> Self {
         let from = out.len();
         if let Some(parts) = parts {
-            PartedKeys::encode(parts, out);
+            ColumnarKeys::encode(parts, out);
             if (out.len() - from) * 4 <= front_coded_bytes(keys) * 5 {
                 return Self::Parted;
             }
@@ -56,7 +56,7 @@ impl BlockKeys {
         let input = &mut Input::new(page, 0, page.len());
         let coded = match coding {
             KeyCoding::Front => Coded::Front(decode_keys(input, rows)?),
-            KeyCoding::Parted => Coded::Parted(PartedKeys::decode(input, rows)?),
+            KeyCoding::Parted => Coded::Parted(ColumnarKeys::decode(input, rows)?),
         };
         Ok(Self { coded: Arc::new(coded), full: OnceLock::new() })
     }
@@ -75,7 +75,7 @@ impl BlockKeys {
 
     /// Bytes that it takes to put them together.
     pub(super) fn full_weight(&self) -> usize {
-        let (Coded::Front(FrontCoded { total, .. }) | Coded::Parted(PartedKeys { total, .. })) = &*self.coded;
+        let (Coded::Front(FrontCoded { total, .. }) | Coded::Parted(ColumnarKeys { total, .. })) = &*self.coded;
         4 * self.len() + total
     }
 

@@ -1,4 +1,6 @@
-//! Rows whose cells all lie in column pages, one plain value a column: they need no judging but of each cell alone.
+//! Merge-free row decoding: builds rows directly from column pages.
+//!
+//! It applies to rows with one plain value per column and no overflow cells. The visibility of each such cell is independent of the others.
 
 use super::column::{ColumnPage, Values};
 use super::columnar::{ColumnSlot, ColumnarBlock};
@@ -10,11 +12,11 @@ use common::row::{Cell, Row};
 use common::time::Micros;
 use common::{Error, Result};
 
-/// Larger values are not copied: whoever keeps one keeps its page.
-const COPIED: usize = 4 << 10;
+/// Larger values are not copied. A reference to such a value keeps its page in memory.
+const MAX_COPIED_BYTES: usize = 4 << 10;
 
-/// What is shown of a row.
-pub(in crate::sstable) struct Shown<W, S> {
+/// Selects the visible cells of a row.
+pub(in crate::sstable) struct RowVisibility<W, S> {
     /// Nothing numbered above.
     pub(in crate::sstable) at: Seq,
     /// Whether a column is wanted; it has this place in the dictionary.
@@ -41,13 +43,13 @@ pub(in crate::sstable) trait WideOfRows {
     fn wide(&self, at: usize, slot: &ColumnSlot, row: usize) -> Option<(&ColumnPage, usize)>;
 }
 
-/// Appends rows as they are shown, those of which nothing is left out; their keys and values lie side by side in memory of their
-/// own. Of rows with cells in the overflow this is not the truth.
-pub(in crate::sstable) fn clean_rows<W, S>(
+/// Appends the visible cells of rows, and omits rows that have none. Keys and values are copied into contiguous memory.
+/// The result is not valid for rows with overflow cells.
+pub(in crate::sstable) fn merge_free_rows<W, S>(
     (block, rows): (&ColumnarBlock, impl ExactSizeIterator<Item = usize>),
     dictionary: &Dictionary,
     wide: &impl WideOfRows,
-    shown: &Shown<W, S>,
+    shown: &RowVisibility<W, S>,
     out: &mut Vec<Row>,
 ) -> Result<()>
 where
@@ -68,7 +70,7 @@ fn find<'a, W, S>(
     of: usize,
     dictionary: &'a Dictionary,
     wide: &'a impl WideOfRows,
-    shown: &Shown<W, S>,
+    shown: &RowVisibility<W, S>,
     out: &mut Vec<Piece<'a>>,
 ) -> Result<()>
 where
@@ -115,7 +117,7 @@ fn assemble(block: &ColumnarBlock, pieces: &[Piece<'_>], out: &mut Vec<Row>) {
 
 impl Piece<'_> {
     fn is_copied(&self) -> bool {
-        self.length <= COPIED
+        self.length <= MAX_COPIED_BYTES
     }
 
     /// The cell; its value is the next of `all`, if it is one that is copied.

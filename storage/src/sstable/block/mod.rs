@@ -1,4 +1,11 @@
-//! Blocks, the unit of index and cache: columnar ones of pages, keyed ones of prefix-compressed entries.
+//! Data blocks, the unit of indexing and caching. A columnar block consists of pages, and a keyed block of prefix-compressed entries.
+//!
+//! - `columnar`, `header`: a columnar block and its header.
+//! - `keys`, `versions`, `column`, `overflow`: its row keys, timestamps and seqs, column pages, and cells that fit no page.
+//! - `search`, `hash_index`: key comparison and lookup.
+//! - `row`, `merge_free`: build rows from a columnar block.
+//! - `rowwise`: a row-major copy of a block for repeated point lookups.
+//! - `keyed`, `items`: a keyed block, and the cells and tombstones in its entries.
 
 pub(crate) mod column;
 pub(crate) mod columnar;
@@ -17,7 +24,7 @@ mod versions;
 use super::object::Object;
 pub(in crate::sstable) use header::{Header, HeaderColumn, HeaderPages, WideRun, parse};
 pub(in crate::sstable) use keys::KeyCoding;
-pub(in crate::sstable) use merge_free::{Shown, WideOfRows, clean_rows};
+pub(in crate::sstable) use merge_free::{RowVisibility, WideOfRows, merge_free_rows};
 pub(in crate::sstable) use row::{Scratch, WidePages, read_row, wide_needed};
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 use super::super::properties::{ColumnStats, Dictionary};
 use super::column::{ColumnPage, Values};
 use super::columnar::{ColumnSlot, ColumnarBlock, WidePage};
-use super::items::Wanted;
+use super::items::CellSelection;
 use super::merge_free::WideOfRows;
 use super::overflow::{Overflow, OverflowCell, OverflowColumn};
 use crate::codec::{Damaged, Result};
@@ -97,7 +97,7 @@ pub(in crate::sstable) fn wide_needed(
     block: &ColumnarBlock,
     rows: &std::ops::Range<usize>,
     dictionary: &Dictionary,
-    wanted: &Wanted<'_>,
+    wanted: &CellSelection<'_>,
 ) -> Vec<(usize, usize)> {
     let mut needed = Vec::new();
     for (at, slot) in block.columns().iter().enumerate() {
@@ -111,7 +111,7 @@ pub(in crate::sstable) fn wide_needed(
 }
 
 /// Whether the column's page must be decoded.
-fn reads(slot: &ColumnSlot, dictionary: &Dictionary, wanted: &Wanted<'_>) -> bool {
+fn reads(slot: &ColumnSlot, dictionary: &Dictionary, wanted: &CellSelection<'_>) -> bool {
     let regular = slot.info.dense && !slot.info.exceptions;
     wanted.asks_listed(slot.info.place, dictionary) || (wanted.others() && !regular)
 }
@@ -120,7 +120,7 @@ fn reads(slot: &ColumnSlot, dictionary: &Dictionary, wanted: &Wanted<'_>) -> boo
 pub(in crate::sstable) fn read_row(
     (block, row): (&ColumnarBlock, usize),
     dictionary: &Dictionary,
-    wanted: &Wanted<'_>,
+    wanted: &CellSelection<'_>,
     wide: &WidePages,
     scratch: &mut Scratch,
     out: &mut Vec<RawCell>,
@@ -182,7 +182,7 @@ struct Spilled<'a> {
     own: (i64, u64),
     cells: &'a [OverflowCell],
     dictionary: &'a Dictionary,
-    wanted: &'a Wanted<'a>,
+    wanted: &'a CellSelection<'a>,
 }
 
 impl Spilled<'_> {

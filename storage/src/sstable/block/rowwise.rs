@@ -9,7 +9,7 @@
 
 use super::column::ColumnPage;
 use super::columnar::ColumnarBlock;
-use super::merge_free::{Shown, WideOfRows};
+use super::merge_free::{RowVisibility, WideOfRows};
 use super::overflow::Overflow;
 use super::versions::Versions;
 use crate::sstable::filter::KeyHash;
@@ -36,7 +36,7 @@ const VERSION_BYTES: usize = 16;
 /// In front of the ends.
 const HEADER_BYTES: usize = 2 + VERSION_BYTES;
 
-/// See the module's page.
+/// A row-major copy of a columnar block, for repeated point lookups.
 #[derive(Debug)]
 pub(in crate::sstable) struct Rowwise {
     /// The block's columns: their places in the dictionary.
@@ -124,7 +124,7 @@ impl Rowwise {
     ///
     /// # Errors
     /// `Internal` if the dictionary is not the block's.
-    pub(in crate::sstable) fn row<W, S>(&self, at: usize, dictionary: &Dictionary, shown: &Shown<W, S>) -> Result<Option<Row>>
+    pub(in crate::sstable) fn row<W, S>(&self, at: usize, dictionary: &Dictionary, shown: &RowVisibility<W, S>) -> Result<Option<Row>>
     where
         W: Fn(u32, &ColumnStats) -> bool,
         S: Fn(&ColumnStats, Micros) -> bool,

@@ -1,4 +1,4 @@
-//! How far a block's rows come before a key, and how far they are its own.
+//! Key search in a block: counts the rows that precede a key, or that precede the first key shared with another block.
 
 use super::columnar::ColumnarBlock;
 use super::keys::{BlockKeys, Coded, Keys};
@@ -109,7 +109,7 @@ fn gallop(len: usize, mut inside: impl FnMut(usize) -> bool) -> usize {
 mod tests {
     use super::super::keys::KeyCoding;
     use super::*;
-    use crate::sstable::encode::{PartedKeys, encode_keys};
+    use crate::sstable::encode::{ColumnarKeys, encode_keys};
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
@@ -140,12 +140,13 @@ mod tests {
         let part = |at: usize| keys.iter().map(|key| key[at].as_slice()).collect();
         match coding {
             KeyCoding::Front => encode_keys(&full.iter().map(Vec::as_slice).collect::<Vec<_>>(), &mut page),
-            KeyCoding::Parted => PartedKeys::encode(&(0..keys.first().unwrap().len()).map(part).collect::<Vec<_>>(), &mut page),
+            KeyCoding::Parted => ColumnarKeys::encode(&(0..keys.first().unwrap().len()).map(part).collect::<Vec<_>>(), &mut page),
         }
         (full, BlockKeys::decode(coding, &page.into(), keys.len()).unwrap())
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(64, 256)))]
         #[test]
         fn keys_by_parts_compare_as_full_ones([mine, theirs] in two_blocks(), mixed: bool, cuts: [usize; 2]) {
             let (all, keys) = coded(&mine, KeyCoding::Parted);

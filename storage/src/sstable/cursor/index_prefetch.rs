@@ -1,4 +1,4 @@
-//! The parts of an index that a scan will come to, read several at once.
+//! Index prefetch: reads several of the index partitions that a scan will need at once.
 
 use super::BlockCursor;
 use super::seek::prunes;
@@ -17,14 +17,14 @@ const MAX_PARTITIONS: usize = 4;
 /// Partitions of an index, by number.
 pub(crate) type Partitions = Vec<(usize, Arc<Vec<IndexEntry>>)>;
 
-/// What a scan begins with.
+/// The section and bounds of a scan, used to prefetch its first data.
 #[derive(Clone, Debug)]
-pub(crate) struct Beginning {
+pub(crate) struct ScanStart {
     section: Section,
     scan: Arc<Scan>,
 }
 
-impl Beginning {
+impl ScanStart {
     /// Reads what finds the blocks: the metadata, and the first part of the index unless the filter is to be asked first.
     ///
     /// # Errors
@@ -72,8 +72,8 @@ impl Beginning {
 
 impl<R: Deref<Target = Reader>> BlockCursor<R> {
     /// What is to be read before anything else; `None` if the metadata is in memory.
-    pub(crate) fn begins(&self) -> Option<Beginning> {
-        (!self.reader.is_open()).then(|| Beginning { section: self.section, scan: self.scan.clone() })
+    pub(crate) fn begins(&self) -> Option<ScanStart> {
+        (!self.reader.is_open()).then(|| ScanStart { section: self.section, scan: self.scan.clone() })
     }
 
     /// Takes partitions of the index that were read.
@@ -88,7 +88,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
     /// Reads a partition of the index, and some of those behind it that the scan will come to.
     pub(super) async fn fetch_partitions(&mut self, n: usize) -> Result<()> {
         if let Some(range) = self.current_range().cloned() {
-            let coming = Beginning { section: self.section, scan: self.scan.clone() };
+            let coming = ScanStart { section: self.section, scan: self.scan.clone() };
             let read = coming.from(&self.reader, &range, n).await?;
             self.begin_with(read);
         }

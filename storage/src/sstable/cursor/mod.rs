@@ -1,7 +1,12 @@
-//! Reading one section of an SSTable in key order, forward or backward, skipping blocks that cannot matter.
+//! SSTable iterator: reads one section in key order, forward or backward, and skips irrelevant blocks.
 //!
-//! Steps are taken without a look at the store; a step that needs what is not in memory says so, what it needs is read, and
-//! the step is taken again.
+//! A step does no I/O. If data is missing from memory, the step reports it. The cursor then loads the data and retries the step.
+//!
+//! - `seek`: finds the next block in the index.
+//! - `position`: the position within a block.
+//! - `window`: the unread rows of a columnar block that a scan selects.
+//! - `merge_free`: reads rows in bulk.
+//! - `index_prefetch`, `readahead`: load index partitions and blocks before they are needed.
 
 mod index_prefetch;
 mod merge_free;
@@ -13,16 +18,16 @@ mod window;
 use super::Section;
 use super::block::Block;
 use super::block::column::ColumnPage;
-use super::block::items::{Wanted, read_cells, read_deletes};
+use super::block::items::{CellSelection, read_cells, read_deletes};
 use super::block::{Scratch, read_row};
 use super::filter::FilterPartition;
 use super::index::{IndexEntry, PARTITION_ENTRIES};
 use super::meta::Meta;
-use super::reader::{Held, Need, Reader, Step, Stop};
+use super::reader::{PinnedReads, Need, Reader, Step, Stop};
 use crate::raw::{RawRow, Scan};
 use common::Result;
 use common::key::KeyRange;
-pub(crate) use index_prefetch::{Beginning, Partitions};
+pub(crate) use index_prefetch::{ScanStart, Partitions};
 use position::{Columnar, Keyed, Position};
 use readahead::Pending;
 pub(crate) use readahead::Prefetch;
@@ -38,7 +43,7 @@ const MAX_HINT: usize = 256;
 /// asked of columnar blocks only.
 pub(crate) type Skip = Arc<dyn Fn(&IndexEntry, Option<&[u8]>) -> bool + Send + Sync>;
 
-/// See the module's page.
+/// An iterator over one section of an SSTable.
 pub(crate) struct BlockCursor<R> {
     reader: R,
     section: Section,
@@ -155,14 +160,14 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
     fn advance(&mut self) -> Step<Option<RawRow>> {
         loop {
             match self.turn()? {
-                Turn::Row(row) => return Ok(Some(row)),
-                Turn::On => {}
-                Turn::Done => return Ok(None),
+                StepOutcome::Row(row) => return Ok(Some(row)),
+                StepOutcome::On => {}
+                StepOutcome::Done => return Ok(None),
             }
         }
     }
 
-    fn turn(&mut self) -> Step<Turn> {
+    fn turn(&mut self) -> Step<StepOutcome> {
         match self.state {
             State::Enter => self.enter()?,
             State::Seek { number, fresh } => self.seek(number, fresh)?,
@@ -170,9 +175,9 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
             State::Read => return self.read(),
             State::Continue(number) => return self.go_on(number),
             State::Next(number) => self.leave(number),
-            State::Done => return Ok(Turn::Done),
+            State::Done => return Ok(StepOutcome::Done),
         }
-        Ok(Turn::On)
+        Ok(StepOutcome::On)
     }
 
     fn meta(&mut self) -> Step<Arc<Meta>> {
@@ -180,7 +185,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
             return Ok(meta.clone());
         }
         let meta = self.reader.meta_now()?.clone();
-        self.listed = Wanted::list(&self.scan, &meta.dictionary);
+        self.listed = CellSelection::list(&self.scan, &meta.dictionary);
         self.meta = Some(meta.clone());
         Ok(meta)
     }
@@ -208,27 +213,27 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         Ok(())
     }
 
-    fn read(&mut self) -> Step<Turn> {
+    fn read(&mut self) -> Step<StepOutcome> {
         match &self.position {
             Some(Position::Columnar(_)) => self.read_columnar(),
             Some(Position::Keyed(_)) => self.read_keyed(),
-            None => Ok(Turn::Done),
+            None => Ok(StepOutcome::Done),
         }
     }
 
-    fn read_columnar(&mut self) -> Step<Turn> {
+    fn read_columnar(&mut self) -> Step<StepOutcome> {
         let meta = self.meta()?;
         let reverse = self.scan.reverse;
-        let Some(Position::Columnar(at)) = &mut self.position else { return Ok(Turn::Done) };
+        let Some(Position::Columnar(at)) = &mut self.position else { return Ok(StepOutcome::Done) };
         let Some(row) = at.peek(reverse) else {
             if at.ends {
                 self.next_range()
             } else {
                 self.state = State::Next(at.number)
             }
-            return Ok(Turn::On);
+            return Ok(StepOutcome::On);
         };
-        let wanted = Wanted::listed(&self.scan, &self.listed);
+        let wanted = CellSelection::listed(&self.scan, &self.listed);
         let needed = at.wide_needed(row, &meta.dictionary, &wanted, &mut self.pages, &self.reader, reverse);
         if !needed.is_empty() {
             return Err(Stop::Need(Need::Wide(at.block.clone(), needed)));
@@ -238,14 +243,14 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         read_row((&at.block, row), &meta.dictionary, &wanted, &at.wide, &mut self.scratch, &mut cells)?;
         self.last_cells = cells.len().min(MAX_HINT);
         if cells.is_empty() {
-            return Ok(Turn::On);
+            return Ok(StepOutcome::On);
         }
-        Ok(Turn::Row(RawRow { key: at.block.key_bytes(row), cells, ..RawRow::default() }))
+        Ok(StepOutcome::Row(RawRow { key: at.block.key_bytes(row), cells, ..RawRow::default() }))
     }
 
-    fn read_keyed(&mut self) -> Step<Turn> {
+    fn read_keyed(&mut self) -> Step<StepOutcome> {
         let meta = self.meta()?;
-        let Some(Position::Keyed(at)) = &mut self.position else { return Ok(Turn::Done) };
+        let Some(Position::Keyed(at)) = &mut self.position else { return Ok(StepOutcome::Done) };
         let number = at.number;
         let entry = at.next();
         let (entry, exhausted) = match entry {
@@ -254,15 +259,15 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         };
         let Some(entry) = entry else {
             self.state = State::Next(number);
-            return Ok(Turn::On);
+            return Ok(StepOutcome::On);
         };
         if self.current_range().is_none_or(|range| !range.contains(&entry.key)) {
             self.next_range();
-            return Ok(Turn::On);
+            return Ok(StepOutcome::On);
         }
-        let Some(Position::Keyed(at)) = &self.position else { return Ok(Turn::Done) };
+        let Some(Position::Keyed(at)) = &self.position else { return Ok(StepOutcome::Done) };
         let mut piece = RawRow { key: entry.key, ..RawRow::default() };
-        let wanted = Wanted::listed(&self.scan, &self.listed);
+        let wanted = CellSelection::listed(&self.scan, &self.listed);
         let read = match self.section {
             Section::Cells => read_cells(&at.block, entry.body, &meta.dictionary, &wanted, &mut piece.cells),
             Section::Deletes => read_deletes(&at.block, entry.body, self.scan.at, &mut piece.deletes),
@@ -271,7 +276,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         self.gather(piece);
         if exhausted {
             self.state = State::Continue(number);
-            return Ok(Turn::On);
+            return Ok(StepOutcome::On);
         }
         Ok(self.give())
     }
@@ -291,10 +296,10 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         }
     }
 
-    fn give(&mut self) -> Turn {
+    fn give(&mut self) -> StepOutcome {
         match self.partial.take() {
-            Some(row) if !row.is_empty() => Turn::Row(row),
-            _ => Turn::On,
+            Some(row) if !row.is_empty() => StepOutcome::Row(row),
+            _ => StepOutcome::On,
         }
     }
 
@@ -317,7 +322,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
 
     /// Reads what lies at the SSTable's end, or a partition of its index or filter.
     async fn fetch_index(&mut self, need: Need) -> Result<()> {
-        let mut held = Held::default();
+        let mut held = PinnedReads::default();
         self.reader.fetch(need, self.scan.fill_cache, &mut held).await?;
         if let Some((_, n, partition)) = held.partitions.pop() {
             self.hold(n, partition);
@@ -329,8 +334,8 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
     }
 }
 
-/// What one step came to.
-enum Turn {
+/// The result of one step.
+enum StepOutcome {
     Row(RawRow),
     /// Nothing yet.
     On,

@@ -3,7 +3,7 @@
 use crate::codec::Result;
 use crate::sstable::block::column::ColumnPage;
 use crate::sstable::block::columnar::ColumnarBlock;
-use crate::sstable::block::items::Wanted;
+use crate::sstable::block::items::CellSelection;
 use crate::sstable::block::keyed::{Block, Entries, Entry};
 use crate::sstable::block::{WidePages, wide_needed};
 use crate::sstable::properties::Dictionary;
@@ -64,7 +64,7 @@ impl Columnar {
         &mut self,
         row: usize,
         dictionary: &Dictionary,
-        wanted: &Wanted<'_>,
+        wanted: &CellSelection<'_>,
         pages: &mut HashMap<u64, Arc<ColumnPage>>,
         reader: &Reader,
         reverse: bool,
@@ -86,8 +86,8 @@ impl Columnar {
         needed
     }
 
-    /// The next rows of which all [is ready](Self::wide_needed), at most `limit`, up to the first with cells in the overflow.
-    pub(super) fn clean_ahead(&self, limit: usize, reverse: bool) -> common::Result<Range<usize>> {
+    /// The next rows that are [fully loaded](Self::wide_needed): at most `limit`, and only up to the first row with overflow cells.
+    pub(super) fn merge_free_ahead(&self, limit: usize, reverse: bool) -> common::Result<Range<usize>> {
         let ready = self.rows.start.max(self.ready.start)..self.rows.end.min(self.ready.end);
         let spilled = self.block.overflow()?.map_or(&[][..], |overflow| &overflow.rows);
         Ok(if reverse {

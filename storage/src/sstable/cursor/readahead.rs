@@ -1,13 +1,13 @@
-//! Reading ahead: a scan that goes on reads more at once each time.
+//! Adaptive readahead: the size of each read grows as a scan continues.
 
 use super::BlockCursor;
 use crate::sstable::block::column::ColumnPage;
 use crate::sstable::block::columnar::{ColumnarBlock, WidePage};
-use crate::sstable::block::items::Wanted;
+use crate::sstable::block::items::CellSelection;
 use crate::sstable::block::{Block, wide_needed};
-use crate::sstable::cache_admission::Room;
+use crate::sstable::cache_admission::CacheAdmission;
 use crate::sstable::index::{IndexEntry, PARTITION_ENTRIES, PartitionEntry};
-use crate::sstable::reader::{Ahead, Reader};
+use crate::sstable::reader::{PrefetchedBlocks, Reader};
 use common::{Error, Result};
 use std::collections::HashMap;
 use std::ops::Deref;
@@ -15,19 +15,19 @@ use std::sync::Arc;
 use tokio::task::JoinHandle;
 
 /// Starts reading blocks, at rising offsets, away from whoever uses the cursor, and makes of them what that one will ask for.
-type Start = dyn Fn(Vec<IndexEntry>, Room) -> JoinHandle<Result<Ahead>> + Send + Sync;
+type Start = dyn Fn(Vec<IndexEntry>, CacheAdmission) -> JoinHandle<Result<PrefetchedBlocks>> + Send + Sync;
 
 /// How a scan has its blocks read.
 #[derive(Clone)]
 pub(crate) struct Prefetch {
     pub(crate) start: Arc<Start>,
-    pub(crate) room: Room,
+    pub(crate) room: CacheAdmission,
 }
 
 /// Blocks that are being read: their numbers, in the scan's order. Nobody waits for them once it is dropped.
 pub(super) struct Pending {
     numbers: Vec<usize>,
-    task: JoinHandle<Result<Ahead>>,
+    task: JoinHandle<Result<PrefetchedBlocks>>,
 }
 
 impl Pending {
@@ -42,14 +42,14 @@ impl Drop for Pending {
     }
 }
 
-/// Bytes that a scan of much begins with.
-const FIRST_AHEAD: u64 = 128 << 10;
+/// Initial readahead size of a large scan.
+const INITIAL_READAHEAD_BYTES: u64 = 128 << 10;
 /// Bytes of blocks that are read and decoded at once at most.
 const MAX_WINDOW: u64 = 1 << 20;
 /// How many such windows are on their way at most: they are read and decoded beside each other.
 const MAX_PENDING: usize = 3;
-/// Bytes of wide pages that a scan reads ahead at most.
-const MAX_AHEAD: u64 = 4 << 20;
+/// Maximum bytes of wide pages that a scan reads ahead.
+const MAX_WIDE_READAHEAD_BYTES: u64 = 4 << 20;
 /// Wide pages kept at most that were read ahead and not used.
 const MAX_PAGES: usize = 1024;
 
@@ -58,7 +58,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
     pub(crate) fn set_prefetch(&mut self, prefetch: Prefetch, goes_on: bool) {
         self.prefetch = Some(prefetch);
         if goes_on {
-            self.ahead_bytes = self.ahead_bytes.max(FIRST_AHEAD);
+            self.ahead_bytes = self.ahead_bytes.max(INITIAL_READAHEAD_BYTES);
         }
     }
 
@@ -88,7 +88,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
                 let entries: Vec<&IndexEntry> = entries.iter().collect();
                 let blocks = self.reader.load_blocks(&entries, self.scan.fill_cache).await?;
                 let last = numbers.last().copied();
-                self.arrived(numbers, Ahead { blocks, pages: Vec::new() });
+                self.arrived(numbers, PrefetchedBlocks { blocks, pages: Vec::new() });
                 last
             }
         };
@@ -105,7 +105,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
     }
 
     /// Takes blocks in the order of the object.
-    fn arrived(&mut self, numbers: Vec<usize>, Ahead { mut blocks, pages }: Ahead) {
+    fn arrived(&mut self, numbers: Vec<usize>, PrefetchedBlocks { mut blocks, pages }: PrefetchedBlocks) {
         if self.scan.reverse {
             blocks.reverse();
         }
@@ -222,7 +222,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
     pub(super) async fn fetch_pages(&mut self, block: &ColumnarBlock, needed: &[(usize, usize)]) -> Result<()> {
         let mut pages: Vec<&WidePage> = needed.iter().map(|(slot, page)| &block.columns()[*slot].wide()[*page]).collect();
         let mut bytes = 0;
-        let wanted = Wanted::listed(&self.scan, &self.listed);
+        let wanted = CellSelection::listed(&self.scan, &self.listed);
         // Only a scan that has read on is likely to need those of the next blocks too.
         for (_, next) in self.ahead.iter().filter(|_| self.pages_ahead) {
             let (Block::Columnar(next), Some(meta)) = (next, &self.meta) else { break };
@@ -232,7 +232,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
                 bytes += u64::from(page.head.stored);
                 pages.push(page);
             }
-            if bytes > MAX_AHEAD {
+            if bytes > MAX_WIDE_READAHEAD_BYTES {
                 break;
             }
         }

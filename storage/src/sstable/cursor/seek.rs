@@ -1,10 +1,10 @@
 //! Which block comes next: by the index, over blocks that cannot matter.
 
-use super::{BlockCursor, State, Turn};
+use super::{BlockCursor, State, StepOutcome};
 use crate::raw::{Scan, single_key};
 use crate::sstable::Section;
 use crate::sstable::block::Block;
-use crate::sstable::cache_admission::Keep;
+use crate::sstable::cache_admission::CacheMode;
 use crate::sstable::filter::KeyHash;
 use crate::sstable::index::{BlockKind, Bounds, ColumnSpan, IndexEntry, PARTITION_ENTRIES};
 use crate::sstable::meta::Meta;
@@ -14,8 +14,8 @@ use common::row::Columns;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// Index partitions that are kept at hand.
-const HELD: usize = 8;
+/// Maximum index partitions that a cursor holds.
+const MAX_HELD_PARTITIONS: usize = 8;
 
 /// An entry in its partition.
 pub(in crate::sstable) struct EntryRef {
@@ -90,7 +90,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
     }
 
     pub(super) fn hold(&mut self, n: usize, partition: Arc<Vec<IndexEntry>>) {
-        self.partitions.truncate(HELD - 1);
+        self.partitions.truncate(MAX_HELD_PARTITIONS - 1);
         self.partitions.push_front((n, partition));
     }
 
@@ -194,7 +194,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
     }
 
     /// After the last entry of a block: its row may go on in the next.
-    pub(super) fn go_on(&mut self, number: usize) -> Step<Turn> {
+    pub(super) fn go_on(&mut self, number: usize) -> Step<StepOutcome> {
         let meta = self.meta()?;
         let begins = if self.scan.reverse { number } else { number + 1 };
         let goes_on = begins < meta.blocks(self.section) && {
@@ -209,7 +209,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         let entry = self.entry(&meta, next)?;
         // A piece that cannot matter: but the row may go on behind it.
         self.state = if self.skips(&entry, entry.next_key()) { State::Continue(next) } else { State::Open { number: next, fresh: false } };
-        Ok(Turn::On)
+        Ok(StepOutcome::On)
     }
 
     pub(super) fn block(&mut self, number: usize) -> Step<Block> {
@@ -231,7 +231,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
                 if self.pending.iter().any(|pending| pending.reads(number)) {
                     return Err(Stop::Need(Need::Block(number, Box::new(entry.clone()))));
                 }
-                let keep = || self.prefetch.as_ref().map_or(Keep::Decoded, |prefetch| prefetch.room.take(entry.length));
+                let keep = || self.prefetch.as_ref().map_or(CacheMode::Decoded, |prefetch| prefetch.room.take(entry.length));
                 self.reader.block_kept(&entry, keep).ok_or_else(|| Stop::Need(Need::Block(number, Box::new(entry.clone()))))?
             }
         };

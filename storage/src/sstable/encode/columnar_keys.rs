@@ -1,5 +1,6 @@
-//! Row keys part by part, each [a column](KeyColumn) of its own. Next to nothing is decoded beforehand: a scan pays for the parts and
-//! the rows that it asks for, and a key is searched as they lie.
+//! Columnar key encoding: stores each part of the row keys as a separate [column](KeyColumn).
+//!
+//! Decoding is lazy, so a scan pays only for the parts and rows that it reads. Key search works on the encoded form.
 //!
 //! ```text
 //! parts varint · each part
@@ -13,16 +14,16 @@ use bytes::Bytes;
 /// More parts are front-coded.
 pub(in crate::sstable) const MAX_PARTS: usize = 16;
 
-/// See the module's page.
+/// The row keys of a block, stored as one column per key part.
 #[derive(Clone, Debug)]
-pub(in crate::sstable) struct PartedKeys {
+pub(in crate::sstable) struct ColumnarKeys {
     pub(in crate::sstable) columns: Vec<KeyColumn>,
     rows: usize,
     /// Bytes of all keys.
     pub(in crate::sstable) total: usize,
 }
 
-impl PartedKeys {
+impl ColumnarKeys {
     /// Appends at least one key: for each of its parts, the bytes that each row has there.
     pub(in crate::sstable) fn encode(parts: &[Vec<&[u8]>], out: &mut Vec<u8>) {
         put_u64(out, parts.len() as u64);

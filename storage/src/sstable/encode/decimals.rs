@@ -95,7 +95,7 @@ pub(super) fn decode(input: &mut Input<'_>, count: usize) -> Result<Vec<i64>> {
     let exceptions = take_distinct(input, count)?;
     let positions = take_whole(input, exceptions)?;
     for (at, bits) in positions.into_iter().zip(take_whole(input, exceptions)?) {
-        let slot = usize::try_from(at).ok().and_then(|at| out.get_mut(at)).ok_or(Damaged("an exception behind the last value"))?;
+        let slot = usize::try_from(at).ok().and_then(|at| out.get_mut(at)).ok_or(Damaged("an exception is past the last value"))?;
         *slot = bits;
     }
     Ok(out)

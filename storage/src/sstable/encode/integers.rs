@@ -25,8 +25,8 @@ const RUNS: u8 = 4;
 const DICTIONARY: u8 = 5;
 const DECIMALS: u8 = 6;
 
-/// Dictionaries of fewer values are looked up by a byte.
-const FEW: usize = 1 << u8::BITS;
+/// Dictionaries with fewer values are indexed by a single byte.
+const SMALL_DICTIONARY_SIZE: usize = 1 << u8::BITS;
 
 /// Runs up to this length are written as if they were this long, which needs neither a call nor a branch.
 const SHORT_RUN: usize = 8;
@@ -203,12 +203,12 @@ fn decode_runs(input: &mut Input<'_>, count: usize) -> Result<Vec<i64>> {
 fn decode_dictionary(input: &mut Input<'_>, count: usize) -> Result<Vec<i64>> {
     let distinct = take_distinct(input, count)?;
     let values = take_flat(input, distinct)?;
-    if distinct >= FEW {
+    if distinct >= SMALL_DICTIONARY_SIZE {
         let codes = decode_codes(input, count, distinct)?;
         return Ok(codes.into_iter().map(|code| values[code as usize]).collect());
     }
     // Each byte has its value here: no look has to be checked.
-    let mut all = [0; FEW];
+    let mut all = [0; SMALL_DICTIONARY_SIZE];
     all[..distinct].copy_from_slice(&values);
     let mut codes = vec![0; count];
     take_packed(input, &mut codes, |code| u8::try_from(code).unwrap_or(u8::MAX))?;

@@ -20,7 +20,7 @@ const UNEVEN: u8 = 2;
 
 const WORD: usize = size_of::<u64>();
 
-/// See the module's page.
+/// One key part of all rows of a block.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyColumn {
     /// The row behind each entry; `None`: each row has its own.

@@ -103,7 +103,7 @@ fn places(shared: &[i64], own: &[i64], total: usize) -> Result<(Vec<u16>, Vec<u3
     } else if beyond {
         Err(Damaged("a key shares more than the key before has"))
     } else if all != total as u64 {
-        Err(Damaged("another number of bytes of keys than promised"))
+        Err(Damaged("the total key length differs from the declared length"))
     } else {
         Ok((small, starts))
     }

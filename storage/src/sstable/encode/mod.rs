@@ -1,10 +1,17 @@
-//! The encodings of pages: pure functions between arrays and bytes. `FORMAT.md` has the bytes.
+//! Page encodings: pure functions between arrays and bytes. `FORMAT.md` specifies the bytes.
 //!
-//! Each encoder looks at its values once, estimates what each encoding would take and writes the smallest, behind one byte
-//! that names it. An encoding says itself where it ends, so several may follow each other in a page; how many values it
-//! holds it does not say: readers know that from the block's header. Whole pages are compressed on top of it.
+//! An encoder analyses its values once, estimates the size of each encoding, and writes the smallest after a one-byte tag.
+//! Encodings are self-delimiting, so a page can hold several in sequence. They do not store the value count, which is in the block header.
+//! Compression is applied afterwards, to whole pages.
 //!
-//! Decoders are loops without branches, they check every length before they take memory for it, and no bytes make them panic.
+//! Decoders use branch-free loops, validate every length before allocating, and never panic on any input.
+//!
+//! - `integers`, `decimals`, `booleans`, `strings`: encodings by value type.
+//! - `choice`: statistics for choosing an encoding.
+//! - `pack`, `words`: bit packing, and packed integers with random access.
+//! - `presence`, `spread`: record which rows have a value, and align values with rows.
+//! - `keys`, `prefix_compare`: prefix-compressed keys and their comparison.
+//! - `columnar_keys`, `key_column`: keys stored as one column per key part.
 
 mod booleans;
 mod choice;
@@ -23,7 +30,7 @@ mod tests;
 mod words;
 
 pub(super) use booleans::{decode_bools, encode_bools};
-pub(super) use columnar_keys::{MAX_PARTS, PartedKeys};
+pub(super) use columnar_keys::{MAX_PARTS, ColumnarKeys};
 pub(crate) use integers::all_below;
 pub(super) use integers::{decode_ints, encode_ints};
 pub(crate) use key_column::KeyColumn;
@@ -54,6 +61,6 @@ pub(crate) fn fuzz(which: u8, count: usize, bytes: &::bytes::Bytes) {
         2 => drop(decode_keys(input, count).map(|keys| keys.full())),
         3 => drop(decode_bools(input, count)),
         4 => drop(decode_presence(input, count)),
-        _ => drop(PartedKeys::decode(input, count).map(|keys| (keys.full(), keys.may_meet(&keys)))),
+        _ => drop(ColumnarKeys::decode(input, count).map(|keys| (keys.full(), keys.may_meet(&keys)))),
     }
 }

@@ -1,14 +1,16 @@
-//! Front-coded keys compared as they are. What a key shares with the one before says how it compares with any other, as long as
-//! that is more than those two share, or less: only where it is as much are bytes looked at. Most keys are stepped over.
+//! Comparison of prefix-compressed (front-coded) keys without decoding them.
+//!
+//! Let *s* be the length of the prefix that a key shares with its predecessor, and *t* the length that the predecessor shares with the
+//! target. If *s* differs from *t*, these lengths determine the order. Bytes are compared only if they are equal, so most keys are skipped.
 
 use super::keys::{FrontCoded, common_prefix};
 use std::cmp::Ordering;
 use std::ops::Range;
 
-/// Keys that are looked at one by one before many are looked at together.
-const FEW: usize = 4;
-/// Keys that are looked at together.
-const MANY: usize = 32;
+/// Keys that are examined one at a time before switching to chunks.
+const SCALAR_KEYS: usize = 4;
+/// Keys that are examined together as one chunk.
+const CHUNK_KEYS: usize = 32;
 
 impl FrontCoded {
     /// The key at this place.
@@ -30,7 +32,7 @@ impl FrontCoded {
         if keys.is_empty() {
             return Err(0);
         }
-        let mut at = Place::new(self, keys);
+        let mut at = KeyCursor::new(self, keys);
         let (mut order, mut shared) = compare(&at.key, key, 0);
         while order == Ordering::Less {
             let Some(kept) = at.leap(shared) else { return Err(keys.len()) };
@@ -46,7 +48,7 @@ impl FrontCoded {
         if keys.is_empty() || others.is_empty() {
             return 0;
         }
-        let (mut mine, mut theirs) = (Place::new(self, keys), Place::new(other, others));
+        let (mut mine, mut theirs) = (KeyCursor::new(self, keys), KeyCursor::new(other, others));
         let (mut order, mut shared) = compare(&mine.key, &theirs.key, 0);
         loop {
             let (behind, ahead) = match order {
@@ -73,15 +75,15 @@ fn compare(a: &[u8], b: &[u8], known: usize) -> (Ordering, usize) {
     (a.get(shared).cmp(&b.get(shared)), shared)
 }
 
-/// One of some keys.
-struct Place<'k> {
+/// A position in a sequence of keys.
+struct KeyCursor<'k> {
     keys: &'k FrontCoded,
     at: usize,
     end: usize,
     key: Vec<u8>,
 }
 
-impl<'k> Place<'k> {
+impl<'k> KeyCursor<'k> {
     fn new(keys: &'k FrontCoded, of: &Range<usize>) -> Self {
         Self { keys, at: of.start, end: of.end, key: keys.key(of.start) }
     }
@@ -101,23 +103,23 @@ impl<'k> Place<'k> {
 fn first_at_most(all: &[u16], from: usize, limit: usize) -> Option<usize> {
     let limit = u16::try_from(limit).unwrap_or(u16::MAX);
     let rest = all.get(from..)?;
-    let few = rest.len().min(FEW);
+    let few = rest.len().min(SCALAR_KEYS);
     if let Some(at) = rest[..few].iter().position(|n| *n <= limit) {
         return Some(from + at);
     }
-    let (many, _) = rest[few..].as_chunks::<MANY>();
+    let (many, _) = rest[few..].as_chunks::<CHUNK_KEYS>();
     // Without an early end within them, so that it is done several at a time.
     let none = many.iter().take_while(|many| !many.iter().fold(false, |any, n| any | (*n <= limit))).count();
-    let passed = few + none * MANY;
+    let passed = few + none * CHUNK_KEYS;
     rest[passed..].iter().position(|n| *n <= limit).map(|at| from + passed + at)
 }
 
 /// The last place with less than `limit`.
 fn last_below(all: &[u16], limit: usize) -> Option<usize> {
     let limit = u16::try_from(limit).unwrap_or(u16::MAX);
-    let (_, many) = all.as_rchunks::<MANY>();
+    let (_, many) = all.as_rchunks::<CHUNK_KEYS>();
     let none = many.iter().rev().take_while(|many| !many.iter().fold(false, |any, n| any | (*n < limit))).count();
-    all[..all.len() - none * MANY].iter().rposition(|n| *n < limit)
+    all[..all.len() - none * CHUNK_KEYS].iter().rposition(|n| *n < limit)
 }
 
 #[cfg(test)]
@@ -150,6 +152,7 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(64, 256)))]
         #[test]
         fn coded_keys_compare_as_full_ones(mine in sorted(), theirs in sorted(), cuts in [any::<(usize, usize)>(); 2]) {
             let (all, others) = (Vec::from_iter(&mine), Vec::from_iter(&theirs));

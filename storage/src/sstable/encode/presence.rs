@@ -72,7 +72,7 @@ fn take_positions(input: &mut Input<'_>, rows: usize) -> Result<BooleanBuffer> {
     for at in decode_ints(input, count)? {
         match usize::try_from(at) {
             Ok(at) if at < rows => set.set_bit(at, true),
-            _ => return Err(Damaged("a position behind the last row")),
+            _ => return Err(Damaged("a position is past the last row")),
         }
     }
     Ok(set.finish())

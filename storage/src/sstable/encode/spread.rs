@@ -33,5 +33,5 @@ pub(in crate::sstable) fn spread_offsets(offsets: &[i32], present: &NullBuffer) 
 }
 
 fn check(values: usize, present: &NullBuffer) -> Result<()> {
-    if values == present.len() - present.null_count() { Ok(()) } else { Err(Damaged("another number of values than rows present")) }
+    if values == present.len() - present.null_count() { Ok(()) } else { Err(Damaged("the number of values differs from the number of present rows")) }
 }

@@ -100,7 +100,7 @@ pub(super) fn to_offsets(lengths: &[i64], limit: usize) -> Result<Vec<i32>> {
     let limit = limit.min(i32::MAX as usize) as u64;
     // With each length below 2^31 and at most 2^20 of them the sum cannot overflow.
     if lengths.iter().fold(0, |max, &length| max.max(length as u64)) > limit || lengths.iter().sum::<i64>() as u64 > limit {
-        return Err(Damaged("lengths above the bytes that are there"));
+        return Err(Damaged("string lengths exceed the available bytes"));
     }
     let mut end = 0;
     let ends = lengths.iter().map(|&length| {

@@ -119,7 +119,7 @@ fn column_strings(column: &ByteColumn) -> Vec<Vec<u8>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1500))]
+    #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(192, 1500)))]
 
     #[test]
     fn integers_come_back(values in ints(), damage in damage()) {

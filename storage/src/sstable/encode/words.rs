@@ -13,7 +13,7 @@ use std::ops::{Range, RangeInclusive};
 /// Times are µs, and mostly whole milliseconds or seconds.
 const THOUSAND: u64 = 1000;
 
-/// See the module's page.
+/// Packed 64-bit integers with random access.
 #[derive(Clone, Debug)]
 pub(super) struct Words {
     count: usize,

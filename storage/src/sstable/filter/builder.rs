@@ -1,6 +1,6 @@
 //! Building the partitions while rows are written.
 
-use super::{FilterIndex, FilterPartition, FilterPlace, KeyHash};
+use super::{FilterIndex, FilterPartition, PartitionHandle, KeyHash};
 use bytes::Bytes;
 use common::{Error, Result};
 
@@ -60,7 +60,7 @@ impl FilterBuilder {
         let partition = FilterPartition::of(&self.hashes).encode()?;
         let length = u32::try_from(partition.len()).map_err(|_| Error::internal("a filter partition above 4 GiB"))?;
         let offset = self.built.partitions.len() as u64;
-        self.built.index.partitions.push(FilterPlace { first: std::mem::take(&mut self.first), offset, length });
+        self.built.index.partitions.push(PartitionHandle { first: std::mem::take(&mut self.first), offset, length });
         self.built.partitions.extend_from_slice(&partition);
         self.hashes.clear();
         self.prefix = None;

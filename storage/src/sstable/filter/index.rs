@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 /// The index's envelope.
 pub(in crate::sstable) const FILTER_INDEX_MAGIC: Magic = *b"STLF";
 
-/// Where a partition lies, and from which row key on it speaks.
+/// The location of a filter partition and the first row key that it covers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::sstable) struct FilterPlace {
+pub(in crate::sstable) struct PartitionHandle {
     /// The first row key in it. It goes up to that of the next.
     pub(in crate::sstable) first: Bytes,
     /// In the object.
@@ -24,12 +24,12 @@ pub(in crate::sstable) struct FilterIndex {
     /// Whether it holds the prefixes of keys too.
     pub(in crate::sstable) prefixes: bool,
     /// In key order.
-    pub(in crate::sstable) partitions: Vec<FilterPlace>,
+    pub(in crate::sstable) partitions: Vec<PartitionHandle>,
 }
 
-/// What the index alone can say.
+/// The result of probing the filter index alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sstable) enum Ask {
+pub(in crate::sstable) enum IndexProbe {
     /// There are none.
     Absent,
     /// There may be some, and no partition knows better.
@@ -45,22 +45,22 @@ impl FilterIndex {
     }
 
     /// Where to ask for the row of this key.
-    pub(in crate::sstable) fn row(&self, key: &[u8]) -> Ask {
-        self.last_from(key).map_or(Ask::Absent, Ask::Partition)
+    pub(in crate::sstable) fn row(&self, key: &[u8]) -> IndexProbe {
+        self.last_from(key).map_or(IndexProbe::Absent, IndexProbe::Partition)
     }
 
     /// Where to ask for rows whose key before the time is `prefix`, cut by [`common::schema::KeySchema::prefix_len`].
-    pub(in crate::sstable) fn prefix(&self, prefix: &[u8]) -> Ask {
+    pub(in crate::sstable) fn prefix(&self, prefix: &[u8]) -> IndexProbe {
         if !self.prefixes {
-            return if self.partitions.is_empty() { Ask::Absent } else { Ask::Present };
+            return if self.partitions.is_empty() { IndexProbe::Absent } else { IndexProbe::Present };
         }
         let found = self.last_from(prefix);
         let next = found.map_or(0, |n| n + 1);
         // Its rows are neighbours: where they begin before `next` only that partition knows.
         if self.partitions.get(next).is_some_and(|p| p.first.starts_with(prefix)) {
-            return Ask::Present;
+            return IndexProbe::Present;
         }
-        found.map_or(Ask::Absent, Ask::Partition)
+        found.map_or(IndexProbe::Absent, IndexProbe::Partition)
     }
 
     /// The last partition that begins at or before `key`.

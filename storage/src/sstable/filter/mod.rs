@@ -1,15 +1,18 @@
-//! The Bloom filter over the rows of an SSTable: their keys, and the parts of their keys before the time's.
+//! Partitioned Bloom filter of an SSTable. It holds the row keys, and the key prefixes that end before the event-time part.
 //!
-//! It lies in *partitions* by key order, each read on its own when first asked, below an *index* that says where each begins.
-//! A lookup hashes its key once, for all SSTables. Prefixes and keys share the bits of a partition; they are hashed
-//! differently.
+//! The filter is split by key order into *partitions*, each loaded on first use. An *index* records where each partition starts.
+//! A lookup hashes its key once for all SSTables. Keys and prefixes share the bits of a partition, but use different hash seeds.
+//!
+//! - `builder`: builds the filter from sorted keys.
+//! - `index`: finds the partition for a key.
+//! - `partition`: the bits of one partition.
 
 mod builder;
 mod index;
 mod partition;
 
 pub(super) use builder::FilterBuilder;
-pub(super) use index::{Ask, FILTER_INDEX_MAGIC, FilterIndex, FilterPlace};
+pub(super) use index::{IndexProbe, FILTER_INDEX_MAGIC, FilterIndex, PartitionHandle};
 pub(super) use partition::FilterPartition;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;

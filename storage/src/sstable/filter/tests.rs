@@ -11,17 +11,17 @@ struct Filter {
 
 impl Filter {
     fn of(built: &Built) -> Self {
-        let bytes = |p: &FilterPlace| &built.partitions[p.offset as usize..][..p.length as usize];
+        let bytes = |p: &PartitionHandle| &built.partitions[p.offset as usize..][..p.length as usize];
         assert!(built.index.is_sorted());
         let partitions = built.index.partitions.iter().map(|p| FilterPartition::decode(bytes(p)).unwrap()).collect();
         Self { index: built.index.clone(), partitions }
     }
 
-    fn answer(&self, ask: Ask, hash: KeyHash) -> bool {
+    fn answer(&self, ask: IndexProbe, hash: KeyHash) -> bool {
         match ask {
-            Ask::Absent => false,
-            Ask::Present => true,
-            Ask::Partition(n) => self.partitions[n].may_contain(hash),
+            IndexProbe::Absent => false,
+            IndexProbe::Present => true,
+            IndexProbe::Partition(n) => self.partitions[n].may_contain(hash),
         }
     }
 
@@ -71,7 +71,7 @@ fn a_prefix_that_fills_partitions_is_found_from_any_of_them() {
     assert!(filter.index.partitions.len() > 4);
     assert!(filter.prefix(&0u32.to_be_bytes()) && filter.prefix(&2u32.to_be_bytes()));
     assert!(!filter.prefix(&4u32.to_be_bytes()) || !filter.prefix(&1u32.to_be_bytes()));
-    assert_eq!(filter.index.prefix(&0u32.to_be_bytes()), Ask::Present);
+    assert_eq!(filter.index.prefix(&0u32.to_be_bytes()), IndexProbe::Present);
 }
 
 #[test]
@@ -95,6 +95,7 @@ fn damage_is_refused() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(64, 256)))]
     /// Keys of which some are prefixes of each other; a row has a prefix if it is long enough.
     #[test]
     fn nothing_that_is_there_is_denied(

@@ -4,7 +4,7 @@ use super::{Meta, Reader};
 use crate::range_delete::RangeDelete;
 use crate::sstable::UNNUMBERED;
 use crate::sstable::filter::FILTER_INDEX_MAGIC;
-use crate::sstable::footer::{FOOTER_BYTES, Footer, Place};
+use crate::sstable::footer::{FOOTER_BYTES, Footer, SectionHandle};
 use crate::sstable::index::{PARTITION_ENTRIES, PartitionEntry, TOP_MAGIC};
 use crate::sstable::properties::{DICTIONARY_MAGIC, Dictionary, META_FORMAT, PROPERTIES_MAGIC};
 use crate::sstable::range_deletes::RANGE_DELETES_MAGIC;
@@ -57,7 +57,7 @@ impl Reader {
             return Err(self.damaged(footer.properties.offset, &why));
         }
         if self.entry.given.is_some() && meta.properties.seqs != (UNNUMBERED, UNNUMBERED) {
-            return Err(self.damaged(footer.properties.offset, "the manifest gives it a seq, and it has its own"));
+            return Err(self.damaged(footer.properties.offset, "the manifest assigns it a seq, but it already has its own"));
         }
         let full = |top: &[PartitionEntry]| {
             top.iter().rev().skip(1).all(|p| p.entries as usize == PARTITION_ENTRIES)
@@ -79,11 +79,11 @@ impl Reader {
         if bytes.len() as u64 == size - from {
             Ok(Tail { bytes, from })
         } else {
-            Err(self.damaged(from, &format!("{} bytes where {} are due", bytes.len(), size - from)))
+            Err(self.damaged(from, &format!("found {} bytes, expected {}", bytes.len(), size - from)))
         }
     }
 
-    fn record<T: DeserializeOwned>(&self, tail: &Tail, place: Place, magic: Magic) -> Result<T> {
+    fn record<T: DeserializeOwned>(&self, tail: &Tail, place: SectionHandle, magic: Magic) -> Result<T> {
         let from = place.offset.checked_sub(tail.from).and_then(|n| usize::try_from(n).ok());
         let bytes = from.and_then(|from| tail.bytes.get(from..from.checked_add(place.length as usize)?));
         let bytes = bytes.ok_or_else(|| self.damaged(place.offset, "the section lies outside the object's end"))?;
@@ -95,7 +95,7 @@ impl Reader {
     }
 
     pub(super) async fn read_range_deletes(&self) -> Result<Arc<[RangeDelete]>> {
-        let Place { offset, length } = self.meta().await?.footer.range_deletes;
+        let SectionHandle { offset, length } = self.meta().await?.footer.range_deletes;
         let bytes = self.get(offset..offset + u64::from(length)).await?;
         let all: Vec<RangeDelete> = self.decode(offset, &bytes, RANGE_DELETES_MAGIC)?;
         let numbered = |d: RangeDelete| RangeDelete { seq: self.entry.given.unwrap_or(d.seq), ..d };

@@ -34,9 +34,9 @@ enum Check {
     Later,
 }
 
-/// What was read for a step, kept until the step is taken: the cache may have lost it by then.
+/// The data loaded for a step. It is held until the step runs, because the cache may evict it.
 #[derive(Debug, Default)]
-pub(in crate::sstable) struct Held {
+pub(in crate::sstable) struct PinnedReads {
     pub(in crate::sstable) filters: Vec<(usize, Arc<FilterPartition>)>,
     pub(in crate::sstable) partitions: Vec<(Section, usize, Arc<Vec<IndexEntry>>)>,
     pub(in crate::sstable) blocks: Vec<(u64, Block)>,
@@ -135,7 +135,7 @@ impl Reader {
     }
 
     /// Reads what a step needs. `fill`: blocks stay in the cache.
-    pub(in crate::sstable) async fn fetch(&self, need: Need, fill: bool, held: &mut Held) -> Result<()> {
+    pub(in crate::sstable) async fn fetch(&self, need: Need, fill: bool, held: &mut PinnedReads) -> Result<()> {
         match need {
             Need::Meta => drop(self.meta().await?),
             Need::Filter(n) => held.filters.push((n, self.load_filter(n).await?)),

@@ -1,12 +1,12 @@
 //! One row: filter, index, block, row. What is in memory is found without a wait.
 
-use super::load::Held;
+use super::load::PinnedReads;
 use super::{Need, Reader, Step, Stop};
 use crate::codec::Damaged;
 use crate::raw::{RawRow, Scan};
 use crate::sstable::block::column::ColumnPage;
 use crate::sstable::block::columnar::ColumnarBlock;
-use crate::sstable::block::items::{Wanted, read_deletes};
+use crate::sstable::block::items::{CellSelection, read_deletes};
 use crate::sstable::block::{Block, Scratch, WidePages, keyed, read_row, wide_needed};
 use crate::sstable::cursor::BlockCursor;
 use crate::sstable::filter::KeyHash;
@@ -27,8 +27,8 @@ pub(crate) enum Found {
     NotInMemory,
 }
 
-/// Which way a row must be read.
-enum Way {
+/// The path by which a row must be read.
+enum LookupPath {
     Done,
     /// It may span blocks.
     Cursor(Section),
@@ -42,9 +42,9 @@ impl Reader {
     /// `Corrupt` naming object and offset.
     pub(crate) fn row_now(&self, key: &[u8], hash: KeyHash, scan: &Scan) -> Result<Found> {
         let mut row = RawRow::default();
-        match self.read_row_now((key, hash), scan, &Held::default(), &mut row) {
-            Ok(Way::Done) => Ok(Found::Row((!row.is_empty()).then_some(row))),
-            Ok(Way::Cursor(_)) | Err(Stop::Need(_)) => Ok(Found::NotInMemory),
+        match self.read_row_now((key, hash), scan, &PinnedReads::default(), &mut row) {
+            Ok(LookupPath::Done) => Ok(Found::Row((!row.is_empty()).then_some(row))),
+            Ok(LookupPath::Cursor(_)) | Err(Stop::Need(_)) => Ok(Found::NotInMemory),
             Err(Stop::Failed(e)) => Err(e),
         }
     }
@@ -54,12 +54,12 @@ impl Reader {
     /// # Errors
     /// `Corrupt` naming object and offset, `NotFound`, `Unavailable`.
     pub(crate) async fn row(&self, key: &[u8], hash: KeyHash, scan: &Scan) -> Result<Option<RawRow>> {
-        let mut held = Held::default();
+        let mut held = PinnedReads::default();
         loop {
             let mut row = RawRow::default();
             match self.read_row_now((key, hash), scan, &held, &mut row) {
-                Ok(Way::Done) => return Ok((!row.is_empty()).then_some(row)),
-                Ok(Way::Cursor(_)) => return self.row_by_cursors(key, scan).await,
+                Ok(LookupPath::Done) => return Ok((!row.is_empty()).then_some(row)),
+                Ok(LookupPath::Cursor(_)) => return self.row_by_cursors(key, scan).await,
                 Err(Stop::Failed(e)) => return Err(e),
                 Err(Stop::Need(need)) => self.fetch(need, scan.fill_cache, &mut held).await?,
             }
@@ -79,48 +79,48 @@ impl Reader {
         Ok((!row.is_empty()).then_some(row))
     }
 
-    fn read_row_now(&self, (key, hash): (&[u8], KeyHash), scan: &Scan, held: &Held, row: &mut RawRow) -> Step<Way> {
+    fn read_row_now(&self, (key, hash): (&[u8], KeyHash), scan: &Scan, held: &PinnedReads, row: &mut RawRow) -> Step<LookupPath> {
         let inside =
             |keys: &Option<(Bytes, Bytes)>| keys.as_ref().is_some_and(|(first, last)| first.as_ref() <= key && key <= last.as_ref());
         if !self.entry.range.contains(key) {
-            return Ok(Way::Done);
+            return Ok(LookupPath::Done);
         }
         if inside(&self.entry.keys) {
             let meta = self.meta_now()?;
             if self.ask(meta, meta.filter.row(key), hash, &held.filters)?
-                && let Way::Cursor(section) = self.cells_now(meta, key, scan, held, row)?
+                && let LookupPath::Cursor(section) = self.cells_now(meta, key, scan, held, row)?
             {
-                return Ok(Way::Cursor(section));
+                return Ok(LookupPath::Cursor(section));
             }
         }
         if inside(&self.entry.delete_keys) {
             let meta = self.meta_now()?;
             return self.deletes_now(meta, key, scan, held, row);
         }
-        Ok(Way::Done)
+        Ok(LookupPath::Done)
     }
 
-    fn cells_now(&self, meta: &Meta, key: &[u8], scan: &Scan, held: &Held, row: &mut RawRow) -> Step<Way> {
-        let Some(found) = self.last_block(meta, Section::Cells, key, held)? else { return Ok(Way::Done) };
+    fn cells_now(&self, meta: &Meta, key: &[u8], scan: &Scan, held: &PinnedReads, row: &mut RawRow) -> Step<LookupPath> {
+        let Some(found) = self.last_block(meta, Section::Cells, key, held)? else { return Ok(LookupPath::Done) };
         let entry = found.entry();
         if entry.kind != BlockKind::Columnar {
-            return Ok(Way::Cursor(Section::Cells));
+            return Ok(LookupPath::Cursor(Section::Cells));
         }
         if is_outside(&entry.bounds, scan) {
-            return Ok(Way::Done);
+            return Ok(LookupPath::Done);
         }
         let block = self.held_block(entry, held).ok_or_else(|| found.need())?;
         let Block::Columnar(block) = block else {
-            return Err(self.damaged(entry.offset, "a block of another kind than its index says").into());
+            return Err(self.damaged(entry.offset, "a block's kind differs from its index entry").into());
         };
         if let Ok(at) = block.search(key) {
             self.columnar_row(meta, (&block, at), scan, held, row)?;
         }
-        Ok(Way::Done)
+        Ok(LookupPath::Done)
     }
 
-    fn columnar_row(&self, meta: &Meta, (block, at): (&Arc<ColumnarBlock>, usize), scan: &Scan, held: &Held, row: &mut RawRow) -> Step<()> {
-        let wanted = Wanted::new(scan);
+    fn columnar_row(&self, meta: &Meta, (block, at): (&Arc<ColumnarBlock>, usize), scan: &Scan, held: &PinnedReads, row: &mut RawRow) -> Step<()> {
+        let wanted = CellSelection::new(scan);
         let mut wide = WidePages::new(block);
         if !wide.is_empty() {
             let mut needed = wide_needed(block, &(at..at + 1), &meta.dictionary, &wanted);
@@ -139,35 +139,35 @@ impl Reader {
         Ok(read_row((block, at), &meta.dictionary, &wanted, &wide, &mut Scratch::for_row(), &mut row.cells)?)
     }
 
-    fn deletes_now(&self, meta: &Meta, key: &[u8], scan: &Scan, held: &Held, row: &mut RawRow) -> Step<Way> {
-        let Some(found) = self.last_block(meta, Section::Deletes, key, held)? else { return Ok(Way::Done) };
+    fn deletes_now(&self, meta: &Meta, key: &[u8], scan: &Scan, held: &PinnedReads, row: &mut RawRow) -> Step<LookupPath> {
+        let Some(found) = self.last_block(meta, Section::Deletes, key, held)? else { return Ok(LookupPath::Done) };
         let entry = found.entry();
         if entry.continues && entry.first_key == key {
-            return Ok(Way::Cursor(Section::Deletes));
+            return Ok(LookupPath::Cursor(Section::Deletes));
         }
         let block = self.held_block(entry, held).ok_or_else(|| found.need())?;
         let Block::Keyed(block) = block else {
-            return Err(self.damaged(entry.offset, "a block of another kind than its index says").into());
+            return Err(self.damaged(entry.offset, "a block's kind differs from its index entry").into());
         };
         read_deletes_of(&block, key, scan, row).map_err(|d| self.damaged(entry.offset, d.0))?;
-        Ok(Way::Done)
+        Ok(LookupPath::Done)
     }
 
-    fn held_block(&self, entry: &IndexEntry, held: &Held) -> Option<Block> {
+    fn held_block(&self, entry: &IndexEntry, held: &PinnedReads) -> Option<Block> {
         match held.blocks.iter().find(|(offset, _)| *offset == entry.offset) {
             Some((_, block)) => Some(block.clone()),
             None => self.block_now(entry),
         }
     }
 
-    fn held_page(&self, offset: u64, held: &Held) -> Option<Arc<ColumnPage>> {
+    fn held_page(&self, offset: u64, held: &PinnedReads) -> Option<Arc<ColumnPage>> {
         match held.pages.iter().find(|(held, _)| *held == offset) {
             Some((_, page)) => Some(page.clone()),
             None => self.page_now(offset),
         }
     }
 
-    fn held_partition(&self, meta: &Meta, section: Section, n: usize, held: &Held) -> Step<Arc<Vec<IndexEntry>>> {
+    fn held_partition(&self, meta: &Meta, section: Section, n: usize, held: &PinnedReads) -> Step<Arc<Vec<IndexEntry>>> {
         match held.partitions.iter().find(|(s, held, _)| *s == section && *held == n) {
             Some((_, _, partition)) => Ok(partition.clone()),
             None => self.partition_now(meta, section, n),
@@ -175,7 +175,7 @@ impl Reader {
     }
 
     /// The last block that begins at or below the key.
-    pub(super) fn last_block(&self, meta: &Meta, section: Section, key: &[u8], held: &Held) -> Step<Option<FoundEntry>> {
+    pub(super) fn last_block(&self, meta: &Meta, section: Section, key: &[u8], held: &PinnedReads) -> Step<Option<FoundEntry>> {
         let below = |first: &Bytes| first.as_ref() <= key;
         let Some(n) = meta.top(section).partition_point(|p| below(&p.first_key)).checked_sub(1) else { return Ok(None) };
         let partition = self.held_partition(meta, section, n, held)?;

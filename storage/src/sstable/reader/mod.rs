@@ -1,5 +1,11 @@
-//! Reading an SSTable. Nothing is read before it is asked for; what lies at its end stays in memory then, parts of index and
-//! filter and blocks in the cache. Every checksum is verified on every read from the object store.
+//! SSTable reader: loads metadata and blocks on demand, and verifies the checksums on every read from the object store.
+//!
+//! Once loaded, the metadata at the end of the object stays in memory. Index and filter partitions and blocks go to the block cache.
+//!
+//! - `end`: loads the metadata at the end of the object.
+//! - `fresh`: opens a new SSTable with the data that its writer left in memory.
+//! - `load`, `wide`, `readahead`: load partitions, blocks and the pages of wide columns.
+//! - `lookup`, `row_location`, `rowwise`: point lookups.
 
 mod end;
 mod fresh;
@@ -14,8 +20,8 @@ use super::Section;
 use super::block::Block;
 use super::block::column::ColumnPage;
 use super::cache::{BlockCache, Partition, Rows, next_number};
-use super::cache_admission::Keep;
-use super::filter::{Ask, FilterPartition, KeyHash};
+use super::cache_admission::CacheMode;
+use super::filter::{IndexProbe, FilterPartition, KeyHash};
 use super::index::IndexEntry;
 use super::meta::Meta;
 use super::object::Object;
@@ -25,10 +31,10 @@ use crate::range_delete::RangeDelete;
 use common::Result;
 use common::key::KeyRange;
 use common::store::SharedStore;
-pub(in crate::sstable) use load::Held;
+pub(in crate::sstable) use load::PinnedReads;
 pub(crate) use lookup::Found;
-pub(crate) use readahead::Ahead;
-pub(crate) use row_location::{Clean, Place};
+pub(crate) use readahead::PrefetchedBlocks;
+pub(crate) use row_location::{MergeFreeRead, RowLookup};
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
@@ -197,14 +203,14 @@ impl Reader {
     }
 
     pub(super) fn block_now(&self, entry: &IndexEntry) -> Option<Block> {
-        self.block_kept(entry, || Keep::Decoded)
+        self.block_kept(entry, || CacheMode::Decoded)
     }
 
     /// A block that is in memory; `keep` then says how it stays, unless it is decoded there already.
-    pub(super) fn block_kept(&self, entry: &IndexEntry, keep: impl FnOnce() -> Keep) -> Option<Block> {
+    pub(super) fn block_kept(&self, entry: &IndexEntry, keep: impl FnOnce() -> CacheMode) -> Option<Block> {
         let (block, keep) = match (self.context.cache.rows((self.number, entry.offset))?, keep()) {
-            (Rows::Block(block), _) => (block, Keep::Not),
-            (Rows::Bare(block), keep) => (Block::Columnar(Arc::new(block.bare())), if keep == Keep::Bare { Keep::Not } else { keep }),
+            (Rows::Block(block), _) => (block, CacheMode::Not),
+            (Rows::Bare(block), keep) => (Block::Columnar(Arc::new(block.bare())), if keep == CacheMode::Bare { CacheMode::Not } else { keep }),
             (Rows::StoredBlock(stored), keep) => (self.stored_block(entry, &stored)?, keep),
             _ => return None,
         };
@@ -217,10 +223,10 @@ impl Reader {
         Some(block)
     }
 
-    fn keep_block(&self, entry: &IndexEntry, block: &Block, keep: Keep) {
+    fn keep_block(&self, entry: &IndexEntry, block: &Block, keep: CacheMode) {
         match (keep, block) {
-            (Keep::Not, _) => {}
-            (Keep::Bare, Block::Columnar(block)) => self.keep_rows(entry.offset, Rows::Bare(Arc::new(block.bare()))),
+            (CacheMode::Not, _) => {}
+            (CacheMode::Bare, Block::Columnar(block)) => self.keep_rows(entry.offset, Rows::Bare(Arc::new(block.bare()))),
             _ => self.keep_rows(entry.offset, Rows::Block(block.clone())),
         }
     }
@@ -241,11 +247,11 @@ impl Reader {
     }
 
     /// Asks the filter; `held` are partitions that the cache may have lost since they were read.
-    pub(super) fn ask(&self, meta: &Meta, ask: Ask, hash: KeyHash, held: &[(usize, Arc<FilterPartition>)]) -> Step<bool> {
+    pub(super) fn ask(&self, meta: &Meta, ask: IndexProbe, hash: KeyHash, held: &[(usize, Arc<FilterPartition>)]) -> Step<bool> {
         match ask {
-            Ask::Absent => Ok(false),
-            Ask::Present => Ok(true),
-            Ask::Partition(n) => match held.iter().find(|(held, _)| *held == n) {
+            IndexProbe::Absent => Ok(false),
+            IndexProbe::Present => Ok(true),
+            IndexProbe::Partition(n) => match held.iter().find(|(held, _)| *held == n) {
                 Some((_, filter)) => Ok(filter.may_contain(hash)),
                 None => Ok(self.filter_now(meta, n)?.may_contain(hash)),
             },

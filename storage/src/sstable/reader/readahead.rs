@@ -1,17 +1,17 @@
-//! Blocks for a reader of columns, with what lies apart from them.
+//! Block readahead for columnar scans: loads blocks together with the separately stored pages of their wide columns.
 
 use super::Reader;
 use crate::sstable::block::Block;
 use crate::sstable::block::column::ColumnPage;
 use crate::sstable::block::columnar::{ColumnarBlock, WidePage};
-use crate::sstable::cache_admission::{Keep, Room};
+use crate::sstable::cache_admission::{CacheMode, CacheAdmission};
 use crate::sstable::index::IndexEntry;
 use common::Result;
 use std::sync::Arc;
 
-/// What was read ahead: blocks in the order of the object, and pages of their wide columns by offset.
+/// Prefetched blocks in object order, and the pages of their wide columns by offset.
 #[derive(Debug)]
-pub(crate) struct Ahead {
+pub(crate) struct PrefetchedBlocks {
     pub(in crate::sstable) blocks: Vec<Block>,
     pub(in crate::sstable) pages: Vec<(u64, Arc<ColumnPage>)>,
 }
@@ -45,9 +45,9 @@ impl Reader {
         &self,
         entries: &[IndexEntry],
         (keys, places): (bool, &[Option<u32>]),
-        (fill, room): (bool, &Room),
+        (fill, room): (bool, &CacheAdmission),
         look: impl Fn(usize, &ColumnPage) + Send,
-    ) -> Result<Ahead> {
+    ) -> Result<PrefetchedBlocks> {
         let blocks = self.blocks_of_scan(entries, fill, room).await?;
         let mut wide: Vec<(&WidePage, usize)> = Vec::new();
         for block in &blocks {
@@ -69,12 +69,12 @@ impl Reader {
             look(*i, &page);
             pages.push((place.offset, page));
         }
-        Ok(Ahead { blocks, pages })
+        Ok(PrefetchedBlocks { blocks, pages })
     }
 
     /// Reads only those that memory lacks: scans of the same rows often go side by side.
-    async fn blocks_of_scan(&self, entries: &[IndexEntry], fill: bool, room: &Room) -> Result<Vec<Block>> {
-        let keep = |entry: &IndexEntry| if fill { room.take(entry.length) } else { Keep::Not };
+    async fn blocks_of_scan(&self, entries: &[IndexEntry], fill: bool, room: &CacheAdmission) -> Result<Vec<Block>> {
+        let keep = |entry: &IndexEntry| if fill { room.take(entry.length) } else { CacheMode::Not };
         let cached: Vec<_> = entries.iter().map(|entry| self.block_kept(entry, || keep(entry))).collect();
         let missing: Vec<_> = entries.iter().zip(&cached).filter_map(|(entry, block)| block.is_none().then_some(entry)).collect();
         let read = self.read_blocks(&missing, fill).await?;

@@ -1,13 +1,13 @@
-//! Where one row lies, if that is known without a wait: for rows that one block holds whole.
+//! Non-blocking point lookup: locates a row that is contained in one block, using only data in memory.
 
-use super::load::Held;
+use super::load::PinnedReads;
 use super::lookup::is_outside;
 use super::{Reader, Step, Stop};
 use crate::raw::Scan;
 use crate::sstable::block::column::ColumnPage;
 use crate::sstable::block::columnar::{ColumnSlot, ColumnarBlock};
 use crate::sstable::block::rowwise::Rowwise;
-use crate::sstable::block::{Block, Shown, WideOfRows, clean_rows};
+use crate::sstable::block::{Block, RowVisibility, WideOfRows, merge_free_rows};
 use crate::sstable::filter::KeyHash;
 use crate::sstable::index::BlockKind;
 use crate::sstable::properties::ColumnStats;
@@ -17,24 +17,24 @@ use common::row::{Columns, Row};
 use common::time::Micros;
 use std::sync::Arc;
 
-/// What an SSTable knows of a row at once.
-pub(crate) enum Place<'r> {
+/// The result of locating a row in an SSTable without I/O.
+pub(crate) enum RowLookup<'r> {
     /// Nothing that is wanted, and no delete of it.
     Absent,
     /// All that it has of it.
-    Row(PlacedRow<'r>),
+    Row(LocatedRow<'r>),
     /// It must be [looked up](Reader::row) in full.
     Unsure,
 }
 
-/// A row of a columnar block. The SSTable has no delete of it but row-range deletes.
-pub(crate) struct PlacedRow<'r> {
+/// A row of a columnar block. The SSTable has no tombstone for it, except possibly range tombstones.
+pub(crate) struct LocatedRow<'r> {
     reader: &'r Reader,
     meta: &'r Meta,
-    of: Of,
+    of: RowSource,
 }
 
-enum Of {
+enum RowSource {
     /// This row of it.
     Block(Arc<ColumnarBlock>, usize),
     /// The record that begins here.
@@ -46,44 +46,44 @@ impl Reader {
     ///
     /// # Errors
     /// `Corrupt` naming object and offset.
-    pub(crate) fn place_now(&self, key: &[u8], hash: KeyHash, scan: &Scan) -> Result<Place<'_>> {
+    pub(crate) fn place_now(&self, key: &[u8], hash: KeyHash, scan: &Scan) -> Result<RowLookup<'_>> {
         match self.place(key, hash, scan) {
             Ok(place) => Ok(place),
-            Err(Stop::Need(_)) => Ok(Place::Unsure),
+            Err(Stop::Need(_)) => Ok(RowLookup::Unsure),
             Err(Stop::Failed(e)) => Err(e),
         }
     }
 
-    fn place(&self, key: &[u8], hash: KeyHash, scan: &Scan) -> Step<Place<'_>> {
+    fn place(&self, key: &[u8], hash: KeyHash, scan: &Scan) -> Step<RowLookup<'_>> {
         if !self.entry.range.contains(key) {
-            return Ok(Place::Absent);
+            return Ok(RowLookup::Absent);
         }
         if within(self.entry.delete_keys.as_ref(), key) {
-            return Ok(Place::Unsure);
+            return Ok(RowLookup::Unsure);
         }
         if !within(self.entry.keys.as_ref(), key) {
-            return Ok(Place::Absent);
+            return Ok(RowLookup::Absent);
         }
         let meta = self.meta_now()?;
         if !self.ask(meta, meta.filter.row(key), hash, &[])? {
-            return Ok(Place::Absent);
+            return Ok(RowLookup::Absent);
         }
-        let Some(found) = self.last_block(meta, Section::Cells, key, &Held::default())? else { return Ok(Place::Absent) };
+        let Some(found) = self.last_block(meta, Section::Cells, key, &PinnedReads::default())? else { return Ok(RowLookup::Absent) };
         let entry = found.entry();
         if entry.kind != BlockKind::Columnar {
-            return Ok(Place::Unsure);
+            return Ok(RowLookup::Unsure);
         }
         if is_outside(&entry.bounds, scan) {
-            return Ok(Place::Absent);
+            return Ok(RowLookup::Absent);
         }
         let of = match self.rowwise_now(entry.offset) {
-            Some(rows) => rows.find(key, hash).map(|record| Of::Rowwise(rows, record)),
+            Some(rows) => rows.find(key, hash).map(|record| RowSource::Rowwise(rows, record)),
             None => {
-                let Some(Block::Columnar(block)) = self.block_now(entry) else { return Ok(Place::Unsure) };
-                block.row_of(key, hash).map(|row| Of::Block(block, row))
+                let Some(Block::Columnar(block)) = self.block_now(entry) else { return Ok(RowLookup::Unsure) };
+                block.row_of(key, hash).map(|row| RowSource::Block(block, row))
             }
         };
-        Ok(of.map_or(Place::Absent, |of| Place::Row(PlacedRow { reader: self, meta, of })))
+        Ok(of.map_or(RowLookup::Absent, |of| RowLookup::Row(LocatedRow { reader: self, meta, of })))
     }
 }
 
@@ -100,39 +100,39 @@ impl WideOfRows for Pages {
     }
 }
 
-impl PlacedRow<'_> {
+impl LocatedRow<'_> {
     /// The row as the scan's columns and `shows`, asked for each of their cells, show it.
     ///
     /// # Errors
     /// `Corrupt` naming object and offset.
-    pub(crate) fn clean(&self, scan: &Scan, shows: impl Fn(&ColumnStats, Micros) -> bool) -> Result<Clean> {
+    pub(crate) fn merge_free(&self, scan: &Scan, shows: impl Fn(&ColumnStats, Micros) -> bool) -> Result<MergeFreeRead> {
         let wants = |_, column: &ColumnStats| matches!(scan.columns, Columns::All) || scan.columns.wants(column.family, &column.qualifier);
-        let shown = Shown { at: scan.at, wants, shows };
+        let shown = RowVisibility { at: scan.at, wants, shows };
         match &self.of {
-            Of::Rowwise(rows, record) if rows.is_unsure(*record) => Ok(Clean::Unsure),
-            Of::Rowwise(rows, record) => Ok(Clean::Row(rows.row(*record, &self.meta.dictionary, &shown)?)),
-            Of::Block(block, row) => {
-                let clean = self.of_block(block, *row, &shown)?;
+            RowSource::Rowwise(rows, record) if rows.is_unsure(*record) => Ok(MergeFreeRead::Unsure),
+            RowSource::Rowwise(rows, record) => Ok(MergeFreeRead::Row(rows.row(*record, &self.meta.dictionary, &shown)?)),
+            RowSource::Block(block, row) => {
+                let merge_free = self.of_block(block, *row, &shown)?;
                 if is_most(&scan.columns, block.columns().len()) {
                     self.reader.note_row_read(block);
                 }
-                Ok(clean)
+                Ok(merge_free)
             }
         }
     }
 
-    fn of_block<W, S>(&self, block: &ColumnarBlock, row: usize, shown: &Shown<W, S>) -> Result<Clean>
+    fn of_block<W, S>(&self, block: &ColumnarBlock, row: usize, shown: &RowVisibility<W, S>) -> Result<MergeFreeRead>
     where
         W: Fn(u32, &ColumnStats) -> bool,
         S: Fn(&ColumnStats, Micros) -> bool,
     {
         if block.overflow()?.is_some_and(|overflow| !overflow.of_row(row).is_empty()) {
-            return Ok(Clean::Unsure);
+            return Ok(MergeFreeRead::Unsure);
         }
-        let Some(pages) = self.pages(block, row, &shown.wants) else { return Ok(Clean::Unsure) };
+        let Some(pages) = self.pages(block, row, &shown.wants) else { return Ok(MergeFreeRead::Unsure) };
         let mut rows = Vec::with_capacity(1);
-        clean_rows((block, std::iter::once(row)), &self.meta.dictionary, &pages, shown, &mut rows)?;
-        Ok(Clean::Row(rows.pop()))
+        merge_free_rows((block, std::iter::once(row)), &self.meta.dictionary, &pages, shown, &mut rows)?;
+        Ok(MergeFreeRead::Row(rows.pop()))
     }
 
     fn pages(&self, block: &ColumnarBlock, row: usize, wants: impl Fn(u32, &ColumnStats) -> bool) -> Option<Pages> {
@@ -157,8 +157,8 @@ fn is_most(columns: &Columns, of: usize) -> bool {
     }
 }
 
-/// What a placed row came to.
-pub(crate) enum Clean {
+/// The result of reading a located row on the merge-free fast path.
+pub(crate) enum MergeFreeRead {
     /// The row; `None` if nothing of it is shown.
     Row(Option<Row>),
     /// It must be looked up and judged.

@@ -16,12 +16,12 @@ use common::ids::FamilyId;
 use std::cmp::Reverse;
 use std::ops::Range;
 
-/// A column in fewer than one of so many rows of a block goes to the overflow.
-const RARE: usize = 8;
-/// The same for a declared one. Every scan looks through the overflow, but a page only if it wants its column.
-const RARE_IF_DECLARED: usize = 64;
+/// A column that is present in fewer than 1/n of a block's rows goes to the overflow.
+const SPARSE_COLUMN_DIVISOR: usize = 8;
+/// The same for a declared column. Every scan examines the overflow, but reads a page only if it needs that column.
+const SPARSE_DECLARED_DIVISOR: usize = 64;
 
-/// See the module's page.
+/// The rows of a stripe that become one columnar block.
 #[derive(Debug)]
 pub(super) struct BlockInput<'a> {
     pub(super) stripe: &'a Stripe,
@@ -153,7 +153,7 @@ impl<'a> BlockWriter<'a> {
             let e = &column.cells.exceptions.rows;
             info.exceptions = e.iter().any(|row| input.rows.contains(&(*row as usize)));
             self.columns.push(HeaderColumn { info, pages: HeaderPages::Wide(&input.wide[number]) });
-        } else if entries.len() * input.names.kind(column.place).map_or(RARE, |_| RARE_IF_DECLARED) < input.rows.len() {
+        } else if entries.len() * input.names.kind(column.place).map_or(SPARSE_COLUMN_DIVISOR, |_| SPARSE_DECLARED_DIVISOR) < input.rows.len() {
             self.rare.push((number, entries));
         } else {
             info.exceptions = column.cells.encode(&input.rows, entries, &mut self.scratch);

@@ -4,7 +4,7 @@ use super::{Finished, Writer};
 use crate::range_delete::RangeDelete;
 use crate::sstable::cache::Partition;
 use crate::sstable::filter::FILTER_INDEX_MAGIC;
-use crate::sstable::footer::{Footer, Place};
+use crate::sstable::footer::{Footer, SectionHandle};
 use crate::sstable::index::{Bounds, IndexEntry, PARTITION_ENTRIES, PARTITION_MAGIC, PartitionEntry, TOP_MAGIC, TopIndex};
 use crate::sstable::meta::Meta;
 use crate::sstable::properties::{DICTIONARY_MAGIC, META_FORMAT, PROPERTIES_MAGIC};
@@ -60,7 +60,7 @@ impl Writer {
         let from = self.upload.offset();
         let (cells, deletes) = (std::mem::take(&mut self.cell_index), std::mem::take(&mut self.delete_index));
         let top = TopIndex { cells: self.write_partitions(cells).await?, deletes: self.write_partitions(deletes).await? };
-        let partitions = Place { offset: from, length: length_of(self.upload.offset() - from)? };
+        let partitions = SectionHandle { offset: from, length: length_of(self.upload.offset() - from)? };
         let mut filter = std::mem::take(&mut self.filter).finish()?;
         let from = self.upload.offset();
         filter.place(from);
@@ -71,7 +71,7 @@ impl Writer {
             }
         }
         self.upload.write(&filter.partitions).await?;
-        let filters = Place { offset: from, length: length_of(self.upload.offset() - from)? };
+        let filters = SectionHandle { offset: from, length: length_of(self.upload.offset() - from)? };
         let (dictionary, properties) = (self.names.dictionary.clone(), self.properties.clone());
         let footer = Footer {
             range_deletes,
@@ -90,7 +90,7 @@ impl Writer {
         for chunk in entries.chunks(PARTITION_ENTRIES) {
             let mut bounds = Bounds::NONE;
             chunk.iter().for_each(|e| bounds.join(&e.bounds));
-            let Place { offset, length } = self.write_record(PARTITION_MAGIC, &chunk).await?;
+            let SectionHandle { offset, length } = self.write_record(PARTITION_MAGIC, &chunk).await?;
             if let Some(warming) = &mut self.warming {
                 warming.partition(offset, || Partition::Index(Arc::new(chunk.to_vec())));
             }
@@ -100,11 +100,11 @@ impl Writer {
         Ok(top)
     }
 
-    async fn write_record<T: Serialize>(&mut self, magic: Magic, record: &T) -> Result<Place> {
+    async fn write_record<T: Serialize>(&mut self, magic: Magic, record: &T) -> Result<SectionHandle> {
         let offset = self.upload.offset();
         let bytes = envelope::encode(magic, META_FORMAT, record)?;
         self.upload.write(&bytes).await?;
-        Ok(Place { offset, length: length_of(bytes.len() as u64)? })
+        Ok(SectionHandle { offset, length: length_of(bytes.len() as u64)? })
     }
 }
 

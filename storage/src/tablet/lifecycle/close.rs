@@ -1,4 +1,4 @@
-//! Giving a tablet up in good order.
+//! Graceful close of a tablet.
 
 use crate::format::{LogBody, NO_SEGMENT};
 use crate::memtable::{Batch, Memtable};

@@ -1,15 +1,15 @@
-//! Taking a tablet over. The order is what keeps data:
+//! Tablet takeover and recovery. Durability depends on this order:
 //!
-//! 1. put a manifest with the new epoch, which fences the last owner, and leave its log fields as they are;
-//! 2. replay from the log that it names the records of its log epoch above its flushed seq;
-//! 3. flush them;
-//! 4. put a manifest that names the own log (where staged rows and remembered requests were copied to before);
-//! 5. serve.
+//! 1. Write a manifest with the new epoch and unchanged WAL fields. This fences the previous owner.
+//! 2. From the WAL that the manifest references, replay the records of its log epoch that are above its flushed seq.
+//! 3. Flush the replayed rows.
+//! 4. Write a manifest that references this server's WAL. Staged rows and deduplication entries are copied to that WAL first.
+//! 5. Start serving.
 //!
-//! Who dies before 4 has changed nothing: the next owner begins again from the same log.
+//! A crash before step 4 loses nothing: the next owner starts again from the same WAL.
 
 use super::replay::Replayed;
-use crate::compaction::{self, Names, Points, Target};
+use crate::compaction::{self, Names, SnapshotList, Target};
 use crate::format::{LogBody, LogName, LogPart, LogRecord, Manifest, NO_SEGMENT, SstableName, SstableRef};
 use crate::manifest::ManifestStore;
 use crate::memtable::Memtable;
@@ -18,14 +18,14 @@ use crate::shared::Shared;
 use crate::slice::Slicer;
 use crate::sstable::Layout;
 use crate::tablet::TabletOpen;
-use crate::tablet::state::commit_queue::Queue;
+use crate::tablet::state::commit_queue::CommitQueue;
 use crate::tablet::state::hot_rows::HotRows;
 use crate::tablet::state::inner::{Inner, Status};
 use crate::tablet::state::read_view::{SstHandle, State};
-use crate::tablet::state::sequencer::Numbering;
+use crate::tablet::state::sequencer::Sequencer;
 use crate::tablet::state::snapshots::Snapshots;
 use crate::tablet::state::sstable_handle::{Sst, reference};
-use crate::tablet::state::visible_seq::Visible;
+use crate::tablet::state::visible_seq::VisibleSeq;
 use crate::wal::{EncodedRecords, Part, RecordStream};
 use arc_swap::ArcSwap;
 use common::ids::{Epoch, Seq};
@@ -83,7 +83,7 @@ pub(crate) async fn open(shared: Arc<Shared>, logs: &dyn LogSource, open: Tablet
     }
     let replayed = Replayed::read(&taken, records, inherited, shared.config.clock.as_ref()).await?;
     fail::fail_point!("recovery-replayed", |_| Err(Error::unavailable("failpoint: recovery-replayed")));
-    settle_in(&shared, &open, manifest, replayed).await
+    start_serving(&shared, &open, manifest, replayed).await
 }
 
 /// Refuses a store that has lost manifests. Opening would serve the tablet without its rows and release its pins.
@@ -158,9 +158,9 @@ fn check_taking(shared: &Shared, open: &TabletOpen, found: &Manifest) -> Result<
     Ok(())
 }
 
-/// Steps 3 to 5.
-async fn settle_in(shared: &Arc<Shared>, open: &TabletOpen, mut manifest: ManifestStore, mut replayed: Replayed) -> Result<Arc<Inner>> {
-    let mut next = settled(shared, open, manifest.current(), &mut replayed);
+/// Runs steps 3 to 5 of the takeover.
+async fn start_serving(shared: &Arc<Shared>, open: &TabletOpen, mut manifest: ManifestStore, mut replayed: Replayed) -> Result<Arc<Inner>> {
+    let mut next = manifest_for_own_wal(shared, open, manifest.current(), &mut replayed);
     let flushed = flush(shared, open, &replayed.memtable, &mut next).await?;
     next.sstables.extend(flushed.into_iter().chain(std::mem::take(&mut replayed.ingested)));
     let carried = carried_over(open, &mut replayed)?;
@@ -176,16 +176,16 @@ async fn settle_in(shared: &Arc<Shared>, open: &TabletOpen, mut manifest: Manife
     // A death between a manifest and its report leaves holds behind: they end here.
     let (referrer, named) = (Referrer::Tablet(open.tablet), procedures::names(manifest.current()));
     if let Err(e) = shared.config.pins.narrow(&referrer, &named).await {
-        tracing::warn!(tablet = %open.tablet, error = %e, "holds on sstables that are no longer named stay for now");
+        tracing::warn!(tablet = %open.tablet, error = %e, "failed to release pins on unreferenced SSTables; keeping them for now");
     }
     let inner = begin(shared, open, manifest, replayed);
-    inner.note_backlog();
+    inner.update_level0_count();
     inner.note_space();
     Ok(inner)
 }
 
-/// The manifest that goes with the own log, but for the SSTables that are yet to be written.
-fn settled(shared: &Shared, open: &TabletOpen, taken: &Manifest, replayed: &mut Replayed) -> Manifest {
+/// The manifest that references this server's WAL, without the SSTables that are still to be written.
+fn manifest_for_own_wal(shared: &Shared, open: &TabletOpen, taken: &Manifest, replayed: &mut Replayed) -> Manifest {
     let (log_from, visible) = (shared.log.newest(), replayed.visible);
     replayed.staged.moved_to(log_from);
     Manifest {
@@ -229,7 +229,7 @@ fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, repla
         active: Memtable::new(),
         frozen: Vec::new(),
         sstables: current.sstables.iter().map(|entry| SstHandle(Sst::open(shared, entry.clone()))).collect(),
-        readable: Points::new(current.points.clone(), current.floor),
+        readable: SnapshotList::new(current.points.clone(), current.floor),
         known: open.table.clone().into(),
     };
     Arc::new(Inner {
@@ -240,12 +240,12 @@ fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, repla
         status: RwLock::new(Status::Open),
         leaving: tokio::sync::Notify::new(),
         ended: AtomicBool::new(false),
-        numbering: Mutex::new(Numbering { next: visible.next(), highest, requests, broken: None }),
+        numbering: Mutex::new(Sequencer { next: visible.next(), highest, requests, broken: None }),
         appending: tokio::sync::Mutex::default(),
-        queue: Mutex::new(Queue::new(staged, staged_bytes, visible)),
+        queue: Mutex::new(CommitQueue::new(staged, staged_bytes, visible)),
         state: ArcSwap::from_pointee(state),
         changing: Mutex::default(),
-        visible: Visible::new(visible),
+        visible: VisibleSeq::new(visible),
         shapes,
         hot: HotRows::default(),
         snapshots,

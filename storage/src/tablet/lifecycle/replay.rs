@@ -1,10 +1,10 @@
-//! What a log's records make of a manifest: the same as if they had never been in a memtable that was lost.
+//! WAL replay: applies records on top of a manifest, and rebuilds the in-memory state that the previous owner lost.
 
-use crate::format::{LogBody, LogRecord, Manifest, Remembered, Shapes, SstableRef};
+use crate::format::{LogBody, LogRecord, Manifest, DedupEntry, Shapes, SstableRef};
 use crate::memtable::{Batch, Memtable};
 use crate::range_delete::RangeDelete;
-use crate::tablet::state::request_dedup::{Requests, is_recent, joined, of_record};
-use crate::tablet::state::sstable_handle::Warmth;
+use crate::tablet::state::request_dedup::{DedupCache, is_recent, joined, of_record};
+use crate::tablet::state::sstable_handle::FreshSstables;
 use crate::tablet::state::staging::{Part, Staged};
 use crate::wal::RecordStream;
 use common::Result;
@@ -23,8 +23,8 @@ pub(crate) struct Replayed {
     pub(crate) staged: Staged,
     pub(crate) staged_bytes: usize,
     /// Requests to copy to the new log, and the same as a book.
-    pub(crate) remembered: Vec<Remembered>,
-    pub(crate) requests: Requests,
+    pub(crate) remembered: Vec<DedupEntry>,
+    pub(crate) requests: DedupCache,
     pub(crate) visible: Seq,
     pub(crate) highest: Micros,
     pub(crate) shapes: Shapes,
@@ -64,7 +64,7 @@ impl Replayed {
             staged: Staged::of(manifest),
             staged_bytes: 0,
             remembered: Vec::new(),
-            requests: Requests::default(),
+            requests: DedupCache::default(),
             visible: manifest.flushed,
             highest: manifest.highest_timestamp,
             shapes: Shapes::default(),
@@ -122,7 +122,7 @@ impl Replayed {
                 self.highest = self.highest.max(timestamp);
                 self.stage(run, part, Part::Rows(rows.iter(timestamp).map(|row| row.to_stored()).collect()), segment);
             }
-            LogBody::StageSstables { run, part, sstables } => self.stage(run, part, Part::Sstables(sstables, Warmth::new()), segment),
+            LogBody::StageSstables { run, part, sstables } => self.stage(run, part, Part::Sstables(sstables, FreshSstables::new()), segment),
             LogBody::Apply { runs } => {
                 let taken = self.staged.take(&runs);
                 self.staged_bytes -= taken.weight;
@@ -142,7 +142,7 @@ impl Replayed {
 }
 
 /// The requests that records answer.
-async fn requests(mut records: RecordStream) -> Result<Vec<Remembered>> {
+async fn requests(mut records: RecordStream) -> Result<Vec<DedupEntry>> {
     let mut all = Vec::new();
     while let Some((_, record)) = records.try_next().await? {
         all.extend(of_record(&record));

@@ -1,10 +1,10 @@
-//! Compactions of a tablet: the strategy chooses, the pool merges, one manifest says what became of what.
+//! Compaction of one tablet: the strategy picks the inputs, the pool merges them, and one manifest version installs the result.
 //!
-//! Compactions of different slices may run at once; each reserves the slice keys that it reads and writes. A full
-//! compaction runs alone. What fails leaves objects that nobody names, nothing else.
+//! Compactions of different slices may run concurrently. Each reserves the slice keys that it reads and writes. A full compaction runs
+//! exclusively. A failed compaction leaves only unreferenced objects behind.
 
 use crate::compaction::{
-    AGE_SLACK, Below, Between, Choice, Merging, Names, Points, Retention, Situation, Strategy, Target, Trigger, keys_meet, merge,
+    AGE_SLACK, Below, Between, Choice, MergePlan, Names, SnapshotList, Retention, PickerInput, Strategy, Target, Trigger, keys_meet, merge,
     months_until,
 };
 use crate::format::{Manifest, Slice, SliceKey, SstableName, SstableRef};
@@ -55,7 +55,7 @@ impl Inner {
                 && !this.has_ended()
                 && !this.is_closing()
             {
-                tracing::warn!(tablet = %this.id, error = %e, "a compaction failed; it is tried again");
+                tracing::warn!(tablet = %this.id, error = %e, "compaction failed; will retry");
             }
         });
     }
@@ -142,7 +142,7 @@ impl Inner {
     }
 
     /// What has to stay readable.
-    async fn retained(&self) -> Points {
+    async fn retained(&self) -> SnapshotList {
         let flushed = self.manifest.lock().await.current().flushed;
         let now = self.shared.config.clock.monotonic();
         self.snapshots.retained(now, self.visible().min(flushed), &self.state().readable)
@@ -158,19 +158,19 @@ impl Inner {
         Ok(all)
     }
 
-    fn choose(&self, points: &Points, deletes: &[RangeDelete]) -> (Choice, Option<Reserved<'_>>) {
+    fn choose(&self, points: &SnapshotList, deletes: &[RangeDelete]) -> (Choice, Option<Reserved<'_>>) {
         // Before the state: who frees a key has changed the state.
         let mut busy = self.compacted.lock();
         let files = entries(&self.state(), |_| true);
-        let situation = Situation {
+        let situation = PickerInput {
             files: &files.iter().collect::<Vec<_>>(),
             busy: &busy,
             floor: points.all().next().unwrap_or(Seq::ZERO),
             removal: self.shared.removal_time().before(AGE_SLACK),
             now: self.shared.config.clock.now(),
         };
-        let buried = buried(&files, &busy, deletes, points);
-        let choice = if buried.is_empty() { self.strategy().choose(&situation) } else { Choice::Drop(buried) };
+        let covered_sstables = covered_sstables(&files, &busy, deletes, points);
+        let choice = if covered_sstables.is_empty() { self.strategy().choose(&situation) } else { Choice::Drop(covered_sstables) };
         let named: &[SstableName] = match &choice {
             Choice::Nothing => return (choice, None),
             Choice::Drop(names) | Choice::Move(names, _) => names,
@@ -225,7 +225,7 @@ impl Inner {
         Arc::new(move || SstableName { home, epoch, number: next.fetch_add(1, Ordering::AcqRel) })
     }
 
-    async fn compact(&self, merging: Merging, points: Points, permit: SemaphorePermit<'_>) -> Result<()> {
+    async fn compact(&self, merging: MergePlan, points: SnapshotList, permit: SemaphorePermit<'_>) -> Result<()> {
         let state = self.state();
         let named = |s: &&SstHandle| merging.inputs.contains(&s.0.entry.name);
         let inputs: Vec<_> = state.sstables.iter().filter(named).cloned().collect();
@@ -235,7 +235,7 @@ impl Inner {
         let sources = Sources { memtables: Vec::new(), sstables: inputs.clone() };
         let warm = Reader::warm_as(&self.shared.reader, &inputs);
         let (target, shared) = (self.target(merging.file_bytes, Some(warm)), self.shared.clone());
-        let merged = async move { merge(&sources, Some(&rule), target, Some(&shared.pace)).await };
+        let merged = async move { merge(&sources, Some(&rule), target, Some(&shared.rate_limiter)).await };
         let outputs = tokio::select! {
             outputs = self.shared.pool.run(merged) => outputs?,
             () = self.until_leaving() => return Err(Error::unavailable(format!("tablet {} closes", self.id))),
@@ -255,7 +255,7 @@ impl Inner {
         Ok(())
     }
 
-    async fn drop_whole(&self, names: &[SstableName], points: &Points) -> Result<()> {
+    async fn drop_whole(&self, names: &[SstableName], points: &SnapshotList) -> Result<()> {
         let edit = |m: &mut Manifest| {
             m.sstables.retain(|s| !names.contains(&s.name));
             forget(m, points);
@@ -303,8 +303,8 @@ impl Inner {
 }
 
 /// Says that what `points` cannot tell apart is gone.
-fn forget(m: &mut Manifest, points: &Points) {
-    let left = Points::new(m.points.clone(), m.floor).meet(points);
+fn forget(m: &mut Manifest, points: &SnapshotList) {
+    let left = SnapshotList::new(m.points.clone(), m.floor).meet(points);
     (m.floor, m.points) = (left.floor(), left.kept().to_vec());
 }
 
@@ -322,8 +322,8 @@ fn widths(key: SliceKey) -> Vec<SliceKey> {
     wider.map(|slice| SliceKey { slice: Some(slice), ..key }).chain([key]).collect()
 }
 
-/// SSTables all of whose rows a row-range delete hides from every reader.
-fn buried(files: &[SstableRef], busy: &HashSet<SliceKey>, deletes: &[RangeDelete], points: &Points) -> Vec<SstableName> {
+/// The SSTables whose rows are all hidden from every reader by a range tombstone.
+fn covered_sstables(files: &[SstableRef], busy: &HashSet<SliceKey>, deletes: &[RangeDelete], points: &SnapshotList) -> Vec<SstableName> {
     let hides = |d: &RangeDelete, f: &SstableRef| {
         d.seq <= points.floor() && f.seqs.1 < d.seq && f.lies_within(&d.range) && !points.separate(f.seqs.0, d.seq)
     };

@@ -1,9 +1,12 @@
-//! Memtables to SSTables, and the manifest that says so.
+//! Flush: writes frozen memtables to SSTables and records them in the manifest.
 //!
-//! The order that keeps data: an SSTable is durable before a manifest names it; a manifest names it before the
-//! memtable goes and the log may be trimmed; no manifest names an SSTable any more before it is deleted.
+//! Durability depends on three ordering rules:
+//!
+//! 1. An SSTable is durable before a manifest references it.
+//! 2. The manifest references it before the memtable is dropped and the WAL may be trimmed.
+//! 3. An SSTable is deleted only when no manifest references it.
 
-use crate::compaction::{self, Output, Points};
+use crate::compaction::{self, Output, SnapshotList};
 use crate::format::{Manifest, NO_SEGMENT};
 use crate::memtable::Memtable;
 use crate::sstable::Warm;
@@ -134,7 +137,7 @@ impl Inner {
             next.staged.retain(|run| run.sstables.iter().any(|s| waiting.contains(&s.name)));
             next.staged.extend(queue.staged.references());
         }
-        let (log_from, readable) = (next.log_from, Points::new(next.points.clone(), next.floor));
+        let (log_from, readable) = (next.log_from, SnapshotList::new(next.points.clone(), next.floor));
         if let Err(e) = store.put(next).await {
             if e.kind == ErrorKind::Fenced {
                 self.end(e.clone());
@@ -146,7 +149,7 @@ impl Inner {
             state.readable = readable;
             install(state);
         });
-        self.note_backlog();
+        self.update_level0_count();
         self.note_space();
         Ok(())
     }

@@ -1,11 +1,11 @@
-//! What the engine's maintenance asks of a tablet.
+//! Maintenance hooks: the tablet methods that the engine's background loops call.
 
 use crate::tablet::state::inner::{Inner, Status};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Rounds between two looks at a tablet at rest: its slices grow by hours and days.
-const LOOK_AGAIN: u64 = 12;
+/// Rounds between compaction checks of an idle tablet. Its slices age only by hours and days.
+const IDLE_CHECK_ROUNDS: u64 = 12;
 
 impl Inner {
     /// Bytes of the memtable that takes writes.
@@ -24,11 +24,11 @@ impl Inner {
     }
 
     /// Whether a look for compactions that age alone makes due is worth while in this round. One that found nothing to do,
-    /// with the same SSTables as now, is repeated only in every [`LOOK_AGAIN`]th round, different tablets in different ones:
+    /// with the same SSTables as now, is repeated only in every [`IDLE_CHECK_ROUNDS`]th round, different tablets in different ones:
     /// many tablets at rest cost little.
     pub(crate) fn may_have_aged(&self, round: u64) -> bool {
         let at_rest = self.at_rest.load(Ordering::Acquire) == self.shape();
-        !self.state().sstables.is_empty() && (!at_rest || (round + self.id.0).is_multiple_of(LOOK_AGAIN))
+        !self.state().sstables.is_empty() && (!at_rest || (round + self.id.0).is_multiple_of(IDLE_CHECK_ROUNDS))
     }
 
     /// Other SSTables, another number: names are counted up, and few of them are listed at once.
@@ -52,7 +52,7 @@ impl Inner {
             this.shared.wake.notify_one();
             match flushed {
                 Ok(()) => this.compact_in_background(),
-                Err(e) if !this.has_ended() => tracing::warn!(tablet = %this.id, error = %e, "a flush failed; it is tried again"),
+                Err(e) if !this.has_ended() => tracing::warn!(tablet = %this.id, error = %e, "flush failed; will retry"),
                 Err(_) => {}
             }
         });

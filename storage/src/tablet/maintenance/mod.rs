@@ -1,4 +1,9 @@
-//! TODO-DOC
+//! Background maintenance of a tablet.
+//!
+//! - `flush`: writes memtables to SSTables.
+//! - `compact`: runs compactions and installs their results.
+//! - `wal_rewrite`: copies a small tablet's records to the WAL tail, so that old segments can be trimmed.
+//! - `hooks`: entry points for the engine's background loops.
 
 pub(super) mod compact;
 pub(super) mod flush;

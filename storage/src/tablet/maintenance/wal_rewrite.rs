@@ -1,7 +1,7 @@
-//! A small tablet's records, copied to the log's end: a cold tablet then neither holds the log back nor makes tiny SSTables.
+//! WAL rewrite: copies a small tablet's records to the WAL tail. A cold tablet then neither blocks trimming nor flushes tiny SSTables.
 //!
-//! All that recovery would need goes as it is, with its seqs, behind a mark that says that nothing before counts. One
-//! append is durable whole or not at all; a manifest names the new place before the old one may be trimmed.
+//! All records that recovery needs are copied with their original seqs, after a marker that invalidates the earlier records.
+//! The copy is one atomic append. A manifest references the new position before the old one may be trimmed.
 
 use crate::format::{LogBody, LogRecord};
 use crate::tablet::state::inner::Inner;
@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Inner {
-    /// Moves on in the log, by a copy if that is enough, else by a flush, unless one is being done. The next round
-    /// retries what fails.
-    pub(crate) fn move_on(self: &Arc<Self>) {
+    /// Releases the tablet's old WAL segments: by a WAL rewrite if that suffices, otherwise by a flush.
+    /// Does nothing if either is running. The next maintenance round retries after a failure.
+    pub(crate) fn release_old_wal(self: &Arc<Self>) {
         if self.busy.swap(true, Ordering::AcqRel) {
             return;
         }
@@ -27,7 +27,7 @@ impl Inner {
                 Ok(true) => this.shared.wake.notify_one(),
                 Ok(false) => this.maintain(),
                 Err(e) if this.has_ended() => tracing::debug!(tablet = %this.id, error = %e, "the tablet has ended"),
-                Err(e) => tracing::warn!(tablet = %this.id, error = %e, "a copy to the log's end failed; it is tried again"),
+                Err(e) => tracing::warn!(tablet = %this.id, error = %e, "failed to copy records to the WAL tail; will retry"),
             }
         });
     }

@@ -1,5 +1,6 @@
-//! At which event times rows have changed, told without reading one: memtables note it by the minute, and an SSTable is one slice of
-//! time, whose ends and seqs the manifest has.
+//! Change summary: finds the event-time ranges in which rows changed, without reading any row.
+//!
+//! Memtables record event times by the minute. An SSTable covers one time slice, and the manifest has its time and seq bounds.
 
 use crate::event_time::{event_time, time_part};
 use crate::format::SstableRef;

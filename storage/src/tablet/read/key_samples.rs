@@ -1,4 +1,4 @@
-//! Where a tablet's bytes lie: for cutting it, and for those who read it in parallel parts.
+//! Key sampling: estimates how a tablet's bytes are distributed over its keys, to choose split points and to partition parallel scans.
 
 use crate::tablet::state::inner::Inner;
 use bytes::Bytes;

@@ -1,4 +1,9 @@
-//! TODO-DOC
+//! Read path of a tablet.
+//!
+//! - `point`: point lookups.
+//! - `scan`: scans at a snapshot, and reads of changes.
+//! - `changed_times`: the event-time ranges that changed.
+//! - `key_samples`: the distribution of bytes over keys.
 
 pub(super) mod changed_times;
 pub(super) mod key_samples;

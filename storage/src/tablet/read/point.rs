@@ -1,9 +1,9 @@
-//! Reads of single rows.
+//! Point lookups: reads rows of a tablet by key.
 
 use crate::event_time::EventTimes;
 use crate::metrics::Metrics;
 use crate::raw::{RawRow, Scan};
-use crate::read::{BATCH_BYTES, BATCH_ROWS, Now, View, row_now, stored, with_memory};
+use crate::read::{BATCH_BYTES, BATCH_ROWS, NonBlockingRead, View, row_now, stored, with_memory};
 use crate::tablet::RowBatches;
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::read_view::State;
@@ -20,8 +20,8 @@ use futures::future::try_join_all;
 use futures::stream;
 use std::sync::Arc;
 
-/// Rows that are looked up at once.
-const KEYS_AT_ONCE: usize = 16;
+/// Rows that are looked up concurrently.
+const CONCURRENT_LOOKUPS: usize = 16;
 
 /// What a read wants of each row; the ranges are left out.
 pub(crate) fn of_row(table: &Arc<Table>, spec: &ReadSpec, at: Seq) -> Scan {
@@ -37,7 +37,7 @@ pub(crate) fn of_row(table: &Arc<Table>, spec: &ReadSpec, at: Seq) -> Scan {
 }
 
 /// A row of a state, if it is in memory and its like is read without a wait.
-fn now(state: &State, key: &[u8], scan: &Scan, view: &View) -> Result<Now> {
+fn now(state: &State, key: &[u8], scan: &Scan, view: &View) -> Result<NonBlockingRead> {
     let time = scan.event_times.as_ref().and_then(|times| times.time(key));
     let sstables = state.sstables.iter().filter(|sst| time.is_none_or(|time| sst.may_hold(time)));
     row_now(sstables.map(|sst| &**sst), state.memtables(), key, scan, view)
@@ -45,7 +45,7 @@ fn now(state: &State, key: &[u8], scan: &Scan, view: &View) -> Result<Now> {
 
 /// One row of a state.
 async fn row(state: &State, key: &[u8], scan: &Scan, view: &View) -> Result<Option<Row>> {
-    if let Now::Row(row) = now(state, key, scan, view)? {
+    if let NonBlockingRead::Row(row) = now(state, key, scan, view)? {
         return Ok(row);
     }
     read_row(state, key, scan, view).await
@@ -79,7 +79,7 @@ impl KeysRead {
     async fn batch(&mut self) -> Result<Vec<Row>> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while self.left > 0 && batch.len() < BATCH_ROWS && bytes < BATCH_BYTES && !self.keys.is_empty() {
-            let at_once = KEYS_AT_ONCE.min(usize::try_from(self.left).unwrap_or(KEYS_AT_ONCE)).min(self.keys.len());
+            let at_once = CONCURRENT_LOOKUPS.min(usize::try_from(self.left).unwrap_or(CONCURRENT_LOOKUPS)).min(self.keys.len());
             let keys = self.keys.split_off(self.keys.len() - at_once);
             let reads = keys.iter().rev().map(|range| row(&self.state, &range.start, &self.scan, &self.view));
             for row in try_join_all(reads).await?.into_iter().flatten() {
@@ -110,13 +110,13 @@ impl Inner {
         let scan = of_row(&state.known.table, spec, at);
         let view = View::new(state.known.rules.clone(), spec, self.now_for(&state));
         match now(&state, key, &scan, &view)? {
-            Now::Row(row) => {
+            NonBlockingRead::Row(row) => {
                 if row.is_some() {
                     self.shared.metrics.rows_read.add(1);
                 }
                 Ok(Ok(row))
             }
-            Now::Unsure => Ok(Err(RowRead { state: arc_swap::Guard::into_inner(state), scan, view })),
+            NonBlockingRead::Unsure => Ok(Err(RowRead { state: arc_swap::Guard::into_inner(state), scan, view })),
         }
     }
 

@@ -1,7 +1,7 @@
-//! Reads of a tablet.
+//! Snapshot reads: scans a tablet at a seq, or reads the changes between two seqs.
 
 use super::point::of_row;
-use crate::arrow::{Known, Plan, ScanSpec, scan, scan_groups};
+use crate::arrow::{ScanTable, Plan, ScanSpec, scan, scan_groups};
 use crate::event_time::EventTimes;
 use crate::raw::{Scan, normalize, single_key};
 use crate::read::{KeyTimes, View, changes, rows};
@@ -37,7 +37,7 @@ impl Inner {
     pub(crate) fn scan(&self, spec: &ScanSpec, grouping: Option<Grouping>, at: Seq) -> Result<ArrowBatches> {
         let (at, guard, state) = self.snapshot(at)?;
         let known = &state.known;
-        let known = Known { table: &known.table, rules: &known.rules, projections: &known.projections };
+        let known = ScanTable { table: &known.table, rules: &known.rules, projections: &known.projections };
         let plan = Plan::new(known, spec, &self.range, at, self.shared.config.clock.now())?;
         let (sources, metrics) = (state.sources_of(plan.event_times()), self.shared.metrics.clone());
         match grouping {
@@ -53,7 +53,7 @@ impl Inner {
         }
         if !state.readable.is_readable(from) {
             let floor = state.readable.floor();
-            let text = format!("tablet {}: changes from {from} are lost, they are kept from {floor} on: everything is due", self.id);
+            let text = format!("tablet {}: changes from {from} are lost, because they are retained only from {floor}: recompute everything", self.id);
             return Err(Error::changes_lost(text));
         }
         let view = View::whole(self.rules(), self.shared.config.clock.now());

@@ -1,4 +1,4 @@
-//! What was appended to the log and has not yet taken effect, in log order.
+//! Commit queue: the WAL appends that are not yet applied, in WAL order.
 
 use super::staging::{Part, Staged};
 use crate::format::SstableRef;
@@ -47,9 +47,9 @@ pub(crate) struct Pending {
     pub(crate) reserved: usize,
 }
 
-/// See the module's page.
+/// The pending appends of one tablet, in WAL order.
 #[derive(Debug)]
-pub(crate) struct Queue {
+pub(crate) struct CommitQueue {
     next_ticket: u64,
     pending: VecDeque<Pending>,
     /// The rows of `pending` by key. Made when a conditional write asks for it, gone once nothing is pending: other writes do
@@ -66,7 +66,7 @@ pub(crate) struct Queue {
     pub(crate) logged: Seq,
 }
 
-impl Queue {
+impl CommitQueue {
     pub(crate) fn new(staged: Staged, staged_bytes: usize, logged: Seq) -> Self {
         Self { next_ticket: 0, pending: VecDeque::new(), by_key: None, ranges: 0, ingests: 0, staged, staged_bytes, logged }
     }

@@ -1,8 +1,8 @@
-//! Rows that are changed again and again, as SSTables hold them.
+//! Row cache for hot rows: keeps the SSTable-resident part of frequently modified rows.
 //!
-//! A counter leaves a version for each increment. The next increment needs the newest alone, so what was read of such a
-//! row is cut to that and kept as long as the SSTables are the same, and all of them numbered below what is in memory: while some
-//! are not, ingested a moment ago, nothing is.
+//! A counter leaves one version per increment, but the next increment needs only the newest. The cached row is trimmed to it.
+//! Entries are valid while the set of SSTables is unchanged and all their seqs are below those in memory.
+//! Just after an ingest the second condition may not hold, and nothing is cached.
 
 use super::read_view::State;
 use crate::format::{CellKind, Delete, SstableName};
@@ -16,20 +16,20 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Cells from which on a row's stored part is kept.
-const MANY: usize = 64;
-/// Rows kept at most; then all are forgotten.
-const MOST: usize = 1024;
+/// A row is cached if its SSTable-resident part has at least this many cells.
+const MIN_CACHED_CELLS: usize = 64;
+/// Maximum rows in the cache. The cache is cleared when it is full.
+const MAX_CACHED_ROWS: usize = 1024;
 
-/// See the module's page.
+/// The row cache of one tablet.
 #[derive(Debug, Default)]
 pub(crate) struct HotRows {
     /// Held for map operations only.
-    rows: Mutex<HashMap<Bytes, Arc<Kept>>>,
+    rows: Mutex<HashMap<Bytes, Arc<CachedRow>>>,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct CachedRow {
     columns: Columns,
     sstables: Vec<SstableName>,
     row: RawRow,
@@ -47,16 +47,16 @@ impl HotRows {
 
     /// Keeps the newest cell of each column if there are many more.
     pub(crate) fn keep(&self, key: &Bytes, columns: &Columns, state: &State, row: &RawRow) {
-        if row.cells.len() < MANY || state.unlisted().next().is_some() {
+        if row.cells.len() < MIN_CACHED_CELLS || state.unlisted().next().is_some() {
             return;
         }
         let cut = newest(row);
         if cut.cells.len() > row.cells.len() / 2 {
             return;
         }
-        let kept = Kept { columns: columns.clone(), sstables: state.names().collect(), row: cut };
+        let kept = CachedRow { columns: columns.clone(), sstables: state.names().collect(), row: cut };
         let mut rows = self.rows.lock();
-        if rows.len() >= MOST {
+        if rows.len() >= MAX_CACHED_ROWS {
             rows.clear();
         }
         rows.insert(key.clone(), Arc::new(kept));

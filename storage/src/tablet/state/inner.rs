@@ -1,15 +1,15 @@
-//! All that an open tablet holds, and who may change what.
+//! Shared state of an open tablet, and the locks that guard it.
 //!
-//! Locks are taken in this order and none is held across an await: `numbering`, `queue`, `changing`. The async
-//! locks `building`, `flushing`, `compacting`, `manifest` are taken in this order, before any of the others.
+//! The synchronous locks are taken in the order `numbering`, `queue`, `changing`, and are never held across an await.
+//! The async locks are taken before those, in the order `building`, `flushing`, `compacting`, `manifest`.
 
-use super::commit_queue::Queue;
+use super::commit_queue::CommitQueue;
 use super::hot_rows::HotRows;
 use super::read_view::State;
-use super::request_dedup::Answer;
-use super::sequencer::Numbering;
+use super::request_dedup::PendingResult;
+use super::sequencer::Sequencer;
 use super::snapshots::Snapshots;
-use super::visible_seq::Visible;
+use super::visible_seq::VisibleSeq;
 use crate::format::{LogBody, LogRecord, Shapes, SliceKey, SstableName};
 use crate::manifest::ManifestStore;
 use crate::memtable::Memtable;
@@ -36,7 +36,7 @@ pub(crate) enum Status {
     Ended(Error),
 }
 
-/// See the module's page.
+/// The state that all handles of an open tablet share.
 #[derive(Debug)]
 pub(crate) struct Inner {
     pub(crate) id: TabletId,
@@ -49,16 +49,16 @@ pub(crate) struct Inner {
     /// Whether the status is an end. Set after it and before the memtables go.
     pub(crate) ended: AtomicBool,
     /// Gives seqs and timestamps; held while a batch is encoded and handed to the log, so that log order is seq order.
-    pub(crate) numbering: Mutex<Numbering>,
+    pub(crate) numbering: Mutex<Sequencer>,
     /// Held by a write of an append-only table from its last look at the rows that are there until it is numbered.
     pub(crate) appending: tokio::sync::Mutex<()>,
     /// What the log has and the memtable has not; held while durable batches are inserted.
-    pub(crate) queue: Mutex<Queue>,
+    pub(crate) queue: Mutex<CommitQueue>,
     /// Readers take no lock.
     pub(crate) state: ArcSwap<State>,
     /// Held while the state is replaced.
     pub(crate) changing: Mutex<()>,
-    pub(crate) visible: Visible,
+    pub(crate) visible: VisibleSeq,
     /// Columns of the last batch: the next mostly has the same.
     pub(crate) shapes: Shapes,
     /// Rows that read-modify-writes change again and again.
@@ -134,7 +134,7 @@ impl Inner {
     }
 
     /// The counters, for whoever numbers something: nothing is once the tablet closes, or its log has failed.
-    pub(crate) fn begin_numbering(&self) -> Result<MutexGuard<'_, Numbering>> {
+    pub(crate) fn begin_numbering(&self) -> Result<MutexGuard<'_, Sequencer>> {
         let numbering = self.numbering.lock();
         self.check_open()?;
         numbering.check()?;
@@ -142,7 +142,7 @@ impl Inner {
     }
 
     /// The answer to an earlier request of this id.
-    pub(crate) fn repeated(&self, request: Option<RequestId>) -> Option<Answer> {
+    pub(crate) fn repeated(&self, request: Option<RequestId>) -> Option<PendingResult> {
         request.and_then(|id| self.numbering.lock().requests.find(&id))
     }
 
@@ -162,7 +162,7 @@ impl Inner {
             if matches!(*status, Status::Ended(_)) {
                 return;
             }
-            tracing::info!(tablet = %self.id, epoch = %self.epoch, reason = %e, "tablet ends here");
+            tracing::info!(tablet = %self.id, epoch = %self.epoch, reason = %e, "tablet stopped serving on this server");
             *status = Status::Ended(e);
             self.ended.store(true, Ordering::Release);
         }
@@ -182,11 +182,11 @@ impl Inner {
         self.shared.staged.release(queue.staged_weight());
     }
 
-    /// Has SSTables deleted that no reader has ever seen.
-    pub(crate) fn bury(&self, names: impl Iterator<Item = SstableName>) {
+    /// Queues SSTables that no reader has ever seen for garbage collection.
+    pub(crate) fn schedule_deletion(&self, names: impl Iterator<Item = SstableName>) {
         for name in names {
             // Without a receiver the engine is gone; the scrub finds them.
-            let _ = self.shared.graveyard.send(Retired { name, tablet: self.id, epoch: self.epoch });
+            let _ = self.shared.gc_queue.send(Retired { name, tablet: self.id, epoch: self.epoch });
         }
     }
 

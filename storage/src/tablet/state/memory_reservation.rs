@@ -1,15 +1,15 @@
-//! Bytes that a write holds of the budget before it is numbered.
+//! Memory reservation: the bytes of the budget that a write holds before it is assigned a seq.
 
 use crate::shared::Budget;
 
-/// Gives its bytes back unless they are [kept](Self::keep).
+/// Releases its bytes when dropped, unless they are [kept](Self::keep).
 #[derive(Debug)]
-pub(crate) struct Reserved<'a> {
+pub(crate) struct MemoryReservation<'a> {
     budget: &'a Budget,
     bytes: usize,
 }
 
-impl<'a> Reserved<'a> {
+impl<'a> MemoryReservation<'a> {
     /// Bytes that were taken.
     pub(crate) fn new(budget: &'a Budget, bytes: usize) -> Self {
         Self { budget, bytes }
@@ -21,7 +21,7 @@ impl<'a> Reserved<'a> {
     }
 }
 
-impl Drop for Reserved<'_> {
+impl Drop for MemoryReservation<'_> {
     fn drop(&mut self) {
         self.budget.release(self.bytes);
     }

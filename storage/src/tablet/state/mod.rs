@@ -1,4 +1,16 @@
-//! TODO-DOC
+//! In-memory state of an open tablet.
+//!
+//! - `inner`: owns the state and defines the lock order.
+//! - `read_view`: the current memtables, SSTables and schema.
+//! - `sstable_handle`: reference-counted SSTables.
+//! - `sequencer`, `visible_seq`: assign seqs and timestamps, and publish the newest readable seq.
+//! - `snapshots`: the seqs that readers still use.
+//! - `commit_queue`: WAL appends that are not yet applied.
+//! - `request_dedup`: makes retried writes idempotent.
+//! - `staging`: rows of unpublished runs.
+//! - `hot_rows`: the cache of frequently modified rows.
+//! - `memory_reservation`: memory held by writes in progress.
+//! - `validate`: checks the rows of a write.
 
 pub(super) mod commit_queue;
 pub(super) mod hot_rows;

@@ -1,8 +1,8 @@
-//! What reads of a tablet see: the memtables, the SSTables and the table, as one value that is replaced as a whole.
+//! Read view, like RocksDB's `SuperVersion`: the memtables, SSTables and table schema as one immutable value that is replaced atomically.
 
 use super::sstable_handle::Sst;
-use crate::arrow::Projections;
-use crate::compaction::Points;
+use crate::arrow::ProjectionCache;
+use crate::compaction::SnapshotList;
 use crate::event_time::EventTimes;
 use crate::format::{SstableName, SstableRef};
 use crate::memtable::Memtable;
@@ -15,18 +15,18 @@ use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// What is known of the table: replaced with the state.
+/// The table's schema and the data derived from it. It is replaced together with the read view.
 #[derive(Clone, Debug)]
-pub(crate) struct Known {
+pub(crate) struct TableInfo {
     pub(crate) table: Arc<Table>,
     /// Its GC rules, as reads want them.
     pub(crate) rules: Rules,
     /// Whether some rule looks at the age of cells.
     pub(crate) ages: bool,
-    pub(crate) projections: Arc<Projections>,
+    pub(crate) projections: Arc<ProjectionCache>,
 }
 
-impl From<Arc<Table>> for Known {
+impl From<Arc<Table>> for TableInfo {
     fn from(table: Arc<Table>) -> Self {
         let ages = table.families.iter().any(|f| f.gc.looks_at_age());
         Self { rules: rules(&table), ages, projections: Arc::default(), table }
@@ -75,9 +75,9 @@ pub(crate) struct State {
     /// In any order; those too that were ingested after some frozen memtable, and are listed with it.
     pub(crate) sstables: Vec<SstHandle>,
     /// Which seqs can be read.
-    pub(crate) readable: Points,
+    pub(crate) readable: SnapshotList,
     /// The table as last set.
-    pub(crate) known: Known,
+    pub(crate) known: TableInfo,
 }
 
 /// An SSTable as a source of reads.

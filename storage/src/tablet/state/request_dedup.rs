@@ -1,6 +1,6 @@
-//! Which requests were answered, and how: a repetition gets the first answer.
+//! Request deduplication: records results by request id, so that a retry receives the result of the first attempt.
 
-use crate::format::{LogBody, LogRecord, Outcome, Remembered, StoredRow};
+use crate::format::{LogBody, LogRecord, Outcome, DedupEntry, StoredRow};
 use crate::tablet::RequestId;
 use common::envelope::AsJson;
 use common::ids::Seq;
@@ -12,21 +12,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// How long a request is remembered after its answer was begun.
-pub(crate) const REMEMBER: Duration = Duration::from_secs(60);
+/// How long a request id is retained after its response was started.
+pub(crate) const DEDUP_TTL: Duration = Duration::from_secs(60);
 
 /// One result a row.
 pub(crate) type Results = Vec<Result<Committed>>;
 
-/// What an answer is made from: a few bytes, however many rows the request had.
-pub(crate) type Told = Option<Result<Arc<Remembered>>>;
+/// The data from which a response is rebuilt. It takes a few bytes, regardless of the request's row count.
+pub(crate) type DedupResult = Option<Result<Arc<DedupEntry>>>;
 
-/// An answer that may still be on its way.
-pub(crate) type Answer = watch::Receiver<Told>;
+/// A result that may not be available yet.
+pub(crate) type PendingResult = watch::Receiver<DedupResult>;
 
 /// Waits for an answer.
-pub(crate) async fn answered(mut answer: Answer) -> Result<Arc<Remembered>> {
-    let lost = || Error::unavailable("the write that this one repeats has ended without an answer: its outcome is unknown");
+pub(crate) async fn answered(mut answer: PendingResult) -> Result<Arc<DedupEntry>> {
+    let lost = || Error::unavailable("the first attempt of this write ended without a result: its outcome is unknown");
     let found = answer.wait_for(Option::is_some).await.map_err(|_| lost())?;
     match &*found {
         Some(Ok(remembered)) => Ok(remembered.clone()),
@@ -35,58 +35,58 @@ pub(crate) async fn answered(mut answer: Answer) -> Result<Arc<Remembered>> {
     }
 }
 
-/// The requests of one tablet.
+/// The recent requests of one tablet.
 #[derive(Debug, Default)]
-pub(crate) struct Requests {
-    answers: HashMap<RequestId, Answer>,
+pub(crate) struct DedupCache {
+    answers: HashMap<RequestId, PendingResult>,
     /// Oldest first, with the time to forget each.
     order: VecDeque<(Duration, RequestId)>,
 }
 
-impl Requests {
-    pub(crate) fn find(&self, request: &RequestId) -> Option<Answer> {
+impl DedupCache {
+    pub(crate) fn find(&self, request: &RequestId) -> Option<PendingResult> {
         self.answers.get(request).cloned()
     }
 
     /// Remembers a request; the answer goes into what is returned.
-    pub(crate) fn begin(&mut self, request: RequestId, now: Duration) -> watch::Sender<Told> {
+    pub(crate) fn begin(&mut self, request: RequestId, now: Duration) -> watch::Sender<DedupResult> {
         while let Some((_, old)) = self.order.pop_front_if(|(until, _)| *until < now) {
             self.answers.remove(&old);
         }
         let (answer, waiting) = watch::channel(None);
         self.answers.insert(request, waiting);
-        self.order.push_back((now + REMEMBER, request));
+        self.order.push_back((now + DEDUP_TTL, request));
         answer
     }
 
     /// The answers given to requests that are still remembered, oldest first.
-    pub(crate) fn remembered(&self, now: Duration) -> Vec<Remembered> {
+    pub(crate) fn remembered(&self, now: Duration) -> Vec<DedupEntry> {
         let live = self.order.iter().filter(|(until, _)| *until >= now).filter_map(|(_, id)| self.answers.get(id));
         let given = live.filter_map(|answer| match &*answer.borrow() {
-            Some(Ok(remembered)) => Some(Remembered::clone(remembered)),
+            Some(Ok(remembered)) => Some(DedupEntry::clone(remembered)),
             _ => None,
         });
         given.collect()
     }
 
     /// Remembers what a log remembers.
-    pub(crate) fn restore(&mut self, remembered: &Remembered, now: Duration) {
+    pub(crate) fn restore(&mut self, remembered: &DedupEntry, now: Duration) {
         let _ = self.begin(remembered.request, now).send(Some(Ok(Arc::new(remembered.clone()))));
     }
 }
 
 /// What is remembered of a conditional write or read-modify-write whose mutation, if any, has this seq.
-pub(crate) fn conditional(request: RequestId, seq: Seq, timestamp: Micros, matched: Option<bool>, row: Option<&StoredRow>) -> Remembered {
+pub(crate) fn conditional(request: RequestId, seq: Seq, timestamp: Micros, matched: Option<bool>, row: Option<&StoredRow>) -> DedupEntry {
     let outcome = match matched {
         Some(matched) => Outcome::Checked(matched),
         None => Outcome::Modified(row.map_or_else(Vec::new, |row| row.cells.clone())),
     };
-    Remembered { request, first: seq, rows: u32::from(row.is_some()), timestamp, refused: Vec::new(), outcome }
+    DedupEntry { request, first: seq, rows: u32::from(row.is_some()), timestamp, refused: Vec::new(), outcome }
 }
 
 /// What is remembered of a request that has one seq and one result, whatever the number of rows: a delete of a range, an ingest.
-pub(crate) fn single(request: RequestId, seq: Seq, timestamp: Micros) -> Remembered {
-    Remembered { request, first: seq, rows: 1, timestamp, refused: Vec::new(), outcome: Outcome::Written }
+pub(crate) fn single(request: RequestId, seq: Seq, timestamp: Micros) -> DedupEntry {
+    DedupEntry { request, first: seq, rows: 1, timestamp, refused: Vec::new(), outcome: Outcome::Written }
 }
 
 /// The answer to a request whose id was given to a request of another kind before.
@@ -95,12 +95,12 @@ pub(crate) fn mistaken() -> Error {
 }
 
 /// What a log record says of the request that it answers; `None` if it answers none.
-pub(crate) fn of_record(record: &LogRecord) -> Option<Remembered> {
+pub(crate) fn of_record(record: &LogRecord) -> Option<DedupEntry> {
     match &record.body {
         LogBody::Write { request, timestamp, refused, rows } => {
             let total = (rows.len() + refused.len()) as u32;
             let (timestamp, refused, outcome) = (*timestamp, refused.clone(), Outcome::Written);
-            request.map(|request| Remembered { request, first: record.first, rows: total, timestamp, refused, outcome })
+            request.map(|request| DedupEntry { request, first: record.first, rows: total, timestamp, refused, outcome })
         }
         LogBody::Conditional { request, timestamp, matched, row } => {
             request.map(|request| conditional(request, record.last, *timestamp, *matched, row.as_ref()))
@@ -119,8 +119,8 @@ pub(crate) fn of_record(record: &LogRecord) -> Option<Remembered> {
 }
 
 /// What several tablets remember, as the one that they have become does: each request once.
-pub(crate) fn joined(by_tablet: Vec<Vec<Remembered>>) -> Vec<Remembered> {
-    let (mut all, mut at): (Vec<Remembered>, HashMap<RequestId, usize>) = (Vec::new(), HashMap::new());
+pub(crate) fn joined(by_tablet: Vec<Vec<DedupEntry>>) -> Vec<DedupEntry> {
+    let (mut all, mut at): (Vec<DedupEntry>, HashMap<RequestId, usize>) = (Vec::new(), HashMap::new());
     for remembered in by_tablet {
         let mut own = HashSet::new();
         // Of what one tablet says twice, the first counts: the rest are copies.
@@ -137,11 +137,11 @@ pub(crate) fn joined(by_tablet: Vec<Vec<Remembered>>) -> Vec<Remembered> {
     all
 }
 
-fn join(there: &mut Remembered, r: Remembered) {
+fn join(there: &mut DedupEntry, r: DedupEntry) {
     if *there == r {
         return;
     }
-    let parts = |r: &Remembered| match &r.outcome {
+    let parts = |r: &DedupEntry| match &r.outcome {
         Outcome::Written => vec![r.clone()],
         Outcome::Joined(parts) => parts.clone(),
         // A request about one row, or about a range that one tablet had, is decided once.
@@ -151,12 +151,12 @@ fn join(there: &mut Remembered, r: Remembered) {
     let new: Vec<_> = parts(&r).into_iter().filter(|part| !all.contains(part)).collect();
     all.extend(new);
     if !all.is_empty() {
-        *there = Remembered { timestamp: there.timestamp.max(r.timestamp), outcome: Outcome::Joined(all), ..there.clone() };
+        *there = DedupEntry { timestamp: there.timestamp.max(r.timestamp), outcome: Outcome::Joined(all), ..there.clone() };
     }
 }
 
 /// One result a row of a write, in order.
-pub(crate) fn results(r: &Remembered) -> Result<Results> {
+pub(crate) fn results(r: &DedupEntry) -> Result<Results> {
     if let Outcome::Joined(parts) = &r.outcome {
         let by_row = |a: Result<Results>, b: Result<Results>| Ok(a?.into_iter().zip(b?).map(|(a, b)| decided(a, b)).collect());
         return parts.iter().map(results).reduce(by_row).unwrap_or_else(|| Err(mistaken()));
@@ -178,7 +178,7 @@ pub(crate) fn results(r: &Remembered) -> Result<Results> {
 }
 
 /// The result of a [single] request.
-pub(crate) fn result(r: &Remembered) -> Result<Committed> {
+pub(crate) fn result(r: &DedupEntry) -> Result<Committed> {
     match <[_; 1]>::try_from(results(r)?) {
         Ok([one]) => one,
         Err(_) => Err(Error::invalid("this request id was used for another request")),
@@ -192,7 +192,7 @@ fn decided(a: Result<Committed>, b: Result<Committed>) -> Result<Committed> {
 
 /// Whether a request with this timestamp is still worth remembering.
 pub(crate) fn is_recent(timestamp: Micros, now: Micros) -> bool {
-    timestamp > now.before(REMEMBER)
+    timestamp > now.before(DEDUP_TTL)
 }
 
 #[cfg(test)]
@@ -201,29 +201,29 @@ mod tests {
 
     #[test]
     fn requests_are_forgotten_after_a_minute() {
-        let mut requests = Requests::default();
+        let mut requests = DedupCache::default();
         let _ = requests.begin([1; 16], Duration::ZERO);
-        let _ = requests.begin([2; 16], REMEMBER);
+        let _ = requests.begin([2; 16], DEDUP_TTL);
         assert!(requests.find(&[1; 16]).is_some());
-        let _ = requests.begin([3; 16], REMEMBER + Duration::from_millis(1));
+        let _ = requests.begin([3; 16], DEDUP_TTL + Duration::from_millis(1));
         assert!(requests.find(&[1; 16]).is_none() && requests.find(&[2; 16]).is_some());
     }
 
     #[test]
     fn results_keep_the_places_of_refused_rows() {
         let refused = vec![(1, AsJson(Error::invalid("no")))];
-        let r = Remembered { request: [0; 16], first: Seq(7), rows: 3, timestamp: Micros(1), refused, outcome: Outcome::Written };
+        let r = DedupEntry { request: [0; 16], first: Seq(7), rows: 3, timestamp: Micros(1), refused, outcome: Outcome::Written };
         let seqs: Vec<_> = results(&r).unwrap().into_iter().map(|r| r.map(|c| c.seq.0).ok()).collect();
         assert_eq!(seqs, [Some(7), None, Some(8)]);
     }
 
     /// What a tablet remembers of a write of two rows, of which the one at `mine` was its own.
-    fn half(seq: u64, mine: u32) -> Remembered {
+    fn half(seq: u64, mine: u32) -> DedupEntry {
         let refused = vec![(1 - mine, AsJson(Error::not_mine("elsewhere")))];
-        Remembered { request: [7; 16], first: Seq(seq), rows: 2, timestamp: Micros(1), refused, outcome: Outcome::Written }
+        DedupEntry { request: [7; 16], first: Seq(seq), rows: 2, timestamp: Micros(1), refused, outcome: Outcome::Written }
     }
 
-    fn seqs(r: &Remembered) -> Vec<Option<u64>> {
+    fn seqs(r: &DedupEntry) -> Vec<Option<u64>> {
         results(r).unwrap().into_iter().map(|r| r.map(|c| c.seq.0).ok()).collect()
     }
 

@@ -1,23 +1,23 @@
-//! Seqs and timestamps are given here.
+//! Sequencer: assigns seqs and timestamps to a tablet's writes.
 
-use super::request_dedup::Requests;
+use super::request_dedup::DedupCache;
 use common::ids::Seq;
 use common::time::Micros;
 use common::{Error, Result};
 
-/// A tablet's counters.
+/// The seq and timestamp counters of a tablet.
 #[derive(Debug)]
-pub(crate) struct Numbering {
+pub(crate) struct Sequencer {
     /// The next seq; one above the highest version of a derived table.
     pub(crate) next: Seq,
     /// The highest timestamp given. A given timestamp never falls, whatever the clock does.
     pub(crate) highest: Micros,
-    pub(crate) requests: Requests,
+    pub(crate) requests: DedupCache,
     /// The log has failed: what was appended last may be durable or not, so nothing more is numbered.
     pub(crate) broken: Option<Error>,
 }
 
-impl Numbering {
+impl Sequencer {
     /// The timestamp of a write that begins at `now`.
     pub(crate) fn timestamp(&mut self, now: Micros) -> Micros {
         self.highest = self.highest.max(now);

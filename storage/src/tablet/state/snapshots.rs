@@ -1,19 +1,19 @@
-//! Which old states are still read, and how far compaction may forget.
+//! Snapshot tracking: records the old seqs that are still in use, which limits the versions that compaction may drop.
 
-use crate::compaction::Points;
+use crate::compaction::SnapshotList;
 use common::ids::Seq;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time between two notes of what was visible when.
-const SAMPLE_EVERY: Duration = Duration::from_secs(1);
+/// Time between two samples of the visible seq.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Into so many steps the time is cut for which changes are kept: hours of a week.
 const RETENTION_STEPS: u32 = 168;
 
-/// See the module's page.
+/// The snapshots that readers of one tablet hold.
 #[derive(Debug)]
 pub(crate) struct Snapshots {
     /// How long a state stays readable that nobody holds.
@@ -72,7 +72,7 @@ impl Snapshots {
         while steps.get(1).is_some_and(|(at, _)| now.saturating_sub(*at) > self.change_retention) {
             steps.pop_front();
         }
-        if samples.back().is_none_or(|(at, _)| now.saturating_sub(*at) >= SAMPLE_EVERY) {
+        if samples.back().is_none_or(|(at, _)| now.saturating_sub(*at) >= SAMPLE_INTERVAL) {
             samples.push_back((now, visible));
         }
         let old = now.checked_sub(self.retention);
@@ -88,7 +88,7 @@ impl Snapshots {
     }
 
     /// What has to stay readable of what is: everything not older than the retention, and the points that someone holds.
-    pub(crate) fn retained(&self, now: Duration, visible: Seq, readable: &Points) -> Points {
+    pub(crate) fn retained(&self, now: Duration, visible: Seq, readable: &SnapshotList) -> SnapshotList {
         let inner = self.inner.lock();
         let old = now.checked_sub(self.retention);
         let by_age = if self.retention.is_zero() {
@@ -139,8 +139,8 @@ mod tests {
 
     const WEEK: Duration = Duration::from_secs(7 * 86_400);
 
-    fn points(kept: &[u64], floor: u64) -> Points {
-        Points::new(kept.iter().copied().map(Seq).collect(), Seq(floor))
+    fn points(kept: &[u64], floor: u64) -> SnapshotList {
+        SnapshotList::new(kept.iter().copied().map(Seq).collect(), Seq(floor))
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! An SSTable as a tablet holds it: buried once its manifest no longer names it and no reader holds it.
+//! Reference-counted SSTable handle. The SSTable goes to garbage collection once it has left the manifest and its last reader is done.
 
 use crate::compaction::Output;
 use crate::format::{SstableName, SstableRef};
@@ -12,10 +12,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc;
 
-/// What their writer has left of new SSTables.
-pub(crate) type Warmth = HashMap<SstableName, Arc<Fresh>>;
+/// The data that the writers of new SSTables left in memory.
+pub(crate) type FreshSstables = HashMap<SstableName, Arc<Fresh>>;
 
-/// See the module's page.
+/// A live SSTable: its reader, manifest entry and level.
 #[derive(Debug)]
 pub(crate) struct Sst {
     reader: Reader,
@@ -23,7 +23,7 @@ pub(crate) struct Sst {
     pub(crate) entry: SstableRef,
     level: AtomicU32,
     retired_by: OnceLock<(TabletId, Epoch)>,
-    graveyard: mpsc::UnboundedSender<Retired>,
+    gc_queue: mpsc::UnboundedSender<Retired>,
 }
 
 impl Sst {
@@ -40,7 +40,7 @@ impl Sst {
             None => Reader::new(context, entry.clone()),
         };
         let level = AtomicU32::new(entry.level);
-        Arc::new(Self { reader, entry, level, retired_by: OnceLock::new(), graveyard: shared.graveyard.clone() })
+        Arc::new(Self { reader, entry, level, retired_by: OnceLock::new(), gc_queue: shared.gc_queue.clone() })
     }
 
     /// What the newest manifest says of it.
@@ -75,7 +75,7 @@ impl Drop for Sst {
     fn drop(&mut self) {
         if let Some((tablet, epoch)) = self.retired_by.get().copied() {
             // Without a receiver the engine is gone; the object is then an orphan for the scrub.
-            let _ = self.graveyard.send(Retired { name: self.entry.name, tablet, epoch });
+            let _ = self.gc_queue.send(Retired { name: self.entry.name, tablet, epoch });
         }
     }
 }

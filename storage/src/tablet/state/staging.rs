@@ -1,13 +1,15 @@
-//! Rows of runs that are not yet published: in the log and in memory, or in SSTables that the log names; outside every read.
+//! Staging area: the rows of runs that are not yet published. No read sees them.
+//!
+//! They are stored either in the WAL and in memory, or in SSTables that a WAL record references.
 
-use super::sstable_handle::Warmth;
+use super::sstable_handle::FreshSstables;
 use crate::format::{LogBody, Manifest, NO_SEGMENT, Rows, SstableRef, StagedRef, StoredRow};
 use common::ids::{RunId, Seq};
 use common::time::Micros;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Applied runs that are remembered, so that a stage or apply that comes twice is known.
-pub(crate) const REMEMBER_RUNS: usize = 64;
+/// Number of applied runs that are retained to detect a duplicate stage or apply.
+pub(crate) const MAX_APPLIED_RUNS: usize = 64;
 
 /// The number of the one part that a run has once it is [sealed](Staged::seal).
 const SEALED: u32 = u32::MAX;
@@ -30,7 +32,7 @@ struct StagedRun {
 #[derive(Clone, Debug)]
 pub(crate) enum Part {
     Rows(Vec<StoredRow>),
-    Sstables(Vec<SstableRef>, Warmth),
+    Sstables(Vec<SstableRef>, FreshSstables),
 }
 
 impl Part {
@@ -65,7 +67,7 @@ pub(crate) struct Taken {
     pub(crate) rows: Vec<StoredRow>,
     /// Yet to be numbered.
     pub(crate) sstables: Vec<SstableRef>,
-    pub(crate) warmth: Warmth,
+    pub(crate) warmth: FreshSstables,
     pub(crate) log_from: u64,
     /// Bytes that were counted as staged.
     pub(crate) weight: usize,
@@ -73,7 +75,7 @@ pub(crate) struct Taken {
 
 impl Taken {
     fn of(runs: impl IntoIterator<Item = StagedRun>) -> Self {
-        let mut taken = Self { rows: Vec::new(), sstables: Vec::new(), warmth: Warmth::new(), log_from: u64::MAX, weight: 0 };
+        let mut taken = Self { rows: Vec::new(), sstables: Vec::new(), warmth: FreshSstables::new(), log_from: u64::MAX, weight: 0 };
         let mut rows = Vec::new();
         for staged in runs {
             taken.log_from = taken.log_from.min(staged.log_from);
@@ -114,7 +116,7 @@ impl Staged {
 
     /// All of a run is in these SSTables: the next manifest says so, and no log is needed for it.
     pub(crate) fn seal(&mut self, run: RunId, sstables: Vec<SstableRef>) {
-        self.runs.insert(run, StagedRun { parts: [(SEALED, Part::Sstables(sstables, Warmth::new()))].into(), log_from: NO_SEGMENT });
+        self.runs.insert(run, StagedRun { parts: [(SEALED, Part::Sstables(sstables, FreshSstables::new()))].into(), log_from: NO_SEGMENT });
     }
 
     pub(crate) fn is_sealed(&self, run: RunId) -> bool {
@@ -153,7 +155,7 @@ impl Staged {
 
     pub(crate) fn remember(&mut self, runs: &[RunId], version: Seq) {
         self.applied.extend(runs.iter().map(|run| (*run, version)));
-        while self.applied.len() > REMEMBER_RUNS {
+        while self.applied.len() > MAX_APPLIED_RUNS {
             self.applied.pop_front();
         }
     }

@@ -1,4 +1,4 @@
-//! Which rows of a request may be written.
+//! Write validation: checks each row of a request against the tablet's key range and the table's schema.
 
 use bytes::Bytes;
 use common::edit::{EditCell, RowEdit};
@@ -43,7 +43,7 @@ pub(crate) fn is_plain(edit: &RowEdit<'_>, sets: &[EditCell<'_>], range: &KeyRan
 }
 
 fn check_mutation(m: &Mutation, table: &Table) -> Result<()> {
-    // That a set replaces nothing is looked at later: see `appended`.
+    // `append_only` checks later that a set replaces no existing value.
     if table.spec.append_only && !matches!(m, Mutation::Set { .. }) {
         let what = if matches!(m, Mutation::Combine { .. }) { "aggregates" } else { "deletes" };
         return Err(Error::refused(format!("table '{}' is append-only: it takes no {what}", table.name)));

@@ -1,18 +1,18 @@
-//! The newest readable seq of a tablet.
+//! Visible seq: the newest seq of a tablet that readers can see.
 
 use common::ids::Seq;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
 
-/// See the module's page. What is numbered up to it is in the memtables of every state that is taken after it was read.
+/// The newest readable seq. A read view that is taken after reading it contains all writes up to that seq.
 #[derive(Debug)]
-pub(crate) struct Visible {
+pub(crate) struct VisibleSeq {
     /// The same as in `changes`: readers take no lock.
     now: AtomicU64,
     changes: watch::Sender<Seq>,
 }
 
-impl Visible {
+impl VisibleSeq {
     pub(crate) fn new(seq: Seq) -> Self {
         Self { now: AtomicU64::new(seq.0), changes: watch::Sender::new(seq) }
     }

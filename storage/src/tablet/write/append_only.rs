@@ -1,16 +1,16 @@
-//! Append-only tables: a row that is there stays as it is.
+//! Append-only tables: rejects writes that would change an existing row.
 //!
-//! Rows are held against everything that was numbered before them. What was asked may have changed by the time they are
-//! numbered themselves, so one write after the other does the last look and is numbered before the next one looks: for room in
-//! memory each waits before, beside the others. A row that is written again as it is there is taken: whoever repeats a write without
-//! an answer learns that it is stored.
+//! Each row is checked against all writes with a lower seq. A first check can become stale before the write gets its seq.
+//! The final check and the seq assignment therefore run for one write at a time. Writes reserve memory before that, concurrently.
+//!
+//! Writing an identical row again succeeds, so a client that retries an unacknowledged write learns that the row is stored.
 
-use super::conditional::Again;
+use super::conditional::RetryReason;
 use crate::event_time::EventTimes;
 use crate::raw::Scan;
 use crate::read::{View, stored};
 use crate::tablet::state::inner::Inner;
-use crate::tablet::state::memory_reservation::Reserved;
+use crate::tablet::state::memory_reservation::MemoryReservation;
 use bytes::Bytes;
 use common::ids::{FamilyId, Seq};
 use common::row::{Mutation, ReadSpec, Row, RowMutation};
@@ -20,24 +20,24 @@ use futures::future::try_join_all;
 use std::collections::{BTreeMap, HashMap};
 use tokio::sync::MutexGuard;
 
-/// Rows that are looked up at once.
-const ROWS_AT_ONCE: usize = 16;
+/// Rows that are looked up concurrently.
+const CONCURRENT_LOOKUPS: usize = 16;
 
-/// Rows of a write that must not replace others, by position.
+/// The rows of a write that must not replace existing rows, by position.
 #[derive(Debug, Default)]
-pub(crate) struct Held<'a> {
+pub(crate) struct CheckedRows<'a> {
     pub refused: BTreeMap<usize, Error>,
     /// Room for all of its rows, and how much that is.
-    pub reserved: Option<(Reserved<'a>, usize)>,
+    pub reserved: Option<(MemoryReservation<'a>, usize)>,
     /// Keeps other writes from being numbered.
     pub alone: Option<MutexGuard<'a, ()>>,
 }
 
 impl Inner {
     /// Which of these rows an append-only table refuses; it stays true for as long as the answer is held.
-    pub(crate) async fn hold(&self, rows: &[RowMutation]) -> Result<Held<'_>> {
+    pub(crate) async fn hold(&self, rows: &[RowMutation]) -> Result<CheckedRows<'_>> {
         if !self.table().spec.append_only {
-            return Ok(Held::default());
+            return Ok(CheckedRows::default());
         }
         let reserved = Some(self.reserve(rows.iter().map(RowMutation::weight).sum()).await?);
         let seen = self.numbering.lock().next;
@@ -46,7 +46,7 @@ impl Inner {
         if self.numbering.lock().next != seen {
             refused = self.written_over(rows).await?;
         }
-        Ok(Held { refused, reserved, alone })
+        Ok(CheckedRows { refused, reserved, alone })
     }
 
     async fn written_over(&self, rows: &[RowMutation]) -> Result<BTreeMap<usize, Error>> {
@@ -59,14 +59,14 @@ impl Inner {
                 refused.insert(at, refusal(&table, row));
             }
         }
-        for (chunk, some) in rows.chunks(ROWS_AT_ONCE).enumerate() {
+        for (chunk, some) in rows.chunks(CONCURRENT_LOOKUPS).enumerate() {
             let mut looks = Vec::with_capacity(some.len());
             for row in some {
                 looks.push(self.row_so_far_numbered(&row.key));
             }
             for (place, there) in try_join_all(looks).await?.into_iter().enumerate() {
                 if there.is_some_and(|there| !is_there(&there, &some[place])) {
-                    refused.insert(chunk * ROWS_AT_ONCE + place, refusal(&table, &some[place]));
+                    refused.insert(chunk * CONCURRENT_LOOKUPS + place, refusal(&table, &some[place]));
                 }
             }
         }
@@ -86,8 +86,8 @@ impl Inner {
             let found = stored(&held.sstables_at(time), key, &scan).await?;
             match self.row_so_far(&held, (found, false), (key, None), &scan) {
                 Ok(row) => return Ok(View::new(self.rules(), &ReadSpec::default(), self.now_for(&held)).resolve(row, Seq::MAX)),
-                Err(Again::Stale) => {}
-                Err(Again::After(seq)) => self.wait_visible(seq).await?,
+                Err(RetryReason::Stale) => {}
+                Err(RetryReason::After(seq)) => self.wait_visible(seq).await?,
             }
         }
     }
@@ -111,5 +111,5 @@ fn is_there(there: &Row, row: &RowMutation) -> bool {
 }
 
 fn refusal(table: &Table, row: &RowMutation) -> Error {
-    Error::refused(format!("table '{}' is append-only, and row {:?} is there with other values: it stays as it is", table.name, row.key))
+    Error::refused(format!("table '{}' is append-only, and row {:?} already exists with different values: the row was not changed", table.name, row.key))
 }

@@ -1,15 +1,17 @@
-//! The commit path of rows up to the log: validate → number → append. What follows is the same for all that is appended: `settle`.
+//! First half of the commit path: validates rows, assigns seqs and appends to the WAL.
+//!
+//! The second half, `commit_apply`, is shared by all kinds of WAL record.
 
-use super::append_only::Held;
+use super::append_only::CheckedRows;
 use super::commit_apply::{Acknowledge, Numbered, Step};
-use crate::format::{Draft, LogBody, Outcome, Remembered};
+use crate::format::{RowsBuilder, LogBody, Outcome, DedupEntry};
 use crate::memtable;
 use crate::tablet::RequestId;
 use crate::tablet::state::commit_queue::Effect;
 use crate::tablet::state::inner::Inner;
-use crate::tablet::state::memory_reservation::Reserved;
+use crate::tablet::state::memory_reservation::MemoryReservation;
 use crate::tablet::state::request_dedup::{Results, answered, results};
-use crate::tablet::state::sequencer::Numbering;
+use crate::tablet::state::sequencer::Sequencer;
 use crate::tablet::state::validate::check_row;
 use crate::wal::EncodedRecords;
 use common::envelope::AsJson;
@@ -22,7 +24,7 @@ use std::sync::Arc;
 
 /// A request after validation.
 struct Batch {
-    rows: Draft,
+    rows: RowsBuilder,
     /// Rows that were refused, by position among all.
     refused: Vec<(u32, AsJson<Error>)>,
     /// Bytes of the accepted mutations.
@@ -36,7 +38,7 @@ impl Inner {
         if let Some(answer) = self.repeated(request) {
             return results(&*answered(answer).await?);
         }
-        let Held { refused, reserved, alone } = self.hold(&rows).await?;
+        let CheckedRows { refused, reserved, alone } = self.hold(&rows).await?;
         let batch = self.validate(rows, refused)?;
         if batch.rows.is_empty() {
             // What they were held against may still be on its way to the log.
@@ -71,7 +73,7 @@ impl Inner {
             return Err(Error::invalid(format!("a request with {mutations} changes; at most {most} are allowed")));
         }
         let table = self.table();
-        let mut batch = Batch { rows: Draft::for_rows(&rows, &self.shapes), refused: Vec::new(), bytes: 0 };
+        let mut batch = Batch { rows: RowsBuilder::for_rows(&rows, &self.shapes), refused: Vec::new(), bytes: 0 };
         for (i, row) in rows.into_iter().enumerate() {
             match check_row(&row, &self.range, &table).and_then(|()| held.remove(&i).map_or(Ok(()), Err)) {
                 Ok(()) => {
@@ -85,9 +87,9 @@ impl Inner {
     }
 
     /// Room in memory for so many bytes, once there is some.
-    pub(crate) async fn reserve(&self, weight: usize) -> Result<(Reserved<'_>, usize)> {
+    pub(crate) async fn reserve(&self, weight: usize) -> Result<(MemoryReservation<'_>, usize)> {
         self.admit(weight).await?;
-        Ok((Reserved::new(&self.shared.memory, weight), weight))
+        Ok((MemoryReservation::new(&self.shared.memory, weight), weight))
     }
 
     pub(crate) async fn admit(&self, weight: usize) -> Result<()> {
@@ -96,8 +98,8 @@ impl Inner {
         if memory.used() >= memory.limit() / 2 {
             self.shared.wake.notify_one();
         }
-        self.admit_backlog().await?;
-        if let Some(pause) = memory.pace() {
+        self.apply_write_stall().await?;
+        if let Some(pause) = memory.throttle_delay() {
             self.shared.metrics.writes_delayed.add(1);
             tokio::time::sleep(pause).await;
         }
@@ -117,11 +119,11 @@ impl Inner {
         rows.hand_on(&self.shapes);
         let total = (count + batch.refused.len() as u64) as u32;
         let (refused, outcome) = (batch.refused.clone(), Outcome::Written);
-        let remembered = Remembered { request: request.unwrap_or_default(), first, rows: total, timestamp, refused, outcome };
+        let remembered = DedupEntry { request: request.unwrap_or_default(), first, rows: total, timestamp, refused, outcome };
         let body = LogBody::Write { request, timestamp, refused: batch.refused, rows };
         let record = self.record(first, Seq(first.0 + count - 1), body);
         let encoded = EncodedRecords::one(&record)?;
-        let LogBody::Write { rows, .. } = record.body else { return Err(Error::internal("a write is no write")) };
+        let LogBody::Write { rows, .. } = record.body else { return Err(Error::internal("the WAL record of a write has another kind")) };
         numbering.next = Seq(first.0 + count);
         let effect = Effect::Write(memtable::Batch::rising(first, timestamp, rows));
         let (ticket, durable) = self.submit(&mut numbering, encoded, effect, weight);
@@ -130,7 +132,7 @@ impl Inner {
     }
 
     /// The timestamp given to what begins now.
-    pub(crate) fn timestamp(&self, numbering: &mut Numbering) -> Micros {
+    pub(crate) fn timestamp(&self, numbering: &mut Sequencer) -> Micros {
         numbering.timestamp(self.shared.config.clock.now())
     }
 }

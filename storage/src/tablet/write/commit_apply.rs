@@ -1,12 +1,12 @@
-//! The commit path from the log on: durable → memtable → visible → acknowledge.
+//! Second half of the commit path: waits for the WAL append to be durable, inserts into the memtable, publishes the seq and acknowledges.
 
-use crate::format::Remembered;
+use crate::format::DedupEntry;
 use crate::memtable::Batch;
-use crate::tablet::state::commit_queue::{Effect, Pending, Queue, Version};
+use crate::tablet::state::commit_queue::{Effect, Pending, CommitQueue, Version};
 use crate::tablet::state::inner::{Inner, Status};
-use crate::tablet::state::request_dedup::{Answer, Told};
-use crate::tablet::state::sequencer::Numbering;
-use crate::tablet::state::sstable_handle::Warmth;
+use crate::tablet::state::request_dedup::{PendingResult, DedupResult};
+use crate::tablet::state::sequencer::Sequencer;
+use crate::tablet::state::sstable_handle::FreshSstables;
 use crate::tablet::state::staging::Taken;
 use crate::wal::{Durable, EncodedRecords};
 use common::ids::{RunId, Seq};
@@ -18,8 +18,8 @@ use tokio::sync::watch;
 pub(crate) struct Numbered {
     pub(crate) ticket: u64,
     pub(crate) durable: Durable,
-    pub(crate) answer: Option<watch::Sender<Told>>,
-    pub(crate) remembered: Remembered,
+    pub(crate) answer: Option<watch::Sender<DedupResult>>,
+    pub(crate) remembered: DedupEntry,
     /// Bytes of its mutations.
     pub(crate) bytes: usize,
 }
@@ -27,7 +27,7 @@ pub(crate) struct Numbered {
 /// What numbering came to.
 pub(crate) enum Step {
     New(Numbered),
-    Repeated(Answer),
+    Repeated(PendingResult),
 }
 
 /// Waits until a batch is durable, then lets it take effect. A caller that goes away must not leave a durable write
@@ -42,7 +42,7 @@ impl Acknowledge {
         Self { inner: inner.clone(), numbered: Some(numbered) }
     }
 
-    pub(crate) async fn done(mut self) -> Result<Arc<Remembered>> {
+    pub(crate) async fn done(mut self) -> Result<Arc<DedupEntry>> {
         let durable = match &mut self.numbered {
             Some(numbered) => outcome((&mut numbered.durable).await),
             None => Ok(()),
@@ -75,40 +75,40 @@ fn outcome<T, E>(durable: std::result::Result<Result<T>, E>) -> Result<()> {
 
 impl Inner {
     /// Hands records to the log. Under the numbering lock, so that the log's order is the queue's.
-    pub(crate) fn submit(&self, _: &mut Numbering, records: EncodedRecords, effect: Effect, reserved: usize) -> (u64, Durable) {
+    pub(crate) fn submit(&self, _: &mut Sequencer, records: EncodedRecords, effect: Effect, reserved: usize) -> (u64, Durable) {
         let log_from = self.shared.log.newest();
         let ticket = self.queue.lock().push(log_from, effect, reserved);
         (ticket, self.shared.log.append(records))
     }
 
-    fn acknowledge(&self, numbered: Numbered, durable: Result<()>) -> Result<Arc<Remembered>> {
-        let settled = self.settled_as(numbered.ticket, durable);
+    fn acknowledge(&self, numbered: Numbered, durable: Result<()>) -> Result<Arc<DedupEntry>> {
+        let applied = self.apply_durable(numbered.ticket, durable);
         let remembered = Arc::new(numbered.remembered);
-        if settled.is_ok() {
+        if applied.is_ok() {
             let accepted = remembered.rows as usize - remembered.refused.len();
             self.shared.metrics.rows_written.add(accepted as u64);
             self.shared.metrics.bytes_written.add(numbered.bytes as u64);
         }
         if let Some(answer) = numbered.answer {
-            let _ = answer.send(Some(settled.clone().map(|()| remembered.clone())));
+            let _ = answer.send(Some(applied.clone().map(|()| remembered.clone())));
         }
-        settled.map(|()| remembered)
+        applied.map(|()| remembered)
     }
 
-    /// Waits until an append is durable, then lets it and everything before it take effect.
-    pub(crate) async fn settle(&self, ticket: u64, durable: Durable) -> Result<()> {
-        self.settled_as(ticket, outcome(durable.await))
+    /// Waits until an append is durable, then applies it and all earlier appends.
+    pub(crate) async fn apply_when_durable(&self, ticket: u64, durable: Durable) -> Result<()> {
+        self.apply_durable(ticket, outcome(durable.await))
     }
 
-    /// Lets an append that has become durable, and everything before it, take effect.
-    fn settled_as(&self, ticket: u64, durable: Result<()>) -> Result<()> {
-        let settled = self.settle_queue(ticket, durable);
+    /// Applies a durable append and all earlier appends.
+    fn apply_durable(&self, ticket: u64, durable: Result<()>) -> Result<()> {
+        let applied = self.drain_commit_queue(ticket, durable);
         // Not every effect moves `visible`, but whoever drains waits for all of them.
         self.visible.wake();
-        settled
+        applied
     }
 
-    fn settle_queue(&self, ticket: u64, durable: Result<()>) -> Result<()> {
+    fn drain_commit_queue(&self, ticket: u64, durable: Result<()>) -> Result<()> {
         if let Err(e) = durable {
             self.break_log(ticket, &e);
             return Err(e);
@@ -128,7 +128,7 @@ impl Inner {
         Ok(())
     }
 
-    fn take_effect(&self, queue: &mut Queue, pending: Pending) {
+    fn take_effect(&self, queue: &mut CommitQueue, pending: Pending) {
         let Pending { log_from, effect, reserved, .. } = pending;
         match effect {
             Effect::Write(batch) => {
@@ -146,17 +146,17 @@ impl Inner {
                 active.insert_range_delete(delete, log_from);
                 self.visible.set(seq);
             }
-            Effect::Ingest { seq, files } => self.show(seq, files, &Warmth::new(), log_from),
+            Effect::Ingest { seq, files } => self.show(seq, files, &FreshSstables::new(), log_from),
             Effect::Note => self.shared.memory.release(reserved),
             Effect::Stage { run, part, content } => {
                 queue.staged_bytes += reserved;
                 if let Some(replaced) = queue.staged.add(run, part, content, log_from) {
                     queue.staged_bytes -= replaced.weight();
                     self.shared.staged.release(replaced.weight());
-                    self.bury(replaced.sstables().iter().map(|s| s.name));
+                    self.schedule_deletion(replaced.sstables().iter().map(|s| s.name));
                 }
             }
-            Effect::Drop { run } => self.bury(self.unstage(queue, &[run]).sstables.iter().map(|s| s.name)),
+            Effect::Drop { run } => self.schedule_deletion(self.unstage(queue, &[run]).sstables.iter().map(|s| s.name)),
             Effect::Apply { versions } => {
                 self.show_versions(queue, &versions, log_from);
                 queue.logged = versions.last().map_or(queue.logged, |(_, version)| *version);
@@ -165,14 +165,14 @@ impl Inner {
     }
 
     /// Makes those of these versions visible that are not yet.
-    pub(crate) fn show_versions(&self, queue: &mut Queue, versions: &[Version], log_from: u64) {
+    pub(crate) fn show_versions(&self, queue: &mut CommitQueue, versions: &[Version], log_from: u64) {
         for (runs, version) in versions.iter().filter(|(_, version)| *version > self.visible()) {
             self.show_runs(queue, runs, *version, log_from);
         }
     }
 
     /// Makes what runs have staged visible, all at once. Their SSTables go the way of ingested ones from here on.
-    fn show_runs(&self, queue: &mut Queue, runs: &[RunId], version: Seq, log_from: u64) {
+    fn show_runs(&self, queue: &mut CommitQueue, runs: &[RunId], version: Seq, log_from: u64) {
         let taken = self.unstage(queue, runs);
         let log_from = taken.log_from.min(log_from);
         let batch = Batch::at(version, &taken.rows);
@@ -188,7 +188,7 @@ impl Inner {
         }
     }
 
-    fn unstage(&self, queue: &mut Queue, runs: &[RunId]) -> Taken {
+    fn unstage(&self, queue: &mut CommitQueue, runs: &[RunId]) -> Taken {
         let taken = queue.staged.take(runs);
         queue.staged_bytes -= taken.weight;
         self.shared.staged.release(taken.weight);

@@ -1,15 +1,16 @@
-//! Conditional writes and read-modify-writes: evaluated on the row as all mutations numbered so far leave it, those in
-//! flight included, and numbered at once.
+//! Conditional writes and read-modify-writes. Each is evaluated and assigned a seq atomically.
 //!
-//! What SSTables hold of the row is read first, without a lock. Then, under the numbering lock, memtables and what is in
-//! flight are laid over it. Meanwhile one memtable may have been frozen or flushed: it is still held; after a second one
-//! the stored part is read again, and so it is after SSTables were ingested. So a row takes as many of them as the log takes at once, however long an append lasts.
+//! The evaluation sees every mutation that has a seq, including those in flight. The row's SSTable data is read first, without a lock.
+//! Memtables and in-flight mutations are then overlaid under the `numbering` lock.
+//!
+//! The operation still holds a memtable that was frozen or flushed in between. After a second freeze, or after an ingest, it reads the
+//! SSTable data again. Operations on one row are thus pipelined: the WAL's capacity limits their number, and its latency does not.
 
 mod supersede;
 
 use super::commit_apply::{Acknowledge, Numbered, Step};
 use crate::event_time::EventTimes;
-use crate::format::{LogBody, Outcome, Remembered, StoredCell, StoredRow};
+use crate::format::{LogBody, Outcome, DedupEntry, StoredCell, StoredRow};
 use crate::memtable::Batch;
 use crate::raw::{RawRow, Scan};
 use crate::read::{Rules, View, stored, with_memory};
@@ -17,7 +18,7 @@ use crate::tablet::RequestId;
 use crate::tablet::state::commit_queue::Effect;
 use crate::tablet::state::hot_rows::may_show_older;
 use crate::tablet::state::inner::Inner;
-use crate::tablet::state::memory_reservation::Reserved;
+use crate::tablet::state::memory_reservation::MemoryReservation;
 use crate::tablet::state::read_view::State;
 use crate::tablet::state::request_dedup::{answered, conditional, mistaken};
 use crate::tablet::state::validate::check_row;
@@ -44,11 +45,11 @@ enum Request {
 enum Decision {
     Number(Step),
     /// Nothing is written and nobody asks for it to be remembered: true once everything up to the seq is durable.
-    Seen(Seq, Result<Remembered>),
+    Seen(Seq, Result<DedupEntry>),
 }
 
-/// Why a row must be read again.
-pub(crate) enum Again {
+/// The reason why a row must be read again.
+pub(crate) enum RetryReason {
     /// What was read lacks a memtable in between, or was cut, and may lack something.
     Stale,
     /// SSTables are being ingested, which can be read from this seq on.
@@ -75,7 +76,7 @@ impl Inner {
         Ok(Modified { row, committed: Committed { seq: r.first, timestamp: r.timestamp } })
     }
 
-    async fn conditional(self: &Arc<Self>, request: &Request, id: Option<RequestId>) -> Result<Arc<Remembered>> {
+    async fn conditional(self: &Arc<Self>, request: &Request, id: Option<RequestId>) -> Result<Arc<DedupEntry>> {
         self.check_open()?;
         self.check_kind(false)?;
         if let Some(answer) = self.repeated(id) {
@@ -84,7 +85,7 @@ impl Inner {
         request.check(&self.range, &self.table())?;
         let weight = request.weight();
         self.admit(weight).await?;
-        let reserved = Reserved::new(&self.shared.memory, weight);
+        let reserved = MemoryReservation::new(&self.shared.memory, weight);
         let decision = self.decide(request, id, weight).await?;
         match decision {
             Decision::Number(Step::New(numbered)) => {
@@ -128,8 +129,8 @@ impl Inner {
             }
             match self.decide_on(request, &held, (stored, cut), &scan, (id, weight))? {
                 Ok(decision) => return Ok(decision),
-                Err(Again::Stale) => {}
-                Err(Again::After(seq)) => self.wait_visible(seq).await?,
+                Err(RetryReason::Stale) => {}
+                Err(RetryReason::After(seq)) => self.wait_visible(seq).await?,
             }
             keep &= !cut;
         }
@@ -142,7 +143,7 @@ impl Inner {
         stored: (RawRow, bool),
         scan: &Scan,
         (id, weight): (Option<RequestId>, usize),
-    ) -> Result<std::result::Result<Decision, Again>> {
+    ) -> Result<std::result::Result<Decision, RetryReason>> {
         let clock = &self.shared.config.clock;
         let (rules, now) = (self.rules(), clock.now());
         let mut numbering = self.begin_numbering()?;
@@ -166,7 +167,7 @@ impl Inner {
         }
         let record = self.record(seq, seq, LogBody::Conditional { request: id, timestamp, matched, row });
         let encoded = EncodedRecords::one(&record)?;
-        let LogBody::Conditional { row, .. } = record.body else { return Err(Error::internal("a conditional write is none")) };
+        let LogBody::Conditional { row, .. } = record.body else { return Err(Error::internal("the WAL record of a conditional write has another kind")) };
         let effect = match row {
             Some(row) => {
                 numbering.next = seq.next();
@@ -186,24 +187,24 @@ impl Inner {
         (mut stored, cut): (RawRow, bool),
         (key, newest): (&Bytes, Option<(u32, TimeRange)>),
         scan: &Scan,
-    ) -> std::result::Result<RawRow, Again> {
+    ) -> std::result::Result<RawRow, RetryReason> {
         // Under the queue's lock nothing moves from it to the memtable.
         let mut queue = self.queue.lock();
         if let Some(seq) = queue.ingesting() {
-            return Err(Again::After(seq));
+            return Err(RetryReason::After(seq));
         }
         let state = self.state();
         let newer = match state.generation - held.generation {
             0 => None,
             1 => Some(&state.active),
-            _ => return Err(Again::Stale),
+            _ => return Err(RetryReason::Stale),
         };
         let tables = held.memtables().chain(newer);
         queue.covers(key, &mut stored.covers);
         let in_flight = queue.in_flight(key);
         let known = stored.deletes.len();
         let row = with_memory(stored, key, tables, in_flight, scan, newest);
-        if cut && may_show_older(&row.deletes[known..]) { Err(Again::Stale) } else { Ok(row) }
+        if cut && may_show_older(&row.deletes[known..]) { Err(RetryReason::Stale) } else { Ok(row) }
     }
 }
 
@@ -255,7 +256,7 @@ impl Request {
         if table.spec.append_only {
             let name = &table.name;
             return Err(Error::refused(format!(
-                "table '{name}' is append-only: write the row, which is refused if it is there with other values"
+                "table '{name}' is append-only: use a plain write, which is rejected if the row exists with different values"
             )));
         }
         let of_row =

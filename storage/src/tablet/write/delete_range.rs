@@ -1,4 +1,4 @@
-//! Row-range deletes: one record, whatever the number of rows.
+//! Range deletes: writes one range tombstone to the WAL, regardless of the number of rows that it covers.
 
 use super::commit_apply::{Acknowledge, Numbered, Step};
 use crate::format::LogBody;
@@ -6,7 +6,7 @@ use crate::range_delete::RangeDelete;
 use crate::tablet::RequestId;
 use crate::tablet::state::commit_queue::Effect;
 use crate::tablet::state::inner::Inner;
-use crate::tablet::state::memory_reservation::Reserved;
+use crate::tablet::state::memory_reservation::MemoryReservation;
 use crate::tablet::state::request_dedup::{answered, result, single};
 use crate::wal::EncodedRecords;
 use common::key::KeyRange;
@@ -24,7 +24,7 @@ impl Inner {
         self.check_range(&range)?;
         let weight = RangeDelete::weight(&range);
         self.admit(weight).await?;
-        let reserved = Reserved::new(&self.shared.memory, weight);
+        let reserved = MemoryReservation::new(&self.shared.memory, weight);
         match self.number_range(range, request, weight)? {
             Step::New(numbered) => {
                 reserved.keep();

@@ -1,9 +1,9 @@
-//! A derived table's writes: staged by runs, applied at the versions that the publishing command gave.
+//! Writes to a derived table: runs stage their rows, which are later applied at the version that the publish command assigned.
 
 use crate::format::{LogBody, StoredRow};
-use crate::tablet::state::commit_queue::{Effect, Queue, Version};
+use crate::tablet::state::commit_queue::{Effect, CommitQueue, Version};
 use crate::tablet::state::inner::Inner;
-use crate::tablet::state::staging::{Part, REMEMBER_RUNS};
+use crate::tablet::state::staging::{Part, MAX_APPLIED_RUNS};
 use crate::tablet::state::validate::check_row;
 use crate::wal::{Durable, EncodedRecords};
 use common::ids::{RunId, Seq};
@@ -28,7 +28,7 @@ impl Inner {
         // The budget now counts what is really kept.
         self.shared.staged.release(estimate);
         match submitted? {
-            Some((ticket, durable)) => self.settled(ticket, durable).await,
+            Some((ticket, durable)) => self.apply_in_task(ticket, durable).await,
             None => Ok(()),
         }
     }
@@ -64,7 +64,7 @@ impl Inner {
         if let Some((ticket, durable)) = self.submit_apply(runs)? {
             let this = self.clone();
             // Who waits learns of a failure from the numbering.
-            tokio::spawn(async move { this.settle(ticket, durable).await });
+            tokio::spawn(async move { this.apply_when_durable(ticket, durable).await });
         }
         Ok(runs.iter().map(|(_, version)| *version).max().unwrap_or_default())
     }
@@ -89,7 +89,7 @@ impl Inner {
         let mut queue = self.queue.lock();
         let runs = || versions.iter().flat_map(|(runs, _)| runs);
         // Of runs that are flushed without their record, only the manifest's memory keeps a recovery from staging them again.
-        let is_remembered = queue.applying() + runs().count() <= REMEMBER_RUNS;
+        let is_remembered = queue.applying() + runs().count() <= MAX_APPLIED_RUNS;
         if self.visible() == after && !runs().any(|run| queue.is_staging(*run)) && is_remembered && self.check_serving().is_ok() {
             self.show_versions(&mut queue, versions, self.shared.log.newest());
         }
@@ -113,14 +113,14 @@ impl Inner {
             let record = self.record(Seq::ZERO, Seq::ZERO, LogBody::DropStaged { run });
             self.submit(&mut numbering, EncodedRecords::one(&record)?, Effect::Drop { run }, 0)
         };
-        self.settled(submitted.0, submitted.1).await
+        self.apply_in_task(submitted.0, submitted.1).await
     }
 
-    /// [`Self::settle`] in a task of its own: the caller may go away.
-    pub(crate) async fn settled(self: &Arc<Self>, ticket: u64, durable: Durable) -> Result<()> {
+    /// Runs [`Self::apply_when_durable`] in its own task, because the caller may be cancelled.
+    pub(crate) async fn apply_in_task(self: &Arc<Self>, ticket: u64, durable: Durable) -> Result<()> {
         let this = self.clone();
-        let settled = tokio::spawn(async move { this.settle(ticket, durable).await });
-        settled.await.map_err(|e| Error::internal(format!("a write ended early: {e}")))?
+        let task = tokio::spawn(async move { this.apply_when_durable(ticket, durable).await });
+        task.await.map_err(|e| Error::internal(format!("a write ended early: {e}")))?
     }
 
     pub(crate) async fn wait_visible(&self, version: Seq) -> Result<()> {
@@ -144,7 +144,7 @@ impl Inner {
 }
 
 /// The versions among `runs` that are not numbered yet, `numbered` being the highest that is.
-fn due(queue: &Queue, mut numbered: Seq, runs: &[(RunId, Seq)]) -> Result<Vec<Version>> {
+fn due(queue: &CommitQueue, mut numbered: Seq, runs: &[(RunId, Seq)]) -> Result<Vec<Version>> {
     let mut due: Vec<Version> = Vec::new();
     for (run, version) in runs {
         match due.last_mut() {

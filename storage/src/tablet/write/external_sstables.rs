@@ -1,15 +1,15 @@
-//! SSTables that are written beside all that goes on, before they have a seq: those of ingests, and of large runs.
+//! External SSTables: written concurrently with other writes, before they have a seq. Ingests and large runs use them.
 //!
-//! Who owns the objects: until a record that names them is handed to the log, their writer, which buries them when it goes without one;
-//! from then on the record, whatever becomes of it, so that nobody deletes what the log may hold. What a dead owner left is
-//! found by the scrub, which leaves epochs alone whose log is not recovered.
+//! The writer owns the objects until it hands a record that references them to the WAL. If it is dropped earlier, it has them deleted.
+//! Afterwards the record owns them, even if the append fails, because the WAL may hold the record.
+//! The scrubber finds the objects that a crashed owner left. It skips epochs whose WAL is not yet recovered.
 
 use crate::compaction::{Names, Outputs, Target};
-use crate::format::{Draft, SstableName, SstableRef};
+use crate::format::{RowsBuilder, SstableName, SstableRef};
 use crate::memtable::Batch;
 use crate::sstable::{UNNUMBERED, Warm};
 use crate::tablet::state::inner::Inner;
-use crate::tablet::state::sstable_handle::{Warmth, reference};
+use crate::tablet::state::sstable_handle::{FreshSstables, reference};
 use common::Result;
 use common::row::RowMutation;
 use common::time::Micros;
@@ -23,32 +23,32 @@ const FILE_BYTES: u64 = 32 << 30;
 pub(crate) struct Builder {
     inner: Arc<Inner>,
     outputs: Outputs,
-    names: Given,
+    names: AllocatedNames,
 }
 
-/// Finished SSTables.
-pub(crate) struct Made {
+/// Finished external SSTables.
+pub(crate) struct ExternalSstables {
     pub(crate) files: Vec<SstableRef>,
-    pub(crate) warmth: Warmth,
-    names: Given,
+    pub(crate) warmth: FreshSstables,
+    names: AllocatedNames,
 }
 
-impl Made {
+impl ExternalSstables {
     /// They belong to a log record now.
     pub(crate) fn hand_over(&self) {
         self.names.names.lock().clear();
     }
 }
 
-/// The names that were given to a builder: buried when it goes, unless they were [handed over](Made::hand_over).
-struct Given {
+/// The names allocated to a builder. The SSTables are deleted on drop, unless they were [handed over](ExternalSstables::hand_over).
+struct AllocatedNames {
     inner: Arc<Inner>,
     names: Arc<Mutex<Vec<SstableName>>>,
 }
 
-impl Drop for Given {
+impl Drop for AllocatedNames {
     fn drop(&mut self) {
-        self.inner.bury(self.names.lock().drain(..));
+        self.inner.schedule_deletion(self.names.lock().drain(..));
     }
 }
 
@@ -62,7 +62,7 @@ impl Builder {
             name
         });
         let target = Target { names: named, ..inner.target(FILE_BYTES, warm) };
-        Self { inner: inner.clone(), outputs: Outputs::new(target), names: Given { inner: inner.clone(), names } }
+        Self { inner: inner.clone(), outputs: Outputs::new(target), names: AllocatedNames { inner: inner.clone(), names } }
     }
 
     /// Adds [rows](Inner::unnumbered) whose keys rise.
@@ -72,7 +72,7 @@ impl Builder {
         self.outputs.add_batch(batch, self.inner.shared.config.ingest_bytes).await
     }
 
-    pub(crate) async fn finish(self) -> Result<Made> {
+    pub(crate) async fn finish(self) -> Result<ExternalSstables> {
         let Self { inner, outputs, names } = self;
         let _building = inner.building.read().await;
         inner.check_open()?;
@@ -82,7 +82,7 @@ impl Builder {
         inner.shared.metrics.sstable_bytes_written.add(bytes);
         inner.shared.metrics.ingest_bytes_written.add(bytes);
         let warmth = made.into_iter().filter_map(|output| Some((output.finished.name, output.finished.fresh?))).collect();
-        Ok(Made { files, warmth, names })
+        Ok(ExternalSstables { files, warmth, names })
     }
 
     pub(crate) async fn abort(self) {
@@ -93,7 +93,7 @@ impl Builder {
 impl Inner {
     /// Rows for a [`Builder`]; cells without a timestamp get this one.
     pub(crate) fn unnumbered(&self, rows: Vec<RowMutation>, timestamp: Micros) -> Batch {
-        let mut draft = Draft::for_rows(&rows, &self.shapes);
+        let mut draft = RowsBuilder::for_rows(&rows, &self.shapes);
         rows.into_iter().for_each(|row| draft.push(row));
         Batch::of(UNNUMBERED, timestamp, draft.finish(timestamp))
     }

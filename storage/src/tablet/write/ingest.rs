@@ -1,23 +1,28 @@
-//! Ingest: many rows become SSTables past log and memtable, and rows of the tablet all at once.
+//! Bulk ingest: writes rows directly to SSTables, bypassing the WAL and the memtable, and makes them visible atomically.
 //!
-//! The SSTables are written while other writes go on, so they have no seq yet: each says [`UNNUMBERED`](crate::sstable::UNNUMBERED) of all that it has.
-//! Then one log record names them and takes the next seq, like a write of one row. Its place in the log, in the queue and in
-//! the order of effects makes all the rest true that holds for writes: what is numbered before lies below, what is numbered
-//! after above, no reader sees a later seq without it, a repetition is known, a fenced owner's does not count. When it takes
-//! effect the memtable is frozen, so everything in memory stays either below all of it or above. The next flush lists the
-//! SSTables in the manifest, in one put with what lies below; until then the log is kept, and recovery lists what it finds
-//! there. No seq is given out before that record, and none is ever inserted below a visible one.
+//! Other writes continue meanwhile, so the SSTables are written with the placeholder seq [`UNNUMBERED`](crate::sstable::UNNUMBERED).
+//! One WAL record then references them and takes the next seq, like a single-row write. The record goes through the normal commit path,
+//! which gives an ingest the guarantees of any write:
+//!
+//! - Earlier writes are ordered below it, and later writes above it.
+//! - No reader sees a later seq without it.
+//! - A retry is deduplicated.
+//! - An ingest by a fenced owner has no effect.
+//!
+//! Applying the record freezes the memtable, so each memtable is entirely below or entirely above the ingest. The next flush adds the
+//! SSTables to the manifest, in the same version as the data below them. Until then the WAL is retained, and recovery adds them from there.
+//! No seq is reserved before that record, and no seq is ever inserted below a visible one.
 
 use super::commit_apply::{Acknowledge, Numbered, Step};
-use super::external_sstables::{Builder, Made};
+use super::external_sstables::{Builder, ExternalSstables};
 use crate::format::{LogBody, SstableRef};
 use crate::memtable::{Batch, Memtable};
 use crate::tablet::RequestId;
 use crate::tablet::state::commit_queue::Effect;
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::read_view::{Frozen, Ingested, SstHandle};
-use crate::tablet::state::request_dedup::{Answer, answered, result, single};
-use crate::tablet::state::sstable_handle::{Sst, Warmth};
+use crate::tablet::state::request_dedup::{PendingResult, answered, result, single};
+use crate::tablet::state::sstable_handle::{Sst, FreshSstables};
 use crate::tablet::state::validate::check_rising;
 use crate::wal::EncodedRecords;
 use bytes::Bytes;
@@ -28,8 +33,8 @@ use common::{Error, Result};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{mpsc, oneshot};
 
-/// Batches of rows that wait for the writer.
-const WAITING: usize = 2;
+/// Maximum batches of rows that are queued for the writer.
+const MAX_QUEUED_BATCHES: usize = 2;
 
 /// Rows on their way into a tablet, see [`Tablet::ingest`](crate::tablet::Tablet::ingest). Without [`Self::commit`] nothing of it stays.
 #[derive(Debug)]
@@ -37,17 +42,17 @@ pub struct Ingest {
     inner: Arc<Inner>,
     request: Option<RequestId>,
     /// The answer to an earlier one of this request.
-    repeated: Option<Answer>,
+    repeated: Option<PendingResult>,
     timestamp: Micros,
     last: Option<Bytes>,
-    work: mpsc::Sender<Work>,
+    work: mpsc::Sender<WriterCommand>,
     failed: Arc<OnceLock<Error>>,
 }
 
-/// What the writer is told.
-enum Work {
+/// A command for the writer.
+enum WriterCommand {
     Rows(Batch),
-    Finish(oneshot::Sender<Made>),
+    Finish(oneshot::Sender<ExternalSstables>),
 }
 
 impl Ingest {
@@ -59,15 +64,15 @@ impl Ingest {
         if table.spec.append_only {
             let name = &table.name;
             return Err(Error::refused(format!(
-                "table '{name}' is append-only: its rows are written, so that each is held against those that are there"
+                "table '{name}' is append-only: use ordinary writes, which check each row against the existing rows"
             )));
         }
         let repeated = inner.repeated(request);
         if repeated.is_none() {
-            inner.admit_backlog().await?;
+            inner.apply_write_stall().await?;
         }
         let timestamp = inner.timestamp(&mut inner.numbering.lock());
-        let (work, todo) = mpsc::channel(WAITING);
+        let (work, todo) = mpsc::channel(MAX_QUEUED_BATCHES);
         let failed = Arc::default();
         // What is loaded in bulk is not what is read next: it displaces nothing in the caches.
         inner.shared.pool.spawn(build(Builder::new(inner, None), todo, Arc::clone(&failed)));
@@ -97,7 +102,7 @@ impl Ingest {
             return Ok(());
         }
         let batch = self.inner.unnumbered(rows, self.timestamp);
-        self.work.send(Work::Rows(batch)).await.map_err(|_| self.failure())?;
+        self.work.send(WriterCommand::Rows(batch)).await.map_err(|_| self.failure())?;
         self.last = last;
         Ok(())
     }
@@ -119,7 +124,7 @@ impl Ingest {
             return Err(Error::invalid("an ingest without rows"));
         }
         let (answer, made) = oneshot::channel();
-        self.work.send(Work::Finish(answer)).await.map_err(|_| self.failure())?;
+        self.work.send(WriterCommand::Finish(answer)).await.map_err(|_| self.failure())?;
         let made = made.await.map_err(|_| self.failure())?;
         fail::fail_point!("ingest-built", |_| Err(Error::unavailable("failpoint: ingest-built")));
         let landed = self.inner.land(made, self.timestamp, self.request).await;
@@ -129,16 +134,16 @@ impl Ingest {
 }
 
 /// Writes until it is finished, given up or has failed: then it says why before it lets go of who waits.
-async fn build(mut builder: Builder, mut todo: mpsc::Receiver<Work>, failed: Arc<OnceLock<Error>>) {
+async fn build(mut builder: Builder, mut todo: mpsc::Receiver<WriterCommand>, failed: Arc<OnceLock<Error>>) {
     while let Some(next) = todo.recv().await {
         match next {
-            Work::Rows(batch) => {
+            WriterCommand::Rows(batch) => {
                 if let Err(e) = builder.add(batch).await {
                     let _ = failed.set(e);
                     break;
                 }
             }
-            Work::Finish(answer) => {
+            WriterCommand::Finish(answer) => {
                 match builder.finish().await {
                     // If nobody waits, what comes back is buried.
                     Ok(made) => drop(answer.send(made)),
@@ -152,7 +157,7 @@ async fn build(mut builder: Builder, mut todo: mpsc::Receiver<Work>, failed: Arc
 }
 
 impl Inner {
-    async fn land(self: &Arc<Self>, made: Made, timestamp: Micros, request: Option<RequestId>) -> Result<Committed> {
+    async fn land(self: &Arc<Self>, made: ExternalSstables, timestamp: Micros, request: Option<RequestId>) -> Result<Committed> {
         self.shared.log.ready()?;
         match self.number_ingest(&made, timestamp, request)? {
             Step::New(numbered) => result(&*Acknowledge::new(self, numbered).done().await?),
@@ -163,7 +168,7 @@ impl Inner {
         }
     }
 
-    fn number_ingest(&self, made: &Made, timestamp: Micros, request: Option<RequestId>) -> Result<Step> {
+    fn number_ingest(&self, made: &ExternalSstables, timestamp: Micros, request: Option<RequestId>) -> Result<Step> {
         let mut numbering = self.begin_numbering()?;
         if let Some(answer) = request.and_then(|id| numbering.requests.find(&id)) {
             return Ok(Step::Repeated(answer));
@@ -181,7 +186,7 @@ impl Inner {
     }
 
     /// Lets reads see what was ingested. Under the queue's lock, so that nothing is inserted meanwhile.
-    pub(crate) fn show(&self, seq: Seq, files: Vec<SstableRef>, warmth: &Warmth, log_from: u64) {
+    pub(crate) fn show(&self, seq: Seq, files: Vec<SstableRef>, warmth: &FreshSstables, log_from: u64) {
         let fresh = |file: &SstableRef| warmth.get(&file.name).map(|fresh| fresh.numbered(seq));
         let new: Vec<_> = files.iter().map(|f| SstHandle(Sst::open_fresh(&self.shared, f.clone(), fresh(f).as_ref()))).collect();
         self.shared.metrics.sstables_ingested.add(new.len() as u64);

@@ -1,4 +1,13 @@
-//! TODO-DOC
+//! Write path of a tablet.
+//!
+//! - `commit`: validates rows, assigns seqs and appends to the WAL.
+//! - `commit_apply`: applies durable appends and acknowledges them.
+//! - `write_stall`: delays or rejects writes while compaction is behind.
+//! - `conditional`: conditional writes and read-modify-writes.
+//! - `append_only`: protects existing rows of append-only tables.
+//! - `delete_range`: range tombstones.
+//! - `ingest`, `external_sstables`: bulk loading through SSTables.
+//! - `derived`, `stage_edits`: stage and apply the output of runs.
 
 pub(super) mod append_only;
 pub(super) mod commit;

@@ -1,7 +1,7 @@
-//! Staging a run's edits: few as records in the log, many as SSTables, so that no run is too large for the server's memory.
+//! Staging of a run's edits. Small sets become WAL records. Large sets become SSTables, so that server memory does not limit a run's size.
 
-use super::external_sstables::{Builder, Made};
-use crate::format::Draft;
+use super::external_sstables::{Builder, ExternalSstables};
+use crate::format::RowsBuilder;
 use crate::memtable::Batch;
 use crate::sstable::{UNNUMBERED, Warm};
 use crate::tablet::state::inner::Inner;
@@ -39,7 +39,7 @@ impl Inner {
             return Ok(());
         };
         made.hand_over();
-        self.settled(ticket, durable).await
+        self.apply_in_task(ticket, durable).await
     }
 
     /// Whether they are worth an object for each slice that they lie in.
@@ -53,7 +53,7 @@ impl Inner {
         times.map(|time| slicer.slice(time)).collect::<BTreeSet<_>>().len() <= filled
     }
 
-    async fn write_edits(self: Arc<Self>, edits: Bytes) -> Result<Made> {
+    async fn write_edits(self: Arc<Self>, edits: Bytes) -> Result<ExternalSstables> {
         // As after a flush: the tables downstream read it next.
         let warm = Warm { cache: self.shared.reader.cache.clone(), rows: true, partitions: true };
         let mut builder = Builder::new(&self, Some(warm));
@@ -79,7 +79,7 @@ impl Inner {
     /// Checks and encodes edits that lie in `packed`, behind the one with the key `before`. Most are new rows, and need not become mutations.
     fn batch_of<'a>(&self, edits: &[RowEdit<'a>], mut before: Option<&'a [u8]>, packed: &Bytes) -> Result<Batch> {
         let bytes = edits.iter().map(|edit| edit.key.len() + edit.sets.len() + size_of::<Micros>()).sum();
-        let (table, mut draft, mut sets) = (self.table(), Draft::with_capacity(edits.len(), bytes, &self.shapes), Vec::new());
+        let (table, mut draft, mut sets) = (self.table(), RowsBuilder::with_capacity(edits.len(), bytes, &self.shapes), Vec::new());
         for edit in edits {
             sets.clear();
             EditCell::unpack(edit.sets).try_for_each(|cell| cell.map(|cell| sets.push(cell)))?;

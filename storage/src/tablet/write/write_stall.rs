@@ -1,4 +1,4 @@
-//! Writers wait for compaction: each SSTable of level 0 is one more that reads look into.
+//! Write stall: delays or rejects writes while level 0 has too many SSTables. Each of them adds read amplification.
 
 use crate::compaction::kept_bytes;
 use crate::format::SliceKey;
@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Delay of a write just below the hard limit.
-const LONGEST: Duration = Duration::from_millis(200);
+/// The delay of a write just below the stop threshold.
+const MAX_WRITE_DELAY: Duration = Duration::from_millis(200);
 /// Who is refused may come again after this.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -31,15 +31,15 @@ fn admission(level0: usize, slow: usize, stop: usize) -> Admission {
         return Admission::Free;
     }
     let room = (stop - slow).max(1) as u32;
-    Admission::After(LONGEST.mul_f64((f64::from(over) / f64::from(room)).powi(2)))
+    Admission::After(MAX_WRITE_DELAY.mul_f64((f64::from(over) / f64::from(room)).powi(2)))
 }
 
 impl Inner {
-    /// Lets a write pass, after a delay if compaction is behind.
+    /// Admits a write, after a delay if compaction is behind.
     ///
     /// # Errors
     /// `ResourceExhausted`, with a time to wait.
-    pub(crate) async fn admit_backlog(&self) -> Result<()> {
+    pub(crate) async fn apply_write_stall(&self) -> Result<()> {
         let config = &self.shared.config;
         let level0 = self.level0.load(Ordering::Relaxed);
         // Where nothing compacts by itself, waiting does not help.
@@ -58,7 +58,7 @@ impl Inner {
                 self.shared.wake.notify_one();
                 self.shared.metrics.writes_refused.add(1);
                 let text = format!(
-                    "tablet {}: {level0} SSTables wait for compaction, at most {} may: it is slower than the writes",
+                    "tablet {}: {level0} SSTables wait for compaction, at most {} are allowed: writes are stalled until compaction catches up",
                     self.id, config.compaction.level0_stop
                 );
                 Err(Error::exhausted(text, RETRY_AFTER))
@@ -71,8 +71,8 @@ impl Inner {
         self.level0_files() * 2 >= self.shared.config.compaction.level0_slow
     }
 
-    /// Notes how many SSTables of level 0 the slice with the most of them has.
-    pub(crate) fn note_backlog(&self) {
+    /// Records the highest number of level-0 SSTables in any slice.
+    pub(crate) fn update_level0_count(&self) {
         let mut counts: HashMap<SliceKey, usize> = HashMap::new();
         let state = self.state();
         for sstable in state.sstables.iter().map(|s| &s.0).filter(|s| s.level() == 0) {
@@ -111,7 +111,7 @@ mod tests {
     fn writes_are_slowed_before_they_are_refused() {
         let at = |n| admission(n, 10, 20);
         assert_eq!((at(0), at(10)), (Admission::Free, Admission::Free));
-        assert_eq!(at(15), Admission::After(LONGEST / 4));
+        assert_eq!(at(15), Admission::After(MAX_WRITE_DELAY / 4));
         let delays: Vec<_> = (11..20).map(|n| format!("{:?}", at(n))).collect();
         assert!(delays.iter().all(|d| d.starts_with("After")), "{delays:?}");
         assert_eq!((at(20), at(100)), (Admission::Refused, Admission::Refused));

@@ -1,4 +1,4 @@
-//! Scans against batches built from the rows of a plain read, with conditions applied one value at a time.
+//! Compares columnar scans with batches built from a plain row read, with predicates evaluated one value at a time.
 
 use crate::arrow::{BatchBuilder, Comparison, Predicate, Projection, ScanSpec, Test};
 use crate::tests::harness::{World, ingest, without_cache_at_times};
@@ -342,7 +342,7 @@ impl Run {
 
 /// `PROPTEST_CASES` asks for more.
 pub(crate) fn config() -> ProptestConfig {
-    let cases = std::env::var("PROPTEST_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(24);
+    let cases = crate::tests::cases(6, 24);
     ProptestConfig { cases, max_shrink_iters: 200, failure_persistence: None, ..ProptestConfig::default() }
 }
 

@@ -1,4 +1,4 @@
-//! What scans leave in memory of a table that does not fit there decoded.
+//! Cache admission for scans of a table that does not fit in the block cache when decoded.
 
 use crate::arrow::ScanSpec;
 use crate::tests::harness::World;

@@ -1,4 +1,4 @@
-//! Rows that are read without judging are those that judging gives.
+//! Checks that the merge-free fast path returns the same rows as full MVCC resolution.
 
 use crate::tests::harness::{World, bytes, family, read};
 use bytes::Bytes;
@@ -120,12 +120,8 @@ fn judged(spec: &ReadSpec) -> ReadSpec {
     ReadSpec { cell_limit: u32::MAX, ..spec.clone() }
 }
 
-fn cases() -> u32 {
-    std::env::var("PROPTEST_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(24)
-}
-
 proptest! {
-    #![proptest_config(ProptestConfig { cases: cases(), max_shrink_iters: 100, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: crate::tests::cases(4, 24), max_shrink_iters: 100, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
     fn clean_rows_are_the_judged_ones(waves in prop::collection::vec(wave(), 1..9), specs in prop::collection::vec((spec(), 0u64..=100), 4)) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -1,4 +1,9 @@
-//! TODO-DOC
+//! Scan tests.
+//!
+//! - `arrow`: columnar scans, compared with row reads.
+//! - `merge_free`: the fast path, compared with MVCC resolution.
+//! - `partial_aggregates`: aggregate pushdown.
+//! - `cache_admission`: the blocks that scans leave in the cache.
 
 pub(super) mod arrow;
 pub(super) mod cache_admission;

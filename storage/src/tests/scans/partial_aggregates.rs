@@ -1,4 +1,4 @@
-//! Partial aggregates against the same worked out value by value from the rows of a scan.
+//! Compares partial aggregates with the same aggregates computed value by value from the rows of a scan.
 
 use super::arrow::{Run, key_of, op, scan_spec, table};
 use crate::arrow::ScanSpec;

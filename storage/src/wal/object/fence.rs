@@ -1,14 +1,15 @@
-//! Ending another incarnation's log: the next free number is created as a fence, so that its writer's next put fails.
+//! WAL fencing: creates a fence object at the next free number of another incarnation's WAL, so that its writer's next put fails.
 //!
-//! The writer has several puts in flight, so numbers above the first free one may exist: they were never acknowledged,
-//! and never will be. The position is therefore the first number, counted from what is durable, that holds a fence or
-//! nothing. It counts only if the number below exists: else a stale list has shown a place that was trimmed long ago.
-//! It must not lie in a batch of deletes that is under way either (see `trim`).
+//! The writer has several puts in flight, so objects above the first free number may exist. They were never acknowledged and never will be.
+//! The fence position is therefore the first number after the durable prefix that is free or already holds a fence.
 //!
-//! The fence object stays for ever, so that a writer that wakes up late loses too.
+//! The position is valid only if the preceding number exists. Otherwise a stale listing has pointed to a number that was already trimmed.
+//! The position also must not be inside a batch of deletes in progress (see `trim`).
+//!
+//! The fence object is never deleted, so a writer that resumes late also fails.
 
 use super::MAX_PUTS_IN_FLIGHT;
-use super::format::{ObjectHeader, ObjectKind};
+use crate::wal::object_format::{ObjectHeader, ObjectKind};
 use super::put::{Objects, Put};
 use super::trim::{BATCH, WINDOW, delete_batch, next_batch};
 use crate::format::{LogName, names};
@@ -19,14 +20,14 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A request of a fencer without answer is made again after this long, then after ever longer.
-const ATTEMPT: Duration = Duration::from_secs(1);
-/// After a request that has failed at once: others wait for the fence.
-const PAUSE: Duration = Duration::from_millis(1);
-/// How often requests are made at most, and how often the log is listed.
-const ATTEMPTS: u32 = 5;
-/// A live writer may win number after number: after so many the fencer bars its way further up.
-const LOST_BEFORE_BARRING: u32 = 8;
+/// An unanswered request is sent again after this delay, and then after increasing delays.
+const HEDGE_DELAY: Duration = Duration::from_secs(1);
+/// The delay after a request that failed immediately. It is short because recovery waits for the fence.
+const RETRY_DELAY: Duration = Duration::from_millis(1);
+/// Maximum attempts per request, and maximum listings of the WAL.
+const MAX_ATTEMPTS: u32 = 5;
+/// A live writer may win one number after another. After this many losses, the fencer blocks it with a fence further ahead.
+const LOSSES_BEFORE_BARRIER: u32 = 8;
 
 /// Fences the log of `log`: once this returns, its owner acknowledges nothing from the returned number on, ever. Every
 /// record below it is there to be read, and is all that was acknowledged.
@@ -37,13 +38,13 @@ const LOST_BEFORE_BARRING: u32 = 8;
 /// `Unavailable` if the store does not answer: to be repeated with the same nonce. `Corrupt` if an object of the log is
 /// damaged.
 pub async fn fence_log(store: &SharedStore, log: LogName, nonce: u128) -> Result<u64> {
-    let fencer = Fencer { objects: Objects { store: store.clone(), name: log, attempt: ATTEMPT }, nonce };
-    for _ in 0..ATTEMPTS {
+    let fencer = Fencer { objects: Objects { store: store.clone(), name: log, attempt: HEDGE_DELAY }, nonce };
+    for _ in 0..MAX_ATTEMPTS {
         if let Some(position) = fencer.fence().await? {
             return Ok(position);
         }
     }
-    Err(Error::unavailable(format!("log '{}' is not fenced: what the store lists keeps changing", names::log_prefix(log))))
+    Err(Error::unavailable(format!("log '{}' is not fenced: the object store listing keeps changing", names::log_prefix(log))))
 }
 
 struct Fencer {
@@ -56,8 +57,8 @@ impl Fencer {
     async fn fence(&self) -> Result<Option<u64>> {
         let Some(newest) = self.newest_objects().await? else { return Ok(None) };
         let mut at = match place(&newest) {
-            Place::Fenced(position) => return Ok((!self.has_records_beyond(position).await?).then_some(position)),
-            Place::Free(at) => at,
+            FencePosition::Fenced(position) => return Ok((!self.has_records_beyond(position).await?).then_some(position)),
+            FencePosition::Free(at) => at,
         };
         if !self.exists_below(at).await? {
             return Ok(None);
@@ -74,7 +75,7 @@ impl Fencer {
                 Put::Lost(_) => at += 1,
             }
             lost += 1;
-            if lost % LOST_BEFORE_BARRING == 0 {
+            if lost % LOSSES_BEFORE_BARRIER == 0 {
                 // Above what may be in flight: its writer gets no further, and what it leaves free is fenced.
                 self.put(at + MAX_PUTS_IN_FLIGHT as u64).await?;
             }
@@ -125,12 +126,12 @@ impl Fencer {
 
     async fn repeated<T, F: Future<Output = Result<T>>>(&self, request: impl Fn() -> F) -> Result<T> {
         let what = || format!("fence log '{}'", names::log_prefix(self.objects.name));
-        HedgedRetry { hedge_delay: ATTEMPT, pause: PAUSE, attempts: ATTEMPTS }.run(what, request).await
+        HedgedRetry { hedge_delay: HEDGE_DELAY, pause: RETRY_DELAY, attempts: MAX_ATTEMPTS }.run(what, request).await
     }
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Place {
+enum FencePosition {
     /// The log is fenced here.
     Fenced(u64),
     /// The first number, from what is durable, that holds nothing.
@@ -138,21 +139,21 @@ enum Place {
 }
 
 /// Where the fence of a log is or belongs, by what its newest numbers hold.
-fn place(newest: &BTreeMap<u64, ObjectHeader>) -> Place {
+fn place(newest: &BTreeMap<u64, ObjectHeader>) -> FencePosition {
     let is_fence = |number: u64| newest.get(&number).is_some_and(|h| h.kind == ObjectKind::Fence);
-    let Some(mut first) = newest.keys().next().copied() else { return Place::Free(1) };
+    let Some(mut first) = newest.keys().next().copied() else { return FencePosition::Free(1) };
     // The lowest of them is durable. Unless it is a fence: of a log whose records are deleted, or, if records follow,
     // put at a number that had been trimmed.
     if is_fence(first) {
         match newest.iter().find(|(_, h)| h.kind == ObjectKind::Records) {
             Some((number, _)) => first = *number,
-            None => return Place::Fenced(first),
+            None => return FencePosition::Fenced(first),
         }
     }
     match (first..).find(|n| is_fence(*n) || !newest.contains_key(n)) {
-        Some(number) if is_fence(number) => Place::Fenced(number),
-        Some(number) => Place::Free(number),
-        None => Place::Free(u64::MAX),
+        Some(number) if is_fence(number) => FencePosition::Fenced(number),
+        Some(number) => FencePosition::Free(number),
+        None => FencePosition::Free(u64::MAX),
     }
 }
 

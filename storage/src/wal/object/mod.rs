@@ -1,7 +1,12 @@
-//! The log in the object store: one object a group commit, created if absent under the next number.
+//! WAL in the object store. Each group commit is one object, created at the next number with a conditional put (create-if-absent).
+//!
+//! - `writer`: the task that batches appends and pipelines puts.
+//! - `put`: one conditional put, with retries.
+//! - `shared`: the state that the writer publishes.
+//! - `fence`: fences the WAL of another incarnation.
+//! - `trim`: the order of deletes.
 
 mod fence;
-mod format;
 mod put;
 mod shared;
 #[cfg(test)]
@@ -12,16 +17,15 @@ mod writer;
 pub use fence::fence_log;
 pub(crate) use fence::remove_objects;
 
-use super::{Durable, EncodedRecords, KEEP_YOUNGER, Log, LogReader};
+use super::object_format::{ObjectKind, encode_records};
+use super::{Durable, EncodedRecords, MIN_SEGMENT_RETENTION, Log, LogReader};
 use crate::ObjectLogSettings;
 use crate::format::{LogName, names};
 use crate::metrics::Metrics;
 use common::store::{HedgedRetry, SharedStore};
 use common::time::SharedClock;
 use common::{Error, Result};
-use format::encode_records;
-pub(super) use format::{ObjectHeader, ObjectKind};
-use put::{Objects, PAUSE, Put};
+use put::{Objects, RETRY_DELAY, Put};
 use shared::Shared;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,11 +41,11 @@ fn check(settings: &ObjectLogSettings) -> Result<()> {
         return Ok(());
     }
     Err(Error::invalid(format!(
-        "object log: {puts_in_flight} puts in flight, of {object_bytes} bytes: 1 to {MAX_PUTS_IN_FLIGHT} of at least one byte are possible"
+        "object log: {puts_in_flight} puts in flight of {object_bytes} bytes each: use 1 to {MAX_PUTS_IN_FLIGHT} puts and at least 1 byte"
     )))
 }
 
-/// See the module's page.
+/// A WAL whose segments are objects in the object store.
 #[derive(Debug)]
 pub(crate) struct ObjectLog {
     objects: Objects,
@@ -82,14 +86,14 @@ impl ObjectLog {
     }
 }
 
-/// How often the first object is tried to be put.
-const ATTEMPTS: u32 = 5;
+/// Maximum attempts to put the first object.
+const MAX_FIRST_PUT_ATTEMPTS: u32 = 5;
 
 async fn begin(objects: &Objects, nonce: u128, bytes: bytes::Bytes) -> Result<()> {
     let name = objects.name;
     let what = || format!("begin log '{}'", names::log_prefix(name));
-    let persistence = HedgedRetry { hedge_delay: objects.attempt, pause: PAUSE, attempts: ATTEMPTS };
-    match persistence.run(what, || objects.put_once(1, nonce, bytes.clone())).await? {
+    let retry = HedgedRetry { hedge_delay: objects.attempt, pause: RETRY_DELAY, attempts: MAX_FIRST_PUT_ATTEMPTS };
+    match retry.run(what, || objects.put_once(1, nonce, bytes.clone())).await? {
         Put::Won => Ok(()),
         Put::Lost(by) if by.kind == ObjectKind::Fence => {
             Err(Error::fenced(format!("the log of server {} incarnation {} was fenced before it began", name.server, name.incarnation)))
@@ -117,7 +121,7 @@ impl Log for ObjectLog {
         self.shared.check(self.config.attempt)?;
         let pending = self.shared.pending();
         if pending > self.config.pending_bytes {
-            let text = format!("{pending} bytes wait for the log: the object store takes it slower than it comes");
+            let text = format!("{pending} bytes wait for the log: the object store cannot keep up with the writes");
             return Err(Error::exhausted(text, self.config.attempt));
         }
         Ok(())
@@ -148,7 +152,7 @@ impl Log for ObjectLog {
 
     async fn trim(&self, needed: u64) -> Result<()> {
         let newest = self.shared.newest_durable();
-        let young = self.clock.monotonic().saturating_sub(KEEP_YOUNGER);
+        let young = self.clock.monotonic().saturating_sub(MIN_SEGMENT_RETENTION);
         loop {
             let trimmable = self.shared.objects.trimmable_run(needed.min(newest), young, trim::BATCH as usize);
             let batch = trim::next_batch(&trimmable, newest + 1);

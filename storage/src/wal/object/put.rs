@@ -1,10 +1,10 @@
-//! Creating the next object of a log: won, lost to another, or still unknown.
+//! Conditional put of a WAL object. The outcome is won, lost to another writer, or still unknown.
 //!
-//! A put that is slow or has failed may have taken effect. It is made again under the same name and nonce, beside those that
-//! are without answer; every failure is settled by reading who is there. A log is fenced by its next number, never by time:
-//! a put that is answered late was won or lost all the same.
+//! A slow or failed put may have taken effect. It is retried with the same name and nonce, while unanswered attempts stay in flight.
+//! After every failure, the object's header is read to find the winner. Only the next number fences a WAL, never a timeout,
+//! so a late response is as valid as a prompt one.
 
-use super::format::{MAX_HEADER_BYTES, ObjectHeader};
+use crate::wal::object_format::{MAX_HEADER_BYTES, ObjectHeader};
 use crate::format::{LogName, names};
 use bytes::Bytes;
 use common::store::{HedgedRetry, SharedStore, failed};
@@ -13,11 +13,11 @@ use object_store::{GetOptions, GetRange, ObjectStore, PutMode, PutOptions};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-/// After a put that has failed at once; those after it wait ever longer.
-pub(super) const PAUSE: Duration = Duration::from_millis(20);
+/// The initial backoff after a put that failed immediately.
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// So often in all an object is read that does not decode before its number counts as damaged.
-const DAMAGED_READS: u32 = 5;
+/// An object counts as corrupt after this many reads that do not decode.
+const MAX_CORRUPT_READS: u32 = 5;
 
 /// How a put ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,14 +47,14 @@ impl Objects {
             let put = self.put_once(number, nonce, bytes.clone()).await;
             let Err(e) = put else { return put };
             // What was read back may have been damaged on its way only.
-            if e.kind == ErrorKind::Corrupt && damaged.fetch_add(1, Ordering::Relaxed) + 1 >= DAMAGED_READS {
+            if e.kind == ErrorKind::Corrupt && damaged.fetch_add(1, Ordering::Relaxed) + 1 >= MAX_CORRUPT_READS {
                 return Err(e);
             }
-            tracing::warn!(error = %e, number, "a log object is not put; it is tried again");
+            tracing::warn!(error = %e, number, "failed to put a WAL object; will retry");
             Err(Error::unavailable(e.message))
         };
         let what = || format!("create object '{}'", names::log_object(self.name, number));
-        HedgedRetry { hedge_delay: self.attempt, pause: PAUSE, attempts: u32::MAX }.run(what, attempt).await
+        HedgedRetry { hedge_delay: self.attempt, pause: RETRY_DELAY, attempts: u32::MAX }.run(what, attempt).await
     }
 
     /// One attempt.

@@ -1,4 +1,4 @@
-//! What the writing task tells the others.
+//! State of the object WAL that its writer task shares with other tasks.
 
 use crate::wal::index::Index;
 use crate::wal::live::LiveSegments;
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// See the module's page.
+/// The progress of the writer task, as other tasks see it.
 #[derive(Debug, Default)]
 pub(super) struct Shared {
     pub(super) objects: LiveSegments,
@@ -58,16 +58,16 @@ impl Shared {
         }
     }
 
-    /// Whether puts are answered within `patience`.
-    pub(super) fn check(&self, patience: Duration) -> Result<()> {
+    /// Whether puts are answered within `max_wait`.
+    pub(super) fn check(&self, max_wait: Duration) -> Result<()> {
         let state = self.state.lock();
         if let Some(e) = &state.ended {
             return Err(e.clone());
         }
         match state.oldest_put.map(|since| since.elapsed()) {
-            Some(waited) if waited > patience => {
+            Some(waited) if waited > max_wait => {
                 let text = format!("the object store has not taken a log object for {} ms: writes wait for it", waited.as_millis());
-                Err(Error::exhausted(text, patience))
+                Err(Error::exhausted(text, max_wait))
             }
             _ => Ok(()),
         }

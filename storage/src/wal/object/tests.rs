@@ -1,4 +1,6 @@
-use super::format::{ObjectHeader, ObjectKind};
+//! Tests of the object WAL: group commit, fencing and reading back.
+
+use crate::wal::object_format::{ObjectHeader, ObjectKind};
 use super::put::{Objects, Put};
 use super::{ObjectLog, fence_log, remove_objects};
 use crate::ObjectLogSettings;
@@ -211,7 +213,7 @@ async fn recovery_reads_its_own_tablets_part() {
     let gate = Gate::new();
     let (log, _) = log(gate.clone(), settings()).await;
     let big = |tablet| {
-        let request = |i| crate::format::Remembered {
+        let request = |i| crate::format::DedupEntry {
             request: [i as u8; 16],
             first: Seq(i),
             rows: 1,
@@ -317,7 +319,7 @@ async fn check(
 
 #[tokio::test]
 async fn a_log_never_acknowledges_past_a_fence_and_all_that_it_acknowledged_is_read() {
-    let rounds = std::env::var("STELE_LOG_ROUNDS").ok().and_then(|n| n.parse().ok()).unwrap_or(60);
+    let rounds = std::env::var("STELE_LOG_ROUNDS").ok().and_then(|n| n.parse().ok()).unwrap_or_else(|| crate::tests::sized(15, 60));
     let from: u64 = std::env::var("STELE_LOG_SEED").ok().and_then(|n| n.parse().ok()).unwrap_or_else(rand::random);
     println!("STELE_LOG_SEED={from}");
     for seed in (0..rounds).map(|i| from.wrapping_add(i)) {
@@ -331,7 +333,7 @@ async fn object_bytes_are_as_released() {
     for (tablet, n) in [(2, 1), (1, 2), (2, 3)] {
         batch.push(EncodedRecords::one(&record(tablet, n)).unwrap(), tokio::sync::oneshot::channel().0);
     }
-    let (records, _) = super::format::encode_records(NAME, 2, 77, &mut batch).unwrap();
+    let (records, _) = crate::wal::object_format::encode_records(NAME, 2, 77, &mut batch).unwrap();
     let fence = ObjectHeader { log: NAME, number: 3, nonce: 78, kind: ObjectKind::Fence }.encode().unwrap();
     crate::tests::golden("log-object-v1", &records);
     crate::tests::golden("log-fence-v1", &fence);

@@ -1,10 +1,10 @@
-//! The task that puts a log's objects. Nothing else creates them, except a fence.
+//! Writer task of the object WAL. It creates all objects of the WAL except fences.
 //!
-//! Puts fly several at once and may land in any order; a number is durable once all up to it have landed, and only then
-//! are its appends answered. A lost put means that the log was fenced there: what lies below still lands and is
-//! answered, everything from there on fails.
+//! Several puts are in flight at once and may complete in any order. An object is durable once it and all lower numbers are stored.
+//! Only then are its appends acknowledged. A lost put means that the WAL was fenced at that number.
+//! Lower numbers still complete and are acknowledged, and all appends from that number on fail.
 
-use super::format::{ObjectKind, encode_records};
+use crate::wal::object_format::{ObjectKind, encode_records};
 use super::put::{Objects, Put};
 use super::shared::Shared;
 use crate::ObjectLogSettings;
@@ -27,9 +27,9 @@ pub(super) enum Job {
     Close(Done),
 }
 
-/// An object on its way.
+/// An object whose put is in flight.
 #[derive(Debug)]
-struct Flying {
+struct InFlightPut {
     batch: Batch,
     index: Arc<Index>,
     bytes: u64,
@@ -49,7 +49,7 @@ pub(super) struct Writer {
     last_cut: Instant,
     next: u64,
     /// Objects that are not yet durable, by number.
-    flying: BTreeMap<u64, Flying>,
+    flying: BTreeMap<u64, InFlightPut>,
     puts: FuturesUnordered<BoxFuture<'static, (u64, Result<Put>)>>,
     /// From this number on everything fails so.
     ended: Option<(u64, Error)>,
@@ -160,7 +160,7 @@ impl Writer {
         let now = Instant::now();
         let (objects, length) = (self.objects.clone(), bytes.len() as u64);
         self.puts.push(Box::pin(async move { (number, objects.put_until_known(number, nonce, bytes).await) }));
-        self.flying.insert(number, Flying { batch, index: Arc::new(index), bytes: length, since: now, landed: false });
+        self.flying.insert(number, InFlightPut { batch, index: Arc::new(index), bytes: length, since: now, landed: false });
         (self.next, self.last_cut) = (number + 1, now);
         self.publish();
     }
@@ -202,7 +202,7 @@ impl Writer {
             if failed.is_none() && !first.get().landed {
                 return;
             }
-            let Flying { batch, index, bytes, .. } = first.remove();
+            let InFlightPut { batch, index, bytes, .. } = first.remove();
             let result = match failed {
                 Some(e) => Err(e),
                 None => {

@@ -1,4 +1,4 @@
-//! Fencing while batches of deletes are under way, and on stores that reset connections.
+//! Tests of fencing during batched deletes, and on stores that reset connections.
 
 use super::*;
 

@@ -1,6 +1,6 @@
-//! A store in memory whose puts a test holds back by number.
+//! An in-memory object store in which a test can block puts by object number.
 
-use super::super::format::{MAX_HEADER_BYTES, ObjectHeader, ObjectKind};
+use crate::wal::object_format::{MAX_HEADER_BYTES, ObjectHeader, ObjectKind};
 use super::NAME;
 use crate::format::LogName;
 use futures::TryStreamExt;

@@ -1,12 +1,12 @@
-//! The bytes of a log object.
+//! Format of a WAL object.
 //!
 //! ```text
 //! header    envelope STLO, version 1: log, number, nonce, kind (0 records, 1 fence)
-//! records   each an envelope STLR, those of one tablet and epoch side by side
-//! index, footer (`log/index.rs`)
+//! records   each an envelope STLR, grouped by tablet and epoch
+//! index, footer (see `index.rs`)
 //! ```
 //!
-//! A fence is a header, nothing else.
+//! A fence object has only a header.
 
 use crate::format::LogName;
 use crate::wal::batch::Batch;
