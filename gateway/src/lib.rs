@@ -5,10 +5,12 @@
 //! - `server` starts and stops a [`Gateway`].
 //! - `connections` accepts client connections and enforces their limits and timeouts.
 //! - [`rest`] and [`bigtable`] implement the two APIs.
+//! - [`api`] exports the REST response types that clients deserialize.
 //! - `admission` is admission control for writes.
 //! - [`query_worker`] is the entry point of the child processes that evaluate user SQL.
 
 mod admission;
+pub mod api;
 pub mod bigtable;
 mod connections;
 pub mod query_worker;

@@ -1,32 +1,35 @@
 //! The runner's API for the REST routes of derived tables: operations and their response types.
+//!
+//! The CLI deserializes responses into these types, also from servers of other versions. A new field needs `#[serde(default)]`.
 
 pub use crate::deploy::apply::{ApplyOptions, Finding, Findings, PlanView, apply, show_plan, validate};
 pub use crate::deploy::bounds_check::{BoundsChecked, check_bounds};
-pub use crate::deploy::environments::{EnvironmentView, Promotion, discard, list as environments, promote};
+pub use crate::deploy::environments::{EnvironmentTable, EnvironmentView, Promotion, discard, list as environments, promote};
 pub use crate::deploy::lint_and_test::{Linted, Tested, lint, unit_tests};
 pub use crate::deploy::preview::{PreviewOptions, preview};
-pub use crate::ops::audit::{Audited, audit};
+pub use crate::ops::audit::{Audited, AuditedTest, audit};
 pub use crate::ops::commands::{UnderWayView, backfill, cancel, invalidate, pause, release, table_of, under_way};
 pub use crate::ops::describe::{Rendered, explain, lineage, render};
-pub use crate::ops::table_diff::{Differences, diff, tables_apart};
+pub use crate::ops::table_diff::{Differences, Example, diff, tables_apart};
 pub use crate::ops::verify::{Repair, Verified};
+pub use crate::states::{DiffSide, SeedStatus, TableState, VerifyState};
+pub use crate::status::backfill_progress::BackfillStatus;
+pub use crate::status::report::{FailureStatus, RunStatus, RunningStatus, Status, TableStatus, WaitStatus};
 
 use crate::ops::commands::find;
 use crate::runner::Runner;
-use crate::status::backfill_progress::BackfillStatus;
-use crate::status::report::Status;
 use cluster_client::Cluster;
 use common::{Error, Result};
 use derived::artifact::{Artifact, Strategy};
 use derived::project::select::{Item, Selection};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use utoipa::ToSchema;
 
 /// An applied definition.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DefinitionView {
     /// `dataset.name`.
     pub name: String,
@@ -43,7 +46,7 @@ pub struct DefinitionView {
     /// Its SQL as written.
     pub source: String,
     /// `replace`, `append` or `merge`.
-    pub strategy: &'static str,
+    pub strategy: String,
     /// The output column that assigns a row to a window. Null if the table has no windows.
     pub time_column: Option<String>,
     /// The tables that it reads.
@@ -63,7 +66,7 @@ pub struct DefinitionView {
 }
 
 /// An input of a definition.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct InputView {
     /// `dataset.name`.
     pub name: String,
@@ -96,9 +99,9 @@ pub fn get(cluster: &Cluster, name: &str) -> Result<DefinitionView> {
         backfill: catalog.published(definition.table).and_then(|p| BackfillStatus::of(&artifact, p, &catalog, cluster.clock().now())),
         inputs: artifact.inputs.iter().map(input).collect(),
         strategy: match artifact.strategy {
-            Strategy::Replace => "replace",
-            Strategy::Append { .. } => "append",
-            Strategy::Merge(_) => "merge",
+            Strategy::Replace => "replace".into(),
+            Strategy::Append { .. } => "append".into(),
+            Strategy::Merge(_) => "merge".into(),
         },
         name: artifact.name,
         description: artifact.spec.description,

@@ -12,6 +12,7 @@
 //! - [`encode`] turns query output into stored rows.
 //! - `target` reads the derived table, computes the delta against it, and checks constraints.
 //! - `status` holds the state that the scheduler shares with the API.
+//! - `states` defines the enums that API responses carry as strings.
 //! - `events` writes the run log and delivers webhook notices.
 //! - [`deploy`] plans, applies, previews and tests definitions.
 //! - `ops` holds the operator commands, verification and repair.
@@ -27,6 +28,7 @@ mod ops;
 mod run_spec;
 mod runner;
 mod schedule;
+mod states;
 mod status;
 mod target;
 #[cfg(test)]
@@ -36,5 +38,3 @@ mod window_query;
 pub use events::webhook::Webhook;
 pub use ops::scrubber::{repair_suspects, verify_daily};
 pub use runner::Runner;
-pub use status::backfill_progress::BackfillStatus;
-pub use status::report::{FailureStatus, RunStatus, RunningStatus, Status, TableStatus, WaitStatus};

@@ -11,7 +11,8 @@ use crate::execute::claims::Claims;
 use crate::execute::concurrency::RunSlots;
 use crate::execute::executor::Executor;
 use crate::schedule::scheduler::Scheduler;
-use crate::status::report::{StatusSnapshot, Status, TableStatus};
+use crate::states::TableState;
+use crate::status::report::{Status, StatusSnapshot, TableStatus};
 use crate::status::shared_state::SharedState;
 use cluster_client::Cluster;
 use common::ids::TableId;
@@ -110,7 +111,7 @@ impl Runner {
         let now = self.cluster.clock().monotonic();
         let status = self.followed(wait, |seen| seen.settled() || tables.iter().all(|name| seen.has_followed(name, now))).await;
         let seen = self.shared.seen.borrow();
-        let lags = |t: &&Arc<TableStatus>| t.state != "fresh" && !(t.lag_ms.is_some() && seen.has_followed(&t.table, now));
+        let lags = |t: &&Arc<TableStatus>| t.state != TableState::Fresh && !(t.lag_ms.is_some() && seen.has_followed(&t.table, now));
         status.tables.iter().filter(|t| tables.contains(&t.table.as_str())).filter(lags).cloned().collect()
     }
 

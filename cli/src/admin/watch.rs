@@ -4,8 +4,8 @@ use crate::client::{Client, UrlArgs};
 use crate::print::Grid;
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use gateway::api::StartedProcedure;
 use reqwest::Method;
-use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::time::{Duration, Instant};
 
@@ -36,12 +36,6 @@ pub struct WaitArgs {
     pub timeout: u64,
     #[command(flatten)]
     pub url: UrlArgs,
-}
-
-/// The response to a request that starts a procedure.
-#[derive(Debug, Deserialize)]
-pub struct StartedProcedure {
-    id: u64,
 }
 
 /// Shows one member of an answer, which is a list of objects.

@@ -7,8 +7,8 @@ use crate::client::{Client, NDJSON, retry_after};
 use anyhow::{Context, Result};
 use common::time::Micros;
 use futures::{StreamExt, TryStreamExt};
+use gateway::api::Ingested;
 use reqwest::Method;
-use serde::Deserialize;
 use std::time::{Duration, Instant};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -47,23 +47,6 @@ pub struct Summary {
     pub lines: u64,
     /// From the first byte to the last answer.
     pub took: Duration,
-}
-
-/// What the gateway says of one batch.
-#[derive(Debug, Default, Deserialize)]
-struct Answer {
-    rows: u64,
-    failed: u64,
-    #[serde(default)]
-    ahead: u64,
-    #[serde(default)]
-    errors: Vec<RowError>,
-}
-
-#[derive(Debug, Deserialize)]
-struct RowError {
-    line: u64,
-    error: String,
 }
 
 /// Sends all batches with a bulk ingest open; errors go to stderr by file and line. `stored` is called after
@@ -108,9 +91,9 @@ async fn set_watermark(client: &Client, table: &str, at: Micros) -> Result<()> {
 }
 
 /// Sends one batch until it is taken or refused for good. Sending again is safe: the same rows are the same cells.
-async fn send(client: &Client, table: &str, batch: &Batch) -> Result<Answer> {
+async fn send(client: &Client, table: &str, batch: &Batch) -> Result<Ingested> {
     if batch.body.is_empty() {
-        return Ok(Answer::default());
+        return Ok(Ingested::default());
     }
     let began = Instant::now();
     loop {
@@ -127,7 +110,7 @@ async fn send(client: &Client, table: &str, batch: &Batch) -> Result<Answer> {
 }
 
 impl Summary {
-    fn add(&mut self, batch: &Batch, answer: &Answer, progress: &Progress) {
+    fn add(&mut self, batch: &Batch, answer: &Ingested, progress: &Progress) {
         let errors = answer.errors.iter().map(|e| format!("{}: {}", batch.origin(e.line), e.error));
         let bad = batch.bad.iter().map(|(name, line, why)| format!("{name}:{line}: {why}"));
         let room = MAX_SHOWN_ERRORS.saturating_sub(self.failed) as usize;

@@ -24,7 +24,7 @@ mod origin;
 mod page;
 mod parameters;
 mod problem;
-mod routes;
+pub(crate) mod routes;
 mod row_query;
 #[cfg(test)]
 mod row_query_tests;
@@ -35,9 +35,10 @@ use axum::http::StatusCode;
 use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::routing::{delete, get, post, put};
 pub use origin::guard;
-pub use problem::{Problem, ApiError};
+pub use problem::{ApiError, Problem};
 use routes::{
-    admin, batch, conditional, definitions, delete, derived, environments, health, ingest, mutate, rows, runs, snapshots, sql, tables, tablets,
+    admin, batch, conditional, definitions, delete, derived, environments, health, ingest, mutate, rows, runs, snapshots, sql, tables,
+    tablets,
 };
 use std::sync::Arc;
 use utoipa::OpenApi;

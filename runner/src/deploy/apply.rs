@@ -2,6 +2,7 @@
 
 use super::cost_estimate::estimate;
 use super::seeds::{self, SeedFinding};
+use crate::states::SeedStatus;
 use cluster_client::Cluster;
 use common::ids::TableId;
 use common::schema::{Table, TableKind, TableSpec};
@@ -161,7 +162,7 @@ pub async fn show_plan(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOp
     Ok(PlanView {
         base: plan.base,
         environment: options.environment.clone(),
-        changes: !plan.is_empty() || seeds.iter().any(|s| s.status != "unchanged"),
+        changes: !plan.is_empty() || seeds.iter().any(|s| s.status != SeedStatus::Unchanged),
         create: plan.create.iter().map(|s| s.name.clone()).collect(),
         problems: plan.problems.iter().map(ToString::to_string).collect(),
         change: plan.change.into_iter().map(Into::into).collect(),
@@ -211,8 +212,8 @@ pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
 async fn load(cluster: &Arc<Cluster>, options: &ApplyOptions, seeds: &[Seed], found: &mut [SeedFinding]) -> Result<String> {
     // Of its own, so that nobody else writes there.
     let beside = environment::loading(rand::random(), &options.environment);
-    let differ = seeds.iter().zip(found).filter(|(_, f)| f.status != "unchanged");
-    let (new, others): (Vec<_>, Vec<_>) = differ.partition(|(_, f)| f.status == "rebuilt" || !f.is_small);
+    let differ = seeds.iter().zip(found).filter(|(_, f)| f.status != SeedStatus::Unchanged);
+    let (new, others): (Vec<_>, Vec<_>) = differ.partition(|(_, f)| f.status == SeedStatus::Rebuilt || !f.is_small);
     // First, as nobody reads them yet.
     for (seed, _) in &new {
         seeds::load(cluster, seed, &beside).await?;

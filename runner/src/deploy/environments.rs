@@ -2,6 +2,7 @@
 
 use super::apply;
 use crate::runner::Runner;
+use crate::states::TableState;
 use crate::status::report::TableStatus;
 use cluster_client::Cluster;
 use common::time::Micros;
@@ -12,7 +13,7 @@ use derived::deploy::plan::Put;
 use protocol::catalog::{Catalog, Definition};
 use protocol::environment::{UNDO, expires, split};
 use protocol::rpc::master::{Command, UNDO_TTL};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,7 @@ use utoipa::ToSchema;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A set of tables that is separate from production.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct EnvironmentView {
     /// The name: user-chosen, `next` for changes that are being built, `undo…` for tables that a change replaced,
     /// or `loading…` for seeds that are being loaded for another environment.
@@ -32,11 +33,13 @@ pub struct EnvironmentView {
     /// Its tables, by name.
     pub tables: Vec<EnvironmentTable>,
     /// Lookup tables of the project that it has for itself, as they differ from production's.
+    #[serde(default)]
+    #[schema(required = true)]
     pub seeds: Vec<EnvironmentTable>,
 }
 
 /// A table of an environment.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct EnvironmentTable {
     /// `dataset.name`, as in production.
     pub name: String,
@@ -128,7 +131,7 @@ async fn catch_up(runner: &Runner, tables: &[&str]) -> Result<()> {
     let refuse = |t: &Arc<TableStatus>| Err(Error::refused(format!("table '{}' is {}: wait until it is fresh", t.table, t.state)));
     // What was applied a moment ago is in no status yet, or there as it was before: nobody has computed it.
     let status = runner.current(CATCH_UP_TIMEOUT).await;
-    let mut stale = status.tables.iter().filter(|t| t.state != "fresh" && tables.contains(&t.table.as_str()));
+    let mut stale = status.tables.iter().filter(|t| t.state != TableState::Fresh && tables.contains(&t.table.as_str()));
     stale.find(|t| !t.keeps_up()).map_or(Ok(()), refuse)?;
     let (lagging, status) = (runner.lagging(tables, CATCH_UP_TIMEOUT).await, runner.status());
     let is_further_behind = |t: &&Arc<TableStatus>| {

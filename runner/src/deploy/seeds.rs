@@ -7,6 +7,7 @@
 //! Readers see a change atomically. A small delta is one write to one tablet. If the delta is too large for that, the whole seed is
 //! loaded into a second table. The Raft entry that applies the definitions then swaps that table in.
 
+use crate::states::SeedStatus;
 use bytes::Bytes;
 use cluster_client::rows::json::JsonRows;
 use cluster_client::{Cluster, fit_one_request};
@@ -36,7 +37,8 @@ pub struct SeedFinding {
     /// Its CSV file.
     pub file: String,
     /// One of `created`, `changed`, `rebuilt` (its columns or key change, so it is loaded into a second table) and `unchanged`.
-    pub status: &'static str,
+    #[schema(value_type = String)]
+    pub status: SeedStatus,
     /// Rows that are new or differ.
     pub written: u64,
     /// Rows that are gone.
@@ -55,7 +57,7 @@ type Cells = BTreeMap<(FamilyId, Bytes), Bytes>;
 pub async fn apart(cluster: &Arc<Cluster>, seeds: &[Seed]) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for seed in seeds {
-        if compare(cluster, seed, "").await?.status != "unchanged" {
+        if compare(cluster, seed, "").await?.status != SeedStatus::Unchanged {
             names.push(seed.spec.name.clone());
         }
     }
@@ -85,7 +87,7 @@ pub fn reshaped(catalog: &Catalog, seeds: &[Seed]) -> Result<Vec<String>> {
 /// A seed that is as production has it.
 #[must_use]
 pub fn unchanged(seed: &Seed) -> SeedFinding {
-    finding(seed, "unchanged", 0, 0)
+    finding(seed, SeedStatus::Unchanged, 0, 0)
 }
 
 /// What loading a seed into its table of an environment (`""`: production) would do.
@@ -96,10 +98,10 @@ pub async fn compare(cluster: &Arc<Cluster>, seed: &Seed, environment: &str) -> 
     let Some(table) = existing(cluster, seed, environment) else {
         let table = Table::create(TableId(0), TableKind::Raw, seed.spec.clone())?;
         let writes: Vec<_> = rows(&Arc::new(table), seed)?.into_values().collect();
-        return Ok(SeedFinding { is_small: fit_one_request(&writes), ..finding(seed, "created", writes.len(), 0) });
+        return Ok(SeedFinding { is_small: fit_one_request(&writes), ..finding(seed, SeedStatus::Created, writes.len(), 0) });
     };
     let (writes, deleted) = difference(cluster, &table, seed).await?;
-    let status = if writes.is_empty() { "unchanged" } else { "changed" };
+    let status = if writes.is_empty() { SeedStatus::Unchanged } else { SeedStatus::Changed };
     Ok(SeedFinding { is_small: is_small(cluster, &table, &writes)?, ..finding(seed, status, writes.len() - deleted, deleted) })
 }
 
@@ -115,7 +117,7 @@ fn is_small(cluster: &Cluster, table: &Table, writes: &[RowMutation]) -> Result<
 /// As [`compare`].
 pub async fn compare_reshaped(cluster: &Arc<Cluster>, seed: &Seed) -> Result<SeedFinding> {
     let waiting = compare(cluster, seed, NEXT).await?;
-    Ok(if waiting.status == "unchanged" { waiting } else { finding(seed, "rebuilt", seed.rows.len(), 0) })
+    Ok(if waiting.status == SeedStatus::Unchanged { waiting } else { finding(seed, SeedStatus::Rebuilt, seed.rows.len(), 0) })
 }
 
 /// Creates a seed's table in an environment (`""`: production) if there is none, and writes the rows that differ.
@@ -140,14 +142,14 @@ pub async fn load(cluster: &Arc<Cluster>, seed: &Seed, environment: &str) -> Res
         cluster.write(&table, batch.to_vec()).await?.into_iter().collect::<Result<Vec<_>>>()?;
     }
     let status = match (created, written + deleted) {
-        (true, _) => "created",
-        (false, 0) => "unchanged",
-        (false, _) => "changed",
+        (true, _) => SeedStatus::Created,
+        (false, 0) => SeedStatus::Unchanged,
+        (false, _) => SeedStatus::Changed,
     };
     Ok(finding(seed, status, written, deleted))
 }
 
-fn finding(seed: &Seed, status: &'static str, written: usize, deleted: usize) -> SeedFinding {
+fn finding(seed: &Seed, status: SeedStatus, written: usize, deleted: usize) -> SeedFinding {
     let (name, file) = (seed.spec.name.clone(), seed.file.clone());
     SeedFinding { name, file, status, written: written as u64, deleted: deleted as u64, is_small: true }
 }

@@ -14,13 +14,13 @@ use derived::artifact::Artifact;
 use derived::definition::row_test::RowTest;
 use futures::TryStreamExt;
 use query::{Sql, from_datafusion};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use utoipa::ToSchema;
 
 /// The results of one table's tests.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Audited {
     /// `dataset.name`.
     pub table: String,
@@ -33,7 +33,7 @@ pub struct Audited {
 }
 
 /// A test with the rows that fail it.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct AuditedTest {
     /// A description of the test.
     pub test: String,
@@ -73,7 +73,13 @@ fn has(table: &Table, column: &str) -> bool {
     table.key_part(column).is_some() || table.column(column).is_some()
 }
 
-async fn by_row(context: &SessionContext, artifact: &Artifact, table: &Table, tests: &[&RowTest], failing: &mut [TestFailures]) -> Result<()> {
+async fn by_row(
+    context: &SessionContext,
+    artifact: &Artifact,
+    table: &Table,
+    tests: &[&RowTest],
+    failing: &mut [TestFailures],
+) -> Result<()> {
     let columns = columns(table, tests.iter().flat_map(|t| t.columns()).map(String::as_str));
     if tests.iter().all(|t| takes_query(t)) {
         return Ok(());

@@ -1,9 +1,10 @@
 //! Table diff: compares a table in two environments, row by row and column by column.
 
 use super::comparable::comparable_versions;
-use crate::runner::Runner;
 use crate::encode::key_text;
 use crate::events::outbox::windows_json;
+use crate::runner::Runner;
+use crate::states::DiffSide;
 use crate::target::stored_row::StoredRow;
 use crate::target::window_records::contains_time;
 use bytes::Bytes;
@@ -20,7 +21,7 @@ use futures::TryStreamExt;
 use futures::stream::BoxStream;
 use protocol::catalog::Catalog;
 use protocol::environment::split;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +33,7 @@ use utoipa::ToSchema;
 const MAX_EXAMPLES: usize = 10;
 
 /// How the tables of one name differ between two environments.
-#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Differences {
     /// `dataset.name`, as in production.
     pub table: String,
@@ -50,7 +51,8 @@ pub struct Differences {
     #[schema(value_type = Object)]
     pub columns: BTreeMap<String, u64>,
     /// The privacy tags, in either environment, of columns that differ or that only one has.
-    #[schema(value_type = Object)]
+    #[serde(default)]
+    #[schema(value_type = Object, required = true)]
     pub tags: BTreeMap<String, BTreeSet<String>>,
     /// Columns that only the first has, or that have another type there.
     pub columns_only_first: Vec<String>,
@@ -62,13 +64,14 @@ pub struct Differences {
     /// Some rows that differ.
     pub examples: Vec<Example>,
     /// `first` or `second`, if that one has no such table.
-    pub missing_in: Option<&'static str>,
+    #[schema(value_type = Option<String>)]
+    pub missing_in: Option<DiffSide>,
     /// Why they cannot be compared.
     pub incomparable: Option<String>,
 }
 
 /// A row that differs.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Example {
     /// Its key.
     pub key: String,
@@ -99,7 +102,7 @@ pub async fn diff(
         (Some(first), Some(second)) => (first, second),
         (None, None) => return Err(cluster.table(name).err().unwrap_or_else(|| Error::not_found(format!("there is no table '{name}'")))),
         (first, _) => {
-            let missing_in = Some(if first.is_some() { "second" } else { "first" });
+            let missing_in = Some(if first.is_some() { DiffSide::Second } else { DiffSide::First });
             return Ok(Differences { table: name.to_owned(), differs: true, missing_in, ..Differences::default() });
         }
     };

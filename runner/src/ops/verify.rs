@@ -7,6 +7,7 @@
 
 use crate::encode::OutputCell;
 use crate::events::outbox::windows_json;
+use crate::states::VerifyState;
 use crate::target::snapshot::TargetSnapshot;
 use crate::target::stored_row::{StoredRow, checksum};
 use crate::target::window_records::WindowRecord;
@@ -25,7 +26,7 @@ use futures::TryStreamExt;
 use protocol::catalog::{Catalog, Definition};
 use protocol::environment::{NEXT, name_in};
 use protocol::rpc::master::{Command, PutDefinition};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
 
@@ -33,21 +34,23 @@ const BUILT_ANEW: &str = "it is built anew beside this table, and takes its plac
 const WOULD_LOSE: &str = "none: built anew, it would lose its frozen windows, the sound ones too; verify --repair --drop-frozen does that";
 
 /// The result of verifying a derived table.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Verified {
     /// `dataset.name`.
     pub table: String,
     /// The version that was verified.
     pub version: u64,
     /// `sound`, `altered` (the rows do not match the published counts and checksums) or `unreadable`.
-    pub state: &'static str,
+    #[schema(value_type = String)]
+    pub state: VerifyState,
     /// Rows (merge: parts) that were read.
     pub rows: u64,
     /// Windows that are altered, as pairs of times; an open end is null.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
     pub windows: serde_json::Value,
     /// Frozen windows that are altered, or that a rebuild would lose. No run can recompute them.
-    #[schema(value_type = Vec<Vec<Option<String>>>)]
+    #[serde(default)]
+    #[schema(value_type = Vec<Vec<Option<String>>>, required = true)]
     pub lost: serde_json::Value,
     /// What is wrong.
     pub error: Option<String>,
@@ -87,7 +90,7 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Rep
             found.altered(cluster, &sums.altered(kept.max(folded).unwrap_or(Micros::MIN)), &frozen, repair).await?;
         }
         Err(e) if is_corruption(&e) => {
-            (found.state, found.error, found.lost) = ("unreadable", Some(e.message), windows_json(&frozen));
+            (found.state, found.error, found.lost) = (VerifyState::Unreadable, Some(e.message), windows_json(&frozen));
             found.repair = match repair {
                 Repair::No => None,
                 Repair::Yes if !frozen.is_empty() => Some(WOULD_LOSE.into()),
@@ -112,7 +115,7 @@ fn irreplaceable(artifact: &Artifact, catalog: &Catalog, now: Micros) -> RangeSe
 impl Verified {
     fn sound(table: &str, version: u64) -> Self {
         let none = || windows_json(&RangeSet::empty());
-        Self { table: table.into(), version, state: "sound", rows: 0, windows: none(), lost: none(), error: None, repair: None }
+        Self { table: table.into(), version, state: VerifyState::Sound, rows: 0, windows: none(), lost: none(), error: None, repair: None }
     }
 
     /// Takes in that these windows are altered, if there are any.
@@ -120,7 +123,7 @@ impl Verified {
         if altered.is_empty() {
             return Ok(());
         }
-        (self.state, self.windows, self.lost) = ("altered", windows_json(altered), windows_json(&altered.intersect(frozen)));
+        (self.state, self.windows, self.lost) = (VerifyState::Altered, windows_json(altered), windows_json(&altered.intersect(frozen)));
         self.error = Some("rows do not match the counts and checksums that runs published".into());
         let windows = altered.subtract(frozen);
         if repair != Repair::No && !windows.is_empty() {

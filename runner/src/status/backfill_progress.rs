@@ -5,19 +5,21 @@ use common::version::RangeSet;
 use derived::{Artifact, due};
 use protocol::catalog::{Catalog, Definition, RefreshState};
 use protocol::rpc::master::{Command, RunCommand};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use utoipa::ToSchema;
 
 /// A backfill under way.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct BackfillStatus {
     /// The number of windows in the backfill. 1 for a table without windows.
     pub windows: u64,
     /// The number of those windows that are published.
     pub done: u64,
     /// Whether downstream tables wait until all windows are published. They do not wait while this table is paused or out of retries.
+    #[serde(default)]
+    #[schema(required = true)]
     pub holds_downstream: bool,
     /// When the backfill started.
     pub since: String,

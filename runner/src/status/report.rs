@@ -3,6 +3,7 @@
 use super::backfill_progress::BackfillStatus;
 use super::failure_bisect::FailedWindows;
 use crate::events::outbox::windows_json;
+use crate::states::TableState;
 use common::ids::TableId;
 use common::time::Micros;
 use common::version::RangeSet;
@@ -10,14 +11,14 @@ use derived::Artifact;
 use derived::due::{Decider, Decision, Failure};
 use imbl::{OrdMap, OrdSet};
 use protocol::catalog::{Catalog, Definition, RefreshState, RunRecord};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use utoipa::ToSchema;
 
 /// The status of all derived tables, as of one scheduler tick.
-#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Status {
     /// True if no table is due or running and all input changes are processed.
     pub fresh: bool,
@@ -33,13 +34,16 @@ pub struct Status {
 }
 
 /// The status of one derived table.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct TableStatus {
     /// `dataset.name`.
     pub table: String,
     /// `fresh`, `due`, `waiting`, `running`, `failed`, `paused` or `broken`.
-    pub state: &'static str,
+    #[schema(value_type = String)]
+    pub state: TableState,
     /// Nothing becomes of it by itself, unless something becomes of what it reads.
+    #[serde(default)]
+    #[schema(required = true)]
     pub settled: bool,
     /// The table reflects every input change older than this many milliseconds. Under continuous input a table is never `fresh`.
     /// Null if nothing is due or pending, and until the table has caught up once.
@@ -54,17 +58,24 @@ pub struct TableStatus {
     #[schema(value_type = Vec<Vec<Option<String>>>)]
     pub due: serde_json::Value,
     /// Windows that pending upstream work will make due. While there are any, the table may be fresh only because changes have not arrived yet.
-    #[schema(value_type = Vec<Vec<Option<String>>>)]
+    #[serde(default)]
+    #[schema(value_type = Vec<Vec<Option<String>>>, required = true)]
     pub awaited: serde_json::Value,
     /// Blocked windows and the reasons.
+    #[serde(default)]
+    #[schema(required = true)]
     pub waits: Vec<WaitStatus>,
     /// Rows that have come for frozen windows, or were left out by `late: ignore`.
+    #[serde(default)]
+    #[schema(required = true)]
     pub late_rows: u64,
     /// The run under way.
     pub running: Option<RunningStatus>,
     /// The backfill in progress, if any.
     pub backfill: Option<BackfillStatus>,
     /// Windows whose last run failed.
+    #[serde(default)]
+    #[schema(required = true)]
     pub failures: Vec<FailureStatus>,
     /// The last run of this gateway.
     pub last_run: Option<RunStatus>,
@@ -73,17 +84,18 @@ pub struct TableStatus {
 }
 
 /// Windows that are blocked, temporarily or permanently.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct WaitStatus {
     /// The windows.
-    #[schema(value_type = Vec<Vec<Option<String>>>)]
+    #[serde(default)]
+    #[schema(value_type = Vec<Vec<Option<String>>>, required = true)]
     pub windows: serde_json::Value,
     /// The reason, as readable text.
     pub why: String,
 }
 
 /// A run under way.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RunningStatus {
     /// Its number; null until it has its windows claimed.
     pub run: Option<u64>,
@@ -99,7 +111,7 @@ pub struct RunningStatus {
 }
 
 /// Windows whose last run failed.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct FailureStatus {
     /// The windows.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
@@ -113,7 +125,7 @@ pub struct FailureStatus {
 }
 
 /// A run that has ended.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RunStatus {
     /// Its number.
     pub run: u64,
@@ -156,8 +168,8 @@ impl Status {
         for table in &mut status.tables {
             let table = Arc::make_mut(table);
             (table.settled, table.lag_ms) = (false, None);
-            if table.state == "fresh" {
-                table.state = "waiting";
+            if table.state == TableState::Fresh {
+                table.state = TableState::Waiting;
                 table.waits.push(looking());
             }
         }
@@ -190,7 +202,7 @@ impl TableStatus {
     fn unseen(name: &str) -> Self {
         Self {
             table: name.to_owned(),
-            state: "waiting",
+            state: TableState::Waiting,
             settled: false,
             lag_ms: None,
             version: 0,
@@ -247,7 +259,7 @@ impl StatusSnapshot {
     /// Nothing of this table is due or running.
     #[must_use]
     pub fn is_fresh(&self, name: &str) -> bool {
-        self.tables.get(name).is_some_and(|t| t.state == "fresh")
+        self.tables.get(name).is_some_and(|t| t.state == TableState::Fresh)
     }
 
     /// Whether a table is fresh, or has every change that was visible at this monotonic time.
@@ -259,7 +271,7 @@ impl StatusSnapshot {
     /// How a table stands of which nothing runs or can begin now; `None`: it is unknown, or something does.
     #[must_use]
     pub fn resting(&self, name: &str) -> Option<&Arc<TableStatus>> {
-        self.tables.get(name).filter(|t| !matches!(t.state, "due" | "running"))
+        self.tables.get(name).filter(|t| !matches!(t.state, TableState::Due | TableState::Running))
     }
 
     /// For people and programs. Of a table that `catalog` defines otherwise by now, no more is known than what it serves.
@@ -288,7 +300,7 @@ impl StatusSnapshot {
     /// Takes in how one table stands now.
     pub fn update(&mut self, name: &str, sources: &StatusInputs<'_>) {
         let table = sources.table(name);
-        mark(&mut self.stale, name, table.state != "fresh");
+        mark(&mut self.stale, name, table.state != TableState::Fresh);
         mark(&mut self.moving, name, !sources.is_settled(name));
         self.tables.insert(name.to_owned(), Arc::new(table));
     }
@@ -395,17 +407,17 @@ impl StatusInputs<'_> {
         }
     }
 
-    fn state(&self, name: &str, decision: Option<&Decision>, broken: bool) -> &'static str {
+    fn state(&self, name: &str, decision: Option<&Decision>, broken: bool) -> TableState {
         match decision {
-            _ if broken => "broken",
-            _ if self.running.contains_key(name) || self.published(name).is_some_and(|p| !p.under_way.is_empty()) => "running",
+            _ if broken => TableState::Broken,
+            _ if self.running.contains_key(name) || self.published(name).is_some_and(|p| !p.under_way.is_empty()) => TableState::Running,
             // The tick that knows the definition has yet to come.
-            None => "waiting",
-            _ if self.is_paused(name) => "paused",
-            Some(_) if self.failures_of(name).iter().any(|f| f.attempts > 0) => "failed",
-            Some(d) if d.due.is_empty() && d.blocked.is_empty() => "fresh",
-            Some(d) if d.runs.is_empty() => "waiting",
-            Some(_) => "due",
+            None => TableState::Waiting,
+            _ if self.is_paused(name) => TableState::Paused,
+            Some(_) if self.failures_of(name).iter().any(|f| f.attempts > 0) => TableState::Failed,
+            Some(d) if d.due.is_empty() && d.blocked.is_empty() => TableState::Fresh,
+            Some(d) if d.runs.is_empty() => TableState::Waiting,
+            Some(_) => TableState::Due,
         }
     }
 }
@@ -459,8 +471,9 @@ mod tests {
     fn what_was_seen_of_one_definition_is_not_said_of_the_next() {
         let mut seen = StatusSnapshot::default();
         seen.retain(&catalog("old"));
-        seen.tables.insert("app.x".into(), Arc::new(TableStatus { state: "failed", version: 3, ..TableStatus::unseen("app.x") }));
+        seen.tables.insert("app.x".into(), Arc::new(TableStatus { state: TableState::Failed, version: 3, ..TableStatus::unseen("app.x") }));
         let shown = ["old", "new"].map(|fingerprint| seen.status(&catalog(fingerprint)));
-        assert_eq!(shown.map(|s| (s.settled, s.tables[0].state, s.tables[0].version)), [(true, "failed", 3), (false, "waiting", 3)]);
+        let shown = shown.map(|s| (s.settled, s.tables[0].state.clone(), s.tables[0].version));
+        assert_eq!(shown, [(true, TableState::Failed, 3), (false, TableState::Waiting, 3)]);
     }
 }

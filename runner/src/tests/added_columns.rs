@@ -4,6 +4,7 @@ use super::super::Runner;
 use super::super::api::{self, ApplyOptions, Repair};
 use super::harness::{BEGIN, HOUR, World, days};
 use crate::ops::verify;
+use crate::states::TableState;
 use common::time::Micros;
 use common::version::RangeSet;
 
@@ -48,7 +49,7 @@ impl World {
         let [table, wanted] = ["test.t", &format!("({sql})")].map(|from| format!("select user, more, high from {from}"));
         assert_eq!(self.rows(&table).await, self.rows(&wanted).await);
         let serving = self.cluster.catalog().definition("test.t").unwrap().clone();
-        assert_eq!(verify::verify(&self.cluster, &serving, Repair::No).await.unwrap().state, "sound");
+        assert_eq!(verify::verify(&self.cluster, &serving, Repair::No).await.unwrap().state, api::VerifyState::Sound);
         self.runs().await.into_iter().filter(|run| run.table == "test__next.t").map(|run| (run.path, run.windows)).collect()
     }
 }
@@ -101,7 +102,7 @@ async fn the_tests_of_an_added_column_are_held() {
         let world = World::with(DAILY).await;
         world.apply(&[("t.yaml", &format!("columns: {{more: {{tests: [{test}]}}}}{}", wider(DAILY)))]).await;
         let status = world.settled().await;
-        assert!(status.tables.iter().any(|t| t.table == "test__next.t" && t.state == "failed"), "{test}: {status:#?}");
+        assert!(status.tables.iter().any(|t| t.table == "test__next.t" && t.state == TableState::Failed), "{test}: {status:#?}");
         assert!(world.cluster.table("test.t").unwrap().column("more").is_none());
     }
 }

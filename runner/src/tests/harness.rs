@@ -1,6 +1,7 @@
 //! Test harness: an in-process cluster with raw tables and a runner, and helpers that write rows and wait for runs.
 
-use super::super::{Runner, Status, api};
+use super::super::Runner;
+use super::super::api::{self, Status};
 use cluster_client::Cluster;
 use common::ids::{RunId, Seq};
 use common::row::{Mutation, RowMutation};

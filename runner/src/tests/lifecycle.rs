@@ -36,7 +36,7 @@ async fn a_failed_window_holds_neither_other_windows_nor_other_tables() {
     world.apply(&[("counts.yaml", COUNTS), ("picky.yaml", PICKY), ("worst.yaml", WORST)]).await;
     let status = world.settled().await;
     let table = |name: &str| status.tables.iter().find(|t| t.table == name).unwrap();
-    assert_eq!((table("test.counts").state, table("test.picky").state), ("fresh", "failed"), "{status:#?}");
+    assert_eq!((table("test.counts").state.as_str(), table("test.picky").state.as_str()), ("fresh", "failed"), "{status:#?}");
     let failures = &table("test.picky").failures;
     assert_eq!(failures.len(), 1);
     let failed = r#"[["2026-01-06T00:00:00Z","2026-01-07T00:00:00Z"]]"#;
@@ -45,7 +45,7 @@ async fn a_failed_window_holds_neither_other_windows_nor_other_tables() {
     assert_eq!(world.rows("select count(*) from test.picky").await, ["7"]);
     // Of what reads it that window alone waits.
     let reader = table("test.worst");
-    assert_eq!((reader.state, reader.due.to_string().as_str()), ("waiting", failed), "{reader:#?}");
+    assert_eq!((reader.state.as_str(), reader.due.to_string().as_str()), ("waiting", failed), "{reader:#?}");
     assert_eq!(world.rows("select count(*) from test.worst").await, ["7"]);
     // Its input is corrected: the window runs by itself.
     world.delete(&[("u0".into(), 5 * 24, 99, 13)]).await;
@@ -61,7 +61,7 @@ async fn a_table_that_may_run_seldom_is_settled_once_it_has_failed_for_good() {
     world.put(&[("u0".into(), 24, 99, 13)]).await;
     world.apply(&[("picky.yaml", &PICKY.replace("retries: 0", "retries: 0\nrepair_interval: 1h"))]).await;
     let status = world.settled().await;
-    assert_eq!((status.tables[0].state, status.tables[0].settled), ("failed", true), "{status:#?}");
+    assert_eq!((status.tables[0].state.as_str(), status.tables[0].settled), ("failed", true), "{status:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -152,7 +152,7 @@ async fn only_rows_that_are_kept_are_made_and_another_retention_makes_more() {
         assert_eq!(world.rows("select min(day), count(*) from test.counts").await, [format!("{begins} | {}", days - 1)]);
         let definition = world.cluster.catalog().definition("test.counts").unwrap().clone();
         let verified = crate::ops::verify::verify(&world.cluster, &definition, crate::api::Repair::No).await.unwrap();
-        assert_eq!((verified.state, verified.rows), ("sound", days as u64 - 1));
+        assert_eq!((verified.state.as_str(), verified.rows), ("sound", days as u64 - 1));
     }
 }
 

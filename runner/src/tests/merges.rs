@@ -45,7 +45,7 @@ async fn parts_of_frozen_windows_fold_into_one_base_part() {
     world.put(&[event(10)]).await;
     world.fresh().await;
     assert_eq!((cells().await, world.rows("select n from a.spent").await), (1 + 1 + 3, vec!["11".to_owned()]));
-    assert_eq!(api::verify(&world.cluster, "a.spent", api::Repair::No).await.unwrap().state, "sound");
+    assert_eq!(api::verify(&world.cluster, "a.spent", api::Repair::No).await.unwrap().state, api::VerifyState::Sound);
     // Thawed, they are in the base part all the same.
     world.keep_events_from(BEGIN - 24 * HOUR).await;
     api::backfill(&world.cluster, world.runner.as_ref(), "a.spent", None, false).await.unwrap();

@@ -11,6 +11,7 @@ use super::gates;
 use super::grammar::{COMPLETE_UNTIL, Defined, files, project};
 use super::harness::{DEADLINE, Event, World, size};
 use crate::execute::executor::Step;
+use crate::states::TableState;
 use common::ids::Seq;
 use common::time::Micros;
 use common::version::VersionMap;
@@ -337,7 +338,7 @@ impl Scenario {
     /// Tables that run, or are about to.
     async fn busy(&self) -> usize {
         let status = self.world.runner().current(DEADLINE).await;
-        status.tables.iter().filter(|t| matches!(t.state, "due" | "running")).count()
+        status.tables.iter().filter(|t| matches!(t.state, TableState::Due | TableState::Running)).count()
     }
 
     async fn settle(&mut self, what: &str) {

@@ -100,5 +100,5 @@ async fn writes_that_change_nothing_move_no_start_and_restart_no_failed_window()
     world.delete(&[("nobody".into(), -100 * 24, 0, 0)]).await;
     world.put(&days(1)).await;
     let after = world.settled().await.tables[0].clone();
-    assert_eq!((after.state, &after.start, world.runs().await.len()), ("failed", &before.start, runs));
+    assert_eq!((after.state.as_str(), &after.start, world.runs().await.len()), ("failed", &before.start, runs));
 }

@@ -3,6 +3,7 @@
 use super::super::Runner;
 use super::harness::World;
 use crate::api;
+use crate::states::SeedStatus;
 use common::row::{ReadSpec, Row};
 use futures::TryStreamExt;
 use std::collections::BTreeSet;
@@ -16,23 +17,23 @@ fn order(csv: &str) -> api::ApplyOptions {
     api::ApplyOptions { files: files.into_iter().map(|(p, t)| (p.to_owned(), t.to_owned())).collect(), ..api::ApplyOptions::default() }
 }
 
-async fn apply(world: &World, csv: &str) -> (&'static str, u64, u64) {
+async fn apply(world: &World, csv: &str) -> (SeedStatus, u64, u64) {
     let found = api::apply(&world.cluster, &world.sql, &order(csv)).await.unwrap();
     world.fresh().await;
-    (found.seeds[0].status, found.seeds[0].written, found.seeds[0].deleted)
+    (found.seeds[0].status.clone(), found.seeds[0].written, found.seeds[0].deleted)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_seed_is_loaded_as_a_difference_and_only_changed_rows_are_changes() {
     let world = World::new().await;
     world.put(&[("u1".into(), 1, 1, 1), ("u2".into(), 1, 2, 1), ("u3".into(), 1, 3, 1)]).await;
-    assert_eq!(apply(&world, "user,name\nu1,ann\nu2,bob\n").await, ("created", 2, 0));
+    assert_eq!(apply(&world, "user,name\nu1,ann\nu2,bob\n").await, (SeedStatus::Created, 2, 0));
     let names = "select name, \"user\", n from a.names";
     assert_eq!(world.rows(names).await, ["ann | u1 | 1", "bob | u2 | 1"]);
     let versions = [world.version("a.names"), world.version("a.others")];
-    assert_eq!(apply(&world, "user,name\nu2,bob\nu1,ann\n").await, ("unchanged", 0, 0), "the order of rows means nothing");
+    assert_eq!(apply(&world, "user,name\nu2,bob\nu1,ann\n").await, (SeedStatus::Unchanged, 0, 0), "the order of rows means nothing");
     assert_eq!([world.version("a.names"), world.version("a.others")], versions);
-    assert_eq!(apply(&world, "user,name\nu2,bill\nu3,cy\n").await, ("changed", 2, 1));
+    assert_eq!(apply(&world, "user,name\nu2,bill\nu3,cy\n").await, (SeedStatus::Changed, 2, 1));
     assert_eq!(world.rows(names).await, ["bill | u2 | 1", "cy | u3 | 1"]);
     assert!(world.version("a.names") > versions[0]);
     assert_eq!(world.version("a.others"), versions[1], "it does not read the seed");
@@ -66,15 +67,15 @@ async fn a_seed_that_no_single_write_takes_is_loaded_beside_and_comes_whole() {
         let order = api::ApplyOptions { files, environment: environment.into(), ..api::ApplyOptions::default() };
         let found = api::apply(&world.cluster, &world.sql, &order).await.unwrap();
         world.fresh().await;
-        found.seeds[0].status
+        found.seeds[0].status.clone()
     };
-    assert_eq!(load("", "a").await, "created");
+    assert_eq!(load("", "a").await, SeedStatus::Created);
     assert_eq!(world.rows("select distinct later from a.later").await, ["false"]);
     let first = world.cluster.table("seeds.names").unwrap().id;
-    assert_eq!(load("", "b").await, "changed");
+    assert_eq!(load("", "b").await, SeedStatus::Changed);
     assert_eq!(world.rows("select distinct later from a.later").await, ["true"]);
     assert_ne!(world.cluster.table("seeds.names").unwrap().id, first, "another table has taken its place");
-    assert_eq!(load("dev", "a").await, "created");
+    assert_eq!(load("dev", "a").await, SeedStatus::Created);
     assert_eq!(world.rows("select distinct later from a__dev.later").await, ["false"]);
     assert_eq!(world.rows("select distinct later from a.later").await, ["true"]);
     let environments: Vec<_> = api::environments(&world.cluster.catalog()).into_iter().map(|e| e.name).collect();
@@ -91,9 +92,9 @@ async fn a_seed_with_other_columns_takes_its_place_whole_and_with_the_tables_tha
     }
     let mut other = order("user,nick,age\nu1,anna,7\nu2,bill,8\n");
     other.files.insert("derived/names.yaml".into(), NAMES.replace("s.name,", "s.nick as name,"));
-    for expected in [("rebuilt", 2), ("unchanged", 0)] {
+    for expected in [(SeedStatus::Rebuilt, 2), (SeedStatus::Unchanged, 0)] {
         let found = api::apply(&world.cluster, &world.sql, &other).await.unwrap();
-        assert_eq!((found.seeds[0].status, found.seeds[0].written), expected, "the second time it is on its way");
+        assert_eq!((found.seeds[0].status.clone(), found.seeds[0].written), expected, "the second time it is on its way");
     }
     // Nobody builds what reads it now: all serves as it was.
     assert_eq!(world.rows("select * from seeds.names").await, ["u1 | ann", "u2 | bob"]);
@@ -111,7 +112,7 @@ async fn a_seed_gets_more_columns_though_nothing_else_changes() {
     let world = World::new().await;
     world.put(&[("u1".into(), 1, 1, 1)]).await;
     apply(&world, "user,name\nu1,ann\n").await;
-    assert_eq!(apply(&world, "user,name,age\nu1,eve,5\n").await, ("rebuilt", 1, 0));
+    assert_eq!(apply(&world, "user,name,age\nu1,eve,5\n").await, (SeedStatus::Rebuilt, 1, 0));
     assert_eq!(world.rows("select name, age from seeds.names").await, ["eve | 5"]);
     assert_eq!(world.rows(NAMED).await, ["eve | u1 | 1"]);
 }
@@ -128,12 +129,12 @@ async fn a_seed_takes_no_place_of_a_table_that_applications_write() {
 const NAMED: &str = "select name, \"user\", n from a.names";
 
 /// Applies to `dev`: what became of the seed and of each table.
-async fn try_out(world: &World, csv: &str) -> ((&'static str, u64, u64), Vec<&'static str>) {
+async fn try_out(world: &World, csv: &str) -> ((SeedStatus, u64, u64), Vec<&'static str>) {
     let order = api::ApplyOptions { environment: "dev".into(), ..order(csv) };
     let found = api::apply(&world.cluster, &world.sql, &order).await.unwrap();
     world.fresh().await;
     let seed = &found.seeds[0];
-    ((seed.status, seed.written, seed.deleted), found.tables.iter().map(|t| t.status).collect())
+    ((seed.status.clone(), seed.written, seed.deleted), found.tables.iter().map(|t| t.status).collect())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -142,9 +143,9 @@ async fn an_environment_has_a_seed_that_differs_for_itself_with_all_that_reads_i
     world.put(&[("u1".into(), 1, 1, 1), ("u2".into(), 1, 2, 1), ("u3".into(), 1, 3, 1)]).await;
     apply(&world, "user,name\nu1,ann\nu2,bob\n").await;
     let dev = NAMED.replace("a.names", "a__dev.names");
-    assert_eq!(try_out(&world, "user,name\nu1,ann\nu2,bill\n").await, (("created", 2, 0), vec!["rebuilt", "unchanged"]));
+    assert_eq!(try_out(&world, "user,name\nu1,ann\nu2,bill\n").await, ((SeedStatus::Created, 2, 0), vec!["rebuilt", "unchanged"]));
     assert_eq!(world.rows(&dev).await, ["ann | u1 | 1", "bill | u2 | 1"]);
-    assert_eq!(try_out(&world, "user,name\nu1,ann\nu3,cy\n").await, (("changed", 1, 1), vec!["rebuilt", "unchanged"]));
+    assert_eq!(try_out(&world, "user,name\nu1,ann\nu3,cy\n").await, ((SeedStatus::Changed, 1, 1), vec!["rebuilt", "unchanged"]));
     assert_eq!(world.rows(&dev).await, ["ann | u1 | 1", "cy | u3 | 1"]);
     assert_eq!(world.rows(NAMED).await, ["ann | u1 | 1", "bob | u2 | 1"], "production has its own");
     let catalog = world.cluster.catalog();
@@ -152,7 +153,7 @@ async fn an_environment_has_a_seed_that_differs_for_itself_with_all_that_reads_i
     let differs = api::diff(&world.cluster, world.runner.as_ref(), "seeds.names", ["", "dev"], false).await.unwrap();
     assert_eq!((differs.same, differs.only_first, differs.only_second, differs.changed), (1, 1, 1, 0));
     // As production has it, there is nothing left that differs.
-    assert_eq!(try_out(&world, "user,name\nu1,ann\nu2,bob\n").await, (("unchanged", 0, 0), vec!["unchanged", "unchanged"]));
+    assert_eq!(try_out(&world, "user,name\nu1,ann\nu2,bob\n").await, ((SeedStatus::Unchanged, 0, 0), vec!["unchanged", "unchanged"]));
     assert!(api::environments(&world.cluster.catalog()).is_empty());
     assert!(world.cluster.table("seeds__dev.names").is_err());
 }
@@ -168,7 +169,7 @@ async fn seeds_of_an_environment_are_promoted_and_put_back_with_its_tables() {
     world.fresh().await;
     assert_eq!(world.rows(NAMED).await, ["ann | u1 | 1", "bill | u2 | 1"]);
     assert_eq!(world.rows("select age from seeds.names").await, ["7", "8"]);
-    assert_eq!(apply(&world, "user,name,age\nu1,ann,7\nu2,bill,8\n").await, ("unchanged", 0, 0));
+    assert_eq!(apply(&world, "user,name,age\nu1,ann,7\nu2,bill,8\n").await, (SeedStatus::Unchanged, 0, 0));
     let kept = api::environments(&world.cluster.catalog());
     assert!(kept.len() == 1 && kept[0].until.is_some() && kept[0].seeds[0].name == "seeds.names", "{kept:?}");
     api::promote(&world.cluster, world.runner.as_ref(), &kept[0].name).await.unwrap();

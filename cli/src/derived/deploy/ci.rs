@@ -2,7 +2,7 @@
 //!
 //! A trial build computes the changed tables in a temporary environment and compares them with production.
 
-use super::diff::{Differences, diff};
+use super::diff::{self, diff};
 use crate::client::{Client, UrlArgs};
 use crate::derived::local::test::{Outcome, outcomes};
 use crate::derived::operate::audit::newly_failing;
@@ -23,6 +23,7 @@ use derived::Problem;
 use derived::deploy::dev_environment::Inputs;
 use protocol::environment::{self, PRODUCTION};
 use reqwest::Method;
+use runner::api::Differences;
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::path::PathBuf;
@@ -111,8 +112,12 @@ async fn examine(client: &Client, args: &CiArgs, loaded: &LoadedProject) -> Resu
         return Ok(report);
     }
     report.tests = outcomes(loaded, None).await?;
-    let sent =
-        DeployRequest { files: Project::folder(&args.dir)?.definitions()?, prune: args.prune, old: OldWindowFields::from(&args.old), ..DeployRequest::default() };
+    let sent = DeployRequest {
+        files: Project::folder(&args.dir)?.definitions()?,
+        prune: args.prune,
+        old: OldWindowFields::from(&args.old),
+        ..DeployRequest::default()
+    };
     report.chosen = sent.old != OldWindowFields::default();
     let plan: Plan = client.put_json(Method::POST, &["derived", "plan"], &sent).await?;
     if let Err(e) = plan.check() {
@@ -135,7 +140,8 @@ async fn trial(client: &Client, args: &CiArgs, sent: DeployRequest, plan: &Plan)
         bail!("environment '{environment}' already exists: drop it, or choose another name");
     }
     // With other variables than production's, tables would differ that the change does not touch.
-    let sent = DeployRequest { variables_of: args.env.is_none().then(|| PRODUCTION.to_owned()), sample_from: args.sample_from.clone(), ..sent };
+    let sent =
+        DeployRequest { variables_of: args.env.is_none().then(|| PRODUCTION.to_owned()), sample_from: args.sample_from.clone(), ..sent };
     let (timeout, mut signals) = (Duration::from_secs(args.timeout), ShutdownSignal::listen()?);
     let differences = tokio::select! {
         found = tokio::time::timeout(timeout, compared(client, &environment, DeployRequest { inputs: args.inputs, ..sent }, plan)) => {
@@ -241,9 +247,12 @@ impl Trial {
         };
         let mut out = "| table | rows |\n| --- | --- |\n".to_owned();
         for table in found {
-            let says =
-                if table.differs || table.incomparable.is_some() { table.summary("production", "this change") } else { "alike".into() };
-            let says = [says].into_iter().chain(table.left_out()).collect::<Vec<_>>().join("; ");
+            let says = if table.differs || table.incomparable.is_some() {
+                diff::summary(table, "production", "this change")
+            } else {
+                "alike".into()
+            };
+            let says = [says].into_iter().chain(diff::left_out(table)).collect::<Vec<_>>().join("; ");
             let _ = writeln!(out, "| {} | {} |", code_cell(&table.table), cell(&says));
         }
         let _ = writeln!(out, "\nBuilt beside production in {}.", time(self.took));

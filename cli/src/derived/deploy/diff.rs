@@ -6,11 +6,11 @@ use crate::exit::CHANGES;
 use crate::print::count;
 use anyhow::{Result, bail};
 use clap::Args;
+use gateway::api::Diff;
 use protocol::environment::split;
 use reqwest::Method;
-use serde::{Deserialize, Serialize};
+use runner::api::{DiffSide, Differences};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::process::ExitCode;
 
@@ -33,50 +33,12 @@ pub struct DiffArgs {
     url: UrlArgs,
 }
 
-/// How the tables of one name differ.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Differences {
-    /// `dataset.name`.
-    pub table: String,
-    /// Whether anything does.
-    pub differs: bool,
-    same: u64,
-    only_first: u64,
-    only_second: u64,
-    changed: u64,
-    columns: BTreeMap<String, u64>,
-    /// Privacy tags of columns that differ.
-    #[serde(default)]
-    tags: BTreeMap<String, Vec<String>>,
-    columns_only_first: Vec<String>,
-    columns_only_second: Vec<String>,
-    left_out: Value,
-    examples: Vec<Example>,
-    missing_in: Option<String>,
-    /// Why they cannot be compared.
-    pub incomparable: Option<String>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Example {
-    key: String,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    first: Option<Value>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    second: Option<Value>,
-}
-
-#[derive(Deserialize)]
-struct Found {
-    tables: Vec<Differences>,
-}
-
 /// Asks for what differs between two environments.
 pub async fn diff(client: &Client, first: &str, second: &str, table: Option<&str>, values: bool) -> Result<Vec<Differences>> {
     let mut query = vec![("values", values.to_string())];
     query.extend(table.map(|t| ("table", t.to_owned())));
     let request = client.request(Method::GET, &["environments", first, "diff", second]).query(&query);
-    Ok(client.json::<Found>(request).await?.tables)
+    Ok(client.json::<Diff>(request).await?.tables)
 }
 
 /// Runs the command. The exit code is 2 if tables differ, and 1 if a table cannot be compared.
@@ -95,7 +57,7 @@ pub async fn run(args: DiffArgs) -> Result<ExitCode> {
     if args.json {
         println!("{}", serde_json::to_string_pretty(&found)?);
     } else {
-        found.iter().for_each(|d| print!("{}", d.describe(&args.first, &args.second)));
+        found.iter().for_each(|d| print!("{}", describe(d, &args.first, &args.second)));
         if found.is_empty() {
             println!("{} and {} have the same tables", args.first, args.second);
         }
@@ -107,49 +69,49 @@ pub async fn run(args: DiffArgs) -> Result<ExitCode> {
     Ok(if found.iter().any(|d| d.differs) { ExitCode::from(CHANGES) } else { ExitCode::SUCCESS })
 }
 
-impl Differences {
-    /// In a sentence.
-    pub fn summary(&self, first: &str, second: &str) -> String {
-        if let Some(why) = &self.incomparable {
-            return format!("cannot be compared: {why}");
-        }
-        match self.missing_in.as_deref() {
-            Some("first") => return format!("only in {second}"),
-            Some(_) => return format!("only in {first}"),
-            None => {}
-        }
-        let rows = |n: u64, what: String| (n > 0).then(|| format!("{} {what}", count(n, "row")));
-        let names =
-            |names: &[String], environment: &str| (!names.is_empty()).then(|| format!("{} only in {environment}", names.join(", ")));
-        let columns: Vec<_> = self.columns.iter().map(|(name, n)| format!("{name}: {n}")).collect();
-        let parts = [
-            rows(self.only_first, format!("only in {first}")),
-            rows(self.only_second, format!("only in {second}")),
-            rows(self.changed, format!("changed ({})", columns.join(", "))),
-            names(&self.columns_only_first, first),
-            names(&self.columns_only_second, second),
-            rows(self.same, "alike".into()),
-        ];
-        parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+/// Summarizes the differences in one line.
+pub fn summary(table: &Differences, first: &str, second: &str) -> String {
+    if let Some(why) = &table.incomparable {
+        return format!("cannot be compared: {why}");
     }
+    match &table.missing_in {
+        Some(DiffSide::First) => return format!("only in {second}"),
+        Some(_) => return format!("only in {first}"),
+        None => {}
+    }
+    let rows = |n: u64, what: String| (n > 0).then(|| format!("{} {what}", count(n, "row")));
+    let names = |names: &[String], environment: &str| (!names.is_empty()).then(|| format!("{} only in {environment}", names.join(", ")));
+    let columns: Vec<_> = table.columns.iter().map(|(name, n)| format!("{name}: {n}")).collect();
+    let parts = [
+        rows(table.only_first, format!("only in {first}")),
+        rows(table.only_second, format!("only in {second}")),
+        rows(table.changed, format!("changed ({})", columns.join(", "))),
+        names(&table.columns_only_first, first),
+        names(&table.columns_only_second, second),
+        rows(table.same, "alike".into()),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+}
 
-    /// The windows that were not compared, for people.
-    pub fn left_out(&self) -> Option<String> {
-        let windows = Some(crate::print::windows(&self.left_out)).filter(|windows| !windows.is_empty())?;
-        Some(format!("not compared (outside the sample, or their inputs changed): {}", windows.trim()))
-    }
+/// The windows that were not compared, for people.
+pub fn left_out(table: &Differences) -> Option<String> {
+    let windows = Some(crate::print::windows(&table.left_out)).filter(|windows| !windows.is_empty())?;
+    Some(format!("not compared (outside the sample, or their inputs changed): {}", windows.trim()))
+}
 
-    fn describe(&self, first: &str, second: &str) -> String {
-        let mut out = format!("{}: {}\n", self.table, self.summary(first, second));
-        out.extend(self.tags.iter().map(|(column, tags)| format!("  {column} is tagged {}\n", tags.join(", "))));
-        for example in &self.examples {
-            let side = |name: &str, row: &Option<Value>| row.as_ref().map_or_else(String::new, |row| format!("\n    {name}: {row}"));
-            // Writing to a string cannot fail.
-            let _ = writeln!(out, "  ({}){}{}", example.key, side(first, &example.first), side(second, &example.second));
-        }
-        if let Some(left_out) = self.left_out() {
-            let _ = writeln!(out, "  {left_out}");
-        }
-        out
+fn describe(table: &Differences, first: &str, second: &str) -> String {
+    let mut out = format!("{}: {}\n", table.table, summary(table, first, second));
+    // Writing to a string cannot fail.
+    for (column, tags) in &table.tags {
+        let tags: Vec<_> = tags.iter().map(String::as_str).collect();
+        let _ = writeln!(out, "  {column} is tagged {}", tags.join(", "));
     }
+    for example in &table.examples {
+        let side = |name: &str, row: &Option<Value>| row.as_ref().map_or_else(String::new, |row| format!("\n    {name}: {row}"));
+        let _ = writeln!(out, "  ({}){}{}", example.key, side(first, &example.first), side(second, &example.second));
+    }
+    if let Some(left_out) = left_out(table) {
+        let _ = writeln!(out, "  {left_out}");
+    }
+    out
 }

@@ -5,9 +5,10 @@ use crate::derived::operate::status::wait_fresh;
 use crate::print::Grid;
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
+use gateway::api::Environments;
 use protocol::environment::UNDO;
 use reqwest::{Method, StatusCode};
-use serde::{Deserialize, Serialize};
+use runner::api::EnvironmentView;
 use std::process::ExitCode;
 
 /// The `env`, `promote` and `rollback` subcommands.
@@ -68,28 +69,6 @@ pub enum EnvCommand {
     },
 }
 
-#[derive(Debug, Deserialize)]
-struct Environments {
-    environments: Vec<Environment>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Environment {
-    name: String,
-    until: Option<String>,
-    tables: Vec<Table>,
-    /// Lookup tables of its own.
-    #[serde(default)]
-    seeds: Vec<Table>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Table {
-    name: String,
-    table: String,
-    since: String,
-}
-
 /// Runs the command.
 pub async fn run(command: EnvironmentCommand) -> Result<ExitCode> {
     match command {
@@ -115,11 +94,11 @@ pub async fn run(command: EnvironmentCommand) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-async fn all(client: &Client) -> Result<Vec<Environment>> {
+async fn all(client: &Client) -> Result<Vec<EnvironmentView>> {
     Ok(client.get::<Environments>(&["environments"]).await?.environments)
 }
 
-fn named(all: Vec<Environment>, name: &str) -> Result<Environment> {
+fn named(all: Vec<EnvironmentView>, name: &str) -> Result<EnvironmentView> {
     let names: Vec<_> = all.iter().map(|e| e.name.clone()).collect();
     match all.into_iter().find(|e| e.name == name) {
         Some(found) => Ok(found),
@@ -129,8 +108,8 @@ fn named(all: Vec<Environment>, name: &str) -> Result<Environment> {
 }
 
 /// The number behind `undo` grows with every change.
-fn newest(all: &[Environment]) -> Option<String> {
-    let number = |e: &Environment| e.name.strip_prefix(UNDO)?.parse::<u64>().ok();
+fn newest(all: &[EnvironmentView]) -> Option<String> {
+    let number = |e: &EnvironmentView| e.name.strip_prefix(UNDO)?.parse::<u64>().ok();
     all.iter().filter_map(|e| Some((number(e)?, e.name.clone()))).max().map(|(_, name)| name)
 }
 
@@ -152,7 +131,7 @@ async fn promote(client: &Client, environment: &str, json: bool) -> Result<()> {
     Ok(())
 }
 
-fn show_all(all: &[Environment], json: bool) -> Result<()> {
+fn show_all(all: &[EnvironmentView], json: bool) -> Result<()> {
     if json {
         println!("{}", serde_json::to_string_pretty(all)?);
         return Ok(());
@@ -165,7 +144,7 @@ fn show_all(all: &[Environment], json: bool) -> Result<()> {
     Ok(())
 }
 
-fn show_one(environment: &Environment, json: bool) -> Result<()> {
+fn show_one(environment: &EnvironmentView, json: bool) -> Result<()> {
     if json {
         println!("{}", serde_json::to_string_pretty(environment)?);
         return Ok(());
@@ -184,7 +163,7 @@ mod tests {
 
     #[test]
     fn the_newest_change_is_taken_back() {
-        let environment = |name: &str| Environment { name: name.into(), until: None, tables: Vec::new(), seeds: Vec::new() };
+        let environment = |name: &str| EnvironmentView { name: name.into(), until: None, tables: Vec::new(), seeds: Vec::new() };
         let all: Vec<_> = ["dev", "undo10", "undo9", "undone"].map(environment).into();
         assert_eq!(newest(&all).as_deref(), Some("undo10"));
         assert_eq!(newest(&all[..1]), None);

@@ -7,7 +7,7 @@ use crate::print::{Grid, count};
 use anyhow::Result;
 use clap::Args;
 use reqwest::Method;
-use serde::{Deserialize, Serialize};
+use runner::api::Audited;
 use std::process::ExitCode;
 
 /// Options of `audit`.
@@ -20,22 +20,6 @@ pub struct AuditArgs {
     json: bool,
     #[command(flatten)]
     url: UrlArgs,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Audited {
-    table: String,
-    version: u64,
-    holds: bool,
-    tests: Vec<Test>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Test {
-    test: String,
-    failing: u64,
-    /// Of the first rows that fail.
-    keys: Vec<String>,
 }
 
 /// Runs the command. The exit code is 2 if a test fails.
@@ -65,7 +49,7 @@ pub async fn newly_failing(client: &Client, table: &str, trial: &str) -> Result<
         let known = audit(client, table).await?.tests;
         failing.retain(|test| !known.iter().any(|old| old.test == test.test && old.failing > 0));
     }
-    Ok(failing.first().map(|test| format!("table '{table}': test '{}' does not hold for {}", test.test, count(test.failing, "row"))))
+    Ok(failing.first().map(|test| format!("table '{table}': test '{}' does not hold for {}", test.test, count(test.failing as u64, "row"))))
 }
 
 fn show(found: &[Audited]) {

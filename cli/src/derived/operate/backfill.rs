@@ -1,6 +1,6 @@
 //! `backfill`: marks time ranges for recomputation, and optionally shows progress until they are published.
 
-use super::status::{Backfill, permanent_failure};
+use super::status::permanent_failure;
 use crate::client::{ChangeArgs, Client};
 use crate::derived::support::applied::{TablesArgs, TimesArgs};
 use crate::print;
@@ -9,7 +9,7 @@ use clap::Args;
 use common::time::Micros;
 use indicatif::{ProgressBar, ProgressStyle};
 use reqwest::Method;
-use serde::Deserialize;
+use runner::api::DefinitionView;
 use serde_json::json;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -38,11 +38,6 @@ pub struct BackfillArgs {
     json: bool,
     #[command(flatten)]
     url: ChangeArgs,
-}
-
-#[derive(Deserialize)]
-struct Applied {
-    backfill: Option<Backfill>,
 }
 
 /// Runs the command.
@@ -77,7 +72,7 @@ async fn follow(client: &Client, tables: &[String]) -> Result<u64> {
     loop {
         let (mut windows, mut done) = (0, 0);
         for table in tables {
-            let applied: Applied = client.get(&["derived", table]).await?;
+            let applied: DefinitionView = client.get(&["derived", table]).await?;
             windows += applied.backfill.as_ref().map_or(0, |b| b.windows);
             done += applied.backfill.as_ref().map_or(0, |b| b.done);
         }

@@ -10,9 +10,10 @@ use indicatif::{ProgressBar, ProgressStyle};
 use protocol::catalog::RUNS_TABLE;
 use protocol::environment::system_for;
 use reqwest::Method;
-use serde::Deserialize;
+use runner::api::{Status, TableState, TableStatus};
 use serde_json::Value;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The long-poll timeout of one status request. It is short so that progress can be shown.
@@ -38,121 +39,53 @@ pub enum StatusCommand {
     },
 }
 
-/// Where all derived tables stand.
-#[derive(Clone, Debug, Deserialize)]
-struct Status {
-    /// Nothing goes on by itself: what is due rests, or has failed for good.
-    settled: bool,
-    tables: Vec<TableStatus>,
-}
-
-/// Where one stands.
-#[derive(Clone, Debug, Deserialize)]
-struct TableStatus {
-    table: String,
-    /// `fresh`, `due`, `waiting`, `running`, `failed`, `paused` or `broken`.
-    state: String,
-    /// Nothing becomes of it by itself, unless something becomes of what it reads.
-    #[serde(default)]
-    settled: bool,
-    /// It has every change that is older.
-    #[serde(default)]
-    lag_ms: Option<u64>,
-    version: u64,
-    #[serde(default)]
-    watermark: Option<String>,
-    /// Windows that work on what it reads is about to reach.
-    #[serde(default)]
-    awaited: Vec<Value>,
-    #[serde(default)]
-    waits: Vec<Wait>,
-    #[serde(default)]
-    late_rows: u64,
-    #[serde(default)]
-    failures: Vec<Failure>,
-    #[serde(default)]
-    backfill: Option<Backfill>,
-    #[serde(default)]
-    last_run: Option<LastRun>,
-    #[serde(default)]
-    broken: Option<String>,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-struct Wait {
-    #[serde(default)]
-    windows: Value,
-    why: String,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-struct Failure {
-    error: String,
-}
-
-/// Windows that somebody has computed anew.
-#[derive(Clone, Debug, Deserialize)]
-pub struct Backfill {
-    /// All of them.
-    pub windows: u64,
-    /// Those that are published.
-    pub done: u64,
-    /// Tables that read them wait until all are.
-    #[serde(default)]
-    holds_downstream: bool,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-struct LastRun {
-    run: u64,
-}
-
-impl Status {
-    /// A table that does not become fresh by itself, if so.
-    fn stuck(&self) -> Option<&TableStatus> {
-        let stale: Vec<&TableStatus> = self.tables.iter().filter(|t| t.state != "fresh").collect();
-        if self.settled {
-            return stale.first().copied();
-        }
-        // Other tables of the cluster may go on for ever.
-        let rest = stale.iter().all(|t| t.settled && t.awaited.is_empty());
-        stale.into_iter().find(|t| rest && matches!(t.state.as_str(), "failed" | "paused"))
+/// A table that does not become fresh by itself, if so.
+fn stuck_table(status: &Status) -> Option<&TableStatus> {
+    let stale: Vec<&TableStatus> = status.tables.iter().map(Arc::as_ref).filter(|t| t.state != TableState::Fresh).collect();
+    if status.settled {
+        return stale.first().copied();
     }
+    // Other tables of the cluster may go on for ever.
+    let rest = stale.iter().all(|t| t.settled && !awaits_inputs(t));
+    stale.into_iter().find(|t| rest && matches!(t.state, TableState::Failed | TableState::Paused))
 }
 
-impl TableStatus {
-    /// What is wrong with it.
-    fn trouble(&self) -> Option<&str> {
-        self.broken.as_deref().or_else(|| self.failures.first().map(|f| f.error.as_str()))
-    }
+/// Whether pending upstream work will make some of the table's windows due.
+fn awaits_inputs(table: &TableStatus) -> bool {
+    table.awaited.as_array().is_some_and(|windows| !windows.is_empty())
+}
 
-    /// Whether it has all that was sent longer ago than this.
-    fn has_all_but(&self, last: Duration) -> bool {
-        self.lag_ms.is_some_and(|ms| Duration::from_millis(ms) <= last)
-    }
+/// The error of a broken or failed table.
+fn trouble(table: &TableStatus) -> Option<&str> {
+    table.broken.as_deref().or_else(|| table.failures.first().map(|f| f.error.as_str()))
+}
 
-    /// Why it is not fresh, if there is more to say than its state.
-    fn why(&self) -> Option<&str> {
-        self.trouble().or_else(|| self.waits.first().map(|w| w.why.as_str()))
-    }
+/// Whether it has all that was sent longer ago than this.
+fn has_all_but(table: &TableStatus, last: Duration) -> bool {
+    table.lag_ms.is_some_and(|ms| Duration::from_millis(ms) <= last)
+}
 
-    /// What there is to say beside its state: what is wrong, else how far a backfill is, and which windows wait for what.
-    fn details(&self) -> String {
-        if let Some(trouble) = self.trouble() {
-            return trouble.to_owned();
-        }
-        let backfill = self.backfill.iter().map(|b| {
-            let holds = if b.holds_downstream { ", its readers are held" } else { "" };
-            format!("backfill: {} of {} windows{holds}", b.done, b.windows)
-        });
-        let waits = self.waits.iter().map(|w| match print::windows(&w.windows) {
-            windows if windows.is_empty() => w.why.clone(),
-            windows => format!("{windows}: {}", w.why),
-        });
-        let late = (self.late_rows > 0).then(|| format!("{} came too late", print::count(self.late_rows, "row")));
-        let lag = self.lag_ms.map(|ms| format!("{} behind", print::time(Duration::from_millis(ms))));
-        lag.into_iter().chain(backfill).chain(waits).chain(late).collect::<Vec<_>>().join("; ")
+/// Why it is not fresh, if there is more to say than its state.
+fn stale_reason(table: &TableStatus) -> Option<&str> {
+    trouble(table).or_else(|| table.waits.first().map(|w| w.why.as_str()))
+}
+
+/// What there is to say beside its state: what is wrong, else how far a backfill is, and which windows wait for what.
+fn details(table: &TableStatus) -> String {
+    if let Some(trouble) = trouble(table) {
+        return trouble.to_owned();
     }
+    let backfill = table.backfill.iter().map(|b| {
+        let holds = if b.holds_downstream { ", its readers are held" } else { "" };
+        format!("backfill: {} of {} windows{holds}", b.done, b.windows)
+    });
+    let waits = table.waits.iter().map(|w| match print::windows(&w.windows) {
+        windows if windows.is_empty() => w.why.clone(),
+        windows => format!("{windows}: {}", w.why),
+    });
+    let late = (table.late_rows > 0).then(|| format!("{} came too late", print::count(table.late_rows, "row")));
+    let lag = table.lag_ms.map(|ms| format!("{} behind", print::time(Duration::from_millis(ms))));
+    lag.into_iter().chain(backfill).chain(waits).chain(late).collect::<Vec<_>>().join("; ")
 }
 
 /// Runs the command.
@@ -172,13 +105,13 @@ pub async fn wait_fresh(client: &Client, tables: &[String]) -> Result<Option<Str
     loop {
         let waited = began.elapsed();
         let status = status(client, tables, Some(LONG_POLL_TIMEOUT)).await?;
-        let is_fresh = |t: &TableStatus| t.state == "fresh" && (t.awaited.is_empty() || status.settled);
-        let not_fresh: Vec<_> = status.tables.iter().filter(|t| !is_fresh(t) && !t.has_all_but(waited)).collect();
+        let is_fresh = |t: &TableStatus| t.state == TableState::Fresh && (!awaits_inputs(t) || status.settled);
+        let not_fresh: Vec<_> = status.tables.iter().filter(|t| !is_fresh(t) && !has_all_but(t, waited)).collect();
         let Some(first) = not_fresh.first() else {
             bar.finish_and_clear();
             return wait_logged(client, &status).await.map(|()| None);
         };
-        if let Some(stuck) = status.stuck() {
+        if let Some(stuck) = stuck_table(&status) {
             bar.finish_and_clear();
             return Ok(Some(explain(stuck)));
         }
@@ -187,21 +120,22 @@ pub async fn wait_fresh(client: &Client, tables: &[String]) -> Result<Option<Str
             status.tables.len() - not_fresh.len(),
             status.tables.len(),
             first.table,
-            if first.state == "fresh" { "waiting for its inputs" } else { &first.state }
+            if first.state == TableState::Fresh { "waiting for its inputs" } else { first.state.as_str() }
         ));
     }
 }
 
 /// Explains why these tables cannot become fresh without intervention, or returns `None` if they can.
 pub async fn permanent_failure(client: &Client, tables: &[String]) -> Result<Option<String>> {
-    Ok(status(client, tables, Some(LONG_POLL_TIMEOUT)).await?.stuck().map(explain))
+    let status = status(client, tables, Some(LONG_POLL_TIMEOUT)).await?;
+    Ok(stuck_table(&status).map(explain))
 }
 
 fn explain(table: &TableStatus) -> String {
-    let why = match (table.state.as_str(), table.why()) {
-        ("paused", _) => format!("it is paused; run `stele derived resume {}`", table.table),
+    let why = match (&table.state, stale_reason(table)) {
+        (TableState::Paused, _) => format!("it is paused; run `stele derived resume {}`", table.table),
         (state, Some(why)) => format!("{state}: {why}"),
-        (state, None) => state.to_owned(),
+        (state, None) => state.to_string(),
     };
     format!("{} is not fresh: {why}", table.table)
 }
@@ -250,8 +184,7 @@ async fn show_status(client: &Client, tables: &[String], wait: bool, json: bool)
     }
     let mut grid = Grid::with(&["table", "state", ">version", "complete until", "why"]);
     for t in status(client, tables, None).await?.tables {
-        let details = t.details();
-        grid.push(vec![t.table, t.state, t.version.to_string(), t.watermark.unwrap_or_default(), details]);
+        grid.push(vec![t.table.clone(), t.state.to_string(), t.version.to_string(), t.watermark.clone().unwrap_or_default(), details(&t)]);
     }
     print!("{}", grid.render("", 160));
     if wait {
@@ -270,19 +203,20 @@ mod tests {
 
     /// What is stuck of these tables: names, states, and whether they rest.
     fn stuck(settled: bool, tables: &[(&str, &str, bool)]) -> Option<String> {
-        let table =
-            |(table, state, settled): &(&str, &str, bool)| json!({ "table": table, "state": state, "settled": settled, "version": 0 });
+        fn table((name, state, settled): &(&str, &str, bool)) -> Value {
+            json!({ "table": name, "state": state, "settled": settled, "version": 0, "due": [] })
+        }
         let tables: Vec<_> = tables.iter().map(table).collect();
-        let status: Status = serde_json::from_value(json!({ "settled": settled, "tables": tables })).unwrap();
-        status.stuck().map(|t| t.table.clone())
+        let status: Status = serde_json::from_value(json!({ "fresh": false, "settled": settled, "tables": tables })).unwrap();
+        stuck_table(&status).map(|t| t.table.clone())
     }
 
     #[test]
     fn a_table_says_what_holds_and_what_is_never_computed_although_it_is_fresh() {
         let waits = json!([{ "windows": [["2026-01-01T00:00:00Z", "2026-01-06T00:00:00Z"]], "why": "no run computes them" }]);
-        let backfill = json!({ "windows": 3, "done": 1, "holds_downstream": true });
-        let table = json!({ "table": "a", "state": "fresh", "version": 0, "waits": waits, "backfill": backfill });
-        let details = serde_json::from_value::<TableStatus>(table).unwrap().details();
+        let backfill = json!({ "windows": 3, "done": 1, "holds_downstream": true, "since": "2026-01-06T00:00:00Z" });
+        let table = json!({ "table": "a", "state": "fresh", "version": 0, "due": [], "waits": waits, "backfill": backfill });
+        let details = details(&serde_json::from_value(table).unwrap());
         assert_eq!(details, "backfill: 1 of 3 windows, its readers are held; 2026-01-01 … 2026-01-06: no run computes them");
     }
 

@@ -5,23 +5,8 @@ use crate::exit::CHANGES;
 use crate::print::{self, Grid};
 use anyhow::Result;
 use reqwest::Method;
-use serde::{Deserialize, Serialize};
+use runner::api::{Verified, VerifyState};
 use std::process::ExitCode;
-
-/// What was found in one table.
-#[derive(Debug, Serialize, Deserialize)]
-struct Verified {
-    table: String,
-    version: u64,
-    /// `sound`, `altered` or `unreadable`.
-    state: String,
-    rows: u64,
-    windows: serde_json::Value,
-    #[serde(default)]
-    lost: serde_json::Value,
-    error: Option<String>,
-    repair: Option<String>,
-}
 
 /// Looks at these tables, one after another.
 pub async fn run(client: &Client, tables: Vec<String>, (repair, drop_frozen): (bool, bool), json: bool) -> Result<ExitCode> {
@@ -37,10 +22,10 @@ pub async fn run(client: &Client, tables: Vec<String>, (repair, drop_frozen): (b
         let mut grid = Grid::with(&["table", "state", ">rows", "what is wrong", "frozen", "repair"]);
         for v in &found {
             let (error, repair) = (v.error.clone().unwrap_or_default(), v.repair.clone().unwrap_or_default());
-            grid.push(vec![v.table.clone(), v.state.clone(), v.rows.to_string(), error, print::windows(&v.lost), repair]);
+            grid.push(vec![v.table.clone(), v.state.to_string(), v.rows.to_string(), error, print::windows(&v.lost), repair]);
         }
         print!("{}", grid.render("", 160));
         println!("{} verified", print::count(found.len() as u64, "table"));
     }
-    Ok(if found.iter().all(|v| v.state == "sound") { ExitCode::SUCCESS } else { ExitCode::from(CHANGES) })
+    Ok(if found.iter().all(|v| v.state == VerifyState::Sound) { ExitCode::SUCCESS } else { ExitCode::from(CHANGES) })
 }

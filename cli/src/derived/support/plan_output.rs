@@ -4,6 +4,7 @@ use super::markdown::{cell, code_cell};
 use super::upload::DeployRequest;
 use crate::print::{self, Grid};
 use anyhow::{Context, Result, bail};
+use runner::api::SeedStatus;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
@@ -40,8 +41,7 @@ struct SourceChange {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct SeedChange {
     name: String,
-    /// `created`, `changed`, `rebuilt` (it gets other columns, or another key) or `unchanged`.
-    status: String,
+    status: SeedStatus,
     written: u64,
     deleted: u64,
 }
@@ -109,7 +109,7 @@ impl Plan {
 
     /// Whether the plan has a breaking change, rebuilds a seed, or retires a table.
     pub fn is_breaking(&self) -> bool {
-        let is_rebuilt = self.seeds.iter().any(|s| s.status == "rebuilt");
+        let is_rebuilt = self.seeds.iter().any(|s| s.status == SeedStatus::Rebuilt);
         is_rebuilt || self.tables.iter().any(|t| matches!(t.change.as_str(), "breaking" | "removed"))
     }
 
@@ -136,9 +136,9 @@ impl Plan {
         let mut lines: Vec<_> = self.created().map(|source| ["created".into(), source.clone(), "source".into()]).collect();
         let sources = self.change.iter().map(|s| [s.change.clone(), s.name.clone(), format!("source: changed {}", s.keys.join(", "))]);
         lines.extend(sources);
-        for seed in self.seeds.iter().filter(|s| s.status != "unchanged") {
+        for seed in self.seeds.iter().filter(|s| s.status != SeedStatus::Unchanged) {
             let rows = format!("seed: {} written, {} deleted", print::count(seed.written, "row"), seed.deleted);
-            lines.push([seed.status.clone(), seed.name.clone(), rows]);
+            lines.push([seed.status.to_string(), seed.name.clone(), rows]);
         }
         let differing = self.tables.iter().filter(|t| t.change != "unchanged");
         lines.extend(differing.map(|entry| [entry.change.clone(), entry.name.clone(), entry.details()]));

@@ -2,7 +2,7 @@
 
 use crate::rest::App;
 use crate::rest::extract::Json;
-use crate::rest::problem::{Problem, ApiError, no_content};
+use crate::rest::problem::{ApiError, Problem, no_content};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -131,11 +131,11 @@ pub enum ProcedureRequest {
 }
 
 /// A procedure that has started.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = Begun)]
 pub struct StartedProcedure {
     /// The procedure id.
-    id: u64,
+    pub id: u64,
 }
 
 impl StartedProcedure {
@@ -265,7 +265,9 @@ pub async fn begin(State(app): State<Arc<App>>, Json(wanted): Json<ProcedureRequ
         }
         ProcedureRequest::Merge { lower, upper } => begin(Procedure::Merge { tablets: [TabletId(lower), TabletId(upper)] }),
         ProcedureRequest::Clone { table, snapshot, at, name } => Command::CloneTable { source: source(table, snapshot, at)?, name },
-        ProcedureRequest::Backup { table, snapshot, at, location } => Command::BackupTable { source: source(table, snapshot, at)?, location },
+        ProcedureRequest::Backup { table, snapshot, at, location } => {
+            Command::BackupTable { source: source(table, snapshot, at)?, location }
+        }
         ProcedureRequest::Restore { location, name } => Command::RestoreTable { location, name, contents: None },
     };
     match app.cluster.submit(command).await? {

@@ -2,21 +2,21 @@
 
 use crate::rest::App;
 use crate::rest::extract::Params;
-use crate::rest::problem::{Problem, ApiError, no_content};
+use crate::rest::problem::{ApiError, Problem, no_content};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use common::ErrorKind;
 use runner::api::{self, Differences, EnvironmentView, Promotion};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
 
 /// A list of environments.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Environments {
     /// The environments, ordered by name.
-    environments: Vec<EnvironmentView>,
+    pub environments: Vec<EnvironmentView>,
 }
 
 /// List environments.
@@ -41,10 +41,10 @@ pub async fn promote(State(app): State<Arc<App>>, Path(name): Path<String>) -> R
 }
 
 /// The differences between two environments.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct Diff {
     /// The tables that the environments do not share, ordered by name.
-    tables: Vec<Differences>,
+    pub tables: Vec<Differences>,
 }
 
 /// Compare the tables of two environments, computed from the same input rows.

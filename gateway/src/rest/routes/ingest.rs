@@ -2,11 +2,11 @@
 //!
 //! The response counts the stored rows and reports invalid lines. This module also opens and closes bulk ingests.
 
-use crate::admission::{WritePermit, MinThroughput, Upload, offload, truncate_middle};
+use crate::admission::{MinThroughput, Upload, WritePermit, offload, truncate_middle};
 use crate::rest::App;
 use crate::rest::extract::Params;
 use crate::rest::lines::{LONG_LINE_BYTES, Line, Lines};
-use crate::rest::problem::{Problem, MAX_ROW_DETAIL_BYTES, ApiError, no_content};
+use crate::rest::problem::{ApiError, MAX_ROW_DETAIL_BYTES, Problem, no_content};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -20,7 +20,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use protocol::rpc::master::{Command, INGEST_TTL};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 use std::pin::pin;
 use std::sync::Arc;
@@ -47,28 +47,34 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_secs(600);
 const MAX_REPORTED_ERRORS: usize = 100;
 
 /// The result of an ingest.
-#[derive(Debug, Default, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct Ingested {
     /// The number of rows stored durably.
-    rows: u64,
+    pub rows: u64,
     /// The number of lines that were not stored.
-    failed: u64,
+    pub failed: u64,
     /// The errors of the first 100 failed lines.
-    errors: Vec<LineError>,
+    #[serde(default)]
+    #[schema(required = true)]
+    pub errors: Vec<LineError>,
     /// The number of rows whose event time is more than 10 minutes in the future. Such rows advance no watermark, and no window
     /// runs early.
-    ahead: u64,
+    #[serde(default)]
+    #[schema(required = true)]
+    pub ahead: u64,
     /// The size of the request body, in bytes.
-    bytes: u64,
+    #[serde(default)]
+    #[schema(required = true)]
+    pub bytes: u64,
 }
 
 /// The error of a line that was not stored.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct LineError {
     /// The line number, starting at 1.
-    line: u64,
+    pub line: u64,
     /// The problem and how to fix it.
-    error: String,
+    pub error: String,
 }
 
 /// Ingest rows as NDJSON, one JSON object per line.
@@ -326,7 +332,9 @@ impl<'a> Ingest<'a> {
         if batch.rows.is_empty() {
             return Ok(());
         }
-        while self.writing.len() >= MAX_IN_FLIGHT_BATCHES || (!self.writing.is_empty() && batch.rows.iter().any(|r| self.keys.contains(&r.key))) {
+        while self.writing.len() >= MAX_IN_FLIGHT_BATCHES
+            || (!self.writing.is_empty() && batch.rows.iter().any(|r| self.keys.contains(&r.key)))
+        {
             let Some(written) = self.writing.next().await else { break };
             self.settle(written)?;
         }
@@ -346,7 +354,9 @@ impl<'a> Ingest<'a> {
     /// anything is written.
     async fn acquire(&mut self, bytes: usize) -> Result<WritePermit> {
         let (app, arrived_at, is_first) = (self.app, self.arrived_at, self.writing.is_empty() && self.done.rows == 0);
-        let mut right = pin!(async move { if is_first { app.admission.acquire(bytes, arrived_at).await } else { app.admission.acquire_waiting(bytes).await } });
+        let mut right = pin!(async move {
+            if is_first { app.admission.acquire(bytes, arrived_at).await } else { app.admission.acquire_waiting(bytes).await }
+        });
         loop {
             tokio::select! {
                 right = &mut right => return right,

@@ -13,15 +13,15 @@
 //! - `admin`, `tablets` and `snapshots` serve operators.
 //! - `health` has the liveness and readiness probes, and the cluster layout.
 
-pub(super) mod admin;
+pub(crate) mod admin;
 pub(super) mod batch;
 pub(super) mod conditional;
 pub(super) mod definitions;
 pub(super) mod delete;
 pub(super) mod derived;
-pub(super) mod environments;
+pub(crate) mod environments;
 pub(super) mod health;
-pub(super) mod ingest;
+pub(crate) mod ingest;
 pub(super) mod mutate;
 pub(super) mod rows;
 pub(super) mod runs;

@@ -1,0 +1,5 @@
+//! Response types of the REST API that clients deserialize. Those that describe derived tables are in [`runner::api`].
+
+pub use crate::rest::routes::admin::StartedProcedure;
+pub use crate::rest::routes::environments::{Diff, Environments};
+pub use crate::rest::routes::ingest::{Ingested, LineError};
