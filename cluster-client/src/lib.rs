@@ -45,7 +45,7 @@ mod view;
 
 use arrow::record_batch::RecordBatch;
 pub use author::with_author;
-use catalog_watch::{MasterContact, CatalogWatcher};
+use catalog_watch::{CatalogWatcher, MasterContact};
 use channels::Channels;
 use common::ids::{RunId, Seq, TableId};
 use common::key::KeyRange;
@@ -248,7 +248,9 @@ impl Cluster {
         let table = self.table(name)?;
         match table.kind {
             TableKind::Raw => Ok(table),
-            TableKind::Derived => Err(Error::refused(format!("'{name}' is a derived table: only its runs write it; write to its inputs instead"))),
+            TableKind::Derived => {
+                Err(Error::refused(format!("'{name}' is a derived table: only its runs write it; write to its inputs instead")))
+            }
             TableKind::System => Err(Error::refused(format!("'{name}' is a system table: only Stele writes it"))),
         }
     }
@@ -282,8 +284,10 @@ impl Cluster {
     /// # Errors
     /// The master's own; `Unavailable` if no leader answers, when a command that is not harmless to repeat may have been carried out.
     pub async fn submit(&self, command: Command) -> Result<Reply> {
-        let master =
-            self.master.as_ref().ok_or_else(|| Error::internal("cannot submit a command: this process has no connection to the masters"))?;
+        let master = self
+            .master
+            .as_ref()
+            .ok_or_else(|| Error::internal("cannot submit a command: this process has no connection to the masters"))?;
         let reply = master.submit(&author::with_current_author(command)).await?;
         let version = match &reply {
             Reply::Done { catalog } | Reply::Table { catalog, .. } | Reply::Published { catalog, .. } => *catalog,

@@ -54,7 +54,11 @@ pub(super) async fn write(cluster: &Cluster, table: &Table, rows: Vec<RowMutatio
     let (mut backoff, mut busy) = (Backoff::with_timeout(RETRY_TIMEOUT), Backoff::with_timeout(OVERLOAD_RETRY_TIMEOUT));
     loop {
         let pieces = cut(cluster, table, &rows, &results, internal)?;
-        let sent = stream::iter(pieces).map(|p| deliver_in_order(cluster, table, p)).buffer_unordered(MAX_CONCURRENT_WRITES).collect::<Vec<_>>().await;
+        let sent = stream::iter(pieces)
+            .map(|p| deliver_in_order(cluster, table, p))
+            .buffer_unordered(MAX_CONCURRENT_WRITES)
+            .collect::<Vec<_>>()
+            .await;
         let mut refused = None;
         for (piece, outcome) in sent.into_iter().flatten() {
             record_outcome(&mut results, &piece, outcome, &mut refused);
@@ -154,7 +158,8 @@ enum Delivered {
 async fn deliver_to_one(cluster: &Cluster, table: &Table, piece: &Piece, mut uncertain: bool, backoff: &mut Backoff) -> Delivered {
     loop {
         let gone = uncertain && cluster.view().tablet(table.id, piece.tablet).is_none();
-        let sent = if gone { for_successors(cluster, table, piece).map(Delivered::Inherited) } else { send_once(cluster, table, piece).await };
+        let sent =
+            if gone { for_successors(cluster, table, piece).map(Delivered::Inherited) } else { send_once(cluster, table, piece).await };
         let error = match sent {
             Ok(delivered) => return delivered,
             Err(e) => e,

@@ -59,13 +59,19 @@ pub(super) async fn apply(cluster: &Cluster, table: &Table, runs: &[(RunId, Seq)
         async move { client.apply(request).await }
     };
     let tablets = tablets(cluster, table)?;
-    stream::iter(tablets).map(Ok).try_for_each_concurrent(MAX_CONCURRENT_CALLS, async |t| cluster.call(t.table, t.id, &send).await.map(drop)).await
+    stream::iter(tablets)
+        .map(Ok)
+        .try_for_each_concurrent(MAX_CONCURRENT_CALLS, async |t| cluster.call(t.table, t.id, &send).await.map(drop))
+        .await
 }
 
 pub(super) async fn drop_staged(cluster: &Cluster, table: &Table, run: RunId) -> Result<()> {
     let send = |mut client: Client, target| async move { client.drop_staged(DropStagedRequest { target: Some(target), run: run.0 }).await };
     let tablets = tablets(cluster, table)?;
-    stream::iter(tablets).map(Ok).try_for_each_concurrent(MAX_CONCURRENT_CALLS, async |t| cluster.call(t.table, t.id, &send).await.map(drop)).await
+    stream::iter(tablets)
+        .map(Ok)
+        .try_for_each_concurrent(MAX_CONCURRENT_CALLS, async |t| cluster.call(t.table, t.id, &send).await.map(drop))
+        .await
 }
 
 fn tablets(cluster: &Cluster, table: &Table) -> Result<Vec<Tablet>> {

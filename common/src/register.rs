@@ -124,8 +124,9 @@ impl Register {
         let bytes = Bytes::from(envelope::encode(MAGIC, FORMAT, &Stored { epoch, nonce, content: content.to_vec() })?);
         let hedge_delay = self.attempt + Duration::from_millis(bytes.len() as u64 * 1000 / MIN_BYTES_PER_SECOND);
         let what = || format!("create object '{}'", self.path(number));
-        let put =
-            HedgedRetry { hedge_delay, pause: BASE_RETRY_DELAY, attempts: MAX_ATTEMPTS }.run(what, || self.put_once(number, nonce, bytes.clone())).await?;
+        let put = HedgedRetry { hedge_delay, pause: BASE_RETRY_DELAY, attempts: MAX_ATTEMPTS }
+            .run(what, || self.put_once(number, nonce, bytes.clone()))
+            .await?;
         match put {
             Outcome::Won => self.follows_its_predecessor(number).await,
             Outcome::Lost => Ok(false),

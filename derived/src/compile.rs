@@ -272,7 +272,13 @@ impl Draft {
         spec.unsalted_key().map(|p| columns.iter().position(|c| c.name == p.name)).collect()
     }
 
-    fn time_bounds(&self, plans: &Plans, time_column: usize, window: &OutputWindow, reads: &[&InputTable]) -> BTreeMap<String, (Reach, String)> {
+    fn time_bounds(
+        &self,
+        plans: &Plans,
+        time_column: usize,
+        window: &OutputWindow,
+        reads: &[&InputTable],
+    ) -> BTreeMap<String, (Reach, String)> {
         let time = |k: &&InputTable| Some((k.table.name.clone(), k.table.time_column.clone()?));
         let times: Vec<_> = reads.iter().filter_map(time).collect();
         reaches(&BoundsRequest {

@@ -37,7 +37,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use decider::Decider;
-pub use frontier::{ProgressInputs, Progress};
+pub use frontier::{Progress, ProgressInputs};
 pub use frozen::{frozen, frozen_until, why_frozen};
 pub use inputs::watermark;
 pub use runnable::RunnableWindows;

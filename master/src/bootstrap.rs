@@ -17,9 +17,7 @@ use protocol::config::MasterConfig;
 /// ignores create-if-absent; `Unavailable`, `Corrupt`.
 pub async fn bootstrap_cluster(config: &MasterConfig) -> Result<String> {
     if !config.masters.is_empty() {
-        return Err(Error::refused(
-            "`masters` names an existing cluster: to join it, start a master with that setting on an empty folder",
-        ));
+        return Err(Error::refused("`masters` names an existing cluster: to join it, start a master with that setting on an empty folder"));
     }
     let disk = Disk::open(&config.data_dir)?;
     identity::check_store_folder(&disk, config).await?;

@@ -73,7 +73,10 @@ pub async fn open(
     let (wanted, want_seen) = watch::channel(0);
     let (copied, copy_seen) = watch::channel(done);
     let fenced = watch::Sender::new(None);
-    Ok((Checkpointer { wanted, copied: copy_seen }, CheckpointTask { register, raft, id, term: None, applied, wanted: want_seen, copied, fenced, next }))
+    Ok((
+        Checkpointer { wanted, copied: copy_seen },
+        CheckpointTask { register, raft, id, term: None, applied, wanted: want_seen, copied, fenced, next },
+    ))
 }
 
 /// The version that the next put creates, the entry that the newest copy ends with, and the term that it was put in.
@@ -106,7 +109,9 @@ impl Checkpointer {
         if matches!(waited, Ok(Ok(_))) {
             return Ok(());
         }
-        Err(Error::unavailable("the change is committed but not yet copied to the object store, which does not respond: repeat the command"))
+        Err(Error::unavailable(
+            "the change is committed but not yet copied to the object store, which does not respond: repeat the command",
+        ))
     }
 }
 

@@ -31,7 +31,7 @@ mod server;
 pub mod state;
 pub mod timing;
 
-pub use bootstrap::{check_bootstrapped, bootstrap_cluster};
+pub use bootstrap::{bootstrap_cluster, check_bootstrapped};
 pub use restore::{Report, restore};
 pub use server::{Master, Running};
 pub use state::RestoreSummary;

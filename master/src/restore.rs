@@ -11,7 +11,7 @@
 
 use crate::identity::{self, Identity};
 use crate::raft::{self, Applied, Disk, NodeId};
-use crate::state::{self, RESTORE_GAP, StoreInventory, ManifestSummary, RestoreSummary};
+use crate::state::{self, ManifestSummary, RESTORE_GAP, RestoreSummary, StoreInventory};
 use common::ids::{Incarnation, ServerId};
 use common::register::Register;
 use common::store::{SharedStore, failed};

@@ -20,7 +20,7 @@ mod wire;
 pub use changes::{Author, CHANGES_TABLE, ChangeRecord};
 pub use cost::{Cost, RunStage};
 pub use notices::{Alert, AlertKind, Notice};
-pub use refresh_state::{Backfill, FollowedInput, MissingColumns, RefreshState, ActiveRun};
+pub use refresh_state::{ActiveRun, Backfill, FollowedInput, MissingColumns, RefreshState};
 pub use runs::RunRecord;
 pub use system::{RUNS_TABLE, STAGES_TABLE, system_tables, system_tables_of};
 pub use tables::Tables;

@@ -102,7 +102,9 @@ impl ColumnConstraint {
         let float = |v: &Value| v.ty() == ValueType::Float64;
         match &self.allowed {
             Constraint::OneOf(values) => !values.iter().flatten().any(float),
-            Constraint::AtLeast(Bound::Included(v) | Bound::Excluded(v)) | Constraint::AtMost(Bound::Included(v) | Bound::Excluded(v)) => !float(v),
+            Constraint::AtLeast(Bound::Included(v) | Bound::Excluded(v)) | Constraint::AtMost(Bound::Included(v) | Bound::Excluded(v)) => {
+                !float(v)
+            }
             Constraint::AtLeast(Bound::Unbounded) | Constraint::AtMost(Bound::Unbounded) => true,
             Constraint::Within(_) => false,
         }
@@ -327,7 +329,9 @@ fn facts(table: &Table, filter: &Expr) -> Option<Vec<ColumnConstraint>> {
             Some(both)
         }
         Expr::IsNull(inner) => match inner.as_ref() {
-            Expr::Column(c) if table.key_part(&c.name).is_some_and(|(_, p)| p.codec.nullable) => one(&c.name, Constraint::OneOf(vec![None])),
+            Expr::Column(c) if table.key_part(&c.name).is_some_and(|(_, p)| p.codec.nullable) => {
+                one(&c.name, Constraint::OneOf(vec![None]))
+            }
             _ => None,
         },
         _ => None,
@@ -346,12 +350,14 @@ fn within(table: &Table, (column, times): (&Column, TimeRange)) -> Option<Vec<Co
 /// `a = 1 or a = 2` is a list of values.
 fn either(left: Vec<ColumnConstraint>, right: Vec<ColumnConstraint>) -> Option<Vec<ColumnConstraint>> {
     match (left.as_slice(), right.as_slice()) {
-        ([ColumnConstraint { column: a, allowed: Constraint::Within(x) }], [ColumnConstraint { column: b, allowed: Constraint::Within(y) }]) if a == b => {
-            one(a, Constraint::Within(TimeRange { start: x.start.min(y.start), end: x.end.max(y.end) }))
-        }
-        ([ColumnConstraint { column: a, allowed: Constraint::OneOf(x) }], [ColumnConstraint { column: b, allowed: Constraint::OneOf(y) }]) if a == b => {
-            one(a, Constraint::OneOf(x.iter().chain(y).cloned().collect()))
-        }
+        (
+            [ColumnConstraint { column: a, allowed: Constraint::Within(x) }],
+            [ColumnConstraint { column: b, allowed: Constraint::Within(y) }],
+        ) if a == b => one(a, Constraint::Within(TimeRange { start: x.start.min(y.start), end: x.end.max(y.end) })),
+        (
+            [ColumnConstraint { column: a, allowed: Constraint::OneOf(x) }],
+            [ColumnConstraint { column: b, allowed: Constraint::OneOf(y) }],
+        ) if a == b => one(a, Constraint::OneOf(x.iter().chain(y).cloned().collect())),
         _ => None,
     }
 }

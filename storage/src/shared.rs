@@ -1,7 +1,7 @@
 //! What all tablets of an engine share.
 
 use crate::EngineConfig;
-use crate::compaction::{RateLimiter, Pool};
+use crate::compaction::{Pool, RateLimiter};
 use crate::format::SstableName;
 use crate::metrics::Metrics;
 use crate::sstable::ReaderContext;

@@ -96,7 +96,11 @@ impl LeaseGuard {
     /// # Errors
     /// `NotMine`.
     pub fn check(&self) -> Result<()> {
-        if self.holds() { Ok(()) } else { Err(Error::not_mine("this tablet server has no lease now: retry here or at the tablet's new owner")) }
+        if self.holds() {
+            Ok(())
+        } else {
+            Err(Error::not_mine("this tablet server has no lease now: retry here or at the tablet's new owner"))
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The tablets of this server and what each of them does.
 
 use crate::load::Meter;
-use crate::reconcile_plan::{LocalState, LocalTablet, AssignedTablet, AssignedTablets};
+use crate::reconcile_plan::{AssignedTablet, AssignedTablets, LocalState, LocalTablet};
 use common::backoff::exponential_delay;
 use common::delta_sync::VersionedMap;
 use common::ids::{Epoch, ProcedureId, RunId, Seq, TabletId};

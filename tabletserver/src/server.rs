@@ -49,7 +49,12 @@ const WAL_CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time after which a process supervisor kills a process that is shutting down.
 const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(30);
 const _: () = {
-    let steps = HANDOVER_TIMEOUT.as_secs() + RECONCILER_STOP_TIMEOUT.as_secs() + DRAIN_TIMEOUT.as_secs() + CLOSE_TIMEOUT.as_secs() + FINAL_REPORT_TIMEOUT.as_secs() + WAL_CLOSE_TIMEOUT.as_secs();
+    let steps = HANDOVER_TIMEOUT.as_secs()
+        + RECONCILER_STOP_TIMEOUT.as_secs()
+        + DRAIN_TIMEOUT.as_secs()
+        + CLOSE_TIMEOUT.as_secs()
+        + FINAL_REPORT_TIMEOUT.as_secs()
+        + WAL_CLOSE_TIMEOUT.as_secs();
     assert!(steps < SHUTDOWN_GRACE_PERIOD.as_secs());
 };
 /// The interval between pings, and their timeout. The scans of a client that does not answer are ended.
@@ -279,7 +284,11 @@ impl Parts {
         };
         if tokio::time::timeout(HANDOVER_TIMEOUT, ahead).await.is_err() {
             let left = self.host.registry.unclosed().len();
-            tracing::warn!(left, "not all tablets were handed over or flushed within {} s; the log has their rows", HANDOVER_TIMEOUT.as_secs());
+            tracing::warn!(
+                left,
+                "not all tablets were handed over or flushed within {} s; the log has their rows",
+                HANDOVER_TIMEOUT.as_secs()
+            );
         }
         self.stop_reconciler.cancel();
         if tokio::time::timeout(RECONCILER_STOP_TIMEOUT, &mut self.reconciler_task).await.is_err() {

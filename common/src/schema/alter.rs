@@ -101,7 +101,8 @@ fn hidden_cells(column: &ColumnSpec) -> String {
 
 /// Whether rows of one spec can be read as rows of the other, which has the same name.
 fn check_form(old: &TableSpec, new: &TableSpec) -> Result<(), String> {
-    let stays = |what: &str| Err(format!("its {what} cannot change, as existing rows are stored by it: keep the old one, or create another table"));
+    let stays =
+        |what: &str| Err(format!("its {what} cannot change, as existing rows are stored by it: keep the old one, or create another table"));
     if old.key != new.key {
         return stays("key");
     }

@@ -193,7 +193,10 @@ mod tests {
             Timeouts::default().of(&request).idle_timeout
         };
         assert_eq!([idle_timeout("POST", "/b/k?uploadId=7"), idle_timeout("PUT", "/c/k?comp=blocklist")], [COMPLETE_UPLOAD_TIMEOUT; 2]);
-        assert_eq!([idle_timeout("PUT", "/b/k?partNumber=1&uploadId=7"), idle_timeout("POST", "/b/k?uploads"), idle_timeout("PUT", "/b/k")], [IDLE_TIMEOUT; 3]);
+        assert_eq!(
+            [idle_timeout("PUT", "/b/k?partNumber=1&uploadId=7"), idle_timeout("POST", "/b/k?uploads"), idle_timeout("PUT", "/b/k")],
+            [IDLE_TIMEOUT; 3]
+        );
     }
 
     #[test]

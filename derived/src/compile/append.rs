@@ -23,9 +23,10 @@ pub(super) fn driver(plan: &LogicalPlan, reads: &[&InputTable]) -> Result<String
     let scans = scans(plan).into_iter().filter(|name| *name == found).count();
     match scans {
         1 => Ok(found),
-        _ => {
-            Err(("strategy", format!("strategy: append without a window reads {found} {scans} times: its new rows would be joined with older ones")))
-        }
+        _ => Err((
+            "strategy",
+            format!("strategy: append without a window reads {found} {scans} times: its new rows would be joined with older ones"),
+        )),
     }
 }
 
@@ -50,9 +51,9 @@ fn walk(plan: &LogicalPlan, may: &dyn Fn(&str) -> bool) -> Result<String, String
             match (may(&name), scan.fetch) {
                 (true, None) => Ok(name),
                 (true, Some(_)) => Err("a LIMIT looks at all rows".into()),
-                (false, _) => {
-                    Err(format!("{name} may change: only a source with append_only: true, or another append table without windows, can supply the new rows"))
-                }
+                (false, _) => Err(format!(
+                    "{name} may change: only a source with append_only: true, or another append table without windows, can supply the new rows"
+                )),
             }
         }
         LogicalPlan::Projection(p) => walk(&p.input, may),

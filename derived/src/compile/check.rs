@@ -10,7 +10,8 @@ use std::collections::BTreeSet;
 /// Functions that return the current time.
 const CLOCK_FUNCTIONS: [&str; 4] = ["now", "current_date", "current_time", "current_timestamp"];
 /// Functions whose result depends on the row order.
-const ORDER_SENSITIVE_FUNCTIONS: [&str; 8] = ["row_number", "first_value", "last_value", "nth_value", "array_agg", "string_agg", "lag", "lead"];
+const ORDER_SENSITIVE_FUNCTIONS: [&str; 8] =
+    ["row_number", "first_value", "last_value", "nth_value", "array_agg", "string_agg", "lag", "lead"];
 
 /// Refuses functions whose result is not decided by the inputs.
 ///

@@ -22,7 +22,11 @@ pub(crate) fn declared<'a>(table: &str, notes: impl Iterator<Item = (&'a str, &'
 ///
 /// # Errors
 /// The first tag that is neither carried on nor dropped.
-pub(super) fn tags(definition: &Definition, columns: &[(&str, &[ColumnRef])], reads: &[&InputTable]) -> Result<(Tags, Vec<String>), KeyError> {
+pub(super) fn tags(
+    definition: &Definition,
+    columns: &[(&str, &[ColumnRef])],
+    reads: &[&InputTable],
+) -> Result<(Tags, Vec<String>), KeyError> {
     let reads: BTreeMap<&str, &InputTable> = reads.iter().map(|k| (k.table.name.as_str(), *k)).collect();
     let (mut out, mut warnings) = (Tags::new(), Vec::new());
     for untag in &definition.untag {

@@ -35,7 +35,8 @@ impl Draft {
             let table = Table::create(TableId(0), TableKind::Derived, spec.clone()).map_err(|e| Problem::in_file(&self.file, e.message))?;
             planner.register(&table).map_err(|e| Problem::in_file(&self.file, e.message))?;
             let mut known = known.clone();
-            let own = InputTable { table, derived: true, windows: Some(windows.clone()), appended: false, tags: tags.clone(), freshness: None };
+            let own =
+                InputTable { table, derived: true, windows: Some(windows.clone()), appended: false, tags: tags.clone(), freshness: None };
             known.insert(spec.name.clone(), Arc::new(own));
             let (artifact, new_tags) = self.compile(planner, &known).map_err(hint)?;
             if artifact.spec == spec && new_tags == tags {
@@ -87,7 +88,12 @@ fn hint(problem: Problem) -> Problem {
 }
 
 fn undeclared(name: &str) -> KeyError {
-    ("columns", format!("columns: the table reads itself, so all its columns must be declared with their types: '{name}' is missing or has another type"))
+    (
+        "columns",
+        format!(
+            "columns: the table reads itself, so all its columns must be declared with their types: '{name}' is missing or has another type"
+        ),
+    )
 }
 
 /// A column that one of two specs has otherwise than the other.
@@ -117,7 +123,8 @@ pub(super) fn check_reach(name: &str, window: Option<&OutputWindow>, inputs: &[I
     let time = |at: Micros| own.time.as_ref().map_or(at, |t| t.value(at));
     // A year with a leap day and both changes of the clock.
     let (from, until) = (Micros(1_704_067_200_000_000), Micros(1_735_689_600_000_000));
-    let late = window.windows.iter(from, until).take(MAX_CHECKED_WINDOWS).find(|(s, e)| own.reach.reads(&window.windows, *s, *e).end > time(*s));
+    let late =
+        window.windows.iter(from, until).take(MAX_CHECKED_WINDOWS).find(|(s, e)| own.reach.reads(&window.windows, *s, *e).end > time(*s));
     if late.is_some() { beyond() } else { Ok(()) }
 }
 

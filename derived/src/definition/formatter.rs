@@ -130,9 +130,7 @@ pub fn definition(file: &str, text: &str) -> Result<String, Problem> {
     let same = yaml::parse(file, &laid).is_ok_and(|after| without_layout(meaning) == without_layout(after));
     match same {
         true => Ok(laid),
-        false => {
-            Err(Problem::in_file(file, "cannot format the file without changing its meaning: put each key at the start of a line"))
-        }
+        false => Err(Problem::in_file(file, "cannot format the file without changing its meaning: put each key at the start of a line")),
     }
 }
 

@@ -128,11 +128,15 @@ impl RowTest {
             Self::NotNull { column } => is_null(find(column)?).map_err(wrong),
             Self::Unique { .. } => Ok(none()),
             Self::References { found, .. } => {
-                let found = find(found)?.as_boolean_opt().ok_or_else(|| Error::internal(format!("test '{self}': its result column is not boolean")))?;
+                let found = find(found)?
+                    .as_boolean_opt()
+                    .ok_or_else(|| Error::internal(format!("test '{self}': its result column is not boolean")))?;
                 Ok(found.iter().map(|held| Some(held != Some(true))).collect())
             }
             Self::Expect { held, .. } => {
-                let held = find(held)?.as_boolean_opt().ok_or_else(|| Error::internal(format!("test '{self}': its result column is not boolean")))?;
+                let held = find(held)?
+                    .as_boolean_opt()
+                    .ok_or_else(|| Error::internal(format!("test '{self}': its result column is not boolean")))?;
                 Ok(held.iter().map(|held| Some(held == Some(false))).collect())
             }
             Self::AcceptedValues { column, values } => {

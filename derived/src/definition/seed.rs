@@ -174,7 +174,9 @@ impl CsvFile {
             for ((name, ty), cell) in self.columns.iter().zip(types).zip(cells) {
                 match (cell.is_empty(), key.contains(name)) {
                     (true, true) => {
-                        return Err(at(format!("column '{name}' is part of the key and empty: declare another key in the seed's YAML file")));
+                        return Err(at(format!(
+                            "column '{name}' is part of the key and empty: declare another key in the seed's YAML file"
+                        )));
                     }
                     (true, false) => {}
                     (false, _) => {

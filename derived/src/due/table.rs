@@ -158,7 +158,13 @@ impl TableDecider<'_> {
     }
 
     /// Looks at all windows that may be due, one for each row of them that stand alike.
-    fn walk(&self, window: &OutputWindow, sets: &WindowSets, waiting: &[(&str, RangeSet)], mixed: &BTreeMap<String, RangeSet>) -> WindowScan {
+    fn walk(
+        &self,
+        window: &OutputWindow,
+        sets: &WindowSets,
+        waiting: &[(&str, RangeSet)],
+        mixed: &BTreeMap<String, RangeSet>,
+    ) -> WindowScan {
         let mut walked = WindowScan::default();
         for &(from, to) in sets.candidates.ranges() {
             let mut next = window.windows.floor(from);

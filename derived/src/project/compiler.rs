@@ -165,7 +165,8 @@ impl Compiler {
     /// One definition whose inputs are all known: as it was compiled before, if it would be compiled the same.
     fn one(&mut self, draft: Arc<Draft>, graph: &Graph, before: Option<CachedArtifact>) -> CachedArtifact {
         let inputs: Vec<_> = draft.parsed.reads.iter().filter_map(|r| graph.known.get(r).cloned()).collect();
-        let same = |b: &CachedArtifact| Arc::ptr_eq(&b.draft, &draft) && b.inputs.len() == inputs.len() && b.inputs.iter().zip(&inputs).all(alike);
+        let same =
+            |b: &CachedArtifact| Arc::ptr_eq(&b.draft, &draft) && b.inputs.len() == inputs.len() && b.inputs.iter().zip(&inputs).all(alike);
         if let Some(before) = before.as_ref().is_some_and(same).then_some(before).flatten() {
             return before;
         }

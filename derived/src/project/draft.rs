@@ -1,7 +1,7 @@
 //! First compilation stage: a definition's files in, a `Draft` with rendered and parsed SQL out. It needs no input schemas.
 
 use super::files::Project;
-use crate::compile::{Draft, Planner, with_reference_columns, check_text, with_expectation_columns, sql_problem, test_problem};
+use crate::compile::{Draft, Planner, check_text, sql_problem, test_problem, with_expectation_columns, with_reference_columns};
 use crate::definition;
 use crate::definition::problem::Problem;
 use crate::definition::template::{Origin, Renderer};

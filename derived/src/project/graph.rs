@@ -53,8 +53,10 @@ impl Graph {
         match Table::create(TableId(0), TableKind::Raw, spec.clone()) {
             Ok(table) => {
                 let tags = tags_of(&spec.name, &spec.notes);
-                self.known
-                    .insert(spec.name.clone(), Arc::new(InputTable { table, derived: false, windows: None, appended: false, tags, freshness }));
+                self.known.insert(
+                    spec.name.clone(),
+                    Arc::new(InputTable { table, derived: false, windows: None, appended: false, tags, freshness }),
+                );
                 None
             }
             Err(e) => Some(Problem::in_file(file, e.message)),

@@ -113,11 +113,15 @@ impl Term {
             Selector::Name(pattern) => fits(pattern, &item.name),
             Selector::Tag(tag) => item.unread || item.tags.contains(tag),
             Selector::Owner(owner) => item.unread || item.owner.as_ref() == Some(owner),
-            Selector::Path(path) => fits(path, &item.file) || item.file.strip_prefix(path.as_str()).is_some_and(|rest| rest.starts_with('/')),
+            Selector::Path(path) => {
+                fits(path, &item.file) || item.file.strip_prefix(path.as_str()).is_some_and(|rest| rest.starts_with('/'))
+            }
             Selector::Changed => changed.is_some_and(|c| c.contains(&item.name)),
         };
         if self.what == Selector::Changed && changed.is_none() {
-            return Err("selection 'changed': changes are found by comparing with a cluster: use it when you plan a project's folder".into());
+            return Err(
+                "selection 'changed': changes are found by comparing with a cluster: use it when you plan a project's folder".into()
+            );
         }
         let chosen: Vec<_> = items.iter().filter(is).map(|i| i.name.as_str()).collect();
         if chosen.is_empty() && self.what != Selector::Changed {

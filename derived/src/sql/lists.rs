@@ -9,7 +9,8 @@ use datafusion::sql::sqlparser::ast::{
 use std::ops::ControlFlow;
 
 /// Functions that return rows in `FROM` and a list elsewhere.
-const SET_RETURNING_FUNCTIONS: [&str; 6] = ["generate_series", "range", "json_array_elements", "json_array_elements_text", "json_keys", "json_object_keys"];
+const SET_RETURNING_FUNCTIONS: [&str; 6] =
+    ["generate_series", "range", "json_array_elements", "json_array_elements_text", "json_keys", "json_object_keys"];
 /// Of these, what the planner can do in FROM by itself, if the arguments are constant: row by row, however many there are.
 const SERIES: [&str; 2] = ["generate_series", "range"];
 /// The element of a list that nothing names.

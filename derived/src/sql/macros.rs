@@ -137,7 +137,10 @@ fn unit_of(function: &str, unit: &Expr) -> Result<String> {
     };
     let text = text.map(|t| t.to_ascii_lowercase().trim_end_matches('s').to_owned());
     text.filter(|t| UNITS.contains(&t.as_str())).ok_or_else(|| {
-        Error::invalid(format!("{function}: '{unit}' is not a unit of time: write one of {}, as in {function}('day', a, b)", UNITS.join(", ")))
+        Error::invalid(format!(
+            "{function}: '{unit}' is not a unit of time: write one of {}, as in {function}('day', a, b)",
+            UNITS.join(", ")
+        ))
     })
 }
 

@@ -187,7 +187,9 @@ async fn read_document(backup_store: &SharedStore, location: &str) -> Result<Opt
 /// # Errors
 /// `AlreadyExists` if another backup has come to be there, `Unavailable`: it can be repeated.
 pub async fn finish(backup_store: &SharedStore, backup: &Backup) -> Result<()> {
-    let Creation::Exists(there) = create_if_absent(backup_store, &Path::from(DOCUMENT), backup.encode()?.into()).await? else { return Ok(()) };
+    let Creation::Exists(there) = create_if_absent(backup_store, &Path::from(DOCUMENT), backup.encode()?.into()).await? else {
+        return Ok(());
+    };
     // An attempt whose answer was lost, maybe an earlier leader's.
     if Backup::decode(&there)?.backup == backup.backup {
         return Ok(());

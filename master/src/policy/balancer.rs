@@ -1,7 +1,7 @@
 //! Load balancer: proposes tablet moves off draining servers, and from the most loaded server to the least loaded one.
 
 use super::placement::{Candidate, candidates};
-use super::{SoftState, Now, Proposal};
+use super::{Now, Proposal, SoftState};
 use crate::state::{ClusterState, Server, Tablet};
 use common::ids::ServerId;
 use protocol::config::{LogKind, MasterConfig};
@@ -11,7 +11,8 @@ use std::time::Duration;
 
 /// Moves for the tablets of servers that are draining or shutting down.
 pub(super) fn drain_moves(state: &ClusterState, soft_state: &SoftState) -> Vec<Proposal> {
-    let leaving = |id: &ServerId, s: &Server| s.draining || soft_state.report_of(*id, s.incarnation).is_some_and(|seen| seen.report.leaving);
+    let leaving =
+        |id: &ServerId, s: &Server| s.draining || soft_state.report_of(*id, s.incarnation).is_some_and(|seen| seen.report.leaving);
     if !state.servers.iter().any(|(id, s)| s.live && leaving(id, s)) {
         return Vec::new();
     }
@@ -123,7 +124,8 @@ impl Total {
     /// A share of everything, from 0 to 1. Little data and little load count little: then tablets alone are evened out.
     fn weigh(&self, bytes: u64, rows: u64, tablets: usize) -> f64 {
         let share = |part: u64, of: u64| if of == 0 { 0.0 } else { part as f64 / of as f64 };
-        let (bytes_count, rows_count) = (f64::from(u8::from(self.bytes > MIN_TOTAL_BYTES)), f64::from(u8::from(self.rows > MIN_TOTAL_ROWS_PER_SECOND)));
+        let (bytes_count, rows_count) =
+            (f64::from(u8::from(self.bytes > MIN_TOTAL_BYTES)), f64::from(u8::from(self.rows > MIN_TOTAL_ROWS_PER_SECOND)));
         let sum = share(tablets as u64, self.tablets as u64) + bytes_count * share(bytes, self.bytes) + rows_count * share(rows, self.rows);
         sum / (1.0 + bytes_count + rows_count)
     }

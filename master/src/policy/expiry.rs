@@ -1,7 +1,7 @@
 //! TTL expiry: proposes the end of claims and bulk ingests that were not renewed, and of retired definitions past their rollback
 //! period.
 
-use super::{SoftState, Now};
+use super::{Now, SoftState};
 use crate::entry::Change;
 use crate::state::{ClusterState, overdue_retired};
 use protocol::rpc::master::{CLAIM_TTL, INGEST_TTL};

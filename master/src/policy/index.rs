@@ -1,6 +1,6 @@
 //! Secondary indexes over the committed state, for the leader's frequent lookups. An update costs O(changes).
 
-use crate::state::{ClusterState, DerivedState, Tablet, named_environments, differences};
+use crate::state::{ClusterState, DerivedState, Tablet, differences, named_environments};
 use common::ids::{Incarnation, ServerId, TableId, TabletId};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,13 +1,15 @@
 //! Failure detection: turns heartbeats, and their absence, into changes that start and end tablet server incarnations.
 
-use super::{SoftState, Now};
+use super::{Now, SoftState};
 use crate::entry::Change;
 use crate::state::ClusterState;
 
 /// Incarnations that report for the first time.
 pub(super) fn started(state: &ClusterState, soft_state: &SoftState) -> Vec<Change> {
-    let newer =
-        soft_state.reports().map(|seen| &seen.report).filter(|r| state.servers.get(&r.server).is_some_and(|s| s.incarnation < r.incarnation));
+    let newer = soft_state
+        .reports()
+        .map(|seen| &seen.report)
+        .filter(|r| state.servers.get(&r.server).is_some_and(|s| s.incarnation < r.incarnation));
     newer.map(|r| Change::ServerStarted { server: r.server, incarnation: r.incarnation, address: r.address.clone(), log: r.log }).collect()
 }
 

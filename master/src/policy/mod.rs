@@ -31,7 +31,7 @@ mod split_policy;
 mod tests;
 
 pub use index::Index;
-pub use soft_state::{SoftState, LatestReport};
+pub use soft_state::{LatestReport, SoftState};
 
 use crate::entry::Change;
 use crate::state::{ClusterState, outdated_system_tables};

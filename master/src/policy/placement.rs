@@ -2,7 +2,7 @@
 //!
 //! A tablet that its owner failed to open is assigned to the same server again, at a higher epoch.
 
-use super::{SoftState, Now, LatestReport};
+use super::{LatestReport, Now, SoftState};
 use crate::entry::{Assignment, Change};
 use crate::state::{ClusterState, Tablet};
 use crate::timing::{MAX_CLOCK_SKEW, REOPEN_DELAY};

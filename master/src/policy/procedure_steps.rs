@@ -1,7 +1,7 @@
 //! Procedure progress: turns server reports (split keys, closed tablets) and timeouts into the next step of a move, split or
 //! merge.
 
-use super::{SoftState, Now};
+use super::{Now, SoftState};
 use crate::entry::Change;
 use crate::state::{ClusterState, ObsoleteTablet, Step};
 use crate::timing::PROCEDURE_TIMEOUT;

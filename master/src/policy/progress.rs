@@ -1,7 +1,7 @@
 //! Tablet progress: turns server reports into changes that record opened tablets, applied runs and the verification after a
 //! restore.
 
-use super::{SoftState, Now};
+use super::{Now, SoftState};
 use crate::entry::Change;
 use crate::state::{ClusterState, DerivedState, Tablet};
 use crate::timing::ABORTED_RUN_RETENTION;

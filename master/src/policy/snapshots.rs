@@ -1,7 +1,7 @@
 //! Snapshot scheduling and retention: starts scheduled table snapshots, drops expired ones, and fails those that do not flush in
 //! time.
 
-use super::{SoftState, Now};
+use super::{Now, SoftState};
 use crate::entry::Change;
 use crate::state::{ClusterState, TableStep};
 use crate::timing::SNAPSHOT_FLUSH_TIMEOUT;

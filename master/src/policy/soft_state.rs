@@ -5,7 +5,7 @@
 use super::carried_load::{CarriedLoad, TabletLoad};
 use super::{Index, Now};
 use crate::state::{ClusterState, Tablet};
-use crate::timing::{MAX_TICK_GAP, LEASE, LEASE_MARGIN, REBALANCE_INTERVAL};
+use crate::timing::{LEASE, LEASE_MARGIN, MAX_TICK_GAP, REBALANCE_INTERVAL};
 use common::delta_sync::{Changes, Replica};
 use common::ids::{ClaimId, Incarnation, ServerId, TableId, TabletId};
 use protocol::rpc::master::{Report, TabletReport, TabletState};

@@ -1,7 +1,7 @@
 //! Split and merge policy: proposes splits of large or hot tablets, and merges of small, idle neighbours.
 
 use super::placement::candidates;
-use super::{SoftState, Now, Proposal};
+use super::{Now, Proposal, SoftState};
 use crate::entry::WHY_LOAD;
 use crate::state::{ClusterState, Tablet};
 use common::ids::{TableId, TabletId};
@@ -67,8 +67,10 @@ pub(super) fn merges(state: &ClusterState, soft_state: &SoftState, policy: &Mast
         let ((table, _, lower, a), (other, _, upper, b)) = (by_key[at], by_key[at + 1]);
         let spare = spare.entry(table).or_default();
         let small = small_and_cold(soft_state, (lower, a), (upper, b), policy.split_bytes / MERGE_SIZE_DIVISOR);
-        let rest =
-            is_settled(a, now, MIN_MERGE_AGE) && is_settled(b, now, MIN_MERGE_AGE) && !failed_recently(state, lower, now) && !failed_recently(state, upper, now);
+        let rest = is_settled(a, now, MIN_MERGE_AGE)
+            && is_settled(b, now, MIN_MERGE_AGE)
+            && !failed_recently(state, lower, now)
+            && !failed_recently(state, upper, now);
         if table == other && *spare > 0 && rest && small {
             *spare -= 1;
             out.push((Procedure::Merge { tablets: [lower, upper] }, "cold"));

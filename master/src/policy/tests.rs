@@ -1,6 +1,6 @@
 //! Tests of the leader's decisions, driven by synthetic reports and a manual clock.
 
-use super::{SoftState, Now, decide};
+use super::{Now, SoftState, decide};
 use crate::entry::{Change, Entry, Operation};
 use crate::state::{ClusterState, apply};
 use crate::timing::{ABORTED_RUN_RETENTION, LEASE, LEASE_MARGIN, REOPEN_DELAY};

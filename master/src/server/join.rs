@@ -39,8 +39,9 @@ pub(super) async fn number(disk: &Disk, cluster: &Identity, masters: &[String], 
         }
     };
     let given = tokio::time::timeout(NODE_ID_TIMEOUT, asking).await;
-    let node = given
-        .map_err(|_| Error::unavailable(format!("no master assigned a node id within {} s; last error: {last}", NODE_ID_TIMEOUT.as_secs())))??;
+    let node = given.map_err(|_| {
+        Error::unavailable(format!("no master assigned a node id within {} s; last error: {last}", NODE_ID_TIMEOUT.as_secs()))
+    })??;
     identity::save(disk, cluster, node)?;
     Ok(node)
 }

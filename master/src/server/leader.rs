@@ -50,7 +50,11 @@ async fn commit_all(node: &Node, changes: Vec<Change>) -> bool {
                 tracing::info!(server = server.0, incarnation = incarnation.0, address, "tablet server started");
             }
             Change::ServerDead { server, incarnation } => {
-                tracing::warn!(server = server.0, incarnation = incarnation.0, "tablet server lease expired; its incarnation is declared dead");
+                tracing::warn!(
+                    server = server.0,
+                    incarnation = incarnation.0,
+                    "tablet server lease expired; its incarnation is declared dead"
+                );
             }
             Change::Begin { procedure, why } => tracing::info!(procedure = %procedure.0, why, "starting procedure"),
             Change::GiveUp { procedure, error } => tracing::warn!(procedure = procedure.0, error, "procedure timed out"),

@@ -20,7 +20,10 @@ type Failure = RaftError<NodeId, ClientWriteError<NodeId, BasicNode>>;
 /// `FailedPrecondition` for a node of another cluster; `Unavailable`.
 pub(super) async fn number(node: &Node, cluster: String) -> Result<Reply> {
     if cluster != node.cluster {
-        return Err(Error::refused(format!("this master belongs to cluster {}, not {cluster}: correct `masters` or `store`", node.cluster)));
+        return Err(Error::refused(format!(
+            "this master belongs to cluster {}, not {cluster}: correct `masters` or `store`",
+            node.cluster
+        )));
     }
     let (index, _) = node.propose(crate::entry::Operation::Command(common::envelope::AsJson(Command::NewMaster { cluster }))).await?;
     Ok(Reply::NewMaster { node: index })
@@ -123,7 +126,10 @@ async fn caught_up(node: &Node, id: NodeId) -> Result<()> {
     let waited = tokio::time::timeout(CATCH_UP_TIMEOUT, metrics.wait_for(has)).await;
     match waited {
         Ok(Ok(_)) => Ok(()),
-        _ => Err(Error::unavailable(format!("master node {id} has not caught up within {} s: check its address", CATCH_UP_TIMEOUT.as_secs()))),
+        _ => Err(Error::unavailable(format!(
+            "master node {id} has not caught up within {} s: check its address",
+            CATCH_UP_TIMEOUT.as_secs()
+        ))),
     }
 }
 

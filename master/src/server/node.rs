@@ -3,7 +3,7 @@ use super::master_clients::MasterClients;
 use super::read_index::ReadIndex;
 use crate::checkpoint::Checkpointer;
 use crate::entry::{Change, Entry, Operation};
-use crate::policy::{SoftState, Now};
+use crate::policy::{Now, SoftState};
 use crate::raft::{Applied, NodeId, Raft};
 use common::store::SharedStore;
 use common::time::SharedClock;

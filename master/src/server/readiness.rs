@@ -31,7 +31,8 @@ impl Readiness for MasterReadiness {
         if !votes {
             return Err(Error::unavailable("this master is not a voter of the Raft group"));
         }
-        let checked = async { if node.leads_in().is_some() { node.read_index.confirm_leadership().await } else { check_follower(&node).await } };
+        let checked =
+            async { if node.leads_in().is_some() { node.read_index.confirm_leadership().await } else { check_follower(&node).await } };
         let late = |_| Error::unavailable("this master does not reach a quorum, or has not caught up with the leader");
         tokio::time::timeout(CHECK_TIMEOUT, checked).await.map_err(late)?
     }

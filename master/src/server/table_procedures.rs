@@ -5,9 +5,9 @@
 
 use super::node::Node;
 use super::pins::NodePins;
-use crate::backup::{self, Backup, Part, Sstable, ObjectRef};
+use crate::backup::{self, Backup, ObjectRef, Part, Sstable};
 use crate::entry::Change;
-use crate::state::{ClusterState, PlannedTablet, TableProcedure, TableSnapshot, TableStep, TableOperation, object_name};
+use crate::state::{ClusterState, PlannedTablet, TableOperation, TableProcedure, TableSnapshot, TableStep, object_name};
 use common::ids::{Epoch, ProcedureId, TableId, TabletId};
 use common::objects::SstableName;
 use common::store::SharedStore;

@@ -95,9 +95,13 @@ fn owners_have_lived(state: &ClusterState) -> Result<(), String> {
             continue;
         };
         let live = state.servers.get(&server).is_some_and(|s| s.live && s.incarnation == incarnation);
-        if !live || !state.may_take(tablet, server, incarnation) || tablet.logs.last().is_none_or(|l| (l.server, l.incarnation) != (server, incarnation))
+        if !live
+            || !state.may_take(tablet, server, incarnation)
+            || tablet.logs.last().is_none_or(|l| (l.server, l.incarnation) != (server, incarnation))
         {
-            return Err(format!("tablet {id} belongs to server {server}, incarnation {incarnation}, which is over or does not have its logs"));
+            return Err(format!(
+                "tablet {id} belongs to server {server}, incarnation {incarnation}, which is over or does not have its logs"
+            ));
         }
     }
     Ok(())

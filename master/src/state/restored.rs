@@ -9,7 +9,7 @@
 use super::derived::claims;
 use super::tables::table_procedures;
 use super::tablets::{procedures, tablet_gc};
-use super::{ClusterState, WalRef, Step, TableStep};
+use super::{ClusterState, Step, TableStep, WalRef};
 use common::ids::{Epoch, Incarnation, ProcedureId, RunId, ServerId, TableId, TabletId};
 use common::objects::{Referrer, SstableName};
 use common::time::Micros;

@@ -29,8 +29,8 @@ pub(super) fn merged(call: &Expr, schema: &DFSchema, path: &PushdownPath<'_>) ->
     let (ty, lowered, rows) = (arg.get_type(schema)?, path.lower(arg)?, ident(Grouping::ROWS));
     let function = function(func.name()).filter(|function| !params.distinct && function.takes(&ty));
     let measure = function.zip(lowered.try_as_col()).map(|(function, column)| Measure { function, column: column.name.clone() });
-    let is_of_set =
-        DUPLICATE_INSENSITIVE.contains(&func.name()) || (params.distinct && (func.name() == "count" || (func.name() == "sum" && ty == DataType::Int64)));
+    let is_of_set = DUPLICATE_INSENSITIVE.contains(&func.name())
+        || (params.distinct && (func.name() == "count" || (func.name() == "sum" && ty == DataType::Int64)));
     params.args = vec![match (&measure, function) {
         (Some(measure), _) => ident(measure.to_string()),
         (None, Some(Function::Count)) if arg.as_literal().is_some_and(|value| !value.is_null()) => rows,

@@ -43,7 +43,10 @@ pub(super) async fn group_at_tablets(plan: LogicalPlan) -> Result<LogicalPlan> {
 }
 
 fn inputs(aggregate: &Aggregate) -> Vec<(PushdownPath<'_>, TabletTable)> {
-    PushdownPath::all(&aggregate.input).into_iter().filter_map(|path| TabletTable::behind(&path.scan.source).map(|table| (path, table))).collect()
+    PushdownPath::all(&aggregate.input)
+        .into_iter()
+        .filter_map(|path| TabletTable::behind(&path.scan.source).map(|table| (path, table)))
+        .collect()
 }
 
 /// The tables below aggregates that have more than one input to choose from.

@@ -9,7 +9,7 @@ use super::mask::mask_column;
 use super::merge_free::{Window, needs_mvcc};
 use super::page::{Column, Form, Rows, page_rows, with_value};
 use super::projection::Projection;
-use super::required_columns::{Binding, RequiredColumns, Output};
+use super::required_columns::{Binding, Output, RequiredColumns};
 use super::value::wrong;
 use crate::read::FragmentedTombstones;
 use crate::sstable::{Bounds, ColumnPage, ColumnarBlock, OverflowCell, OverflowColumn, WidePage};
@@ -77,7 +77,8 @@ impl BlockState {
         wide: &impl ReadWide,
     ) -> Result<Self> {
         let covered = is_covered(&block, bounds, covers);
-        let needs_mvcc = if covered { Some(BooleanBuffer::new_set(block.rows())) } else { needs_mvcc(&block, &binding, &shape.window, bounds)? };
+        let needs_mvcc =
+            if covered { Some(BooleanBuffer::new_set(block.rows())) } else { needs_mvcc(&block, &binding, &shape.window, bounds)? };
         let columns = shape.needs.columns.iter().map(|_| OnceLock::new()).collect();
         let mut out = Self { shape, block, binding, needs_mvcc, passing: None, columns };
         (out.passing, out.needs_mvcc) = out.evaluate_filter(wide).await?;

@@ -53,7 +53,7 @@ mod value;
 pub use builder::BatchBuilder;
 pub use common::predicate::{Comparison, Predicate, Test};
 pub(crate) use groups::scan_groups;
-pub(crate) use plan::{ScanTable, Plan};
+pub(crate) use plan::{Plan, ScanTable};
 pub use position::ScanPosition;
 pub use projection::Projection;
 pub(crate) use projection_cache::ProjectionCache;

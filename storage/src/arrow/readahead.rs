@@ -2,8 +2,8 @@
 
 use super::block::Shape;
 use super::page::Column;
-use super::required_columns::{Binding, RequiredColumns, Output};
-use crate::sstable::{ScanStart, Partitions, Prefetch, Reader, CacheAdmission};
+use super::required_columns::{Binding, Output, RequiredColumns};
+use crate::sstable::{CacheAdmission, Partitions, Prefetch, Reader, ScanStart};
 use crate::store_requests::Requests;
 use common::{Error, Result};
 use std::ops::Deref;
@@ -29,7 +29,13 @@ where
 
 /// What reads blocks ahead of a scan: with the columns that its conditions need or, if it has none, those that it shows; and with
 /// `keys`, if it needs them in full.
-pub(super) fn read_ahead<R>(reader: R, shape: &Arc<Shape>, binding: &Arc<Binding>, (keys, fill): (bool, bool), room: CacheAdmission) -> Prefetch
+pub(super) fn read_ahead<R>(
+    reader: R,
+    shape: &Arc<Shape>,
+    binding: &Arc<Binding>,
+    (keys, fill): (bool, bool),
+    room: CacheAdmission,
+) -> Prefetch
 where
     R: Deref<Target = Reader> + Clone + Send + Sync + 'static,
 {

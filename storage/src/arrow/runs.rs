@@ -10,7 +10,7 @@ use super::required_columns::Binding;
 use crate::metrics::Metrics;
 use crate::raw::RawRow;
 use crate::read::{FragmentedTombstones, Source, Sources, sources_of};
-use crate::sstable::{ColumnPage, ColumnarBlock, Reader, CacheAdmission, WidePage};
+use crate::sstable::{CacheAdmission, ColumnPage, ColumnarBlock, Reader, WidePage};
 use common::Result;
 use common::ids::Seq;
 use common::schema::Table;

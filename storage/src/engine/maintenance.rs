@@ -98,7 +98,8 @@ fn furthest_behind(needs: impl Iterator<Item = u64>, keep_from: impl Fn(usize) -
     let mut behind: Vec<_> = needs.zip(0..).filter(|(from, _)| *from < keep).collect();
     behind.sort_unstable();
     let Some(&(oldest, _)) = behind.first() else { return Vec::new() };
-    let at_once = WAL_RELEASE_CONCURRENCY.iter().take_while(|(quarters, _)| oldest < keep_from(*quarters)).last().map_or(0, |(_, tablets)| *tablets);
+    let at_once =
+        WAL_RELEASE_CONCURRENCY.iter().take_while(|(quarters, _)| oldest < keep_from(*quarters)).last().map_or(0, |(_, tablets)| *tablets);
     behind.into_iter().take(at_once).map(|(_, at)| at).collect()
 }
 

@@ -8,7 +8,7 @@ mod maintenance;
 mod sstable_gc;
 mod wal_recovery;
 
-use crate::compaction::{RateLimiter, Pool};
+use crate::compaction::{Pool, RateLimiter};
 use crate::format::LogName;
 use crate::metrics::Metrics;
 use crate::procedures::Procedures;

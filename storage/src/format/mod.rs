@@ -16,9 +16,9 @@ mod slice;
 
 pub use common::objects::SstableName;
 pub use manifest::{LogName, LogPart, MANIFEST_FORMAT, MANIFEST_MAGIC, Manifest, NO_SEGMENT, SstableRef, StagedRef};
-pub use record::{LogBody, LogRecord, Outcome, RECORD_FORMAT, RECORD_MAGIC, DedupEntry};
+pub use record::{DedupEntry, LogBody, LogRecord, Outcome, RECORD_FORMAT, RECORD_MAGIC};
 pub use row::{CellKind, Delete, StoredCell, StoredRow};
 pub(crate) use row::{combine, integer, integer_bytes, joined};
-pub use rows::{CellRef, RowsBuilder, RowLocation, RowRef, Rows};
+pub use rows::{CellRef, RowLocation, RowRef, Rows, RowsBuilder};
 pub(crate) use rows::{Columns, RowBuffer, Shapes};
 pub use slice::{Slice, SliceKey};

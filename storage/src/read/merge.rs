@@ -6,7 +6,7 @@ use crate::event_time::EventTimes;
 use crate::memtable::{Memtable, MemtableCursor};
 use crate::range_delete::RangeDelete;
 use crate::raw::{RawRow, Scan, normalize};
-use crate::sstable::{ScanStart, BlockCursor, ColumnPage, ColumnStats, ColumnarBlock, Partitions, Prefetch, Reader, Section, Skip, Window};
+use crate::sstable::{BlockCursor, ColumnPage, ColumnStats, ColumnarBlock, Partitions, Prefetch, Reader, ScanStart, Section, Skip, Window};
 use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;

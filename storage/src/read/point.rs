@@ -4,7 +4,7 @@ use super::merge::overlaps;
 use super::mvcc::{Deletes, View};
 use crate::memtable::{Memtable, Newest, Versions};
 use crate::raw::{RawCell, RawRow, Scan};
-use crate::sstable::{MergeFreeRead, Found, KeyHash, RowLookup, Reader};
+use crate::sstable::{Found, KeyHash, MergeFreeRead, Reader, RowLookup};
 use bytes::Bytes;
 use common::Result;
 use common::ids::{FamilyId, Seq};

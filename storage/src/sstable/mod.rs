@@ -52,7 +52,7 @@ pub(crate) use block::columnar::{ColumnarBlock, WidePage};
 pub(crate) use block::overflow::{Overflow, OverflowCell, OverflowColumn};
 pub(crate) use cache::BlockCache;
 pub(crate) use cache_admission::CacheAdmission;
-pub(crate) use cursor::{ScanStart, BlockCursor, Partitions, Prefetch, Skip, Window};
+pub(crate) use cursor::{BlockCursor, Partitions, Prefetch, ScanStart, Skip, Window};
 pub(crate) use disk_cache::DiskCache;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use encode::fuzz as fuzz_encoding;
@@ -67,7 +67,7 @@ pub(crate) use layout::Layout;
 pub(crate) use meta::Meta;
 pub(crate) use properties::Dictionary;
 pub use properties::{ColumnStats, Properties};
-pub(crate) use reader::{MergeFreeRead, Found, RowLookup, Reader, ReaderContext};
+pub(crate) use reader::{Found, MergeFreeRead, Reader, ReaderContext, RowLookup};
 pub use rename::RenamedEnd;
 pub use verify::Sstable;
 pub(crate) use warm::{Fresh, Warm};

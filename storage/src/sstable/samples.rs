@@ -2,7 +2,7 @@
 
 use super::Section;
 use super::index::IndexEntry;
-use super::reader::{PinnedReads, Need, Reader};
+use super::reader::{Need, PinnedReads, Reader};
 use bytes::Bytes;
 use common::Result;
 

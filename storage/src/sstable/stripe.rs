@@ -3,7 +3,7 @@
 use super::block::column::{CellValues, ColumnCells, Exceptions};
 use super::block::overflow::OverflowColumn;
 use super::layout::{Kind, Layout};
-use super::names::{Names, ColumnIndexes};
+use super::names::{ColumnIndexes, Names};
 use crate::format::{CellKind, RowRef};
 use crate::raw::{RawCell, RawRow};
 use bytes::Bytes;

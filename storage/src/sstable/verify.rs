@@ -6,7 +6,7 @@ use super::block::Block;
 use super::footer::{FOOTER_BYTES, Footer, SectionHandle};
 use super::index::{Bounds, IndexEntry, PARTITION_ENTRIES, PartitionEntry};
 use super::properties::{ColumnStats, META_FORMAT, PROPERTIES_MAGIC, Properties};
-use super::reader::{PinnedReads, Need};
+use super::reader::{Need, PinnedReads};
 use super::verify_stats::ObservedStats;
 use super::{BlockCache, BlockCursor, Meta, Reader, ReaderContext, Section};
 use crate::format::{SstableName, names};

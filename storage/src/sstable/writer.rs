@@ -9,7 +9,7 @@ use super::block::WideRun;
 use super::filter::FilterBuilder;
 use super::index::{BlockKind, Bounds, IndexEntry};
 use super::layout::Layout;
-use super::names::{Names, ColumnIndexes};
+use super::names::{ColumnIndexes, Names};
 use super::page::PageHead;
 use super::properties::Properties;
 use super::section::{FullBlock, SectionWriter};

@@ -379,8 +379,8 @@ impl Tablet {
     /// Reads its SSTables from the store, past all caches, and verifies all of each: one item for each, `Corrupt` or `NotFound` for one
     /// that is damaged or lost. Each is held in memory whole.
     #[must_use]
-    pub fn survey(&self) -> BoxStream<'static, Result<()>> {
-        self.inner.survey()
+    pub fn verify_sstables(&self) -> BoxStream<'static, Result<()>> {
+        self.inner.verify_sstables()
     }
 
     /// Its size.

@@ -2,7 +2,7 @@
 //! version number, a reader for both, and a further golden file.
 
 use crate::format::{
-    CellKind, LogBody, LogName, LogPart, LogRecord, Manifest, Outcome, DedupEntry, Rows, Slice, SliceKey, SstableName, SstableRef,
+    CellKind, DedupEntry, LogBody, LogName, LogPart, LogRecord, Manifest, Outcome, Rows, Slice, SliceKey, SstableName, SstableRef,
     StagedRef, StoredRow,
 };
 use crate::raw::{RawCell, RawDelete, RawRow};

@@ -5,7 +5,7 @@ use super::group::{GroupHeader, HEADER_BYTES, segment_end, segment_header};
 use super::index::Index;
 use super::live::LiveSegments;
 use super::segments::{create_folder, sync_folder};
-use super::{Durable, MIN_SEGMENT_RETENTION, Log, LogReader};
+use super::{Durable, Log, LogReader, MIN_SEGMENT_RETENTION};
 use crate::format::{LogName, names};
 use crate::metrics::Metrics;
 use common::store::{DurableLocal, SharedStore};

@@ -96,7 +96,11 @@ impl Mailbox {
     /// is missing is sent again.
     fn follow(&mut self, mut assignments: Assignments) {
         if !self.list.fits(&assignments.desired) || !self.tables.fits(&assignments.tables) {
-            tracing::debug!(version = assignments.desired.version, has = self.order_version(), "missed an assignment update; requesting it again");
+            tracing::debug!(
+                version = assignments.desired.version,
+                has = self.order_version(),
+                "missed an assignment update; requesting it again"
+            );
             return;
         }
         let first = self.list.version().is_none();
@@ -107,8 +111,10 @@ impl Mailbox {
             }
         }
         let (mut tablets, mut tables) = (BTreeSet::new(), BTreeSet::new());
-        let seen = self.tables.take_with_observer(assignments.tables, |was, is| tables.extend(was.or(is).filter(|_| was != is).map(|t| t.id)));
-        let seen = seen.and_then(|()| self.list.take_with_observer(assignments.desired, |was, is| tablets.extend(was.or(is).map(|d| d.tablet))));
+        let seen =
+            self.tables.take_with_observer(assignments.tables, |was, is| tables.extend(was.or(is).filter(|_| was != is).map(|t| t.id)));
+        let seen =
+            seen.and_then(|()| self.list.take_with_observer(assignments.desired, |was, is| tablets.extend(was.or(is).map(|d| d.tablet))));
         if seen.is_err() {
             return;
         }

@@ -50,8 +50,9 @@ pub async fn register(net: &SharedNet, masters: &[String]) -> Result<ServerId> {
         }
     };
     let given = tokio::time::timeout(REGISTER_TIMEOUT, attempts).await;
-    given
-        .map_err(|_| Error::unavailable(format!("no master gave this tablet server an id within {} s; last: {last}", REGISTER_TIMEOUT.as_secs())))?
+    given.map_err(|_| {
+        Error::unavailable(format!("no master gave this tablet server an id within {} s; last: {last}", REGISTER_TIMEOUT.as_secs()))
+    })?
 }
 
 /// Whichever master answers, over one connection as long as it does: each tablet that opens has something to ask.

@@ -80,7 +80,11 @@ pub(super) async fn version(host: &Host, tablet: &Tablet, at: Option<ReadAt>) ->
     if wanted <= tablet.visible() {
         return Ok(wanted);
     }
-    Err(Error::unavailable(format!("tablet {} is at version {}, below the requested version {wanted}: read again", tablet.id(), tablet.visible())))
+    Err(Error::unavailable(format!(
+        "tablet {} is at version {}, below the requested version {wanted}: read again",
+        tablet.id(),
+        tablet.visible()
+    )))
 }
 
 /// The request's spec within the tablet's range.

@@ -84,7 +84,7 @@ pub async fn changes(host: &Arc<Host>, pool: &ScanPool, request: ChangesRequest)
 
 /// Verifies the stored objects of a tablet: one message for each, so that the asker sees that it goes on.
 pub fn survey(host: &Host, pool: &ScanPool, request: StatusRequest) -> Result<BoxStream<'static, Result<Done, Status>>> {
-    let (mut objects, (results, out)) = (host.tablet(request.target)?.survey(), mpsc::channel(MAX_BUFFERED_MESSAGES));
+    let (mut objects, (results, out)) = (host.tablet(request.target)?.verify_sstables(), mpsc::channel(MAX_BUFFERED_MESSAGES));
     pool.spawn(async move {
         while let Some(result) = objects.next().await {
             if results.send(result.map(|()| Done::default()).map_err(Into::into)).await.is_err() {

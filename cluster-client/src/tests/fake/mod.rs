@@ -8,6 +8,7 @@
 pub mod scans;
 
 use cluster_client::Cluster;
+use common::Error;
 use common::delta_sync::{Keyed, Part};
 use common::edit::RowEdit;
 use common::ids::{Epoch, ServerId, TableId, TabletId};
@@ -16,7 +17,6 @@ use common::row::{Cell, Mutation, ReadSpec, Row, RowMutation};
 use common::schema::{Table, TableKind, TableSpec};
 use common::time::{Micros, SystemClock};
 use common::version::cut;
-use common::Error;
 use futures::stream::{self, BoxStream, StreamExt};
 use parking_lot::Mutex;
 use protocol::catalog::{Catalog, CatalogChanges, Server, Tablet};

@@ -157,7 +157,9 @@ impl Facts {
         if traced.is_empty() {
             return Vec::new();
         }
-        let inward = |known: &ScanBound, moves: &[TimeTransform]| moves.iter().fold(known.clone(), |known, m| known.clone().then(m.inward(known.side)));
+        let inward = |known: &ScanBound, moves: &[TimeTransform]| {
+            moves.iter().fold(known.clone(), |known, m| known.clone().then(m.inward(known.side)))
+        };
         let said = undone(as_expr, of).into_iter();
         said.flat_map(|(expr, moves)| {
             traced.iter().map(|known| Fact { expr: expr.clone(), known: inward(known, &moves) }).collect::<Vec<_>>()

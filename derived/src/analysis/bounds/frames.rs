@@ -1,7 +1,7 @@
 //! Window frame analysis: the time range of its partition that a SQL window function reads, relative to the current row.
 
 use super::expr::Interval;
-use super::facts::{Facts, Distance, strip_alias};
+use super::facts::{Distance, Facts, strip_alias};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::expr::WindowFunction;
 use datafusion::logical_expr::logical_plan::Window;

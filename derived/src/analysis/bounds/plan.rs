@@ -3,7 +3,7 @@
 //! The input is the analyzed plan. Its types are resolved, and the optimizer has not moved anything.
 
 use super::conditions::{belongs, conjuncts, limits, relations};
-use super::facts::{Facts, ScanId, Distance, column_at, strip_alias};
+use super::facts::{Distance, Facts, ScanId, column_at, strip_alias};
 use super::frames::framed;
 use super::reach::{Bound, Span};
 use super::side::Side;

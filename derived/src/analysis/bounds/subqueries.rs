@@ -1,7 +1,7 @@
 //! Subquery analysis: derives time bounds for the outer query's rows from scalar, `EXISTS`, `IN` and set comparison subqueries.
 
 use super::conditions::{belongs, relations};
-use super::facts::{Facts, Distance, column_at};
+use super::facts::{Distance, Facts, column_at};
 use super::plan::BoundsVisitor;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};

@@ -108,7 +108,9 @@ fn check_names(state: &ClusterState, put: &[PutDefinition], remove: &[String]) -
         let name = &one.spec.name;
         names::check_dataset(name)?;
         if !environment::of(name).is_empty() {
-            return Err(Error::invalid(format!("definition '{name}': '__' in a dataset name is reserved for environments; use a single '_'")));
+            return Err(Error::invalid(format!(
+                "definition '{name}': '__' in a dataset name is reserved for environments; use a single '_'"
+            )));
         }
         if state.table_named(full).is_some_and(|t| t.kind != TableKind::Derived) {
             return Err(Error::already_exists(format!("table '{full}' exists already and is not made by a definition")));
@@ -132,8 +134,9 @@ pub(crate) fn check_graph(state: &ClusterState, put: &[PutDefinition], remove: &
     let others = state.tables.values().filter(|t| t.kind != TableKind::Derived && !remove.contains(&t.name));
     let others: BTreeSet<_> = others.map(|t| t.name.as_str()).collect();
     let exists = |own: &str| read.contains_key(own) || others.contains(own);
-    let resolved: BTreeMap<String, Vec<String>> =
-        (read.iter()).map(|(name, inputs)| (name.clone(), inputs.iter().map(|input| resolve_input(name, input, exists)).collect())).collect();
+    let resolved: BTreeMap<String, Vec<String>> = (read.iter())
+        .map(|(name, inputs)| (name.clone(), inputs.iter().map(|input| resolve_input(name, input, exists)).collect()))
+        .collect();
     let graph: Graph<'_> = resolved.iter().map(|(name, inputs)| (name.as_str(), inputs.iter().map(String::as_str).collect())).collect();
     for (name, inputs) in &graph {
         let Some(missing) = inputs.iter().find(|i| !others.contains(**i) && !graph.contains_key(**i)) else { continue };
@@ -228,8 +231,9 @@ pub(crate) fn follow_inputs(state: &mut ClusterState, at: Micros) {
     let mut lost = Vec::new();
     for (name, definition) in &state.definitions {
         let Some(derived) = state.derived.get_mut(&definition.table) else { continue };
-        let wanted: Vec<_> =
-            (definition.inputs.iter()).filter_map(|input| ids.get(&resolve_input(name, input, |own| ids.contains_key(own))).copied()).collect();
+        let wanted: Vec<_> = (definition.inputs.iter())
+            .filter_map(|input| ids.get(&resolve_input(name, input, |own| ids.contains_key(own))).copied())
+            .collect();
         let (kept, gone): (Vec<_>, Vec<_>) = std::mem::take(&mut derived.inputs).into_iter().partition(|f| wanted.contains(&f.input));
         derived.inputs = kept;
         for followed in gone {
@@ -264,7 +268,9 @@ pub(crate) fn check_base(state: &ClusterState, base: Option<u64>) -> Result<()> 
 
 /// The names of definitions that others take over, table and all, each with the new one: in an order in which that is free.
 fn renamed(state: &ClusterState, put: &[PutDefinition]) -> Vec<(String, String)> {
-    let names = |p: &PutDefinition| Some((environment::name_in(&p.environment, p.renamed_from.as_ref()?), environment::name_in(&p.environment, &p.spec.name)));
+    let names = |p: &PutDefinition| {
+        Some((environment::name_in(&p.environment, p.renamed_from.as_ref()?), environment::name_in(&p.environment, &p.spec.name)))
+    };
     let (mut left, mut moves) = (put.iter().filter_map(names).collect::<Vec<_>>(), Vec::<(String, String)>::new());
     loop {
         let serves = |name: &String| state.definitions.contains_key(name) && !moves.iter().any(|(old, _)| old == name);

@@ -81,7 +81,9 @@ fn replace_production(state: &mut ClusterState, name: &str, mut definition: Defi
     definition.paused |= state.definitions.get(name).is_some_and(|old| old.paused);
     retirement::retire(state, name, kept, at);
     if state.table_named(name).is_some() {
-        return Err(Error::already_exists(format!("table '{name}' exists and is not made by a definition, so a definition cannot replace it")));
+        return Err(Error::already_exists(format!(
+            "table '{name}' exists and is not made by a definition, so a definition cannot replace it"
+        )));
     }
     ddl::rename(state, definition.table, name);
     if protected {

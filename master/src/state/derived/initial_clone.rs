@@ -5,7 +5,7 @@
 
 use crate::state::model::table_procedure::{AddedColumns, CloneOrigin};
 use crate::state::tables::{ddl, snapshots, table_procedures};
-use crate::state::{ClusterState, Definition, DerivedState, TableStep, TableOperation};
+use crate::state::{ClusterState, Definition, DerivedState, TableOperation, TableStep};
 use common::Result;
 use common::ids::{Seq, TableId};
 use common::schema::{Table, TableSpec};

@@ -31,8 +31,9 @@ impl ByTable {
             change(&mut self.tablets, *id, &table(tablets.get(id)), &table(now));
         }
         for (id, now) in differences(&derived, &state.derived) {
-            let inputs =
-                |derived: Option<&DerivedState>| -> BTreeSet<TableId> { derived.into_iter().flat_map(|d| &d.inputs).map(|f| f.input).collect() };
+            let inputs = |derived: Option<&DerivedState>| -> BTreeSet<TableId> {
+                derived.into_iter().flat_map(|d| &d.inputs).map(|f| f.input).collect()
+            };
             change(&mut self.followers, *id, &inputs(derived.get(id)), &inputs(now));
         }
     }

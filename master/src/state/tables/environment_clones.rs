@@ -11,7 +11,7 @@
 
 use crate::state::model::table_procedure::CloneOrigin;
 use crate::state::tablets::{procedures, tablet_gc};
-use crate::state::{ClusterState, DerivedState, PlannedTablet, TableProcedure, TableOperation, Tablet};
+use crate::state::{ClusterState, DerivedState, PlannedTablet, TableOperation, TableProcedure, Tablet};
 use common::ids::{Seq, TableId};
 use common::time::Micros;
 use common::version::{RangeSet, VersionMap};

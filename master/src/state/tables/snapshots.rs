@@ -187,7 +187,9 @@ pub(crate) fn schedule(state: &mut ClusterState, table: &str, schedule: Option<S
     let table = snapshotted(state, table)?.id;
     if let Some(Schedule { every, keep }) = schedule {
         if every < MIN_INTERVAL_SECS || !(1..=MAX_KEPT_SNAPSHOTS).contains(&keep) {
-            return Err(Error::invalid(format!("snapshots every {every} s, {keep} kept: use 1 s or more, and keep 1 to {MAX_KEPT_SNAPSHOTS}")));
+            return Err(Error::invalid(format!(
+                "snapshots every {every} s, {keep} kept: use 1 s or more, and keep 1 to {MAX_KEPT_SNAPSHOTS}"
+            )));
         }
         state.schedules.insert(table, schedule.unwrap_or(Schedule { every, keep }));
     } else {

@@ -13,7 +13,7 @@ use super::environment_clones;
 use super::snapshots::{self, WHY_SCHEDULE};
 use crate::state::model::names::check_dataset;
 use crate::state::tablets::tablet_gc;
-use crate::state::{ClusterState, PlannedTablet, TableProcedure, TableStep, TableOperation, Tablet};
+use crate::state::{ClusterState, PlannedTablet, TableOperation, TableProcedure, TableStep, Tablet};
 use common::ids::{ProcedureId, TableId};
 use common::schema::{Table, TableKind, TableSpec};
 use common::time::Micros;
@@ -42,7 +42,9 @@ pub(crate) fn check_free(state: &ClusterState, name: &str) -> Result<()> {
     let mut makers = state.copies.iter().filter(|(_, p)| makes(p));
     match makers.next() {
         None => Ok(()),
-        Some((id, _)) => Err(Error::already_exists(format!("procedure {id} is making table '{name}': wait for it to finish, or cancel it"))),
+        Some((id, _)) => {
+            Err(Error::already_exists(format!("procedure {id} is making table '{name}': wait for it to finish, or cancel it")))
+        }
     }
 }
 

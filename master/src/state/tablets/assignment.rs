@@ -1,7 +1,7 @@
 //! Tablet assignment: creates tablets, gives each an owner at the next epoch, and records that the owner has opened it.
 
 use crate::entry::Assignment;
-use crate::state::{ClusterState, WalRef, Tablet};
+use crate::state::{ClusterState, Tablet, WalRef};
 use common::ids::{Epoch, ServerId, TableId, TabletId};
 use common::key::KeyRange;
 use common::time::Micros;

@@ -3,7 +3,7 @@
 //! A server may take over a tablet only if it can read all of the tablet's unflushed writes. A WAL in the object store must be
 //! fenced first. A WAL on disk is readable only by its own server.
 
-use crate::state::{ClusterState, Fence, WalRef, Tablet};
+use crate::state::{ClusterState, Fence, Tablet, WalRef};
 use common::ids::{Incarnation, ServerId};
 use protocol::config::LogKind;
 

@@ -82,8 +82,14 @@ impl TabletProcedure {
 /// `NotFound` for a tablet or server that does not exist, `FailedPrecondition` if they cannot take part now,
 /// `InvalidArgument` if the procedure makes no sense.
 pub(crate) fn begin(state: &mut ClusterState, procedure: &Procedure, why: &str, at: Micros) -> Result<ProcedureId> {
-    let mut under_way =
-        TabletProcedure { procedure: procedure.clone(), why: why.to_owned(), step: Step::Closing, begun_at: at, home: None, makes: Vec::new() };
+    let mut under_way = TabletProcedure {
+        procedure: procedure.clone(),
+        why: why.to_owned(),
+        step: Step::Closing,
+        begun_at: at,
+        home: None,
+        makes: Vec::new(),
+    };
     for id in under_way.tablets() {
         free(state, id)?;
     }
@@ -157,7 +163,9 @@ fn check_cut(state: &ClusterState, tablet: TabletId, key: &[u8]) -> Result<()> {
 fn check_neighbours(state: &ClusterState, [lower, upper]: [TabletId; 2]) -> Result<()> {
     let (Some(a), Some(b)) = (state.tablets.get(&lower), state.tablets.get(&upper)) else { return Err(gone(lower)) };
     if a.table != b.table || a.range.end.as_ref() != Some(&b.range.start) {
-        return Err(Error::invalid(format!("tablet {upper} does not begin where tablet {lower} ends: specify adjacent tablets, the lower one first")));
+        return Err(Error::invalid(format!(
+            "tablet {upper} does not begin where tablet {lower} ends: specify adjacent tablets, the lower one first"
+        )));
     }
     Ok(())
 }
@@ -262,7 +270,9 @@ pub(crate) fn failed(state: &mut ClusterState, id: ProcedureId, error: &str, at:
 pub(crate) fn cancel(state: &mut ClusterState, id: ProcedureId, why: &str, at: Micros) -> Result<()> {
     match state.procedures.get(&id).map(|p| p.step) {
         None => Err(Error::not_found(format!("procedure {id} is not under way"))),
-        Some(Step::Deriving) => Err(Error::refused(format!("cannot cancel procedure {id}: its tablets are already closed; wait for it to finish"))),
+        Some(Step::Deriving) => {
+            Err(Error::refused(format!("cannot cancel procedure {id}: its tablets are already closed; wait for it to finish")))
+        }
         Some(Step::Choosing | Step::Closing) => {
             end(state, id, Some(why.to_owned()), at);
             Ok(())

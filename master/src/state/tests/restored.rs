@@ -1,4 +1,4 @@
-use super::super::{RESTORE_GAP, StoreInventory, ManifestSummary, TableStep, restore};
+use super::super::{ManifestSummary, RESTORE_GAP, StoreInventory, TableStep, restore};
 use super::*;
 use bytes::Bytes;
 use common::ids::{Epoch, ProcedureId};

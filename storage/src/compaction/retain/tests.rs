@@ -190,7 +190,11 @@ fn parts_of_an_aggregate_become_one_where_no_reader_can_tell() {
     let three = vec![sum(0), sum(0), sum(0)];
     assert_eq!(kept(&three, SnapshotList::new(vec![], Seq(3))), [(3, CellKind::Value, 2 + 4 + 8)]);
     assert_eq!(kept(&three, SnapshotList::new(vec![Seq(1)], Seq(3))), [(3, CellKind::Sum, 4 + 8), (1, CellKind::Value, 2)]);
-    assert_eq!(kept(&three, SnapshotList::new(vec![], Seq(2))), [(3, CellKind::Sum, 8), (2, CellKind::Value, 2 + 4)], "above the floor all stay");
+    assert_eq!(
+        kept(&three, SnapshotList::new(vec![], Seq(2))),
+        [(3, CellKind::Sum, 8), (2, CellKind::Value, 2 + 4)],
+        "above the floor all stay"
+    );
     let over_value = vec![(Change::Set(family(0), 0, Micros(1)), 0), sum(0), sum(0)];
     assert_eq!(kept(&over_value, SnapshotList::new(vec![], Seq(3))), [(3, CellKind::Value, 2 + 4 + 8)]);
     let other_below = vec![sum(1), sum(0), sum(0)];

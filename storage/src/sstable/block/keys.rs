@@ -1,6 +1,6 @@
 //! The keys of a columnar block, which are put together only for who needs them in full.
 
-use super::super::encode::{FrontCoded, ColumnarKeys, decode_keys, encode_keys, front_coded_bytes};
+use super::super::encode::{ColumnarKeys, FrontCoded, decode_keys, encode_keys, front_coded_bytes};
 use crate::codec::{self, Input};
 use arrow_buffer::OffsetBuffer;
 use bytes::Bytes;

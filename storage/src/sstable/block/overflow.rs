@@ -146,7 +146,10 @@ fn read_rows(input: &mut Input<'_>, of_block: usize) -> Result<(Vec<u32>, Vec<u3
     let (mut row, mut cells) = (0u64, 0u64);
     for _ in 0..count {
         let (step, of_row) = (input.u64()?, input.u64()?);
-        row = row.checked_add(step).filter(|row| step > 0 && *row <= of_block as u64).ok_or(Damaged("a row number is past the end of its block"))?;
+        row = row
+            .checked_add(step)
+            .filter(|row| step > 0 && *row <= of_block as u64)
+            .ok_or(Damaged("a row number is past the end of its block"))?;
         // Each cell takes four bytes at least.
         cells = cells.checked_add(of_row).filter(|c| *c <= input.left() as u64).ok_or(Damaged("more cells than bytes"))?;
         rows.push(row as u32 - 1);

@@ -30,7 +30,7 @@ mod tests;
 mod words;
 
 pub(super) use booleans::{decode_bools, encode_bools};
-pub(super) use columnar_keys::{MAX_PARTS, ColumnarKeys};
+pub(super) use columnar_keys::{ColumnarKeys, MAX_PARTS};
 pub(crate) use integers::all_below;
 pub(super) use integers::{decode_ints, encode_ints};
 pub(crate) use key_column::KeyColumn;

@@ -33,5 +33,9 @@ pub(in crate::sstable) fn spread_offsets(offsets: &[i32], present: &NullBuffer) 
 }
 
 fn check(values: usize, present: &NullBuffer) -> Result<()> {
-    if values == present.len() - present.null_count() { Ok(()) } else { Err(Damaged("the number of values differs from the number of present rows")) }
+    if values == present.len() - present.null_count() {
+        Ok(())
+    } else {
+        Err(Damaged("the number of values differs from the number of present rows"))
+    }
 }

@@ -1,6 +1,6 @@
 //! Building the partitions while rows are written.
 
-use super::{FilterIndex, FilterPartition, PartitionHandle, KeyHash};
+use super::{FilterIndex, FilterPartition, KeyHash, PartitionHandle};
 use bytes::Bytes;
 use common::{Error, Result};
 

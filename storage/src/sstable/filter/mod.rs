@@ -12,7 +12,7 @@ mod index;
 mod partition;
 
 pub(super) use builder::FilterBuilder;
-pub(super) use index::{IndexProbe, FILTER_INDEX_MAGIC, FilterIndex, PartitionHandle};
+pub(super) use index::{FILTER_INDEX_MAGIC, FilterIndex, IndexProbe, PartitionHandle};
 pub(super) use partition::FilterPartition;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;

@@ -66,7 +66,10 @@ impl FilterPartition {
         let bytes: Vec<u8> = envelope::decode(MAGIC, FORMAT, bytes)?;
         let (lines, rest) = bytes.as_chunks::<LINE_BYTES>();
         if lines.is_empty() || !rest.is_empty() || u32::try_from(lines.len()).is_err() {
-            return Err(Error::corrupt(format!("a filter of {} bytes, which is not a valid number of {LINE_BYTES}-byte lines", bytes.len())));
+            return Err(Error::corrupt(format!(
+                "a filter of {} bytes, which is not a valid number of {LINE_BYTES}-byte lines",
+                bytes.len()
+            )));
         }
         Ok(Self { lines: lines.iter().map(line).collect() })
     }

@@ -119,7 +119,14 @@ impl Reader {
         Ok(LookupPath::Done)
     }
 
-    fn columnar_row(&self, meta: &Meta, (block, at): (&Arc<ColumnarBlock>, usize), scan: &Scan, held: &PinnedReads, row: &mut RawRow) -> Step<()> {
+    fn columnar_row(
+        &self,
+        meta: &Meta,
+        (block, at): (&Arc<ColumnarBlock>, usize),
+        scan: &Scan,
+        held: &PinnedReads,
+        row: &mut RawRow,
+    ) -> Step<()> {
         let wanted = CellSelection::new(scan);
         let mut wide = WidePages::new(block);
         if !wide.is_empty() {

@@ -21,7 +21,7 @@ use super::block::Block;
 use super::block::column::ColumnPage;
 use super::cache::{BlockCache, Partition, Rows, next_number};
 use super::cache_admission::CacheMode;
-use super::filter::{IndexProbe, FilterPartition, KeyHash};
+use super::filter::{FilterPartition, IndexProbe, KeyHash};
 use super::index::IndexEntry;
 use super::meta::Meta;
 use super::object::Object;
@@ -210,7 +210,9 @@ impl Reader {
     pub(super) fn block_kept(&self, entry: &IndexEntry, keep: impl FnOnce() -> CacheMode) -> Option<Block> {
         let (block, keep) = match (self.context.cache.rows((self.number, entry.offset))?, keep()) {
             (Rows::Block(block), _) => (block, CacheMode::Not),
-            (Rows::Bare(block), keep) => (Block::Columnar(Arc::new(block.bare())), if keep == CacheMode::Bare { CacheMode::Not } else { keep }),
+            (Rows::Bare(block), keep) => {
+                (Block::Columnar(Arc::new(block.bare())), if keep == CacheMode::Bare { CacheMode::Not } else { keep })
+            }
             (Rows::StoredBlock(stored), keep) => (self.stored_block(entry, &stored)?, keep),
             _ => return None,
         };

@@ -4,7 +4,7 @@ use super::Reader;
 use crate::sstable::block::Block;
 use crate::sstable::block::column::ColumnPage;
 use crate::sstable::block::columnar::{ColumnarBlock, WidePage};
-use crate::sstable::cache_admission::{CacheMode, CacheAdmission};
+use crate::sstable::cache_admission::{CacheAdmission, CacheMode};
 use crate::sstable::index::IndexEntry;
 use common::Result;
 use std::sync::Arc;

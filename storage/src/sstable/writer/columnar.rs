@@ -153,7 +153,9 @@ impl<'a> BlockWriter<'a> {
             let e = &column.cells.exceptions.rows;
             info.exceptions = e.iter().any(|row| input.rows.contains(&(*row as usize)));
             self.columns.push(HeaderColumn { info, pages: HeaderPages::Wide(&input.wide[number]) });
-        } else if entries.len() * input.names.kind(column.place).map_or(SPARSE_COLUMN_DIVISOR, |_| SPARSE_DECLARED_DIVISOR) < input.rows.len() {
+        } else if entries.len() * input.names.kind(column.place).map_or(SPARSE_COLUMN_DIVISOR, |_| SPARSE_DECLARED_DIVISOR)
+            < input.rows.len()
+        {
             self.rare.push((number, entries));
         } else {
             info.exceptions = column.cells.encode(&input.rows, entries, &mut self.scratch);

@@ -1,6 +1,6 @@
 //! WAL replay: applies records on top of a manifest, and rebuilds the in-memory state that the previous owner lost.
 
-use crate::format::{LogBody, LogRecord, Manifest, DedupEntry, Shapes, SstableRef};
+use crate::format::{DedupEntry, LogBody, LogRecord, Manifest, Shapes, SstableRef};
 use crate::memtable::{Batch, Memtable};
 use crate::range_delete::RangeDelete;
 use crate::tablet::state::request_dedup::{DedupCache, is_recent, joined, of_record};
@@ -122,7 +122,9 @@ impl Replayed {
                 self.highest = self.highest.max(timestamp);
                 self.stage(run, part, Part::Rows(rows.iter(timestamp).map(|row| row.to_stored()).collect()), segment);
             }
-            LogBody::StageSstables { run, part, sstables } => self.stage(run, part, Part::Sstables(sstables, FreshSstables::new()), segment),
+            LogBody::StageSstables { run, part, sstables } => {
+                self.stage(run, part, Part::Sstables(sstables, FreshSstables::new()), segment)
+            }
             LogBody::Apply { runs } => {
                 let taken = self.staged.take(&runs);
                 self.staged_bytes -= taken.weight;

@@ -4,7 +4,7 @@
 //! exclusively. A failed compaction leaves only unreferenced objects behind.
 
 use crate::compaction::{
-    AGE_SLACK, Below, Between, Choice, MergePlan, Names, SnapshotList, Retention, PickerInput, Strategy, Target, Trigger, keys_meet, merge,
+    AGE_SLACK, Below, Between, Choice, MergePlan, Names, PickerInput, Retention, SnapshotList, Strategy, Target, Trigger, keys_meet, merge,
     months_until,
 };
 use crate::format::{Manifest, Slice, SliceKey, SstableName, SstableRef};

@@ -1,7 +1,7 @@
 //! Snapshot reads: scans a tablet at a seq, or reads the changes between two seqs.
 
 use super::point::of_row;
-use crate::arrow::{ScanTable, Plan, ScanSpec, scan, scan_groups};
+use crate::arrow::{Plan, ScanSpec, ScanTable, scan, scan_groups};
 use crate::event_time::EventTimes;
 use crate::raw::{Scan, normalize, single_key};
 use crate::read::{KeyTimes, View, changes, rows};
@@ -53,7 +53,10 @@ impl Inner {
         }
         if !state.readable.is_readable(from) {
             let floor = state.readable.floor();
-            let text = format!("tablet {}: changes from {from} are lost, because they are retained only from {floor}: recompute everything", self.id);
+            let text = format!(
+                "tablet {}: changes from {from} are lost, because they are retained only from {floor}: recompute everything",
+                self.id
+            );
             return Err(Error::changes_lost(text));
         }
         let view = View::whole(self.rules(), self.shared.config.clock.now());
@@ -104,7 +107,7 @@ impl Inner {
         }
     }
 
-    pub(crate) fn survey(&self) -> BoxStream<'static, Result<()>> {
+    pub(crate) fn verify_sstables(&self) -> BoxStream<'static, Result<()>> {
         let store = self.shared.reader.store.clone();
         // An SSTable that is held is not deleted.
         let one = move |sstable: Arc<Sst>| {

@@ -1,6 +1,6 @@
 //! Request deduplication: records results by request id, so that a retry receives the result of the first attempt.
 
-use crate::format::{LogBody, LogRecord, Outcome, DedupEntry, StoredRow};
+use crate::format::{DedupEntry, LogBody, LogRecord, Outcome, StoredRow};
 use crate::tablet::RequestId;
 use common::envelope::AsJson;
 use common::ids::Seq;

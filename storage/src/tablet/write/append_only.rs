@@ -111,5 +111,8 @@ fn is_there(there: &Row, row: &RowMutation) -> bool {
 }
 
 fn refusal(table: &Table, row: &RowMutation) -> Error {
-    Error::refused(format!("table '{}' is append-only, and row {:?} already exists with different values: the row was not changed", table.name, row.key))
+    Error::refused(format!(
+        "table '{}' is append-only, and row {:?} already exists with different values: the row was not changed",
+        table.name, row.key
+    ))
 }

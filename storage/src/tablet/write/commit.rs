@@ -4,7 +4,7 @@
 
 use super::append_only::CheckedRows;
 use super::commit_apply::{Acknowledge, Numbered, Step};
-use crate::format::{RowsBuilder, LogBody, Outcome, DedupEntry};
+use crate::format::{DedupEntry, LogBody, Outcome, RowsBuilder};
 use crate::memtable;
 use crate::tablet::RequestId;
 use crate::tablet::state::commit_queue::Effect;

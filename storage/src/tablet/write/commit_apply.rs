@@ -2,9 +2,9 @@
 
 use crate::format::DedupEntry;
 use crate::memtable::Batch;
-use crate::tablet::state::commit_queue::{Effect, Pending, CommitQueue, Version};
+use crate::tablet::state::commit_queue::{CommitQueue, Effect, Pending, Version};
 use crate::tablet::state::inner::{Inner, Status};
-use crate::tablet::state::request_dedup::{PendingResult, DedupResult};
+use crate::tablet::state::request_dedup::{DedupResult, PendingResult};
 use crate::tablet::state::sequencer::Sequencer;
 use crate::tablet::state::sstable_handle::FreshSstables;
 use crate::tablet::state::staging::Taken;

@@ -10,7 +10,7 @@ mod supersede;
 
 use super::commit_apply::{Acknowledge, Numbered, Step};
 use crate::event_time::EventTimes;
-use crate::format::{LogBody, Outcome, DedupEntry, StoredCell, StoredRow};
+use crate::format::{DedupEntry, LogBody, Outcome, StoredCell, StoredRow};
 use crate::memtable::Batch;
 use crate::raw::{RawRow, Scan};
 use crate::read::{Rules, View, stored, with_memory};
@@ -167,7 +167,9 @@ impl Inner {
         }
         let record = self.record(seq, seq, LogBody::Conditional { request: id, timestamp, matched, row });
         let encoded = EncodedRecords::one(&record)?;
-        let LogBody::Conditional { row, .. } = record.body else { return Err(Error::internal("the WAL record of a conditional write has another kind")) };
+        let LogBody::Conditional { row, .. } = record.body else {
+            return Err(Error::internal("the WAL record of a conditional write has another kind"));
+        };
         let effect = match row {
             Some(row) => {
                 numbering.next = seq.next();

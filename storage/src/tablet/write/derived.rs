@@ -1,9 +1,9 @@
 //! Writes to a derived table: runs stage their rows, which are later applied at the version that the publish command assigned.
 
 use crate::format::{LogBody, StoredRow};
-use crate::tablet::state::commit_queue::{Effect, CommitQueue, Version};
+use crate::tablet::state::commit_queue::{CommitQueue, Effect, Version};
 use crate::tablet::state::inner::Inner;
-use crate::tablet::state::staging::{Part, MAX_APPLIED_RUNS};
+use crate::tablet::state::staging::{MAX_APPLIED_RUNS, Part};
 use crate::tablet::state::validate::check_row;
 use crate::wal::{Durable, EncodedRecords};
 use common::ids::{RunId, Seq};

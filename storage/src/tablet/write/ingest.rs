@@ -22,7 +22,7 @@ use crate::tablet::state::commit_queue::Effect;
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::read_view::{Frozen, Ingested, SstHandle};
 use crate::tablet::state::request_dedup::{PendingResult, answered, result, single};
-use crate::tablet::state::sstable_handle::{Sst, FreshSstables};
+use crate::tablet::state::sstable_handle::{FreshSstables, Sst};
 use crate::tablet::state::validate::check_rising;
 use crate::wal::EncodedRecords;
 use bytes::Bytes;

@@ -9,10 +9,10 @@
 //! The fence object is never deleted, so a writer that resumes late also fails.
 
 use super::MAX_PUTS_IN_FLIGHT;
-use crate::wal::object_format::{ObjectHeader, ObjectKind};
 use super::put::{Objects, Put};
 use super::trim::{BATCH, WINDOW, delete_batch, next_batch};
 use crate::format::{LogName, names};
+use crate::wal::object_format::{ObjectHeader, ObjectKind};
 use crate::wal::segments::numbers;
 use common::store::{HedgedRetry, SharedStore};
 use common::{Error, Result};

@@ -18,14 +18,14 @@ pub use fence::fence_log;
 pub(crate) use fence::remove_objects;
 
 use super::object_format::{ObjectKind, encode_records};
-use super::{Durable, EncodedRecords, MIN_SEGMENT_RETENTION, Log, LogReader};
+use super::{Durable, EncodedRecords, Log, LogReader, MIN_SEGMENT_RETENTION};
 use crate::ObjectLogSettings;
 use crate::format::{LogName, names};
 use crate::metrics::Metrics;
 use common::store::{HedgedRetry, SharedStore};
 use common::time::SharedClock;
 use common::{Error, Result};
-use put::{Objects, RETRY_DELAY, Put};
+use put::{Objects, Put, RETRY_DELAY};
 use shared::Shared;
 use std::sync::Arc;
 use std::time::Duration;

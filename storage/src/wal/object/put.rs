@@ -4,8 +4,8 @@
 //! After every failure, the object's header is read to find the winner. Only the next number fences a WAL, never a timeout,
 //! so a late response is as valid as a prompt one.
 
-use crate::wal::object_format::{MAX_HEADER_BYTES, ObjectHeader};
 use crate::format::{LogName, names};
+use crate::wal::object_format::{MAX_HEADER_BYTES, ObjectHeader};
 use bytes::Bytes;
 use common::store::{HedgedRetry, SharedStore, failed};
 use common::{Error, ErrorKind, Result};

@@ -1,11 +1,11 @@
 //! Tests of the object WAL: group commit, fencing and reading back.
 
-use crate::wal::object_format::{ObjectHeader, ObjectKind};
 use super::put::{Objects, Put};
 use super::{ObjectLog, fence_log, remove_objects};
 use crate::ObjectLogSettings;
 use crate::format::{LogBody, LogName, LogRecord, names};
 use crate::metrics::Metrics;
+use crate::wal::object_format::{ObjectHeader, ObjectKind};
 use crate::wal::{Durable, EncodedRecords, Log, LogReader};
 use common::ids::{Epoch, Incarnation, RunId, Seq, ServerId, TabletId};
 use common::store::{Faults, FaultyStore, SharedStore};

@@ -4,13 +4,13 @@
 //! Only then are its appends acknowledged. A lost put means that the WAL was fenced at that number.
 //! Lower numbers still complete and are acknowledged, and all appends from that number on fail.
 
-use crate::wal::object_format::{ObjectKind, encode_records};
 use super::put::{Objects, Put};
 use super::shared::Shared;
 use crate::ObjectLogSettings;
 use crate::metrics::Metrics;
 use crate::wal::batch::{Batch, Done, EncodedRecords};
 use crate::wal::index::Index;
+use crate::wal::object_format::{ObjectKind, encode_records};
 use common::time::SharedClock;
 use common::{Error, Result};
 use futures::StreamExt;

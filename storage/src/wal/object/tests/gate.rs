@@ -1,8 +1,8 @@
 //! An in-memory object store in which a test can block puts by object number.
 
-use crate::wal::object_format::{MAX_HEADER_BYTES, ObjectHeader, ObjectKind};
 use super::NAME;
 use crate::format::LogName;
+use crate::wal::object_format::{MAX_HEADER_BYTES, ObjectHeader, ObjectKind};
 use futures::TryStreamExt;
 use futures::stream::BoxStream;
 use object_store::memory::InMemory;
