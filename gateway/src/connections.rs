@@ -105,7 +105,10 @@ async fn connection(stream: TcpStream, registration: Registration, shared: Arc<S
     let _ = stream.set_nodelay(true);
     let (socket, activity) = (Socket::new(stream, registration.activity.clone()), &registration.activity);
     let mut http = Builder::new(TokioExecutor::new());
-    http.http2().max_concurrent_streams(MAX_CONCURRENT_STREAMS).initial_connection_window_size(CONNECTION_WINDOW).max_frame_size(MAX_FRAME_BYTES);
+    http.http2()
+        .max_concurrent_streams(MAX_CONCURRENT_STREAMS)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_frame_size(MAX_FRAME_BYTES);
     let service = tower::service_fn({
         let (activity, shared) = (activity.clone(), shared.clone());
         move |request: axum::http::Request<_>| respond(request.map(Body::new), activity.clone(), shared.clone())

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use tables::{SnapshotCommand, SourceArgs};
-use watch::{POLL_INTERVAL, ListArgs, WaitArgs, begin, list};
+use watch::{ListArgs, POLL_INTERVAL, WaitArgs, begin, list};
 
 /// Subcommands of `stele admin`.
 #[derive(Debug, Subcommand)]

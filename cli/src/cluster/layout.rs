@@ -115,8 +115,11 @@ fn gateways(requested: &LayoutSpec, held: &mut Vec<TcpListener>) -> Result<Vec<P
 
 /// The address, or with port 0 a free one.
 fn free(address: SocketAddr, held: &mut Vec<TcpListener>) -> Result<SocketAddr> {
-    let taken =
-        || format!("cannot listen on {address}: stop the process that uses it, or choose another address with --listen (port 0 picks a free port)");
+    let taken = || {
+        format!(
+            "cannot listen on {address}: stop the process that uses it, or choose another address with --listen (port 0 picks a free port)"
+        )
+    };
     let listener = TcpListener::bind(address).with_context(taken)?;
     let bound = listener.local_addr()?;
     held.push(listener);

@@ -1,9 +1,9 @@
 //! Starts the processes in order, says when one ends, and ends them in the opposite order.
 
 use super::LocalArgs;
-use super::layout::{Layout, ProcessEntry, LayoutSpec};
+use super::layout::{Layout, LayoutSpec, ProcessEntry};
 use super::member::Member;
-use crate::role::{ShutdownSignal, FolderLock};
+use crate::role::{FolderLock, ShutdownSignal};
 use anyhow::{Context, Result};
 use futures::future::{join_all, select_all};
 use protocol::config::MasterConfig;

@@ -7,9 +7,9 @@
 //! - `checkpoint`: records progress, so that a second demo resumes.
 //! - `screen`: formats the output.
 
+mod checkpoint;
 mod late;
 mod load;
-mod checkpoint;
 mod screen;
 mod script;
 mod show;
@@ -18,11 +18,11 @@ pub use script::Script;
 
 use crate::client::Client;
 use crate::project::Project;
-use crate::role::{ShutdownSignal, Local, print_urls};
+use crate::role::{Local, ShutdownSignal, print_urls};
 use crate::{derived, logging, print, table};
 use anyhow::{Context, Result};
-use clap::Args;
 use checkpoint::Checkpoint;
+use clap::Args;
 use screen::Screen;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;

@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn rows_are_numbered_and_what_is_no_object_is_named() {
-        let spec: TableSpec = derived::definition::yaml::read("test.yaml", "{name: a.b, key: [user: string, n: int64], columns: {t: string}}").unwrap();
+        let spec: TableSpec =
+            derived::definition::yaml::read("test.yaml", "{name: a.b, key: [user: string, n: int64], columns: {t: string}}").unwrap();
         let mut rows = Numbered::new(Fixed(vec![r#"{"user":"a"}"#, " { }", "[1]", r#"{"user":"a"}"#]), "n", &spec).unwrap();
         let mut seen = Vec::new();
         loop {

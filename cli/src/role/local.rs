@@ -59,9 +59,8 @@ impl Local {
             cache_bytes: CACHE_BYTES,
             disk_cache_bytes: None,
         };
-        let tabletserver = tabletserver::TabletServer::start_in(server_config.clone(), env.clone())
-            .await
-            .context("the tablet server does not start")?;
+        let tabletserver =
+            tabletserver::TabletServer::start_in(server_config.clone(), env.clone()).await.context("the tablet server does not start")?;
 
         let config = GatewayConfig {
             masters,
@@ -114,7 +113,9 @@ impl Local {
 /// Says early and clearly that the address is taken; the gateway binds it later.
 fn check_free(listen: SocketAddr) -> Result<()> {
     std::net::TcpListener::bind(listen).map(drop).with_context(|| {
-        format!("cannot listen on {listen}: stop the process that uses it, or choose another address with --listen (port 0 picks a free port)")
+        format!(
+            "cannot listen on {listen}: stop the process that uses it, or choose another address with --listen (port 0 picks a free port)"
+        )
     })
 }
 

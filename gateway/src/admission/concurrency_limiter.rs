@@ -3,7 +3,7 @@
 //! A request's size goes in, and a permit or a rejection with a retry delay comes out. Releasing a permit reports the write's
 //! latency to the adaptive limit.
 
-use super::adaptive_limit::{MIN_CONCURRENCY, QUEUE_TIMEOUT, AdaptiveLimit};
+use super::adaptive_limit::{AdaptiveLimit, MIN_CONCURRENCY, QUEUE_TIMEOUT};
 use super::burst::Burst;
 use common::{Error, Result};
 use parking_lot::{Mutex, MutexGuard};
@@ -46,7 +46,8 @@ impl ConcurrencyLimiter {
     /// A limiter whose limit adapts between `min_limit` and `max_limit`, in the caller's unit.
     pub fn new(min_limit: usize, max_limit: usize) -> Arc<Self> {
         let now = Instant::now();
-        let state = State { adaptive: AdaptiveLimit::new(min_limit, max_limit, now), burst: Burst::new(0, now), in_flight: 0, owed: 0, refused: 0 };
+        let state =
+            State { adaptive: AdaptiveLimit::new(min_limit, max_limit, now), burst: Burst::new(0, now), in_flight: 0, owed: 0, refused: 0 };
         Arc::new(Self { room: Arc::new(Semaphore::new(min_limit)), state: Mutex::new(state) })
     }
 
@@ -72,7 +73,10 @@ impl ConcurrencyLimiter {
         let queue_deadline = self.state().adaptive.queue_deadline(arrived_at, Instant::now());
         match tokio::time::timeout_at(queue_deadline, self.room.clone().acquire_many_owned(weight)).await {
             Ok(Ok(permit)) => Ok(self.grant(&mut self.state(), Some(permit), true)),
-            _ => Err(Error::exhausted("the gateway is overloaded: rows arrive faster than they can be stored; retry later", self.retry_delay())),
+            _ => Err(Error::exhausted(
+                "the gateway is overloaded: rows arrive faster than they can be stored; retry later",
+                self.retry_delay(),
+            )),
         }
     }
 
@@ -96,7 +100,9 @@ impl ConcurrencyLimiter {
             Err(weight) => weight,
         };
         let permit = self.room.clone().acquire_many_owned(weight).await;
-        permit.map(|permit| self.grant(&mut self.state(), Some(permit), true)).map_err(|e| Error::internal(format!("the concurrency limiter is closed: {e}")))
+        permit
+            .map(|permit| self.grant(&mut self.state(), Some(permit), true))
+            .map_err(|e| Error::internal(format!("the concurrency limiter is closed: {e}")))
     }
 
     /// Acquires a permit without queueing, or else returns the request's weight.

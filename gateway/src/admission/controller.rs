@@ -1,7 +1,7 @@
 //! The admission controller: bounds a gateway's buffered bytes, concurrent parsing and writes in flight, over all requests.
 
 use super::adaptive_limit::{MIN_CONCURRENCY, QUEUE_TIMEOUT};
-use super::concurrency_limiter::{WritePermit, ConcurrencyLimiter};
+use super::concurrency_limiter::{ConcurrencyLimiter, WritePermit};
 use common::{Error, Result};
 use std::sync::Arc;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -107,7 +107,10 @@ impl Admission {
     fn no_room(&self) -> Error {
         self.contention.notify_waiters();
         let most = self.units * UNIT_BYTES;
-        Error::exhausted(format!("this gateway buffers up to {most} bytes of requests and has no room for more"), self.limiter.retry_delay())
+        Error::exhausted(
+            format!("this gateway buffers up to {most} bytes of requests and has no room for more"),
+            self.limiter.retry_delay(),
+        )
     }
 
     /// Acquires a write permit for `bytes`, for a request (or its first part) that started to arrive at `arrived_at`.

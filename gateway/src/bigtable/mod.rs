@@ -28,7 +28,7 @@ use axum::routing::post;
 use cluster_client::Cluster;
 use common::{Error, limits};
 use server::bigtable_server::BigtableServer;
-use service::{Service, ParseSlot};
+use service::{ParseSlot, Service};
 use std::sync::Arc;
 use tonic::Status;
 

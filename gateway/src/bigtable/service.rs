@@ -49,7 +49,13 @@ impl Bigtable for Service {
 
 impl Service {
     /// Writes rows, which are made in this turn; one result a row, in order. An error concerns all of them.
-    async fn write(&self, table: &str, view: &str, entries: Vec<RowEntry>, parse_slot: Option<ParseSlot>) -> Result<Vec<Result<Committed>>> {
+    async fn write(
+        &self,
+        table: &str,
+        view: &str,
+        entries: Vec<RowEntry>,
+        parse_slot: Option<ParseSlot>,
+    ) -> Result<Vec<Result<Committed>>> {
         names::no_view(view)?;
         let table = self.cluster.writable(names::table(table)?)?;
         check(&entries)?;

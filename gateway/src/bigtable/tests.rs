@@ -240,7 +240,7 @@ async fn a_call_ends_with_its_time() {
 async fn a_message_is_decoded_in_its_turn() {
     let world = World::new().await;
     let undecodable = || Body::from(vec![0, 0, 0, 0, 1, 0xff]);
-    let turn = || tokio::task::coop::unconstrained(world.admission.turn_again()).now_or_never();
+    let turn = || tokio::task::coop::unconstrained(world.admission.wait_for_parse_slot()).now_or_never();
     let turns: Vec<_> = std::iter::from_fn(turn).collect();
     assert_eq!(world.code("10m", undecodable()).await, Code::DeadlineExceeded);
     drop(turns);

@@ -26,7 +26,11 @@ pub async fn with_author(request: Request, next: Next) -> Response {
 }
 
 fn author(request: &Request) -> Result<Author> {
-    Ok(Author { who: header_text(request, USER_HEADER)?, why: header_text(request, MESSAGE_HEADER)?, commit: header_text(request, COMMIT_HEADER)? })
+    Ok(Author {
+        who: header_text(request, USER_HEADER)?,
+        why: header_text(request, MESSAGE_HEADER)?,
+        commit: header_text(request, COMMIT_HEADER)?,
+    })
 }
 
 /// Reads a header as UTF-8, which clients send in practice. A missing header is empty.

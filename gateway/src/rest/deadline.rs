@@ -33,8 +33,9 @@ pub async fn within(request: Request, next: Next) -> Response {
     match tokio::time::timeout(limit, next.run(request)).await {
         Ok(answer) => answer,
         Err(_) => {
-            let text =
-                format!("there is no answer within the {seconds} s of {TIMEOUT_HEADER}: the request was stopped; a write may have been applied");
+            let text = format!(
+                "there is no answer within the {seconds} s of {TIMEOUT_HEADER}: the request was stopped; a write may have been applied"
+            );
             ApiError(Error::deadline(text)).into_response()
         }
     }

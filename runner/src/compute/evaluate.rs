@@ -52,7 +52,13 @@ pub enum Rows {
 ///
 /// # Errors
 /// `InvalidArgument` for a query that fails, a test that does not hold and rows that do not fit the table.
-pub async fn compute(session: &SessionState, work: &RunSpec, run: RunId, path: Option<&RefreshPath>, lookback: &RangeSet) -> Result<Computed> {
+pub async fn compute(
+    session: &SessionState,
+    work: &RunSpec,
+    run: RunId,
+    path: Option<&RefreshPath>,
+    lookback: &RangeSet,
+) -> Result<Computed> {
     let mut sink = Sink::of(work);
     if let (Some(RefreshPath::Appended(_)), Sink::Plain(rows)) = (path, &mut sink) {
         rows.tell_apart(run);
@@ -125,7 +131,12 @@ fn time_read(work: &RunSpec, ranges: &RangeSet) -> Option<u128> {
 }
 
 /// Keeps the output rows that are in `windows`. Rows without a time are kept too, and fail the run later.
-fn rows_in_windows(work: &RunSpec, windows: &RangeSet, queried: Option<(Micros, Micros)>, batches: Vec<RecordBatch>) -> Result<Vec<RecordBatch>> {
+fn rows_in_windows(
+    work: &RunSpec,
+    windows: &RangeSet,
+    queried: Option<(Micros, Micros)>,
+    batches: Vec<RecordBatch>,
+) -> Result<Vec<RecordBatch>> {
     let (Some(window), Some((start, end))) = (&work.artifact.window, queried) else { return Ok(batches) };
     if windows.covers(start, end) {
         return Ok(batches);

@@ -132,7 +132,9 @@ impl<'a> Sink<'a> {
         let rows = match self {
             Self::Plain(rows) => rows.finish()?,
             Self::Parts(parts) => {
-                let Strategy::Merge(rules) = &artifact.strategy else { return Err(Error::internal("merge parts were produced for a table without the merge strategy")) };
+                let Strategy::Merge(rules) = &artifact.strategy else {
+                    return Err(Error::internal("merge parts were produced for a table without the merge strategy"));
+                };
                 Fold { table, rules }.rows(&parts.finish()?)?
             }
         };

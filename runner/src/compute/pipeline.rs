@@ -8,11 +8,11 @@ use super::stage_stats::Stages;
 use crate::encode::key_text;
 use crate::run_spec::{MAX_LARGE_RUNS, RunSpec};
 use crate::target::added_columns::{self, AddedColumnsDelta};
-use crate::target::delta::{DeltaBuilder, Delta, Scope};
+use crate::target::delta::{Delta, DeltaBuilder, Scope};
 use crate::target::merge_delta::MergeDeltaBuilder;
 use crate::target::merge_parts::Fold;
 use crate::target::row_checks;
-use crate::target::snapshot::{TargetSnapshot, MAX_KEYS};
+use crate::target::snapshot::{MAX_KEYS, TargetSnapshot};
 use crate::target::unique_check;
 use crate::target::window_records::{self, WindowRecord};
 use crate::window_query::dirty_keys::{self, RefreshPath};
@@ -123,7 +123,13 @@ async fn widened(
     Ok(found)
 }
 
-async fn difference(base: &TargetSnapshot<'_>, work: &RunSpec, computed: Computed, path: Option<&RefreshPath>, at: Micros) -> Result<Delta> {
+async fn difference(
+    base: &TargetSnapshot<'_>,
+    work: &RunSpec,
+    computed: Computed,
+    path: Option<&RefreshPath>,
+    at: Micros,
+) -> Result<Delta> {
     let windows = work.windows();
     let window = work.artifact.window.as_ref();
     match computed.rows {
@@ -142,7 +148,10 @@ async fn difference(base: &TargetSnapshot<'_>, work: &RunSpec, computed: Compute
         }
         Rows::Parts(parts) => {
             let Strategy::Merge(rules) = &work.artifact.strategy else {
-                return Err(Error::internal(format!("table '{}': merge parts were produced for a table without the merge strategy", work.table.name)));
+                return Err(Error::internal(format!(
+                    "table '{}': merge parts were produced for a table without the merge strategy",
+                    work.table.name
+                )));
             };
             let fold = Fold { table: &work.table, rules };
             // Of one more than are read by themselves, all are.
@@ -169,7 +178,10 @@ async fn stage(base: &TargetSnapshot<'_>, work: &RunSpec, found: Delta, partial:
 
 fn appended_before(work: &RunSpec, key: &[u8]) -> Error {
     let key = key_text(&work.table, key);
-    Error::invalid(format!("table '{}': a row with the key ({key}) was appended before: change the query to return a different key", work.table.name))
+    Error::invalid(format!(
+        "table '{}': a row with the key ({key}) was appended before: change the query to return a different key",
+        work.table.name
+    ))
 }
 
 async fn each(mut batches: BoxStream<'static, Result<Vec<Row>>>, mut take: impl FnMut(Row) -> Result<()>) -> Result<()> {

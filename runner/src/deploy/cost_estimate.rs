@@ -47,7 +47,8 @@ async fn rows(cluster: &Arc<Cluster>, catalog: &Catalog, name: &str) -> Result<u
 async fn stored(cluster: &Arc<Cluster>, table: TableId) -> Result<u64> {
     let (mut bytes, mut after) = (0, None);
     loop {
-        let Reply::Tablets { tablets, more } = cluster.submit(Command::ListTablets { table: Some(table), after, limit: TABLETS_PER_PAGE }).await?
+        let Reply::Tablets { tablets, more } =
+            cluster.submit(Command::ListTablets { table: Some(table), after, limit: TABLETS_PER_PAGE }).await?
         else {
             return Ok(bytes);
         };

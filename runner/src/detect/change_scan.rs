@@ -126,7 +126,9 @@ pub async fn filtered_changes(
             return Ok(times.changed(followed.input).and(followed.input, &candidates.times));
         }
         match batches.try_next().await {
-            Ok(Some(batch)) => times.add(followed.input, &change_filter.into_iter().fold(batch, |batch, filter| filter.filter_changes(batch)))?,
+            Ok(Some(batch)) => {
+                times.add(followed.input, &change_filter.into_iter().fold(batch, |batch, filter| filter.filter_changes(batch)))?
+            }
             Ok(None) => break,
             Err(e) if e.kind == ErrorKind::ChangesLost => {
                 tracing::warn!(input = %followed.table.name, error = %e, "input changes are lost: all windows that they can affect are due");
@@ -322,7 +324,8 @@ mod tests {
 
     #[test]
     fn both_images_count_and_no_range_crosses_a_minute() {
-        let (set, earliest) = changed(&input(true, true), vec![Some(5), Some(BUCKET_MICROS - 1), Some(BUCKET_MICROS), Some(7 * BUCKET_MICROS + 3), Some(-1)]);
+        let (set, earliest) =
+            changed(&input(true, true), vec![Some(5), Some(BUCKET_MICROS - 1), Some(BUCKET_MICROS), Some(7 * BUCKET_MICROS + 3), Some(-1)]);
         let want = [(-1, 0), (5, BUCKET_MICROS + 1), (7 * BUCKET_MICROS + 3, 7 * BUCKET_MICROS + 4)];
         assert_eq!(set, want.into_iter().map(|(s, e)| (Micros(s), Micros(e))).collect());
         assert_eq!(earliest, Some(Micros(-1)));

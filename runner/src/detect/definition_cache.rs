@@ -42,7 +42,8 @@ impl CompiledDefinition {
     /// Whether the definition has constant conditions that some rows of an input may fail.
     pub async fn has_change_filter(&self, sql: &Sql, input: &str) -> bool {
         // What cannot be planned fails in its runs.
-        let inputs_with_filter = self.inputs_with_filter.get_or_init(|| async { probe::filtered_inputs(sql, &self.artifact).await.unwrap_or_default() });
+        let inputs_with_filter =
+            self.inputs_with_filter.get_or_init(|| async { probe::filtered_inputs(sql, &self.artifact).await.unwrap_or_default() });
         inputs_with_filter.await.iter().any(|name| name == input)
     }
 

@@ -6,7 +6,7 @@
 //! is therefore covered by a later snapshot. The pending windows are those that changes between the published cursor and the pin
 //! reach. That set is exact for all windows that were ever computed.
 
-use super::change_scan::{InputChanges, TrackedInput, SharedScans, computed_since};
+use super::change_scan::{InputChanges, SharedScans, TrackedInput, computed_since};
 use super::confirm_ranges::{CandidateRanges, ReaderState};
 use super::definition_cache::{CompiledDefinition, DefinitionCache};
 use super::input_versions::InputVersions;
@@ -306,7 +306,13 @@ impl InputTracker {
     }
 
     /// Turns what changed of a definition's inputs since its cursors into windows.
-    async fn follow(&mut self, compiled: &CompiledDefinition, busy: bool, decision: &Decision, scans: &mut SharedScans) -> Result<Vec<NewChanges>> {
+    async fn follow(
+        &mut self,
+        compiled: &CompiledDefinition,
+        busy: bool,
+        decision: &Decision,
+        scans: &mut SharedScans,
+    ) -> Result<Vec<NewChanges>> {
         let (catalog, name) = (self.catalog.clone(), &compiled.artifact.name);
         let Some(own) = catalog.table(name).map(|t| t.id) else { return Ok(Vec::new()) };
         let (mut lookups, mut found, mut pins) = (LookupChanges::default(), Vec::new(), HashMap::new());
@@ -362,7 +368,13 @@ impl InputTracker {
         }
     }
 
-    async fn scan(&mut self, edge: &InputEdge<'_>, to: VersionMap, lookups: &mut LookupChanges, scans: &mut SharedScans) -> Result<Scanned> {
+    async fn scan(
+        &mut self,
+        edge: &InputEdge<'_>,
+        to: VersionMap,
+        lookups: &mut LookupChanges,
+        scans: &mut SharedScans,
+    ) -> Result<Scanned> {
         let InputEdge { key, compiled, input, table, cursor, decision } = *edge;
         let known = self.scans.get(&key).filter(|scan| scan.from == cursor.cursor).cloned();
         let blank = || Scan { from: cursor.cursor.clone(), to: cursor.cursor.clone(), windows: RangeSet::empty(), late_rows: 0 };

@@ -103,7 +103,10 @@ impl InputVersions {
         let load_state = loading(catalog);
         let known = self.seen.get(&table.id);
         let is_raw = table.kind != TableKind::Derived;
-        if is_raw && first && known.is_some_and(|l| l.earliest.is_some() && l.load_state == load_state && at < l.at + FIRST_BUILD_POLL_INTERVAL) {
+        if is_raw
+            && first
+            && known.is_some_and(|l| l.earliest.is_some() && l.load_state == load_state && at < l.at + FIRST_BUILD_POLL_INTERVAL)
+        {
             return Ok(false);
         }
         let pin = match is_raw {

@@ -50,7 +50,12 @@ impl LookupChanges {
             Ok(batches) => {
                 let times = times_of(followed.input, &batches)?;
                 let lookups = !times.times.is_empty();
-                self.lookups.push(LookupChange { table: followed.table.id, columns: followed.columns.to_vec(), from: from.clone(), to: to.clone() });
+                self.lookups.push(LookupChange {
+                    table: followed.table.id,
+                    columns: followed.columns.to_vec(),
+                    from: from.clone(),
+                    to: to.clone(),
+                });
                 Ok((times, lookups))
             }
         }

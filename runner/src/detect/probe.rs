@@ -61,7 +61,10 @@ enum Question {
         from: VersionMap,
         to: VersionMap,
     },
-    Windows { leads: Vec<LookupChange>, pins: Vec<(TableId, VersionMap)> },
+    Windows {
+        leads: Vec<LookupChange>,
+        pins: Vec<(TableId, VersionMap)>,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -94,7 +97,12 @@ pub(crate) async fn filter_changes(
 }
 
 /// See [`reached_windows`]; all windows if that is unknown.
-pub(crate) async fn windows(sql: &Sql, artifact: &Artifact, leads: Vec<LookupChange>, pins: HashMap<TableId, VersionMap>) -> Result<RangeSet> {
+pub(crate) async fn windows(
+    sql: &Sql,
+    artifact: &Artifact,
+    leads: Vec<LookupChange>,
+    pins: HashMap<TableId, VersionMap>,
+) -> Result<RangeSet> {
     let question = Question::Windows { leads, pins: pins.into_iter().collect() };
     Ok(if let Answer::Windows(windows) = ask(sql, artifact, question).await? { windows } else { RangeSet::all() })
 }
@@ -146,9 +154,15 @@ async fn answer(sql: &Sql, filters: &mut FilterCache, artifact: &Artifact, quest
             let (Some(table), Some(input)) = (catalog.table_by_id(table), artifact.inputs.iter().find(|i| i.name == input)) else {
                 return Ok(Answer::Unknown);
             };
-            filtered_changes(sql.cluster(), &TrackedInput { table, input, columns: &columns }, change_filter, candidates.as_ref(), (&from, &to))
-                .await
-                .map(Answer::FilterChanges)
+            filtered_changes(
+                sql.cluster(),
+                &TrackedInput { table, input, columns: &columns },
+                change_filter,
+                candidates.as_ref(),
+                (&from, &to),
+            )
+            .await
+            .map(Answer::FilterChanges)
         }
         Question::Windows { leads, pins } => reached_windows(sql, artifact, &leads, pins.into_iter().collect()).await.map(Answer::Windows),
     }

@@ -128,8 +128,8 @@ fn to_json(array: &ArrayRef) -> Result<ArrayRef> {
     }
     let options = EncoderOptions::default().with_explicit_nulls(true);
     let field = Arc::new(Field::new("value", array.data_type().clone(), true));
-    let mut encoder =
-        make_encoder(&field, array, &options).map_err(|e| Error::invalid(format!("{} cannot be converted to json: {e}", array.data_type())))?;
+    let mut encoder = make_encoder(&field, array, &options)
+        .map_err(|e| Error::invalid(format!("{} cannot be converted to json: {e}", array.data_type())))?;
     let mut texts = Vec::with_capacity(array.len());
     for row in 0..array.len() {
         let mut text = Vec::new();

@@ -84,7 +84,8 @@ pub async fn deliver(cluster: Arc<Cluster>, webhook: Webhook) {
             continue;
         };
         let is_mine = mine == Some((notice.id, notice.taken));
-        let held = notice.taken.filter(|_| !is_mine).map(|taken| taken.after(TAKEOVER_TIMEOUT)).filter(|until| *until > cluster.clock().now());
+        let held =
+            notice.taken.filter(|_| !is_mine).map(|taken| taken.after(TAKEOVER_TIMEOUT)).filter(|until| *until > cluster.clock().now());
         if let Some(until) = held {
             let left = Duration::from_micros((until.0 - cluster.clock().now().0).unsigned_abs());
             let _ = tokio::time::timeout(left, cluster.catalog_after(catalog.version)).await;

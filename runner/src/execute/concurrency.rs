@@ -33,7 +33,8 @@ pub fn is_batched(work: &RunSpec) -> bool {
 /// How long a batched run delays its publish at the monotonic time `now`, with `under_way` runs in progress.
 #[must_use]
 pub fn publish_delay(now: Duration, under_way: usize) -> Option<Duration> {
-    (under_way > *MAX_CONCURRENT_RUNS).then(|| PUBLISH_INTERVAL - Duration::from_micros((now.as_micros() % PUBLISH_INTERVAL.as_micros()) as u64))
+    (under_way > *MAX_CONCURRENT_RUNS)
+        .then(|| PUBLISH_INTERVAL - Duration::from_micros((now.as_micros() % PUBLISH_INTERVAL.as_micros()) as u64))
 }
 
 /// Limits how many claimed runs execute at once.

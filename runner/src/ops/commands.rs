@@ -1,7 +1,7 @@
 //! Operator commands for the runs of a table: backfill, invalidate, pause, cancel, and list the runs in progress.
 
-use crate::runner::Runner;
 use crate::events::outbox::windows_json;
+use crate::runner::Runner;
 use cluster_client::{Cluster, near};
 use common::ids::RunId;
 use common::time::Micros;

@@ -4,8 +4,8 @@
 //! Windows that later changes reach, up to the compared versions, are excluded. For an environment that reads clones, that moment
 //! is the time of its apply. Windows before the start of a sample are excluded too.
 
-use crate::runner::Runner;
 use crate::detect::change_scan::{TrackedInput, changed};
+use crate::runner::Runner;
 use cluster_client::Cluster;
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
@@ -46,7 +46,10 @@ pub async fn comparable_versions(cluster: &Arc<Cluster>, runner: &Arc<Runner>, t
     let derived: Vec<_> = upstream.derived.iter().map(|(table, _)| table.name.as_str()).collect();
     let lagging = runner.lagging(&derived, CATCH_UP_TIMEOUT).await;
     if let Some(stale) = derived.iter().find_map(|name| lagging.iter().find(|t| t.table == *name)) {
-        return Err(Error::refused(format!("'{}' is {}: its rows were computed from other versions of its inputs", stale.table, stale.state)));
+        return Err(Error::refused(format!(
+            "'{}' is {}: its rows were computed from other versions of its inputs",
+            stale.table, stale.state
+        )));
     }
     let catalog = cluster.catalog();
     let (mut moved, mut names) = (RangeSet::empty(), Vec::new());

@@ -248,11 +248,11 @@ impl Sums {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::target::window_records::Item;
+    use crate::target::window_records::RowDigest;
     use common::ids::RunId;
 
     fn record(run: u64, from: i64, to: i64, items: &[(i64, u64)]) -> WindowRecord {
-        let items: Vec<_> = items.iter().map(|&(at, checksum)| Item { time: Micros(at), checksum }).collect();
+        let items: Vec<_> = items.iter().map(|&(at, checksum)| RowDigest { time: Micros(at), checksum }).collect();
         WindowRecord::of(RunId(run), RangeSet::of(Micros(from), Micros(to)), "f", &items)
     }
 

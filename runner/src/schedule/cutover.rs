@@ -32,7 +32,13 @@ const HOUR: i64 = 3_600_000_000;
 type Sums = HashMap<Option<i64>, u128>;
 
 /// Promotes these definitions of [`NEXT`], unless definitions are others than in `catalog` by then. `all`: every compiled one.
-pub async fn promote(cluster: Arc<Cluster>, catalog: Arc<Catalog>, ready: Vec<Definition>, all: Vec<Arc<CompiledDefinition>>, runner: String) {
+pub async fn promote(
+    cluster: Arc<Cluster>,
+    catalog: Arc<Catalog>,
+    ready: Vec<Definition>,
+    all: Vec<Arc<CompiledDefinition>>,
+    runner: String,
+) {
     let is_replaced = |name: &str| ready.iter().any(|d| split(&d.name).1 == name);
     let staying: Vec<_> = all.iter().filter(|c| !is_replaced(&c.artifact.name)).map(Arc::as_ref).collect();
     let mut compared = Vec::new();

@@ -59,13 +59,7 @@ impl<'a> DeltaBuilder<'a> {
     /// `output` is sorted by key; changed cells get `timestamp`, or the time of their row where rows are dropped by their age.
     #[must_use]
     pub fn new(table: &'a Table, scope: Scope<'a>, output: &'a Output, timestamp: Micros) -> Self {
-        Self {
-            table,
-            scope,
-            timestamp,
-            output,
-            found: Delta { after: Vec::with_capacity(output.rows().len()), ..Delta::default() },
-        }
+        Self { table, scope, timestamp, output, found: Delta { after: Vec::with_capacity(output.rows().len()), ..Delta::default() } }
     }
 
     /// Takes the table's next row.

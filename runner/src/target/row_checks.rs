@@ -32,7 +32,8 @@ pub fn of_folded(artifact: &Artifact, table: &Table, rows: &Output) -> Result<()
         let names =
             table.key.iter().filter(|part| !part.hidden).map(|part| part.name.as_str()).chain(test.columns().iter().map(String::as_str));
         let columns = names.map(|name| Ok((name, array(table, name, rows)?))).collect::<Result<Vec<_>>>()?;
-        let batch = RecordBatch::try_from_iter(columns).map_err(|e| Error::internal(format!("cannot build a record batch from folded rows: {e}")))?;
+        let batch = RecordBatch::try_from_iter(columns)
+            .map_err(|e| Error::internal(format!("cannot build a record batch from folded rows: {e}")))?;
         hold(artifact, test, &[batch])?;
     }
     Ok(())

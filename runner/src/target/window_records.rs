@@ -104,8 +104,9 @@ pub fn ranges(windows: &RangeSet) -> Vec<KeyRange> {
     let Some(scattered) = scattered.filter(|all| !all.is_empty()) else { return vec![KeyRange::prefix(&[HIDDEN_PREFIX, KIND])] };
     // Runs are not as many as would take the first byte of their numbers.
     let without_end = KeyRange::prefix(&[HIDDEN_PREFIX, KIND, 0]);
-    let of_length =
-        |bits| scattered.iter().map(move |(first, last)| KeyRange::new(bucket_prefix(bits, *first), prefix_end(&bucket_prefix(bits, *last))));
+    let of_length = |bits| {
+        scattered.iter().map(move |(first, last)| KeyRange::new(bucket_prefix(bits, *first), prefix_end(&bucket_prefix(bits, *last))))
+    };
     std::iter::once(without_end).chain((MIN_BUCKET_BITS..=u64::BITS).flat_map(of_length)).collect()
 }
 

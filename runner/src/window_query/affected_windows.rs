@@ -1,6 +1,6 @@
 //! Affected-window query: finds the windows that changed rows of inputs without a time bound reach through joins.
 
-use super::affected_rows::{ChangedRows, AffectedRows, changed_rows, values};
+use super::affected_rows::{AffectedRows, ChangedRows, changed_rows, values};
 use super::window_plan;
 use crate::encode::{TypedColumn, instant, time_type};
 use common::ids::TableId;
@@ -30,7 +30,12 @@ pub struct LookupChange {
 ///
 /// # Errors
 /// As [`window_plan::run`].
-pub async fn reached_windows(sql: &Sql, artifact: &Artifact, leads: &[LookupChange], pins: HashMap<TableId, VersionMap>) -> Result<RangeSet> {
+pub async fn reached_windows(
+    sql: &Sql,
+    artifact: &Artifact,
+    leads: &[LookupChange],
+    pins: HashMap<TableId, VersionMap>,
+) -> Result<RangeSet> {
     let (catalog, mut rows) = (sql.cluster().catalog(), ChangedRows::default());
     for LookupChange { table, columns, from, to } in leads {
         let Some(table) = catalog.table_by_id(*table) else { return Ok(RangeSet::all()) };

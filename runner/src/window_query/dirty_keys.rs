@@ -1,6 +1,6 @@
 //! Refresh path of a table without windows: decides whether a run computes only dirty keys, only appended rows, or the whole table.
 
-use super::affected_rows::{ChangedRows, AffectedRows, changed_rows, values};
+use super::affected_rows::{AffectedRows, ChangedRows, changed_rows, values};
 use super::append_delta::NewRows;
 use super::semi_join::is_one_of;
 use super::window_plan;

@@ -4,7 +4,7 @@
 
 use crate::client::UrlArgs;
 use crate::derived::support::deployed::{self, deployed};
-use crate::derived::support::offline::{LoadedProject, CommonArgs, ProjectArgs, load};
+use crate::derived::support::offline::{CommonArgs, LoadedProject, ProjectArgs, load};
 use crate::print::Grid;
 use anyhow::{Context, Result, anyhow};
 use clap::{Args, Subcommand, ValueEnum};

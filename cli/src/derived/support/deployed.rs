@@ -63,7 +63,10 @@ mod tests {
     fn who_has_applied_it_is_told_apart_from_who_has_written_it() {
         let applied = |who: &str| {
             let by = json!({ "who": who, "why": "asked for", "commit": "c0ffee" });
-            describe(&json!({ "applied_at": "then", "applied_by": by, "commit_author": "Ann <a@b>", "fingerprint": "f" }), Some(&"f".into()))
+            describe(
+                &json!({ "applied_at": "then", "applied_by": by, "commit_author": "Ann <a@b>", "fingerprint": "f" }),
+                Some(&"f".into()),
+            )
         };
         assert_eq!(applied("bob"), "then by bob, commit c0ffee of Ann <a@b>: asked for");
         assert_eq!(applied("Ann <a@b>"), "then by Ann <a@b>, commit c0ffee: asked for");

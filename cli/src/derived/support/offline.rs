@@ -108,7 +108,11 @@ impl LoadedProject {
 
     /// The names of what differs from production.
     async fn changed(&self, more: &CommonArgs) -> Result<BTreeSet<String>> {
-        let sent = DeployRequest { files: Project::folder(&self.dir)?.definitions()?, variables_of: Some(more.env.clone()), ..DeployRequest::default() };
+        let sent = DeployRequest {
+            files: Project::folder(&self.dir)?.definitions()?,
+            variables_of: Some(more.env.clone()),
+            ..DeployRequest::default()
+        };
         let plan: Plan = Client::new(&more.url.url)?.put_json(Method::POST, &["derived", "plan"], &sent).await?;
         Ok(plan.changes().filter(|(how, _)| *how != "unchanged").map(|(_, name)| name.to_owned()).collect())
     }

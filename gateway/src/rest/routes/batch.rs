@@ -2,7 +2,7 @@
 
 use crate::rest::App;
 use crate::rest::extract::{JSON, Json};
-use crate::rest::problem::{Problem, ApiError};
+use crate::rest::problem::{ApiError, Problem};
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};

@@ -2,7 +2,7 @@
 
 use crate::rest::App;
 use crate::rest::extract::Json;
-use crate::rest::problem::{Problem, ApiError};
+use crate::rest::problem::{ApiError, Problem};
 use axum::extract::{Path, State};
 use cluster_client::rows::json::{Check, JsonRows, ModifyRow, Shape};
 use common::row::Row;
@@ -52,7 +52,11 @@ fn time(response: &ConditionalResponse) -> String {
     request_body(content = Object, example = json!({"key": {"job": "j1"}, "if": {"owner": null}, "then": {"set": {"owner": "w7"}}})),
     responses((status = 200, body = Checked), (status = 400, body = Problem), (status = 404, body = Problem),
         (status = 503, body = Problem, description = "the outcome is unknown: the write may have been applied")))]
-pub async fn check(State(app): State<Arc<App>>, Path(name): Path<String>, Json(body): Json<Check>) -> Result<axum::Json<Checked>, ApiError> {
+pub async fn check(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    Json(body): Json<Check>,
+) -> Result<axum::Json<Checked>, ApiError> {
     let table = app.cluster.writable(&name)?;
     let wanted = Conditional::Check(JsonRows::new(table.clone()).check_and_mutate(body)?);
     let done = app.cluster.write_conditionally(&table, &wanted).await?;

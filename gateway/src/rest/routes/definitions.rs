@@ -2,7 +2,7 @@
 
 use crate::rest::App;
 use crate::rest::extract::{Json, Params};
-use crate::rest::problem::{Problem, ApiError};
+use crate::rest::problem::{ApiError, Problem};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use runner::api::{self, BoundsChecked, Linted, Rendered, Tested};

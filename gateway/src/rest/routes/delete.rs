@@ -2,7 +2,7 @@
 
 use crate::rest::App;
 use crate::rest::extract::buffered;
-use crate::rest::problem::{Problem, ApiError};
+use crate::rest::problem::{ApiError, Problem};
 use crate::rest::row_query::{BOUNDS, RowParams, RowQuery};
 use axum::extract::{Path, RawQuery, Request, State};
 use cluster_client::rows::json::JsonRows;

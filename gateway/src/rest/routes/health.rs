@@ -2,7 +2,7 @@
 
 use super::tablets::TabletLocation;
 use crate::rest::App;
-use crate::rest::problem::{Problem, ApiError};
+use crate::rest::problem::{ApiError, Problem};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use common::Result;

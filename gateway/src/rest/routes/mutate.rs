@@ -3,7 +3,7 @@
 use crate::admission::{offload, take, write_each};
 use crate::rest::App;
 use crate::rest::extract::parsed;
-use crate::rest::problem::{Problem, ApiError, RowProblem};
+use crate::rest::problem::{ApiError, Problem, RowProblem};
 use axum::body::{Body, HttpBody};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;

@@ -4,7 +4,7 @@
 use crate::rest::App;
 use crate::rest::extract::{JSON, NDJSON, accepted, streamed};
 use crate::rest::page::PageToken;
-use crate::rest::problem::{Problem, ApiError};
+use crate::rest::problem::{ApiError, Problem};
 use crate::rest::row_query::{RowParams, RowQuery};
 use axum::extract::{Path, RawQuery, State};
 use axum::http::HeaderMap;

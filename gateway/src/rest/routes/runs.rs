@@ -3,7 +3,7 @@
 use crate::rest::App;
 use crate::rest::encode;
 use crate::rest::extract::{JSON, JsonOrDefault, Params};
-use crate::rest::problem::{Problem, ApiError, no_content};
+use crate::rest::problem::{ApiError, Problem, no_content};
 use crate::rest::row_query::{RowParams, RowQuery};
 use axum::extract::{Path, State};
 use axum::http::header::CONTENT_TYPE;
@@ -151,13 +151,15 @@ pub async fn get(State(app): State<Arc<App>>, Path(run): Path<u64>) -> Result<ax
     let number = i64::try_from(run).map_err(|_| Error::not_found(format!("there is no run {run}")))?;
     // Runs lie by their tables: once it is known, nothing is read of others.
     let place =
-        query_objects(&app, &format!("select table_name from {} where run = $1 limit 1", all_runs(&app)), vec![ScalarValue::from(number)]).await?;
+        query_objects(&app, &format!("select table_name from {} where run = $1 limit 1", all_runs(&app)), vec![ScalarValue::from(number)])
+            .await?;
     let (mut run, mut stages) = (None, Vec::new());
     if let Some(table) = place.first().and_then(|r| r["table_name"].as_str()) {
         let [runs, parts] = [RUNS_TABLE, STAGES_TABLE].map(|system| system_for(table, system));
         let of_run = || vec![ScalarValue::from(table), ScalarValue::from(number)];
         run = query_objects(&app, &format!("select * from {runs} where table_name = $1 and run = $2"), of_run()).await?.into_iter().next();
-        stages = query_objects(&app, &format!("select * from {parts} where table_name = $1 and run = $2 order by position"), of_run()).await?;
+        stages =
+            query_objects(&app, &format!("select * from {parts} where table_name = $1 and run = $2 order by position"), of_run()).await?;
     }
     let found = Run { under_way, run, stages };
     match (&found.under_way, &found.run) {

@@ -3,7 +3,7 @@
 use super::admin::{StartedProcedure, unexpected};
 use crate::rest::App;
 use crate::rest::extract::{Json, Params};
-use crate::rest::problem::{Problem, ApiError, no_content};
+use crate::rest::problem::{ApiError, Problem, no_content};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};

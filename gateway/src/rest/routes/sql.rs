@@ -3,7 +3,7 @@
 use crate::rest::App;
 use crate::rest::encode;
 use crate::rest::extract::{JSON, Json, NDJSON, accepted, streamed};
-use crate::rest::problem::{Problem, ApiError};
+use crate::rest::problem::{ApiError, Problem};
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;

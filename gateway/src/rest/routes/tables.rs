@@ -2,7 +2,7 @@
 
 use crate::rest::App;
 use crate::rest::extract::Json;
-use crate::rest::problem::{Problem, ApiError, no_content};
+use crate::rest::problem::{ApiError, Problem, no_content};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -119,7 +119,11 @@ pub async fn change(
     Json(spec): Json<TableSpec>,
 ) -> Result<axum::Json<TableInfo>, ApiError> {
     if spec.name != name {
-        return Err(Error::invalid(format!("the spec names table '{}', but the path names '{name}': use the same name in both", spec.name)).into());
+        return Err(Error::invalid(format!(
+            "the spec names table '{}', but the path names '{name}': use the same name in both",
+            spec.name
+        ))
+        .into());
     }
     let warnings = app.cluster.catalog().table(&name).map(|old| old.spec.change_warnings(&spec)).unwrap_or_default();
     let Reply::Table { table, .. } = app.cluster.submit(Command::ChangeTable { spec }).await? else {

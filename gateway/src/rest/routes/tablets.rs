@@ -3,7 +3,7 @@
 use super::admin::unexpected;
 use crate::rest::App;
 use crate::rest::extract::Params;
-use crate::rest::problem::{Problem, ApiError};
+use crate::rest::problem::{ApiError, Problem};
 use axum::extract::State;
 use bytes::Bytes;
 use common::ids::ServerId;

@@ -17,4 +17,4 @@ mod wire;
 
 pub use pool::Workers;
 pub use query::process::{BLOCKING_THREADS, Cgroup};
-pub use serve::{WorkerPriority, serve, lower_priority};
+pub use serve::{WorkerPriority, lower_priority, serve};

@@ -1,6 +1,6 @@
 //! The gateway's handle to one worker process: sends a request, forwards tablet moves, and turns an abnormal exit into an error.
 
-use super::wire::{RunResponse, Message, RunRequest, part_for};
+use super::wire::{Message, RunRequest, RunResponse, part_for};
 use bytesize::ByteSize;
 use cluster_client::Cluster;
 use common::{Error, Result};

@@ -1,6 +1,6 @@
 //! The main loop of a worker process: reads requests from stdin, executes them, and writes responses to stdout.
 
-use super::wire::{RunResponse, Message, RunRequest};
+use super::wire::{Message, RunRequest, RunResponse};
 use crate::compute::pipeline::RunPipeline;
 use cluster_client::{CatalogFeed, Cluster};
 use common::time::SystemClock;

@@ -13,7 +13,7 @@ use derived::Artifact;
 use derived::analysis::bounds::Reach;
 use derived::definition::unit_test::UnitTest;
 use reqwest::{Method, StatusCode};
-use runner::deploy::unit_tests::{diff, output_table, in_memory_run};
+use runner::deploy::unit_tests::{diff, in_memory_run, output_table};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,7 +36,12 @@ pub async fn on_fixtures(loaded: &LoadedProject, tests: &[UnitTest], samples: us
 }
 
 /// The same with a cluster's rows, for the tables that declare bounds (`None`: for all of them). Says so where that cannot be done.
-pub async fn on_cluster(loaded: &LoadedProject, project: &ProjectArgs, chosen: Option<&BTreeSet<String>>, samples: usize) -> Result<Vec<Outcome>> {
+pub async fn on_cluster(
+    loaded: &LoadedProject,
+    project: &ProjectArgs,
+    chosen: Option<&BTreeSet<String>>,
+    samples: usize,
+) -> Result<Vec<Outcome>> {
     let (client, files) = (Client::new(&project.more.url.url)?, Project::folder(&project.dir)?.definitions()?);
     let is_wanted = |a: &&Artifact| chosen.is_none_or(|c| c.contains(&a.name)) && a.inputs.iter().any(|input| input.declared);
     let mut outcomes = Vec::new();
@@ -49,9 +54,11 @@ pub async fn on_cluster(loaded: &LoadedProject, project: &ProjectArgs, chosen: O
             Err(e) => Ok(format!("{e:#}\n")),
             Ok(found) if found["windows"] == 0 => Err("its inputs have no rows".to_owned()),
             Ok(found) if found["wrong"] == json!([]) => Ok(String::new()),
-            Ok(found) => {
-                Ok(format!("{}: rows differ between the bounded input {} and the full input\n", print::windows(&found["wrong"]), declared(artifact)))
-            }
+            Ok(found) => Ok(format!(
+                "{}: rows differ between the bounded input {} and the full input\n",
+                print::windows(&found["wrong"]),
+                declared(artifact)
+            )),
         };
         match faults {
             Ok(faults) => outcomes.push(Outcome { file: artifact.file.clone(), table: table.clone(), faults }),
