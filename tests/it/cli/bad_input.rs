@@ -156,7 +156,7 @@ fn a_wrong_definition_is_refused_and_others_are_applied() {
     let (a, b) = (definition("game.a", "select user_id from game.b"), definition("game.b", "select user_id from game.a"));
     let folder = bad.definitions("cycle", &[("fine.yaml", &fine), ("a.yaml", &a), ("b.yaml", &b)]);
     for verb in ["validate", "apply"] {
-        bad.run(&["derived", verb, &folder]).fails_with(&["circle", "game.a", "game.b"]);
+        bad.run(&["derived", verb, &folder]).fails_with(&["cycle", "game.a", "game.b"]);
     }
     assert_eq!(bad.tables().iter().filter(|t| t.starts_with("game.")).collect::<Vec<_>>(), ["game.fine"]);
 }
