@@ -149,7 +149,7 @@ async fn a_table_of_pieces_equals_the_union_of_its_pieces() {
     let events: Vec<_> = (0..60).map(|_| event(&mut random)).map(|(user, hour, id, n)| (user, hour % 120, id, n)).collect();
     world.put(&events).await;
     world.apply(&[("firsts.yaml", FIRSTS)]).await;
-    for late in [("u1", 23, 1), ("u1", 22, 2), ("u2", 71, 3)] {
+    for late in [("u1", 23, 1), ("u1", 22, 2), ("u2", 71, 3)].into_iter().take(size(2, 3)) {
         world.fresh().await;
         assert_eq!(world.rows(r#"select "user", at, events from test.firsts"#).await, world.rows(FIRSTS_SQL).await);
         world.put(&[(late.0.into(), late.1, 1_000 + late.2, 0)]).await;

@@ -210,7 +210,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_flipped_bit_or_a_cut_anywhere_is_damage_at_an_offset() {
-        for at in 0..GOLDEN.len() {
+        for at in (0..GOLDEN.len()).step_by(crate::tests::sized(5, 1)) {
             let mut damaged = GOLDEN.to_vec();
             damaged[at] ^= 1 << (at % 8);
             let e = Sstable::read(damaged.into()).await.err().unwrap_or_else(|| panic!("byte {at} went unnoticed"));

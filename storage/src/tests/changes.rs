@@ -77,7 +77,7 @@ async fn late_rows_after(days: i64) -> Cost {
 
 #[tokio::test]
 async fn a_change_scan_of_late_rows_costs_the_same_however_long_the_history_is() {
-    let [one, ten, hundred] = [late_rows_after(2).await, late_rows_after(20).await, late_rows_after(200).await];
+    let [one, ten, hundred] = [late_rows_after(2).await, late_rows_after(20).await, late_rows_after(super::sized(40, 200)).await];
     assert_eq!(one.changes.len(), LATE);
     assert_eq!(one.changes.iter().filter(|c| c.old.is_some()).count(), 400);
     for more in [ten, hundred] {

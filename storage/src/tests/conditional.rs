@@ -32,6 +32,8 @@ fn check(key: &str, is: &str, then: &str, otherwise: &str) -> CheckAndMutate {
 #[tokio::test]
 async fn a_thousand_increments_wait_for_the_log_together_and_none_is_lost() {
     let mut world = World::new();
+    // With the disk WAL, the size of a group commit would depend on the speed of fsync.
+    world.tune = super::harness::object_log;
     let (engine, tablet) = world.start().await;
     add(&tablet, "k", 0).await.unwrap();
     tablet.flush().await.unwrap();

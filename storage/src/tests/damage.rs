@@ -32,7 +32,9 @@ async fn a_flipped_bit_anywhere_in_an_sstable_is_an_error_that_names_object_and_
     let (engine, _) = world.start().await;
     let context = engine.reader_for_tests();
     let name = crate::format::SstableName { home: common::ids::TabletId(9), epoch: common::ids::Epoch(1), number: 1 };
-    for bit in 0..whole.len() * 8 {
+    // A step of 7 still damages every byte.
+    let bits = (0..whole.len() * 8).step_by(super::sized(7, 1));
+    for bit in bits.clone() {
         let mut damaged = whole.to_vec();
         damaged[bit / 8] ^= 1 << (bit % 8);
         // A plain write: fsync of thousands of files would take minutes.
@@ -41,7 +43,7 @@ async fn a_flipped_bit_anywhere_in_an_sstable_is_an_error_that_names_object_and_
         assert_eq!(e.kind, ErrorKind::Corrupt, "bit {bit}: {e}");
         assert!(e.message.contains(path.as_ref()) && e.message.contains("offset"), "{e}");
     }
-    assert_eq!(engine.metrics().checksum_errors as usize, whole.len() * 8);
+    assert_eq!(engine.metrics().checksum_errors as usize, bits.len());
 }
 
 /// Opens an SSTable anew and reads all of it.

@@ -69,7 +69,7 @@ fn of_day(day: i64) -> ReadSpec {
 #[tokio::test]
 async fn a_scan_of_one_day_costs_the_same_whatever_the_history() {
     let mut costs = Vec::new();
-    for history in [1, 10, 100] {
+    for history in [1, 10, super::sized(30, 100)] {
         let (mut world, _, t) = world(None).await;
         for day in TODAY - 10 - history..TODAY - 10 {
             write_day(&t, day).await;
@@ -86,7 +86,7 @@ async fn a_scan_of_one_day_costs_the_same_whatever_the_history() {
         assert_eq!(rows.len(), 24 * 20);
         costs.push((after.store_gets - before.store_gets, after.sstable_bytes_read - before.sstable_bytes_read));
     }
-    println!("requests and bytes of a one-day scan at 1, 10, 100 days: {costs:?}");
+    println!("requests and bytes of a one-day scan as the history grows: {costs:?}");
     // Seqs of a longer history take a few more digits.
     let same = |cost: &(u64, u64)| cost.0 == costs[0].0 && cost.1 <= costs[0].1 * 21 / 20;
     assert!(costs.iter().all(same), "{costs:?}");
