@@ -1,6 +1,4 @@
 //! What a small change costs the tables that are derived from it, however much there is beside it.
-//!
-//! Parts, one way: `bars`, `events`, `runs` → `followed`, `grown`, `million` → this.
 
 mod bars;
 mod events;

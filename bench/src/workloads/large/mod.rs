@@ -1,7 +1,5 @@
 //! What it costs to build 20 derived tables over millions of rows a day with nothing cached, beside the same statements straight on
 //! DuckDB: CPU-seconds, and the same rows, table by table.
-//!
-//! Parts, one way: `rows` (of the raw tables), `tables` (the derived ones) → `duckdb` → this one.
 
 mod duckdb;
 mod rows;
