@@ -73,7 +73,7 @@ pub struct Facts<'a> {
 
 /// Why complete windows run again.
 pub const LATE_DATA: &str = "late data";
-/// Why windows run that are right but for columns which they [lack](protocol::catalog::Lacking).
+/// Why windows run that are right but for columns which they [lack](protocol::catalog::MissingColumns).
 pub const ADDED_COLUMN: &str = "added column";
 
 /// When the last runs of a table ended. Repairs have a clock of their own: were there one for both, whichever runs more often would

@@ -52,7 +52,7 @@ pub struct Publish {
     pub complete: RangeSet,
     /// Where the table stands with each input afterwards.
     pub inputs: Vec<InputProgress>,
-    /// [`RefreshState::resumed`](crate::catalog::Published::resumed) when the run was planned. If somebody has ordered windows anew since, it
+    /// [`RefreshState::resumed`](crate::catalog::RefreshState::resumed) when the run was planned. If somebody has ordered windows anew since, it
     /// has not carried that out, and leaves due what is.
     #[serde(default)]
     pub resumed: Option<u64>,
