@@ -17,6 +17,7 @@ mod durable_local;
 mod faulty;
 mod hedged_retry;
 mod http_errors;
+mod io_runtime;
 mod s3;
 mod suffix;
 mod timeouts;

@@ -8,6 +8,7 @@
 //!
 //! Callers with less time, such as the WAL and registers, add their own timeout.
 
+use super::io_runtime::pin_to_current;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
@@ -64,7 +65,7 @@ fn completes_upload(request: &HttpRequest) -> bool {
 
 impl HttpConnector for Timeouts {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(TimeoutClient { timeouts: *self, inner: ReqwestConnector::default().connect(options)? }))
+        Ok(HttpClient::new(TimeoutClient { timeouts: *self, inner: pin_to_current(ReqwestConnector::default().connect(options)?) }))
     }
 }
 
