@@ -6,9 +6,10 @@
 //! - Object store: [`store`] access, names of [`objects`], the versioned [`register`], the record [`envelope`] and the cluster
 //!   [`identity`].
 //! - Replication of keyed lists: [`delta_sync`].
-//! - Process resources: [`threads`] and the limit of [`open_files`].
+//! - Process resources: [`threads`], the limit of [`open_files`], the [`cgroup`] memory limit, and Prometheus [`metrics`].
 
 pub mod backoff;
+pub mod cgroup;
 pub mod conditional;
 pub mod delta_sync;
 pub mod edit;
@@ -19,6 +20,7 @@ pub mod identity;
 pub mod ids;
 pub mod key;
 pub mod limits;
+pub mod metrics;
 pub mod objects;
 pub mod open_files;
 pub mod partial_aggregate;

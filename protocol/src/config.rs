@@ -23,6 +23,11 @@ pub struct MasterConfig {
     /// if the data folder already belongs to a member, or is the one that the cluster was initialized with.
     #[serde(default)]
     pub masters: Vec<String>,
+    /// Whether the masters in `masters` form a cluster by themselves, without `stele master init`. All of them then run with the
+    /// same settings, and `masters` lists each one's `advertise` address. A cluster is created only if the object store has none
+    /// and no master belongs to one. A member that is not listed and has stopped is removed.
+    #[serde(default)]
+    pub bootstrap: bool,
     /// Folder for the Raft log, Raft snapshots and the node id. Do not erase it while the cluster is running.
     #[schemars(example = "/var/lib/stele/master")]
     pub data_dir: PathBuf,
@@ -76,6 +81,7 @@ impl MasterConfig {
             listen,
             advertise: None,
             masters: Vec::new(),
+            bootstrap: false,
             data_dir,
             store,
             automatic: true,
@@ -131,11 +137,15 @@ pub struct TabletServerConfig {
     /// Memory in bytes for the cache of decoded blocks. More memory means fewer reads from disk and from the object store.
     #[serde(default = "default_cache_bytes")]
     pub cache_bytes: u64,
-    /// Disk space in bytes under `data_dir` for caching object store reads. More space means fewer object store requests. Use 0 to
+    /// Disk space in bytes for caching object store reads. More space means fewer object store requests. Use 0 to
     /// disable the cache, or at least 64 MiB. Default: 1 GiB, or 0 if the store is a local folder.
     #[serde(default)]
     #[schemars(example = 1_u64 << 30)]
     pub disk_cache_bytes: Option<u64>,
+    /// Folder for the disk cache, which may be a volume that is lost at a restart. Default: a folder in `data_dir`.
+    #[serde(default)]
+    #[schemars(example = "/var/cache/stele")]
+    pub cache_dir: Option<PathBuf>,
 }
 
 const fn local(port: u16) -> SocketAddr {
@@ -157,6 +167,23 @@ fn gateway_listen() -> SocketAddr {
 const DEFAULT_DISK_CACHE_BYTES: u64 = 1 << 30;
 
 impl TabletServerConfig {
+    /// A tablet server with every other setting at its default.
+    #[must_use]
+    pub fn new(listen: SocketAddr, data_dir: PathBuf, store: String, masters: Vec<String>) -> Self {
+        Self {
+            listen,
+            advertise: None,
+            data_dir,
+            store,
+            masters,
+            log: LogKind::default(),
+            memtable_bytes: default_memtable_bytes(),
+            cache_bytes: default_cache_bytes(),
+            disk_cache_bytes: None,
+            cache_dir: None,
+        }
+    }
+
     /// The size of the disk cache in bytes, or `None` if it is disabled.
     #[must_use]
     pub fn disk_cache(&self) -> Option<u64> {
@@ -237,6 +264,22 @@ pub struct GatewayConfig {
     #[serde(default)]
     #[schemars(example = ["stele.example.com"])]
     pub allowed_hosts: Vec<String>,
+    /// Folder to which queries and runs spill sorts, joins and aggregates that exceed their memory. It is checked at startup.
+    /// Default: the system's temporary folder.
+    #[serde(default)]
+    #[schemars(example = "/var/spill/stele")]
+    pub spill_dir: Option<PathBuf>,
+    /// Disk space in bytes that one query or run may use in `spill_dir`. A query or run that needs more fails.
+    #[serde(default = "default_spill_bytes")]
+    pub spill_bytes: u64,
+    /// Seconds for which the gateway keeps serving after SIGTERM while `/readyz` fails, so that a load balancer can stop sending
+    /// requests first.
+    #[serde(default)]
+    pub shutdown_delay_seconds: u64,
+    /// Whether a `stele controller` runs the derived tables that have `runner: pod`. If false, this gateway runs them as it does
+    /// all others.
+    #[serde(default)]
+    pub pod_runners: bool,
 }
 
 impl GatewayConfig {
@@ -258,6 +301,10 @@ impl GatewayConfig {
             query_memory_bytes: default_query_memory_bytes(),
             query_timeout_seconds: default_query_timeout_seconds(),
             allowed_hosts: Vec::new(),
+            spill_dir: None,
+            spill_bytes: default_spill_bytes(),
+            shutdown_delay_seconds: 0,
+            pod_runners: false,
         }
     }
 }
@@ -269,6 +316,10 @@ fn default_query_workers() -> usize {
 
 fn default_query_memory_bytes() -> u64 {
     3 << 30
+}
+
+fn default_spill_bytes() -> u64 {
+    100 << 30
 }
 
 fn default_query_timeout_seconds() -> u64 {

@@ -60,6 +60,7 @@ async fn tablet_server(world: Arc<World>, n: usize) -> turmoil::Result {
         memtable_bytes: world.plan.memtable_bytes,
         cache_bytes: CACHE_BYTES,
         disk_cache_bytes: Some(0),
+        cache_dir: None,
     };
     match TabletServer::start_in(config, world.surroundings(&me)).await {
         Ok(server) => {

@@ -58,6 +58,7 @@ impl Local {
             log: LogKind::Disk,
             cache_bytes: CACHE_BYTES,
             disk_cache_bytes: None,
+            cache_dir: None,
         };
         let tabletserver =
             tabletserver::TabletServer::start_in(server_config.clone(), env.clone()).await.context("the tablet server does not start")?;

@@ -59,6 +59,7 @@ impl World {
             log: LogKind::Disk,
             cache_bytes: 64 << 20,
             disk_cache_bytes: None,
+            cache_dir: None,
         };
         let tabletserver = tabletserver::TabletServer::start(config, clock.clone()).await.unwrap();
         let cluster = Cluster::connect(&masters, clock).await.unwrap();

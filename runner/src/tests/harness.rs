@@ -95,6 +95,7 @@ impl World {
                 log: if nodes == 1 { LogKind::Disk } else { LogKind::Object },
                 cache_bytes: 64 << 20,
                 disk_cache_bytes: None,
+                cache_dir: None,
             };
             servers.push(tabletserver::TabletServer::start(config, clock.clone()).await.unwrap());
         }

@@ -152,6 +152,7 @@ impl World {
             log: self.log,
             cache_bytes: 64 << 20,
             disk_cache_bytes: None,
+            cache_dir: None,
         }
     }
 
