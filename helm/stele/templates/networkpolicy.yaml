@@ -1,0 +1,33 @@
+{{- /* A rule with an empty `from` admits everyone, so a rule without peers is omitted. */ -}}
+{{- if .Values.networkPolicy.enabled }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "stele.fullname" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "stele.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "stele.selectorLabels" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels:
+              {{- include "stele.selectorLabels" . | nindent 14 }}
+    {{- with .Values.networkPolicy.clients }}
+    # Only gateways and the standalone pod listen on this port.
+    - ports:
+        - port: 8080
+      from:
+        {{- toYaml . | nindent 8 }}
+    {{- end }}
+    {{- with .Values.networkPolicy.monitoring }}
+    - ports:
+        - port: http
+      from:
+        {{- toYaml . | nindent 8 }}
+    {{- end }}
+{{- end }}

@@ -1,0 +1,122 @@
+{{- /* The rules that involve several values. values.schema.json checks each value by itself. This file renders nothing. */ -}}
+{{- $all := .Values }}
+{{- $store := $all.store }}
+{{- $roles := dict }}
+{{- range list "standalone" "master" "tabletserver" "gateway" "controller" "sync" "test" }}
+  {{- $_ := set $roles . (include "stele.role" (list $ .) | fromYaml) }}
+{{- end }}
+
+{{- /* Mode */}}
+{{- if eq $all.mode "standalone" }}
+  {{- range $role := list "master" "tabletserver" "gateway" "controller" }}
+    {{- range $key, $value := get $all $role | default dict }}
+      {{- if or (ne $key "enabled") $value }}
+        {{- fail (printf "%s.%s applies only to a cluster: set mode=cluster and store.url, or remove it and configure the section `standalone`" $role $key) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- if and $store.url (not $roles.standalone.persistence.enabled) }}
+    {{- fail "standalone.persistence.enabled must be true with store.url, because the volume holds the WAL and the catalog" }}
+  {{- end }}
+{{- else }}
+  {{- range $key, $_ := $all.standalone }}
+    {{- fail (printf "standalone.%s has no effect with mode=cluster: remove it, and configure master, tabletserver and gateway" $key) }}
+  {{- end }}
+  {{- if not $store.url }}
+    {{- fail "store.url is required with mode=cluster: set it to s3://bucket/prefix, gs://bucket/prefix or az://container/prefix" }}
+  {{- end }}
+{{- end }}
+
+{{- /* Object store */}}
+{{- $scheme := regexFind "^[a-z0-9]+" $store.url }}
+{{- $given := mergeOverwrite (omit $store "url" "gcsKey" "caBundle") (dict "gcsKey.secret" $store.gcsKey.secret "caBundle.configMap" $store.caBundle.configMap) }}
+{{- $schemes := dict "endpoint" (list "s3" "az") "region" (list "s3") "azureAccount" (list "az") "gcsKey.secret" (list "gs") }}
+{{- range $key, $value := $given }}
+  {{- if and $value (not $scheme) }}
+    {{- fail (printf "store.%s has no effect without store.url: set the URL of the bucket, or remove it" $key) }}
+  {{- else if and $value (hasKey $schemes $key) (not (has $scheme (get $schemes $key | default list))) }}
+    {{- fail (printf "store.%s applies only to %s:// URLs, but store.url is %s: remove it" $key (join ":// and " (get $schemes $key)) $store.url) }}
+  {{- end }}
+{{- end }}
+{{- if and (hasPrefix "http://" $store.endpoint) (not $store.allowHttp) }}
+  {{- fail (printf "store.endpoint %s has no TLS: use https://, or set store.allowHttp=true" $store.endpoint) }}
+{{- end }}
+{{- if and (eq $scheme "az") (not $store.azureAccount) (not $store.existingSecret) }}
+  {{- fail "store.azureAccount is required with an az:// URL: set it, or put AZURE_STORAGE_ACCOUNT_NAME into store.existingSecret" }}
+{{- end }}
+{{- if and $all.serviceAccount.annotations (not $all.serviceAccount.create) }}
+  {{- fail "serviceAccount.annotations has no effect with serviceAccount.create=false: annotate your own service account" }}
+{{- end }}
+
+{{- /* Roles */}}
+{{- with $roles.master }}
+  {{- if gt (int .podDisruptionBudget.maxUnavailable) (max 1 (div .replicas 2)) }}
+    {{- fail "master.podDisruptionBudget.maxUnavailable would allow the loss of the quorum: keep it below half of master.replicas" }}
+  {{- end }}
+{{- end }}
+{{- with $roles.tabletserver }}
+  {{- if and (eq (.settings.log | default "object") "disk") (not .persistence.enabled) }}
+    {{- fail "tabletserver.settings.log=disk keeps the WAL on the pod's volume: set tabletserver.persistence.enabled=true" }}
+  {{- end }}
+  {{- if and .persistence.storageClass (not .persistence.enabled) }}
+    {{- fail "tabletserver.persistence.storageClass has no effect on an emptyDir: set tabletserver.persistence.enabled=true" }}
+  {{- end }}
+{{- end }}
+{{- with $roles.gateway.autoscaling }}
+  {{- if and .enabled (hasKey ($all.gateway | default dict) "replicas") }}
+    {{- fail "gateway.replicas has no effect with gateway.autoscaling.enabled: remove it, and set gateway.autoscaling.minReplicas" }}
+  {{- end }}
+  {{- if gt (int .minReplicas) (int .maxReplicas) }}
+    {{- fail "gateway.autoscaling.minReplicas exceeds gateway.autoscaling.maxReplicas: raise the maximum" }}
+  {{- end }}
+{{- end }}
+{{- $_ := set $roles "controller.updater" $roles.controller.updater }}
+{{- range $role, $values := $roles }}
+  {{- $memory := $values.resources }}
+  {{- if gt (include "stele.bytes" $memory.requests.memory | int64) (include "stele.bytes" $memory.limits.memory | int64) }}
+    {{- fail (printf "%s.resources.requests.memory (%v) exceeds the limit (%v): set both" $role $memory.requests.memory $memory.limits.memory) }}
+  {{- end }}
+  {{- if and $values.spill (gt (dig "settings" "spill_bytes" 0 $values | int64) (dig "spill" "sizeLimit" 0 $values | include "stele.bytes" | int64)) }}
+    {{- fail (printf "%s.settings.spill_bytes exceeds %s.spill.sizeLimit, at which the pod is evicted: raise the limit" $role $role) }}
+  {{- end }}
+  {{- $cache := dig "settings" "disk_cache_bytes" (eq $role "tabletserver" | ternary 1073741824 0) $values | int64 }}
+  {{- if and $cache (ge $cache (include "stele.bytes" $values.persistence.size | int64)) }}
+    {{- fail (printf "%s.settings.disk_cache_bytes (%d) does not fit into %s.persistence.size: lower it, or raise the size" $role $cache $role) }}
+  {{- end }}
+  {{- $delay := dig "settings" "shutdown_delay_seconds" 0 $values | int64 }}
+  {{- if and $delay $values.terminationGracePeriodSeconds (le (int64 $values.terminationGracePeriodSeconds) $delay) }}
+    {{- fail (printf "%s.terminationGracePeriodSeconds must exceed the shutdown delay of %d s: raise it" $role $delay) }}
+  {{- end }}
+  {{- range $key, $_ := $values.podLabels }}
+    {{- if has $key (list "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component") }}
+      {{- fail (printf "%s.podLabels sets %s, by which the chart selects its pods: use another label" $role $key) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- /* Sync */}}
+{{- with $roles.sync }}
+  {{- if and .enabled (not .git) }}
+    {{- fail "sync.git is required with sync.enabled: set it to the URL of the repository" }}
+  {{- end }}
+  {{- if regexMatch "^https?://[^/]*@" .git }}
+    {{- fail "sync.git contains credentials, which would show in the pod's arguments: move them to the key `netrc` of sync.existingSecret" }}
+  {{- end }}
+  {{- if and .enabled (include "stele.isSsh" .git) (not .existingSecret) }}
+    {{- fail "sync.existingSecret is required for SSH: name a Secret with the keys `ssh-privatekey` and `known_hosts`" }}
+  {{- end }}
+{{- end }}
+
+{{- /* Network */}}
+{{- if and $all.ingress.enabled (not $all.ingress.hosts) }}
+  {{- fail "ingress.hosts is required with ingress.enabled: list at least one host name" }}
+{{- end }}
+{{- if and $all.service.nodePort (eq $all.service.type "ClusterIP") }}
+  {{- fail "service.nodePort has no effect with service.type=ClusterIP: use the type NodePort or LoadBalancer" }}
+{{- end }}
+{{- if and $all.service.loadBalancerSourceRanges (ne $all.service.type "LoadBalancer") }}
+  {{- fail "service.loadBalancerSourceRanges needs service.type=LoadBalancer: change the type, or remove it" }}
+{{- end }}
+{{- if and $all.networkPolicy.enabled (not $all.networkPolicy.monitoring) (or $all.monitoring.serviceMonitor.enabled $all.monitoring.podAnnotations) }}
+  {{- fail "networkPolicy.monitoring is empty, so Prometheus could not scrape the pods: list the peers that run it" }}
+{{- end }}

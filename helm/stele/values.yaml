@@ -1,0 +1,219 @@
+# The guide is docs/guides/kubernetes.md. Unknown values are rejected, and so are values that the mode does not use.
+
+# `standalone`: one pod runs all roles on a volume. `cluster`: masters, tablet servers and gateways share `store.url`.
+mode: standalone
+
+# Replaces the prefix of all object names. Default: the release name, plus "-stele" unless it contains "stele".
+fullnameOverride: ""
+# The DNS domain of the Kubernetes cluster. Masters and tablet servers advertise names in it.
+clusterDomain: cluster.local
+# The address on which all roles listen. Use "[::]" on IPv6 clusters.
+listenAddress: 0.0.0.0
+
+image:
+  # Build the image from the Dockerfile, and push it to your registry.
+  repository: stele
+  # Default: the chart's appVersion.
+  tag: ""
+  # A digest (sha256:...) takes precedence over the tag.
+  digest: ""
+  pullPolicy: IfNotPresent
+# For example [{name: registry-login}].
+imagePullSecrets: []
+
+# The object store. Only masters, tablet servers and the standalone pod get these values.
+store:
+  # s3://bucket/prefix, gs://bucket/prefix or az://container/prefix. Required in cluster mode.
+  url: ""
+  # The URL of an S3 server other than AWS, or of another Azure endpoint.
+  endpoint: ""
+  # The region of an S3 bucket.
+  region: ""
+  # Allows an endpoint without TLS.
+  allowHttp: false
+  # The storage account of an az:// URL.
+  azureAccount: ""
+  # A Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  existingSecret: ""
+  # A Secret with a Google service account key. Workload identity needs none.
+  gcsKey:
+    secret: ""
+    key: key.json
+  # A ConfigMap with PEM certificates that replace the image's CA certificates.
+  caBundle:
+    configMap: ""
+    key: ca.crt
+  # Labels of the pods that use the store, such as azure.workload.identity/use: "true".
+  podLabels: {}
+
+# The service account of the pods that use the store. Bind the cloud identity to it.
+serviceAccount:
+  create: true
+  # Default: the prefix of all object names.
+  name: ""
+  annotations: {}
+
+# The defaults of all pods meet the restricted Pod Security Standard. Set a key to null to remove it.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+
+# ---- Roles ----
+#
+# The role sections are empty here, so that the chart can reject a value that the mode does not use. The comments show
+# the defaults, which are in defaults.yaml. Your values are merged over them.
+#
+# Every role, `controller.updater` and `test` also take:
+#   resources, podAnnotations, podLabels, nodeSelector, tolerations, affinity, priorityClassName
+#   extraEnv                        replaces a variable of the same name
+#   extraVolumes, extraVolumeMounts
+#   initContainers                  one without a securityContext gets the chart's
+#   topologySpreadConstraints       replaces the default, a soft spread over nodes and zones
+#   terminationGracePeriodSeconds   default: 60, plus the shutdown delay
+#   startupProbe, livenessProbe, readinessProbe   each replaces the default, and {} removes it; not for sync and test
+#   serviceAccountName              only for gateway, controller.updater, sync and test
+#
+# `settings` holds the role's settings from docs/reference/settings.md, such as {cache_bytes: 1073741824}. Memory
+# settings that you omit follow the memory limit.
+
+# Standalone mode only. It takes the tuning settings of all three roles.
+standalone: {}
+  # settings: {}
+  # resources: {requests: {cpu: 100m, memory: 512Mi}, limits: {memory: 2Gi}}
+  # persistence: {enabled: true, size: 10Gi, storageClass: ""}
+  # spill: {sizeLimit: 20Gi}
+
+# Cluster mode only. The number of masters must be odd.
+master: {}
+  # replicas: 3
+  # settings: {}
+  # resources: {requests: {cpu: 50m, memory: 128Mi}, limits: {memory: 1Gi}}
+  # persistence: {size: 5Gi, storageClass: ""}
+  # podDisruptionBudget: {enabled: true, maxUnavailable: 1}
+  # minReadySeconds: 5
+  # restore: false
+
+# Cluster mode only. Without persistence, the data folder is an emptyDir limited to `persistence.size`. The setting
+# `log: disk` needs persistence.
+tabletserver: {}
+  # replicas: 3
+  # settings: {}
+  # resources: {requests: {cpu: 100m, memory: 512Mi}, limits: {memory: 2Gi}}
+  # persistence: {enabled: false, size: 10Gi, storageClass: ""}
+  # podDisruptionBudget: {enabled: true, maxUnavailable: 1}
+  # minReadySeconds: 5
+
+# Cluster mode only. One query or run may fill a quarter of `spill.sizeLimit`, unless `settings.spill_bytes` is set.
+gateway: {}
+  # replicas: 2
+  # settings: {shutdown_delay_seconds: 5}
+  # resources: {requests: {cpu: 100m, memory: 512Mi}, limits: {memory: 2Gi}}
+  # spill: {sizeLimit: 20Gi}
+  # podDisruptionBudget: {enabled: true, maxUnavailable: 1}
+  # autoscaling: {enabled: false, minReplicas: 2, maxReplicas: 8, targetCPUUtilizationPercentage: 70, behavior: {}}
+  # minReadySeconds: 0
+
+# Cluster mode only. The controller keeps one updater pod for each derived table that has `runner: pod`. A definition's
+# `resources` take precedence over `updater.resources`.
+controller:
+  enabled: false
+  # resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 256Mi}}
+  # updater:
+  #   settings: {}
+  #   resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 1Gi}}
+  #   spill: {sizeLimit: 20Gi}
+
+# Runs `stele derived sync`, which deploys the derived tables of a git repository. `git` is the repository's URL.
+# `existingSecret` has the key `netrc` for HTTPS, or the keys `ssh-privatekey` and `known_hosts` for SSH.
+# `policy` takes `apply`, `max_bytes` and `prune`. `approve` names a commit that is applied regardless of the policy.
+sync:
+  enabled: false
+  # git: ""
+  # branch: main
+  # path: .
+  # env: prod
+  # every: 30
+  # gitTimeout: 60
+  # policy: {}
+  # approve: ""
+  # existingSecret: ""
+  # resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 512Mi}}
+
+# The pod of `helm test`.
+test: {}
+  # resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 512Mi}}
+
+# ---- Network ----
+
+# The Service for clients. REST, SQL and the Bigtable API share its port. Stele has no authentication.
+service:
+  type: ClusterIP
+  port: 8080
+  # For the types NodePort and LoadBalancer. 0 lets Kubernetes choose.
+  nodePort: 0
+  loadBalancerSourceRanges: []
+  annotations: {}
+  labels: {}
+
+ingress:
+  enabled: false
+  className: ""
+  annotations: {}
+  # Host names, for example [stele.example.com].
+  hosts: []
+  # For example [{secretName: stele-tls, hosts: [stele.example.com]}].
+  tls: []
+
+# Limits incoming connections. The pods of this release can always reach each other.
+networkPolicy:
+  enabled: false
+  # NetworkPolicy peers that may reach the client port. The default is all pods of the namespace.
+  clients:
+    - podSelector: {}
+  # Peers that may reach every role, such as Prometheus. A role serves metrics and RPCs on one port.
+  monitoring: []
+
+# ---- Observability ----
+
+logging:
+  # `json` or `text`.
+  format: json
+  # A filter such as "info,storage=debug". Default: the role's own.
+  filter: ""
+
+tracing:
+  # The OTLP/gRPC endpoint, such as http://otel-collector.monitoring:4317. Without it no spans are exported.
+  endpoint: ""
+  # The share of traces that are sampled, unless the caller has already decided.
+  sampleRatio: 0.01
+
+monitoring:
+  # Adds prometheus.io/scrape annotations to the pods.
+  podAnnotations: false
+  # This and prometheusRule need the CRDs of the Prometheus Operator.
+  serviceMonitor:
+    enabled: false
+    interval: 30s
+    labels: {}
+  prometheusRule:
+    enabled: false
+    labels: {}
+    # The URL of your copy of docs/guides/runbook.md. Alerts link to their section in it.
+    runbookUrl: ""
+  # A ConfigMap for Grafana's dashboard sidecar.
+  dashboard:
+    enabled: false
+    labels:
+      grafana_dashboard: "1"
+    # Default: the release's namespace.
+    namespace: ""
