@@ -1,6 +1,17 @@
-//! Engine statistics: atomic counters and gauges, which callers read as a [`MetricsSnapshot`].
+//! Engine statistics: atomic counters and gauges, which callers read as a [`MetricsSnapshot`] or as Prometheus metrics.
+//!
+//! The counters belong to one engine and are exported at each scrape. The histograms belong to the process.
 
+use common::metrics::{Histogram, JOB_BUCKETS, LATENCY_BUCKETS, Samples, histogram};
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+pub(crate) static WAL_COMMIT_SECONDS: LazyLock<Histogram> =
+    LazyLock::new(|| histogram("stele_wal_commit_duration_seconds", "Time to make one WAL group commit durable", LATENCY_BUCKETS));
+pub(crate) static FLUSH_SECONDS: LazyLock<Histogram> =
+    LazyLock::new(|| histogram("stele_flush_duration_seconds", "Duration of successful memtable flushes", JOB_BUCKETS));
+pub(crate) static COMPACTION_SECONDS: LazyLock<Histogram> =
+    LazyLock::new(|| histogram("stele_compaction_duration_seconds", "Duration of successful compactions", JOB_BUCKETS));
 
 macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident),* $(,)?) => {
@@ -83,6 +94,8 @@ counters! {
     blocks_skipped,
     /// Memtables flushed.
     flushes,
+    /// Flushes that failed.
+    flush_failures,
     /// Bytes of SSTables that flushes put.
     flush_bytes_written,
     /// SSTables that ingests brought.
@@ -105,6 +118,8 @@ counters! {
     compaction_bytes_read,
     /// Bytes of SSTables that compactions put.
     compaction_bytes_written,
+    /// Compactions that failed.
+    compaction_failures,
     /// SSTables left out without reading them: no reader could see anything of them.
     sstables_dropped_whole,
     /// SSTables put on another level without reading them.
@@ -132,6 +147,74 @@ impl MetricsSnapshot {
     #[must_use]
     pub fn space_amplification(&self) -> f64 {
         space_amplification(self.stored_bytes, self.kept_bytes)
+    }
+}
+
+/// The engine's current sizes that [`MetricsSnapshot`] does not hold.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sizes {
+    pub(crate) memtable_bytes: usize,
+    pub(crate) memtable_limit_bytes: usize,
+    pub(crate) sstables: usize,
+    pub(crate) sorted_runs_max: usize,
+    /// 0 without a disk cache.
+    pub(crate) disk_cache_capacity: u64,
+}
+
+/// Adds one engine's metrics to a scrape.
+pub(crate) fn export(stats: &MetricsSnapshot, sizes: &Sizes, samples: &mut Samples) {
+    for histogram in [&WAL_COMMIT_SECONDS, &FLUSH_SECONDS, &COMPACTION_SECONDS] {
+        LazyLock::force(histogram);
+    }
+    export_counters(stats, samples);
+    export_sizes(stats, sizes, samples);
+    export_caches(stats, sizes, samples);
+}
+
+fn export_counters(stats: &MetricsSnapshot, samples: &mut Samples) {
+    for (name, help, value) in [
+        ("stele_rows_written", "Row mutations acknowledged", stats.rows_written),
+        ("stele_rows_read", "Rows returned by reads and scans", stats.rows_read),
+        ("stele_wal_commits", "WAL group commits", stats.log_groups),
+        ("stele_wal_bytes", "Bytes appended to the WAL", stats.log_bytes),
+        ("stele_write_stalls", "Times that backpressure delayed or rejected a write", stats.writes_delayed + stats.writes_refused),
+        ("stele_compaction_bytes", "Bytes of SSTables written by compactions", stats.compaction_bytes_written),
+    ] {
+        samples.counter(name, help, &[], value as f64);
+    }
+    for (name, help, ok, error) in [
+        ("stele_flushes", "Memtable flushes", stats.flushes, stats.flush_failures),
+        ("stele_compactions", "Compactions", stats.compactions, stats.compaction_failures),
+    ] {
+        samples.counter(name, help, &[("outcome", "ok")], ok as f64);
+        samples.counter(name, help, &[("outcome", "error")], error as f64);
+    }
+}
+
+fn export_sizes(stats: &MetricsSnapshot, sizes: &Sizes, samples: &mut Samples) {
+    for (name, help, value) in [
+        ("stele_memtable_bytes", "Bytes in memtables", sizes.memtable_bytes as f64),
+        ("stele_memtable_limit_bytes", "Memtable bytes at which writes wait", sizes.memtable_limit_bytes as f64),
+        ("stele_sstables", "Live SSTables of open tablets", sizes.sstables as f64),
+        ("stele_sstable_bytes", "Bytes of live SSTables of open tablets", stats.stored_bytes as f64),
+        ("stele_sorted_runs_max", "Read amplification of the worst tablet, in overlapping SSTables", sizes.sorted_runs_max as f64),
+    ] {
+        samples.gauge(name, help, &[], value);
+    }
+}
+
+fn export_caches(stats: &MetricsSnapshot, sizes: &Sizes, samples: &mut Samples) {
+    let block_hits = stats.cache_hits + stats.cache_index_hits + stats.cache_filter_hits;
+    let block_misses = stats.cache_misses + stats.cache_index_misses + stats.cache_filter_misses;
+    // foyer does not report its usage. The disk cache starts empty and evicts only when it is full.
+    let disk_bytes = stats.disk_cache_bytes_written.min(sizes.disk_cache_capacity);
+    for (cache, hits, misses, bytes) in
+        [("block", block_hits, block_misses, stats.cache_bytes), ("disk", stats.disk_cache_hits, stats.disk_cache_misses, disk_bytes)]
+    {
+        for (outcome, count) in [("hit", hits), ("miss", misses)] {
+            samples.counter("stele_cache_requests", "Cache lookups", &[("cache", cache), ("outcome", outcome)], count as f64);
+        }
+        samples.gauge("stele_cache_bytes", "Approximate bytes in a cache", &[("cache", cache)], bytes as f64);
     }
 }
 

@@ -3,6 +3,7 @@
 use futures::future::Either;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tracing::Instrument;
 
 tokio::task_local! {
     static READER: Requests;
@@ -30,8 +31,9 @@ impl Requests {
         let _ = READER.try_with(|reader| reader.0.fetch_add(n, Ordering::Relaxed));
     }
 
-    /// Work for another task, counted for the reader of this one.
+    /// Prepares `work` for another task. It keeps this task's reader and tracing span.
     pub(crate) fn carry<F: Future>(work: F) -> impl Future<Output = F::Output> + use<F> {
+        let work = work.in_current_span();
         match READER.try_with(Clone::clone) {
             Ok(reader) => Either::Left(reader.count(work)),
             Err(_) => Either::Right(work),
@@ -51,5 +53,13 @@ mod tests {
         b.count(async { Requests::add(1) }).await;
         ahead().await.unwrap();
         assert_eq!((a.take(), b.take(), a.take()), (2, 1, 0));
+    }
+
+    #[tokio::test]
+    async fn work_on_another_task_stays_in_the_span_of_its_reader() {
+        let _subscriber = tracing::subscriber::set_default(tracing_subscriber::registry());
+        let span = tracing::debug_span!("reader");
+        let task = span.in_scope(|| tokio::spawn(Requests::carry(async { tracing::Span::current().id() })));
+        assert_eq!(task.await.unwrap(), Some(span.id().unwrap()));
     }
 }

@@ -9,15 +9,18 @@
 //! - `pool`, `ipc`: run scans on dedicated threads, and encode their results as Arrow IPC streams.
 //! - `load`: measures the load of each tablet.
 //! - `pins`: asks the master before SSTables are deleted that others may reference.
-//! - `readiness`: the check behind `/readyz`.
+//! - `cache_folder`: reserves a folder in `cache_dir` for the disk cache.
+//! - `readiness`, `metrics`: the check behind `/readyz`, and the values behind `/metrics`.
 
 mod bootstrap;
+mod cache_folder;
 mod heartbeat;
 mod host;
 mod identity;
 mod ipc;
 mod lease;
 mod load;
+mod metrics;
 mod pins;
 mod pool;
 mod readiness;

@@ -5,6 +5,7 @@ use common::{Error, Result};
 use std::future::Future;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tracing::Instrument;
 
 /// Threads and the permits to make a batch on them.
 ///
@@ -46,9 +47,9 @@ impl ScanPool {
         Permits(self.permits.clone())
     }
 
-    /// Runs `work` on its threads.
+    /// Runs `work` on its threads, in the current tracing span.
     pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        drop(self.pool.spawn(work));
+        drop(self.pool.spawn(work.in_current_span()));
     }
 }
 

@@ -1,6 +1,7 @@
 //! One tablet server: starts its parts in order and ends them in the opposite one.
 
 use crate::bootstrap;
+use crate::cache_folder::CacheFolder;
 use crate::heartbeat::{Heartbeat, Mailbox, Reporter};
 use crate::host::Host;
 use crate::identity::{DataDir, Identity};
@@ -12,6 +13,7 @@ use crate::reconciler;
 use crate::registry::Registry;
 use crate::service::TabletsService;
 use common::identity::ClusterId;
+use common::metrics::Collector;
 use common::store::SharedStore;
 use common::threads::Threads;
 use common::time::SharedClock;
@@ -84,6 +86,9 @@ struct Parts {
     host: Arc<Host>,
     /// Another process may take the folder once this is dropped.
     data: DataDir,
+    /// Locked until the engine has shut down.
+    _cache: Option<CacheFolder>,
+    _metrics: Collector,
     /// Stops the reconciler.
     stop_reconciler: CancellationToken,
     reconciler_task: JoinHandle<()>,
@@ -115,6 +120,7 @@ impl TabletServer {
     /// As there.
     pub async fn start_in(config: TabletServerConfig, env: RuntimeEnv) -> Result<Self> {
         let data = DataDir::take(&config.data_dir)?;
+        let cache = config.cache_dir.as_deref().map(CacheFolder::take).transpose()?;
         let (store, cluster) = bootstrap::open_store(&config, &env, &data).await?;
         let env = RuntimeEnv { net: peer_check::bind(env.net.clone(), cluster.clone()), ..env };
         let taken = |e| Error::unavailable(format!("cannot listen on {}: {e}", config.listen));
@@ -127,14 +133,14 @@ impl TabletServer {
         };
         let identity = data.begin_incarnation(server, &cluster)?;
         tracing::info!(server = server.0, incarnation = identity.incarnation.0, %local_addr, "tablet server starts");
-        let settings = engine_settings(&config, &identity, store, &data, &env);
+        let settings = engine_settings(&config, &identity, store, &data, cache.as_ref(), &env);
         let engine = Engine::open(settings).await?;
         let RuntimeEnv { clock, net, threads, .. } = env;
         let (lease, registry) = (LeaseGuard::new(clock.clone()), Registry::default());
         let (leaving, others, assigning) = (AtomicBool::new(false), AtomicBool::new(false), AtomicBool::new(true));
         let host = Arc::new(Host { engine, registry, lease, clock, leaving, others, assigning });
         let reporter = Reporter { identity: identity.clone(), address, log: config.log, masters: config.masters, net };
-        let parts = Parts::start(host, data, reporter, listening, threads, cluster)?;
+        let parts = Parts::start(host, data, cache, reporter, listening, threads, cluster)?;
         let (stop, (tell, ended)) = (CancellationToken::new(), watch::channel(None));
         tokio::spawn(supervise(parts, stop.clone(), tell));
         Ok(Self { local_addr, identity, stop, ended })
@@ -190,13 +196,24 @@ fn advertised(config: &TabletServerConfig, local: SocketAddr) -> Result<String> 
     }
 }
 
-fn engine_settings(config: &TabletServerConfig, identity: &Identity, store: SharedStore, data: &DataDir, env: &RuntimeEnv) -> EngineConfig {
+fn engine_settings(
+    config: &TabletServerConfig,
+    identity: &Identity,
+    store: SharedStore,
+    data: &DataDir,
+    cache: Option<&CacheFolder>,
+    env: &RuntimeEnv,
+) -> EngineConfig {
     let (clock, threads) = (env.clock.clone(), env.threads);
     let defaults = match config.log {
         LogKind::Disk => EngineConfig::new(identity.server, identity.incarnation, store, data.log_dir(), clock),
         LogKind::Object => EngineConfig::with_object_log(identity.server, identity.incarnation, store, clock),
     };
-    let disk_cache = config.disk_cache().map(|bytes| DiskCacheConfig { folder: data.cache_dir(), bytes });
+    let folder = cache.map_or_else(|| data.cache_dir(), |cache| cache.path().to_owned());
+    let disk_cache = config.disk_cache().map(|bytes| DiskCacheConfig { folder, bytes });
+    if cache.is_some() && disk_cache.is_none() {
+        tracing::info!("`cache_dir` is unused because the disk cache is off; set `disk_cache_bytes` to turn it on");
+    }
     let (memtable_bytes, cache_bytes) = (config.memtable_bytes, config.cache_bytes);
     let compaction = CompactionConfig { concurrent: threads.half(1), ..CompactionConfig::default() };
     let pins = Arc::new(ClusterPins::new(env.net.clone(), config.masters.clone()));
@@ -207,6 +224,7 @@ impl Parts {
     fn start(
         host: Arc<Host>,
         data: DataDir,
+        cache: Option<CacheFolder>,
         reporter: Reporter,
         listening: Listening,
         threads: Threads,
@@ -246,8 +264,10 @@ impl Parts {
             reconciler_task: tokio::spawn(reconciler::run(host.clone(), assignments, stop_reconciler.clone())),
             heartbeat: heartbeat.spawn(threads, stop_heartbeat.clone())?,
             progress: progressed,
+            _metrics: crate::metrics::export(Arc::downgrade(&host)),
             host,
             data,
+            _cache: cache,
             stop_reconciler,
             _heartbeat_guard: stop_heartbeat.clone().drop_guard(),
             stop_heartbeat,

@@ -20,6 +20,14 @@ use protocol::rpc::tablet::{
 use protocol::rpc::tablets_service::tablets_server::Tablets;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
+use tracing::Instrument;
+
+/// The tracing span of a request to one tablet. It holds no keys or values.
+macro_rules! tablet_span {
+    ($name:literal, $request:ident) => {
+        tracing::debug_span!(target: "stele_trace", $name, tablet = $request.get_ref().target.map(|target| target.tablet))
+    };
+}
 
 /// The service of one tablet server.
 #[derive(Debug)]
@@ -48,27 +56,33 @@ impl Tablets for TabletsService {
     type SurveyStream = BoxStream<'static, Result<Done, Status>>;
 
     async fn write(&self, request: Request<WriteRequest>) -> Answer<WriteResponse> {
-        Ok(Response::new(write::write(&self.host, request.into_inner()).await?))
+        let span = tablet_span!("tablet.write", request);
+        Ok(Response::new(write::write(&self.host, request.into_inner()).instrument(span).await?))
     }
 
     async fn delete_range(&self, request: Request<DeleteRangeRequest>) -> Answer<DeleteRangeResponse> {
-        Ok(Response::new(write::delete_range(&self.host, request.into_inner()).await?))
+        let span = tablet_span!("tablet.delete_range", request);
+        Ok(Response::new(write::delete_range(&self.host, request.into_inner()).instrument(span).await?))
     }
 
     async fn conditional(&self, request: Request<ConditionalRequest>) -> Answer<ConditionalResponse> {
-        Ok(Response::new(conditional::conditional(&self.host, request.into_inner()).await?))
+        let span = tablet_span!("tablet.conditional", request);
+        Ok(Response::new(conditional::conditional(&self.host, request.into_inner()).instrument(span).await?))
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Answer<Self::ReadStream> {
-        Ok(Response::new(read::read(self.host.clone(), request.into_inner()).await?))
+        let span = tablet_span!("tablet.read", request);
+        Ok(Response::new(read::read(self.host.clone(), request.into_inner()).instrument(span).await?))
     }
 
     async fn scan(&self, request: Request<ScanRequest>) -> Answer<Self::ScanStream> {
-        Ok(Response::new(scan::scan(&self.host, &self.pool, request.into_inner()).await?))
+        let span = tablet_span!("tablet.scan", request);
+        Ok(Response::new(scan::scan(&self.host, &self.pool, request.into_inner()).instrument(span).await?))
     }
 
     async fn changes(&self, request: Request<ChangesRequest>) -> Answer<Self::ChangesStream> {
-        Ok(Response::new(scan::changes(&self.host, &self.pool, request.into_inner()).await?))
+        let span = tablet_span!("tablet.changes", request);
+        Ok(Response::new(scan::changes(&self.host, &self.pool, request.into_inner()).instrument(span).await?))
     }
 
     async fn changed_times(&self, request: Request<ChangesRequest>) -> Answer<ChangedTimes> {
@@ -76,11 +90,13 @@ impl Tablets for TabletsService {
     }
 
     async fn stage(&self, request: Request<StageRequest>) -> Answer<Done> {
-        Ok(Response::new(derived::stage(&self.host, request.into_inner()).await?))
+        let span = tablet_span!("tablet.stage", request);
+        Ok(Response::new(derived::stage(&self.host, request.into_inner()).instrument(span).await?))
     }
 
     async fn apply(&self, request: Request<ApplyRequest>) -> Answer<Done> {
-        Ok(Response::new(derived::apply(&self.host, request.into_inner()).await?))
+        let span = tablet_span!("tablet.apply", request);
+        Ok(Response::new(derived::apply(&self.host, request.into_inner()).instrument(span).await?))
     }
 
     async fn drop_staged(&self, request: Request<DropStagedRequest>) -> Answer<Done> {

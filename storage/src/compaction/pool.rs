@@ -8,6 +8,7 @@ use common::{Error, Result};
 use std::future::Future;
 use thread_priority::{ThreadPriority, ThreadPriorityValue, set_current_thread_priority};
 use tokio::task::JoinHandle;
+use tracing::Instrument;
 
 /// From 0 to 99, where 50 is normal. On Linux this is a nice value of 9.
 const PRIORITY: u8 = 25;
@@ -41,12 +42,12 @@ impl Pool {
 
     /// Runs `work` on the pool, whoever waits for it.
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        drop(self.pool.spawn(work));
+        drop(self.pool.spawn(work.in_current_span()));
     }
 
     /// Runs `work` on the pool; it ends with the caller.
     pub(crate) async fn run<T: Send + 'static>(&self, work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
-        let mut task = Abort(self.pool.spawn(work));
+        let mut task = Abort(self.pool.spawn(work.in_current_span()));
         match (&mut task.0).await {
             Ok(done) => done,
             Err(e) if e.is_cancelled() => Err(Error::unavailable("the engine is shutting down")),

@@ -1,4 +1,4 @@
-//! How much of a tablet's SSTables a full compaction would keep: an estimate from what the manifest says of them.
+//! Space and read amplification of a tablet, estimated from the manifest entries of its SSTables.
 
 use crate::format::{SliceKey, SstableRef};
 use std::collections::BTreeMap;
@@ -13,6 +13,23 @@ pub(crate) fn kept_bytes<'a>(files: impl Iterator<Item = &'a SstableRef>) -> u64
     let mut slices: BTreeMap<SliceKey, Vec<&SstableRef>> = BTreeMap::new();
     files.for_each(|f| slices.entry(f.slice).or_default().push(f));
     slices.values().map(|files| kept_of_slice(files)).sum::<f64>().round() as u64
+}
+
+/// The number of sorted runs: the largest number of SSTables of one slice whose key ranges contain the same key.
+pub(crate) fn sorted_runs<'a>(files: impl Iterator<Item = &'a SstableRef>) -> usize {
+    let mut bounds = Vec::new();
+    for file in files {
+        let (first, last) = hull(file);
+        // Both bounds are inclusive, so at equal keys a start (`false`) must sort before an end.
+        bounds.extend([(file.slice, first, false), (file.slice, last, true)]);
+    }
+    bounds.sort_unstable();
+    let (mut open, mut most) = (0_usize, 0_usize);
+    for (_, _, is_end) in bounds {
+        open = if is_end { open - 1 } else { open + 1 };
+        most = most.max(open);
+    }
+    most
 }
 
 /// A file on the line of keys, `from < to`.
@@ -123,6 +140,18 @@ mod tests {
 
     fn kept(files: &[SstableRef]) -> u64 {
         kept_bytes(files.iter())
+    }
+
+    #[test]
+    fn sorted_runs_are_the_deepest_overlap_within_one_slice() {
+        let of = |first: &str, last: &str| file(first, last, 1, (1, 0));
+        let runs = |files: &[SstableRef]| sorted_runs(files.iter());
+        assert_eq!(runs(&[]), 0);
+        assert_eq!(runs(&[of("a", "c"), of("d", "f")]), 1);
+        assert_eq!(runs(&[of("a", "c"), of("c", "f")]), 2);
+        assert_eq!(runs(&[of("a", "z"), of("b", "c"), of("d", "f"), of("e", "e")]), 3);
+        let other_slice = SstableRef { slice: SliceKey { max_age: 1, ..SliceKey::default() }, ..of("a", "z") };
+        assert_eq!(runs(&[of("a", "z"), other_slice]), 1);
     }
 
     #[test]

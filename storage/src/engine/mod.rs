@@ -10,7 +10,7 @@ mod wal_recovery;
 
 use crate::compaction::{Pool, RateLimiter};
 use crate::format::LogName;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, Sizes};
 use crate::procedures::Procedures;
 use crate::shared::{Budget, Shared};
 use crate::sstable::{BlockCache, DiskCache, ReaderContext};
@@ -19,6 +19,7 @@ use crate::tablet::{self, Inner};
 use crate::wal::{DiskLog, DiskLogConfig, Log, ObjectLog};
 use crate::{EngineConfig, LogConfig, MetricsSnapshot, Tablet, TabletOpen};
 use common::ids::TabletId;
+use common::metrics::Samples;
 use common::time::Micros;
 use common::{Error, Result};
 use parking_lot::Mutex;
@@ -222,6 +223,19 @@ impl Engine {
         metrics.cache_bytes.set(cache.bytes());
         metrics.cache_partition_bytes.set(cache.partition_bytes());
         metrics.snapshot()
+    }
+
+    /// Adds this engine's Prometheus metrics to a scrape. It does no I/O.
+    pub fn export_metrics(&self, samples: &mut Samples) {
+        let tablets = open_tablets(&self.tablets);
+        let sizes = Sizes {
+            memtable_bytes: self.shared.memory.used(),
+            memtable_limit_bytes: self.shared.memory.limit(),
+            sstables: tablets.iter().map(|inner| inner.state().sstables.len()).sum(),
+            sorted_runs_max: tablets.iter().map(|inner| inner.sorted_runs.load(Ordering::Relaxed)).max().unwrap_or(0),
+            disk_cache_capacity: self.shared.config.disk_cache.as_ref().map_or(0, |disk| disk.bytes),
+        };
+        crate::metrics::export(&self.metrics(), &sizes, samples);
     }
 }
 

@@ -7,7 +7,7 @@ use super::live::LiveSegments;
 use super::segments::{create_folder, sync_folder};
 use super::{Durable, Log, LogReader, MIN_SEGMENT_RETENTION};
 use crate::format::{LogName, names};
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, WAL_COMMIT_SECONDS};
 use common::store::{DurableLocal, SharedStore};
 use common::time::SharedClock;
 use common::{Error, Result};
@@ -16,6 +16,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
+use std::time::Instant;
 use tokio::sync::oneshot;
 
 /// Bytes of records that one group commit takes at most, unless its first append alone is larger.
@@ -188,6 +189,8 @@ impl Writer {
         if records == 0 {
             return Ok(self.segment);
         }
+        let started = Instant::now();
+        let _span = tracing::debug_span!(target: "stele_trace", parent: None, "wal.commit", bytes = batch.bytes()).entered();
         if self.written >= self.segment_bytes {
             self.roll()?;
         }
@@ -198,6 +201,7 @@ impl Writer {
         let header = GroupHeader::of(self.group, records, &self.buffer[HEADER_BYTES..])?.encode();
         self.buffer[..HEADER_BYTES].copy_from_slice(&header);
         self.write_synced()?;
+        WAL_COMMIT_SECONDS.observe(started.elapsed().as_secs_f64());
         self.metrics.log_groups.add(1);
         self.metrics.log_bytes.add(batch.bytes() as u64);
         self.publish(|known| known.extend(index));

@@ -14,6 +14,7 @@ use protocol::rpc::tablet::{
 use std::sync::Arc;
 use storage::{Requests, RowBatches, Tablet};
 use tonic::Status;
+use tracing::{Instrument, Span};
 
 /// Streams rows in key order, one message an engine batch.
 pub async fn read(host: Arc<Host>, request: ReadRequest) -> Result<BoxStream<'static, Result<ReadResponse, Status>>> {
@@ -32,9 +33,11 @@ pub async fn read(host: Arc<Host>, request: ReadRequest) -> Result<BoxStream<'st
         host.lease.check()?;
         Ok(ReadResponse { rows: rows.into_iter().map(Into::into).collect(), object_requests: counted.take() })
     };
+    // The rows are read while the response is polled, after this function has returned.
+    let span = Span::current();
     let next = move |mut rows: RowBatches| {
         let requests = requests.clone();
-        async move { requests.count(rows.next()).await.map(|batch| (batch, rows)) }
+        async move { requests.count(rows.next()).await.map(|batch| (batch, rows)) }.instrument(span.clone())
     };
     Ok(unfold(rows, next).map(answer).boxed())
 }

@@ -159,3 +159,14 @@ async fn calls_from_another_cluster_are_rejected() {
     assert_eq!(scan(&mut client_of("test"), &t, &["k"], ReadAt::newest()).await.unwrap(), ["b"]);
     server.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn the_disk_cache_is_in_cache_dir() {
+    let world = World::new().await;
+    let (mut config, cache_dir) = (world.config(), world.dir.path().join("scratch"));
+    (config.cache_dir, config.disk_cache_bytes) = (Some(cache_dir.clone()), Some(64 << 20));
+    let server = TabletServer::start(config, SystemClock::shared()).await.unwrap();
+    assert!(std::fs::read_dir(cache_dir.join("stele-cache-0")).unwrap().count() > 1, "only the lock file exists");
+    assert!(!world.dir.path().join("server/cache").exists());
+    server.shutdown().await.unwrap();
+}

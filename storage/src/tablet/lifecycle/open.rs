@@ -257,6 +257,7 @@ fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, repla
         at_rest: AtomicU64::new(u64::MAX),
         level0: AtomicUsize::new(0),
         kept: AtomicU64::new(0),
+        sorted_runs: Default::default(),
         next_sstable: Arc::new(AtomicU64::new(current.next_sstable)),
         log_from: AtomicU64::new(current.log_from),
         manifest: tokio::sync::Mutex::new(manifest),

@@ -8,6 +8,7 @@ use crate::compaction::{
     months_until,
 };
 use crate::format::{Manifest, Slice, SliceKey, SstableName, SstableRef};
+use crate::metrics::COMPACTION_SECONDS;
 use crate::range_delete::RangeDelete;
 use crate::read::Sources;
 use crate::slice::Slicer;
@@ -23,6 +24,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::SemaphorePermit;
+use tokio::time::Instant;
+use tracing::Instrument;
 
 /// Slice keys that a compaction works on; free again when it goes.
 struct Reserved<'a> {
@@ -73,8 +76,13 @@ impl Inner {
 
     /// Compacts as the strategy chooses until it chooses nothing.
     pub(crate) async fn compact_as_chosen(&self) -> Result<()> {
-        while self.compact_next().await? {}
+        while self.compact_next().await.inspect_err(|_| self.count_compaction_failure())? {}
         Ok(())
+    }
+
+    /// A compaction that stops because its tablet closes has not failed.
+    fn count_compaction_failure(&self) {
+        self.shared.metrics.compaction_failures.add(u64::from(!self.has_ended() && !self.is_closing()));
     }
 
     async fn compact_next(&self) -> Result<bool> {
@@ -111,7 +119,7 @@ impl Inner {
             let files = entries(&self.state(), |name| names.contains(&name));
             let merging = strategy.full(&files.iter().collect::<Vec<_>>());
             let points = self.retained().await;
-            self.compact(merging, points, permit).await?;
+            self.compact(merging, points, permit).await.inspect_err(|_| self.count_compaction_failure())?;
         }
         Ok(())
     }
@@ -226,6 +234,14 @@ impl Inner {
     }
 
     async fn compact(&self, merging: MergePlan, points: SnapshotList, permit: SemaphorePermit<'_>) -> Result<()> {
+        let started = Instant::now();
+        let span = tracing::debug_span!(target: "stele_trace", parent: None, "compaction", tablet = self.id.0);
+        Box::pin(self.merge_and_install(merging, points, permit)).instrument(span).await?;
+        COMPACTION_SECONDS.observe(started.elapsed().as_secs_f64());
+        Ok(())
+    }
+
+    async fn merge_and_install(&self, merging: MergePlan, points: SnapshotList, permit: SemaphorePermit<'_>) -> Result<()> {
         let state = self.state();
         let named = |s: &&SstHandle| merging.inputs.contains(&s.0.entry.name);
         let inputs: Vec<_> = state.sstables.iter().filter(named).cloned().collect();

@@ -9,6 +9,7 @@
 use crate::compaction::{self, Output, SnapshotList};
 use crate::format::{Manifest, NO_SEGMENT};
 use crate::memtable::Memtable;
+use crate::metrics::FLUSH_SECONDS;
 use crate::sstable::Warm;
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::read_view::{Frozen, SstHandle, State};
@@ -17,6 +18,8 @@ use common::ids::Seq;
 use common::{ErrorKind, Result};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tokio::time::Instant;
+use tracing::Instrument;
 
 impl Inner {
     /// Flushes everything visible now, and brings the manifest up to date.
@@ -25,7 +28,9 @@ impl Inner {
         self.check_serving()?;
         self.freeze();
         while let Some(frozen) = self.state().frozen.first().cloned() {
-            self.flush_one(frozen).await?;
+            let span = tracing::debug_span!(target: "stele_trace", parent: None, "flush", tablet = self.id.0);
+            let flushed = Box::pin(self.flush_one(frozen)).instrument(span).await;
+            flushed.inspect_err(|_| self.shared.metrics.flush_failures.add(u64::from(!self.has_ended())))?;
         }
         self.note_position().await
     }
@@ -44,6 +49,7 @@ impl Inner {
     }
 
     async fn flush_one(&self, frozen: Frozen) -> Result<()> {
+        let started = Instant::now();
         let warm = Warm { cache: self.shared.reader.cache.clone(), rows: true, partitions: true };
         let outputs = self.write_table(&frozen.table, Some(warm)).await?;
         let new = self.open_outputs(&outputs, 0);
@@ -60,7 +66,10 @@ impl Inner {
         };
         self.put_manifest(Some(&frozen.table), edit, install).await?;
         self.shared.memory.release(frozen.table.bytes());
-        self.shared.metrics.flushes.add(u64::from(!frozen.table.is_empty()));
+        if !frozen.table.is_empty() {
+            self.shared.metrics.flushes.add(1);
+            FLUSH_SECONDS.observe(started.elapsed().as_secs_f64());
+        }
         Ok(())
     }
 

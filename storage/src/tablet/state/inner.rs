@@ -79,6 +79,8 @@ pub(crate) struct Inner {
     pub(crate) level0: AtomicUsize,
     /// Bytes of SSTables that a full compaction would keep, about.
     pub(crate) kept: AtomicU64,
+    /// Read amplification as of the newest manifest: see [`crate::compaction::sorted_runs`].
+    pub(crate) sorted_runs: AtomicUsize,
     pub(crate) manifest: tokio::sync::Mutex<ManifestStore>,
     pub(crate) next_sstable: Arc<AtomicU64>,
     /// `log_from` of the newest manifest put: the log is kept from there.

@@ -13,6 +13,7 @@ use common::ids::{RunId, Seq};
 use common::{Error, Result};
 use std::sync::Arc;
 use tokio::sync::watch;
+use tracing::Instrument;
 
 /// A numbered batch that the log has.
 pub(crate) struct Numbered {
@@ -43,8 +44,9 @@ impl Acknowledge {
     }
 
     pub(crate) async fn done(mut self) -> Result<Arc<DedupEntry>> {
+        let span = tracing::debug_span!(target: "stele_trace", "wal.wait");
         let durable = match &mut self.numbered {
-            Some(numbered) => outcome((&mut numbered.durable).await),
+            Some(numbered) => outcome((&mut numbered.durable).instrument(span).await),
             None => Ok(()),
         };
         match self.numbered.take() {

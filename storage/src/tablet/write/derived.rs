@@ -12,6 +12,7 @@ use common::schema::TableKind;
 use common::time::Micros;
 use common::{Error, Result};
 use std::sync::Arc;
+use tracing::Instrument;
 
 impl Inner {
     pub(crate) async fn stage(self: &Arc<Self>, run: RunId, part: u32, rows: Vec<RowMutation>) -> Result<()> {
@@ -120,7 +121,8 @@ impl Inner {
     pub(crate) async fn apply_in_task(self: &Arc<Self>, ticket: u64, durable: Durable) -> Result<()> {
         let this = self.clone();
         let task = tokio::spawn(async move { this.apply_when_durable(ticket, durable).await });
-        task.await.map_err(|e| Error::internal(format!("a write ended early: {e}")))?
+        let span = tracing::debug_span!(target: "stele_trace", "wal.wait");
+        task.instrument(span).await.map_err(|e| Error::internal(format!("a write ended early: {e}")))?
     }
 
     pub(crate) async fn wait_visible(&self, version: Seq) -> Result<()> {

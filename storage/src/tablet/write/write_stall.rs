@@ -1,6 +1,6 @@
 //! Write stall: delays or rejects writes while level 0 has too many SSTables. Each of them adds read amplification.
 
-use crate::compaction::kept_bytes;
+use crate::compaction::{kept_bytes, sorted_runs};
 use crate::format::SliceKey;
 use crate::tablet::state::inner::Inner;
 use common::{Error, Result};
@@ -81,10 +81,12 @@ impl Inner {
         self.level0.store(counts.into_values().max().unwrap_or(0), Ordering::Relaxed);
     }
 
-    /// Notes how much of the SSTables a full compaction would keep.
+    /// Updates the estimates of space amplification and read amplification.
     pub(crate) fn note_space(&self) {
-        let kept = kept_bytes(self.state().sstables.iter().map(|s| &s.0.entry));
-        self.kept.store(kept, Ordering::Relaxed);
+        let state = self.state();
+        let entries = || state.sstables.iter().map(|s| &s.0.entry);
+        self.kept.store(kept_bytes(entries()), Ordering::Relaxed);
+        self.sorted_runs.store(sorted_runs(entries()), Ordering::Relaxed);
     }
 
     /// Bytes that a full compaction would keep, about.

@@ -7,7 +7,7 @@
 use super::put::{Objects, Put};
 use super::shared::Shared;
 use crate::ObjectLogSettings;
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, WAL_COMMIT_SECONDS};
 use crate::wal::batch::{Batch, Done, EncodedRecords};
 use crate::wal::index::Index;
 use crate::wal::object_format::{ObjectKind, encode_records};
@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use tracing::Instrument;
 
 #[derive(Debug)]
 pub(super) enum Job {
@@ -159,7 +160,8 @@ impl Writer {
         };
         let now = Instant::now();
         let (objects, length) = (self.objects.clone(), bytes.len() as u64);
-        self.puts.push(Box::pin(async move { (number, objects.put_until_known(number, nonce, bytes).await) }));
+        let span = tracing::debug_span!(target: "stele_trace", parent: None, "wal.commit", bytes = length);
+        self.puts.push(Box::pin(async move { (number, objects.put_until_known(number, nonce, bytes).await) }.instrument(span)));
         self.flying.insert(number, InFlightPut { batch, index: Arc::new(index), bytes: length, since: now, landed: false });
         (self.next, self.last_cut) = (number + 1, now);
         self.publish();
@@ -202,12 +204,13 @@ impl Writer {
             if failed.is_none() && !first.get().landed {
                 return;
             }
-            let InFlightPut { batch, index, bytes, .. } = first.remove();
+            let InFlightPut { batch, index, bytes, since, .. } = first.remove();
             let result = match failed {
                 Some(e) => Err(e),
                 None => {
                     let touched = self.clock.monotonic();
                     self.shared.durable(number, bytes, touched, index);
+                    WAL_COMMIT_SECONDS.observe(since.elapsed().as_secs_f64());
                     self.metrics.log_groups.add(1);
                     Ok(number)
                 }

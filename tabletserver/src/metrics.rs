@@ -1,0 +1,15 @@
+//! Prometheus metrics of a tablet server and its storage engine. They are read at each scrape.
+
+use crate::host::Host;
+use common::metrics::{Collector, collect};
+use std::sync::Weak;
+
+/// Exports the metrics of `host` until the result is dropped.
+pub fn export(host: Weak<Host>) -> Collector {
+    collect(move |samples| {
+        let Some(host) = host.upgrade() else { return };
+        samples.gauge("stele_tablets_open", "Tablets that this server has open", &[], host.registry.serving().len() as f64);
+        samples.gauge("stele_lease_valid", "1 while this server holds its lease", &[], f64::from(host.lease.holds()));
+        host.engine.export_metrics(samples);
+    })
+}
