@@ -1,0 +1,370 @@
+"""Renders the Helm chart and checks the manifests. Needs `helm` on PATH, but no Kubernetes."""
+
+import json
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+ROOT = Path(__file__).resolve().parents[2]
+CHART = ROOT / "helm" / "stele"
+EXAMPLES = sorted((CHART / "examples").glob("*.yaml"))
+CLUSTER = {"mode": "cluster", "store": {"url": "s3://bucket/prefix"}}
+SYNC = {"enabled": True, "git": "https://git.example.com/tables.git"}
+FULL = {
+    "mode": "cluster",
+    "store": {"url": "gs://bucket", "existingSecret": "keys", "gcsKey": {"secret": "gcs"}, "podLabels": {"identity": "on"}},
+    "master": {"initContainers": [{"name": "mine", "image": "mine"}]},
+    "tabletserver": {"persistence": {"enabled": True}, "settings": {"log": "disk"}},
+    "gateway": {"autoscaling": {"enabled": True}},
+    "controller": {"enabled": True},
+    "sync": SYNC | {"git": "git@git.example.com:tables.git", "existingSecret": "git"},
+    "ingress": {"enabled": True, "hosts": ["stele.example.com", "*.example.com"]},
+    "networkPolicy": {"enabled": True, "monitoring": [{"namespaceSelector": {}}]},
+    "tracing": {"endpoint": "http://collector:4317", "sampleRatio": 0.25},
+    "monitoring": {"podAnnotations": True},
+}
+RESTORE = CLUSTER | {"master": {"restore": True}}
+PORTS = {"master": 7700, "tabletserver": 7710, "gateway": 8080, "standalone": 8080, "updater": 7720, "controller": 7730}
+COMPONENT = "app.kubernetes.io/component"
+
+every_shape = pytest.mark.parametrize("values", [{}, CLUSTER, FULL, RESTORE], ids=["standalone", "cluster", "full", "restore"])
+
+
+def template(values, *options, release="stele", chart=CHART):
+    command = ["helm", "template", release, chart, "--namespace", "data", "--values", "-", *options]
+    return subprocess.run(command, input=json.dumps(values), capture_output=True, text=True, check=False)
+
+
+def render(values, *options, **where):
+    done = template(values, *options, **where)
+    assert done.returncode == 0, done.stderr
+    return [manifest for manifest in yaml.safe_load_all(done.stdout) if manifest]
+
+
+def of_kind(manifests, *kinds):
+    return [manifest for manifest in manifests if manifest["kind"] in kinds]
+
+
+def find(manifests, kind, name):
+    (found,) = [manifest for manifest in of_kind(manifests, kind) if manifest["metadata"]["name"] == name]
+    return found
+
+
+def pods(manifests):
+    """Every pod and pod template by component, including the controller's template for updaters."""
+    found = [workload["spec"]["template"] for workload in of_kind(manifests, "StatefulSet", "Deployment", "Job")]
+    found += [yaml.safe_load(config["data"]["pod.yaml"]) for config in of_kind(manifests, "ConfigMap") if "pod.yaml" in config["data"]]
+    return {pod["metadata"]["labels"][COMPONENT]: pod for pod in found + of_kind(manifests, "Pod")}
+
+
+def main(pod):
+    return pod["spec"]["containers"][0]
+
+
+def containers(pod):
+    return pod["spec"].get("initContainers", []) + pod["spec"]["containers"]
+
+
+def env(pod):
+    variables = {variable["name"]: variable.get("value") for variable in main(pod)["env"]}
+    assert len(variables) == len(main(pod)["env"]), "a variable is set twice"
+    return variables
+
+
+def selects(selector, pod):
+    return selector.items() <= pod["metadata"]["labels"].items()
+
+
+@pytest.mark.parametrize("example", [CHART / "values.yaml", *EXAMPLES], ids=lambda path: path.stem)
+def test_defaults_and_examples_pass_lint_and_render(example):
+    done = subprocess.run(["helm", "lint", "--strict", CHART, "--values", example], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    # Lint ignores `fail`.
+    assert render({}, "--values", example)
+
+
+@every_shape
+def test_rendering_twice_gives_the_same_bytes(values):
+    first = template(values).stdout
+    assert first and first == template(values).stdout
+
+
+def test_no_template_depends_on_the_cluster_or_on_chance():
+    for path in (CHART / "templates").rglob("*.*"):
+        assert not re.search(r"\{\{[^}]*\b(lookup|rand[A-Z]\w+|uuidv4|now|gen[A-Z]\w+)\b", path.read_text()), path
+
+
+def test_the_comments_of_the_values_show_the_defaults():
+    text = (CHART / "values.yaml").read_text()
+    roles = text[text.index("\nstandalone:") : text.index("# ---- Network")]
+    uncommented = re.sub(r"(?m)^  # ", "  ", re.sub(r"(?m)^(\w+): \{\}$", r"\1:", roles))
+    assert yaml.safe_load(uncommented) == yaml.safe_load((CHART / "defaults.yaml").read_text())
+
+
+@every_shape
+def test_every_pod_meets_the_restricted_standard(values):
+    for component, pod in pods(render(values)).items():
+        spec = pod["spec"]
+        assert spec["securityContext"]["runAsNonRoot"] and spec["securityContext"]["runAsUser"] == 65532
+        assert spec["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}
+        assert not {"hostNetwork", "hostPID", "hostIPC"} & spec.keys()
+        assert spec["automountServiceAccountToken"] == (component == "controller")
+        for volume in spec["volumes"]:
+            assert volume.keys() - {"name"} <= {"configMap", "downwardAPI", "emptyDir", "persistentVolumeClaim", "secret"}
+            assert "emptyDir" not in volume or volume["emptyDir"]["sizeLimit"]
+        for container in containers(pod):
+            expected = {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True, "capabilities": {"drop": ["ALL"]}}
+            assert container["securityContext"] == expected
+
+
+@every_shape
+def test_every_pod_is_limited_and_needs_no_shell(values):
+    for component, pod in pods(render(values)).items():
+        container = main(pod)
+        assert pod["spec"]["enableServiceLinks"] is False
+        assert pod["spec"]["terminationGracePeriodSeconds"] == 60 + int(env(pod).get("STELE_SHUTDOWN_DELAY_SECONDS", 0))
+        assert container["resources"]["limits"]["memory"]
+        assert container["terminationMessagePolicy"] == "FallbackToLogsOnError"
+        # A preStop hook that left the Raft group would make a restart of all masters fatal.
+        assert not {"command", "lifecycle"} & container.keys()
+        if component in PORTS:
+            assert container["ports"] == [{"name": "http", "containerPort": PORTS[component]}]
+            assert env(pod)["STELE_LISTEN"] == f"0.0.0.0:{PORTS[component]}"
+            paths = [container[probe]["httpGet"]["path"] for probe in ("startupProbe", "livenessProbe", "readinessProbe")]
+            assert paths == ["/healthz", "/healthz", "/readyz"]
+
+
+@every_shape
+def test_the_only_hook_is_the_test(values):
+    hooks = [manifest["metadata"].get("annotations", {}).get("helm.sh/hook") for manifest in render(values)]
+    assert [hook for hook in hooks if hook] == ["test"]
+
+
+@every_shape
+def test_each_serving_pod_is_behind_exactly_one_scraped_service(values):
+    manifests = render(values)
+    services = of_kind(manifests, "Service")
+    assert all(service["metadata"]["labels"]["stele/metrics"] == "true" for service in services)
+    for component, pod in pods(manifests).items():
+        assert sum(selects(service["spec"]["selector"], pod) for service in services) == (component in PORTS), component
+    assert find(manifests, "Service", "stele")["spec"]["ports"] == [{"name": "http", "port": 8080, "targetPort": "http"}]
+
+
+@pytest.mark.parametrize("role", ["master", "tabletserver"])
+def test_stateful_pods_start_in_parallel_and_resolve_while_unready(role):
+    manifests = render(CLUSTER)
+    spec = find(manifests, "StatefulSet", f"stele-{role}")["spec"]
+    service = find(manifests, "Service", spec["serviceName"])["spec"]
+    assert spec["podManagementPolicy"] == "Parallel"
+    assert service["clusterIP"] == "None" and service["publishNotReadyAddresses"]
+    assert env(spec["template"])["STELE_ADVERTISE"] == f"$(POD_NAME).stele-{role}.data.svc.cluster.local:{PORTS[role]}"
+    assert main(spec["template"])["env"][0]["name"] == "POD_NAME"
+    assert find(manifests, "PodDisruptionBudget", f"stele-{role}")["spec"]["maxUnavailable"] == 1
+
+
+@pytest.mark.parametrize("replicas", [1, 3, 5])
+def test_all_roles_list_the_addresses_that_the_masters_advertise(replicas):
+    found = pods(render(FULL | {"master": {"replicas": replicas}, "clusterDomain": "k8s.example"}))
+    advertise = env(found["master"])["STELE_ADVERTISE"]
+    assert advertise.endswith(".svc.k8s.example:7700") and env(found["master"])["STELE_BOOTSTRAP"] == "true"
+    expected = ",".join(advertise.replace("$(POD_NAME)", f"stele-master-{n}") for n in range(replicas))
+    for role in ("master", "tabletserver", "gateway", "controller", "updater"):
+        assert env(found[role])["STELE_MASTERS"] == expected
+
+
+def test_scaling_tablet_servers_and_gateways_restarts_no_pod():
+    assert pods(render(CLUSTER)) == pods(render(CLUSTER | {"tabletserver": {"replicas": 5}, "gateway": {"replicas": 1}}))
+
+
+@pytest.mark.parametrize("values", [{}, FULL], ids=["standalone", "full"])
+def test_immutable_fields_are_equal_across_chart_versions(values, tmp_path):
+    def immutable(manifests):
+        fields = ("selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates", "clusterIP")
+        return {(m["kind"], m["metadata"]["name"]): [m.get("spec", {}).get(field) for field in fields] for m in manifests}
+
+    newer = shutil.copytree(CHART, tmp_path / "stele")
+    chart = yaml.safe_load((CHART / "Chart.yaml").read_text()) | {"version": "9.0.0+build", "appVersion": "9.0.0"}
+    (newer / "Chart.yaml").write_text(yaml.safe_dump(chart))
+    before, after = render(values), render(values, chart=newer)
+    assert before != after and immutable(before) == immutable(after)
+
+
+def test_release_names_give_valid_and_distinct_object_names():
+    names = []
+    for release in ["prod", "stele", "a" * 52 + "x", "a" * 52 + "y", "stele" + "b" * 34, "1st", "a.b", "a-b"]:
+        for manifest in render(FULL, release=release):
+            kind, name = manifest["kind"], manifest["metadata"]["name"]
+            assert re.fullmatch("[a-z]([-a-z0-9]*[a-z0-9])?", name) and len(name) <= (52 if kind == "StatefulSet" else 63)
+            names.append((kind, name))
+    assert len(set(names)) == len(names)
+    assert ("StatefulSet", "prod-stele-master") in names
+
+
+def test_only_the_roles_that_use_the_store_get_its_credentials():
+    for component, pod in pods(render(FULL)).items():
+        traces = [
+            "envFrom" in main(pod),
+            "GOOGLE_APPLICATION_CREDENTIALS" in env(pod),
+            "gcs-key" in [volume["name"] for volume in pod["spec"]["volumes"]],
+            "identity" in pod["metadata"]["labels"],
+            pod["spec"]["serviceAccountName"] == "stele",
+        ]
+        assert traces == [component in ("master", "tabletserver")] * len(traces), component
+
+
+@pytest.mark.parametrize(
+    ("example", "expected"),
+    [
+        ("s3-irsa", {"AWS_REGION": "eu-west-1"}),
+        ("gcs", {}),
+        ("azure", {"AZURE_STORAGE_ACCOUNT_NAME": "myaccount"}),
+        ("minio", {"AWS_ENDPOINT": "http://minio.minio.svc:9000", "AWS_ALLOW_HTTP": "true"}),
+    ],
+)
+def test_a_store_gets_only_the_variables_that_were_asked_for(example, expected):
+    variables = env(pods(render({}, "--values", CHART / "examples" / f"{example}.yaml"))["tabletserver"])
+    assert {name: value for name, value in variables.items() if not name.startswith(("STELE_", "POD_"))} == expected
+
+
+def test_settings_become_variables():
+    values = FULL | {"gateway": {"settings": {"runs": False, "shutdown_delay_seconds": 0, "allowed_hosts": ["a"], "spill_bytes": 10**9}}}
+    found = pods(render(values, "--set", "master.settings.split_bytes=1000000000000"))
+    expected = {"RUNS": "false", "SHUTDOWN_DELAY_SECONDS": "0", "ALLOWED_HOSTS": "a,stele.example.com", "SPILL_BYTES": "1000000000"}
+    assert {name: env(found["gateway"])[f"STELE_{name}"] for name in expected} == expected
+    assert env(found["master"])["STELE_SPLIT_BYTES"] == "1000000000000"
+    assert env(found["tabletserver"])["STELE_LOG_KIND"] == "disk" and "STELE_LOG" not in env(found["tabletserver"])
+    assert env(found["updater"])["OTEL_TRACES_SAMPLER_ARG"] == "0.25"
+
+
+def test_overrides_replace_the_defaults():
+    probe = {"tcpSocket": {"port": "http"}}
+    gateway = {"readinessProbe": probe, "livenessProbe": {}, "topologySpreadConstraints": [], "podDisruptionBudget": {"enabled": False}}
+    gateway |= {"extraEnv": [{"name": "STELE_LOG_FORMAT", "value": "text"}], "nodeSelector": {"pool": "a"}, "replicas": 0}
+    manifests = render(CLUSTER | {"gateway": gateway, "image": {"digest": "sha256:" + "0" * 64}})
+    pod = pods(manifests)["gateway"]
+    assert main(pod)["readinessProbe"] == probe and "livenessProbe" not in main(pod) and "startupProbe" in main(pod)
+    assert pod["spec"]["topologySpreadConstraints"] == [] and pod["spec"]["nodeSelector"] == {"pool": "a"}
+    assert env(pod)["STELE_LOG_FORMAT"] == "text" and main(pod)["image"] == "stele@sha256:" + "0" * 64
+    assert len(of_kind(manifests, "PodDisruptionBudget")) == 2
+    assert find(manifests, "Deployment", "stele-gateway")["spec"]["replicas"] == 0
+
+
+def test_gateways_roll_without_losing_capacity_and_leave_their_count_to_the_autoscaler():
+    spec = find(render(FULL), "Deployment", "stele-gateway")["spec"]
+    assert spec["strategy"]["rollingUpdate"]["maxUnavailable"] == 0 and "replicas" not in spec
+    assert env(spec["template"])["STELE_SHUTDOWN_DELAY_SECONDS"] == "5"
+    assert {spread["whenUnsatisfiable"] for spread in spec["template"]["spec"]["topologySpreadConstraints"]} == {"ScheduleAnyway"}
+
+
+def test_the_controller_restarts_with_a_new_template_and_takes_tables_from_the_gateways():
+    manifests = render(FULL)
+    before = pods(manifests)
+    after = pods(render(FULL | {"controller": {"enabled": True, "updater": {"resources": {"limits": {"memory": "3Gi"}}}}}))
+    assert main(after["updater"])["resources"]["limits"] == {"memory": "3Gi"}
+    assert before["controller"]["metadata"]["annotations"] != after["controller"]["metadata"]["annotations"]
+    assert find(manifests, "Deployment", "stele-controller")["spec"]["strategy"] == {"type": "Recreate"}
+    assert "pod.yaml" in find(manifests, "ConfigMap", env(before["controller"])["STELE_OWNER"])["data"]
+    assert env(before["gateway"])["STELE_POD_RUNNERS"] == "true"
+    assert env(pods(render(CLUSTER))["gateway"])["STELE_POD_RUNNERS"] == "false"
+
+
+def test_the_restore_runs_as_the_first_master_while_all_masters_are_stopped():
+    manifests = render(RESTORE)
+    restore, master = pods(manifests)["restore"], pods(manifests)["master"]
+    assert find(manifests, "StatefulSet", "stele-master")["spec"]["replicas"] == 0
+    assert {"name": "data", "persistentVolumeClaim": {"claimName": "data-stele-master-0"}} in restore["spec"]["volumes"]
+    assert env(restore)["STELE_ADVERTISE"] == env(master)["STELE_MASTERS"].split(",")[0]
+    assert env(restore)["STELE_DATA_DIR"] == env(master)["STELE_DATA_DIR"]
+
+
+def test_sync_gets_its_policy_and_credentials_as_files():
+    manifests = render({"sync": SYNC | {"existingSecret": "git", "policy": {"max_bytes": 10**10}}})
+    pod = pods(manifests)["sync"]
+    assert find(manifests, "ConfigMap", "stele-sync")["data"] == {"policy.yaml": '{"max_bytes":10000000000}'}
+    assert {"name": "git", "mountPath": env(pod)["HOME"], "readOnly": True} in main(pod)["volumeMounts"]
+    assert env(pod)["STELE_URL"] == "http://stele.data.svc.cluster.local:8080"
+
+
+def test_a_network_policy_without_clients_admits_only_the_release():
+    policy = find(render({"networkPolicy": {"enabled": True, "clients": []}}), "NetworkPolicy", "stele")["spec"]
+    assert policy["ingress"] == [{"from": [{"podSelector": policy["podSelector"]}]}]
+    assert all(selects(policy["podSelector"]["matchLabels"], pod) for pod in pods(render(FULL)).values())
+
+
+@pytest.mark.parametrize(
+    ("base", "bad", "named"),
+    [
+        ({}, "mode=clustered", "mode"),
+        ({}, "replicas=3", "replicas"),
+        ({}, "master.replicas=3", "master.replicas"),
+        ({}, "gateway.settings.runs=false", "gateway.settings"),
+        ({}, "controller.enabled=true", "controller.enabled"),
+        ({}, "mode=cluster", "store.url"),
+        ({}, "store.url=/mnt/bucket", "store.url"),
+        ({}, "store.existingSecret=keys", "store.existingSecret"),
+        ({}, "store.url=s3://b,standalone.persistence.enabled=false", "standalone.persistence.enabled"),
+        ({}, "standalone.resources.limits.memory=256Mi", "standalone.resources.requests.memory"),
+        ({}, "standalone.persistence.size=10GB", "standalone.persistence.size"),
+        ({}, "serviceAccount.create=false,serviceAccount.annotations.a=b", "serviceAccount.annotations"),
+        ({}, "ingress.enabled=true", "ingress.hosts"),
+        ({}, "service.nodePort=30080", "service.nodePort"),
+        ({}, "service.loadBalancerSourceRanges={10.0.0.0/8}", "service.loadBalancerSourceRanges"),
+        ({}, "networkPolicy.enabled=true,monitoring.podAnnotations=true", "networkPolicy.monitoring"),
+        ({}, "tracing.sampleRatio=2", "tracing.sampleRatio"),
+        ({}, "sync.enabled=true", "sync.git"),
+        ({"sync": SYNC}, "sync.git=https://user:token@git.example.com/a", "sync.git"),
+        ({"sync": SYNC}, "sync.git=ssh://git@git.example.com/a", "sync.existingSecret"),
+        ({"sync": SYNC}, "sync.policy.apply=some", "sync.policy.apply"),
+        (CLUSTER, "standalone.persistence.size=1Gi", "standalone.persistence"),
+        (CLUSTER, "store.endpoint=http://minio:9000", "store.allowHttp"),
+        (CLUSTER, "store.gcsKey.secret=key", "store.gcsKey.secret"),
+        (CLUSTER, "store.url=az://container", "store.azureAccount"),
+        (CLUSTER, "master.replicas=2", "master.replicas"),
+        (CLUSTER, "master.persistence.enabled=false", "master.persistence.enabled"),
+        (CLUSTER, "master.podDisruptionBudget.maxUnavailable=2", "master.podDisruptionBudget.maxUnavailable"),
+        (CLUSTER, "master.settings.split_byte=1", "split_byte"),
+        (CLUSTER, r"master.podLabels.app\.kubernetes\.io/name=x", "master.podLabels"),
+        (CLUSTER, "tabletserver.settings.cache_bytes=1Gi", "tabletserver.settings.cache_bytes"),
+        (CLUSTER, "tabletserver.settings.log=disk", "tabletserver.persistence.enabled"),
+        (CLUSTER, "tabletserver.persistence.storageClass=ssd", "tabletserver.persistence.storageClass"),
+        (CLUSTER, "tabletserver.persistence.size=0.5Gi", "tabletserver.settings.disk_cache_bytes"),
+        (CLUSTER, "gateway.settings.spill_bytes=100000000000", "gateway.spill.sizeLimit"),
+        (CLUSTER, "gateway.terminationGracePeriodSeconds=5", "gateway.terminationGracePeriodSeconds"),
+        (FULL, "gateway.replicas=3", "gateway.replicas"),
+        (FULL, "gateway.autoscaling.minReplicas=9", "gateway.autoscaling.minReplicas"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_a_bad_value_fails_with_its_name(base, bad, named):
+    done = template(base, "--set", bad)
+    # Some versions of Helm name a value as a JSON pointer.
+    assert done.returncode != 0 and named in done.stderr.replace("/", "."), done.stderr
+    assert "error calling" not in done.stderr and "nil pointer" not in done.stderr
+
+
+def schema_settings(role):
+    return set(json.loads((CHART / "values.schema.json").read_text())["properties"][role]["properties"]["settings"]["properties"])
+
+
+@pytest.mark.parametrize(
+    ("role", "heading", "set_by_chart"),
+    [
+        ("master", "Master", {"listen", "advertise", "masters", "bootstrap", "data_dir", "store"}),
+        ("tabletserver", "Tablet server", {"listen", "advertise", "masters", "data_dir", "store"}),
+        ("gateway", "Gateway", {"listen", "masters", "name", "spill_dir", "pod_runners"}),
+    ],
+)
+def test_the_schema_has_every_setting_of_a_role(role, heading, set_by_chart):
+    section = (ROOT / "docs" / "reference" / "settings.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    assert schema_settings(role) == set(re.findall(r"(?m)^\| `(\w+)` \|", section)) - set_by_chart
+    assert {f"STELE_{name.upper()}" for name in set_by_chart} <= env(pods(render(CLUSTER))[role]).keys()
+
+
+def test_the_standalone_settings_are_options_of_stele_up():
+    reference = (ROOT / "docs" / "reference" / "cli.md").read_text()
+    section = re.split(r"(?m)^#+ ", re.split(r"(?m)^#+ `?stele up`?$", reference)[1])[0]
+    assert {f"STELE_{name.upper()}" for name in schema_settings("standalone")} <= set(re.findall(r"STELE_\w+", section))
