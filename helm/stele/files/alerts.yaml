@@ -1,0 +1,221 @@
+# Prometheus alert rules for Stele. Load this file with `rule_files`, or let the Helm chart install it.
+#
+# The labels `namespace` and `job` identify a cluster, so all roles of a cluster must have the same `job`.
+# SteleProcessDown also requires that the job name contains "stele", because `up` exists for every kind of target.
+#
+# Every selector has a matcher on `job`. The chart replaces that matcher with the namespace and job of its release.
+groups:
+  - name: stele.availability
+    rules:
+      - alert: SteleProcessDown
+        expr: up{job=~".*stele.*"} == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }} of {{ $labels.job }}."
+          runbook_url: docs/guides/runbook.md#steleprocessdown
+
+      # A pod that was deleted or cannot be scheduled has no `up` series.
+      - alert: SteleRoleMissing
+        expr: |
+          group by (namespace, job, role) (last_over_time(stele_build_info{job!="", role=~"master|tabletserver|gateway|up"}[1d]))
+          unless group by (namespace, job, role) (stele_build_info{job!=""})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "No process of the role {{ $labels.role }} is running in {{ $labels.job }}."
+          runbook_url: docs/guides/runbook.md#stelerolemissing
+
+      # A rollout gives each pod a new address, and restarts a process with a fixed address once.
+      - alert: SteleProcessRestarting
+        expr: |
+          changes(process_start_time_seconds{job!=""}[30m]) >= 3
+          and on (namespace, job, instance) last_over_time(stele_build_info{job!=""}[30m])
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} restarted {{ $value }} times in 30 minutes."
+          runbook_url: docs/guides/runbook.md#steleprocessrestarting
+
+      - alert: SteleNoLeader
+        expr: max by (namespace, job) (stele_raft_has_leader{job!=""}) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The masters of {{ $labels.job }} have no leader."
+          runbook_url: docs/guides/runbook.md#stelenoleader
+
+      # A voter is missing, and no more than a bare majority remains.
+      - alert: SteleMasterQuorumAtRisk
+        expr: |
+          sum by (namespace, job) (stele_raft_has_leader{job!=""})
+            < max by (namespace, job) (stele_raft_voters{job!=""})
+            <= floor(max by (namespace, job) (stele_raft_voters{job!=""}) / 2) + 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Only {{ $value }} masters of {{ $labels.job }} are working. The cluster cannot lose another."
+          runbook_url: docs/guides/runbook.md#stelemasterquorumatrisk
+
+      - alert: SteleTabletsUnavailable
+        expr: max by (namespace, job) (stele_cluster_tablets{job!="", state="unavailable"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} tablets of {{ $labels.job }} serve no reads or writes."
+          runbook_url: docs/guides/runbook.md#steletabletsunavailable
+
+      - alert: SteleMastersUnreachable
+        expr: stele_lease_valid{job!=""} == 0 or stele_gateway_ready{job!=""} == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} gets no answer from the master leader."
+          runbook_url: docs/guides/runbook.md#stelemastersunreachable
+
+  - name: stele.requests
+    rules:
+      - alert: SteleHighErrorRate
+        expr: |
+          sum by (namespace, job) (rate(stele_http_requests_total{job!="", route!~"/healthz|/readyz|/metrics", status=~"5.."}[5m]))
+          / sum by (namespace, job) (rate(stele_http_requests_total{job!="", route!~"/healthz|/readyz|/metrics"}[5m])) > 0.05
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} fail with a server error."
+          runbook_url: docs/guides/runbook.md#stelehigherrorrate
+
+      # The Bigtable API rejects a write with UNAVAILABLE, whose HTTP equivalent is 503.
+      - alert: SteleWritesRejected
+        expr: |
+          sum by (namespace, job) (rate(stele_http_requests_total{
+            job!="", method!="GET", route=~".*/(rows|ingest|row/check|row/modify)|.*(MutateRows?|WriteRow)", status=~"429|503"}[5m]))
+          / sum by (namespace, job) (rate(stele_http_requests_total{
+            job!="", method!="GET", route=~".*/(rows|ingest|row/check|row/modify)|.*(MutateRows?|WriteRow)"}[5m])) > 0.01
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} rejects {{ $value | humanizePercentage }} of write requests."
+          runbook_url: docs/guides/runbook.md#stelewritesrejected
+
+      # Row reads and writes only. The duration of a query or a bulk ingest depends on its size.
+      - alert: SteleHighLatency
+        expr: |
+          histogram_quantile(0.99, sum by (namespace, job, route, method, le) (rate(stele_http_request_duration_seconds_bucket{
+            job!="", route=~".*/(rows?|rows:batchGet|row/check|row/modify)|.*(MutateRows?|WriteRow)"}[5m]))) > 2.5
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The p99 latency of {{ $labels.method }} {{ $labels.route }} in {{ $labels.job }} is {{ $value | humanizeDuration }}."
+          runbook_url: docs/guides/runbook.md#stelehighlatency
+
+  - name: stele.storage
+    rules:
+      - alert: SteleWalCommitsSlow
+        expr: histogram_quantile(0.99, rate(stele_wal_commit_duration_seconds_bucket{job!=""}[5m])) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The p99 WAL commit latency on {{ $labels.instance }} of {{ $labels.job }} is {{ $value | humanizeDuration }}."
+          runbook_url: docs/guides/runbook.md#stelewalcommitsslow
+
+      - alert: SteleWriteStalls
+        expr: rate(stele_write_stalls_total{job!=""}[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} stalls writes, because flushes or compactions are behind."
+          runbook_url: docs/guides/runbook.md#stelewritestalls
+
+      - alert: SteleFlushesFailing
+        expr: rate(stele_flushes_total{job!="", outcome="error"}[5m]) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "Memtable flushes keep failing on {{ $labels.instance }} of {{ $labels.job }}."
+          runbook_url: docs/guides/runbook.md#steleflushesfailing
+
+      - alert: SteleCompactionsFailing
+        expr: rate(stele_compactions_total{job!="", outcome="error"}[15m]) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Compactions keep failing on {{ $labels.instance }} of {{ $labels.job }}."
+          runbook_url: docs/guides/runbook.md#stelecompactionsfailing
+
+      - alert: SteleHighReadAmplification
+        expr: stele_sorted_runs_max{job!=""} > 30
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "A tablet on {{ $labels.instance }} of {{ $labels.job }} has {{ $value }} sorted runs."
+          runbook_url: docs/guides/runbook.md#stelehighreadamplification
+
+      - alert: SteleObjectStoreErrors
+        expr: |
+          sum by (namespace, job, instance) (rate(stele_object_requests_total{job!="", outcome="error"}[5m]))
+          / sum by (namespace, job, instance) (rate(stele_object_requests_total{job!=""}[5m])) > 0.05
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the object store requests of {{ $labels.instance }} in {{ $labels.job }} fail."
+          runbook_url: docs/guides/runbook.md#steleobjectstoreerrors
+
+  - name: stele.resources
+    rules:
+      - alert: SteleMemoryNearLimit
+        expr: process_resident_memory_bytes{job!=""} / stele_memory_limit_bytes{job!=""} > 0.9
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its memory limit."
+          runbook_url: docs/guides/runbook.md#stelememorynearlimit
+
+      - alert: SteleFileDescriptorsNearLimit
+        expr: |
+          process_open_fds{job!=""} / process_max_fds{job!=""} > 0.8
+          and on (namespace, job, instance) stele_build_info{job!=""}
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its file descriptors."
+          runbook_url: docs/guides/runbook.md#stelefiledescriptorsnearlimit
+
+  - name: stele.derived
+    rules:
+      # All gateways report the same values, so `max` gives one alert for each table.
+      - alert: SteleDerivedTableFailing
+        expr: max by (namespace, job, table) (stele_derived_failing{job!=""}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The derived table {{ $labels.table }} of {{ $labels.job }} is failing."
+          runbook_url: docs/guides/runbook.md#stelederivedtablefailing
+
+      - alert: SteleDerivedTableStale
+        expr: max by (namespace, job, table) (stele_derived_stale{job!=""}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The table {{ $labels.table }} of {{ $labels.job }} is older than its freshness allows."
+          runbook_url: docs/guides/runbook.md#stelederivedtablestale
+
+      # A pod that is replaced after each failure is rarely seen in the state `failed`, so failures are counted too.
+      - alert: SteleUpdaterPodsFailing
+        expr: |
+          max by (namespace, job) (stele_controller_pods{job!="", state=~"pending|failed"}) > 0
+          or sum by (namespace, job) (increase(stele_controller_pod_failures_total{job!=""}[15m])) > 0
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: "Updater pods of {{ $labels.job }} keep failing or do not start."
+          runbook_url: docs/guides/runbook.md#steleupdaterpodsfailing
+
+      - alert: SteleControllerFailing
+        expr: |
+          sum by (namespace, job) (rate(stele_controller_reconciles_total{job!="", outcome="error"}[5m]))
+          / sum by (namespace, job) (rate(stele_controller_reconciles_total{job!=""}[5m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The controller of {{ $labels.job }} cannot reconcile the updater pods."
+          runbook_url: docs/guides/runbook.md#stelecontrollerfailing

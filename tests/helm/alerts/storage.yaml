@@ -1,0 +1,91 @@
+# Each case lists all alerts that fire. The namespace b holds a healthy release of the same name.
+rule_files: [../../../helm/stele/files/alerts.yaml]
+evaluation_interval: 1m
+tests:
+  - name: WAL commits are slow
+    interval: 1m
+    input_series:
+      - {series: 'stele_wal_commit_duration_seconds_bucket{namespace="a", job="stele", instance="p1", le="0.5"}', values: 0+900x60}
+      - {series: 'stele_wal_commit_duration_seconds_bucket{namespace="a", job="stele", instance="p1", le="5.0"}', values: 0+900x60}
+      - {series: 'stele_wal_commit_duration_seconds_bucket{namespace="a", job="stele", instance="p1", le="10.0"}', values: 0+1000x60}
+      - {series: 'stele_wal_commit_duration_seconds_bucket{namespace="a", job="stele", instance="p1", le="+Inf"}', values: 0+1000x60}
+    promql_expr_test:
+      - eval_time: 9m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 12m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="SteleWalCommitsSlow", namespace="a"}', value: 1}
+
+  - name: writes stall
+    interval: 1m
+    input_series:
+      - {series: 'stele_write_stalls_total{namespace="a", job="stele", instance="p1"}', values: 0+1x60}
+    promql_expr_test:
+      - eval_time: 14m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 17m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="SteleWriteStalls", namespace="a"}', value: 1}
+
+  - name: flushes fail
+    interval: 1m
+    input_series:
+      - {series: 'stele_flushes_total{namespace="a", job="stele", instance="p1", outcome="error"}', values: 0+1x60}
+      - {series: 'stele_flushes_total{namespace="a", job="stele", instance="p1", outcome="ok"}', values: 0+100x60}
+      - {series: 'stele_flushes_total{namespace="b", job="stele", instance="p1", outcome="ok"}', values: 0+9000x60}
+    promql_expr_test:
+      - eval_time: 9m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 12m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="SteleFlushesFailing", namespace="a"}', value: 1}
+
+  - name: compactions fail
+    interval: 1m
+    input_series:
+      - {series: 'stele_compactions_total{namespace="a", job="stele", instance="p1", outcome="error"}', values: 0+1x60}
+      - {series: 'stele_compactions_total{namespace="a", job="stele", instance="p1", outcome="ok"}', values: 0+100x60}
+      - {series: 'stele_compactions_total{namespace="b", job="stele", instance="p1", outcome="ok"}', values: 0+9000x60}
+    promql_expr_test:
+      - eval_time: 29m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 32m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="SteleCompactionsFailing", namespace="a"}', value: 1}
+
+  - name: a tablet has many sorted runs
+    interval: 1m
+    input_series:
+      - {series: 'stele_sorted_runs_max{namespace="a", job="stele", instance="p1"}', values: 35+0x60}
+      - {series: 'stele_sorted_runs_max{namespace="b", job="stele", instance="p1"}', values: 24+0x60}
+    promql_expr_test:
+      - eval_time: 29m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 31m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="SteleHighReadAmplification", namespace="a"}', value: 1}
+
+  - name: object requests fail
+    interval: 1m
+    input_series:
+      - {series: 'stele_object_requests_total{namespace="a", job="stele", instance="p1", outcome="error"}', values: 0+10x60}
+      - {series: 'stele_object_requests_total{namespace="a", job="stele", instance="p1", outcome="ok"}', values: 0+100x60}
+      - {series: 'stele_object_requests_total{namespace="b", job="stele", instance="p1", outcome="ok"}', values: 0+9000x60}
+    promql_expr_test:
+      - eval_time: 9m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 12m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="SteleObjectStoreErrors", namespace="a"}', value: 1}
