@@ -1,15 +1,16 @@
-//! Object stores of cloud providers, and what speaks their languages.
+//! Opens the S3, GCS and Azure clients with Stele's retries, timeouts and diagnoses.
 
 use super::aws_profile::Settings;
-use super::http_errors::Connector;
+use super::http_errors::{Connector, Target};
 use super::suffix::SuffixBySize;
-use super::{SharedStore, s3};
+use super::{SharedStore, azure, gcs, s3};
 use crate::{Error, Result};
 use object_store::aws::AmazonS3ConfigKey;
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::prefix::PrefixStore;
 use object_store::{BackoffConfig, ClientConfigKey, RetryConfig};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,48 +26,69 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Opens `s3://bucket/prefix`, `gs://bucket/prefix` or `az://container/prefix`.
 ///
 /// # Errors
-/// `InvalidArgument`, naming the URL, if it or the environment says something that cannot be.
+/// `InvalidArgument`, naming the URL, if the URL or the environment's settings are invalid.
 pub(super) fn open(url: &str) -> Result<SharedStore> {
-    let wrong = |e: &dyn std::fmt::Display| Error::invalid(format!("object store '{url}': {e}"));
-    let store: SharedStore = match url.split_once("://").map(|(scheme, _)| scheme) {
-        Some("gs") => {
-            let builder = GoogleCloudStorageBuilder::from_env().with_url(url).with_retry(retry()).with_http_connector(Connector::default());
-            let builder = timeouts().into_iter().fold(builder, |b, (key, text)| b.with_config(GoogleConfigKey::Client(key), text));
-            Arc::new(builder.build().map_err(|e| wrong(&explain_gcs(&e)))?)
-        }
-        Some("az") => {
-            let builder = MicrosoftAzureBuilder::from_env().with_url(url).with_retry(retry()).with_http_connector(Connector::default());
-            let builder = timeouts().into_iter().fold(builder, |b, (key, text)| b.with_config(AzureConfigKey::Client(key), text));
-            Arc::new(SuffixBySize(Arc::new(builder.build().map_err(|e| wrong(&e))?)))
-        }
-        _ => return open_s3(url, &s3::environment()).map_err(|e| wrong(&e.message)),
+    let opened = match url.split_once("://").map(|(scheme, _)| scheme) {
+        Some("gs") => open_gcs(url),
+        Some("az") => open_azure(url),
+        _ => open_s3(url, &s3::environment()),
     };
-    Ok(with_prefix(store, url))
+    opened.map_err(|e| Error::invalid(format!("object store '{url}': {}", e.message)))
 }
+
+// Each function below takes fetched credentials from a second client. The responses of a credential server are then not diagnosed
+// as responses of the store.
 
 fn open_s3(url: &str, env: &Settings) -> Result<SharedStore> {
     let (url, region) = s3::split_region(url)?;
-    let (builder, region) = s3::configure(env, region)?;
-    let builder = builder.with_url(url).with_retry(retry()).with_http_connector(Connector { region: Some(region) });
-    let builder = timeouts().into_iter().fold(builder, |b, (key, text)| b.with_config(AmazonS3ConfigKey::Client(key), text));
-    Ok(with_prefix(Arc::new(builder.build().map_err(|e| Error::invalid(e.to_string()))?), url))
+    let s3::Configuration { builder, region, source } = s3::configure(env, region)?;
+    let builder = builder.with_url(url).with_retry(retry());
+    let mut builder = timeouts().into_iter().fold(builder, |b, (key, text)| b.with_config(AmazonS3ConfigKey::Client(key), text));
+    let invalid = |e: object_store::Error| Error::invalid(e.to_string());
+    if source.is_fetched {
+        let fetcher = builder.clone().with_http_connector(Connector::default()).build().map_err(invalid)?;
+        builder = builder.with_credentials(source.diagnosed(fetcher.credentials()));
+    }
+    let target = Target { url: url.to_owned(), source, endpoint_settings: "AWS_ENDPOINT, AWS_REGION", prefix: "AWS", region: Some(region) };
+    let store = builder.with_http_connector(Connector::to(target)).build().map_err(invalid)?;
+    source.log_once(url);
+    Ok(with_prefix(Arc::new(store), url))
+}
+
+fn open_gcs(url: &str) -> Result<SharedStore> {
+    let builder = GoogleCloudStorageBuilder::from_env().with_url(url).with_retry(retry());
+    let mut builder = timeouts().into_iter().fold(builder, |b, (key, text)| b.with_config(GoogleConfigKey::Client(key), text));
+    let source = gcs::credential_source(&builder, std::env::var_os("HOME").as_deref().map(Path::new))?;
+    let invalid = |e: object_store::Error| gcs::explain(&e, source);
+    if source.is_fetched {
+        let fetcher = builder.clone().with_http_connector(Connector::default()).build().map_err(invalid)?;
+        builder = builder.with_credentials(source.diagnosed(fetcher.credentials()));
+    }
+    let target = Target { url: url.to_owned(), source, endpoint_settings: "GOOGLE_BASE_URL", prefix: "GOOGLE", region: None };
+    let store = builder.with_http_connector(Connector::to(target)).build().map_err(invalid)?;
+    source.log_once(url);
+    Ok(with_prefix(Arc::new(store), url))
+}
+
+fn open_azure(url: &str) -> Result<SharedStore> {
+    let builder = MicrosoftAzureBuilder::from_env().with_url(url).with_retry(retry());
+    let mut builder = timeouts().into_iter().fold(builder, |b, (key, text)| b.with_config(AzureConfigKey::Client(key), text));
+    let source = azure::credential_source(&builder, url)?;
+    let invalid = |e: object_store::Error| Error::invalid(e.to_string());
+    if source.is_fetched {
+        let fetcher = builder.clone().with_http_connector(Connector::default()).build().map_err(invalid)?;
+        builder = builder.with_credentials(source.diagnosed(fetcher.credentials()));
+    }
+    let endpoint_settings = "AZURE_STORAGE_ACCOUNT_NAME, AZURE_STORAGE_ENDPOINT";
+    let target = Target { url: url.to_owned(), source, endpoint_settings, prefix: "AZURE", region: None };
+    let store = builder.with_http_connector(Connector::to(target)).build().map_err(invalid)?;
+    source.log_once(url);
+    Ok(with_prefix(Arc::new(SuffixBySize(Arc::new(store))), url))
 }
 
 fn with_prefix(store: SharedStore, url: &str) -> SharedStore {
     let prefix = url.splitn(4, '/').nth(3).unwrap_or_default().trim_matches('/').to_owned();
     if prefix.is_empty() { store } else { Arc::new(PrefixStore::new(store, prefix)) }
-}
-
-/// Adds the remedy to the error for a credentials file whose `type` the client does not know.
-fn explain_gcs(error: &object_store::Error) -> String {
-    let text = error.to_string();
-    if !text.contains("unknown variant") {
-        return text;
-    }
-    format!(
-        "{text}. Workload identity federation (`external_account`) and impersonation are not supported: point \
-         GOOGLE_APPLICATION_CREDENTIALS at a service account key, or use no credentials file on GCE and GKE"
-    )
 }
 
 fn retry() -> RetryConfig {
@@ -83,15 +105,6 @@ fn timeouts() -> [(ClientConfigKey, String); 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn federated_gcs_credentials_are_refused_with_a_remedy() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), r#"{"type": "external_account"}"#).unwrap();
-        let builder = GoogleCloudStorageBuilder::new().with_url("gs://bucket").with_application_credentials(file.path().to_str().unwrap());
-        let message = explain_gcs(&builder.build().unwrap_err());
-        assert!(message.contains("service account key"), "{message}");
-    }
 
     #[test]
     fn each_kind_of_store_opens_by_its_url() {

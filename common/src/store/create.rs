@@ -3,7 +3,7 @@
 //! A put that fails in transit may have been applied, refused or lost. MinIO, for example, often resets the connection instead
 //! of answering 412. The content of the object tells these cases apart.
 
-use super::{failed, get_opt};
+use super::{diagnosis, failed, get_opt};
 use crate::backoff::exponential_delay;
 use crate::{Error, Result};
 use bytes::Bytes;
@@ -58,16 +58,21 @@ pub async fn try_create(store: &dyn ObjectStore, path: &Path, bytes: Bytes) -> R
 
 async fn attempt(store: &dyn ObjectStore, path: &Path, bytes: Bytes) -> Result<Attempt> {
     use object_store::Error::{NotFound, PermissionDenied, Unauthenticated};
-    let error = match store.put_opts(path, bytes.clone().into(), PutMode::Create.into()).await {
+    let cause = match store.put_opts(path, bytes.clone().into(), PutMode::Create.into()).await {
         Ok(_) => return Ok(Attempt::Settled(Creation::Created)),
-        Err(e @ (NotFound { .. } | PermissionDenied { .. } | Unauthenticated { .. })) => return Err(failed("create", path, &e)),
-        Err(e) => failed("create", path, &e),
+        Err(cause) => cause,
     };
+    let error = failed("create", path, &cause);
+    let is_rejected = diagnosis::find(&cause).is_some_and(|diagnosis| diagnosis.rejected);
+    if is_rejected || matches!(cause, NotFound { .. } | PermissionDenied { .. } | Unauthenticated { .. }) {
+        return Err(error);
+    }
     match get_opt(store, path).await {
         Ok(Some(found)) if found == bytes => Ok(Attempt::Settled(Creation::Created)),
         Ok(Some(found)) => Ok(Attempt::Settled(Creation::Exists(found))),
         // This includes S3's 409 to one of two concurrent puts, of which neither may have won.
         Ok(None) => Ok(Attempt::Absent(error)),
+        Err(read) if diagnosis::find(&cause).is_some_and(|diagnosis| read.message.ends_with(&diagnosis.message)) => Err(error),
         Err(read) => Err(Error::unavailable(format!("{}; reading it back failed too: {}", error.message, read.message))),
     }
 }

@@ -1,4 +1,5 @@
-//! Behaviour on an object store that fails, is slow, or lacks conditional writes.
+//! Behaviour on an object store that fails, is slow, is misconfigured, or lacks conditional writes.
 
+mod credentials;
 mod slow_store;
 mod unsound_store;

@@ -1,4 +1,4 @@
-//! Roles refuse to start on an object store that ignores create-if-absent, or on a missing bucket.
+//! Roles refuse to start on an object store that ignores create-if-absent, or on one that cannot be reached.
 
 use crate::support::{Bucket, CarelessS3, Finished, stele};
 
@@ -16,10 +16,10 @@ fn roles_refuse_a_store_that_ignores_create_if_absent() {
 }
 
 #[test]
-fn a_bucket_that_is_not_there_is_named() {
+fn an_unreachable_endpoint_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = stele();
     let bucket = Bucket::s3("http://127.0.0.1:1", "nobody-there");
     command.args(["master", "--listen", "127.0.0.1:0", "--store", &bucket.url, "--data-dir"]).arg(dir.path());
-    Finished::of(command.envs(bucket.env)).fails_with(&["does not start", "127.0.0.1:1", "nobody-there"]);
+    Finished::of(command.envs(bucket.env)).fails_with(&["does not start", "127.0.0.1:1", "nobody-there", "refused", "AWS_ENDPOINT"]);
 }
