@@ -1,14 +1,14 @@
-//! Stele on S3 and Azure servers, through the object store clients that it uses in production.
+//! Stele on S3, GCS and Azure emulators, through the object store clients that it uses in production.
 //!
-//! The ignored `bucket_…` tests use the bucket in `STELE_TEST_BUCKET` (`s3://bucket/prefix` or `az://container/prefix`) and the usual
-//! `AWS_…` or `AZURE_…` variables. To run them against Ceph, AWS or another server:
+//! The ignored `bucket_…` tests use the bucket in `STELE_TEST_BUCKET` (an `s3://`, `gs://` or `az://` URL) and the usual `AWS_…`,
+//! `GOOGLE_…` or `AZURE_…` variables. To run them against Ceph, AWS or another server:
 //!
 //! ```text
 //! STELE_TEST_BUCKET=s3://bucket/test AWS_ENDPOINT=http://127.0.0.1:7480 AWS_ALLOW_HTTP=true AWS_REGION=default \
 //!   AWS_ACCESS_KEY_ID=… AWS_SECRET_ACCESS_KEY=… cargo test --workspace --test stores -- --ignored
 //! ```
 //!
-//! The other tests start MiniStack or Azurite themselves. They report that they were skipped if Python or npm is missing.
+//! The other tests start MiniStack, MinIO or Azurite themselves. They report that they were skipped if the server cannot be installed.
 
 #![allow(clippy::unwrap_used, reason = "a test panics where something fails")]
 
@@ -30,7 +30,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex, PoisonError};
 use storage::{Engine, EngineConfig, Tablet, TabletOpen};
 use support::writers::{Writers, check, create_table, line};
-use support::{Azurite, Bucket, Finished, Many, Ministack, stele};
+use support::{Azurite, Bucket, Finished, Gcs, Many, Ministack, stele};
 
 /// Held by each test that starts such a server: two of them on two processors answer later than Stele waits.
 static ALONE: Mutex<()> = Mutex::new(());
@@ -205,6 +205,18 @@ fn stele_runs_on_an_azure_server() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let Some(server) = Azurite::start("stele_runs_on_an_azure_server") else { return };
     run_on(server.container("stele-tests"));
+}
+
+#[test]
+fn stele_runs_on_a_gcs_emulator() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let Some(server) = Gcs::start("stele_runs_on_a_gcs_emulator") else { return };
+    // The emulator's requests are anonymous, so MinIO denies them for any other bucket.
+    let mut init = stele();
+    let dir = tempfile::tempdir().unwrap();
+    init.args(["master", "init", "--store", "gs://typo/cluster", "--data-dir"]).arg(dir.path()).envs(server.bucket().env);
+    Finished::of(&mut init).fails_with(&["access to 'gs://typo/cluster' is denied", "GCS service account key"]);
+    run_on(server.bucket());
 }
 
 /// The tests above in a process of their own, for a client reads its endpoint from the environment.
