@@ -49,6 +49,8 @@ fn main() {
             Rpc("append", "Append", "Frame", "Frame", Neither),
             Rpc("vote", "Vote", "Frame", "Frame", Neither),
             Rpc("snapshot", "Snapshot", "Frame", "Frame", Neither),
+            Rpc("elect", "Elect", "Frame", "Frame", Neither),
+            Rpc("log_format", "LogFormat", "Frame", "Frame", Neither),
         ],
     );
     let tablets = service(

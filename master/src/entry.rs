@@ -162,6 +162,22 @@ pub enum Change {
     /// Creates those of these system tables that are missing, and gives the others the columns that they lack. It says how they are, for
     /// other masters, and this one when it reads its log again, may be of another build.
     SystemTables(AsJson<Vec<TableSpec>>),
+    /// As [`Self::Begin`], but it also moves a tablet whose WAL is on its server's disk. Needs log format 2.
+    BeginOnAnyWal {
+        /// What to do, as its JSON document.
+        procedure: AsJson<Procedure>,
+        /// The trigger.
+        why: String,
+    },
+    /// Removes those of these servers that are dead and that no tablet needs. Needs log format 2.
+    ForgetServers(Vec<ServerId>),
+    /// Restores a forgotten server that has reported again, as a dead one. Needs log format 2.
+    RecallServer {
+        /// The server.
+        server: ServerId,
+        /// The incarnation that has reported.
+        incarnation: Incarnation,
+    },
 }
 
 /// A tablet given to one incarnation of a server.

@@ -11,6 +11,8 @@ use std::time::Duration;
 
 const CLUSTER: &str = "cluster";
 const NODE: &str = "node";
+/// The cluster id that this folder has offered to the object store. It does not make the folder a member.
+const CANDIDATE: &str = "candidate";
 /// The id of the first node. Later nodes get the index of a committed entry, which is higher.
 const BOOTSTRAP_NODE: NodeId = 1;
 /// How long a joining node waits for the cluster to be bootstrapped.
@@ -64,7 +66,16 @@ pub(crate) async fn check_store_folder(disk: &Disk, config: &MasterConfig) -> Re
     }
 }
 
-fn store_without_identity(mine: &Identity) -> Error {
+/// The error for a data folder and an object store of different clusters.
+pub(crate) fn store_of_other_cluster(mine: &Identity, other: &Identity) -> Error {
+    Error::refused(format!(
+        "this data folder belongs to cluster {} but the object store to cluster {}: correct `data_dir` or `store`",
+        mine.cluster, other.cluster
+    ))
+}
+
+/// The error for a member's data folder and an object store without a cluster.
+pub(crate) fn store_without_identity(mine: &Identity) -> Error {
     Error::refused(format!(
         "this data folder belongs to cluster {} but the object store has no `cluster/identity`: correct `store`, or restore its data",
         mine.cluster
@@ -92,10 +103,7 @@ pub async fn verify_or_create(disk: &Disk, store: &SharedStore, joins: bool) -> 
     };
     match (here, there) {
         (Some((mine, node)), Some(other)) if mine == other => Ok(Membership::Member(mine, node)),
-        (Some((mine, _)), Some(other)) => Err(Error::refused(format!(
-            "this data folder belongs to cluster {} but the object store to cluster {}: correct `data_dir` or `store`",
-            mine.cluster, other.cluster
-        ))),
+        (Some((mine, _)), Some(other)) => Err(store_of_other_cluster(&mine, &other)),
         (None, Some(other)) if joins => Ok(Membership::New(other)),
         (None, Some(other)) => Err(Error::refused(format!(
             "the object store belongs to cluster {} but this data folder is empty: an empty master would create a second cluster over its \
@@ -107,12 +115,59 @@ pub async fn verify_or_create(disk: &Disk, store: &SharedStore, joins: bool) -> 
         (Some((mine, node)), None) if !is_bootstrap_node(node) || has_history(disk)? => Err(store_without_identity(&mine)),
         (Some((mine, node)), None) => create_identity(store, mine).await.map(|mine| Membership::Member(mine, node)),
         (None, None) => {
-            let mine = Identity { cluster: format!("{:032x}", rand::random::<u128>()) };
+            let mine = random_identity();
             // The folder first: if the process ends in between, the next start goes on from here.
             save(disk, &mine, BOOTSTRAP_NODE)?;
             create_identity(store, mine).await.map(|mine| Membership::Member(mine, BOOTSTRAP_NODE))
         }
     }
+}
+
+fn random_identity() -> Identity {
+    Identity { cluster: format!("{:032x}", rand::random::<u128>()) }
+}
+
+fn read_candidate(disk: &Disk) -> Result<Option<Identity>> {
+    let Some(bytes) = disk.get(CANDIDATE)? else { return Ok(None) };
+    let cluster = String::from_utf8(bytes).map_err(|_| Error::corrupt("the candidate cluster id in the data folder is not text"))?;
+    Ok(Some(Identity { cluster }))
+}
+
+/// Whether this folder has ever tried to found a cluster with [`offer_candidate`].
+///
+/// # Errors
+/// `Corrupt`.
+pub(crate) fn has_candidate(disk: &Disk) -> Result<bool> {
+    Ok(read_candidate(disk)?.is_some())
+}
+
+/// Tries to create the identity object, and returns the identity that the store has afterwards. The offered id is durable in the
+/// folder first, so a master that crashes can still tell whether it has won.
+///
+/// # Errors
+/// `Unavailable`, `Corrupt`.
+pub(crate) async fn offer_candidate(disk: &Disk, store: &SharedStore) -> Result<Identity> {
+    let mine = read_candidate(disk)?.unwrap_or_else(random_identity);
+    disk.put(&[(CANDIDATE, mine.cluster.as_bytes())])?;
+    match put_identity(store, &mine).await? {
+        Creation::Created => Ok(mine),
+        Creation::Exists(_) => {
+            read_store(store).await?.ok_or_else(|| Error::unavailable(format!("object '{}' was deleted during the bootstrap", path())))
+        }
+    }
+}
+
+/// Makes an empty folder the cluster's first node, if `stored` is the id that it has offered. Returns whether it is.
+///
+/// # Errors
+/// `Unavailable`, `Corrupt`.
+pub(crate) fn adopt_candidate(disk: &Disk, stored: &Identity) -> Result<bool> {
+    let won = read_candidate(disk)?.as_ref() == Some(stored);
+    if won {
+        save(disk, stored, BOOTSTRAP_NODE)?;
+        tracing::info!(cluster = %stored.cluster, "founded a new cluster");
+    }
+    Ok(won)
 }
 
 /// Records in the data folder that it belongs to this cluster and node.
@@ -185,10 +240,14 @@ pub(crate) async fn read_store(store: &SharedStore) -> Result<Option<Identity>> 
     serde_json::from_slice(&bytes).map(Some).map_err(|e| Error::corrupt(format!("object '{}' does not decode: {e}", path())))
 }
 
+async fn put_identity(store: &SharedStore, identity: &Identity) -> Result<Creation> {
+    let bytes = serde_json::to_vec(identity).map_err(|e| Error::internal(format!("cannot encode the cluster identity: {e}")))?;
+    create_if_absent(store, &path(), bytes.into()).await
+}
+
 /// Writes the identity object. If it exists already, another master has bootstrapped a different cluster.
 async fn create_identity(store: &SharedStore, mine: Identity) -> Result<Identity> {
-    let bytes = serde_json::to_vec(&mine).map_err(|e| Error::internal(format!("cannot encode the cluster identity: {e}")))?;
-    match create_if_absent(store, &path(), bytes.into()).await? {
+    match put_identity(store, &mine).await? {
         Creation::Created => Ok(mine),
         Creation::Exists(_) => {
             Err(Error::refused("another master has just created a cluster on this object store: use a separate store for each cluster"))

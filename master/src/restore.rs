@@ -9,6 +9,7 @@
 //!    master that is still alive finds itself fenced.
 //! 4. Store the state on disk in one write.
 
+use crate::bootstrap::{self, PeerState};
 use crate::identity::{self, Identity};
 use crate::raft::{self, Applied, Disk, NodeId};
 use crate::state::{self, ManifestSummary, RESTORE_GAP, RestoreSummary, StoreInventory};
@@ -56,6 +57,9 @@ pub struct Report {
 /// `FailedPrecondition` if a master of the cluster is reached, the folder is not empty, the store has no cluster or no copy, or
 /// somebody else has restored it just now; `Corrupt` for a damaged copy or manifest; `Unavailable`.
 pub async fn restore(config: &MasterConfig, net: &SharedNet, now: Micros) -> Result<Report> {
+    if config.bootstrap {
+        bootstrap::listed_address(config)?;
+    }
     let disk = Disk::open(&config.data_dir)?;
     identity::check_empty(&disk)?;
     let none = || Error::refused("the object store has no `cluster/identity`: there is no cluster to restore; correct `store`");
@@ -103,11 +107,14 @@ async fn claim(register: &Register, number: u64, term: u64, state: &Applied) -> 
     )))
 }
 
-/// Checks that no master is running at `address`.
+/// Checks that no master is running at `address`. One that waits with an empty data folder may keep running.
 ///
 /// # Errors
 /// `FailedPrecondition` if somebody listens there who may be a master.
 async fn check_unreachable(net: &SharedNet, address: &str) -> Result<()> {
+    if matches!(bootstrap::probe(net, address).await, PeerState::Waiting(_)) {
+        return Ok(());
+    }
     let Ok(connected) = channel::connect(net, address).await else { return Ok(()) };
     let mut client = MasterClient::new(connected);
     let answer = match tokio::time::timeout(PROBE_TIMEOUT, client.submit(Json::of(&Command::ListMasters)?)).await {

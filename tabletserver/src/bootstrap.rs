@@ -13,8 +13,8 @@ use protocol::runtime::RuntimeEnv;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A new server that starts together with its cluster waits this long for `stele master init`.
-const INIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A new server that starts together with its cluster waits this long for the masters to bootstrap it.
+const INIT_TIMEOUT: Duration = Duration::from_secs(60);
 const INIT_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The store and its cluster. A folder store without an identity is neither created nor modified.
@@ -80,7 +80,7 @@ async fn try_store(config: &TabletServerConfig, env: &RuntimeEnv) -> Result<Opti
 fn no_identity(url: &str, master: Option<(&str, ClusterId)>) -> Error {
     let remedy = match master {
         Some((address, cluster)) => format!("set `store` to the store of master {address} (cluster {cluster})"),
-        None => "set `store` to the masters' store, or run `stele master init` first".to_owned(),
+        None => "set `store` to the masters' store, or first start masters with `bootstrap` or run `stele master init`".to_owned(),
     };
     Error::refused(format!("object store '{url}' belongs to no cluster, as it has no `{IDENTITY_OBJECT}`: {remedy}"))
 }

@@ -19,8 +19,10 @@ use futures::StreamExt;
 use protocol::config::LogKind;
 use protocol::rpc::Json;
 use protocol::rpc::master::{Assignments, Report, TabletReport};
+use protocol::rpc::master_service::master_client::MasterClient;
 use protocol::rpc::net::SharedNet;
 use protocol::rpc::peer_check::{is_wrong_cluster, master_error};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -28,6 +30,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
+use tonic::transport::Channel;
 
 /// The longest interval between two reports. A lease lasts five intervals.
 pub const REPORT_INTERVAL: Duration = Duration::from_millis(500);
@@ -64,15 +67,15 @@ pub struct Heartbeat {
     reports: VersionedMap<TabletReport>,
     /// Why the last stream ended.
     last_error: Option<Error>,
-    /// Masters that have rejected this server as one of another cluster, in the current pass over the addresses.
-    rejections: usize,
+    /// Masters that have rejected this server as one of another cluster, in their latest answer.
+    rejected_by: BTreeSet<String>,
 }
 
 impl Heartbeat {
     /// Reports as `reporter`, and passes assignments to `mailbox`.
     #[must_use]
     pub fn new(host: Arc<Host>, reporter: Reporter, mailbox: Mailbox) -> Self {
-        Self { host, reporter, mailbox, sequence: 0, reports: VersionedMap::new(0), last_error: None, rejections: 0 }
+        Self { host, reporter, mailbox, sequence: 0, reports: VersionedMap::new(0), last_error: None, rejected_by: BTreeSet::new() }
     }
 
     /// [`Self::run`] on a thread of its own, so that a process whose other threads are all busy keeps its lease.
@@ -102,24 +105,42 @@ impl Heartbeat {
     /// `Fenced` once the leader has ended this life, `FailedPrecondition` if all masters belong to other clusters.
     async fn run(mut self, stop: CancellationToken) -> Result<()> {
         let masters = self.reporter.masters.clone();
+        let mut first = 0;
         loop {
-            self.rejections = 0;
-            for address in &masters {
-                let ended = tokio::select! {
+            let next = tokio::select! {
+                () = stop.cancelled() => return Ok(()),
+                next = self.follow_next_master(&masters, first) => next?,
+            };
+            if next <= first {
+                tokio::select! {
                     () = stop.cancelled() => return Ok(()),
-                    ended = self.session(address) => ended,
-                };
-                match ended {
-                    Err(e) if self.mailbox.is_fenced() || self.rejections == masters.len() => return Err(e),
-                    Err(e) => self.log_once(address, e),
-                    Ok(()) => {}
+                    () = tokio::time::sleep(RETRY_DELAY) => {}
                 }
             }
-            tokio::select! {
-                () = stop.cancelled() => return Ok(()),
-                () = tokio::time::sleep(RETRY_DELAY) => {}
-            }
+            first = next;
         }
+    }
+
+    /// Runs one stream to the first reachable master from index `first` on. Returns the index to try next.
+    async fn follow_next_master(&mut self, addresses: &[String], first: usize) -> Result<usize> {
+        let connected = masters::connect_any(&self.reporter.net, addresses, first).await;
+        let (at, client) = match connected {
+            Ok(found) => found,
+            Err(e) => {
+                self.rejected_by.clear();
+                self.log_once(&addresses.join(","), e);
+                return Ok(first);
+            }
+        };
+        let address = &addresses[at];
+        self.rejected_by.remove(address);
+        if let Err(e) = self.session(address, client).await {
+            if self.mailbox.is_fenced() || addresses.iter().all(|address| self.rejected_by.contains(address)) {
+                return Err(e);
+            }
+            self.log_once(address, e);
+        }
+        Ok((at + 1) % addresses.len())
     }
 
     /// Logs why a stream ended, unless the reason is the same as last time.
@@ -131,16 +152,17 @@ impl Heartbeat {
     }
 
     /// One stream to one master, until it fails.
-    async fn session(&mut self, address: &str) -> Result<()> {
+    async fn session(&mut self, address: &str, mut client: MasterClient<Channel>) -> Result<()> {
         let (reports, outbound) = mpsc::channel(MAX_QUEUED_REPORTS);
-        let mut client = masters::connect(&self.reporter.net, address).await?;
         // What another stream's master has heard says nothing of this one.
         self.mailbox.begin_stream();
         self.report(&reports, Registry::report)?;
         // A master that accepts but never answers must not hold up the search for the leader.
         let opened = tokio::time::timeout(LEADER_TIMEOUT, client.heartbeat(ReceiverStream::new(outbound))).await;
         let opened = opened.map_err(|_| leader_timeout(address))?;
-        self.rejections += usize::from(opened.as_ref().is_err_and(is_wrong_cluster));
+        if opened.as_ref().is_err_and(is_wrong_cluster) {
+            self.rejected_by.insert(address.to_owned());
+        }
         let mut inbound = opened.map_err(|status| master_error(address, status))?.into_inner();
         let mut ticks = interval(REPORT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -21,7 +21,7 @@ pub(super) fn drain_moves(state: &ClusterState, soft_state: &SoftState) -> Vec<P
     for (id, tablet) in state.tablets.iter().filter(|(_, t)| may_move(t)) {
         let Some((server, incarnation)) = tablet.owner else { continue };
         let leaves = soft_state.report_of(server, incarnation).is_some_and(|seen| seen.report.leaving);
-        let drained = state.servers.get(&server).is_some_and(|s| s.draining || leaves) && movable(state, server);
+        let drained = state.servers.get(&server).is_some_and(|s| s.draining || leaves) && movable(state, soft_state, server);
         if let Some((to, candidate)) = candidates.iter_mut().min_by_key(|(id, c)| (c.placement_cost(), **id)).filter(|_| drained) {
             candidate.take(soft_state.load_of(*id, tablet).bytes);
             moves.push((Procedure::Move { tablet: *id, to: Some(*to) }, "drain"));
@@ -34,9 +34,9 @@ fn may_move(tablet: &Tablet) -> bool {
     tablet.open && tablet.procedure.is_none()
 }
 
-/// A server that logs to its own disk keeps its tablets.
-fn movable(state: &ClusterState, server: ServerId) -> bool {
-    state.servers.get(&server).is_some_and(|s| s.log == LogKind::Object)
+/// A server with a WAL on disk keeps its tablets until all masters can read the entry that moves them.
+fn movable(state: &ClusterState, soft_state: &SoftState, server: ServerId) -> bool {
+    state.servers.get(&server).is_some_and(|s| s.log == LogKind::Object || soft_state.masters_upgraded)
 }
 
 /// One move from the most loaded server to the least loaded one, if it reduces the imbalance.
@@ -56,7 +56,7 @@ pub(super) fn balance_move(state: &ClusterState, soft_state: &SoftState, policy:
     let (from, most) = weighed().max_by(by_weight)?;
     let (to, least) = weighed().min_by(by_weight)?;
     let gap = most - least;
-    if from == to || gap * candidates.len() as f64 <= MIN_IMBALANCE || !movable(state, *from) {
+    if from == to || gap * candidates.len() as f64 <= MIN_IMBALANCE || !movable(state, soft_state, *from) {
         return None;
     }
     let rested = |t: &Tablet| now.wall > t.assigned_at.after(MOVE_COOLDOWN);

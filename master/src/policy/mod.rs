@@ -6,7 +6,8 @@
 //!
 //! - `soft_state` holds reports and keep-alives, which are never replicated.
 //! - `index` indexes the committed state.
-//! - `liveness` detects started and dead tablet servers.
+//! - `liveness` detects started and dead tablet servers, and forgets old dead ones.
+//! - `handover` tells a departing server whether to wait for its tablets to move.
 //! - `placement` assigns tablets to servers.
 //! - `balancer` drains servers and evens out load, using the estimates of `carried_load`.
 //! - `split_policy` chooses tablets to split and merge.
@@ -18,6 +19,7 @@
 mod balancer;
 mod carried_load;
 mod expiry;
+mod handover;
 mod index;
 mod liveness;
 mod placement;
@@ -30,6 +32,7 @@ mod split_policy;
 #[cfg(test)]
 mod tests;
 
+pub use handover::{can_hand_over, handover_pending};
 pub use index::Index;
 pub use soft_state::{LatestReport, SoftState};
 
@@ -38,7 +41,7 @@ use crate::state::{ClusterState, outdated_system_tables};
 use common::envelope::AsJson;
 use common::ids::TabletId;
 use common::time::Micros;
-use protocol::config::MasterConfig;
+use protocol::config::{LogKind, MasterConfig};
 use protocol::rpc::master::Procedure;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -70,7 +73,16 @@ fn begin(state: &ClusterState, soft_state: &SoftState, policy: &MasterConfig, no
         budget -= usize::from(free);
         free
     });
-    proposals.into_iter().map(|(procedure, why)| Change::Begin { procedure: AsJson(procedure), why: why.to_owned() }).collect()
+    proposals.into_iter().map(|(procedure, why)| begin_entry(state, procedure, why.to_owned())).collect()
+}
+
+/// The entry that starts a procedure. Only the move of a tablet with a WAL on disk needs the newer log format.
+fn begin_entry(state: &ClusterState, procedure: Procedure, why: String) -> Change {
+    let on_disk = |id: &TabletId| state.tablets.get(id).is_some_and(|t| t.logs.iter().any(|wal| wal.log == LogKind::Disk));
+    if matches!(&procedure, Procedure::Move { tablet, .. } if on_disk(tablet)) {
+        return Change::BeginOnAnyWal { procedure: AsJson(procedure), why };
+    }
+    Change::Begin { procedure: AsJson(procedure), why }
 }
 
 fn tablets_of(procedure: &Procedure) -> Vec<TabletId> {
@@ -90,6 +102,7 @@ pub fn decide(state: &ClusterState, soft_state: &SoftState, policy: &MasterConfi
     }
     changes.extend(liveness::started(state, soft_state));
     changes.extend(liveness::dead(state, soft_state, now));
+    changes.extend(liveness::forgotten(state, soft_state));
     changes.extend(placement::assign(state, soft_state, now));
     changes.extend(progress::opened(soft_state));
     changes.extend(procedure_steps::closed(state, soft_state));

@@ -88,8 +88,12 @@ fn next_owner(
     able.min_by_key(|(id, c)| (c.placement_cost().saturating_add(penalty(id)), **id)).map(|(id, _)| *id)
 }
 
-/// Whether the owner reported the tablet as failed or closed at this epoch, and the retry delay has passed.
+/// Whether the owner reported the tablet as failed or closed at this epoch, and the retry delay has passed. A departing owner
+/// reopens nothing: the tablets that it has closed are moved instead.
 fn needs_reopen(id: TabletId, tablet: &Tablet, soft_state: &SoftState, now: Now) -> bool {
+    if tablet.owner.is_some_and(|(server, incarnation)| soft_state.is_leaving(server, incarnation)) {
+        return false;
+    }
     let report = soft_state.report_on(id, tablet).filter(|_| tablet.procedure.is_none());
     let given_up = report.is_some_and(|t| matches!(t.state, TabletState::Failed { .. } | TabletState::Closed));
     given_up && now.wall > tablet.assigned_at.after(REOPEN_DELAY)

@@ -23,6 +23,8 @@ pub struct SoftState {
     /// Whether sizes and loads are to be looked at now, and when that was last so.
     pub(super) rebalance_due: bool,
     last_rebalance: Duration,
+    /// Whether all masters read the current log format, so that entries of that format may be proposed.
+    pub masters_upgraded: bool,
     /// Ingests that an earlier leader knew: open until whoever holds them has had time to say so here.
     inherited: BTreeSet<TableId>,
     servers: BTreeMap<ServerId, LatestReport>,
@@ -40,6 +42,8 @@ pub struct LatestReport {
     pub report: Report,
     /// When it came.
     pub at: Now,
+    /// Whether a tick has seen that the server is shutting down. No later decision gives it a tablet.
+    pub(super) departure_noticed: bool,
     tablets: Replica<TabletReport>,
     sums: ReportTotals,
 }
@@ -90,7 +94,7 @@ impl LatestReport {
     /// Of an incarnation's first report.
     fn of(report: Report, at: Now) -> Self {
         let bare = Report { order_version: 0, tablets: Changes::whole(0, Vec::new()), ..report.clone() };
-        let mut seen = Self { report: bare, at, tablets: Replica::default(), sums: ReportTotals::default() };
+        let mut seen = Self { report: bare, at, departure_noticed: false, tablets: Replica::default(), sums: ReportTotals::default() };
         seen.follow(report, at);
         seen
     }
@@ -128,6 +132,10 @@ impl SoftState {
         }
         self.last_tick = now.monotonic;
         self.index.follow(state);
+        self.servers.retain(|id, _| !state.has_forgotten(*id));
+        for seen in self.servers.values_mut() {
+            seen.departure_noticed = seen.report.leaving;
+        }
         let mut carried_load = std::mem::take(&mut self.carried_load);
         carried_load.update(state, |id| state.tablets.get(&id).map(|t| self.load_of(id, t)).unwrap_or_default(), now.monotonic);
         self.carried_load = carried_load;
@@ -184,6 +192,12 @@ impl SoftState {
     #[must_use]
     pub fn report_of(&self, server: ServerId, incarnation: Incarnation) -> Option<&LatestReport> {
         self.servers.get(&server).filter(|seen| seen.report.incarnation == incarnation)
+    }
+
+    /// Whether this incarnation has reported that it is shutting down.
+    #[must_use]
+    pub fn is_leaving(&self, server: ServerId, incarnation: Incarnation) -> bool {
+        self.report_of(server, incarnation).is_some_and(|seen| seen.report.leaving)
     }
 
     /// What the owner says about a tablet at its present epoch.

@@ -1,5 +1,7 @@
 //! Tests of the leader's decisions, driven by synthetic reports and a manual clock.
 
+mod departures;
+
 use super::{Now, SoftState, decide};
 use crate::entry::{Change, Entry, Operation};
 use crate::state::{ClusterState, apply};

@@ -4,9 +4,11 @@
 //!   and `snapshots` stores its snapshots.
 //! - Network: `network` implements openraft's interface, `transfer` runs long appends, `transport` sends one RPC and `connections`
 //!   is the connection pool.
+//! - `control` transfers leadership, and tracks the log format of each member.
 //! - `node` starts all of it.
 
 mod connections;
+mod control;
 mod disk;
 mod log;
 mod machine;
@@ -22,6 +24,7 @@ mod install_tests;
 #[cfg(test)]
 mod suite;
 
+pub(crate) use control::{LOG_FORMAT, PeerControl};
 pub use disk::Disk;
 pub use log::LogStore;
 pub use machine::{Applied, Machine};

@@ -12,6 +12,8 @@ use tonic::{Request, Status};
 
 const MESSAGE: envelope::Magic = *b"STRN";
 const FORMAT: u16 = 2;
+/// The log format of release 0.1.0, which cannot be asked for it.
+const FIRST_LOG_FORMAT: u32 = 1;
 /// Larger messages use the bulk connection.
 const MAX_CONTROL_BYTES: usize = 64 << 10;
 /// The slowest link on which a message still arrives before its deadline.
@@ -41,12 +43,13 @@ pub(crate) fn read<T: DeserializeOwned>(frame: &Frame) -> common::Result<T> {
     envelope::decode(MESSAGE, FORMAT, &frame.record)
 }
 
-/// Which of the three calls.
+/// The RPCs that [`Transport::send`] makes.
 #[derive(Clone, Copy)]
 pub(super) enum Call {
     Append,
     Vote,
     Snapshot,
+    Elect,
 }
 
 /// Sends RPCs to one node.
@@ -80,11 +83,25 @@ impl Transport {
             Call::Append => client.append(request).await,
             Call::Vote => client.vote(request).await,
             Call::Snapshot => client.snapshot(request).await,
+            Call::Elect => client.elect(request).await,
         };
         let response = response.map_err(lost)?;
         self.connections.record_response(&self.address, lane);
         let answer: Result<A, E> = read(response.get_ref()).map_err(|e| NetworkError::new(&e))?;
         answer.map_err(|e| RemoteError::new(self.id, e).into())
+    }
+
+    /// The newest log format that the node reads, or `None` if it does not answer.
+    pub(super) async fn log_format(&self) -> Option<u32> {
+        let message = self.encode(&()).ok()?;
+        let mut client = self.connections.client(&self.address, Lane::Control).ok()?;
+        let format = match client.log_format(message).await {
+            Ok(response) => read(response.get_ref()).ok()?,
+            Err(status) if status.code() == tonic::Code::Unimplemented => FIRST_LOG_FORMAT,
+            Err(_) => return None,
+        };
+        self.connections.record_response(&self.address, Lane::Control);
+        Some(format)
     }
 }
 

@@ -9,7 +9,6 @@ use crate::timing::LEASE;
 use common::delta_sync::{Changes, VersionedMap};
 use common::ids::{Incarnation, ServerId, TableId, TabletId};
 use common::schema::Table;
-use protocol::config::LogKind;
 use protocol::rpc::master::{Assignments, DesiredTablet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -67,6 +66,10 @@ impl AssignmentStream {
         stream
     }
 
+    pub(super) fn owner(&self) -> (ServerId, Incarnation) {
+        (self.server, self.incarnation)
+    }
+
     pub(super) fn is(&self, server: ServerId, incarnation: Incarnation) -> bool {
         (self.server, self.incarnation) == (server, incarnation)
     }
@@ -86,7 +89,7 @@ impl AssignmentStream {
         self.has.unwrap_or(0)
     }
 
-    /// The next message for the server, as of `applied`.
+    /// The next message for the server, as of `applied`. The caller sets `others`, which depends on the reports.
     pub(super) fn assignments(&mut self, applied: &Applied, term: u64) -> Assignments {
         self.follow(&applied.state);
         self.assigning = self.assigning && self.awaits_tablets(&applied.state);
@@ -104,7 +107,7 @@ impl AssignmentStream {
             desired,
             tables,
             fenced,
-            others: self.others(applied),
+            others: false,
             assigning: self.assigning,
         }
     }
@@ -178,13 +181,6 @@ impl AssignmentStream {
         !server.draining && state.tablets.values().any(waits)
     }
 
-    /// Whether its tablets could go on elsewhere.
-    fn others(&self, applied: &Applied) -> bool {
-        let servers = &applied.state.servers;
-        let leaves_no_log = servers.get(&self.server).is_some_and(|s| s.log == LogKind::Object);
-        leaves_no_log && servers.iter().any(|(id, s)| *id != self.server && s.live && !s.draining)
-    }
-
     /// Whether this incarnation was replaced or declared dead.
     fn is_fenced(&self, applied: &Applied) -> bool {
         let server = applied.state.servers.get(&self.server);
@@ -195,6 +191,7 @@ impl AssignmentStream {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use protocol::config::LogKind;
     use crate::entry::{Assignment, Change, Entry, Operation};
     use common::delta_sync::Replica;
     use common::envelope::AsJson;

@@ -1,6 +1,6 @@
 //! Calls that reach a follower go on to the leader, once: so any master's address will do.
 
-use super::node::Node;
+use super::node::{Node, stopped};
 use common::grpc_status::{not_executed, was_not_executed};
 use common::{Error, Result};
 use futures::stream::BoxStream;
@@ -17,13 +17,16 @@ const FORWARDED: &str = "stele-forwarded";
 
 type Answers = BoxStream<'static, Result<Json, Status>>;
 
-/// The leader that a call should go on to; `None`: this node leads, or the call has gone on already.
+/// The leader that a call should go on to; `None`: this node leads.
 ///
 /// # Errors
-/// `Unavailable` while no leader is known.
+/// `Unavailable` while no leader is known, or if the call was forwarded to this node and it no longer leads.
 pub(super) fn leader(node: &Node, call: &MetadataMap) -> Result<Option<MasterClient<Channel>>> {
-    if node.leads_in().is_some() || call.contains_key(FORWARDED) {
+    if node.leads_in().is_some() {
         return Ok(None);
+    }
+    if call.contains_key(FORWARDED) {
+        return Err(Error::unavailable("this master does not lead any more"));
     }
     let address = node.leader_address().ok_or_else(|| Error::unavailable("this master does not lead: no leader is elected yet"))?;
     node.clients.at(&address).map(Some)
@@ -49,17 +52,19 @@ pub(super) async fn submit(mut leader: MasterClient<Channel>, command: Json) -> 
 }
 
 /// A heartbeat stream, both ways.
-pub(super) async fn heartbeat(mut leader: MasterClient<Channel>, reports: Streaming<Json>) -> Result<Answers, Status> {
+pub(super) async fn heartbeat(node: &Node, mut leader: MasterClient<Channel>, reports: Streaming<Json>) -> Result<Answers, Status> {
     // What ends the stream on this side ends it on the other.
     let reports = reports.take_while(|report| std::future::ready(report.is_ok())).filter_map(|report| std::future::ready(report.ok()));
-    Ok(answers(leader.heartbeat(marked(reports)).await.map_err(relayed)?.into_inner()))
+    Ok(answers(node, leader.heartbeat(marked(reports)).await.map_err(relayed)?.into_inner()))
 }
 
 /// A watch.
-pub(super) async fn watch(mut leader: MasterClient<Channel>, request: Json) -> Result<Answers, Status> {
-    Ok(answers(leader.watch(marked(request)).await.map_err(relayed)?.into_inner()))
+pub(super) async fn watch(node: &Node, mut leader: MasterClient<Channel>, request: Json) -> Result<Answers, Status> {
+    Ok(answers(node, leader.watch(marked(request)).await.map_err(relayed)?.into_inner()))
 }
 
-fn answers(stream: impl Stream<Item = Result<Json, Status>> + Send + 'static) -> Answers {
-    stream.boxed()
+/// The stream ends when this master stops, so that the caller moves to another master and does not delay the shutdown.
+fn answers(node: &Node, stream: impl Stream<Item = Result<Json, Status>> + Send + 'static) -> Answers {
+    let mut stop = node.stop.clone();
+    stream.take_until(async move { stopped(&mut stop).await }).boxed()
 }

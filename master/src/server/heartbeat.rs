@@ -1,5 +1,8 @@
 use super::assignment_stream::AssignmentStream;
 use super::node::{Node, stopped};
+use crate::entry::Change;
+use crate::policy::{can_hand_over, handover_pending};
+use crate::raft::Applied;
 use common::{Error, Result};
 use protocol::rpc::Json;
 use protocol::rpc::master::{Assignments, Report};
@@ -30,7 +33,8 @@ async fn exchange(node: &Node, reports: &mut Streaming<Json>, down: &Down) -> Re
             },
             changed = applied.changed() => {
                 changed.map_err(|_| Error::unavailable("this master is shutting down"))?;
-                push(node, &applied.borrow_and_update(), stream.as_mut())
+                let newest = applied.borrow_and_update().clone();
+                push(node, &newest, stream.as_mut())
             }
         };
         let Some(assignments) = assignments else { continue };
@@ -43,6 +47,10 @@ async fn exchange(node: &Node, reports: &mut Streaming<Json>, down: &Down) -> Re
 /// The answer to a report, after a confirmation of leadership that began after the report came.
 async fn answer(node: &Node, report: Report, stream: &mut Option<AssignmentStream>) -> Result<Assignments> {
     let (server, incarnation, sequence, has) = (report.server, report.incarnation, report.sequence, report.order_version);
+    if node.state().state.has_forgotten(server) {
+        // Its present incarnation is recorded as dead, because its WAL may be fenced. The server then starts a new one.
+        node.change(Change::RecallServer { server, incarnation }).await?;
+    }
     let heard = record_report(node, report)?;
     node.read_index.confirm_leadership().await?;
     let term = node.leads_in().ok_or_else(|| Error::unavailable("this master does not lead any more"))?;
@@ -53,7 +61,21 @@ async fn answer(node: &Node, report: Report, stream: &mut Option<AssignmentStrea
     let stream = stream.get_or_insert_with(|| AssignmentStream::new(server, incarnation, &applied.state));
     stream.acknowledge(has);
     (stream.answers, stream.heard) = (sequence, heard);
-    Ok(stream.assignments(&applied, term))
+    Ok(next_message(node, stream, &applied, term))
+}
+
+/// The stream's next message, with what a departing server needs to know.
+fn next_message(node: &Node, stream: &mut AssignmentStream, applied: &Applied, term: u64) -> Assignments {
+    let mut assignments = stream.assignments(applied, term);
+    let ((server, incarnation), upgraded) = (stream.owner(), node.control.all_upgraded());
+    let soft_state = node.soft_state();
+    // Read under the lock: this state has all that the leader loop decided before it noticed the departure.
+    let newest = node.state();
+    assignments.others = can_hand_over(&newest.state, &soft_state, server, upgraded);
+    if soft_state.is_leaving(server, incarnation) {
+        assignments.assigning = handover_pending(&newest.state, &soft_state, server, incarnation);
+    }
+    assignments
 }
 
 /// Records a report, and returns the newest one whose tablets are known. This must not wait for a leadership check: a slow disk
@@ -76,8 +98,8 @@ fn record_report(node: &Node, report: Report) -> Result<Option<u64>> {
 }
 
 /// Orders that nobody has asked for, if the change means anything to this server. They extend no lease.
-fn push(node: &Node, applied: &crate::raft::Applied, stream: Option<&mut AssignmentStream>) -> Option<Assignments> {
+fn push(node: &Node, applied: &Applied, stream: Option<&mut AssignmentStream>) -> Option<Assignments> {
     let term = node.leads_in()?;
     let stream = stream?;
-    stream.has_updates(applied).then(|| stream.assignments(applied, term))
+    stream.has_updates(applied).then(|| next_message(node, stream, applied, term))
 }

@@ -1,20 +1,18 @@
 //! Becoming part of the group: a number for an empty data folder, then a vote.
 
 use super::master_clients::MasterClients;
+use super::members;
 use super::node::{Node, stopped};
 use crate::identity::{self, Identity};
 use crate::raft::{Disk, NodeId};
 use common::{Error, ErrorKind, Result};
-use protocol::rpc::Json;
 use protocol::rpc::master::{Command, Reply};
-use protocol::rpc::peer_check::master_error;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a node with an empty data folder keeps asking for an id.
 const NODE_ID_TIMEOUT: Duration = Duration::from_secs(60);
-/// The timeout of one request to one master.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The fixed delay between attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -28,7 +26,7 @@ pub(super) async fn number(disk: &Disk, cluster: &Identity, masters: &[String], 
     let asking = async {
         loop {
             for address in masters {
-                match submit(clients, address, &ask).await {
+                match clients.submit(address, &ask).await {
                     Ok(Reply::NewMaster { node }) => return Ok(node),
                     Ok(other) => return Err(Error::internal(format!("unexpected reply to a request for a node id: {other:?}"))),
                     Err(e) if e.kind == ErrorKind::FailedPrecondition => return Err(e),
@@ -47,47 +45,56 @@ pub(super) async fn number(disk: &Disk, cluster: &Identity, masters: &[String], 
 }
 
 /// Tells the group where this node is, until it has a vote there.
+///
+/// With `bootstrap` it does so again whenever it has no leader. The node may have been removed while it was unreachable, and a
+/// removed node is not told.
 pub(super) async fn group(node: Arc<Node>, address: String, masters: Vec<String>) {
     let mut stop = node.stop.clone();
-    let mut complaint = None;
-    loop {
-        let (known, votes) = super::members::address_and_vote(&node, node.id);
-        if votes && known.as_ref() == Some(&address) && super::members::others_at(&node, node.id, &address).is_empty() {
-            return;
-        }
-        if node.leads_in().is_some() {
-            // It need not ask anybody: it has moved, or was restored elsewhere.
-            if let Err(e) = super::members::join(&node, node.id, address.clone()).await {
-                tracing::warn!(error = %e, "cannot record this master's address; will retry");
-            }
-        }
-        let command = Command::JoinMaster { node: node.id, address: address.clone() };
-        for master in node.leader_address().iter().chain(&masters).chain(&node.member_addresses()) {
-            if *master == address {
-                continue;
-            }
-            match submit(&node.clients, master, &command).await {
-                Ok(_) => break,
-                Err(e) if complaint.as_ref() != Some(&e) => {
-                    tracing::warn!(master, error = %e, "this master is not part of the group yet");
-                    complaint = Some(e);
-                }
-                Err(_) => {}
-            }
-        }
-        tokio::select! {
-            () = stopped(&mut stop) => return,
-            () = tokio::time::sleep(RETRY_DELAY) => {}
-        }
+    tokio::select! {
+        () = stopped(&mut stop) => {}
+        () = become_voter(&node, &address, &masters) => {}
     }
 }
 
-async fn submit(clients: &MasterClients, address: &str, command: &Command) -> Result<Reply> {
-    let mut client = clients.at(address)?;
-    let asked = tokio::time::timeout(REQUEST_TIMEOUT, client.submit(Json::of(command)?)).await;
-    asked
-        .map_err(|_| Error::deadline(format!("master {address} does not answer")))?
-        .map_err(|status| master_error(address, status))?
-        .into_inner()
-        .parse()
+async fn become_voter(node: &Node, address: &str, masters: &[String]) {
+    let mut logged: BTreeMap<String, Error> = BTreeMap::new();
+    loop {
+        let (known, votes) = members::address_and_vote(node, node.id);
+        let joined = votes && known.as_deref() == Some(address) && members::others_at(node, node.id, address).is_empty();
+        if joined && !node.policy.bootstrap {
+            return;
+        }
+        if !joined || node.leader_address().is_none() {
+            let errors = request_membership(node, address, masters).await;
+            for (master, e) in &errors {
+                if !joined && logged.get(master) != Some(e) {
+                    tracing::warn!(master, error = %e, "this master is not part of the group yet");
+                }
+            }
+            logged = errors;
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+/// Asks each known master once, until one succeeds. Returns the errors by address.
+async fn request_membership(node: &Node, address: &str, masters: &[String]) -> BTreeMap<String, Error> {
+    let mut errors = BTreeMap::new();
+    if node.leads_in().is_some() {
+        // The leader has moved, or was restored at another address.
+        if let Err(e) = members::join(node, node.id, address.to_owned()).await {
+            errors.insert(address.to_owned(), e);
+        }
+        return errors;
+    }
+    let command = Command::JoinMaster { node: node.id, address: address.to_owned() };
+    let known: Vec<String> = node.leader_address().into_iter().chain(masters.iter().cloned()).chain(node.member_addresses()).collect();
+    for master in known {
+        if master == address || errors.contains_key(&master) {
+            continue;
+        }
+        let Err(e) = node.clients.submit(&master, &command).await else { break };
+        errors.insert(master, e);
+    }
+    errors
 }

@@ -4,9 +4,17 @@ use crate::entry::Change;
 use crate::policy::decide;
 use crate::timing::TICK_INTERVAL;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
 
 /// Rounds of dependent changes in one pass. More would indicate a loop; the next tick continues.
 const MAX_ROUNDS: usize = 8;
+/// Before a leadership transfer, the time to confirm that a quorum exists.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
+/// Before a leadership transfer, the time to write a checkpoint.
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Before a leadership transfer, the time for commands in flight to finish. Leases are still renewed meanwhile.
+const COMMANDS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Carries out what is decided: at each tick, report and change of state, while this node leads.
 pub(super) async fn run(node: Arc<Node>) {
@@ -17,9 +25,31 @@ pub(super) async fn run(node: Arc<Node>) {
             () = node.wake.notified() => {}
             () = tokio::time::sleep(TICK_INTERVAL) => {}
         }
+        let _admitted = node.transfer_gate.read().await;
         reconcile(&node).await;
         fencing::start(&node);
         procedures::start(&node);
+    }
+}
+
+/// Transfers leadership before a shutdown, if this node leads a quorum that has another voter. The membership does not change.
+///
+/// Tablet server leases stay safe. Each renewal follows a quorum round in the old term, and the new leader counts every lease from
+/// the start of its own term.
+pub(super) async fn hand_over(node: &Node) {
+    if node.leads_in().is_none() || !node.control.has_other_voters() {
+        return;
+    }
+    if !matches!(timeout(QUORUM_TIMEOUT, node.read_index.confirm_leadership()).await, Ok(Ok(()))) {
+        return;
+    }
+    // Only a leader writes checkpoints, and the next one may be stopping too.
+    let applied = node.state().index();
+    let _ = timeout(CHECKPOINT_TIMEOUT, node.checkpointer.wait(applied)).await;
+    let _exclusive = timeout(COMMANDS_TIMEOUT, node.transfer_gate.write()).await;
+    match node.control.transfer_leadership().await {
+        Some(leader) => tracing::info!(leader, "transferred leadership"),
+        None => tracing::info!("gave up leadership; no other master is elected yet"),
     }
 }
 
@@ -36,8 +66,10 @@ pub(super) async fn reconcile(node: &Node) {
 fn decisions(node: &Node) -> Vec<Change> {
     let Some(term) = node.leads_in() else { return Vec::new() };
     let (applied, now) = (node.state(), node.now());
+    let upgraded = node.control.all_upgraded();
     let mut soft_state = node.soft_state();
     soft_state.lead(term, &applied.state, now);
+    soft_state.masters_upgraded = upgraded;
     soft_state.tick(&applied.state, now);
     decide(&applied.state, &soft_state, &node.policy, now)
 }
@@ -56,7 +88,9 @@ async fn commit_all(node: &Node, changes: Vec<Change>) -> bool {
                     "tablet server lease expired; its incarnation is declared dead"
                 );
             }
-            Change::Begin { procedure, why } => tracing::info!(procedure = %procedure.0, why, "starting procedure"),
+            Change::Begin { procedure, why } | Change::BeginOnAnyWal { procedure, why } => {
+                tracing::info!(procedure = %procedure.0, why, "starting procedure");
+            }
             Change::GiveUp { procedure, error } => tracing::warn!(procedure = procedure.0, error, "procedure timed out"),
             Change::Verified { table, ahead: true } => tracing::error!(
                 table = table.0,

@@ -26,6 +26,9 @@ impl Master {
     /// only voter leads and has applied all that was committed when this returns; another one goes on joining, and looking
     /// for the leader, by itself.
     ///
+    /// With `config.bootstrap`, an empty folder waits without a deadline until it has founded or joined a cluster. The port
+    /// answers health probes meanwhile.
+    ///
     /// # Errors
     /// `FailedPrecondition` if the folder is in use, old, or belongs to another cluster than the object store, or the
     /// store ignores create-if-absent; `Unavailable` if the address or the store cannot be had; `Corrupt`.
@@ -65,7 +68,7 @@ impl Master {
         self.running.failed().await
     }
 
-    /// Ends the streams, lets calls under way finish, copies the state and gives the data folder free.
+    /// Transfers leadership, ends the streams, finishes calls in flight, writes a checkpoint and releases the data folder.
     ///
     /// # Errors
     /// `Internal` if a part has panicked.

@@ -1,13 +1,19 @@
 //! Connection pool for `stele.v1.Master` on the other masters: returns a client for an address, and connects lazily.
 
-use common::Result;
 use common::limits::MAX_RPC_MESSAGE_BYTES;
+use common::{Error, Result};
 use parking_lot::Mutex;
-use protocol::rpc::channel;
+use protocol::rpc::master::{Command, Reply};
 use protocol::rpc::master_service::master_client::MasterClient;
 use protocol::rpc::net::SharedNet;
+use protocol::rpc::peer_check::master_error;
+use protocol::rpc::{Json, channel};
 use std::collections::HashMap;
+use std::time::Duration;
 use tonic::transport::Channel;
+
+/// The timeout of one command at one master.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Connections to the other masters.
 #[derive(Debug)]
@@ -20,6 +26,22 @@ pub(super) struct MasterClients {
 impl MasterClients {
     pub(super) fn new(net: SharedNet) -> Self {
         Self { net, open: Mutex::default() }
+    }
+
+    /// The network of these connections.
+    pub(super) fn net(&self) -> &SharedNet {
+        &self.net
+    }
+
+    /// Sends one command to the master at `address`.
+    ///
+    /// # Errors
+    /// Those of the command; `FailedPrecondition` if that master is of another cluster; `Unavailable`, `DeadlineExceeded`.
+    pub(super) async fn submit(&self, address: &str, command: &Command) -> Result<Reply> {
+        let mut client = self.at(address)?;
+        let asked = tokio::time::timeout(REQUEST_TIMEOUT, client.submit(Json::of(command)?)).await;
+        let answer = asked.map_err(|_| Error::deadline(format!("master {address} does not answer")))?;
+        answer.map_err(|status| master_error(address, status))?.into_inner().parse()
     }
 
     /// A client of the master at `address`.

@@ -1,4 +1,6 @@
-//! The group's membership: who gets a number, who votes.
+//! Raft membership changes: assigns node ids, and adds and removes members. `upkeep` makes the changes that no command asks for.
+
+pub(super) mod upkeep;
 
 use super::node::Node;
 use crate::raft::NodeId;
@@ -29,8 +31,10 @@ pub(super) async fn number(node: &Node, cluster: String) -> Result<Reply> {
     Ok(Reply::NewMaster { node: index })
 }
 
-/// Lets a node catch up, then vote; a member that has moved gets its new address. Another member that had this address is no
-/// more: its folder was lost, and its vote would only be missed.
+/// Lets a node catch up, then vote. A member that has moved gets its new address.
+///
+/// Another member at this address has lost its data folder. It is removed before the new node becomes a voter. In the opposite
+/// order, a second loss of the folder between the two steps would leave two of four voters, and no quorum.
 ///
 /// # Errors
 /// `Unavailable` if it cannot be reached, or while another change of the group is under way.
@@ -46,13 +50,16 @@ pub(super) async fn join(node: &Node, id: NodeId, address: String) -> Result<Rep
         node.raft.change_membership(change, true).await.map_err(|e| failed(id, &e))?;
     }
     if !votes {
+        // This also proves that the new node is the one that answers at the address.
         caught_up(node, id).await?;
-        node.raft.change_membership(ChangeMembers::AddVoterIds(BTreeSet::from([id])), true).await.map_err(|e| failed(id, &e))?;
-        tracing::info!(node = id, address, "a master has joined");
     }
     for replaced in others_at(node, id, &address) {
         tracing::info!(node = id, replaced, address, "a new master replaced one that lost its data folder");
         remove(node, replaced).await?;
+    }
+    if !votes {
+        node.raft.change_membership(ChangeMembers::AddVoterIds(BTreeSet::from([id])), true).await.map_err(|e| failed(id, &e))?;
+        tracing::info!(node = id, address, "a master has joined");
     }
     Ok(Reply::Done { catalog: node.state().state.version })
 }
@@ -107,6 +114,14 @@ pub(super) fn address_and_vote(node: &Node, id: NodeId) -> (Option<String>, bool
     (members.get_node(&id).map(|at| at.addr.clone()), members.voter_ids().any(|voter| voter == id))
 }
 
+/// Whether this node votes in every part of the membership, which has two parts while it changes.
+pub(super) fn is_full_voter(node: &Node) -> bool {
+    let metrics = node.raft.metrics();
+    let metrics = metrics.borrow();
+    let parts = metrics.membership_config.membership().get_joint_config();
+    !parts.is_empty() && parts.iter().all(|voters| voters.contains(&node.id))
+}
+
 /// Other members at this address.
 pub(super) fn others_at(node: &Node, id: NodeId, address: &str) -> BTreeSet<NodeId> {
     let metrics = node.raft.metrics();
@@ -118,14 +133,15 @@ pub(super) fn others_at(node: &Node, id: NodeId, address: &str) -> BTreeSet<Node
 /// Waits until a learner has what was committed when this began: as a voter it must not hold up the others.
 async fn caught_up(node: &Node, id: NodeId) -> Result<()> {
     let committed = node.raft.metrics().borrow().last_applied.map_or(0, |log| log.index);
+    let own = Some(node.id);
     let has = move |m: &openraft::RaftMetrics<NodeId, BasicNode>| {
         let matched = m.replication.as_ref().and_then(|r| r.get(&id).copied().flatten());
-        matched.is_some_and(|log| log.index >= committed)
+        matched.is_some_and(|log| log.index >= committed) || m.current_leader != own
     };
     let mut metrics = node.raft.metrics();
-    let waited = tokio::time::timeout(CATCH_UP_TIMEOUT, metrics.wait_for(has)).await;
+    let waited = tokio::time::timeout(CATCH_UP_TIMEOUT, metrics.wait_for(has)).await.map(|waited| waited.map(drop));
     match waited {
-        Ok(Ok(_)) => Ok(()),
+        Ok(Ok(())) => node.check_leads(),
         _ => Err(Error::unavailable(format!(
             "master node {id} has not caught up within {} s: check its address",
             CATCH_UP_TIMEOUT.as_secs()

@@ -4,7 +4,7 @@ use super::read_index::ReadIndex;
 use crate::checkpoint::Checkpointer;
 use crate::entry::{Change, Entry, Operation};
 use crate::policy::{Now, SoftState};
-use crate::raft::{Applied, NodeId, Raft};
+use crate::raft::{Applied, NodeId, PeerControl, Raft};
 use common::store::SharedStore;
 use common::time::SharedClock;
 use common::{Error, Result};
@@ -13,7 +13,8 @@ use parking_lot::{Mutex, MutexGuard};
 use protocol::config::MasterConfig;
 use protocol::rpc::master::Reply;
 use std::sync::Arc;
-use tokio::sync::{Notify, watch};
+use std::sync::atomic::AtomicBool;
+use tokio::sync::{Notify, RwLock, watch};
 
 /// What the parts of a running master share.
 pub(super) struct Node {
@@ -38,6 +39,13 @@ pub(super) struct Node {
     pub(super) cluster: String,
     /// Connections to the other masters.
     pub(super) clients: MasterClients,
+    /// Leadership transfer, and the log formats of the other masters.
+    pub(super) control: PeerControl,
+    /// Commands and the leader loop hold it shared. A leadership transfer holds it exclusively, and so waits for them and delays
+    /// new ones.
+    pub(super) transfer_gate: RwLock<()>,
+    /// With `bootstrap`: set once this node has found no stopped member that is missing from `masters`.
+    pub(super) departed_removed: AtomicBool,
     /// Never held across an await.
     soft_state: Mutex<SoftState>,
     /// Wakes the leader's loop.
@@ -61,6 +69,7 @@ impl Node {
         stop: watch::Receiver<bool>,
     ) -> Self {
         let read_index = ReadIndex::start(raft.clone());
+        let control = PeerControl::new(raft.clone(), clients.net().clone());
         Self {
             id,
             raft,
@@ -76,6 +85,9 @@ impl Node {
             policy,
             cluster,
             clients,
+            control,
+            transfer_gate: RwLock::new(()),
+            departed_removed: AtomicBool::new(false),
             soft_state: Mutex::default(),
             wake: Notify::new(),
             stop,

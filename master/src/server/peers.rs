@@ -1,7 +1,8 @@
 //! `stele.v1.Raft`: what the other nodes of the group say.
 
 use crate::offload;
-use crate::raft::{Addressed, NodeId, Raft, frame, read};
+use crate::raft::{Addressed, LOG_FORMAT, NodeId, Raft, frame, read};
+use openraft::error::RaftError;
 use protocol::rpc::Frame;
 use protocol::rpc::raft_service::raft_server::Raft as Rpc;
 use serde::de::DeserializeOwned;
@@ -40,6 +41,17 @@ impl Rpc for PeerService {
 
     async fn snapshot(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
         Ok(Response::new(frame(&self.raft.install_snapshot(self.question(request.get_ref())?).await)?))
+    }
+
+    async fn elect(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
+        self.question::<()>(request.get_ref())?;
+        let started: Result<(), RaftError<NodeId>> = self.raft.trigger().elect().await.map_err(RaftError::Fatal);
+        Ok(Response::new(frame(&started)?))
+    }
+
+    async fn log_format(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {
+        self.question::<()>(request.get_ref())?;
+        Ok(Response::new(frame(&LOG_FORMAT)?))
     }
 }
 

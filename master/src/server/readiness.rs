@@ -8,6 +8,7 @@ use protocol::rpc::master::{Command, Reply};
 use protocol::rpc::readiness::Readiness;
 use std::fmt;
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Below the 1 s that Kubernetes waits for a probe by default.
@@ -27,9 +28,12 @@ impl Readiness for MasterReadiness {
     async fn check(&self) -> Result<()> {
         let node =
             self.0.upgrade().filter(|node| !*node.stop.borrow()).ok_or_else(|| Error::unavailable("this master is shutting down"))?;
-        let (_, votes) = members::address_and_vote(&node, node.id);
-        if !votes {
+        if !members::is_full_voter(&node) {
             return Err(Error::unavailable("this master is not a voter of the Raft group"));
+        }
+        // A rolling restart must not stop the next master while departed members still count towards the quorum.
+        if node.policy.bootstrap && !node.departed_removed.load(Ordering::Acquire) {
+            return Err(Error::unavailable("this master is checking for stopped members that are not in `masters`, and removing them"));
         }
         let checked =
             async { if node.leads_in().is_some() { node.read_index.confirm_leadership().await } else { check_follower(&node).await } };

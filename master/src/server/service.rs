@@ -27,7 +27,9 @@ impl Rpc for Service {
     type WatchStream = Answers;
 
     async fn submit(&self, request: Request<Json>) -> Result<Response<Json>, Status> {
+        let admitted = self.node.transfer_gate.read().await;
         if let Some(leader) = forward::leader(&self.node, request.metadata()).map_err(not_executed)? {
+            drop(admitted);
             return forward::submit(leader, request.into_inner()).await.map(Response::new);
         }
         let reply = submit::submit(&self.node, request.into_inner().parse()?).await?;
@@ -36,7 +38,7 @@ impl Rpc for Service {
 
     async fn heartbeat(&self, request: Request<Streaming<Json>>) -> Result<Response<Answers>, Status> {
         if let Some(leader) = forward::leader(&self.node, request.metadata()).map_err(not_executed)? {
-            return forward::heartbeat(leader, request.into_inner()).await.map(Response::new);
+            return forward::heartbeat(&self.node, leader, request.into_inner()).await.map(Response::new);
         }
         let (down, answers) = mpsc::channel(MAX_QUEUED_MESSAGES);
         tokio::spawn(heartbeat::serve(self.node.clone(), request.into_inner(), down));
@@ -45,7 +47,7 @@ impl Rpc for Service {
 
     async fn watch(&self, request: Request<Json>) -> Result<Response<Answers>, Status> {
         if let Some(leader) = forward::leader(&self.node, request.metadata()).map_err(not_executed)? {
-            return forward::watch(leader, request.into_inner()).await.map(Response::new);
+            return forward::watch(&self.node, leader, request.into_inner()).await.map(Response::new);
         }
         let request = request.into_inner().parse::<WatchRequest>()?;
         let (down, answers) = mpsc::channel(MAX_QUEUED_MESSAGES);

@@ -3,10 +3,10 @@ use super::node::{Node, stopped};
 use super::peers::PeerService;
 use super::readiness::MasterReadiness;
 use super::service::Service;
-use super::{join, leader};
-use crate::checkpoint;
+use super::{join, leader, members};
 use crate::identity::{self, Membership};
 use crate::raft::{self, Disk, Started};
+use crate::{bootstrap, checkpoint};
 use common::identity::ClusterId;
 use common::limits::MAX_RPC_MESSAGE_BYTES;
 use common::{Error, Result, store};
@@ -46,6 +46,7 @@ impl Running {
     /// # Errors
     /// As there.
     pub async fn start(config: MasterConfig, disk: Disk, around: RuntimeEnv) -> Result<Self> {
+        let waiting = if config.bootstrap { Some(bootstrap::form_cluster(&config, &disk, &around).await?) } else { None };
         if around.store.is_none() {
             identity::check_store_folder(&disk, &config).await?;
         }
@@ -64,7 +65,10 @@ impl Running {
             }
         };
         let taken = |e| Error::unavailable(format!("cannot listen on {}: {e}", config.listen));
-        let listening = net.listen(config.listen).await.map_err(taken)?;
+        let listening = match waiting {
+            Some(waiting) => waiting.into_listening(),
+            None => net.listen(config.listen).await.map_err(taken)?,
+        };
         let bound = listening.address;
         let address = advertised(&config, bound)?;
         let bootstrap_address = identity::is_bootstrap_node(id).then_some(address.as_str());
@@ -75,12 +79,16 @@ impl Running {
         let (watch, cluster) = (machine.watch(), identity.cluster.clone());
         let node = Node::new(id, raft, watch, clock, checkpointer, store, config.clone(), cluster, clients, stopping.clone());
         let node = Arc::new(node);
-        leader::reconcile(&node).await;
+        // A former leader of a larger group resumes as leader. Its commits wait for a quorum, and its probes must not.
+        if alone {
+            leader::reconcile(&node).await;
+        }
         let tasks = vec![
             tokio::spawn(leader::run(node.clone())),
             tokio::spawn(checkpoint_task.run(stopping)),
             tokio::spawn(serve(node.clone(), listening, net)),
             tokio::spawn(join::group(node.clone(), address, config.masters)),
+            tokio::spawn(members::upkeep::run(node.clone())),
         ];
         tracing::info!(address = %bound, cluster = %identity.cluster, node = id, "master started");
         Ok(Self { address: bound, cluster: identity.cluster, node, disk, fenced, stop, tasks })
@@ -112,6 +120,8 @@ impl Running {
     /// # Errors
     /// As there.
     pub async fn shutdown(self) -> Result<()> {
+        self.node.raft.runtime_config().elect(false);
+        leader::hand_over(&self.node).await;
         self.stop.send_replace(true);
         for mut task in self.tasks {
             if tokio::time::timeout(SHUTDOWN_TIMEOUT, &mut task).await.is_err() {

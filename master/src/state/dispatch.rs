@@ -169,6 +169,9 @@ fn run_change(state: &mut ClusterState, change: &Change, at: Micros) -> Result<(
         }
         // What cannot begin any more was overtaken.
         Change::Begin { procedure, why } => drop(procedures::begin(state, &procedure.0, why, at)),
+        Change::BeginOnAnyWal { procedure, why } => drop(procedures::begin_on_any_wal(state, &procedure.0, why, at)),
+        Change::ForgetServers(ids) => servers::forget(state, ids),
+        Change::RecallServer { server, incarnation } => servers::recall(state, *server, *incarnation),
         Change::SplitChosen { procedure, at: key } => procedures::chosen(state, *procedure, key.as_ref(), at),
         Change::Derived { procedure } => procedures::derived(state, *procedure, at),
         Change::DeriveFailed { procedure, error } => procedures::failed(state, *procedure, error, at),

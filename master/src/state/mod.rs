@@ -70,7 +70,7 @@ pub struct ClusterState {
     pub tables: OrdMap<TableId, Arc<Table>>,
     /// All tablets of those tables.
     pub tablets: OrdMap<TabletId, Tablet>,
-    /// All servers that were ever registered.
+    /// The registered servers. The oldest dead ones that no tablet needs are forgotten.
     pub servers: OrdMap<ServerId, Server>,
     /// The ends of dead incarnations' logs, as long as some tablet may need them.
     pub fences: Vec<Fence>,

@@ -41,6 +41,11 @@ impl Ids {
         self.procedure = ProcedureId(self.procedure.0 + far);
     }
 
+    /// Whether this server id was ever allocated.
+    pub(crate) fn has_server(&self, server: ServerId) -> bool {
+        ServerId(0) < server && server <= self.server
+    }
+
     /// Whether this run was ever given.
     pub(crate) fn has_run(&self, run: RunId) -> bool {
         RunId(0) < run && run <= self.run

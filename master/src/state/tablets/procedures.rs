@@ -82,6 +82,22 @@ impl TabletProcedure {
 /// `NotFound` for a tablet or server that does not exist, `FailedPrecondition` if they cannot take part now,
 /// `InvalidArgument` if the procedure makes no sense.
 pub(crate) fn begin(state: &mut ClusterState, procedure: &Procedure, why: &str, at: Micros) -> Result<ProcedureId> {
+    if let Procedure::Move { tablet, .. } = procedure {
+        let owner = free(state, *tablet)?.owner;
+        if owner.and_then(|(server, _)| state.servers.get(&server)).is_some_and(|s| s.log == LogKind::Disk) {
+            return Err(Error::refused(format!(
+                "tablet {tablet} logs to its server's own disk, so it cannot be moved by hand; drain that server, or use --log object"
+            )));
+        }
+    }
+    begin_on_any_wal(state, procedure, why, at)
+}
+
+/// As [`begin`], for either kind of WAL. A move closes the tablet with all rows flushed, so the next owner needs no WAL.
+///
+/// # Errors
+/// As [`begin`].
+pub(crate) fn begin_on_any_wal(state: &mut ClusterState, procedure: &Procedure, why: &str, at: Micros) -> Result<ProcedureId> {
     let mut under_way = TabletProcedure {
         procedure: procedure.clone(),
         why: why.to_owned(),
@@ -132,9 +148,6 @@ fn free(state: &ClusterState, id: TabletId) -> Result<&Tablet> {
 
 fn check_target(state: &ClusterState, tablet: TabletId, to: Option<ServerId>) -> Result<()> {
     let owner = state.tablets.get(&tablet).and_then(|t| t.owner).map(|(server, _)| server);
-    if owner.and_then(|owner| state.servers.get(&owner)).is_some_and(|s| s.log == LogKind::Disk) {
-        return Err(Error::refused(format!("tablet {tablet} logs to its server's own disk, so it stays there; use --log object to move")));
-    }
     let Some(to) = to else {
         let other = state.servers.iter().any(|(id, s)| s.live && !s.draining && Some(*id) != owner);
         return if other { Ok(()) } else { Err(Error::refused("there is no other server that takes tablets")) };

@@ -8,6 +8,37 @@ use common::ids::{Incarnation, ServerId};
 use common::time::Micros;
 use common::{Error, Result};
 use protocol::config::LogKind;
+use std::collections::BTreeSet;
+
+impl ClusterState {
+    /// The dead servers whose WAL no tablet needs, in the order of their registration.
+    #[must_use]
+    pub fn unneeded_servers(&self) -> Vec<ServerId> {
+        let needed: BTreeSet<ServerId> = self.tablets.values().flat_map(|t| &t.logs).map(|wal| wal.server).collect();
+        self.servers.iter().filter(|(id, s)| !s.live && !needed.contains(*id)).map(|(id, _)| *id).collect()
+    }
+
+    /// Whether this id was allocated, but the state no longer has the server.
+    #[must_use]
+    pub fn has_forgotten(&self, server: ServerId) -> bool {
+        self.ids.has_server(server) && !self.servers.contains_key(&server)
+    }
+}
+
+/// Removes those of `ids` that are still unneeded. Their ids are never allocated again.
+pub(crate) fn forget(state: &mut ClusterState, ids: &[ServerId]) {
+    let unneeded = state.unneeded_servers();
+    for id in ids.iter().filter(|id| unneeded.binary_search(*id).is_ok()) {
+        state.servers.remove(id);
+    }
+}
+
+/// Restores a forgotten server, with `incarnation` as its last, dead incarnation.
+pub(crate) fn recall(state: &mut ClusterState, id: ServerId, incarnation: Incarnation) {
+    if state.has_forgotten(id) {
+        state.servers.insert(id, Server { incarnation, ..unknown() });
+    }
+}
 
 /// A new server's id.
 pub(crate) fn register(state: &mut ClusterState) -> ServerId {

@@ -1,0 +1,91 @@
+//! Tablet servers that shut down, and dead ones that are forgotten.
+
+use super::*;
+use crate::policy::liveness::MAX_UNNEEDED_SERVERS;
+use crate::policy::{can_hand_over, handover_pending};
+
+fn report_leaving(leader: &mut Leader, server: ServerId, tablets: Vec<TabletReport>) {
+    leader.at += Duration::from_millis(1);
+    let sequence = leader.at.as_millis() as u64;
+    let report = Report { leaving: true, ..changed(leader, (server, 1), sequence, None, tablets) };
+    leader.soft_state.record_report(report, leader.now());
+}
+
+fn second_server(leader: &mut Leader) -> ServerId {
+    let second = leader.server();
+    leader.report(second, 1, Vec::new());
+    leader.settle();
+    second
+}
+
+#[test]
+fn a_server_with_a_wal_on_disk_hands_over_only_once_all_masters_are_upgraded() {
+    let (mut leader, first) = serving();
+    let second = second_server(&mut leader);
+    assert!(!can_hand_over(&leader.state, &leader.soft_state, first, false));
+    assert!(can_hand_over(&leader.state, &leader.soft_state, first, true));
+    let open = leader.tablets(&TabletState::Open, 0);
+    report_leaving(&mut leader, first, open);
+    assert_eq!(leader.decide(), []);
+
+    leader.soft_state.masters_upgraded = true;
+    leader.settle();
+    assert!(handover_pending(&leader.state, &leader.soft_state, first, Incarnation(1)));
+    let closed = leader.tablets(&TabletState::Closed, 0);
+    report_leaving(&mut leader, first, closed);
+    leader.settle();
+    assert_eq!(leader.owner(), Some(second));
+    assert!(!handover_pending(&leader.state, &leader.soft_state, first, Incarnation(1)));
+}
+
+#[test]
+fn the_target_of_a_move_waits_for_it_and_departing_servers_do_not_wait_for_each_other() {
+    let (mut leader, first) = serving();
+    let second = second_server(&mut leader);
+    leader.soft_state.masters_upgraded = true;
+    let open = leader.tablets(&TabletState::Open, 0);
+    report_leaving(&mut leader, first, open);
+    leader.settle();
+    report_leaving(&mut leader, second, Vec::new());
+    leader.settle();
+    assert!(handover_pending(&leader.state, &leader.soft_state, second, Incarnation(1)));
+    assert!(!can_hand_over(&leader.state, &leader.soft_state, first, true));
+}
+
+#[test]
+fn a_departing_server_is_not_released_before_the_leader_loop_has_seen_it() {
+    let (mut leader, _) = serving();
+    let second = second_server(&mut leader);
+    report_leaving(&mut leader, second, Vec::new());
+    assert!(handover_pending(&leader.state, &leader.soft_state, second, Incarnation(1)));
+    leader.settle();
+    assert!(!handover_pending(&leader.state, &leader.soft_state, second, Incarnation(1)));
+}
+
+#[test]
+fn old_dead_servers_are_forgotten_unless_their_wal_is_needed() {
+    let (mut leader, owner) = serving();
+    let idle: Vec<_> = (0..=MAX_UNNEEDED_SERVERS).map(|_| leader.server()).collect();
+    leader.pass(LEASE + LEASE_MARGIN + Duration::from_secs(1));
+    leader.settle();
+    assert!(!leader.state.servers[&owner].live);
+    leader.at += Duration::from_secs(1);
+    leader.settle();
+    assert_eq!(leader.state.servers.len(), idle.len() + 1, "an older master could not read the entry");
+
+    leader.soft_state.masters_upgraded = true;
+    leader.at += Duration::from_secs(1);
+    leader.settle();
+    assert_eq!(leader.state.servers.len(), MAX_UNNEEDED_SERVERS / 2 + 1);
+    leader.apply(Operation::Change(Change::ForgetServers(vec![owner])));
+    assert!(!leader.state.has_forgotten(owner) && leader.state.has_forgotten(idle[0]));
+    assert!(leader.server() > idle[MAX_UNNEEDED_SERVERS]);
+
+    leader.apply(Operation::Change(Change::RecallServer { server: idle[0], incarnation: Incarnation(3) }));
+    leader.report(idle[0], 3, Vec::new());
+    leader.settle();
+    assert!(!leader.state.servers[&idle[0]].live, "the WAL of that incarnation may be fenced");
+    leader.report(idle[0], 4, Vec::new());
+    leader.settle();
+    assert!(leader.state.servers[&idle[0]].live);
+}

@@ -1,0 +1,157 @@
+//! Raft extensions that openraft lacks: leadership transfer, and the log format that each member can read.
+//!
+//! An openraft follower rejects votes for one election timeout after it last heard its leader. A transfer therefore has three steps:
+//!
+//! 1. The leader waits until a follower has its whole log.
+//! 2. The leader moves itself and all voters to the next term, which has no leader. That ends their leader leases.
+//! 3. The leader tells the most up-to-date follower to start an election (Raft's `TimeoutNow`).
+//!
+//! Step 2 grants no vote and changes no log. It is an ordinary append, so masters of release 0.1.0 take part. They do not know
+//! step 3, and elect a leader after one election timeout.
+
+use super::connections::Connections;
+use super::transfer::Append;
+use super::transport::{Call, Transport};
+use super::{NodeId, Raft};
+use futures::future::join_all;
+use openraft::error::RaftError;
+use openraft::raft::AppendEntriesResponse;
+use openraft::{BasicNode, CommittedLeaderId, LogId, RaftMetrics, Vote};
+use parking_lot::Mutex;
+use protocol::rpc::net::SharedNet;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The newest log format that this release reads. The variants of [`crate::entry::Change`] that need format 2 say so.
+pub(crate) const LOG_FORMAT: u32 = 2;
+/// Node ids start at 1, so a vote for this id elects no node.
+const NO_NODE: NodeId = 0;
+/// A log index that no node has.
+const ABSENT_INDEX: u64 = u64::MAX / 2;
+/// How long a transfer waits for a follower to have the whole log.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout of one RPC of a transfer. It is below the shortest election timeout.
+const TRANSFER_RPC_TIMEOUT: Duration = Duration::from_millis(400);
+/// How long a transfer waits for the new leader. The old leader must keep running, because its vote may be needed.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout of one request for a member's log format.
+const FORMAT_TIMEOUT: Duration = Duration::from_secs(1);
+
+type Metrics = RaftMetrics<NodeId, BasicNode>;
+
+/// Sends the control RPCs of one node.
+pub(crate) struct PeerControl {
+    raft: Raft,
+    connections: Connections,
+    /// The log format that each other member last reported. Never held across an await.
+    formats: Mutex<BTreeMap<NodeId, u32>>,
+}
+
+impl PeerControl {
+    pub(crate) fn new(raft: Raft, net: SharedNet) -> Self {
+        Self { raft, connections: Connections::new(net), formats: Mutex::default() }
+    }
+
+    /// Whether another node could lead.
+    pub(crate) fn has_other_voters(&self) -> bool {
+        !followers(&self.metrics()).is_empty()
+    }
+
+    /// Whether every member is known to read [`LOG_FORMAT`].
+    pub(crate) fn all_upgraded(&self) -> bool {
+        let others = other_members(&self.metrics());
+        let formats = self.formats.lock();
+        others.iter().all(|id| formats.get(id).is_some_and(|format| *format >= LOG_FORMAT))
+    }
+
+    /// Asks each member for its log format. An unreachable member keeps its last answer.
+    pub(crate) async fn refresh_formats(&self) {
+        let metrics = self.metrics();
+        let others = other_members(&metrics);
+        let transports = self.transports(&metrics, &others);
+        let requests: Vec<_> = transports.iter().map(|transport| timeout(FORMAT_TIMEOUT, transport.log_format())).collect();
+        let answers = join_all(requests).await;
+        let mut formats = self.formats.lock();
+        formats.retain(|id, _| others.contains(id));
+        formats.extend(transports.iter().zip(answers).filter_map(|(transport, answer)| Some((transport.id, answer.ok()??))));
+    }
+
+    /// Gives up leadership. Returns the new leader, or `None` if none is elected in time.
+    pub(crate) async fn transfer_leadership(&self) -> Option<NodeId> {
+        let mut changes = self.raft.metrics();
+        let caught_up = |m: &Metrics| followers(m).first().is_none_or(|id| matched(m, *id) >= m.last_log_index);
+        let _ = timeout(CATCH_UP_TIMEOUT, changes.wait_for(caught_up)).await;
+        let metrics = self.metrics();
+        let own = metrics.id;
+        if metrics.current_leader == Some(own) {
+            self.start_election(&metrics).await;
+        }
+        let _ = timeout(ELECTION_TIMEOUT, changes.wait_for(|m| m.current_leader.is_some_and(|leader| leader != own))).await;
+        self.metrics().current_leader.filter(|leader| *leader != own)
+    }
+
+    async fn start_election(&self, metrics: &Metrics) {
+        let term = metrics.current_term + 1;
+        if self.raft.append_entries(leaderless_term(term)).await.is_err() {
+            return;
+        }
+        let transports = self.transports(metrics, &followers(metrics));
+        let requests: Vec<_> = transports.iter().map(|transport| end_leader_lease(transport, term)).collect();
+        let answered = join_all(requests).await;
+        for (transport, answered) in transports.iter().zip(answered) {
+            if answered && elect(transport).await {
+                return;
+            }
+        }
+    }
+
+    fn metrics(&self) -> Metrics {
+        let metrics = self.raft.metrics();
+        Metrics::clone(&metrics.borrow())
+    }
+
+    fn transports(&self, metrics: &Metrics, ids: &[NodeId]) -> Vec<Transport> {
+        let members = metrics.membership_config.membership();
+        let transport = |id: &NodeId| {
+            Some(Transport { id: *id, address: members.get_node(id)?.addr.clone(), connections: self.connections.clone() })
+        };
+        ids.iter().filter_map(transport).collect()
+    }
+}
+
+fn other_members(metrics: &Metrics) -> Vec<NodeId> {
+    metrics.membership_config.nodes().map(|(id, _)| *id).filter(|id| *id != metrics.id).collect()
+}
+
+/// The other voters, the most up-to-date one first.
+fn followers(metrics: &Metrics) -> Vec<NodeId> {
+    let mut voters: Vec<NodeId> = metrics.membership_config.voter_ids().filter(|id| *id != metrics.id).collect();
+    voters.sort_by_key(|id| Reverse(matched(metrics, *id)));
+    voters
+}
+
+fn matched(metrics: &Metrics, id: NodeId) -> Option<u64> {
+    metrics.replication.as_ref()?.get(&id).copied().flatten().map(|log| log.index)
+}
+
+/// An append that only moves its receiver to `term`. openraft takes the vote first. It then reports a conflict at the absent log
+/// index, before it reaches the code that requires an elected leader.
+fn leaderless_term(term: u64) -> Append {
+    let absent = LogId::new(CommittedLeaderId::new(term, NO_NODE), ABSENT_INDEX);
+    Append { vote: Vote::new(term, NO_NODE), prev_log_id: Some(absent), entries: Vec::new(), leader_commit: None }
+}
+
+/// Returns whether the follower has answered.
+async fn end_leader_lease(transport: &Transport, term: u64) -> bool {
+    let message = transport.encode(&leaderless_term(term));
+    let call = transport.send::<AppendEntriesResponse<NodeId>, RaftError<NodeId>>(Call::Append, message, TRANSFER_RPC_TIMEOUT);
+    matches!(timeout(TRANSFER_RPC_TIMEOUT, call).await, Ok(Ok(_)))
+}
+
+/// Returns whether the follower has started an election.
+async fn elect(transport: &Transport) -> bool {
+    let call = transport.send::<(), RaftError<NodeId>>(Call::Elect, transport.encode(&()), TRANSFER_RPC_TIMEOUT);
+    matches!(timeout(TRANSFER_RPC_TIMEOUT, call).await, Ok(Ok(())))
+}
