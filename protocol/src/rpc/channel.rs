@@ -1,6 +1,7 @@
 //! gRPC client channels. All roles connect with the flow-control windows, keep-alive and connect timeout that are set here.
 
 use super::net::{Io, SharedNet};
+use super::version;
 use common::{Error, Result};
 use hyper_util::rt::TokioIo;
 use std::time::Duration;
@@ -49,11 +50,10 @@ fn connector(net: &SharedNet) -> impl Service<Uri, Response = TokioIo<Io>, Error
 }
 
 fn endpoint(net: &SharedNet, address: &str) -> Result<Endpoint> {
-    let mut endpoint =
+    let endpoint =
         Endpoint::from_shared(format!("http://{address}")).map_err(|e| Error::invalid(format!("'{address}' is not host:port: {e}")))?;
-    if let Some(agent) = net.user_agent() {
-        endpoint = endpoint.user_agent(&agent).map_err(|e| Error::corrupt(format!("'{agent}' is not a valid user agent: {e}")))?;
-    }
+    let agent = net.user_agent().into_iter().chain([version::user_agent()]).collect::<Vec<_>>().join(" ");
+    let endpoint = endpoint.user_agent(&agent).map_err(|e| Error::corrupt(format!("'{agent}' is not a valid user agent: {e}")))?;
     Ok(endpoint
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)

@@ -3,7 +3,9 @@
 //! A role adds its service to the [`ServiceRegistry`] under its address. A client calls a [`Peer`], which is either such a service
 //! or a channel.
 
+use super::metrics::Call;
 use super::readiness::SharedReadiness;
+use super::trace_context;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryFutureExt};
 use parking_lot::{Mutex, MutexGuard};
@@ -64,7 +66,7 @@ impl Drop for Registration {
     }
 }
 
-/// The transport through which a generated client calls another role.
+/// The transport through which a generated client calls another role. It passes the current trace on.
 #[derive(Clone, Debug)]
 pub enum Peer {
     /// A service in this process. It runs on the caller's task.
@@ -85,9 +87,14 @@ impl Service<http::Request<Body>> for Peer {
         }
     }
 
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        // This runs on the caller's task, unlike the layers of a channel.
+        trace_context::inject(request.headers_mut());
         match self {
-            Self::Local(service) => service.call(request).map_err(Into::into).boxed(),
+            Self::Local(service) => {
+                let call = Call::begin(&request);
+                call.observe(service.call(request)).map_err(Into::into).boxed()
+            }
             Self::Remote(channel) => channel.call(request).map_err(Into::into).boxed(),
         }
     }

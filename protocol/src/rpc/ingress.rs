@@ -1,16 +1,20 @@
-//! Middleware on the RPC port of masters and tablet servers: health probes and the cluster identity check.
+//! Middleware on the RPC port of masters and tablet servers: health probes, metrics, and the checks of cluster and RPC version.
 
-use super::peer_check::{CLUSTER_HEADER, reject};
+use super::metrics::{self, Call};
+use super::peer_check::{self, CLUSTER_HEADER};
 use super::readiness::SharedReadiness;
+use super::{probes, version};
 use common::identity::ClusterId;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, TryFutureExt};
 use std::task::{Context, Poll};
 use tonic::body::Body;
-use tonic::codegen::http::{HeaderValue, Request, Response, StatusCode, Version, header};
+use tonic::codegen::http::{HeaderValue, Request, Response, Version};
 use tower::{Layer, Service};
 
-/// Answers `/healthz` and `/readyz`, and rejects calls from other clusters. The server must accept HTTP/1.
+/// Answers `/healthz`, `/readyz` and `/metrics`, and rejects calls from other clusters and distant releases.
+///
+/// The server must accept HTTP/1.
 #[derive(Clone, Debug)]
 pub struct IngressLayer {
     /// The cluster of this server.
@@ -23,6 +27,7 @@ impl<S> Layer<S> for IngressLayer {
     type Service = Ingress<S>;
 
     fn layer(&self, inner: S) -> Ingress<S> {
+        metrics::register();
         Ingress { inner, layer: self.clone(), cluster_header: HeaderValue::from_str(self.cluster.as_str()).ok() }
     }
 }
@@ -48,37 +53,27 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let now = |response| std::future::ready(Ok(response)).boxed();
-        let response = match request.uri().path() {
-            "/healthz" => now(text(StatusCode::OK, "ok")),
-            "/readyz" => ready(self.layer.readiness.clone()).map(Ok).boxed(),
-            _ if request.version() != Version::HTTP_2 => now(text(StatusCode::NOT_FOUND, "this RPC port serves only /healthz and /readyz")),
-            _ => match reject(request.headers(), &self.layer.cluster) {
-                Some(status) => now(status.into_http()),
-                None => self.inner.call(request).boxed(),
-            },
-        };
         let cluster = self.cluster_header.clone();
-        let stamp = |mut response: Response<Body>| {
+        let stamp = move |mut response: Response<Body>| {
             if let Some(cluster) = cluster {
                 response.headers_mut().insert(CLUSTER_HEADER, cluster);
             }
+            version::stamp(response.headers_mut());
             response
         };
-        response.map_ok(stamp).boxed()
+        if let Some(response) = probes::answer(request.uri().path(), &self.layer.readiness) {
+            return response.map(stamp).map(Ok).boxed();
+        }
+        if request.version() != Version::HTTP_2 {
+            return ready(Ok(stamp(probes::not_found()))).boxed();
+        }
+        let call = Call::begin(&request);
+        match peer_check::reject(request.headers(), &self.layer.cluster).or_else(|| version::reject(request.headers())) {
+            Some(status) => {
+                version::log_rejection(&status);
+                call.observe(ready(Ok::<Response<Body>, S::Error>(status.into_http()))).map_ok(stamp).boxed()
+            }
+            None => call.observe(self.inner.call(request)).map_ok(stamp).boxed(),
+        }
     }
-}
-
-async fn ready(readiness: SharedReadiness) -> Response<Body> {
-    match readiness.check().await {
-        Ok(()) => text(StatusCode::OK, "ready"),
-        Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, &reason.message),
-    }
-}
-
-fn text(status: StatusCode, line: &str) -> Response<Body> {
-    let mut response = Response::new(Body::new(format!("{line}\n")));
-    *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-    response
 }

@@ -3,17 +3,23 @@
 //! - [`tablet`]: the data plane, with protobuf messages.
 //! - [`master`]: the control plane, with JSON documents. An older peer can still read a document that has a new optional field.
 //! - [`net`], [`channel`] and [`in_process`]: the injected network, client channels, and calls within one process.
-//! - [`ingress`], [`peer_check`] and [`readiness`]: health probes and the cluster identity check.
+//! - [`ingress`]: the middleware of an RPC port. It applies [`peer_check`] and [`version`], the checks of cluster and RPC version.
+//! - [`probes`] and [`readiness`]: `/healthz`, `/readyz` and `/metrics`.
+//! - `metrics` and [`trace_context`]: metrics and spans of served calls, and the propagation of traces.
 
 pub mod channel;
 pub mod in_process;
 pub mod ingress;
 pub mod master;
+mod metrics;
 pub mod net;
 mod payload;
 pub mod peer_check;
+pub mod probes;
 pub mod readiness;
 pub mod tablet;
+pub mod trace_context;
+pub mod version;
 
 pub use payload::{Frame, Json};
 

@@ -27,7 +27,7 @@ pub trait Net: Debug + Send + Sync + 'static {
         None
     }
 
-    /// The `user-agent` header of calls over this network.
+    /// The start of the `user-agent` header of calls over this network. The RPC version follows it.
     fn user_agent(&self) -> Option<String> {
         None
     }

@@ -8,6 +8,7 @@
 use super::channel;
 use super::in_process::ServiceRegistry;
 use super::net::{Io, Listening, Net, SharedNet};
+use super::version::is_wrong_version;
 use common::identity::ClusterId;
 use common::{Error, Result};
 use futures::future::{BoxFuture, join_all};
@@ -76,9 +77,12 @@ pub fn is_wrong_cluster(status: &Status) -> bool {
     status.metadata().contains_key(REJECTED)
 }
 
-/// The error of a failed call to the master at `address`: `FailedPrecondition` if it belongs to another cluster.
+/// The error of a failed call to the master at `address`: `FailedPrecondition` if it belongs to another cluster or a distant release.
 #[must_use]
 pub fn master_error(address: &str, status: Status) -> Error {
+    if is_wrong_version(&status) {
+        return Error::refused(format!("master {address}: {}", status.message()));
+    }
     if is_wrong_cluster(&status) {
         return Error::refused(format!("master {address}: {}: correct `masters`", status.message()));
     }
