@@ -6,6 +6,7 @@
 //! - `create`, `delete`, `suffix`: create-if-absent, batched deletes, and reads of an object's tail.
 //! - `hedged_retry`: hedging and backoff for idempotent requests.
 //! - `capability_probe`: the startup check of create-if-absent.
+//! - `observed`: metrics and spans of all requests.
 //! - `faulty`: fault injection for tests.
 
 mod aws_profile;
@@ -18,6 +19,7 @@ mod faulty;
 mod hedged_retry;
 mod http_errors;
 mod io_runtime;
+mod observed;
 mod s3;
 mod suffix;
 mod timeouts;
@@ -44,6 +46,10 @@ pub type SharedStore = Arc<dyn ObjectStore>;
 /// # Errors
 /// `InvalidArgument` for a URL of another kind, `Unavailable` if the folder cannot be made.
 pub fn open(url: &str) -> Result<SharedStore> {
+    Ok(Arc::new(observed::Observed::new(open_backend(url)?)))
+}
+
+fn open_backend(url: &str) -> Result<SharedStore> {
     match url.split_once("://") {
         None => open_folder(std::path::Path::new(url)),
         Some(("file", path)) => open_folder(std::path::Path::new(path)),
