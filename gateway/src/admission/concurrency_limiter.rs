@@ -26,6 +26,8 @@ struct State {
     burst: Burst,
     /// The number of requests in flight.
     in_flight: usize,
+    /// Their total size.
+    in_flight_size: usize,
     /// Permits to withhold as they are released, because the limit was lowered.
     owed: usize,
     /// The number of rejections so far.
@@ -38,6 +40,7 @@ pub struct WritePermit {
     limiter: Arc<ConcurrencyLimiter>,
     /// `None` for a request admitted under [`MIN_CONCURRENCY`] or the burst allowance.
     permit: Option<OwnedSemaphorePermit>,
+    size: usize,
     began: Instant,
     waited: bool,
 }
@@ -46,8 +49,8 @@ impl ConcurrencyLimiter {
     /// A limiter whose limit adapts between `min_limit` and `max_limit`, in the caller's unit.
     pub fn new(min_limit: usize, max_limit: usize) -> Arc<Self> {
         let now = Instant::now();
-        let state =
-            State { adaptive: AdaptiveLimit::new(min_limit, max_limit, now), burst: Burst::new(0, now), in_flight: 0, owed: 0, refused: 0 };
+        let adaptive = AdaptiveLimit::new(min_limit, max_limit, now);
+        let state = State { adaptive, burst: Burst::new(0, now), in_flight: 0, in_flight_size: 0, owed: 0, refused: 0 };
         Arc::new(Self { room: Arc::new(Semaphore::new(min_limit)), state: Mutex::new(state) })
     }
 
@@ -55,6 +58,11 @@ impl ConcurrencyLimiter {
     pub fn with_burst(self: Arc<Self>, capacity: usize) -> Arc<Self> {
         self.state().burst = Burst::new(capacity, Instant::now());
         self
+    }
+
+    /// The total size of the requests in flight.
+    pub fn in_flight_size(&self) -> usize {
+        self.state().in_flight_size
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -72,7 +80,7 @@ impl ConcurrencyLimiter {
         };
         let queue_deadline = self.state().adaptive.queue_deadline(arrived_at, Instant::now());
         match tokio::time::timeout_at(queue_deadline, self.room.clone().acquire_many_owned(weight)).await {
-            Ok(Ok(permit)) => Ok(self.grant(&mut self.state(), Some(permit), true)),
+            Ok(Ok(permit)) => Ok(self.grant(&mut self.state(), Some(permit), size, true)),
             _ => Err(Error::exhausted(
                 "the gateway is overloaded: rows arrive faster than they can be stored; retry later",
                 self.retry_delay(),
@@ -101,7 +109,7 @@ impl ConcurrencyLimiter {
         };
         let permit = self.room.clone().acquire_many_owned(weight).await;
         permit
-            .map(|permit| self.grant(&mut self.state(), Some(permit), true))
+            .map(|permit| self.grant(&mut self.state(), Some(permit), size, true))
             .map_err(|e| Error::internal(format!("the concurrency limiter is closed: {e}")))
     }
 
@@ -117,12 +125,13 @@ impl ConcurrencyLimiter {
             return Err(weight);
         }
         state.adaptive.record_unqueued(now);
-        Ok(self.grant(&mut state, permit, false))
+        Ok(self.grant(&mut state, permit, size, false))
     }
 
-    fn grant(self: &Arc<Self>, state: &mut State, permit: Option<OwnedSemaphorePermit>, waited: bool) -> WritePermit {
+    fn grant(self: &Arc<Self>, state: &mut State, permit: Option<OwnedSemaphorePermit>, size: usize, waited: bool) -> WritePermit {
         state.in_flight += 1;
-        WritePermit { limiter: self.clone(), permit, began: Instant::now(), waited }
+        state.in_flight_size = state.in_flight_size.saturating_add(size);
+        WritePermit { limiter: self.clone(), permit, size, began: Instant::now(), waited }
     }
 }
 
@@ -130,6 +139,7 @@ impl Drop for WritePermit {
     fn drop(&mut self) {
         let mut state = self.limiter.state();
         state.in_flight -= 1;
+        state.in_flight_size = state.in_flight_size.saturating_sub(self.size);
         let Some(mut permit) = self.permit.take() else { return };
         let before = state.adaptive.limit();
         state.adaptive.record_completion(permit.num_permits(), (self.began, Instant::now()), self.waited);

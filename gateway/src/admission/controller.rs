@@ -47,6 +47,16 @@ impl Admission {
         Self { uncounted_bytes: Some(bytes), ..self }
     }
 
+    /// The bytes of held messages or of rows in flight, whichever is more. The limit applies to each.
+    pub fn used_bytes(&self) -> usize {
+        (self.units - self.free.available_permits()).max(self.limiter.in_flight_size()) * UNIT_BYTES
+    }
+
+    /// The limit of [`Self::used_bytes`].
+    pub fn limit_bytes(&self) -> usize {
+        self.units * UNIT_BYTES
+    }
+
     /// Acquires a slot for converting a body to rows, in FIFO order.
     ///
     /// # Errors
@@ -106,7 +116,7 @@ impl Admission {
 
     fn no_room(&self) -> Error {
         self.contention.notify_waiters();
-        let most = self.units * UNIT_BYTES;
+        let most = self.limit_bytes();
         Error::exhausted(
             format!("this gateway buffers up to {most} bytes of requests and has no room for more"),
             self.limiter.retry_delay(),
@@ -147,6 +157,18 @@ mod tests {
         assert!(refused.kind == ErrorKind::ResourceExhausted && refused.retry_after >= Some(QUEUE_TIMEOUT / 2));
         parse_slots.pop();
         drop(admission.parse_slot().await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn used_bytes_follow_held_messages_and_rows_in_flight() {
+        let (admission, mut held) = (Admission::of(100 * UNIT_BYTES), None);
+        admission.hold(&mut held, 10 * UNIT_BYTES - 1).unwrap();
+        let writing = admission.acquire_waiting(30 * UNIT_BYTES).await.unwrap();
+        assert_eq!(admission.used_bytes(), 30 * UNIT_BYTES);
+        drop(writing);
+        assert_eq!(admission.used_bytes(), 10 * UNIT_BYTES);
+        drop(held);
+        assert_eq!((admission.used_bytes(), admission.limit_bytes()), (0, 100 * UNIT_BYTES));
     }
 
     #[test]

@@ -5,10 +5,11 @@ use super::routes::{definitions, derived, sql};
 use super::{App, author, deadline, extract};
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::middleware::from_fn;
+use axum::middleware::{from_fn, map_request};
 use axum::response::Response;
 use axum::routing::{MethodRouter, post};
 use common::Error;
+use protocol::rpc::trace_context;
 use query::isolation::Workload;
 use std::sync::Arc;
 
@@ -36,14 +37,21 @@ pub fn forwarding() -> Router<Arc<App>> {
 /// These routes as a query worker serves them.
 pub fn in_worker(app: Arc<App>) -> Router {
     let router = handlers().into_iter().fold(Router::new(), |router, (path, _, handler)| router.route(path, handler));
-    router.with_state(app).layer(from_fn(author::with_author))
+    router.with_state(app).layer(from_fn(author::with_author)).layer(map_request(join_trace))
+}
+
+/// Makes the worker's RPCs children of the gateway's span for this request.
+async fn join_trace(request: Request) -> Request {
+    trace_context::adopt_for_process(request.headers());
+    request
 }
 
 async fn forward(app: Arc<App>, request: Request, workload: Workload) -> Result<Response, ApiError> {
     let workers = app.sql.workers().ok_or_else(|| Error::internal("this gateway has no query workers"))?;
     let timeout = deadline::allowed(request.headers())?;
     // The whole body first: a slow upload must not occupy a worker.
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
+    trace_context::inject(&mut head.headers);
     let body = extract::buffered(&head, body).await?;
     Ok(workers.call(Request::from_parts(head, body), workload, timeout).await?)
 }

@@ -37,8 +37,8 @@ use axum::routing::{delete, get, post, put};
 pub use origin::guard;
 pub use problem::{ApiError, Problem};
 use routes::{
-    admin, batch, conditional, definitions, delete, derived, environments, health, ingest, mutate, rows, runs, snapshots, sql, tables,
-    tablets,
+    admin, batch, conditional, definitions, delete, derived, environments, health, ingest, metrics, mutate, rows, runs, snapshots, sql,
+    tables, tablets,
 };
 use std::sync::Arc;
 use utoipa::OpenApi;
@@ -63,7 +63,7 @@ use utoipa_swagger_ui::SwaggerUi;
         admin::masters, admin::remove_master, admin::servers, admin::drain, admin::undrain, tablets::list, admin::procedures, admin::begin, admin::cancel,
         snapshots::list, snapshots::take, snapshots::discard, snapshots::schedule, snapshots::unschedule, snapshots::protect,
         snapshots::unprotect,
-        health::health, health::ready, health::cluster,
+        health::health, health::ready, health::cluster, metrics::scrape,
     ),
     tags(
         (name = "tables", description = "Tables and their watermarks"),
@@ -71,7 +71,7 @@ use utoipa_swagger_ui::SwaggerUi;
         (name = "sql", description = "Queries over all tables"),
         (name = "derived", description = "Derived tables: incremental materialized views defined by SQL"),
         (name = "admin", description = "Administration of servers, tablets, snapshots and backups"),
-        (name = "cluster", description = "Health probes and cluster layout"),
+        (name = "cluster", description = "Health probes, metrics and cluster layout"),
     )
 )]
 struct Api;
@@ -130,6 +130,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/v1/cluster", get(health::cluster))
         .route("/healthz", get(health::health))
         .route("/readyz", get(health::ready))
+        .route("/metrics", get(metrics::scrape))
         .route_layer(from_fn_with_state(json::budget(), json::prepare))
         .route_layer(from_fn_with_state(Arc::new(api.clone()), parameters::validate))
         .with_state(app)
@@ -151,7 +152,7 @@ mod tests {
         for path in ["/v1/tables/{table}/rows", "/v1/tables/{table}/ingest", "/v1/sql", "/v1/derived/{table}/backfill", "/readyz"] {
             assert!(paths.contains_key(path), "{path}");
         }
-        assert_eq!(paths.len(), 53);
+        assert_eq!(paths.len(), 54);
         assert!(api["components"]["schemas"]["Problem"]["properties"]["detail"].is_object());
     }
 }

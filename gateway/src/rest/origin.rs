@@ -4,6 +4,8 @@
 //! own host name at 127.0.0.1 and then read, so a loopback listener accepts only host names that it knows.
 
 use super::problem::reject;
+use crate::metrics;
+use crate::observe::observe;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::header::{CONTENT_TYPE, HOST, ORIGIN, X_CONTENT_TYPE_OPTIONS};
@@ -20,15 +22,21 @@ const PROBES: [&str; 2] = ["/healthz", "/readyz"];
 /// In `allowed_hosts`, turns the `Host` check off. It allows no origin.
 const ANY_HOST: &str = "*";
 
-/// Adds the origin and host checks to all routes of a gateway that listens on `listen`.
+/// Adds the origin and host checks to all routes of a gateway that listens on `listen`, and observes their requests.
 ///
 /// # Errors
 /// `InvalidArgument` if an entry of `allowed_hosts` is not a host name.
 pub fn guard(router: Router, listen: SocketAddr, allowed_hosts: &[String]) -> Result<Router> {
-    Ok(router.layer(from_fn_with_state(Arc::new(Policy::new(listen, allowed_hosts)?), enforce)))
+    metrics::register();
+    Ok(router.layer(from_fn_with_state(Arc::new(Policy::new(listen, allowed_hosts)?), observe_and_enforce)))
 }
 
-async fn enforce(State(policy): State<Arc<Policy>>, request: Request, next: Next) -> Response {
+/// One layer does both, because each layer costs several allocations a request.
+async fn observe_and_enforce(State(policy): State<Arc<Policy>>, request: Request, next: Next) -> Response {
+    observe(request, move |request| enforce(policy, request, next)).await
+}
+
+async fn enforce(policy: Arc<Policy>, request: Request, next: Next) -> Response {
     let mut response = match policy.check(&request) {
         Ok(()) => next.run(request).await,
         Err(detail) => reject(StatusCode::FORBIDDEN, &detail),

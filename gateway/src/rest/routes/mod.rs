@@ -12,6 +12,7 @@
 //! - `environments` lists, compares, promotes and drops environments.
 //! - `admin`, `tablets` and `snapshots` serve operators.
 //! - `health` has the liveness and readiness probes, and the cluster layout.
+//! - `metrics` serves Prometheus.
 
 pub(crate) mod admin;
 pub(super) mod batch;
@@ -22,6 +23,7 @@ pub(super) mod derived;
 pub(crate) mod environments;
 pub(super) mod health;
 pub(crate) mod ingest;
+pub(super) mod metrics;
 pub(super) mod mutate;
 pub(super) mod rows;
 pub(super) mod runs;
