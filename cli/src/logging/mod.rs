@@ -1,13 +1,41 @@
-//! Logging to stderr, filtered by `STELE_LOG` (such as `info` or `warn,gateway=debug`).
+//! Logs on stderr, trace export and the metrics of the process.
 //!
+//! `STELE_LOG` filters the logs (such as `info` or `warn,gateway=debug`), and `STELE_LOG_FORMAT` selects `text` or `json`.
 //! Log targets are module paths. Some targets also have an alias, so that existing filters keep working.
+//!
+//! - `json` formats log lines as JSON.
+//! - `otlp` exports spans.
+//! - `process_metrics` reports the role, the version and the resource usage.
+
+mod json;
+mod otlp;
+mod process_metrics;
 
 use crate::print::escape_line;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
+use common::metrics::Collector;
+use json::JsonFormat;
+use opentelemetry::trace::TracerProvider;
+use opentelemetry_sdk::trace::SdkTracerProvider;
 use std::io::{IsTerminal, stderr};
-use tracing_subscriber::EnvFilter;
+use std::sync::OnceLock;
+use std::time::Duration;
 use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer, Registry};
+
+/// The target of the spans that are exported. `STELE_LOG` does not apply to them, and they never appear in logs.
+const TRACE_TARGET: &str = "stele_trace";
+/// How long a role that ends waits for the collector to take its last spans.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Set once logging has been started in the JSON format.
+static JSON_FORMAT: OnceLock<JsonFormat> = OnceLock::new();
+
+type BoxedLayer = Box<dyn Layer<Registry> + Send + Sync>;
 
 /// Log target aliases: a directive for the first target, or for a module below it, also applies to the second.
 ///
@@ -37,18 +65,88 @@ fn expand_aliases(filter: &str) -> String {
     aliased.chain([filter.to_owned()]).collect::<Vec<_>>().join(",")
 }
 
-/// Starts logging. `default` is the filter if `STELE_LOG` is unset.
+/// Keeps the metrics of the process registered. Dropping it exports the remaining spans, for at most [`FLUSH_TIMEOUT`].
+#[must_use = "traces and process metrics end when this is dropped"]
+pub struct Guard {
+    traces: Option<SdkTracerProvider>,
+    _process_metrics: Collector,
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        if let Some(traces) = &self.traces {
+            // The exporter logs its own failures.
+            let _ = traces.shutdown_with_timeout(FLUSH_TIMEOUT);
+        }
+    }
+}
+
+/// Starts logging in a worker or a short-lived command, whose role is its subcommand. `default` is the filter if `STELE_LOG` is unset.
 pub fn start(default: &str) -> Result<()> {
+    let subcommand = std::env::args_os().nth(1).unwrap_or_default();
+    let logs = log_layer(&subcommand.to_string_lossy())?;
+    tracing_subscriber::registry().with(logs).with(filter(default, false)?).init();
+    Ok(())
+}
+
+/// Starts logging, the metrics of the process and, if an OTLP endpoint is set, trace export.
+pub fn start_role(role: &'static str, default_filter: &str) -> Result<Guard> {
+    let logs = log_layer(role)?;
+    let traces = otlp::start(role, &variable)?;
+    let layers = match &traces {
+        None => vec![logs],
+        Some(traces) => {
+            let logs: BoxedLayer = Box::new(Layer::<Registry>::with_filter(logs, filter_fn(|metadata| metadata.target() != TRACE_TARGET)));
+            vec![logs, trace_layer(traces)]
+        }
+    };
+    tracing_subscriber::registry().with(layers).with(filter(default_filter, traces.is_some())?).init();
+    Ok(Guard { traces, _process_metrics: process_metrics::register(role) })
+}
+
+/// Prints the error that ends the process, as a log line if logs are JSON.
+pub fn report_fatal(error: &anyhow::Error) {
+    match JSON_FORMAT.get() {
+        Some(format) => eprintln!("{}", format.line(tracing::Level::ERROR, "stele", &format!("{error:#}"), &serde_json::Map::new())),
+        None => eprintln!("error: {error:#}"),
+    }
+}
+
+/// An environment variable, unless it is empty.
+fn variable(name: &str) -> Option<String> {
+    std::env::var_os(name).filter(|value| !value.is_empty()).map(|value| value.to_string_lossy().into_owned())
+}
+
+/// The filter in front of all layers, which makes a disabled span or event almost free.
+fn filter(default: &str, traces: bool) -> Result<EnvFilter> {
     let directives = std::env::var("STELE_LOG").unwrap_or_else(|_| default.to_owned());
     let filter = EnvFilter::try_new(expand_aliases(&directives))
         .with_context(|| format!("STELE_LOG '{directives}': write a filter such as info or warn,gateway=debug"))?;
-    tracing_subscriber::fmt()
-        .fmt_fields(EscapedFields)
-        .with_env_filter(filter)
-        .with_writer(stderr)
-        .with_ansi(stderr().is_terminal())
-        .init();
-    Ok(())
+    let level = if traces { "debug" } else { "off" };
+    Ok(filter.add_directive(format!("{TRACE_TARGET}={level}").parse()?))
+}
+
+fn log_layer(role: &str) -> Result<BoxedLayer> {
+    let layer = tracing_subscriber::fmt::layer::<Registry>().with_writer(stderr);
+    match variable("STELE_LOG_FORMAT").as_deref() {
+        None | Some("text") => Ok(layer.fmt_fields(EscapedFields).with_ansi(stderr().is_terminal()).boxed()),
+        Some("json") => Ok(layer.event_format(JSON_FORMAT.get_or_init(|| JsonFormat { role: role.to_owned() }).clone()).boxed()),
+        Some(other) => bail!("STELE_LOG_FORMAT '{other}': write text or json"),
+    }
+}
+
+/// Exports spans only. Log events may quote user data, so they stay out of traces.
+fn trace_layer(traces: &SdkTracerProvider) -> BoxedLayer {
+    tracing_opentelemetry::layer::<Registry>()
+        .with_tracer(traces.tracer("stele"))
+        // `protocol::rpc::trace_context` reads the activated context.
+        .with_context_activation(true)
+        .with_location(false)
+        .with_threads(false)
+        .with_target(false)
+        .with_tracked_inactivity(false)
+        .with_filter(filter_fn(|metadata| metadata.is_span() && metadata.target() == TRACE_TARGET))
+        .boxed()
 }
 
 /// Formats fields as usual, but escapes control characters. An error may quote user text, which must not forge a log line.
