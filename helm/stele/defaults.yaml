@@ -29,6 +29,7 @@ gateway:
   minReadySeconds: 0
 controller:
   enabled: false
+  settings: {}
   resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 256Mi}}
   updater:
     settings: {}

@@ -124,9 +124,11 @@ gateway: {}
   # minReadySeconds: 0
 
 # Cluster mode only. The controller keeps one updater pod for each derived table that has `runner: pod`. A definition's
-# `resources` take precedence over `updater.resources`.
+# `resources` take precedence over `updater.resources`. `settings` takes `max_pods`, and `updater.settings` takes
+# `run_memory_bytes` and `spill_bytes`.
 controller:
   enabled: false
+  # settings: {}
   # resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 256Mi}}
   # updater:
   #   settings: {}

@@ -16,7 +16,7 @@
     {{- end }}
   {{- end }}
   {{- if and $store.url (not $roles.standalone.persistence.enabled) }}
-    {{- fail "standalone.persistence.enabled must be true with store.url, because the volume holds the WAL and the catalog" }}
+    {{- fail "standalone.persistence.enabled must be true with store.url, because the volume holds the master's state" }}
   {{- end }}
 {{- else }}
   {{- range $key, $_ := $all.standalone }}
