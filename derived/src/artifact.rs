@@ -26,6 +26,7 @@ use common::time::{Micros, TimeRange};
 use common::value::ValueType;
 use common::version::RangeSet;
 use common::{Error, Result};
+use protocol::catalog::PodResources;
 use retained_history::RetainedHistory;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -207,6 +208,9 @@ pub struct Timing {
     /// Due work starts at these times only; `None`: as soon as it can.
     #[serde(default)]
     pub schedule: Option<Schedule>,
+    /// The resources of the table's own pod; `None` if gateways run it. [`protocol::catalog::Definition::pod`] reads this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod: Option<PodResources>,
 }
 
 /// One query of a run.

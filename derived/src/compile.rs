@@ -328,6 +328,7 @@ fn timing(d: &Definition) -> Timing {
         freshness: duration(&d.freshness),
         // Checked when the definition was read.
         schedule: crate::definition::schedule(d).ok().flatten(),
+        pod: d.resources.as_ref().map(crate::definition::Resources::compiled),
     }
 }
 

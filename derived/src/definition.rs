@@ -4,6 +4,7 @@
 //! not implemented. The doc comments of the `JsonSchema` types here are the source of `docs/reference/definition-keys.md`.
 //!
 //! - `parse`: reads a definition and runs the checks that do not need its SQL.
+//! - `placement`: the keys `runner` and `resources`, and their defaults.
 //! - `source`, `seed`, [`unit_test`]: the other kinds of project file.
 //! - [`yaml`], `positions`, [`problem`]: strict YAML reading, with errors at a line and column.
 //! - `template`: Jinja rendering of SQL.
@@ -20,6 +21,7 @@ pub mod fold;
 pub mod formatter;
 mod json_schema;
 mod parse;
+mod placement;
 mod positions;
 pub mod problem;
 pub mod row_test;
@@ -33,10 +35,12 @@ pub mod yaml;
 
 pub use json_schema::{Format, json_schema};
 pub use parse::parse;
+pub use placement::{Resources, RunnerKind};
 pub use seed::{Seed, SeedFile};
 pub use source::{Source, SourceFile};
 
-pub(crate) use parse::{memory, schedule};
+pub(crate) use parse::{apply_defaults, memory, schedule};
+pub(crate) use placement::Defaults;
 
 use crate::time::window::WindowSpec;
 use common::schema::Salt;
@@ -112,6 +116,10 @@ pub struct Definition {
     /// The memory limit of one run, such as `2GiB`, and at least `256MiB`. A run that needs more fails. Default: the gateway's
     /// setting.
     pub memory: Option<String>,
+    /// Which process computes the table. Default: the `defaults` of `stele.yaml`, or else `gateway`.
+    pub runner: Option<RunnerKind>,
+    /// The CPU and memory of the table's pod. Requires `runner: pod`.
+    pub resources: Option<Resources>,
     /// Output columns that do not inherit the privacy tags of their input columns. Give one entry or a list.
     #[serde(default, deserialize_with = "serde_helpers::one_or_more")]
     #[schemars(schema_with = "serde_helpers::one_or_more_schema::<Untag>")]

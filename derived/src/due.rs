@@ -112,6 +112,20 @@ pub struct Failure {
     pub error: String,
 }
 
+impl Failure {
+    /// The failure of all windows of a table that no process runs. It counts as having used all retries.
+    #[must_use]
+    pub fn without_runner(at: Micros, error: String) -> Self {
+        Self { windows: RangeSet::all(), attempts: u32::MAX, at, error }
+    }
+
+    /// Whether this is a failure [without a runner](Self::without_runner), for which no attempt was made.
+    #[must_use]
+    pub fn lacks_runner(&self) -> bool {
+        self.attempts == u32::MAX
+    }
+}
+
 /// What to do with one derived table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {

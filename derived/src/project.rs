@@ -7,7 +7,7 @@
 //! | `derived/*.yaml`, with optional `*.sql` | one derived table each |
 //! | `macros/*.jinja` | macros for SQL |
 //! | `tests/*.yaml` | one unit test each |
-//! | `stele.yaml` | `variables:` for SQL, `environments:` that override them, and `lint:` settings |
+//! | `stele.yaml` | `variables:` for SQL, `environments:` that override them, `defaults:` by folder, and `lint:` settings |
 //!
 //! A broken file fails its own table and blocks that table's dependents. All other tables still compile.
 //!

@@ -5,11 +5,13 @@
 //! - [`RefreshState`]: the progress of a derived table.
 //! - [`Alert`] and [`Notice`]: problems of tables, and their pending notifications.
 //! - [`RunRecord`], [`RunStage`] and [`ChangeRecord`]: the rows of the [`system_tables`].
+//! - [`PodResources`]: the pod that a definition asks for.
 //! - [`CatalogChanges`]: the delta between two catalog versions.
 
 mod changes;
 mod cost;
 mod notices;
+mod pod;
 mod refresh_state;
 mod runs;
 mod system;
@@ -20,6 +22,7 @@ mod wire;
 pub use changes::{Author, CHANGES_TABLE, ChangeRecord};
 pub use cost::{Cost, RunStage};
 pub use notices::{Alert, AlertKind, Notice};
+pub use pod::PodResources;
 pub use refresh_state::{ActiveRun, Backfill, FollowedInput, MissingColumns, RefreshState};
 pub use runs::RunRecord;
 pub use system::{RUNS_TABLE, STAGES_TABLE, system_tables, system_tables_of};

@@ -8,7 +8,7 @@ use super::yaml;
 use serde_yaml_ng::Value;
 
 /// The canonical order of a definition's keys.
-const KEY_ORDER: [&str; 25] = [
+const KEY_ORDER: [&str; 27] = [
     "name",
     "renamed_from",
     "description",
@@ -34,6 +34,8 @@ const KEY_ORDER: [&str; 25] = [
     "retries",
     "timeout",
     "memory",
+    "runner",
+    "resources",
 ];
 
 /// Words of SQL that are written in lower case.

@@ -1,5 +1,6 @@
 //! Definition parser: YAML text in, a validated `Definition` out. Checks that need the SQL are in `crate::compile`.
 
+use super::placement::{Defaults, Placement, RunnerKind};
 use super::problem::{KeyError, Problem};
 use super::unsupported::unsupported_key;
 use super::yaml;
@@ -21,7 +22,27 @@ pub fn parse(file: &str, text: &str) -> Result<Definition, Problem> {
         Err(problem) => return Err(refused(file, text).unwrap_or(problem)),
     };
     check(&definition).map_err(|(key, message)| Problem::at_key(file, text, key, message))?;
+    if let Some(resources) = &definition.resources {
+        resources.check(file, text, &["resources"])?;
+    }
     Ok(definition)
+}
+
+/// Fills in `runner` and `resources` from the project's defaults. Afterwards, `resources` is set exactly if the table has a pod.
+pub(crate) fn apply_defaults(definition: Definition, defaults: &Defaults, file: &str, text: &str) -> Result<Definition, Problem> {
+    let own = Placement { runner: definition.runner, resources: definition.resources.clone() };
+    let Some(resources) = defaults.resolve(file, &own) else {
+        return match own.resources {
+            Some(_) => Err(Problem::at_key(file, text, "resources", "resources: they have an effect only with `runner: pod`")),
+            None => Ok(definition),
+        };
+    };
+    if let Some(run) = definition.memory.as_deref().filter(|run| memory(run).is_ok_and(|bytes| resources.has_less_memory_than(bytes))) {
+        let pod = resources.compiled().memory.unwrap_or_default();
+        let message = format!("memory: {run} is more than the pod's {pod}: lower it, or raise `memory` in `resources`");
+        return Err(Problem::at_key(file, text, "memory", message));
+    }
+    Ok(Definition { runner: Some(RunnerKind::Pod), resources: Some(resources), ..definition })
 }
 
 /// Why what is no definition would not be one even if the rest of it were right.

@@ -165,6 +165,12 @@ impl Progress {
         table.round.get_or_insert_with(|| Round { left: decision.soon.routine.clone(), leads_to });
     }
 
+    /// Whether a round of the table has begun and not ended.
+    #[must_use]
+    pub fn has_round(&self, name: &str) -> bool {
+        self.tables.get(name).is_some_and(|table| table.round.is_some())
+    }
+
     /// A run has published these windows. The table is to be decided on anew.
     pub fn published(&mut self, name: &str, windows: &RangeSet) {
         if let Some(table) = self.tables.get_mut(name) {

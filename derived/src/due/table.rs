@@ -311,6 +311,9 @@ impl TableDecider<'_> {
     }
 
     fn after_failure(&self, failure: &Failure) -> Option<WaitReason> {
+        if failure.lacks_runner() {
+            return Some(WaitReason::Stuck(failure.error.clone()));
+        }
         if failure.attempts > self.artifact.timing.retries {
             return Some(WaitReason::Stuck(format!("{} attempts failed, the last with: {}", failure.attempts, failure.error)));
         }

@@ -1,6 +1,6 @@
 //! Compiling a project, and compiling it again after a change: what has not changed is not compiled anew.
 //!
-//! A draft (a definition that is read, rendered and parsed) stays as long as its texts, the variables and the macros. An
+//! A draft (a definition that is read, rendered and parsed) stays as long as its texts, the settings and the macros. An
 //! artifact stays as long as its draft and what its inputs look like from outside ([`InputTable`]). So an edit that keeps a
 //! table's output schema compiles one table.
 
@@ -10,6 +10,7 @@ use super::graph::Graph;
 use super::nodes::{Compiled, Node, NodeState, Outline};
 use crate::artifact::Artifact;
 use crate::compile::{Draft, InputTable, NewSession, Planner, keeps_rows};
+use crate::definition::Defaults;
 use crate::definition::problem::Problem;
 use crate::definition::template::{Renderer, Templates};
 use common::Result as CommonResult;
@@ -23,6 +24,8 @@ use std::sync::Arc;
 pub struct Compiler {
     planner: Planner,
     renderer: Renderer,
+    /// The defaults that the drafts were made with.
+    defaults: Defaults,
     /// By file.
     drafts: HashMap<String, CachedDraft>,
     /// By table.
@@ -55,7 +58,7 @@ impl Compiler {
     /// `Internal` if no session can be made.
     pub fn new(new_session: NewSession<'_>) -> CommonResult<Self> {
         let (planner, renderer) = (Planner::new(&new_session()?), Renderer::new(Templates::default()));
-        Ok(Self { planner, renderer, drafts: HashMap::new(), done: HashMap::new(), resolved: 0 })
+        Ok(Self { planner, renderer, defaults: Defaults::default(), drafts: HashMap::new(), done: HashMap::new(), resolved: 0 })
     }
 
     /// How many definitions the last compilation resolved anew.
@@ -78,8 +81,15 @@ impl Compiler {
             problems.push(problem);
             Templates::default()
         });
-        if !self.renderer.is_of(&templates) {
-            self.renderer = Renderer::new(templates);
+        let defaults = project.defaults().unwrap_or_else(|problem| {
+            // A file that cannot be read was reported with the templates.
+            if !problems.contains(&problem) {
+                problems.push(problem);
+            }
+            Defaults::default()
+        });
+        if !self.renderer.is_of(&templates) || self.defaults != defaults {
+            (self.renderer, self.defaults) = (Renderer::new(templates), defaults);
             self.drafts.clear();
         }
         for (_, text, source) in project.sources() {
@@ -125,7 +135,7 @@ impl Compiler {
                 return before;
             }
         }
-        let draft = project.draft(path, yaml, &self.renderer, &self.planner).map(Arc::new);
+        let draft = project.draft(path, yaml, &self.defaults, &self.renderer, &self.planner).map(Arc::new);
         let sql = draft.as_ref().ok().and_then(|d| sql_file(path, &d.definition.sql)).and_then(|f| project.file(&f)).map(str::to_owned);
         CachedDraft { yaml: yaml.to_owned(), sql, draft }
     }

@@ -2,14 +2,21 @@
 
 use super::files::Project;
 use crate::compile::{Draft, Planner, check_text, sql_problem, test_problem, with_expectation_columns, with_reference_columns};
-use crate::definition;
 use crate::definition::problem::Problem;
 use crate::definition::template::{Origin, Renderer};
+use crate::definition::{self, Defaults};
 
 impl Project {
     /// Reads a definition and its SQL, without resolving it.
-    pub(super) fn draft(&self, file: &str, yaml: &str, renderer: &Renderer, planner: &Planner) -> Result<Draft, Problem> {
-        let definition = definition::parse(file, yaml)?;
+    pub(super) fn draft(
+        &self,
+        file: &str,
+        yaml: &str,
+        defaults: &Defaults,
+        renderer: &Renderer,
+        planner: &Planner,
+    ) -> Result<Draft, Problem> {
+        let definition = definition::apply_defaults(definition::parse(file, yaml)?, defaults, file, yaml)?;
         let (sql_file, lines_before, source) = match sql_file(file, &definition.sql) {
             Some(path) => {
                 let text = self.file(&path).ok_or_else(|| Problem::at_key(file, yaml, "sql", format!("sql: there is no file '{path}'")))?;

@@ -4,7 +4,7 @@ use crate::definition::problem::Problem;
 use crate::definition::template::Templates;
 use crate::definition::unit_test::UnitTest;
 use crate::definition::yaml;
-use crate::definition::{Seed, Source};
+use crate::definition::{Defaults, Seed, Source};
 use common::{Error, Result};
 use protocol::environment::{self, PRODUCTION};
 use serde::Deserialize;
@@ -40,6 +40,9 @@ struct Settings {
     environments: BTreeMap<String, EnvironmentSettings>,
     #[serde(default)]
     lint: LintSettings,
+    /// Default `runner` and `resources` of definitions, by folder.
+    #[serde(default)]
+    defaults: Defaults,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -173,6 +176,14 @@ impl Project {
     /// What is wrong with the file.
     pub fn lint_off(&self) -> Result<Vec<String>, Problem> {
         Ok(self.settings()?.lint.off)
+    }
+
+    /// The validated defaults for definitions.
+    pub(super) fn defaults(&self) -> Result<Defaults, Problem> {
+        let defaults = self.settings()?.defaults;
+        let definitions: Vec<&str> = self.definitions().map(|(path, _)| path).collect();
+        defaults.check(SETTINGS, self.file(SETTINGS).unwrap_or_default(), &definitions)?;
+        Ok(defaults)
     }
 
     /// Variables and macros.

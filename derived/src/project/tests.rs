@@ -1,3 +1,4 @@
+mod placement;
 mod plans;
 mod reach;
 
