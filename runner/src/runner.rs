@@ -1,6 +1,6 @@
 //! The [`Runner`] handle: owns the background tasks of one runner and answers status queries.
 //!
-//! The tasks are the scheduler loop, claim renewal, the outbox drain and, if a webhook is configured, alert delivery.
+//! The tasks are the scheduler loop, claim renewal, the outbox drain and, where needed, the report exchange and alert delivery.
 
 use crate::compute::pipeline::RunPipeline;
 use crate::compute::worker::Workers;
@@ -10,6 +10,7 @@ use crate::execute::backend::Backend;
 use crate::execute::claims::Claims;
 use crate::execute::concurrency::RunSlots;
 use crate::execute::executor::Executor;
+use crate::schedule::peers::Scope;
 use crate::schedule::scheduler::Scheduler;
 use crate::states::TableState;
 use crate::status::report::{Status, StatusSnapshot, TableStatus};
@@ -41,31 +42,36 @@ impl Runner {
     /// Starts a runner with this name that executes runs in this process.
     #[must_use]
     pub fn start(cluster: Arc<Cluster>, sql: Arc<Sql>, name: String) -> Arc<Self> {
-        let backend = Backend::InProcess(RunPipeline { cluster: cluster.clone(), sql: sql.clone() });
-        Self::start_at(backend, cluster, sql, name, None)
+        Self::start_gateway(None, false, cluster, sql, name)
     }
 
-    /// Starts a runner with this name that executes each run in one of `workers`.
+    /// Starts a gateway's runner. It executes each run in one of `workers`, or else in this process. With `pod_runners`, it starts no
+    /// runs of tables that have `runner: pod`, but still promotes them, shows their status and raises their alerts.
     #[must_use]
-    pub fn start_with(workers: Workers, cluster: Arc<Cluster>, sql: Arc<Sql>, name: String) -> Arc<Self> {
-        Self::start_at(Backend::Workers(workers), cluster, sql, name, None)
+    pub fn start_gateway(workers: Option<Workers>, pod_runners: bool, cluster: Arc<Cluster>, sql: Arc<Sql>, name: String) -> Arc<Self> {
+        let in_process = || Backend::InProcess(RunPipeline { cluster: cluster.clone(), sql: sql.clone() });
+        let backend = workers.map_or_else(in_process, Backend::Workers);
+        Self::start_at(backend, cluster, sql, name, if pod_runners { Scope::WithoutPods } else { Scope::All })
     }
 
-    /// Like [`Self::start_with`], for one table only. The cluster's catalog may be restricted to that table's ancestors.
+    /// Starts an updater's runner for one table. The cluster's catalog may be restricted to that table's ancestors. `watch` says
+    /// that the process is long-lived.
     #[must_use]
-    pub fn start_for(table: String, workers: Workers, cluster: Arc<Cluster>, sql: Arc<Sql>, name: String) -> Arc<Self> {
-        Self::start_at(Backend::Workers(workers), cluster, sql, name, Some(table))
+    pub fn start_for(table: String, watch: bool, workers: Workers, cluster: Arc<Cluster>, sql: Arc<Sql>, name: String) -> Arc<Self> {
+        Self::start_at(Backend::Workers(workers), cluster, sql, name, if watch { Scope::Watch(table) } else { Scope::Once(table) })
     }
 
-    fn start_at(backend: Backend, cluster: Arc<Cluster>, sql: Arc<Sql>, name: String, only: Option<String>) -> Arc<Self> {
+    fn start_at(backend: Backend, cluster: Arc<Cluster>, sql: Arc<Sql>, name: String, scope: Scope) -> Arc<Self> {
         let (shared, claims) = (SharedState::new(), Claims::new(cluster.clone()));
+        let exchange = scope.exchanges_reports().then(|| shared.exchange.clone().run(cluster.clone(), name.clone()));
         let executor = Arc::new(Executor { cluster: cluster.clone(), backend, slots: RunSlots::default(), claims: claims.clone(), name });
-        let scheduler = Scheduler::new(executor, sql, shared.clone(), only);
-        let tasks = vec![
+        let scheduler = Scheduler::new(executor, sql, shared.clone(), scope);
+        let mut tasks = vec![
             AbortOnDropHandle::new(tokio::spawn(scheduler.run())),
             AbortOnDropHandle::new(tokio::spawn(claims.clone().keep())),
             AbortOnDropHandle::new(tokio::spawn(drain(cluster.clone()))),
         ];
+        tasks.extend(exchange.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
         Arc::new(Self { cluster, shared, claims, tasks: Mutex::new(tasks) })
     }
 

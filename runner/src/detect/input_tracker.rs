@@ -483,7 +483,8 @@ impl InputTracker {
     }
 }
 
-fn is_older(version: &VersionMap, than: &VersionMap) -> bool {
+/// Whether `version` is behind `than` in some key range.
+pub(crate) fn is_older(version: &VersionMap, than: &VersionMap) -> bool {
     version.entries().iter().any(|(range, seq)| *seq < than.lowest(range))
 }
 

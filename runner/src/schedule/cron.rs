@@ -38,8 +38,13 @@ impl Schedules {
 
     /// Loads the progress that an earlier or concurrent runner persisted for a table.
     pub fn load(&mut self, published: &RefreshState) {
-        if let Some(at) = published.caught_up.filter(|at| self.caught_up.get(&published.table) < Some(at)) {
-            self.caught_up.insert(published.table, at);
+        self.advance(published.table, published.caught_up);
+    }
+
+    /// Takes in another runner's progress on a table, unless it is behind the known progress.
+    pub fn advance(&mut self, table: TableId, caught_up: Option<Micros>) {
+        if let Some(at) = caught_up.filter(|at| self.caught_up.get(&table) < Some(at)) {
+            self.caught_up.insert(table, at);
         }
     }
 

@@ -5,12 +5,15 @@
 //! - `size_estimate` classifies a run as small or large.
 //! - `pin_inputs` builds the run spec with pinned input versions.
 //! - `cron` tracks the progress of tables that have a schedule.
+//! - `peers` and `peer_rounds` follow the tables that other processes run.
 //! - `promotion` decides when rebuilt tables are ready.
 //! - `cutover` swaps them in and moves their readers' cursors.
 
 pub(crate) mod cron;
 pub(crate) mod cutover;
 pub(crate) mod next_run;
+pub(crate) mod peer_rounds;
+pub(crate) mod peers;
 pub(crate) mod pin_inputs;
 pub(crate) mod promotion;
 pub(crate) mod scheduler;

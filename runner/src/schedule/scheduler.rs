@@ -6,6 +6,8 @@
 use super::cron::Schedules;
 use super::cutover;
 use super::next_run::MAX_PLANNED_WINDOWS;
+use super::peer_rounds::PeerRounds;
+use super::peers::{Peers, RunHistory, Scope};
 use super::pin_inputs::RunSpecBuilder;
 use super::promotion;
 use crate::compute::lookback;
@@ -51,8 +53,9 @@ const OUTDATED_RETRY_DELAY: Duration = Duration::from_millis(500);
 pub struct Scheduler {
     executor: Arc<Executor>,
     shared: Arc<SharedState>,
-    /// The one table whose runs it starts; `None`: all.
-    only: Option<String>,
+    /// The tables whose runs it does not start.
+    peers: Peers,
+    peer_rounds: PeerRounds,
     tracker: InputTracker,
     decider: Decider,
     /// Monotonic: when it was last looked for what becomes of time alone.
@@ -84,13 +87,14 @@ pub struct Scheduler {
 impl Scheduler {
     /// A loop that has not begun.
     #[must_use]
-    pub fn new(executor: Arc<Executor>, sql: Arc<Sql>, shared: Arc<SharedState>, only: Option<String>) -> Self {
-        // A process for one table would plan SQL only to filter changes, which delays each run by more than it spares some.
-        let tracker = InputTracker::new(executor.cluster.clone(), sql, only.is_none());
+    pub fn new(executor: Arc<Executor>, sql: Arc<Sql>, shared: Arc<SharedState>, scope: Scope) -> Self {
+        // Planning the change filter takes longer than it saves in a process that exits after its runs.
+        let tracker = InputTracker::new(executor.cluster.clone(), sql, !matches!(scope, Scope::Once(_)));
         Self {
             executor,
             shared,
-            only,
+            peers: Peers::new(scope),
+            peer_rounds: PeerRounds::default(),
             tracker,
             decider: Decider::default(),
             decided_all: Duration::ZERO,
@@ -142,9 +146,10 @@ impl Scheduler {
         let tick = self.tracker.collect(&busy, inputs, &self.decider).await;
         let clock = self.executor.cluster.clock().monotonic();
         let all = self.shared.take_all() || clock >= self.decided_all + FULL_DECISION_INTERVAL;
+        self.observe_peers(&tick);
         let ended = std::mem::take(&mut self.touched);
         let touched = tick.touched.as_ref().map(|t| t.union(&ended).cloned().collect::<BTreeSet<_>>());
-        let failures = self.refresh_failures(&tick, touched.as_ref().filter(|_| !all));
+        let failures = self.peers.with_failures(self.refresh_failures(&tick, touched.as_ref().filter(|_| !all)));
         if all || touched.is_none() {
             tick.catalog.published.values().for_each(|published| self.schedules.load(published));
         }
@@ -157,15 +162,29 @@ impl Scheduler {
         if all {
             self.note_due(&tick);
         }
-        self.seen.promoting = self.only.is_none() && self.tracker.promoting() && self.promote(&tick.catalog);
+        self.seen.promoting = self.peers.scope().table().is_none() && self.tracker.promoting() && self.promote(&tick.catalog);
+        self.peer_rounds.begin(self.peers.tables(), &tick.catalog, &self.tracker, &self.decider, &mut self.progress);
         let started = self.start(&tick);
         if all {
             self.decided_all = clock;
+            let history = RunHistory { last: &mut self.last, last_run: &mut self.last_run, schedules: &mut self.schedules };
+            self.shared.exchange.send(self.peers.outgoing(&tick.catalog, &failures, &history));
             self.persist_progress(&tick).await;
             self.watch_for(&tick, &failures);
         }
         self.show(&tick, &failures, decided.iter().chain(&started));
         tick.catalog.version
+    }
+
+    /// Takes in the progress and the reports of the tables that other processes run.
+    fn observe_peers(&mut self, tick: &Tick) {
+        let history = RunHistory { last: &mut self.last, last_run: &mut self.last_run, schedules: &mut self.schedules };
+        self.touched.extend(self.peers.update(tick, &self.tracker, &self.decider, self.shared.exchange.received(), history));
+        self.peer_rounds.advance(self.peers.tables(), &tick.catalog, &mut self.progress);
+        // A table that has moved to a pod leaves its failures here behind.
+        for definition in self.peers.tables().iter().filter_map(|name| tick.catalog.definition(name)) {
+            self.shared.failures(|failures| failures.resume(definition.table));
+        }
     }
 
     /// Moves the frontiers of tables on; those that are to be decided on anew for it.
@@ -307,6 +326,7 @@ impl Scheduler {
             last: &self.last,
             broken: &broken,
             late_rows: &|table, input| self.tracker.late_rows(table, input),
+            pod: &|name| self.peers.pod(name, &self.tracker),
         };
         self.seen.retain(&tick.catalog);
         names.for_each(|name| self.seen.update(name, &sources));
@@ -339,7 +359,7 @@ impl Scheduler {
     }
 
     fn may_start(&self, name: &String) -> bool {
-        !self.running.contains_key(name) && self.only.as_ref().is_none_or(|only| only == name)
+        !self.running.contains_key(name) && !self.peers.tables().contains(name)
     }
 
     fn spawn(&mut self, tick: &Tick, work: RunSpec) {
@@ -419,10 +439,11 @@ impl Scheduler {
     async fn persist_progress(&mut self, tick: &Tick) {
         let cluster = &self.executor.cluster;
         let resting = self.decider.decisions().filter(|d| d.runs.is_empty() && !self.running.contains_key(&d.table));
+        let resting = resting.filter(|d| !self.peers.tables().contains(&d.table));
         let mut commands = self.cursors.overdue(&tick.catalog, &self.tracker, resting, cluster.clock().monotonic());
         commands.extend(backfill_progress::given_up(&tick.catalog, self.tracker.artifacts(), tick.now));
         let unpersisted = |artifact: &Arc<Artifact>| {
-            let schedule = artifact.timing.schedule.as_ref()?;
+            let schedule = artifact.timing.schedule.as_ref().filter(|_| !self.peers.tables().contains(&artifact.name))?;
             let published = tick.catalog.published(tick.catalog.definition(&artifact.name)?.table)?;
             Some((published.table, self.schedules.unpersisted(published, schedule)?))
         };

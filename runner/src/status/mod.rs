@@ -6,10 +6,14 @@
 //! - `wait_reasons` remembers why windows were blocked.
 //! - `backfill_progress` reports the progress of backfills.
 //! - `alerts` decides when to raise and resolve alerts.
+//! - `exchange` shares reports with other runners through the master leader.
+//! - `pod` describes the pod of a table.
 
 pub(crate) mod alerts;
 pub(crate) mod backfill_progress;
+pub(crate) mod exchange;
 pub(crate) mod failure_bisect;
+pub(crate) mod pod;
 pub(crate) mod report;
 pub(crate) mod shared_state;
 pub(crate) mod wait_reasons;

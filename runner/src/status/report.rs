@@ -2,6 +2,7 @@
 
 use super::backfill_progress::BackfillStatus;
 use super::failure_bisect::FailedWindows;
+use super::pod::PodStatus;
 use crate::events::outbox::windows_json;
 use crate::states::TableState;
 use common::ids::TableId;
@@ -77,10 +78,13 @@ pub struct TableStatus {
     #[serde(default)]
     #[schema(required = true)]
     pub failures: Vec<FailureStatus>,
-    /// The last run of this gateway.
+    /// The last run of this gateway, or of the table's pod.
     pub last_run: Option<RunStatus>,
     /// Why the definition cannot be run at all.
     pub broken: Option<String>,
+    /// The table's pod. Present only if the definition has `runner: pod`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod: Option<PodStatus>,
 }
 
 /// Windows that are blocked, temporarily or permanently.
@@ -116,7 +120,7 @@ pub struct FailureStatus {
     /// The windows.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
     pub windows: serde_json::Value,
-    /// The number of consecutive failed attempts.
+    /// The number of consecutive failed attempts. 0 if the cause is outside the run, such as a pod that is down.
     pub attempts: u32,
     /// When the last one ended.
     pub at: String,
@@ -217,6 +221,7 @@ impl TableStatus {
             failures: Vec::new(),
             last_run: None,
             broken: None,
+            pod: None,
         }
     }
 }
@@ -348,6 +353,8 @@ pub struct StatusInputs<'a> {
     pub broken: &'a dyn Fn(&str) -> Option<String>,
     /// The late rows of a table that its refresh state does not count yet, by input.
     pub late_rows: &'a dyn Fn(TableId, TableId) -> u64,
+    /// The pod of a table with `runner: pod`.
+    pub pod: &'a dyn Fn(&str) -> Option<PodStatus>,
 }
 
 impl StatusInputs<'_> {
@@ -404,6 +411,7 @@ impl StatusInputs<'_> {
             failures: self.failures_of(name).iter().map(failure).collect(),
             last_run: self.last.get(name).map(run),
             broken,
+            pod: (self.pod)(name),
         }
     }
 
@@ -440,7 +448,8 @@ fn running(here: Option<&Running>, published: Option<&RefreshState>) -> Option<R
 
 fn failure(failure: &Failure) -> FailureStatus {
     let (windows, at) = (windows_json(&failure.windows), failure.at.to_rfc3339());
-    FailureStatus { windows, attempts: failure.attempts, at, error: failure.error.clone() }
+    let attempts = if failure.lacks_runner() { 0 } else { failure.attempts };
+    FailureStatus { windows, attempts, at, error: failure.error.clone() }
 }
 
 fn run(record: &RunRecord) -> RunStatus {

@@ -1,5 +1,6 @@
 //! State shared by the scheduler and the API: the status snapshot, recorded failures, and wake-up signals.
 
+use super::exchange::Exchange;
 use super::failure_bisect::Failures;
 use super::report::StatusSnapshot;
 use parking_lot::Mutex;
@@ -20,6 +21,8 @@ pub struct SharedState {
     all: AtomicBool,
     /// Takes what is wrong with tables, if somebody is to be told.
     pub alerts: OnceLock<mpsc::Sender<Vec<Command>>>,
+    /// The reports to and from other runners.
+    pub exchange: Arc<Exchange>,
 }
 
 impl SharedState {
@@ -32,6 +35,7 @@ impl SharedState {
             seen: watch::Sender::default(),
             all: AtomicBool::new(true),
             alerts: OnceLock::new(),
+            exchange: Arc::default(),
         })
     }
 

@@ -10,7 +10,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use protocol::catalog::RUNS_TABLE;
 use protocol::environment::system_for;
 use reqwest::Method;
-use runner::api::{Status, TableState, TableStatus};
+use runner::api::{PodStatus, Status, TableState, TableStatus};
 use serde_json::Value;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -85,7 +85,8 @@ fn details(table: &TableStatus) -> String {
     });
     let late = (table.late_rows > 0).then(|| format!("{} came too late", print::count(table.late_rows, "row")));
     let lag = table.lag_ms.map(|ms| format!("{} behind", print::time(Duration::from_millis(ms))));
-    lag.into_iter().chain(backfill).chain(waits).chain(late).collect::<Vec<_>>().join("; ")
+    let pod = table.pod.as_ref().and_then(PodStatus::summary);
+    pod.into_iter().chain(lag).chain(backfill).chain(waits).chain(late).collect::<Vec<_>>().join("; ")
 }
 
 /// Runs the command.

@@ -1,7 +1,7 @@
 //! Requests to the master: the commands of `Submit`, the request of `Watch`, and the lifetimes of claims, bulk ingests and undo
 //! data.
 
-use super::{BackupContents, Cutover, InputProgress, Procedure, Publish, RunCommand, Schedule, TableSource};
+use super::{BackupContents, Cutover, InputProgress, PodReport, Procedure, Publish, RunCommand, Schedule, TableReport, TableSource};
 use crate::catalog::{Alert, AlertKind, Author, RunRecord};
 use bytes::Bytes;
 use common::ids::{ClaimId, Epoch, ProcedureId, RunId, Seq, ServerId, TableId, TabletId};
@@ -345,6 +345,20 @@ pub enum Command {
         epoch: Epoch,
         /// SSTables that the home's manifest does not name any more.
         objects: Vec<SstableName>,
+    },
+    /// Replaces the pod controller's report in the leader's memory. Not a Raft entry.
+    ReportPods {
+        /// One entry for each table with `runner: pod`.
+        pods: Vec<PodReport>,
+    },
+    /// Stores a runner's reports in the leader's memory, and reads those of other runners. Not a Raft entry.
+    ExchangeReports {
+        /// The runner's name.
+        runner: String,
+        /// Reports on tables that it runs.
+        reports: Vec<TableReport>,
+        /// The names of the tables whose reports and pods it asks for.
+        wanted: Vec<String>,
     },
 }
 

@@ -5,12 +5,14 @@
 //! - `admin`: tablet procedures and operator views.
 //! - `copies`: snapshots, clones and backups.
 //! - `runs`: runs of derived tables.
+//! - `reports`: soft state of runners and their pods.
 
 mod admin;
 mod command;
 mod copies;
 mod heartbeat;
 mod reply;
+mod reports;
 mod runs;
 
 pub use admin::{Procedure, ProcedureView, ServerView, TabletView};
@@ -18,4 +20,5 @@ pub use command::{CLAIM_TTL, Command, INGEST_TTL, PutDefinition, UNDO_TTL, Watch
 pub use copies::{BackupContents, BackupPart, Schedule, SnapshotPartView, SnapshotStage, SnapshotView, TableSource};
 pub use heartbeat::{Assignments, DesiredTablet, Load, Report, SplitBy, SplitPoint, TabletReport, TabletState};
 pub use reply::{MasterNode, Reply};
+pub use reports::{FailureReport, PodReport, PodState, TableReport, report_message};
 pub use runs::{Cutover, InputProgress, Publish, RunCommand};

@@ -1,6 +1,6 @@
 //! The master's replies to commands.
 
-use super::{ProcedureView, Schedule, ServerView, SnapshotView, TabletView};
+use super::{PodReport, ProcedureView, Schedule, ServerView, SnapshotView, TableReport, TabletView};
 use crate::catalog::Catalog;
 use common::ids::{ClaimId, ProcedureId, RunId, Seq, ServerId};
 use common::objects::SstableName;
@@ -90,6 +90,13 @@ pub enum Reply {
     Masters {
         /// All of them.
         nodes: Vec<MasterNode>,
+    },
+    /// The soft state of the tables that a runner asked for.
+    Reports {
+        /// The recent reports of their runners.
+        reports: Vec<TableReport>,
+        /// Their pods, or `None` if no controller has reported recently.
+        pods: Option<Vec<PodReport>>,
     },
 }
 
