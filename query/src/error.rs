@@ -32,7 +32,9 @@ pub fn from_datafusion(error: &DataFusionError) -> Error {
 fn ours(error: &DataFusionError) -> Option<Error> {
     let mut cause: Option<&(dyn StdError + 'static)> = Some(error);
     while let Some(e) = cause {
-        if let Some(ours) = e.downcast_ref::<Error>() {
+        // The `source` of an I/O error skips the error that it wraps.
+        let wrapped = e.downcast_ref::<std::io::Error>().and_then(|io| io.get_ref()?.downcast_ref::<Error>());
+        if let Some(ours) = e.downcast_ref::<Error>().or(wrapped) {
             return Some(ours.clone());
         }
         cause = e.source();

@@ -8,6 +8,7 @@
 //! - `filter_pushdown`, `row_predicates` and `time_predicates` do predicate pushdown. `residual` restores inexact filters.
 //! - `planner` applies the final rewrites, including `partial_aggregate` and `day_truncation`.
 //! - `fast_path` and `wide` reduce planning time for small runs and for wide tables.
+//! - [`spill`] holds the files of operators that exceed their memory.
 //! - [`functions`] adds JSON and time functions.
 //! - [`isolation`] runs user SQL in worker processes, which [`process`] starts and limits.
 
@@ -32,6 +33,7 @@ pub mod process;
 mod residual;
 mod row_predicates;
 mod session;
+pub mod spill;
 mod system;
 mod table;
 mod time_predicates;

@@ -6,8 +6,9 @@ use crate::catalog::{Datasets, NO_DATASET};
 use crate::error::from_datafusion;
 use crate::isolation::{Limits, QueryWorkers};
 use crate::memory::AdjustablePool;
+use crate::process::threads_for;
 use crate::versions::Versions;
-use crate::{exec, fast_path, functions, planner, wide};
+use crate::{exec, fast_path, functions, planner, spill, wide};
 use cluster_client::Cluster;
 use common::ids::TableId;
 use common::schema::Table;
@@ -45,14 +46,16 @@ const CATALOG: &str = "stele";
 #[derive(Debug)]
 pub struct SessionTemplate {
     runtime: Arc<RuntimeEnv>,
+    /// The parallelism of a query. Each partition of a sort reserves memory, so little memory allows only a few.
+    partitions: usize,
     state: OnceLock<Result<SessionState>>,
 }
 
 impl SessionTemplate {
-    /// For the queries of a gateway.
+    /// For the queries of a process without a memory limit.
     ///
     /// # Errors
-    /// `Internal` if there is no folder to spill to.
+    /// `Internal` if DataFusion's runtime cannot be set up.
     pub fn new() -> Result<Self> {
         Self::within(QUERY_MEMORY_BYTES)
     }
@@ -62,17 +65,26 @@ impl SessionTemplate {
     /// # Errors
     /// As [`Self::new`].
     pub fn within(bytes: usize) -> Result<Self> {
-        Self::adjustable(Arc::new(AtomicU64::new(bytes as u64)))
+        // Operators get about half of the memory of their process.
+        Self::with(Arc::new(AtomicU64::new(bytes as u64)), threads_for((bytes as u64).saturating_mul(2)))
     }
 
-    /// As [`Self::within`], with a limit that its owner may change at any time.
+    /// As [`Self::within`], with a limit that its owner may change at any time. Queries get one partition per thread of the runtime.
     ///
     /// # Errors
     /// As [`Self::new`].
     pub fn adjustable(bytes: Arc<AtomicU64>) -> Result<Self> {
+        Self::with(bytes, tokio::runtime::Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers()))
+    }
+
+    fn with(bytes: Arc<AtomicU64>, partitions: usize) -> Result<Self> {
         let pool = Arc::new(TrackConsumersPool::new(AdjustablePool::new(bytes), REPORTED_CONSUMERS));
-        let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).build_arc().map_err(|e| from_datafusion(&e))?;
-        Ok(Self { runtime, state: OnceLock::new() })
+        let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).with_disk_manager_builder(spill::disk_manager());
+        Ok(Self { runtime: runtime.build_arc().map_err(|e| from_datafusion(&e))?, partitions, state: OnceLock::new() })
+    }
+
+    fn empty_session(&self) -> Result<SessionContext> {
+        empty_session(self.runtime.clone(), SessionConfig::new().with_target_partitions(self.partitions))
     }
 
     /// The session that others are copies of, made now if it is not there yet.
@@ -80,7 +92,7 @@ impl SessionTemplate {
     /// # Errors
     /// `Internal` if it cannot be set up.
     pub fn state(&self) -> Result<&SessionState> {
-        let make = || Ok(empty_session(self.runtime.clone())?.state());
+        let make = || Ok(self.empty_session()?.state());
         self.state.get_or_init(make).as_ref().map_err(Clone::clone)
     }
 }
@@ -101,7 +113,7 @@ impl Sql {
     /// SQL over this cluster.
     ///
     /// # Errors
-    /// `Internal` if there is no folder to spill to.
+    /// As [`SessionTemplate::new`].
     pub fn new(cluster: Arc<Cluster>) -> Result<Arc<Self>> {
         Ok(Self::of(cluster, Arc::new(SessionTemplate::new()?)))
     }
@@ -167,7 +179,7 @@ impl Sql {
     /// # Errors
     /// As [`session_with`].
     pub fn session_with(&self, tables: Vec<(String, Arc<dyn TableProvider>)>) -> Result<SessionContext> {
-        fill(empty_session(self.template.runtime.clone())?, tables)
+        fill(self.template.empty_session()?, tables)
     }
 
     /// Compiles a project of derived tables; `tables` are the raw ones of the cluster. It takes its time, so not on a thread of
@@ -251,7 +263,7 @@ pub async fn plan(session: &SessionState, sql: &str) -> Result<LogicalPlan> {
 /// # Errors
 /// `Internal` if the session cannot be set up.
 pub fn session_without_tables() -> Result<SessionContext> {
-    empty_session(Arc::default())
+    empty_session(Arc::default(), SessionConfig::new())
 }
 
 /// A session as [`session_without_tables`] gives it, with these tables by `dataset.name`.
@@ -276,8 +288,8 @@ fn fill(session: SessionContext, tables: Vec<(String, Arc<dyn TableProvider>)>) 
     Ok(session)
 }
 
-fn empty_session(runtime: Arc<RuntimeEnv>) -> Result<SessionContext> {
-    let mut config = SessionConfig::new().with_information_schema(true).with_create_default_catalog_and_schema(false);
+fn empty_session(runtime: Arc<RuntimeEnv>, config: SessionConfig) -> Result<SessionContext> {
+    let mut config = config.with_information_schema(true).with_create_default_catalog_and_schema(false);
     config = config.with_default_catalog_and_schema(CATALOG, NO_DATASET);
     let parser = &mut config.options_mut().sql_parser;
     // The one dialect in which -> and ->> bind tighter than comparisons.

@@ -15,8 +15,12 @@ use futures::{SinkExt, Stream, StreamExt};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// How often the memory of a busy worker is sampled. A process touches about 100 MiB of new pages in this time.
-const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
+/// How often the memory of a busy worker is sampled under a large limit. A process touches about 100 MiB of new pages in this time.
+const MAX_SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
+/// How often it is sampled under a small limit, where a container has little room for an overshoot.
+const MIN_SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
+/// Between those bounds, the interval is 1 ms for each so many bytes of the limit.
+const LIMIT_BYTES_PER_MILLISECOND: u64 = 32 << 20;
 /// When a request that ran out of memory may be retried: other queries may have finished by then.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
@@ -40,10 +44,11 @@ impl Exchange<'_> {
     /// Relays the response to the request that `worker` has been sent. After an error the worker must not be used again.
     pub async fn relay(&self, worker: &mut Worker, pieces: &mpsc::Sender<Piece>) -> Result<()> {
         let Worker { child, account, sent, .. } = worker;
+        let interval = Duration::from_millis(self.memory_bytes / LIMIT_BYTES_PER_MILLISECOND).clamp(MIN_SAMPLE_INTERVAL, MAX_SAMPLE_INTERVAL);
         let supervise = async {
             loop {
                 tokio::select! {
-                    () = tokio::time::sleep(SAMPLE_INTERVAL) => {}
+                    () = tokio::time::sleep(interval) => {}
                     _ = self.cluster.catalog_after(sent.catalog_version()) => {}
                 }
                 account.sample();

@@ -2,6 +2,7 @@
 
 use super::wire::{FromWorker, Headers, ToWorker};
 use crate::process::{introduce, limit, pipe};
+use crate::spill;
 use axum::Router;
 use axum::body::Body;
 use axum::http::Request;
@@ -34,11 +35,10 @@ pub async fn serve(routes: impl FnOnce(Arc<Cluster>, Arc<AtomicU64>) -> Result<R
     limit(setup.memory_bytes, None)?;
     // Running out of memory is an expected way to exit, and a core dump would be gigabytes.
     let _ = rlimit::Resource::CORE.set(0, 0);
-    // The gateway has named a private folder. If it cannot be created, only queries that spill fail.
-    let owns_folder = std::fs::create_dir(std::env::temp_dir()).is_ok();
+    spill::inherit();
     let (cluster, shown) = Cluster::shown_with_masters(&setup.masters, &RuntimeEnv::machine(SystemClock::shared()))?;
     let spill_at = Arc::new(AtomicU64::new(0));
-    let mut requests = listen(shown, spill_at.clone(), owns_folder)?;
+    let mut requests = listen(shown, spill_at.clone())?;
     let router = routes(cluster.clone(), spill_at)?;
     // Not `Stdout`, which flushes at every newline.
     let stdout = std::io::stdout().as_fd().try_clone_to_owned().map_err(|e| Error::unavailable(format!("cannot open stdout: {e}")))?;
@@ -82,13 +82,10 @@ fn next_message() -> Result<Option<ToWorker>> {
 }
 
 /// Reads messages on a thread of its own, so that the process exits with its gateway even in the middle of a query.
-fn listen(shown: CatalogFeed, spill_at: Arc<AtomicU64>, owns_folder: bool) -> Result<mpsc::Receiver<Request<Body>>> {
+fn listen(shown: CatalogFeed, spill_at: Arc<AtomicU64>) -> Result<mpsc::Receiver<Request<Body>>> {
     let (sender, requests) = mpsc::channel(1);
     let thread = std::thread::Builder::new().name("gateway".into()).spawn(move || {
         let result = receive(&shown, &spill_at, &sender);
-        if owns_folder {
-            let _ = std::fs::remove_dir_all(std::env::temp_dir());
-        }
         if let Err(e) = &result {
             eprintln!("{e}");
         }

@@ -1,17 +1,15 @@
-//! The gateway's handle to one query worker: starts the process, sends it requests and catalog changes, and removes its spill
-//! files.
+//! The gateway's handle to one query worker: starts the process, and sends it requests and catalog changes.
 
 use super::catalog_diff::diff;
 use super::memory::{Account, Budget};
 use super::wire::{Headers, Setup, ToWorker};
-use crate::process::Child;
 use crate::process::pipe::encode;
+use crate::process::{Child, threads_for};
 use axum::http::Request;
 use bytes::Bytes;
 use common::{Error, Result};
 use futures::SinkExt;
 use protocol::catalog::Catalog;
-use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::process::ChildStdin;
 use tokio_util::codec::{FramedWrite, LengthDelimitedCodec};
@@ -19,7 +17,7 @@ use tokio_util::codec::{FramedWrite, LengthDelimitedCodec};
 /// The hidden subcommand that runs a query worker.
 const SUBCOMMAND: &str = "query-worker";
 
-/// A query worker. Dropping it kills the process and removes its spill files.
+/// A query worker. Dropping it kills the process, which frees its spill files.
 #[derive(Debug)]
 pub struct Worker {
     pub child: Child,
@@ -27,7 +25,6 @@ pub struct Worker {
     pub sent: Sent,
     /// Whether it holds the compiler's cache of a project.
     pub has_compiled: bool,
-    _spill: SpillFolder,
 }
 
 /// The state that has been sent to a worker.
@@ -37,18 +34,13 @@ pub struct Sent {
     spill_at: u64,
 }
 
-/// The temporary folder of a worker. A killed worker cannot remove its own.
-#[derive(Debug)]
-struct SpillFolder(PathBuf);
-
 type Input = FramedWrite<ChildStdin, LengthDelimitedCodec>;
 
 impl Worker {
     pub async fn start(setup: Setup, budget: &Arc<Budget>) -> Result<Self> {
-        let spill = SpillFolder(std::env::temp_dir().join(format!("stele-query-{:016x}", rand::random::<u64>())));
-        let mut child = Child::spawn(SUBCOMMAND, &[("TMPDIR", spill.0.as_os_str())])?;
+        let mut child = Child::spawn(SUBCOMMAND, threads_for(setup.memory_bytes))?;
         enqueue(&mut child.input, &ToWorker::Setup(setup)).await?;
-        Ok(Self { account: budget.open(child.pid), child, sent: Sent::default(), has_compiled: false, _spill: spill })
+        Ok(Self { account: budget.open(child.pid), child, sent: Sent::default(), has_compiled: false })
     }
 
     /// Sends the current catalog and a request.
@@ -86,16 +78,4 @@ async fn enqueue(input: &mut Input, message: &ToWorker) -> Result<()> {
 
 fn closed(error: std::io::Error) -> Error {
     Error::unavailable(format!("cannot write to a query worker: {error}"))
-}
-
-impl Drop for SpillFolder {
-    fn drop(&mut self) {
-        let folder = std::mem::take(&mut self.0);
-        // Deleting gigabytes takes too long for a request thread. The folder is missing if the worker could not create it.
-        let remove = move || drop(std::fs::remove_dir_all(folder));
-        match tokio::runtime::Handle::try_current() {
-            Ok(runtime) => drop(runtime.spawn_blocking(remove)),
-            Err(_) => remove(),
-        }
-    }
 }

@@ -1,8 +1,8 @@
 //! Child processes: starts this binary as a worker, exposes its pipes, and classifies its exit.
 
 use super::pipe::codec;
+use crate::spill;
 use common::{Error, Result};
-use std::ffi::OsStr;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
@@ -16,6 +16,8 @@ const ALLOCATION_FAILED: &str = "memory allocation of";
 /// Part of its message about a stack overflow.
 const STACK_OVERFLOW: &str = "stack overflow";
 const SIGKILL: i32 = 9;
+/// The environment variable that sets Tokio's thread count.
+const THREADS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
 
 /// A running child. Dropping it kills the process.
 #[derive(Debug)]
@@ -54,14 +56,14 @@ pub enum ExitCause {
 }
 
 impl Child {
-    /// Starts `stele SUBCOMMAND` with additional environment variables.
+    /// Starts `stele SUBCOMMAND` with a runtime of `threads` threads. It inherits the spill settings.
     ///
     /// # Errors
     /// `Unavailable` if the system cannot start a process.
-    pub fn spawn(subcommand: &str, variables: &[(&str, &OsStr)]) -> Result<Self> {
+    pub fn spawn(subcommand: &str, threads: usize) -> Result<Self> {
         let failed = |e: std::io::Error| Error::unavailable(format!("cannot start a worker process: {e}"));
         let mut command = Command::new(binary().map_err(failed)?);
-        command.arg0("stele").arg(subcommand).envs(variables.iter().copied()).kill_on_drop(true);
+        command.arg0("stele").arg(subcommand).env(THREADS_VARIABLE, threads.to_string()).envs(spill::variables()).kill_on_drop(true);
         // Ctrl-C at the gateway's terminal must not reach the child, which exits when its stdin closes.
         command.process_group(0);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(failed)?;

@@ -10,6 +10,8 @@ use std::{fs, io};
 
 /// Threads for blocking work that the runtime of a worker may start. The memory limit leaves room for their stacks.
 pub const BLOCKING_THREADS: usize = 2;
+/// Memory that a worker needs for each of its threads. A thread has its own allocator arena, and a sort reserves 10 MiB per thread.
+const BYTES_PER_THREAD: u64 = 64 << 20;
 /// The cgroup of a worker is called so, and then by its process.
 const PREFIX: &str = "worker-";
 
@@ -71,6 +73,13 @@ pub fn introduce(name: &str) {
     let _ = fs::write("/proc/self/comm", name);
 }
 
+/// The number of threads for a process with this memory limit: one per core, unless the memory is too small for that many.
+#[must_use]
+pub fn threads_for(memory_bytes: u64) -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    (memory_bytes / BYTES_PER_THREAD).clamp(1, cores as u64) as usize
+}
+
 /// Address space that the stacks of a worker's threads reserve. Little of it is ever touched, but `RLIMIT_DATA` counts all of it.
 fn stack_bytes(blocking_threads: usize) -> u64 {
     let runtime_threads = tokio::runtime::Handle::try_current().map_or(0, |runtime| runtime.metrics().num_workers());
@@ -105,6 +114,12 @@ mod tests {
     use super::*;
     use std::os::unix::process::ExitStatusExt;
     use std::process::{Command, Stdio};
+
+    #[test]
+    fn threads_follow_the_cores_and_the_memory() {
+        assert_eq!([threads_for(0), threads_for(2 * BYTES_PER_THREAD - 1)], [1, 1]);
+        assert_eq!(threads_for(u64::MAX), std::thread::available_parallelism().unwrap().get());
+    }
 
     #[test]
     fn a_folder_that_is_no_cgroup_is_refused() {

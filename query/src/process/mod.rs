@@ -10,4 +10,4 @@ pub mod pipe;
 
 pub use child::{Child, Exit, ExitCause};
 pub use limit::{BLOCKING_THREADS, Cgroup};
-pub use limit::{held_bytes, introduce, limit};
+pub use limit::{held_bytes, introduce, limit, threads_for};

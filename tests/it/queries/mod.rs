@@ -2,6 +2,7 @@
 
 mod isolation;
 mod sizes;
+mod spill;
 
 use crate::support::{Cluster, Http};
 use serde_json::{Value, json};
