@@ -1,6 +1,6 @@
 //! `stele config`: prints a role's settings schema, an example file, or the effective settings.
 
-use crate::role::{Field, GatewayArgs, Kind, MasterArgs, RoleConfig, Settings, TabletServerArgs, fields, schema};
+use crate::role::{Field, GatewayArgs, Kind, MasterArgs, RoleConfig, Settings, TabletServerArgs, UpArgs, UpConfig, fields, schema};
 use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
 use protocol::config::{GatewayConfig, MasterConfig, TabletServerConfig};
@@ -24,7 +24,7 @@ pub enum ConfigCommand {
         /// The server role.
         role: Role,
     },
-    /// Print a role's effective settings for the given file, options and environment variables.
+    /// Print a role's effective settings for the given file, options, environment variables and memory limit.
     #[command(subcommand)]
     Show(ShowCommand),
 }
@@ -46,6 +46,8 @@ pub enum ShowCommand {
     Tabletserver(TabletServerArgs),
     /// Print a gateway's effective settings.
     Gateway(GatewayArgs),
+    /// Print the effective settings of `stele up`.
+    Up(UpArgs),
 }
 
 /// Shows it.
@@ -58,6 +60,7 @@ pub fn run(command: ConfigCommand) -> Result<ExitCode> {
         ConfigCommand::Show(ShowCommand::Master(settings)) => show(&settings)?,
         ConfigCommand::Show(ShowCommand::Tabletserver(settings)) => show(&settings)?,
         ConfigCommand::Show(ShowCommand::Gateway(settings)) => show(&settings)?,
+        ConfigCommand::Show(ShowCommand::Up(settings)) => serde_yaml_ng::to_string(&UpConfig::of(&settings.layers()?)?.values()?)?,
     };
     print!("{text}");
     Ok(ExitCode::SUCCESS)

@@ -4,15 +4,15 @@ use crate::admission::Admission;
 use crate::bigtable;
 use crate::connections;
 use crate::rest::{App, router};
+use crate::shutdown_delay::ShutdownDelay;
 use cluster_client::Cluster;
 use common::threads::Pool;
-use common::time::SharedClock;
 use common::{Error, Result};
 use protocol::config::GatewayConfig;
 use protocol::runtime::RuntimeEnv;
+use query::Sql;
 use query::isolation::Limits;
-use query::{SessionTemplate, Sql};
-use runner::compute::worker::{Cgroup, Workers};
+use runner::compute::worker::{Cgroup, MemoryShares, Workers};
 use runner::detect::probe;
 use runner::{Runner, Webhook, repair_suspects, verify_daily};
 use std::net::SocketAddr;
@@ -36,6 +36,7 @@ const RUNNER_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Gateway {
     address: SocketAddr,
     cluster: Arc<Cluster>,
+    delay: ShutdownDelay,
     stop: CancellationToken,
     server: JoinHandle<()>,
     /// Stops when dropped.
@@ -49,31 +50,27 @@ pub struct Gateway {
 impl Gateway {
     /// Connects to the cluster, listens for REST and the Bigtable API and, if the configuration says so, runs derived tables.
     ///
-    /// # Errors
-    /// `Unavailable` if no master answers within 30 s or the address is taken; `InvalidArgument` for a webhook or a cgroup that is none.
-    pub async fn start(config: GatewayConfig, clock: SharedClock) -> Result<Self> {
-        Self::start_in(config, &RuntimeEnv::machine(clock)).await
-    }
-
-    /// As [`Self::start`], in these surroundings.
+    /// `shares` bounds the memory of the runner and of the gateway's own queries in a container.
     ///
     /// # Errors
-    /// As there.
-    pub async fn start_in(config: GatewayConfig, env: &RuntimeEnv) -> Result<Self> {
+    /// `Unavailable` if no master answers within 30 s or the address is taken; `InvalidArgument` for an invalid setting.
+    pub async fn start_in(config: GatewayConfig, env: &RuntimeEnv, shares: Option<MemoryShares>) -> Result<Self> {
         if config.query_memory_bytes < MIN_QUERY_MEMORY_BYTES {
             let given = config.query_memory_bytes;
             return Err(Error::invalid(format!("query_memory_bytes is {given}: a query worker needs at least {MIN_QUERY_MEMORY_BYTES}")));
         }
+        let delay = ShutdownDelay::new(config.shutdown_delay_seconds)?;
+        query::spill::configure(config.spill_dir.as_deref(), config.spill_bytes)?;
         let webhook = config.webhook.as_deref().map(Webhook::new).transpose()?;
         let cgroup = config.run_cgroup.as_deref().map(Cgroup::open).transpose()?;
         let hedge_after = config.hedge_reads_after_ms.map(Duration::from_millis);
         let cluster = Cluster::connect_in(&config.masters, env, hedge_after).await?;
-        let template = Arc::new(SessionTemplate::new()?);
+        let template = Arc::new(MemoryShares::session_template(shares)?);
         let timeout = Some(Duration::from_secs(config.query_timeout_seconds)).filter(|timeout| !timeout.is_zero());
         let limits = Limits { workers: config.query_workers, memory_bytes: config.query_memory_bytes, timeout };
         let requests_sql = Sql::isolated(cluster.clone(), template.clone(), limits);
         // The runner has a pool of its own, so that it never queues behind clients.
-        let sql = Sql::isolated(cluster.clone(), template, probe::limits(config.run_memory_bytes));
+        let sql = Sql::isolated(cluster.clone(), template, MemoryShares::probe_limits(shares, probe::limits(config.run_memory_bytes)));
         let unable = |e| Error::unavailable(format!("cannot listen on {}: {e}", config.listen));
         let listener = TcpListener::bind(config.listen).await.map_err(unable)?;
         let address = listener.local_addr().map_err(unable)?;
@@ -81,7 +78,7 @@ impl Gateway {
         let runner = config.runs.then(|| match config.workers {
             0 => Runner::start(cluster.clone(), sql.clone(), name),
             count => {
-                let workers = Workers::new(cluster.clone(), count, config.run_memory_bytes, cgroup);
+                let workers = Workers::new(cluster.clone(), count, config.run_memory_bytes, cgroup).within(shares);
                 Runner::start_with(workers, cluster.clone(), sql.clone(), name)
             }
         });
@@ -94,11 +91,12 @@ impl Gateway {
         let grpc = bigtable::routes(cluster.clone(), admission.clone());
         let rest = router(Arc::new(App { cluster: cluster.clone(), sql: requests_sql, runner: runner.clone(), admission }));
         let routes = crate::rest::guard(rest.merge(grpc), address, &config.allowed_hosts)?;
+        let routes = delay.announce_in(routes);
         let stop = CancellationToken::new();
         let processors = std::thread::available_parallelism().map_or(MIN_HTTP_THREADS, std::num::NonZero::get);
         let threads = Pool::new(env.threads, "http", processors.max(MIN_HTTP_THREADS))?;
         let server = threads.spawn(connections::serve(listener, routes, stop.clone()));
-        Ok(Self { address, cluster, stop, server, runner, _guards: guards, _threads: threads })
+        Ok(Self { address, cluster, delay, stop, server, runner, _guards: guards, _threads: threads })
     }
 
     /// Where it listens, for HTTP/1.1 and HTTP/2.
@@ -119,17 +117,24 @@ impl Gateway {
         self.runner.as_ref()
     }
 
-    /// Takes no more connections and requests, ends those under way, twenty seconds long, and stops.
+    /// Releases the runner's claims, and keeps serving for the shutdown delay. Then it accepts no more connections or requests, and
+    /// waits up to 20 s for those in flight.
     ///
     /// # Errors
     /// `Internal` if the server had failed before.
     pub async fn shutdown(self) -> Result<()> {
-        self.stop.cancel();
-        if let Some(runner) = &self.runner
-            && tokio::time::timeout(RUNNER_STOP_TIMEOUT, runner.stop()).await.is_err()
-        {
-            tracing::warn!("claimed windows could not be released; their claims will expire");
-        }
+        let stop_serving = async {
+            self.delay.pass().await;
+            self.stop.cancel();
+        };
+        let stop_runner = async {
+            if let Some(runner) = &self.runner
+                && tokio::time::timeout(RUNNER_STOP_TIMEOUT, runner.stop()).await.is_err()
+            {
+                tracing::warn!("claimed windows could not be released; their claims will expire");
+            }
+        };
+        tokio::join!(stop_serving, stop_runner);
         let abort = self.server.abort_handle();
         match tokio::time::timeout(DRAIN_TIMEOUT, self.server).await {
             Ok(Ok(())) => Ok(()),

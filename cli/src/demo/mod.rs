@@ -18,7 +18,7 @@ pub use script::Script;
 
 use crate::client::Client;
 use crate::project::Project;
-use crate::role::{Local, ShutdownSignal, print_urls};
+use crate::role::{Local, ShutdownSignal, UpConfig, print_urls};
 use crate::{derived, logging, print, table};
 use anyhow::{Context, Result};
 use checkpoint::Checkpoint;
@@ -61,7 +61,7 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     let screen = Screen::new();
 
     let began = Instant::now();
-    let mut local = Local::start(&args.dir, protocol::config::GatewayConfig::new(args.listen, Vec::new())).await?;
+    let mut local = Local::start(UpConfig::new(&args.dir, args.listen)?).await?;
     let mut signals = ShutdownSignal::listen()?;
     let demo = Demo { project, script, screen, client: Client::new(&format!("http://{}", reachable(local.address())))? };
     demo.screen.title(&demo.script.title)?;

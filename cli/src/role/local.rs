@@ -1,25 +1,17 @@
 //! The single-process cluster of `stele up` and `stele demo`.
 
+use super::fit::{self, Process, Sizes};
 use super::lock::FolderLock;
+use super::store_binding::StoreBinding;
+use super::up_settings::UpConfig;
 use anyhow::{Context, Result};
 use common::ErrorKind;
 use common::time::SystemClock;
-use protocol::config::{GatewayConfig, LogKind, MasterConfig, TabletServerConfig};
+use protocol::config::{GatewayConfig, MasterConfig, TabletServerConfig};
 use protocol::rpc::net::InProcessNet;
 use protocol::runtime::RuntimeEnv;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
 
-/// Bytes of all memtables: one process on a laptop.
-const MEMTABLE_BYTES: usize = 64 << 20;
-/// Bytes of decoded blocks in memory.
-const CACHE_BYTES: u64 = 256 << 20;
-/// Bytes of rows on their way to the tablet server.
-const WRITE_BUFFER_BYTES: usize = 64 << 20;
-/// Processes that compute runs: as many as are made at once.
-const WORKERS: usize = 8;
-/// Bytes of memory of each, unless a definition says otherwise.
-const RUN_MEMORY_BYTES: u64 = 2 << 30;
 /// RPC stays on this machine, on a free port.
 const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
@@ -35,43 +27,30 @@ pub struct Local {
 }
 
 impl Local {
-    /// Starts the roles. `gateway` has the user's settings, such as the HTTP address; masters and buffer sizes are filled in here.
-    pub async fn start(dir: &Path, gateway: GatewayConfig) -> Result<Self> {
-        let lock = FolderLock::take(dir)?;
+    /// Starts the roles. Only the gateway listens on the configured address.
+    pub async fn start(config: UpConfig) -> Result<Self> {
+        let UpConfig { dir, store, log, master, server, gateway } = config;
+        let shares = fit::review(Process::Up { runs: gateway.runs }, Sizes::of(Some(&server), Some(&gateway)))?;
+        let lock = FolderLock::take(&dir)?;
         check_free(gateway.listen)?;
         let dir = dir.canonicalize().with_context(|| format!("cannot resolve the folder '{}'", dir.display()))?;
-        let store = dir.join("bucket").display().to_string();
+        let binding = StoreBinding::choose(&dir, store.as_deref(), log)?;
+        let store = binding.url(&dir);
         // A read is then answered where it is asked for: it waits for no thread but its own.
         let env = RuntimeEnv { net: InProcessNet::shared(), ..RuntimeEnv::machine(SystemClock::shared()) };
 
-        let config = MasterConfig::new(LOOPBACK, dir.join("master"), store.clone());
+        let config = MasterConfig { listen: LOOPBACK, data_dir: dir.join("master"), store: store.clone(), ..master };
         let master = master::Master::start_in(config, env.clone()).await.context("the master does not start")?;
+        binding.save(&dir)?;
         let masters = vec![master.local_addr().to_string()];
 
-        let server_config = TabletServerConfig {
-            listen: LOOPBACK,
-            advertise: None,
-            data_dir: dir.join("server"),
-            store,
-            masters: masters.clone(),
-            memtable_bytes: MEMTABLE_BYTES,
-            log: LogKind::Disk,
-            cache_bytes: CACHE_BYTES,
-            disk_cache_bytes: None,
-            cache_dir: None,
-        };
+        let server_config =
+            TabletServerConfig { listen: LOOPBACK, data_dir: dir.join("server"), store, masters: masters.clone(), log: binding.log, ..server };
         let tabletserver =
             tabletserver::TabletServer::start_in(server_config.clone(), env.clone()).await.context("the tablet server does not start")?;
 
-        let config = GatewayConfig {
-            masters,
-            workers: WORKERS,
-            run_memory_bytes: RUN_MEMORY_BYTES,
-            name: Some("local".into()),
-            write_buffer_bytes: WRITE_BUFFER_BYTES,
-            ..gateway
-        };
-        let gateway = gateway::Gateway::start_in(config, &env).await.context("the gateway does not start")?;
+        let config = GatewayConfig { masters, ..gateway };
+        let gateway = gateway::Gateway::start_in(config, &env, shares).await.context("the gateway does not start")?;
         Ok(Self { master, tabletserver, gateway, server_config, env, _lock: lock })
     }
 

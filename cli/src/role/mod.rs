@@ -1,26 +1,35 @@
-//! Server roles: runs a master, tablet server, gateway or updater, or all roles in one process.
+//! Server roles: runs a master, tablet server, gateway, updater or controller, or all roles in one process.
 //!
 //! - `local`: the single-process cluster of `stele up`.
+//! - `up_settings`, `store_binding`: its settings, and the record of its folder's object store.
 //! - `updater`: the process that maintains one derived table.
+//! - `controller`: the process that keeps an updater pod for each table that asks for one.
+//! - `fit`: derives memory defaults from the container's limit.
 //! - `settings`: merges options, environment variables and the settings file.
 //! - `schema`: lists a role's settings.
 //! - `file`: reads the settings file.
 //! - `lock`: locks a data folder.
 //! - `signal`: shutdown signals and graceful shutdown.
 
+mod controller;
 mod file;
+mod fit;
 mod local;
 mod lock;
 mod schema;
 mod settings;
 mod signal;
+mod store_binding;
+mod up_settings;
 mod updater;
 
+pub use controller::{ControllerArgs, controller};
 pub use local::Local;
 pub use lock::FolderLock;
 pub use schema::{Field, Kind, RoleConfig, fields, schema};
 pub use settings::{GatewayArgs, MasterArgs, Settings, TabletServerArgs};
 pub use signal::{END_WITH_STDIN, ShutdownSignal};
+pub use up_settings::{UpArgs, UpConfig};
 pub use updater::{UpdaterArgs, updater};
 
 use crate::logging;
@@ -28,53 +37,29 @@ use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use common::ErrorKind;
 use common::time::SystemClock;
+use fit::{Process, Sizes};
 use master::Report;
-use protocol::config::{GatewayConfig, TabletServerConfig};
+use protocol::config::TabletServerConfig;
 use protocol::rpc::net::Tcp;
+use protocol::runtime::RuntimeEnv;
 use std::io::Write;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 /// The default log filter of a role. The `info` messages of openraft are too verbose.
 const ROLE_LOG_FILTER: &str = "info,openraft=warn";
+/// The default log filter of `stele up`: warnings, and the memory settings in a container.
+const UP_LOG_FILTER: &str = "warn,stele::role::fit=info";
 /// The delay between attempts to start a new incarnation of a tablet server.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 
-/// Options of `stele up`.
-#[derive(Debug, Args)]
-pub struct UpArgs {
-    /// The data folder. It holds the object store, the master's state and the tablet server's WAL.
-    #[arg(long, default_value = "./stele-data", env = "STELE_DATA_DIR")]
-    dir: PathBuf,
-    /// The HTTP address. Port 0 picks a free port.
-    #[arg(long, default_value = "127.0.0.1:8080", env = "STELE_LISTEN")]
-    listen: SocketAddr,
-    /// A URL that receives a JSON POST when a derived table fails, becomes staler than its `freshness`, or recovers.
-    #[arg(long, env = "STELE_WEBHOOK", value_name = "URL")]
-    webhook: Option<String>,
-    /// Host names that requests may use besides `localhost` and loopback addresses, such as that of a reverse proxy.
-    #[arg(long, env = "STELE_ALLOWED_HOSTS", value_delimiter = ',', value_name = "HOST")]
-    allowed_hosts: Vec<String>,
-    /// Bytes of memory that all SQL queries may use together [default: as for `stele gateway`].
-    #[arg(long, env = "STELE_QUERY_MEMORY_BYTES", value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
-    query_memory_bytes: Option<u64>,
-}
-
-impl UpArgs {
-    fn gateway_config(&self) -> GatewayConfig {
-        let defaults = GatewayConfig::new(self.listen, Vec::new());
-        let query_memory_bytes = self.query_memory_bytes.unwrap_or(defaults.query_memory_bytes);
-        GatewayConfig { webhook: self.webhook.clone(), allowed_hosts: self.allowed_hosts.clone(), query_memory_bytes, ..defaults }
-    }
-}
-
 /// Runs all roles until told to end, or until one of them fails.
 pub async fn up(args: UpArgs) -> Result<ExitCode> {
-    logging::start("warn")?;
-    let mut signals = ShutdownSignal::listen()?;
-    let Some(mut local) = unless_shutdown(&mut signals, Local::start(&args.dir, args.gateway_config())).await? else {
+    let _logging = logging::start_role("up", UP_LOG_FILTER)?;
+    let (config, mut signals) = (UpConfig::of(&args.layers()?)?, ShutdownSignal::listen()?);
+    let delay = Duration::from_secs(config.gateway.shutdown_delay_seconds);
+    let Some(mut local) = unless_shutdown(&mut signals, Local::start(config)).await? else {
         return Ok(ExitCode::SUCCESS);
     };
     announce(local.address())?;
@@ -83,7 +68,7 @@ pub async fn up(args: UpArgs) -> Result<ExitCode> {
         () = signals.requested() => {}
         why = local.failed() => return Err(why),
     }
-    signals.end(local.shutdown()).await
+    signals.end_after(delay, local.shutdown()).await
 }
 
 /// Options of `stele master`.
@@ -146,7 +131,7 @@ async fn restore_master(args: &MasterArgs) -> Result<ExitCode> {
 
 /// Runs a master until told to end, or until its Raft cannot go on.
 async fn run_master(args: MasterArgs) -> Result<ExitCode> {
-    logging::start(ROLE_LOG_FILTER)?;
+    let _logging = logging::start_role("master", ROLE_LOG_FILTER)?;
     let (config, mut signals) = (args.config()?, ShutdownSignal::listen()?);
     let starting = async {
         master::check_bootstrapped(&config).await.context("the master does not start")?;
@@ -163,8 +148,9 @@ async fn run_master(args: MasterArgs) -> Result<ExitCode> {
 
 /// Runs a tablet server until shutdown. A server that was declared dead restarts as a new incarnation.
 pub async fn tabletserver(args: TabletServerArgs) -> Result<ExitCode> {
-    logging::start(ROLE_LOG_FILTER)?;
+    let _logging = logging::start_role("tabletserver", ROLE_LOG_FILTER)?;
     let (mut config, mut signals) = (args.config()?, ShutdownSignal::listen()?);
+    fit::review(Process::TabletServer, Sizes::of(Some(&config), None))?;
     let mut announced = false;
     loop {
         let starting = start_tabletserver(&config, announced);
@@ -201,16 +187,18 @@ async fn start_tabletserver(config: &TabletServerConfig, again: bool) -> Result<
 
 /// Runs a gateway until told to end.
 pub async fn gateway(args: GatewayArgs) -> Result<ExitCode> {
-    logging::start(ROLE_LOG_FILTER)?;
+    let _logging = logging::start_role("gateway", ROLE_LOG_FILTER)?;
     let (config, mut signals) = (args.config()?, ShutdownSignal::listen()?);
-    let starting = async { gateway::Gateway::start(config, SystemClock::shared()).await.context("the gateway does not start") };
+    let shares = fit::review(Process::Gateway { runs: config.runs }, Sizes::of(None, Some(&config)))?;
+    let (delay, env) = (Duration::from_secs(config.shutdown_delay_seconds), RuntimeEnv::machine(SystemClock::shared()));
+    let starting = async { gateway::Gateway::start_in(config, &env, shares).await.context("the gateway does not start") };
     let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };
     announce(running.local_addr())?;
     tokio::select! {
         () = signals.requested() => {}
         why = running.cluster().rejected() => return Err(why).context("the gateway has lost its cluster"),
     }
-    signals.end(async { Ok(running.shutdown().await?) }).await
+    signals.end_after(delay, async { Ok(running.shutdown().await?) }).await
 }
 
 /// Makes runs for the gateway that has started this process.

@@ -1,26 +1,72 @@
 //! The settings of a role as data, read from the one definition in [`protocol::config`].
 
+use super::fit::Process;
+use clap::Command;
 use protocol::config::{GatewayConfig, MasterConfig, TabletServerConfig};
 use schemars::JsonSchema;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-/// The configuration of a role.
-pub trait RoleConfig: Clone + Send + Sync + std::fmt::Debug + Serialize + DeserializeOwned + JsonSchema + 'static {
-    /// How people call the role.
+/// The settings that a command takes.
+pub trait SettingList: Clone + Send + Sync + std::fmt::Debug + 'static {
+    /// The name of the role in messages.
     const ROLE: &'static str;
+
+    /// All settings, in the order of the help text.
+    fn fields() -> Vec<Field>;
+
+    /// Adjusts the options that were generated from [`Self::fields`].
+    fn customize(command: Command) -> Command {
+        command
+    }
+}
+
+/// The configuration of a role.
+pub trait RoleConfig: SettingList + Serialize + DeserializeOwned + JsonSchema {
+    /// How the role's memory settings follow a memory limit, if it has any.
+    fn process(&self) -> Option<Process>;
+}
+
+impl SettingList for MasterConfig {
+    const ROLE: &'static str = "master";
+
+    fn fields() -> Vec<Field> {
+        fields::<Self>()
+    }
 }
 
 impl RoleConfig for MasterConfig {
-    const ROLE: &'static str = "master";
+    fn process(&self) -> Option<Process> {
+        None
+    }
+}
+
+impl SettingList for TabletServerConfig {
+    const ROLE: &'static str = "tablet server";
+
+    fn fields() -> Vec<Field> {
+        fields::<Self>()
+    }
 }
 
 impl RoleConfig for TabletServerConfig {
-    const ROLE: &'static str = "tablet server";
+    fn process(&self) -> Option<Process> {
+        Some(Process::TabletServer)
+    }
+}
+
+impl SettingList for GatewayConfig {
+    const ROLE: &'static str = "gateway";
+
+    fn fields() -> Vec<Field> {
+        fields::<Self>()
+    }
 }
 
 impl RoleConfig for GatewayConfig {
-    const ROLE: &'static str = "gateway";
+    fn process(&self) -> Option<Process> {
+        Some(Process::Gateway { runs: self.runs })
+    }
 }
 
 /// What a setting takes.

@@ -1,9 +1,11 @@
-//! A role's settings: built-in defaults, over them the `--config` file, over it the environment, over it options.
+//! A role's settings in layers. From the lowest: built-in defaults, defaults that fit the memory limit, the `--config` file, the
+//! environment, options.
 //!
 //! Options, variables and what is asked of a file are made from the schema, so that each setting is defined once.
 
 use super::file::SettingsFile;
-use super::schema::{Field, Kind, RoleConfig, fields};
+use super::fit;
+use super::schema::{Field, Kind, RoleConfig, SettingList, fields};
 use anyhow::{Result, anyhow};
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
@@ -30,21 +32,57 @@ pub struct Settings<T> {
     role: PhantomData<T>,
 }
 
+impl<T: SettingList> Settings<T> {
+    /// Reads the settings file, if there is one.
+    pub fn layers(&self) -> Result<Layers> {
+        let file = self.file.as_deref().map(|path| SettingsFile::read(path, T::ROLE, &T::fields())).transpose()?;
+        Ok(Layers { file: file.unwrap_or_default(), given: self.given.clone() })
+    }
+}
+
 impl<T: RoleConfig> Settings<T> {
     /// All settings together.
     pub fn config(&self) -> Result<T> {
-        let fields = fields::<T>();
-        let file = self.file.as_deref().map(|path| SettingsFile::read(path, T::ROLE, &fields)).transpose()?.unwrap_or_default();
-        let mut settings = file.settings.clone();
-        settings.extend(self.given.clone());
+        let layers = self.layers()?;
+        let config: T = layers.resolve(&Mapping::new())?;
+        let Some(process) = config.process() else { return Ok(config) };
+        let fitted: Mapping = fit::defaults(process)?.into_iter().map(|(name, value)| (Value::from(name), Value::from(value))).collect();
+        layers.resolve(&fitted)
+    }
+}
+
+/// The settings that the user has given.
+#[derive(Debug, Default)]
+pub struct Layers {
+    file: SettingsFile,
+    /// By options and variables.
+    given: Mapping,
+}
+
+impl Layers {
+    /// Whether the user has given this setting.
+    pub fn has(&self, name: &str) -> bool {
+        self.given.contains_key(name) || self.file.settings.contains_key(name)
+    }
+
+    /// A role's configuration from these layers over `defaults`. Settings that the role does not have are ignored.
+    pub fn resolve<T: RoleConfig>(&self, defaults: &Mapping) -> Result<T> {
+        let mut settings = Mapping::new();
+        for field in fields::<T>() {
+            let name = field.name.as_str();
+            if let Some(value) = [&self.given, &self.file.settings, defaults].into_iter().find_map(|layer| layer.get(name)) {
+                settings.insert(name.into(), value.clone());
+            }
+        }
         serde_path_to_error::deserialize(Value::Mapping(settings)).map_err(|e| {
             let path = e.path().to_string();
-            self.explain(&file, path.split(['.', '[']).next().unwrap_or_default(), &e.into_inner().to_string())
+            self.explain(path.split(['.', '[']).next().unwrap_or_default(), &e.into_inner().to_string())
         })
     }
 
     /// Says where a wrong setting was given, and how a missing one can be.
-    fn explain(&self, file: &SettingsFile, name: &str, message: &str) -> anyhow::Error {
+    fn explain(&self, name: &str, message: &str) -> anyhow::Error {
+        let file = &self.file;
         let ways = |name: &str| (name.replace('_', "-"), name.to_uppercase());
         if let Some((missing, _)) = message.strip_prefix("missing field `").and_then(|rest| rest.split_once('`')) {
             let (option, variable) = ways(missing);
@@ -94,11 +132,11 @@ fn given(field: &Field, matches: &mut ArgMatches) -> Option<Value> {
     }
 }
 
-impl<T: RoleConfig> Args for Settings<T> {
+impl<T: SettingList> Args for Settings<T> {
     fn augment_args(command: Command) -> Command {
         let file = Arg::new(FILE).long(FILE).env("STELE_CONFIG").value_name("FILE").value_parser(value_parser!(PathBuf));
         let file = file.help("YAML file with the same settings; environment variables and options override it");
-        command.arg(file).args(fields::<T>().iter().map(argument))
+        T::customize(command.arg(file).args(T::fields().iter().map(argument)))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -106,11 +144,11 @@ impl<T: RoleConfig> Args for Settings<T> {
     }
 }
 
-impl<T: RoleConfig> FromArgMatches for Settings<T> {
+impl<T: SettingList> FromArgMatches for Settings<T> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut matches = matches.clone();
         let file = matches.remove_one(FILE);
-        let given = fields::<T>().iter().filter_map(|f| Some((f.name.as_str().into(), given(f, &mut matches)?))).collect();
+        let given = T::fields().iter().filter_map(|f| Some((f.name.as_str().into(), given(f, &mut matches)?))).collect();
         Ok(Self { file, given, role: PhantomData })
     }
 

@@ -48,10 +48,16 @@ impl ShutdownSignal {
     /// Awaits `shutdown` for at most [`SHUTDOWN_TIMEOUT`]. A timeout or a second signal exits at once, which keeps all durable
     /// data, as a kill does.
     pub async fn end(&mut self, shutdown: impl Future<Output = Result<()>>) -> Result<ExitCode> {
+        self.end_after(Duration::ZERO, shutdown).await
+    }
+
+    /// As [`Self::end`], for a shutdown that begins with a `delay`. The delay extends the timeout.
+    pub async fn end_after(&mut self, delay: Duration, shutdown: impl Future<Output = Result<()>>) -> Result<ExitCode> {
+        let timeout = SHUTDOWN_TIMEOUT.saturating_add(delay);
         tokio::select! {
-            ended = tokio::time::timeout(SHUTDOWN_TIMEOUT, shutdown) => match ended {
+            ended = tokio::time::timeout(timeout, shutdown) => match ended {
                 Ok(done) => done.map(|()| ExitCode::SUCCESS),
-                Err(_) => at_once(&format!("the shutdown takes longer than {} s", SHUTDOWN_TIMEOUT.as_secs())),
+                Err(_) => at_once(&format!("the shutdown takes longer than {} s", timeout.as_secs())),
             },
             () = self.requested() => at_once("received a second shutdown signal"),
         }

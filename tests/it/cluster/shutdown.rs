@@ -1,7 +1,8 @@
 //! Graceful shutdown of each role on SIGTERM: requests in flight complete, acknowledged writes survive, and the other roles continue.
 
+use super::{probe, wait_for_readiness};
 use crate::support::writers::{Writers, check, create_table, line};
-use crate::support::{Bucket, Many, Ministack, Mood, Proxy, cpu, wait_for};
+use crate::support::{Bucket, Cluster, DEADLINE, Http, Many, Ministack, Mood, Proxy, Role, Running, cpu, stele, wait_for};
 use serde_json::json;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -70,6 +71,49 @@ fn a_gateway_that_ends_finishes_the_requests_that_it_has() {
     stream.read_to_string(&mut answer).unwrap();
     assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("\"rows\":2"), "{answer}");
     assert_eq!(cluster.gateway.wait(), Some(0));
+}
+
+/// Starts another gateway of `cluster` with a shutdown delay.
+fn delayed_gateway(cluster: &mut Cluster, seconds: &str) -> Running {
+    let mut command = stele();
+    command.args(["gateway", "--listen", "127.0.0.1:0", "--masters", &cluster.address(Role::Master), "--shutdown-delay-seconds", seconds]);
+    let gateway = Running::start(&mut command, &cluster.dir().join("delayed.log"));
+    wait_for_readiness(&gateway.address, 200);
+    gateway
+}
+
+/// Sends `GET /healthz` on a connection that stays open, and returns the response.
+fn keep_alive_request(stream: &mut TcpStream) -> String {
+    stream.write_all(b"GET /healthz HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
+    let (mut response, mut byte) = (Vec::new(), [0]);
+    while !response.ends_with(b"\r\n\r\nok\n") {
+        stream.read_exact(&mut byte).unwrap();
+        response.push(byte[0]);
+    }
+    String::from_utf8(response).unwrap()
+}
+
+#[test]
+fn during_its_shutdown_delay_a_gateway_is_not_ready_but_serves_everything() {
+    let mut cluster = Cluster::three();
+    let mut gateway = delayed_gateway(&mut cluster, "3600");
+    let http = Http::new(&format!("http://{}", gateway.address));
+    create_table(&http);
+    let mut kept = TcpStream::connect(&gateway.address).unwrap();
+    kept.set_read_timeout(Some(DEADLINE)).unwrap();
+    assert!(!keep_alive_request(&mut kept).contains("connection: close"));
+
+    gateway.signal("TERM");
+    wait_for_readiness(&gateway.address, 503);
+    assert!(keep_alive_request(&mut kept).contains("connection: close"));
+    assert_eq!(probe(&gateway.address, "/healthz"), 200);
+    assert_eq!(http.ingest("raw.killed", &line(1)).unwrap().0, 200);
+    assert_eq!(http.number("select count(*) from raw.killed"), 1);
+    // Its runner has stopped, so this wait must not last until its deadline.
+    http.get("/v1/derived?wait=300s");
+    assert!(gateway.runs());
+
+    delayed_gateway(&mut cluster, "1").end();
 }
 
 #[test]

@@ -6,15 +6,18 @@
 //! The gateway claims and publishes. Whatever happens to a worker, a run is published only if it is completely staged and still claimed.
 //!
 //! - `pool` starts, reuses and limits the workers of one gateway.
+//! - `budget` keeps the memory limits of all workers within a container's.
 //! - `process` is the gateway's handle to one worker.
 //! - `serve` is the worker's main loop.
 //! - `wire` defines the messages between them.
 
+mod budget;
 mod pool;
 mod process;
 mod serve;
 mod wire;
 
+pub use budget::MemoryShares;
 pub use pool::Workers;
 pub use query::process::{BLOCKING_THREADS, Cgroup};
 pub use serve::{WorkerPriority, lower_priority, serve};

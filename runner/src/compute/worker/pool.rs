@@ -1,5 +1,6 @@
 //! The worker pool of one gateway: starts processes on demand, reuses idle ones, and limits how many execute a run at once.
 
+use super::budget::{Budget, MemoryShares, RunLimit};
 use super::process::Worker;
 use super::wire::RunRequest;
 use crate::run_spec::RunSpec;
@@ -22,6 +23,8 @@ pub struct Workers {
     cgroup: Option<Cgroup>,
     /// One permit per run in progress.
     slots: Semaphore,
+    /// Set in a container with a memory limit.
+    budget: Option<Budget>,
     /// A plain lock, held to put one in or take one out.
     idle: Mutex<Vec<Idle<Worker>>>,
 }
@@ -40,34 +43,51 @@ impl Workers {
     /// cgroups in this one see to, if one is given.
     #[must_use]
     pub fn new(cluster: Arc<Cluster>, count: usize, memory: u64, cgroup: Option<Cgroup>) -> Self {
-        Self { cluster, memory, cgroup, slots: Semaphore::new(count.max(1)), idle: Mutex::default() }
+        Self { cluster, memory, cgroup, slots: Semaphore::new(count.max(1)), budget: None, idle: Mutex::default() }
+    }
+
+    /// Keeps the limits of all workers together, idle ones included, within the runs' share of a container's memory.
+    #[must_use]
+    pub fn within(self, shares: Option<MemoryShares>) -> Self {
+        let budget = shares.map(|shares| Budget::new(shares.runs, self.memory));
+        Self { budget, ..self }
     }
 
     /// Executes `work` on top of `base` in a worker and updates `record`. Returns `None` if that takes longer than `limit`,
-    /// not counting the wait for a slot. A worker that has not answered, for whatever reason, is killed.
+    /// not counting the wait for memory and a slot. A worker that has not answered, for whatever reason, is killed.
     pub async fn execute(&self, work: &RunSpec, base: Seq, record: &mut RunRecord, limit: Duration) -> Option<Result<bool>> {
+        let wanted = work.artifact.timing.memory.unwrap_or(self.memory);
+        let (memory, _reservation) = match &self.budget {
+            Some(budget) => (budget.limit(wanted), Some(budget.reserve(wanted, work.small).await)),
+            None => (RunLimit { bytes: wanted, ceiling: None }, None),
+        };
         let Ok(_slot) = self.slots.acquire().await else { return Some(Err(Error::unavailable("the gateway is shutting down"))) };
-        tokio::time::timeout(limit, self.execute_now(work, base, record)).await.ok()
+        tokio::time::timeout(limit, self.execute_now(work, base, record, memory)).await.ok()
     }
 
-    async fn execute_now(&self, work: &RunSpec, base: Seq, record: &mut RunRecord) -> Result<bool> {
-        let memory = work.artifact.timing.memory.unwrap_or(self.memory);
+    async fn execute_now(&self, work: &RunSpec, base: Seq, record: &mut RunRecord, limit: RunLimit) -> Result<bool> {
+        let memory = limit.bytes;
         loop {
-            let mut worker = self.idle(memory, work.small).map_or_else(|| Worker::start(work.small), Ok)?;
+            let mut worker = self.idle(memory, work.small).map_or_else(|| Worker::start(work.small, memory), Ok)?;
             let mut request = RunRequest::new(work.clone(), &self.cluster.catalog(), memory, base, record.clone());
             request.cgroup.clone_from(&self.cgroup);
             // One that has ended in peace just now has done nothing.
-            let Some(made) = worker.execute(&self.cluster, request).await? else { continue };
+            let Some(made) = worker.execute(&self.cluster, request, limit).await? else { continue };
             self.with(|idle| idle.push(Idle { memory, small: work.small, worker }));
             *record = made.record;
             return made.result;
         }
     }
 
+    /// Takes an idle worker, if one fits. Stops the others if running runs have reserved their memory.
     fn idle(&self, memory: u64, small: bool) -> Option<Worker> {
         self.with(|idle| {
             idle.retain(|one| one.worker.is_alive());
-            take(idle, memory, small)
+            let taken = take(idle, memory, small);
+            if let Some(budget) = &self.budget {
+                evict(idle, budget.free_bytes());
+            }
+            taken
         })
     }
 
@@ -83,9 +103,25 @@ fn take<T>(idle: &mut Vec<Idle<T>>, memory: u64, small: bool) -> Option<T> {
     Some(idle.remove(at).worker)
 }
 
+/// Drops the longest idle workers until the limits of the others add up to `free_bytes` at most.
+fn evict<T>(idle: &mut Vec<Idle<T>>, free_bytes: u64) {
+    while idle.iter().map(|one| one.memory).sum::<u64>() > free_bytes {
+        idle.remove(0);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn idle_workers_are_stopped_until_they_fit_the_free_memory() {
+        let mut idle: Vec<_> = (1..=3).map(|worker| Idle { memory: 10, small: true, worker }).collect();
+        for (free_bytes, left) in [(30, vec![1, 2, 3]), (29, vec![2, 3]), (0, vec![])] {
+            evict(&mut idle, free_bytes);
+            assert_eq!(idle.iter().map(|one| one.worker).collect::<Vec<i32>>(), left);
+        }
+    }
 
     #[test]
     fn a_run_with_little_memory_gets_no_worker_that_had_more() {

@@ -1,20 +1,17 @@
 //! The gateway's handle to one worker process: sends a request, forwards tablet moves, and turns an abnormal exit into an error.
 
+use super::budget::RunLimit;
 use super::wire::{Message, RunRequest, RunResponse, part_for};
-use bytesize::ByteSize;
 use cluster_client::Cluster;
 use common::{Error, Result};
 use futures::{SinkExt, StreamExt};
 use query::process::pipe::{decode, encode};
-use query::process::{Child, Exit, ExitCause};
-use std::ffi::OsStr;
+use query::process::{Child, Exit, ExitCause, threads_for};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The subcommand that is a worker.
 const COMMAND: &str = "worker";
-/// The environment variable that sets Tokio's thread count. The default is one thread per core.
-const THREADS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
 /// The retry delay after a run ran out of memory. It is short because a smaller run may succeed.
 const OOM_RETRY_DELAY: Duration = Duration::from_secs(5);
 
@@ -29,9 +26,8 @@ impl Worker {
     ///
     /// # Errors
     /// `Unavailable` if the system gives none.
-    pub fn start(small: bool) -> Result<Self> {
-        let one_thread = [(THREADS_VARIABLE, OsStr::new("1"))];
-        Ok(Self { child: Child::spawn(COMMAND, if small { &one_thread } else { &[] })? })
+    pub fn start(small: bool, memory: u64) -> Result<Self> {
+        Ok(Self { child: Child::spawn(COMMAND, if small { 1 } else { threads_for(memory) })? })
     }
 
     /// Whether the process runs, as far as one knows.
@@ -44,8 +40,8 @@ impl Worker {
     ///
     /// # Errors
     /// `ResourceExhausted` if the process ran out of memory, `Internal` for any other abnormal exit.
-    pub async fn execute(&mut self, cluster: &Arc<Cluster>, request: RunRequest) -> Result<Option<RunResponse>> {
-        let (memory, work) = (request.memory, request.work.clone());
+    pub async fn execute(&mut self, cluster: &Arc<Cluster>, request: RunRequest, limit: RunLimit) -> Result<Option<RunResponse>> {
+        let work = request.work.clone();
         let answer = match self.send(&Message::Make(Box::new(request))).await {
             Ok(()) => self.answer(cluster, &work).await?,
             Err(_) => None,
@@ -54,7 +50,7 @@ impl Worker {
             Some(made) => Ok(Some(made)),
             None => match self.child.exit().await {
                 exit if exit.cause() == ExitCause::Finished => Ok(None),
-                exit => Err(exit_error(&exit, memory)),
+                exit => Err(exit_error(&exit, limit)),
             },
         }
     }
@@ -81,8 +77,7 @@ impl Worker {
     }
 }
 
-fn exit_error(exit: &Exit, memory: u64) -> Error {
-    let limit = format!("its limit is {} (`memory` in its definition)", ByteSize::b(memory).display().iec());
+fn exit_error(exit: &Exit, limit: RunLimit) -> Error {
     match exit.cause() {
         ExitCause::OutOfMemory => Error::exhausted(format!("the run needed more memory than allowed: {limit}"), OOM_RETRY_DELAY),
         ExitCause::Killed => Error::exhausted(
@@ -102,7 +97,8 @@ mod tests {
 
     #[test]
     fn an_end_names_its_cause_and_the_limit() {
-        let of = |raw, last: &str| exit_error(&Exit { status: Some(ExitStatus::from_raw(raw)), last_line: last.into() }, 2 << 30);
+        let limit = RunLimit { bytes: 2 << 30, ceiling: None };
+        let of = |raw, last: &str| exit_error(&Exit { status: Some(ExitStatus::from_raw(raw)), last_line: last.into() }, limit);
         let oom = of(6, "memory allocation of 99 bytes failed");
         assert!(oom.kind == ErrorKind::ResourceExhausted && oom.message.contains("2.0 GiB (`memory`"), "{oom}");
         assert!(of(9, "").message.contains("was killed"));

@@ -47,6 +47,7 @@ pub fn lower_priority(to: WorkerPriority) {
 /// If the gateway cannot be answered.
 pub async fn serve() -> Result<()> {
     introduce("stele-worker");
+    query::spill::inherit();
     let (cluster, shown) = Cluster::shown(&RuntimeEnv::machine(SystemClock::shared()));
     let mut requests = listen(shown)?;
     let (mut pipeline, mut made): (Option<(u64, RunPipeline)>, u32) = (None, 0);

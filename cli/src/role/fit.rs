@@ -1,0 +1,293 @@
+//! Memory defaults that fit the container: a memory limit goes in, and values for the memory settings come out.
+//!
+//! With cgroup v2, Kubernetes kills every process of a container that reaches its limit. The shares of all parts therefore add up to
+//! the limit at most, so that a query or a run spills or fails at its own limit first. `docs/guides/memory-and-disk.md` has examples.
+
+use anyhow::{Result, bail};
+use common::cgroup::{MEMORY_LIMIT_VARIABLE, memory_limit};
+use protocol::config::{GatewayConfig, TabletServerConfig};
+use runner::compute::worker::MemoryShares;
+
+const MIB: u64 = 1 << 20;
+/// From this limit on, the built-in defaults apply.
+const LARGE_LIMIT: u64 = 16 << 30;
+
+// No fitted value exceeds its built-in default.
+const MAX_BUFFER: u64 = 256 * MIB;
+/// The default of `stele up` for its memtables, and for its write buffer.
+pub const UP_BUFFER_BYTES: u64 = 64 * MIB;
+const MAX_QUERY_MEMORY: u64 = 3 << 30;
+const MAX_QUERY_WORKERS: u64 = 32;
+const MAX_RUN_MEMORY: u64 = 2 << 30;
+
+/// The lowest `memory` that a definition may set.
+const MIN_RUN_MEMORY: u64 = 256 * MIB;
+/// The lowest limit at which a query worker is useful.
+const MIN_QUERY_MEMORY: u64 = 128 * MIB;
+/// Query memory for each concurrent query.
+const MEMORY_PER_QUERY: u64 = 32 * MIB;
+/// Beyond two workers, a worker is added only if each gets this much.
+const PREFERRED_RUN_MEMORY: u64 = 512 * MIB;
+/// Beyond this many workers, more memory makes larger runs possible and not more of them.
+const MAX_FITTED_WORKERS: u64 = 4;
+
+/// What shares a memory limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Process {
+    TabletServer,
+    /// `runs` is the setting of that name.
+    Gateway {
+        runs: bool,
+    },
+    /// All roles in one process.
+    Up {
+        runs: bool,
+    },
+    Updater,
+}
+
+impl Process {
+    fn has_runner(self) -> bool {
+        matches!(self, Self::Gateway { runs: true } | Self::Up { runs: true } | Self::Updater)
+    }
+
+    /// Its name in messages, and the lowest limit that gives each of its parts the minimum.
+    fn minimum(self) -> (&'static str, u64) {
+        match self {
+            Self::TabletServer => ("a tablet server", 256 * MIB),
+            Self::Gateway { runs: true } => ("a gateway that runs derived tables", 768 * MIB),
+            Self::Gateway { runs: false } => ("a gateway", 256 * MIB),
+            Self::Up { runs: true } => ("a single-process cluster that runs derived tables", 944 * MIB),
+            Self::Up { runs: false } => ("a single-process cluster", 512 * MIB),
+            Self::Updater => ("an updater", 512 * MIB),
+        }
+    }
+
+    /// Memory that no setting covers: the process itself, connections, JSON bodies, its own queries, compactions and headroom.
+    fn reserve(self, limit: u64) -> u64 {
+        match self {
+            Self::TabletServer => 96 * MIB + limit / 4,
+            Self::Gateway { .. } => 64 * MIB + limit / 16 * 3,
+            Self::Up { .. } => 128 * MIB + limit / 16 * 3,
+            Self::Updater => 64 * MIB + limit / 8,
+        }
+    }
+
+    /// The limit of the worker that answers the scheduler's probes.
+    fn probes(self, limit: u64) -> u64 {
+        if self.has_runner() { whole_mib(limit / 16).clamp(MIN_QUERY_MEMORY, MAX_RUN_MEMORY) } else { 0 }
+    }
+}
+
+/// The memory settings of a process. Those that it does not have are 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sizes {
+    memtable_bytes: u64,
+    cache_bytes: u64,
+    write_buffer_bytes: u64,
+    query_memory_bytes: u64,
+    query_workers: u64,
+    run_memory_bytes: u64,
+    workers: u64,
+}
+
+impl Sizes {
+    /// The effective settings of these roles.
+    pub fn of(server: Option<&TabletServerConfig>, gateway: Option<&GatewayConfig>) -> Self {
+        let runner = gateway.filter(|gateway| gateway.runs);
+        Self {
+            memtable_bytes: server.map_or(0, |server| server.memtable_bytes as u64),
+            cache_bytes: server.map_or(0, |server| server.cache_bytes),
+            write_buffer_bytes: gateway.map_or(0, |gateway| gateway.write_buffer_bytes as u64),
+            query_memory_bytes: gateway.map_or(0, |gateway| gateway.query_memory_bytes),
+            query_workers: gateway.map_or(0, |gateway| gateway.query_workers as u64),
+            run_memory_bytes: runner.map_or(0, |runner| runner.run_memory_bytes),
+            workers: runner.map_or(0, |runner| runner.workers as u64),
+        }
+    }
+
+    /// The settings that are not 0, by name.
+    fn settings(&self) -> Vec<(&'static str, u64)> {
+        let all = [
+            ("memtable_bytes", self.memtable_bytes),
+            ("cache_bytes", self.cache_bytes),
+            ("write_buffer_bytes", self.write_buffer_bytes),
+            ("query_memory_bytes", self.query_memory_bytes),
+            ("query_workers", self.query_workers),
+            ("run_memory_bytes", self.run_memory_bytes),
+            ("workers", self.workers),
+        ];
+        all.into_iter().filter(|(_, value)| *value > 0).collect()
+    }
+
+    /// The bytes that everything but the run workers may take.
+    fn without_runs(&self, process: Process, limit: u64) -> u64 {
+        let settings = [self.memtable_bytes, self.cache_bytes, self.write_buffer_bytes, self.query_memory_bytes];
+        settings.into_iter().fold(process.reserve(limit) + process.probes(limit), u64::saturating_add)
+    }
+
+    /// The bytes needed with one run. Further runs start only while there is room for them.
+    fn needed(&self, process: Process, limit: u64) -> u64 {
+        self.without_runs(process, limit).saturating_add(self.run_memory_bytes)
+    }
+
+    /// Runs get what the other parts leave, but at least room for one run.
+    fn shares(&self, process: Process, limit: u64) -> MemoryShares {
+        let runs = whole_mib(limit.saturating_sub(self.without_runs(process, limit))).max(self.run_memory_bytes);
+        // Without workers, runs execute in the process, and spill at half of their share.
+        let own_queries = if process.has_runner() && self.workers == 0 { runs / 2 } else { limit / 16 };
+        MemoryShares { runs, probes: process.probes(limit), own_queries: own_queries.min(MAX_RUN_MEMORY) as usize }
+    }
+}
+
+fn whole_mib(bytes: u64) -> u64 {
+    bytes / MIB * MIB
+}
+
+/// The defaults under `limit`; `None` if the built-in ones apply.
+fn fit(process: Process, limit: Option<u64>) -> Result<Option<Sizes>> {
+    let Some(limit) = limit.filter(|limit| *limit < LARGE_LIMIT) else { return Ok(None) };
+    let (name, minimum) = process.minimum();
+    if limit < minimum {
+        let (limit, minimum) = (limit / MIB, minimum / MIB);
+        bail!("the memory limit is {limit} MiB, but {name} needs at least {minimum} MiB: raise the container's limit or {MEMORY_LIMIT_VARIABLE}");
+    }
+    let part = |divisor: u64, most: u64| whole_mib(limit / divisor).min(most);
+    let (memtable_bytes, cache_bytes, write_buffer_bytes) = match process {
+        Process::TabletServer => (part(8, MAX_BUFFER), part(4, MAX_BUFFER), 0),
+        Process::Gateway { .. } => (0, 0, part(16, MAX_BUFFER)),
+        Process::Up { .. } => (part(32, UP_BUFFER_BYTES), part(16, MAX_BUFFER), part(32, UP_BUFFER_BYTES)),
+        Process::Updater => (0, 0, 0),
+    };
+    let buffers = Sizes { memtable_bytes, cache_bytes, write_buffer_bytes, ..Sizes::default() };
+    let rest = limit.saturating_sub(buffers.without_runs(process, limit));
+    let queries = match process {
+        Process::TabletServer | Process::Updater => 0,
+        _ if process.has_runner() => (rest / 5 * 2).min(rest.saturating_sub(MIN_RUN_MEMORY)),
+        _ => rest,
+    };
+    let query_memory_bytes = whole_mib(queries).min(MAX_QUERY_MEMORY);
+    let runs = rest - query_memory_bytes;
+    let workers = match process {
+        _ if !process.has_runner() => 0,
+        Process::Updater => 1,
+        _ if runs < 2 * MIN_RUN_MEMORY => 1,
+        _ => (runs / PREFERRED_RUN_MEMORY).clamp(2, MAX_FITTED_WORKERS),
+    };
+    let run_memory_bytes = whole_mib(runs.checked_div(workers).unwrap_or(0)).min(MAX_RUN_MEMORY);
+    let query_workers = (query_memory_bytes / MEMORY_PER_QUERY).min(MAX_QUERY_WORKERS);
+    Ok(Some(Sizes { query_memory_bytes, query_workers, run_memory_bytes, workers, ..buffers }))
+}
+
+/// The settings whose defaults follow this process's memory limit, by name. Fails if the limit is invalid or too small.
+pub fn defaults(process: Process) -> Result<Vec<(&'static str, u64)>> {
+    Ok(fit(process, memory_limit()?)?.unwrap_or_default().settings())
+}
+
+/// Logs the effective settings, warns if they exceed the memory limit, and returns the runner's shares. `None` without a limit.
+pub fn review(process: Process, sizes: Sizes) -> Result<Option<MemoryShares>> {
+    let Some(limit) = memory_limit()? else { return Ok(None) };
+    let settings: Vec<_> = sizes.settings().into_iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let (settings, needed) = (settings.join(" "), sizes.needed(process, limit));
+    if needed > limit {
+        tracing::warn!(
+            "the settings allow {} MiB, which exceeds the memory limit of {} MiB, so the container may be killed: raise the limit, or lower \
+             or remove some of {settings}",
+            needed.div_ceil(MIB),
+            limit / MIB
+        );
+    } else {
+        tracing::info!("the memory limit is {} MiB: {settings}", limit / MIB);
+    }
+    Ok(Some(sizes.shares(process, limit)))
+}
+
+/// The default memory limit of an updater's runs. Fails if the process's memory limit is invalid or too small.
+pub fn updater_run_memory_bytes() -> Result<u64> {
+    Ok(fit(Process::Updater, memory_limit()?)?.map_or(MAX_RUN_MEMORY, |sizes| sizes.run_memory_bytes))
+}
+
+/// As [`review`], for an updater.
+pub fn updater_shares(run_memory_bytes: u64) -> Result<Option<MemoryShares>> {
+    review(Process::Updater, Sizes { run_memory_bytes, workers: 1, ..Sizes::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GATEWAY: Process = Process::Gateway { runs: true };
+    const UP: Process = Process::Up { runs: true };
+    const ALL: [Process; 6] =
+        [Process::TabletServer, GATEWAY, Process::Gateway { runs: false }, UP, Process::Up { runs: false }, Process::Updater];
+
+    fn fitted(process: Process, limit: u64) -> Sizes {
+        fit(process, Some(limit)).unwrap().unwrap()
+    }
+
+    fn built_in() -> Sizes {
+        let listen = "127.0.0.1:0".parse().unwrap();
+        let server = TabletServerConfig::new(listen, "a".into(), "b".into(), Vec::new());
+        Sizes::of(Some(&server), Some(&GatewayConfig::new(listen, Vec::new())))
+    }
+
+    #[test]
+    fn at_every_limit_all_parts_fit_and_each_has_its_minimum() {
+        let most = built_in().settings();
+        for process in ALL {
+            for limit in (process.minimum().1..LARGE_LIMIT).step_by(3_333_333) {
+                let sizes = fitted(process, limit);
+                let shares = sizes.shares(process, limit);
+                assert!(sizes.without_runs(process, limit) + shares.runs <= limit, "{process:?} {limit}");
+                assert!(sizes.workers * sizes.run_memory_bytes <= shares.runs, "{process:?} {limit}");
+                assert!(sizes.needed(process, limit) <= limit, "{process:?} {limit}");
+                assert_eq!(sizes.run_memory_bytes >= MIN_RUN_MEMORY, process.has_runner(), "{process:?} {limit}");
+                let has_queries = matches!(process, Process::Gateway { .. } | Process::Up { .. });
+                assert_eq!(sizes.query_memory_bytes >= MIN_QUERY_MEMORY, has_queries, "{process:?} {limit}");
+                for (name, value) in sizes.settings() {
+                    assert!(most.iter().any(|(other, default)| *other == name && value <= *default), "{process:?} {limit} {name}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_examples_of_the_manual() {
+        let row = |process, gib: u64| {
+            let sizes = fitted(process, gib << 30);
+            let bytes = [sizes.memtable_bytes, sizes.cache_bytes, sizes.write_buffer_bytes, sizes.query_memory_bytes, sizes.run_memory_bytes];
+            (bytes.map(|bytes| bytes / MIB), sizes.query_workers, sizes.workers)
+        };
+        assert_eq!(row(Process::TabletServer, 1), ([128, 256, 0, 0, 0], 0, 0));
+        assert_eq!(row(GATEWAY, 1), ([0, 0, 64, 230, 346], 7, 1));
+        assert_eq!(row(GATEWAY, 2), ([0, 0, 128, 537, 403], 16, 2));
+        assert_eq!(row(GATEWAY, 8), ([0, 0, 256, 2329, 873], 32, 4));
+        assert_eq!(row(UP, 1), ([32, 64, 32, 179, 269], 5, 1));
+        assert_eq!(row(UP, 2), ([64, 128, 64, 460, 346], 14, 2));
+        assert_eq!(row(Process::Updater, 1), ([0, 0, 0, 0, 704], 0, 1));
+    }
+
+    #[test]
+    fn without_a_limit_or_with_a_large_one_the_built_in_defaults_stay() {
+        for process in ALL {
+            assert_eq!((fit(process, None).unwrap(), fit(process, Some(LARGE_LIMIT)).unwrap()), (None, None));
+        }
+        let sizes = built_in();
+        assert_eq!(sizes.run_memory_bytes, MAX_RUN_MEMORY);
+        assert!(sizes.without_runs(UP, LARGE_LIMIT) + sizes.shares(UP, LARGE_LIMIT).runs <= LARGE_LIMIT, "not all 8 runs start at once");
+    }
+
+    #[test]
+    fn a_limit_that_is_too_small_names_the_minimum() {
+        let error = fit(GATEWAY, Some(512 * MIB)).unwrap_err().to_string();
+        assert!(error.contains("is 512 MiB") && error.contains("at least 768 MiB"), "{error}");
+    }
+
+    #[test]
+    fn explicit_settings_take_memory_from_runs_but_leave_room_for_one() {
+        let (limit, sizes) = (2 << 30, fitted(GATEWAY, 2 << 30));
+        let greedy = Sizes { query_memory_bytes: u64::MAX, ..sizes };
+        assert!(greedy.needed(GATEWAY, limit) > limit);
+        assert_eq!(greedy.shares(GATEWAY, limit).runs, sizes.run_memory_bytes);
+    }
+}

@@ -1,0 +1,72 @@
+//! The settings of `stele up`, and the variables that Kubernetes adds to a container.
+
+use crate::support::{Finished, Http, Running, cpu, stele, wait_for};
+use serde_json::json;
+use std::path::Path;
+use std::process::Command;
+
+/// What Kubernetes sets for Services called `stele`, `stele-master` and `stele-gateway`.
+const SERVICE_LINKS: [(&str, &str); 8] = [
+    ("STELE_PORT", "tcp://127.0.0.1:8080"),
+    ("STELE_PORT_8080_TCP", "tcp://127.0.0.1:8080"),
+    ("STELE_PORT_8080_TCP_ADDR", "127.0.0.1"),
+    ("STELE_SERVICE_HOST", "127.0.0.1"),
+    ("STELE_SERVICE_PORT", "8080"),
+    ("STELE_MASTER_PORT", "tcp://127.0.0.1:7700"),
+    ("STELE_MASTER_SERVICE_HOST", "127.0.0.1"),
+    ("STELE_GATEWAY_SERVICE_PORT_HTTP", "8080"),
+];
+
+/// Configured by variables, as in a pod.
+fn up(dir: &Path) -> Command {
+    let mut command = stele();
+    command.arg("up").env("STELE_LISTEN", "127.0.0.1:0").env("STELE_DATA_DIR", dir.join("data")).envs(SERVICE_LINKS);
+    command
+}
+
+fn start(command: &mut Command, dir: &Path) -> (Running, Http) {
+    let running = Running::start(command, &dir.join("up.log"));
+    let http = Http::new(&format!("http://{}", running.address));
+    wait_for("a first answer to SQL", || http.try_sql("select count(*) as n from system.runs").ok());
+    (running, http)
+}
+
+#[test]
+fn a_folder_keeps_the_store_and_the_wal_kind_of_its_first_start() {
+    cpu::normal();
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, store) = (dir.path(), dir.path().canonicalize().unwrap().join("elsewhere"));
+    let file = dir.join("up.yaml");
+    std::fs::write(&file, format!("store: {}\nlog: object\n", store.display())).unwrap();
+    let (mut first, http) = start(up(dir).arg("--config").arg(&file), dir);
+    assert_eq!(http.post("/v1/tables", &json!({"name": "raw.t", "key": [{"k": "int64"}], "columns": {"v": "string"}})).unwrap().0, 201);
+    assert_eq!(http.ingest("raw.t", "{\"k\":1,\"v\":\"x\"}\n").unwrap().0, 200);
+    first.kill();
+
+    Finished::of(&mut up(dir)).fails_with(&["first used with", store.to_str().unwrap(), "--store"]);
+    Finished::of(up(dir).env("STELE_STORE", &store).env("STELE_LOG_KIND", "disk")).fails_with(&["`log: object`"]);
+    assert!(store.join("cluster/identity").exists() && !dir.join("data/bucket").exists());
+
+    let (mut second, http) = start(up(dir).arg("--store").arg(&store), dir);
+    wait_for("the row", || http.try_sql("select v from raw.t").ok().filter(|rows| rows.len() == 1));
+    second.end();
+}
+
+#[test]
+fn service_links_change_no_setting() {
+    let roles: [&[&str]; 4] = [
+        &["master", "--data-dir", "d", "--store", "s"],
+        &["tabletserver", "--data-dir", "d", "--store", "s", "--masters", "a:1"],
+        &["gateway", "--masters", "a:1"],
+        &["up"],
+    ];
+    for role in roles {
+        let plain = Finished::of(stele().args(["config", "show"]).args(role)).ok();
+        assert_eq!(Finished::of(stele().args(["config", "show"]).args(role).envs(SERVICE_LINKS)).ok(), plain);
+    }
+    // A help text shows the value of each variable that its command reads.
+    for role in ["updater", "controller"] {
+        let plain = Finished::of(stele().args([role, "--help"])).ok();
+        assert_eq!(Finished::of(stele().args([role, "--help"]).envs(SERVICE_LINKS)).ok(), plain);
+    }
+}
