@@ -1,6 +1,9 @@
 # shellcheck shell=bash
 # Set-up shared by .ci/run and .ci/long. Source it from the root of the repository.
 
+# shellcheck source=.ci/tools.sh
+source .ci/tools.sh
+
 cache="${XDG_CACHE_HOME:-$HOME/.cache}"
 # The build cache is outside the checkout, so that a fresh clone reuses it.
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$cache/stele-target}"
@@ -15,9 +18,7 @@ if [ -z "${STELE_TEST_DATA:-}" ] && [ -d ../shared/data ]; then
 fi
 
 # The build of jemalloc needs make.
-if ! command -v make >/dev/null; then
-  (apt-get update && apt-get install --yes make) >/dev/null
-fi
+if ! command -v make >/dev/null; then debian_packages make; fi
 
 test_log="$(mktemp)"
 timings=()

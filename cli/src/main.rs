@@ -58,6 +58,8 @@ enum Command {
     Gateway(role::GatewayArgs),
     /// Compute the due windows of one derived table.
     Updater(role::UpdaterArgs),
+    /// Keep a Kubernetes pod for each derived table with `runner: pod`.
+    Controller(role::ControllerArgs),
     /// Execute runs for the parent process.
     #[command(hide = true)]
     Worker,
@@ -135,7 +137,7 @@ fn execute(cli: Cli) -> ExitCode {
         // The reader of our output has left: nothing is wrong.
         Err(e) if is_broken_pipe(&e) => ExitCode::SUCCESS,
         Err(e) => {
-            eprintln!("error: {e:#}");
+            logging::report_fatal(&e);
             ExitCode::FAILURE
         }
     }
@@ -161,6 +163,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Tabletserver(args) => role::tabletserver(args).await,
         Command::Gateway(args) => role::gateway(args).await,
         Command::Updater(args) => role::updater(args).await,
+        Command::Controller(args) => role::controller(args).await,
         Command::Worker => role::worker().await,
         Command::QueryWorker => {
             logging::start("warn")?;

@@ -82,7 +82,7 @@ impl CatalogWatcher {
                 foreign.remove(address);
                 tracing::debug!(%address, %error, "catalog watch ended");
             } else if foreign.insert(address) {
-                tracing::warn!(%error, "a master of another cluster is ignored");
+                tracing::warn!(%error, "a master of another cluster or of a distant release is ignored");
             }
             let rejected = self.master.addresses().iter().all(|address| foreign.contains(address.as_str()));
             self.contact.send_modify(|contact| (contact.rejection, contact.error) = (rejected.then(|| error.clone()), Some(error)));

@@ -146,6 +146,9 @@ impl Cluster {
         let watcher = AbortOnDropHandle::new(tokio::spawn(watcher.run()));
         let seen = matches!(tokio::time::timeout(FIRST_CATALOG_TIMEOUT, view.wait_for(|v| v.catalog().version > 0)).await, Ok(Ok(_)));
         if !seen {
+            if let Some(rejection) = contact.borrow().rejection.clone() {
+                return Err(rejection);
+            }
             return Err(Error::unavailable(format!("no master at {} has sent its catalog: is one running?", masters.join(", "))));
         }
         Ok(Arc::new(Self {

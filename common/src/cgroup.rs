@@ -146,7 +146,8 @@ mod tests {
 
     #[test]
     fn v2_takes_the_smallest_limit_on_the_path() {
-        let files = [("cg/a/memory.max", "900\n"), ("cg/a/b/memory.max", "500\n"), ("cg/a/b/c/memory.max", "max\n"), ("cg/d/memory.max", "1\n")];
+        let files =
+            [("cg/a/memory.max", "900\n"), ("cg/a/b/memory.max", "500\n"), ("cg/a/b/c/memory.max", "max\n"), ("cg/d/memory.max", "1\n")];
         assert_eq!(limit("0::/a/b/c\n", V2, &files), Ok(Some(500)));
         assert_eq!(limit("0::/a\n", V2, &files), Ok(Some(900)));
         assert_eq!(limit("0::/\n", V2, &files), Ok(None));

@@ -1,8 +1,8 @@
 //! Object store access. All durable data lives in one store, which is opened from a URL and probed before use.
 //!
-//! - `cloud`, `s3`, `aws_profile`: configure the S3, GCS and Azure clients.
+//! - `cloud`, `s3`, `aws_profile`, `gcs`, `azure`, `credentials`: configure the S3, GCS and Azure clients.
 //! - `durable_local`: a local folder as a durable store.
-//! - `timeouts`, `http_errors`: HTTP timeouts, and the classification of HTTP failures.
+//! - `timeouts`, `http_errors`, `diagnosis`: HTTP timeouts, and the classification and explanation of failures.
 //! - `create`, `delete`, `suffix`: create-if-absent, batched deletes, and reads of an object's tail.
 //! - `hedged_retry`: hedging and backoff for idempotent requests.
 //! - `capability_probe`: the startup check of create-if-absent.
@@ -10,12 +10,16 @@
 //! - `faulty`: fault injection for tests.
 
 mod aws_profile;
+mod azure;
 mod capability_probe;
 mod cloud;
 mod create;
+mod credentials;
 mod delete;
+mod diagnosis;
 mod durable_local;
 mod faulty;
+mod gcs;
 mod hedged_retry;
 mod http_errors;
 mod io_runtime;
@@ -91,7 +95,7 @@ pub fn failed(verb: &str, path: &Path, e: &object_store::Error) -> Error {
         object_store::Error::NotFound { .. } if verb != "create" => {
             Error::not_found(format!("cannot {verb} object '{path}': it does not exist"))
         }
-        e => Error::unavailable(format!("cannot {verb} object '{path}': {e}")),
+        e => Error::unavailable(format!("cannot {verb} object '{path}': {}", diagnosis::describe(e))),
     }
 }
 

@@ -148,6 +148,9 @@ async fn watchdog(socket: &Socket, activity: &Activity, timeouts: &Timeouts) -> 
 async fn respond(request: Request, activity: Arc<Activity>, shared: Arc<Shared>) -> Result<Response<ResponseBody>, Infallible> {
     let open = Arc::new(activity.begin_request());
     let slot = (activity.requests() > OWN_REQUESTS).then(|| shared.request_slots.clone().try_acquire_owned()).transpose();
+    if slot.is_err() {
+        crate::metrics::count_unrouted_rejection();
+    }
     let (version, is_read) = (request.version(), Arc::new(AtomicBool::new(request.body().is_end_stream())));
     let mut response = match slot {
         Ok(_) => shared.router.clone().oneshot(request.map(|body| Body::new(RequestBody::new(body, &open, is_read.clone())))).await?,

@@ -2,7 +2,7 @@
 //!
 //! The modules are:
 //!
-//! - `server` starts and stops a [`Gateway`].
+//! - `server` starts and stops a [`Gateway`]. `shutdown_delay` announces its shutdown to clients.
 //! - `connections` accepts client connections and enforces their limits and timeouts.
 //! - [`rest`] and [`bigtable`] implement the two APIs.
 //! - [`api`] exports the REST response types that clients deserialize.
@@ -19,5 +19,6 @@ mod observe;
 pub mod query_worker;
 pub mod rest;
 mod server;
+mod shutdown_delay;
 
 pub use server::Gateway;

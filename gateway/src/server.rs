@@ -76,10 +76,10 @@ impl Gateway {
         let address = listener.local_addr().map_err(unable)?;
         let name = config.name.unwrap_or_else(|| address.to_string());
         let runner = config.runs.then(|| match config.workers {
-            0 => Runner::start(cluster.clone(), sql.clone(), name),
+            0 => Runner::start_gateway(None, config.pod_runners, cluster.clone(), sql.clone(), name),
             count => {
                 let workers = Workers::new(cluster.clone(), count, config.run_memory_bytes, cgroup).within(shares);
-                Runner::start_with(workers, cluster.clone(), sql.clone(), name)
+                Runner::start_gateway(Some(workers), config.pod_runners, cluster.clone(), sql.clone(), name)
             }
         });
         if let (Some(runner), Some(webhook)) = (&runner, webhook) {

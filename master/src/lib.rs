@@ -11,7 +11,9 @@
 //! - `server` runs the gRPC services and the leader loop.
 //! - `bootstrap` creates a cluster, and `identity` ties data folders and object stores to it.
 //! - `checkpoint` writes the state to the object store, and `restore` rebuilds a master from it.
+//! - `runner_reports` relays the state of derived table runners and their pods.
 //! - `backup` defines the format of table backups.
+//! - `metrics` exports the Raft state and a summary of the cluster to Prometheus.
 //! - `json` measures JSON documents, and `offload` moves large encodings to blocking threads.
 //!
 //! Entry points: [`Master::start`], [`Running::start`], [`state::apply`], [`policy::decide`].
@@ -23,10 +25,12 @@ mod checkpoint;
 pub mod entry;
 mod identity;
 mod json;
+mod metrics;
 mod offload;
 pub mod policy;
 pub mod raft;
 mod restore;
+mod runner_reports;
 mod server;
 pub mod state;
 pub mod timing;

@@ -273,7 +273,7 @@ pub struct GatewayConfig {
     #[serde(default = "default_spill_bytes")]
     pub spill_bytes: u64,
     /// Seconds for which the gateway keeps serving after SIGTERM while `/readyz` fails, so that a load balancer can stop sending
-    /// requests first.
+    /// requests first. At most 3600.
     #[serde(default)]
     pub shutdown_delay_seconds: u64,
     /// Whether a `stele controller` runs the derived tables that have `runner: pod`. If false, this gateway runs them as it does

@@ -9,6 +9,7 @@
 //! - `planner` applies the final rewrites, including `partial_aggregate` and `day_truncation`.
 //! - `fast_path` and `wide` reduce planning time for small runs and for wide tables.
 //! - [`spill`] holds the files of operators that exceed their memory.
+//! - [`metrics`] counts queries and busy workers.
 //! - [`functions`] adds JSON and time functions.
 //! - [`isolation`] runs user SQL in worker processes, which [`process`] starts and limits.
 
@@ -27,6 +28,7 @@ mod filter_pushdown_tests;
 pub mod functions;
 pub mod isolation;
 mod memory;
+pub mod metrics;
 mod partial_aggregate;
 mod planner;
 pub mod process;

@@ -13,6 +13,7 @@
 //! - `target` reads the derived table, computes the delta against it, and checks constraints.
 //! - `status` holds the state that the scheduler shares with the API.
 //! - `states` defines the enums that API responses carry as strings.
+//! - `metrics` exports runs and the health of tables to Prometheus.
 //! - `events` writes the run log and delivers webhook notices.
 //! - [`deploy`] plans, applies, previews and tests definitions.
 //! - `ops` holds the operator commands, verification and repair.
@@ -24,6 +25,7 @@ pub mod detect;
 pub mod encode;
 mod events;
 mod execute;
+mod metrics;
 mod ops;
 mod run_spec;
 mod runner;

@@ -22,10 +22,13 @@ use query::Sql;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 /// How often the outbox is drained while the catalog does not change. Also the delay after a failed drain.
 const OUTBOX_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a request waits for a runner that has stopped. The pause keeps a client that asks again from spinning.
+const STOPPED_WAIT: Duration = Duration::from_millis(250);
 /// How long run records wait for those of the runs in progress. A drain takes two writes and a command for a whole batch.
 const MAX_OUTBOX_BATCH_DELAY: Duration = Duration::from_millis(250);
 
@@ -36,6 +39,7 @@ pub struct Runner {
     claims: Arc<Claims>,
     /// The background tasks. The lock is held only to add or remove them, never across an await.
     tasks: Mutex<Vec<AbortOnDropHandle<()>>>,
+    stopped: CancellationToken,
 }
 
 impl Runner {
@@ -72,7 +76,7 @@ impl Runner {
             AbortOnDropHandle::new(tokio::spawn(drain(cluster.clone()))),
         ];
         tasks.extend(exchange.map(|task| AbortOnDropHandle::new(tokio::spawn(task))));
-        Arc::new(Self { cluster, shared, claims, tasks: Mutex::new(tasks) })
+        Arc::new(Self { cluster, shared, claims, tasks: Mutex::new(tasks), stopped: CancellationToken::new() })
     }
 
     /// Starts sending alerts to `webhook` when tables fail, become stale or recover. Only the first call has an effect.
@@ -89,6 +93,7 @@ impl Runner {
 
     /// Stops at once and releases all claims, so that the next runner need not wait for them to expire.
     pub async fn stop(&self) {
+        self.stopped.cancel();
         let claims = self.claims.live();
         drop(std::mem::take(&mut *self.tasks.lock()));
         self.claims.end(claims).await;
@@ -126,7 +131,10 @@ impl Runner {
         self.shared.wake.notify_one();
         let followed = seen.wait_for(|s| s.as_of >= asked && is_enough(s));
         // Out of time or not, the newest status says how things are.
-        let _ = tokio::time::timeout(wait, followed).await.map(|r| r.map(drop));
+        let has_stopped = self.stopped.run_until_cancelled(tokio::time::timeout(wait, followed)).await.is_none();
+        if has_stopped {
+            tokio::time::sleep(wait.min(STOPPED_WAIT)).await;
+        }
         let status = self.status();
         if status.as_of >= asked { status } else { Arc::new(status.outdated(&self.cluster.catalog())) }
     }

@@ -25,7 +25,7 @@ pub struct Host {
     pub leaving: AtomicBool,
     /// Whether there are others, as the master last said.
     pub others: AtomicBool,
-    /// The master has yet to assign this incarnation its first tablets.
+    /// The master has yet to assign this incarnation its first tablets, or, while it is leaving, to move its last ones.
     pub assigning: AtomicBool,
 }
 

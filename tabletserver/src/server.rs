@@ -297,7 +297,7 @@ impl Parts {
         // Others take the tablets while this one still serves them; without others, little is left to flush afterwards.
         let ahead = async {
             if self.host.others.load(Ordering::Acquire) {
-                hand_over(&self.host).await;
+                hand_over(&self.host, self.progress.clone()).await;
             } else {
                 reconciler::flush_all(&self.host).await;
             }
@@ -335,11 +335,16 @@ impl Parts {
 }
 
 /// Asks for other owners of all tablets, and waits until they are elsewhere.
-async fn hand_over(host: &Host) {
+async fn hand_over(host: &Host, progress: watch::Receiver<(u64, u64)>) {
     host.leaving.store(true, Ordering::Release);
-    host.registry.reportable.notify_one();
-    while !host.registry.unclosed().is_empty() && host.others.load(Ordering::Acquire) {
+    loop {
+        // Only the leader knows of tablets that are on their way to this server.
+        await_final_report(host, progress.clone()).await;
         tokio::time::sleep(HANDOVER_POLL_INTERVAL).await;
+        let pending = host.assigning.load(Ordering::Acquire) || !host.registry.unclosed().is_empty();
+        if !pending || !host.others.load(Ordering::Acquire) {
+            return;
+        }
     }
 }
 

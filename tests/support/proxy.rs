@@ -83,7 +83,7 @@ async fn pass_on(State(upstream): State<Upstream>, request: Request) -> Response
     }
 }
 
-async fn back(answer: reqwest::Response) -> Response {
+pub(super) async fn back(answer: reqwest::Response) -> Response {
     let (status, mut headers) = (answer.status(), answer.headers().clone());
     headers.remove(header::TRANSFER_ENCODING);
     headers.remove(header::CONNECTION);
@@ -142,7 +142,7 @@ async fn careless(State(objects): State<Objects>, request: Request) -> Response 
     }
 }
 
-fn serve(router: axum::Router) -> (SocketAddr, Runtime) {
+pub(super) fn serve(router: axum::Router) -> (SocketAddr, Runtime) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
     let address = listener.local_addr().unwrap();

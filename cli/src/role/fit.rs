@@ -150,7 +150,9 @@ fn fit(process: Process, limit: Option<u64>) -> Result<Option<Sizes>> {
     let (name, minimum) = process.minimum();
     if limit < minimum {
         let (limit, minimum) = (limit / MIB, minimum / MIB);
-        bail!("the memory limit is {limit} MiB, but {name} needs at least {minimum} MiB: raise the container's limit or {MEMORY_LIMIT_VARIABLE}");
+        bail!(
+            "the memory limit is {limit} MiB, but {name} needs at least {minimum} MiB: raise the container's limit or {MEMORY_LIMIT_VARIABLE}"
+        );
     }
     let part = |divisor: u64, most: u64| whole_mib(limit / divisor).min(most);
     let (memtable_bytes, cache_bytes, write_buffer_bytes) = match process {
@@ -255,7 +257,8 @@ mod tests {
     fn the_examples_of_the_manual() {
         let row = |process, gib: u64| {
             let sizes = fitted(process, gib << 30);
-            let bytes = [sizes.memtable_bytes, sizes.cache_bytes, sizes.write_buffer_bytes, sizes.query_memory_bytes, sizes.run_memory_bytes];
+            let bytes =
+                [sizes.memtable_bytes, sizes.cache_bytes, sizes.write_buffer_bytes, sizes.query_memory_bytes, sizes.run_memory_bytes];
             (bytes.map(|bytes| bytes / MIB), sizes.query_workers, sizes.workers)
         };
         assert_eq!(row(Process::TabletServer, 1), ([128, 256, 0, 0, 0], 0, 0));

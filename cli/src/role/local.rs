@@ -44,8 +44,14 @@ impl Local {
         binding.save(&dir)?;
         let masters = vec![master.local_addr().to_string()];
 
-        let server_config =
-            TabletServerConfig { listen: LOOPBACK, data_dir: dir.join("server"), store, masters: masters.clone(), log: binding.log, ..server };
+        let server_config = TabletServerConfig {
+            listen: LOOPBACK,
+            data_dir: dir.join("server"),
+            store,
+            masters: masters.clone(),
+            log: binding.log,
+            ..server
+        };
         let tabletserver =
             tabletserver::TabletServer::start_in(server_config.clone(), env.clone()).await.context("the tablet server does not start")?;
 

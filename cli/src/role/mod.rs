@@ -50,7 +50,7 @@ use std::time::Duration;
 /// The default log filter of a role. The `info` messages of openraft are too verbose.
 const ROLE_LOG_FILTER: &str = "info,openraft=warn";
 /// The default log filter of `stele up`: warnings, and the memory settings in a container.
-const UP_LOG_FILTER: &str = "warn,stele::role::fit=info";
+const UP_LOG_FILTER: &str = "warn,stele::role::fit=info,common::store::credentials=info";
 /// The delay between attempts to start a new incarnation of a tablet server.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 

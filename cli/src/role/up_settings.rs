@@ -61,7 +61,8 @@ impl UpConfig {
 
     /// The value of each setting, as a settings file would hold it. `store` and `log` are left out unless they were given.
     pub fn values(&self) -> Result<Mapping> {
-        let roles = [serde_yaml_ng::to_value(&self.gateway)?, serde_yaml_ng::to_value(&self.server)?, serde_yaml_ng::to_value(&self.master)?];
+        let roles =
+            [serde_yaml_ng::to_value(&self.gateway)?, serde_yaml_ng::to_value(&self.server)?, serde_yaml_ng::to_value(&self.master)?];
         let is_open = |name: &str| (name == "store" && self.store.is_none()) || (name == "log" && self.log.is_none());
         let entry = |field: Field| -> Option<(Value, Value)> {
             let value = roles.iter().find_map(|role| role.get(field.name.as_str()))?.clone();
@@ -130,7 +131,8 @@ mod tests {
 
     #[test]
     fn each_setting_reaches_its_role() {
-        let config = parse(&["--dir", "/a", "--listen", "0.0.0.0:1", "--cache-bytes", "7", "--workers", "3", "--split-bytes", "9"]).unwrap();
+        let config =
+            parse(&["--dir", "/a", "--listen", "0.0.0.0:1", "--cache-bytes", "7", "--workers", "3", "--split-bytes", "9"]).unwrap();
         assert_eq!((config.dir.to_str(), config.gateway.listen.port()), (Some("/a"), 1));
         assert_eq!((config.server.cache_bytes, config.gateway.workers, config.master.split_bytes), (7, 3, 9));
         assert_eq!((config.store, config.log), (None, None));

@@ -100,7 +100,9 @@ impl Target {
         let problem = match (code.as_str(), status) {
             ("NoSuchBucket", _) => return Some(format!("the bucket of '{url}' does not exist: create it, or correct the URL")),
             ("ContainerNotFound", _) => return Some(format!("the container of '{url}' does not exist: create it, or correct the URL")),
-            ("RequestTimeTooSkewed", _) => return Some(format!("the clock of '{url}' differs too much from this machine's: set the clock")),
+            ("RequestTimeTooSkewed", _) => {
+                return Some(format!("the clock of '{url}' differs too much from this machine's: set the clock"));
+            }
             ("InvalidAccessKeyId", _) => "the access key id is unknown",
             ("SignatureDoesNotMatch", _) => "the secret key is wrong",
             ("ExpiredToken" | "InvalidToken" | "InvalidTokenId", _) => "the session token is expired or invalid",

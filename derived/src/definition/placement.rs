@@ -13,17 +13,8 @@ const MIB: f64 = 1024.0 * 1024.0;
 /// Kubernetes caps quantities at 2^63 - 1, and counts CPU in thousandths.
 const MAX_QUANTITY: f64 = 9e15;
 const CPU_SUFFIXES: [(&str, f64); 2] = [("", 1000.0), ("m", 1.0)];
-const MEMORY_SUFFIXES: [(&str, f64); 9] = [
-    ("", 1.0),
-    ("k", 1e3),
-    ("M", 1e6),
-    ("G", 1e9),
-    ("T", 1e12),
-    ("Ki", 1024.0),
-    ("Mi", MIB),
-    ("Gi", 1024.0 * MIB),
-    ("Ti", MIB * MIB),
-];
+const MEMORY_SUFFIXES: [(&str, f64); 9] =
+    [("", 1.0), ("k", 1e3), ("M", 1e6), ("G", 1e9), ("T", 1e12), ("Ki", 1024.0), ("Mi", MIB), ("Gi", 1024.0 * MIB), ("Ti", MIB * MIB)];
 
 /// Which process computes a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]

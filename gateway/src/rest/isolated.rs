@@ -53,5 +53,6 @@ async fn forward(app: Arc<App>, request: Request, workload: Workload) -> Result<
     let (mut head, body) = request.into_parts();
     trace_context::inject(&mut head.headers);
     let body = extract::buffered(&head, body).await?;
-    Ok(workers.call(Request::from_parts(head, body), workload, timeout).await?)
+    let response = workers.call(Request::from_parts(head, body), workload, timeout);
+    Ok(if workload == Workload::Query { query::metrics::count_query(response).await? } else { response.await? })
 }

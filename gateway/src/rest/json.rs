@@ -19,6 +19,8 @@ use tokio::sync::OwnedSemaphorePermit;
 
 /// Memory for the JSON bodies of all requests, as text and parsed. Row writes have their own budget.
 const BUDGET_BYTES: usize = 256 << 20;
+/// Under a memory limit, the budget is at most the limit divided by this.
+const LIMIT_SHARE: u64 = 32;
 /// A body that needs no more than this is not counted, so large bodies cannot lock out small requests.
 const UNCOUNTED_BYTES: usize = 64 << 10;
 /// Estimated memory of one parsed value, including its share of a map.
@@ -26,7 +28,10 @@ const VALUE_BYTES: usize = 200;
 
 /// The budget that [`prepare`] takes as its state.
 pub fn budget() -> Arc<Admission> {
-    Arc::new(Admission::of(BUDGET_BYTES).with_uncounted(UNCOUNTED_BYTES))
+    // An invalid limit has already stopped the process at startup.
+    let limit = common::cgroup::memory_limit().ok().flatten();
+    let bytes = limit.map_or(BUDGET_BYTES, |limit| (limit / LIMIT_SHARE).min(BUDGET_BYTES as u64) as usize);
+    Arc::new(Admission::of(bytes).with_uncounted(UNCOUNTED_BYTES))
 }
 
 /// A request's share of the budget. It is released when the response begins.

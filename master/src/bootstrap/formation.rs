@@ -247,7 +247,8 @@ fn obstacle_to_founding(peers: &[(String, PeerState)]) -> Option<String> {
     let unreachable = addresses(peers, |state| *state == PeerState::Unreachable);
     let masters = peers.len() + 1;
     let has_majority = (masters - unreachable.len()) * 2 > masters;
-    (!has_majority).then(|| format!("waiting for a majority of the {masters} masters to found one; unreachable: {}", unreachable.join(", ")))
+    (!has_majority)
+        .then(|| format!("waiting for a majority of the {masters} masters to found one; unreachable: {}", unreachable.join(", ")))
 }
 
 #[cfg(test)]

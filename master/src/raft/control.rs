@@ -114,9 +114,8 @@ impl PeerControl {
 
     fn transports(&self, metrics: &Metrics, ids: &[NodeId]) -> Vec<Transport> {
         let members = metrics.membership_config.membership();
-        let transport = |id: &NodeId| {
-            Some(Transport { id: *id, address: members.get_node(id)?.addr.clone(), connections: self.connections.clone() })
-        };
+        let transport =
+            |id: &NodeId| Some(Transport { id: *id, address: members.get_node(id)?.addr.clone(), connections: self.connections.clone() });
         ids.iter().filter_map(transport).collect()
     }
 }

@@ -107,6 +107,7 @@ impl Transport {
 
 /// A node that cannot be reached is left alone for a while; other failures are tried again at once.
 fn lost<E: std::error::Error>(status: Status) -> Failure<E> {
+    protocol::rpc::version::log_rejection(&status);
     let unreachable = status.code() == tonic::Code::Unavailable;
     if unreachable { Unreachable::new(&status).into() } else { NetworkError::new(&status).into() }
 }

@@ -191,13 +191,13 @@ impl AssignmentStream {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::config::LogKind;
     use crate::entry::{Assignment, Change, Entry, Operation};
     use common::delta_sync::Replica;
     use common::envelope::AsJson;
     use common::schema::TableSpec;
     use common::time::Micros;
     use proptest::prelude::*;
+    use protocol::config::LogKind;
     use protocol::rpc::master::Command;
 
     const SERVER: ServerId = ServerId(1);

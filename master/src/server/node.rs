@@ -48,6 +48,8 @@ pub(super) struct Node {
     pub(super) departed_removed: AtomicBool,
     /// Never held across an await.
     soft_state: Mutex<SoftState>,
+    /// The reports of runners and of the pod controller.
+    pub(super) runner_reports: crate::runner_reports::RunnerReports,
     /// Wakes the leader's loop.
     pub(super) wake: Notify,
     /// True once the master shuts down.
@@ -89,6 +91,7 @@ impl Node {
             transfer_gate: RwLock::new(()),
             departed_removed: AtomicBool::new(false),
             soft_state: Mutex::default(),
+            runner_reports: crate::runner_reports::RunnerReports::default(),
             wake: Notify::new(),
             stop,
         }

@@ -19,6 +19,14 @@ pub(super) async fn submit(node: &Node, command: Command) -> Result<Reply> {
             Ok(Reply::Catalog(Box::new(state::catalog(&node.state().state))))
         }
         Command::KeepClaims { claims } => keep_claims(node, &claims),
+        Command::ReportPods { pods } => {
+            node.check_leads()?;
+            node.runner_reports.report_pods(pods, node.clock.monotonic()).map(|()| done(node))
+        }
+        Command::ExchangeReports { runner, reports, wanted } => {
+            node.check_leads()?;
+            Ok(node.runner_reports.exchange(&runner, reports, &wanted, node.clock.monotonic()))
+        }
         Command::OpenIngest { name, ingest } => open_ingest(node, &name, &ingest).await,
         Command::CloseIngest { ingest } => close_ingest(node, &ingest).await,
         Command::NewMaster { cluster } => members::number(node, cluster).await,

@@ -142,6 +142,8 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         | Command::ListTablets { .. }
         | Command::ListProcedures
         | Command::ListSnapshots
+        | Command::ReportPods { .. }
+        | Command::ExchangeReports { .. }
         | Command::Deletable { .. } => Err(Error::internal("this command is handled by the leader and must not be in the Raft log")),
     }
 }

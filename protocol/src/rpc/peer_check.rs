@@ -24,7 +24,7 @@ use tower::ServiceExt;
 /// The `user-agent` product token that precedes a client's cluster id.
 const PRODUCT: &str = "stele-cluster/";
 /// The response header with the server's cluster id.
-pub(super) const CLUSTER_HEADER: &str = "stele-cluster";
+pub const CLUSTER_HEADER: &str = "stele-cluster";
 /// Marks the rejection of a call from another cluster.
 const REJECTED: &str = "stele-wrong-cluster";
 /// A peer that takes longer to name its cluster counts as unreachable. Its later calls are still checked.

@@ -44,7 +44,8 @@ impl Exchange<'_> {
     /// Relays the response to the request that `worker` has been sent. After an error the worker must not be used again.
     pub async fn relay(&self, worker: &mut Worker, pieces: &mpsc::Sender<Piece>) -> Result<()> {
         let Worker { child, account, sent, .. } = worker;
-        let interval = Duration::from_millis(self.memory_bytes / LIMIT_BYTES_PER_MILLISECOND).clamp(MIN_SAMPLE_INTERVAL, MAX_SAMPLE_INTERVAL);
+        let interval =
+            Duration::from_millis(self.memory_bytes / LIMIT_BYTES_PER_MILLISECOND).clamp(MIN_SAMPLE_INTERVAL, MAX_SAMPLE_INTERVAL);
         let supervise = async {
             loop {
                 tokio::select! {

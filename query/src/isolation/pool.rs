@@ -64,6 +64,7 @@ impl QueryWorkers {
     /// A pool without workers yet. Must be called on a runtime.
     #[must_use]
     pub fn new(cluster: Arc<Cluster>, limits: Limits) -> Arc<Self> {
+        crate::metrics::register();
         Arc::new_cyclic(|pool| Self {
             cluster,
             limits,
@@ -109,6 +110,7 @@ impl QueryWorkers {
 
     async fn serve(&self, request: Request<Bytes>, workload: Workload, pieces: &mpsc::Sender<Piece>) -> Result<()> {
         let _slot = tokio::time::timeout(MAX_QUEUE_TIME, self.slots.acquire()).await.map_err(|_| self.saturated())?;
+        let _busy = crate::metrics::BusyWorker::start();
         let mut worker = self.dispatch(&request, workload).await?;
         drop(request);
         let must_stop = |account: &Account| self.must_stop(account);

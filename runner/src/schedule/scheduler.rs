@@ -15,6 +15,7 @@ use crate::detect::cursors::Cursors;
 use crate::detect::input_tracker::{InputTracker, Tick};
 use crate::execute::concurrency::{MAX_BATCHED_RUNS, MAX_CONCURRENT_RUNS, is_batched};
 use crate::execute::executor::{Executor, Outcome};
+use crate::metrics::{self, TableMetrics};
 use crate::run_spec::{MAX_LARGE_RUNS, RunSpec};
 use crate::status::alerts::{self, AlertMonitor};
 use crate::status::backfill_progress;
@@ -80,6 +81,7 @@ pub struct Scheduler {
     resting: HashMap<TableId, Duration>,
     cursors: Cursors,
     watch: AlertMonitor,
+    metrics: Option<TableMetrics>,
     /// Lets changed definitions take their place; it may have tables to compare first.
     promoting: Option<AbortOnDropHandle<()>>,
 }
@@ -90,6 +92,7 @@ impl Scheduler {
     pub fn new(executor: Arc<Executor>, sql: Arc<Sql>, shared: Arc<SharedState>, scope: Scope) -> Self {
         // Planning the change filter takes longer than it saves in a process that exits after its runs.
         let tracker = InputTracker::new(executor.cluster.clone(), sql, !matches!(scope, Scope::Once(_)));
+        let metrics = TableMetrics::start(&executor.cluster, &shared, scope.table().is_none());
         Self {
             executor,
             shared,
@@ -113,6 +116,7 @@ impl Scheduler {
             resting: HashMap::new(),
             cursors: Cursors::default(),
             watch: AlertMonitor::default(),
+            metrics,
             promoting: None,
         }
     }
@@ -167,6 +171,9 @@ impl Scheduler {
         let started = self.start(&tick);
         if all {
             self.decided_all = clock;
+            if let Some(metrics) = &self.metrics {
+                metrics.update(tick.now, &self.decider, self.tracker.artifacts());
+            }
             let history = RunHistory { last: &mut self.last, last_run: &mut self.last_run, schedules: &mut self.schedules };
             self.shared.exchange.send(self.peers.outgoing(&tick.catalog, &failures, &history));
             self.persist_progress(&tick).await;
@@ -377,7 +384,9 @@ impl Scheduler {
         let decision = self.decider.of(&work.table.name);
         let lookback = decision.map_or_else(RangeSet::empty, |decision| lookback::range(&work, decision, tick.now));
         self.tasks.spawn(async move {
+            let started = tokio::time::Instant::now();
             let outcome = executor.run(&work, &lookback).await;
+            metrics::count_run(&outcome, started.elapsed());
             (Box::new(work), forced, outcome)
         });
     }

@@ -86,7 +86,8 @@ async fn unlisted_and_unreachable(node: &Node) -> BTreeMap<NodeId, String> {
     let unlisted = unlisted_members(node);
     let addresses: Vec<String> = unlisted.values().cloned().collect();
     let states = probe_all(node.clients.net(), addresses).await;
-    let is_member = |state: &PeerState| matches!(state, PeerState::Running(named) if named.as_ref().is_none_or(|id| id.as_str() == node.cluster));
+    let is_member =
+        |state: &PeerState| matches!(state, PeerState::Running(named) if named.as_ref().is_none_or(|id| id.as_str() == node.cluster));
     unlisted.into_iter().zip(states).filter(|(_, (_, state))| !is_member(state)).map(|(member, _)| member).collect()
 }
 

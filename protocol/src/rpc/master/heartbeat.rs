@@ -145,7 +145,8 @@ pub struct Assignments {
     /// Whether other servers could take this one's tablets, so that leaving waits for that.
     #[serde(default)]
     pub others: bool,
-    /// The leader has yet to assign the tablets that were waiting when this incarnation started.
+    /// The leader has yet to assign the tablets that were waiting when this incarnation started. For a server that is leaving: it
+    /// still owns a tablet, or may still receive one.
     #[serde(default)]
     pub assigning: bool,
 }
