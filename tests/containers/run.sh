@@ -21,7 +21,8 @@ for part in "${parts[@]}"; do
 done
 
 cd "$(dirname "$0")/../.."
-tools="${STELE_TEST_TOOLS:-${XDG_CACHE_HOME:-$HOME/.cache}/stele-test-tools}"
+# shellcheck source=.ci/tools.sh
+source .ci/tools.sh
 minio_version=2025.01.20
 minio_dir="$tools/minio-server-$minio_version"
 suite="$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)"
@@ -54,18 +55,9 @@ trap clean_up EXIT
 trap 'exit 130' INT TERM
 
 install_tools() {
-  local package missing=()
-  for package in docker.io debootstrap catatonit iproute2 procps binutils; do
-    [ "$(dpkg-query --show --showformat '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
-  done
-  if [ ${#missing[@]} -gt 0 ]; then
-    apt-get update --quiet
-    DEBIAN_FRONTEND=noninteractive apt-get install --quiet --yes --no-install-recommends "${missing[@]}"
-  fi
+  debian_packages docker.io debootstrap catatonit iproute2 procps binutils
   mkdir -p "$minio_dir"
-  if [ ! -d "$tools/compose/conda-meta" ]; then
-    micromamba create --quiet --yes --channel conda-forge --prefix "$tools/compose" docker-compose
-  fi
+  conda_packages compose docker-compose
   # tests/support/minio.rs shares this folder and its marker.
   if [ ! -f "$minio_dir/complete" ]; then
     micromamba create --quiet --yes --channel conda-forge --prefix "$minio_dir/env" "minio-server=$minio_version"
@@ -109,7 +101,7 @@ build_images() {
 test_images() { docker run --rm --read-only "$STELE_TEST_IMAGE" --version; }
 
 test_testcontainers() {
-  local cargo_test=(cargo test --locked --manifest-path tests/containers/Cargo.toml --target-dir "$tools/containers-target")
+  local cargo_test=(cargo test --locked --manifest-path tests/containers/Cargo.toml)
   # The daemon's network namespace has no route to a registry, so the tests are built outside it.
   "${cargo_test[@]}" --no-run
   in_daemon "${cargo_test[@]}" --offline -- --test-threads 1 2>&1 | tee "$work/tests.log"

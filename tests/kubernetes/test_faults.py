@@ -1,5 +1,6 @@
 """Upgrades, failures and scaling under steady writes and reads. The tests share one release."""
 
+import json
 import time
 
 import pytest
@@ -112,3 +113,14 @@ def test_all_pods_restart_at_once(stele):
         stele.kubectl("delete", "pods", "--all")
         stele.settle()
     assert fetch(f"{stele.url}/readyz")
+
+
+def test_masters_are_restored_after_all_volumes_are_lost(stele):
+    with Traffic(stele.url):
+        stele.kubectl("delete", "pvc", "--all", "--wait=false")
+        stele.kubectl("delete", "pod", *stele.names("master"))
+        wait_for("the masters to ask for a restore", lambda: "master restore" in json.dumps(stele.pods("master")))
+        stele.deploy({"master": {"restore": True}}, wait=False)
+        stele.kubectl("wait", "--for=condition=complete", "--timeout=5m", "job/stele-restore")
+        stele.deploy({"master": {"restore": False}})
+        stele.settle()

@@ -23,7 +23,7 @@ HUNGRY = """
 name: app.hungry
 key: {partition: [shard], unique: [shard]}
 runner: pod
-resources: {cpu: 10m, memory: 512Mi}
+resources: {memory: 512Mi}
 sql: select shard, cardinality(range(200000000 + count(*))) as n from raw.traffic group by 1
 """
 
@@ -137,9 +137,11 @@ def test_a_pod_that_runs_out_of_memory_or_stays_pending_harms_no_other_table(ste
     write_project(tmp_path, {"hungry": HUNGRY, "huge": COUNTS.format(name="huge", more="runner: pod\nresources: {memory: 10Ti}")})
     with Traffic(stele.url) as traffic:
         stele.stele("derived", "apply", "--yes", cwd=tmp_path)
-        wait_for("the lack of memory to be shown", lambda: "memory" in json.dumps(status(stele, "app.hungry")))
+        wait_for("the lack of memory to be shown", lambda: "memory" in json.dumps(status(stele, "app.hungry")["failures"]))
         wait_for("the pending pod to be shown", lambda: "Insufficient memory" in json.dumps(status(stele, "app.huge")))
-        print(stele.stele("derived", "status"))
+        # An updater that overestimates its memory is killed by the kernel instead.
+        stele.deploy({"controller": {"updater": {"extraEnv": [{"name": "STELE_MEMORY_LIMIT_BYTES", "value": str(8 << 30)}]}}})
+        wait_for("the kill to be shown", lambda: status(stele, "app.hungry")["pod"]["state"] == "oom_killed")
         for table in ("app.own", "app.shared"):
             catches_up(stele, table)
     assert traffic.failures == []

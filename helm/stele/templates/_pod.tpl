@@ -35,6 +35,10 @@ spec:
   automountServiceAccountToken: {{ .token | default false }}
   # A Service named "stele" would otherwise add variables such as STELE_PORT.
   enableServiceLinks: false
+  {{- if eq .component "sync" }}
+  # The pause container then reaps the processes that a timed-out git command leaves behind.
+  shareProcessNamespace: true
+  {{- end }}
   restartPolicy: {{ .restartPolicy | default "Always" }}
   terminationGracePeriodSeconds: {{ $values.terminationGracePeriodSeconds | default (add 60 (dig "settings" "shutdown_delay_seconds" 0 $values)) | int64 }}
   securityContext:
