@@ -34,9 +34,9 @@ fn may_move(tablet: &Tablet) -> bool {
     tablet.open && tablet.procedure.is_none()
 }
 
-/// A server with a WAL on disk keeps its tablets until all masters can read the entry that moves them.
+/// A server with a WAL on disk keeps its tablets, unless it is drained and all masters can read the entry that moves them.
 fn movable(state: &ClusterState, soft_state: &SoftState, server: ServerId) -> bool {
-    state.servers.get(&server).is_some_and(|s| s.log == LogKind::Object || soft_state.masters_upgraded)
+    state.servers.get(&server).is_some_and(|s| s.log == LogKind::Object || (s.draining && soft_state.masters_upgraded))
 }
 
 /// One move from the most loaded server to the least loaded one, if it reduces the imbalance.

@@ -11,7 +11,7 @@ use protocol::rpc::master::Procedure;
 /// A server that has not yet reported to this leader counts, so that a change of leader does not end a handover.
 #[must_use]
 pub fn can_hand_over(state: &ClusterState, soft_state: &SoftState, server: ServerId, upgraded: bool) -> bool {
-    let movable = state.servers.get(&server).is_some_and(|s| s.log == LogKind::Object || upgraded);
+    let movable = state.servers.get(&server).is_some_and(|s| s.log == LogKind::Object || (s.draining && upgraded));
     movable && state.servers.iter().any(|(id, s)| *id != server && s.live && !s.draining && !soft_state.is_leaving(*id, s.incarnation))
 }
 

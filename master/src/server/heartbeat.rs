@@ -47,7 +47,8 @@ async fn exchange(node: &Node, reports: &mut Streaming<Json>, down: &Down) -> Re
 /// The answer to a report, after a confirmation of leadership that began after the report came.
 async fn answer(node: &Node, report: Report, stream: &mut Option<AssignmentStream>) -> Result<Assignments> {
     let (server, incarnation, sequence, has) = (report.server, report.incarnation, report.sequence, report.order_version);
-    if node.state().state.has_forgotten(server) {
+    // The ids that a restore skips also count as forgotten, so an older master may still be a member.
+    if node.state().state.has_forgotten(server) && node.control.all_upgraded() {
         // Its present incarnation is recorded as dead, because its WAL may be fenced. The server then starts a new one.
         node.change(Change::RecallServer { server, incarnation }).await?;
     }

@@ -1,3 +1,5 @@
+pub(super) mod wal_gc;
+
 use super::node::{Node, stopped};
 use super::{fencing, procedures};
 use crate::entry::Change;

@@ -85,6 +85,7 @@ impl Running {
         }
         let tasks = vec![
             tokio::spawn(leader::run(node.clone())),
+            tokio::spawn(leader::wal_gc::run(node.clone())),
             tokio::spawn(checkpoint_task.run(stopping)),
             tokio::spawn(serve(node.clone(), listening, net)),
             tokio::spawn(join::group(node.clone(), address, config.masters)),

@@ -1,12 +1,16 @@
 //! The [`Engine`]: opens tablets and owns the resources that they share. Each tablet server process has one.
 //!
+//! - `dead_wals`: finds and deletes the WALs of servers that have stopped.
 //! - `maintenance`: background loops that trigger flushes, compactions and WAL trimming.
 //! - `sstable_gc`: deletes obsolete SSTables.
 //! - `wal_recovery`: reads WALs back for replay, and deletes obsolete ones.
 
+mod dead_wals;
 mod maintenance;
 mod sstable_gc;
 mod wal_recovery;
+
+pub use dead_wals::remove_dead_wals;
 
 use crate::compaction::{Pool, RateLimiter};
 use crate::format::LogName;

@@ -3,25 +3,21 @@
 //! The WAL may belong to an earlier incarnation of this server or to another server that died. For a tablet that was closed here, it is
 //! the engine's own WAL. One reader per WAL serves all its tablets. A dead WAL is deleted when no manifest references it.
 
+use super::dead_wals::{referenced_wals, stored_wals};
 use crate::LogConfig;
-use crate::format::{LogBody, LogName, LogRecord, NO_SEGMENT, names};
-use crate::manifest::ManifestStore;
+use crate::format::{LogBody, LogName, LogRecord, NO_SEGMENT};
 use crate::shared::Shared;
 use crate::tablet::{LogNeed, LogSource};
-use crate::wal::{LogReader, Part, RecordStream, fence_log, incarnations, log_exists, remove_log, remove_objects};
-use common::ids::Incarnation;
+use crate::wal::{LogReader, Part, RecordStream, fence_log, incarnations, log_exists, remove_log, remove_objects, saved_requests};
 use common::store::{DurableLocal, SharedStore};
 use common::{Error, ErrorKind, Result};
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::OnceCell;
-
-/// Manifests that a sweep reads at once.
-const CONCURRENT_MANIFESTS: usize = 16;
 
 type Cell = Arc<OnceCell<Arc<LogReader>>>;
 
@@ -68,11 +64,8 @@ impl WalRecovery {
         if let Some((dir, _)) = &self.files {
             return incarnations(dir, own);
         }
-        let prefix = names::server_log_prefix(own.server);
-        let listed = self.store().list_with_delimiter(Some(&prefix)).await.map_err(|e| common::store::failed("list", &prefix, &e))?;
-        let numbers = listed.common_prefixes.iter().filter_map(|p| p.filename()?.parse().ok());
-        let logs = numbers.map(|n| LogName { server: own.server, incarnation: Incarnation(n) });
-        Ok(logs.filter(|log| log.incarnation < own.incarnation).collect())
+        let logs = stored_wals(self.store(), own.server).await?;
+        Ok(logs.into_iter().filter(|log| log.incarnation < own.incarnation).collect())
     }
 
     /// The folder of a log that lies on this server's volume.
@@ -147,6 +140,11 @@ impl WalRecovery {
     /// damaged, has none; one that does not answer now may have some.
     async fn requests(&self, log: LogName, part: Part) -> Result<RecordStream> {
         let reader = self.as_it_is(log).await?;
+        if reader.oldest().is_none() {
+            // The WAL is on another server's disk, or was deleted.
+            let saved = saved_requests::load(self.store(), part).await?;
+            return Ok(futures::stream::iter(saved.map(|record| Ok((NO_SEGMENT, record)))).boxed());
+        }
         // A tablet that was closed has put them at its end: a large log is not read for them.
         let newest = reader.newest(part).await;
         match newest {
@@ -186,7 +184,7 @@ impl WalRecovery {
     async fn sweep_all(&self) -> Result<()> {
         // Candidates first: a log that dies during the sweep may be named by a manifest newer than the one that was read.
         let mut logs: Vec<_> = self.logs.lock().keys().copied().collect();
-        let named = self.named().await?;
+        let named = referenced_wals(self.store()).await?;
         logs.retain(|log| !named.contains(log));
         for log in logs {
             self.remove(log).await?;
@@ -195,19 +193,6 @@ impl WalRecovery {
             tracing::info!(server = %log.server, incarnation = %log.incarnation, "deleted a dead WAL");
         }
         Ok(())
-    }
-
-    /// The logs that some manifest needs. A tablet without records in a log may name it too: all manifests are asked. One that
-    /// was closed with everything flushed names its log for the requests that are remembered there, until it is open again.
-    async fn named(&self) -> Result<HashSet<LogName>> {
-        let mut named = HashSet::new();
-        let tablets = futures::stream::iter(ManifestStore::tablets(self.store()).await?);
-        let mut manifests =
-            tablets.map(|tablet| ManifestStore::newest(self.store().clone(), tablet)).buffer_unordered(CONCURRENT_MANIFESTS);
-        while let Some(newest) = manifests.try_next().await? {
-            named.extend(newest.iter().flat_map(|(_, m)| m.logs()));
-        }
-        Ok(named)
     }
 
     async fn remove(&self, log: LogName) -> Result<()> {

@@ -37,6 +37,18 @@ pub fn parse_sstable(home: TabletId, file: &str) -> Option<SstableName> {
     Some(SstableName { home, epoch: Epoch(epoch.parse().ok()?), number: number.parse().ok()? })
 }
 
+/// The folder of a tablet's saved request ids.
+#[must_use]
+pub fn saved_requests_prefix(tablet: TabletId) -> Path {
+    Path::from(format!("tablets/{tablet}/requests"))
+}
+
+/// The request ids that the owner of `epoch` saved when it closed the tablet.
+#[must_use]
+pub fn saved_requests(tablet: TabletId, epoch: Epoch) -> Path {
+    Path::from(format!("tablets/{tablet}/requests/{:010}", epoch.0))
+}
+
 /// The manifest of a tablet in a named snapshot.
 #[must_use]
 pub fn snapshot(name: &str, tablet: TabletId) -> Path {

@@ -3,6 +3,7 @@
 use super::{Procedures, Referrer};
 use crate::format::{Manifest, NO_SEGMENT, SstableName, names};
 use crate::manifest::ManifestStore;
+use crate::wal::saved_requests;
 use common::ids::{Epoch, TabletId};
 use common::store::{delete_objects, failed};
 use common::{Error, Result};
@@ -37,6 +38,7 @@ impl Procedures {
         let there = self.objects(tablet).await?;
         let held = self.delete_unheld(tablet, epoch, there).await?;
         if held == 0 {
+            saved_requests::remove_all(&self.store, tablet).await?;
             ManifestStore::remove(self.store.clone(), tablet).await?;
         }
         Ok(held)

@@ -1,8 +1,9 @@
 //! WAL rewrites, trimming and tablet takeovers, with the WAL on disk and in the object store.
 
 use super::harness::{World, bytes, delete_row, object_log, set, values, write};
+use crate::format::LogName;
 use common::ErrorKind;
-use common::ids::{RunId, Seq};
+use common::ids::{Incarnation, RunId, Seq, ServerId};
 use common::row::{Mutation, RowMutation};
 use common::schema::TableKind;
 use object_store::ObjectStoreExt;
@@ -163,6 +164,52 @@ async fn a_closed_tablet_needs_no_more_of_its_log_than_the_end() {
         assert_eq!(t.write(vec![set("a", "1")], id).await.unwrap(), first);
         assert_eq!(values(&t, Seq::MAX).await, ["a=1", "b=19"]);
     }
+}
+
+#[tokio::test]
+async fn request_ids_follow_a_closed_tablet_to_servers_with_other_disks() {
+    let mut world = World::new();
+    let (mut engine, mut t) = world.start().await;
+    let id = Some([7; 16]);
+    let first = t.write(vec![set("a", "1")], id).await.unwrap();
+    for server in 2..4 {
+        engine.close_tablet(t.id()).await.unwrap();
+        let log = crate::LogConfig::Disk { dir: world.dir.path().join(format!("disk{server}")) };
+        engine = crate::Engine::open(crate::EngineConfig { server: ServerId(server), log, ..world.config() }).await.unwrap();
+        t = engine.open_tablet(world.opening()).await.unwrap();
+        assert_eq!(t.write(vec![set("a", "1")], id).await.unwrap(), first);
+        assert_eq!(t.visible(), Seq(1), "the retry was applied");
+        assert!(world.objects("tablets/9/requests").await.is_empty());
+    }
+    engine.close_tablet(t.id()).await.unwrap();
+    assert_eq!(world.objects("tablets/9/requests").await.len(), 1);
+    engine.procedures().end_tablet(t.id(), world.epoch().next()).await.unwrap();
+    assert!(world.objects("tablets/9/requests").await.is_empty());
+}
+
+#[tokio::test]
+async fn the_wal_of_a_stopped_server_is_deleted_once_no_manifest_references_it() {
+    let mut world = World::new();
+    world.tune = object_log;
+    let (stopped, t) = world.start().await;
+    let id = Some([7; 16]);
+    let first = t.write(vec![set("a", "1")], id).await.unwrap();
+    stopped.close_tablet(t.id()).await.unwrap();
+    stopped.shutdown().await.unwrap();
+    let last = [LogName { server: ServerId(1), incarnation: Incarnation(1) }];
+    let before = world.objects("log/1/1").await;
+    assert!(crate::remove_dead_wals(&world.store, &last).await.unwrap().is_empty());
+    assert_eq!(world.objects("log/1/1").await, before, "the closed tablet needs its request ids");
+
+    let (_engine, t) = world.start().await;
+    for _ in 0..2 {
+        assert_eq!(crate::remove_dead_wals(&world.store, &last).await.unwrap(), last);
+        let left = world.objects("log/1/1").await;
+        assert!(left.len() == 1 && !before.contains(&left[0]), "only a fence stays: {left:?}");
+    }
+    assert_eq!(t.write(vec![set("a", "1")], id).await.unwrap(), first);
+    // The WAL of the later incarnation is not fenced.
+    write(&t, set("b", "2")).await;
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@
 //! - `index`: the index of a segment.
 //! - `live`, `segments`: the segments of the active WAL, and the listing of stored WALs.
 //! - `reader`, `scan`: read records back, with and without an index.
+//! - `saved_requests`: carries the request ids of a WAL on disk to another server.
 //! - `inspect`: verifies and describes one segment.
 
 mod batch;
@@ -21,6 +22,7 @@ mod live;
 mod object;
 mod object_format;
 mod reader;
+pub(crate) mod saved_requests;
 mod scan;
 mod segments;
 

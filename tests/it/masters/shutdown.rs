@@ -2,7 +2,7 @@
 
 use super::stateful_set::{Gateway, StatefulSet};
 use crate::support::writers::{check, create_table, line};
-use crate::support::{Http, wait_for};
+use crate::support::{Finished, Http, stele, wait_for};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
@@ -73,8 +73,9 @@ fn a_leader_transfers_leadership_on_sigterm() {
     assert_eq!(gateway.list("servers").unwrap()[0]["incarnation"], 1, "the tablet server has lost its lease");
 }
 
-fn tablet_servers_hand_over(log: &str) {
-    let set = StatefulSet::ready(1);
+#[test]
+fn tablet_servers_with_a_wal_in_the_store_hand_over_all_tablets() {
+    let (set, log) = (StatefulSet::ready(1), "object");
     let mut servers: Vec<_> = (0..3).map(|n| set.tablet_server(n, log)).collect();
     let gateway = set.gateway();
     let load = Load::start(&gateway);
@@ -95,13 +96,15 @@ fn tablet_servers_hand_over(log: &str) {
 }
 
 #[test]
-fn tablet_servers_with_a_wal_in_the_store_hand_over_all_tablets() {
-    tablet_servers_hand_over("object");
-}
-
-#[test]
-fn tablet_servers_with_a_wal_on_disk_hand_over_all_tablets() {
-    tablet_servers_hand_over("disk");
+fn a_drained_tablet_server_with_a_wal_on_disk_can_leave() {
+    let set = StatefulSet::ready(1);
+    let (mut leaving, gateway) = (set.tablet_server(0, "disk"), set.gateway());
+    let load = Load::start(&gateway);
+    let _staying = set.tablet_server(1, "disk");
+    Finished::of(stele().args(["admin", "drain", "1", "--url", &gateway.url])).ok();
+    wait_for("an empty server", || gateway.list("servers").filter(|listed| listed.iter().any(|s| s["id"] == 1 && s["tablets"] == 0)));
+    leaving.end();
+    load.finish(&gateway);
 }
 
 #[test]

@@ -19,9 +19,21 @@ fn second_server(leader: &mut Leader) -> ServerId {
 }
 
 #[test]
-fn a_server_with_a_wal_on_disk_hands_over_only_once_all_masters_are_upgraded() {
+fn a_server_with_a_wal_on_disk_keeps_its_tablets_when_it_stops() {
+    let (mut leader, first) = serving();
+    second_server(&mut leader);
+    leader.soft_state.masters_upgraded = true;
+    assert!(!can_hand_over(&leader.state, &leader.soft_state, first, true));
+    let open = leader.tablets(&TabletState::Open, 0);
+    report_leaving(&mut leader, first, open);
+    assert_eq!(leader.decide(), []);
+}
+
+#[test]
+fn a_drained_server_with_a_wal_on_disk_hands_over_only_once_all_masters_are_upgraded() {
     let (mut leader, first) = serving();
     let second = second_server(&mut leader);
+    leader.command(Command::Drain { server: first, drain: true });
     assert!(!can_hand_over(&leader.state, &leader.soft_state, first, false));
     assert!(can_hand_over(&leader.state, &leader.soft_state, first, true));
     let open = leader.tablets(&TabletState::Open, 0);
@@ -43,6 +55,7 @@ fn the_target_of_a_move_waits_for_it_and_departing_servers_do_not_wait_for_each_
     let (mut leader, first) = serving();
     let second = second_server(&mut leader);
     leader.soft_state.masters_upgraded = true;
+    leader.command(Command::Drain { server: first, drain: true });
     let open = leader.tablets(&TabletState::Open, 0);
     report_leaving(&mut leader, first, open);
     leader.settle();

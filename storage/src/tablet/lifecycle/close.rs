@@ -1,11 +1,12 @@
 //! Graceful close of a tablet.
 
+use crate::LogConfig;
 use crate::format::{LogBody, NO_SEGMENT};
 use crate::memtable::{Batch, Memtable};
 use crate::sstable::UNNUMBERED;
 use crate::tablet::state::inner::{Inner, Status};
 use crate::tablet::state::sstable_handle::reference;
-use crate::wal::EncodedRecords;
+use crate::wal::{EncodedRecords, saved_requests};
 use common::ids::Seq;
 use common::{Error, Result};
 
@@ -26,8 +27,22 @@ impl Inner {
         if let Some(farewell) = self.farewell()? {
             self.shared.log.append(farewell).await.map_err(|_| Error::unavailable("the log has ended"))??;
         }
+        self.save_requests().await?;
         self.end(Error::not_mine(format!("tablet {} is closed here", self.id)));
         Ok(())
+    }
+
+    /// Copies the recent request ids of a WAL on disk to the object store, where any next owner can read them.
+    async fn save_requests(&self) -> Result<()> {
+        let config = &self.shared.config;
+        if !matches!(config.log, LogConfig::Disk { .. }) {
+            return Ok(());
+        }
+        let remembered = self.numbering.lock().requests.remembered(config.clock.monotonic());
+        if remembered.is_empty() {
+            return Ok(());
+        }
+        saved_requests::save(&config.store, &self.record(Seq::ZERO, Seq::ZERO, LogBody::Requests(remembered))).await
     }
 
     /// What the log keeps of a closed tablet: the requests that are remembered, so that nobody has to read all of it for them.

@@ -9,6 +9,7 @@
 //! A crash before step 4 loses nothing: the next owner starts again from the same WAL.
 
 use super::replay::Replayed;
+use crate::LogConfig;
 use crate::compaction::{self, Names, SnapshotList, Target};
 use crate::format::{LogBody, LogName, LogPart, LogRecord, Manifest, NO_SEGMENT, SstableName, SstableRef};
 use crate::manifest::ManifestStore;
@@ -26,7 +27,7 @@ use crate::tablet::state::sequencer::Sequencer;
 use crate::tablet::state::snapshots::Snapshots;
 use crate::tablet::state::sstable_handle::{Sst, reference};
 use crate::tablet::state::visible_seq::VisibleSeq;
-use crate::wal::{EncodedRecords, Part, RecordStream};
+use crate::wal::{EncodedRecords, Part, RecordStream, saved_requests};
 use arc_swap::ArcSwap;
 use common::ids::{Epoch, Seq};
 use common::schema::TableKind;
@@ -83,7 +84,17 @@ pub(crate) async fn open(shared: Arc<Shared>, logs: &dyn LogSource, open: Tablet
     }
     let replayed = Replayed::read(&taken, records, inherited, shared.config.clock.as_ref()).await?;
     fail::fail_point!("recovery-replayed", |_| Err(Error::unavailable("failpoint: recovery-replayed")));
-    start_serving(&shared, &open, manifest, replayed).await
+    let inner = start_serving(&shared, &open, manifest, replayed).await?;
+    remove_saved_requests(&shared, &taken).await;
+    Ok(inner)
+}
+
+/// Deletes the request ids that the previous owner saved. This server's WAL has them now. What stays is deleted with the tablet.
+async fn remove_saved_requests(shared: &Shared, taken: &Manifest) {
+    let may_exist = matches!(shared.config.log, LogConfig::Disk { .. }) && taken.had_owner() && taken.log_from == NO_SEGMENT;
+    if may_exist && let Err(e) = saved_requests::remove(&shared.config.store, (taken.tablet, taken.log_epoch)).await {
+        tracing::warn!(tablet = %taken.tablet, error = %e, "failed to delete saved request ids; keeping them");
+    }
 }
 
 /// Refuses a store that has lost manifests. Opening would serve the tablet without its rows and release its pins.
