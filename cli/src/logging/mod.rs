@@ -90,9 +90,14 @@ pub fn start(default: &str) -> Result<()> {
 }
 
 /// Starts logging, the metrics of the process and, if an OTLP endpoint is set, trace export.
+///
+/// Unusable `OTEL_*` variables turn tracing off with a warning, because a platform may set them for other programs.
 pub fn start_role(role: &'static str, default_filter: &str) -> Result<Guard> {
     let logs = log_layer(role)?;
-    let traces = otlp::start(role, &variable)?;
+    let (traces, trace_error) = match otlp::start(role, &variable) {
+        Ok(traces) => (traces, None),
+        Err(e) => (None, Some(format!("{e:#}"))),
+    };
     let layers = match &traces {
         None => vec![logs],
         Some(traces) => {
@@ -101,6 +106,9 @@ pub fn start_role(role: &'static str, default_filter: &str) -> Result<Guard> {
         }
     };
     tracing_subscriber::registry().with(layers).with(filter(default_filter, traces.is_some())?).init();
+    if let Some(error) = trace_error {
+        tracing::warn!(error = %error, "tracing is off");
+    }
     Ok(Guard { traces, _process_metrics: process_metrics::register(role) })
 }
 

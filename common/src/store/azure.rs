@@ -1,6 +1,6 @@
 //! The credential source of the Azure client.
 
-use super::credentials::{Source, check_file, is_complete, is_true};
+use super::credentials::{Source, check_file, is_complete, is_selected, is_true};
 use crate::{Error, Result};
 use object_store::azure::{AzureConfigKey as Key, MicrosoftAzureBuilder};
 
@@ -25,7 +25,7 @@ const MANAGED_IDENTITY: Source = Source::fetched(
 /// The source that the builder will use. The order is that of `object_store`.
 ///
 /// # Errors
-/// `InvalidArgument` if the account is not named, or a source is only partly configured.
+/// `InvalidArgument` if the account is not named, or the selected source has an unusable value.
 pub(super) fn credential_source(builder: &MicrosoftAzureBuilder, url: &str) -> Result<Source> {
     let get = |key: Key| builder.get_config_value(&key);
     if is_true(get(Key::UseEmulator)) {
@@ -38,7 +38,7 @@ pub(super) fn credential_source(builder: &MicrosoftAzureBuilder, url: &str) -> R
     // The client and tenant ids alone select nothing: managed identities use them too.
     let uses_application = |variable: &str, key: Key| -> Result<bool> {
         let Some(value) = get(key) else { return Ok(false) };
-        is_complete(&[(variable, Some(value)), ("AZURE_CLIENT_ID", get(Key::ClientId)), ("AZURE_TENANT_ID", get(Key::AuthorityId))])
+        is_selected(&[(variable, Some(value)), ("AZURE_CLIENT_ID", get(Key::ClientId)), ("AZURE_TENANT_ID", get(Key::AuthorityId))])
     };
     Ok(if is_true(get(Key::SkipSignature)) {
         ANONYMOUS
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn each_source_is_recognised_and_a_partial_one_is_an_error() {
+    fn each_source_is_recognised_and_a_partial_one_is_skipped() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let (token, client, tenant) =
             ((Key::FederatedTokenFile, file.path().to_str().unwrap()), (Key::ClientId, "c"), (Key::AuthorityId, "t"));
@@ -80,7 +80,7 @@ mod tests {
         assert_eq!(source(&[token, client, tenant]), Ok(WORKLOAD_IDENTITY));
         assert_eq!(source(&[token, client, tenant, (Key::AccessKey, "k")]), Ok(ACCOUNT_KEY));
         assert_eq!(source(&[(Key::ClientSecret, "s"), client, tenant]), Ok(CLIENT_SECRET));
-        assert!(source(&[token, tenant]).unwrap_err().message.contains("AZURE_CLIENT_ID is not"));
+        assert_eq!(source(&[token, tenant, (Key::SasKey, "s")]), Ok(SAS));
         let unnamed = |url| credential_source(&MicrosoftAzureBuilder::new(), url);
         assert!(unnamed("az://c").unwrap_err().message.contains("AZURE_STORAGE_ACCOUNT_NAME"));
         assert_eq!(unnamed("az://c@account.blob.core.windows.net"), Ok(MANAGED_IDENTITY));

@@ -70,7 +70,7 @@ impl<T: Debug + Send + Sync + 'static> CredentialProvider for DiagnosedProvider<
     }
 }
 
-/// Whether a group of variables that only work together is set. `object_store` would silently skip an incomplete group.
+/// Whether a group of variables that only work together is set.
 ///
 /// # Errors
 /// `InvalidArgument` if only some are set, or if one is empty or contains a line break.
@@ -86,6 +86,19 @@ pub(super) fn is_complete(group: &[(&str, Option<String>)]) -> Result<bool> {
         return Err(Error::invalid(problem));
     }
     Ok(true)
+}
+
+/// Like [`is_complete`], for a group that `object_store` skips if it is incomplete. Such a group only causes a warning, because its
+/// variables may be meant for another program.
+///
+/// # Errors
+/// `InvalidArgument` if all are set, and one is empty or contains a line break.
+pub(super) fn is_selected(group: &[(&str, Option<String>)]) -> Result<bool> {
+    let Some((missing, _)) = group.iter().find(|(_, value)| value.is_none()) else { return is_complete(group) };
+    if let Some((present, _)) = group.iter().find(|(_, value)| value.is_some()) {
+        tracing::warn!("{present} is set, but {missing} is not, so this credential source is skipped: set both, or unset {present}");
+    }
+    Ok(false)
 }
 
 /// Checks that the file that a variable names can be opened. An unset variable passes.

@@ -1,7 +1,7 @@
 //! Configuration of the S3 client. The URL overrides environment variables, which override the AWS profile.
 
 use super::aws_profile::{self, Settings};
-use super::credentials::{Source, check_file, is_complete, is_true};
+use super::credentials::{Source, check_file, is_complete, is_selected, is_true};
 use crate::{Error, Result};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 
@@ -62,12 +62,14 @@ pub(super) fn split_region(url: &str) -> Result<(&str, Option<&str>)> {
 /// Resolves the credential source, the endpoint and the region.
 ///
 /// # Errors
-/// `InvalidArgument` if a credential source is only partly configured, or the endpoint is not a URL.
+/// `InvalidArgument` if the selected credential source is unusable, or the endpoint is not a URL.
 pub(super) fn configure(env: &Settings, url_region: Option<&str>) -> Result<Configuration> {
     let variables = env.iter().filter(|(name, _)| name.starts_with("AWS_"));
     let variables = variables.filter_map(|(name, value)| Some((name.to_ascii_lowercase().parse::<Key>().ok()?, value)));
     let mut builder = variables.fold(AmazonS3Builder::new(), |builder, (key, value)| builder.with_config(key, value));
-    let mut source = source_of_variables(&builder)?;
+    let is_anonymous = is_true(builder.get_config_value(&Key::SkipSignature));
+    // Anonymous requests use no credentials, so unusable ones do no harm.
+    let mut source = source_of_variables(&builder).or_else(|e| if is_anonymous { Ok(Some(ANONYMOUS)) } else { Err(e) })?;
     if source.is_none() {
         let profile = usable_profile(env)?;
         source = (!profile.is_empty()).then_some(PROFILE);
@@ -80,7 +82,6 @@ pub(super) fn configure(env: &Settings, url_region: Option<&str>) -> Result<Conf
     check_endpoint(&builder)?;
     let region = url_region.map(str::to_owned).or_else(|| builder.get_config_value(&Key::Region));
     let region = region.unwrap_or_else(|| DEFAULT_REGION.to_owned());
-    let is_anonymous = is_true(builder.get_config_value(&Key::SkipSignature));
     let source = if is_anonymous { ANONYMOUS } else { source.unwrap_or(INSTANCE_METADATA) };
     Ok(Configuration { builder: builder.with_region(&region), region, source })
 }
@@ -92,17 +93,18 @@ fn source_of_variables(builder: &AmazonS3Builder) -> Result<Option<Source>> {
         return Ok(Some(ACCESS_KEYS));
     }
     let (variable, file) = ("AWS_WEB_IDENTITY_TOKEN_FILE", get(Key::WebIdentityTokenFile));
-    if is_complete(&[("AWS_ROLE_ARN", get(Key::RoleArn)), (variable, file.clone())])? {
+    if is_selected(&[("AWS_ROLE_ARN", get(Key::RoleArn)), (variable, file.clone())])? {
         return check_file(variable, file.as_deref()).map(|()| Some(WEB_IDENTITY));
     }
     if get(Key::ContainerCredentialsRelativeUri).is_some() {
         return Ok(Some(ECS_TASK));
     }
     let (variable, file) = ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", get(Key::ContainerAuthorizationTokenFile));
-    if is_complete(&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", get(Key::ContainerCredentialsFullUri)), (variable, file.clone())])? {
+    if is_selected(&[("AWS_CONTAINER_CREDENTIALS_FULL_URI", get(Key::ContainerCredentialsFullUri)), (variable, file.clone())])? {
         return check_file(variable, file.as_deref()).map(|()| Some(POD_IDENTITY));
     }
-    Ok(None)
+    // Each of these turns profiles off, even if its source is incomplete.
+    Ok(get(Key::WebIdentityTokenFile).or(get(Key::ContainerCredentialsFullUri)).map(|_| INSTANCE_METADATA))
 }
 
 /// The client would panic at its first request to an endpoint without a scheme.
@@ -185,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn each_source_is_recognised_and_a_partial_one_is_an_error() {
+    fn each_source_is_recognised_and_a_partial_role_is_skipped() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), CREDENTIALS).unwrap();
         let path = file.path().to_str().unwrap();
@@ -197,9 +199,13 @@ mod tests {
             ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", POD_IDENTITY),
         ] {
             assert_eq!(source(&[(first, "x"), (second, path)]), Ok(expected));
-            assert!(source(&[(first, "x")]).unwrap_err().message.contains(&format!("{second} is not")));
-            assert!(source(&[(second, path)]).unwrap_err().message.contains(&format!("{first} is not")));
         }
+        assert!(source(&[("AWS_ACCESS_KEY_ID", "x")]).unwrap_err().message.contains("AWS_SECRET_ACCESS_KEY is not"));
+        let profile = ("AWS_SHARED_CREDENTIALS_FILE", path);
+        assert_eq!(source(&[profile, ("AWS_ROLE_ARN", "x")]), Ok(PROFILE));
+        assert_eq!(source(&[profile, ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "x")]), Ok(INSTANCE_METADATA));
+        assert_eq!(source(&[("AWS_ACCESS_KEY_ID", "x"), ("AWS_SECRET_ACCESS_KEY", "y"), ("AWS_SESSION_TOKEN", "")]), Ok(ACCESS_KEYS));
+        assert_eq!(source(&[("AWS_ACCESS_KEY_ID", ""), ("AWS_SECRET_ACCESS_KEY", ""), ("AWS_SKIP_SIGNATURE", "true")]), Ok(ANONYMOUS));
         let unmounted = source(&[("AWS_ROLE_ARN", "x"), ("AWS_WEB_IDENTITY_TOKEN_FILE", "/no/such/file")]);
         assert!(unmounted.unwrap_err().message.contains("/no/such/file"));
     }

@@ -96,7 +96,6 @@ fn pod_identity_credentials_are_renewed_and_their_source_is_logged_once() {
     bucket = with(bucket, "AWS_CONTAINER_CREDENTIALS_FULL_URI", &format!("{}/credentials", server.endpoint()));
     // A client that fell back to instance metadata would still stay on loopback.
     bucket = with(bucket, "AWS_METADATA_ENDPOINT", "http://127.0.0.1:1");
-    assert_roles_exit(&bucket, &["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE is not"]);
     bucket = with(bucket, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", token.to_str().unwrap());
     write_token(&token, SECRET);
     assert_roles_exit(&bucket, &["cannot get credentials from EKS Pod Identity", "403"]);

@@ -46,8 +46,18 @@ fn a_wrong_variable_ends_the_role_with_an_error_in_the_log_format() {
     let dir = tempfile::tempdir().unwrap();
     Finished::of(up_command(dir.path()).env("STELE_LOG_FORMAT", "xml")).fails_with(&["error: STELE_LOG_FORMAT 'xml'", "text or json"]);
 
-    let variables = [("STELE_LOG_FORMAT", "json"), ("OTEL_EXPORTER_OTLP_ENDPOINT", "https://127.0.0.1:1")];
+    let variables = [("STELE_LOG_FORMAT", "json"), ("STELE_LOG", "gateway=loud")];
     let ended = Finished::of(up_command(dir.path()).envs(variables));
-    ended.fails_with(&["OTEL_EXPORTER_OTLP_ENDPOINT", "TLS is not supported"]);
+    ended.fails_with(&["STELE_LOG 'gateway=loud'"]);
     assert_eq!(parse(&ended.err).last().unwrap()["level"], "ERROR");
+}
+
+#[test]
+fn trace_variables_for_other_programs_turn_tracing_off_with_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("up.log");
+    let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:1"), ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf")];
+    start_up(up_command(dir.path()).envs(variables), &log).end();
+    let logged = std::fs::read_to_string(&log).unwrap();
+    assert!(logged.contains("tracing is off") && logged.contains("PROTOCOL 'http/protobuf' is not supported"), "{logged}");
 }
