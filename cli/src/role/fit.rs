@@ -3,7 +3,7 @@
 //! With cgroup v2, Kubernetes kills every process of a container that reaches its limit. The shares of all parts therefore add up to
 //! the limit at most, so that a query or a run spills or fails at its own limit first. `docs/guides/memory-and-disk.md` has examples.
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use common::cgroup::{MEMORY_LIMIT_VARIABLE, memory_limit};
 use protocol::config::{GatewayConfig, TabletServerConfig};
 use runner::compute::worker::MemoryShares;
@@ -144,16 +144,9 @@ fn whole_mib(bytes: u64) -> u64 {
     bytes / MIB * MIB
 }
 
-/// The defaults under `limit`; `None` if the built-in ones apply.
-fn fit(process: Process, limit: Option<u64>) -> Result<Option<Sizes>> {
-    let Some(limit) = limit.filter(|limit| *limit < LARGE_LIMIT) else { return Ok(None) };
-    let (name, minimum) = process.minimum();
-    if limit < minimum {
-        let (limit, minimum) = (limit / MIB, minimum / MIB);
-        bail!(
-            "the memory limit is {limit} MiB, but {name} needs at least {minimum} MiB: raise the container's limit or {MEMORY_LIMIT_VARIABLE}"
-        );
-    }
+/// The defaults under `limit`; `None` if the built-in ones apply. A limit below the process's minimum gives the defaults of that minimum.
+fn fit(process: Process, limit: Option<u64>) -> Option<Sizes> {
+    let limit = limit.filter(|limit| *limit < LARGE_LIMIT)?.max(process.minimum().1);
     let part = |divisor: u64, most: u64| whole_mib(limit / divisor).min(most);
     let (memtable_bytes, cache_bytes, write_buffer_bytes) = match process {
         Process::TabletServer => (part(8, MAX_BUFFER), part(4, MAX_BUFFER), 0),
@@ -178,12 +171,12 @@ fn fit(process: Process, limit: Option<u64>) -> Result<Option<Sizes>> {
     };
     let run_memory_bytes = whole_mib(runs.checked_div(workers).unwrap_or(0)).min(MAX_RUN_MEMORY);
     let query_workers = (query_memory_bytes / MEMORY_PER_QUERY).min(MAX_QUERY_WORKERS);
-    Ok(Some(Sizes { query_memory_bytes, query_workers, run_memory_bytes, workers, ..buffers }))
+    Some(Sizes { query_memory_bytes, query_workers, run_memory_bytes, workers, ..buffers })
 }
 
-/// The settings whose defaults follow this process's memory limit, by name. Fails if the limit is invalid or too small.
+/// The settings whose defaults follow this process's memory limit, by name. Fails if the limit is invalid.
 pub fn defaults(process: Process) -> Result<Vec<(&'static str, u64)>> {
-    Ok(fit(process, memory_limit()?)?.unwrap_or_default().settings())
+    Ok(fit(process, memory_limit()?).unwrap_or_default().settings())
 }
 
 /// Logs the effective settings, warns if they exceed the memory limit, and returns the runner's shares. `None` without a limit.
@@ -191,7 +184,15 @@ pub fn review(process: Process, sizes: Sizes) -> Result<Option<MemoryShares>> {
     let Some(limit) = memory_limit()? else { return Ok(None) };
     let settings: Vec<_> = sizes.settings().into_iter().map(|(name, value)| format!("{name}={value}")).collect();
     let (settings, needed) = (settings.join(" "), sizes.needed(process, limit));
-    if needed > limit {
+    let (name, minimum) = process.minimum();
+    if limit < minimum {
+        tracing::warn!(
+            "the memory limit is {} MiB, but {name} needs at least {} MiB, so the container may be killed: raise the container's limit or \
+             {MEMORY_LIMIT_VARIABLE}; continuing with {settings}",
+            limit / MIB,
+            minimum / MIB
+        );
+    } else if needed > limit {
         tracing::warn!(
             "the settings allow {} MiB, which exceeds the memory limit of {} MiB, so the container may be killed: raise the limit, or lower \
              or remove some of {settings}",
@@ -201,12 +202,12 @@ pub fn review(process: Process, sizes: Sizes) -> Result<Option<MemoryShares>> {
     } else {
         tracing::info!("the memory limit is {} MiB: {settings}", limit / MIB);
     }
-    Ok(Some(sizes.shares(process, limit)))
+    Ok(Some(sizes.shares(process, limit.max(minimum))))
 }
 
-/// The default memory limit of an updater's runs. Fails if the process's memory limit is invalid or too small.
+/// The default memory limit of an updater's runs. Fails if the process's memory limit is invalid.
 pub fn updater_run_memory_bytes() -> Result<u64> {
-    Ok(fit(Process::Updater, memory_limit()?)?.map_or(MAX_RUN_MEMORY, |sizes| sizes.run_memory_bytes))
+    Ok(fit(Process::Updater, memory_limit()?).map_or(MAX_RUN_MEMORY, |sizes| sizes.run_memory_bytes))
 }
 
 /// As [`review`], for an updater.
@@ -224,7 +225,7 @@ mod tests {
         [Process::TabletServer, GATEWAY, Process::Gateway { runs: false }, UP, Process::Up { runs: false }, Process::Updater];
 
     fn fitted(process: Process, limit: u64) -> Sizes {
-        fit(process, Some(limit)).unwrap().unwrap()
+        fit(process, Some(limit)).unwrap()
     }
 
     fn built_in() -> Sizes {
@@ -273,7 +274,7 @@ mod tests {
     #[test]
     fn without_a_limit_or_with_a_large_one_the_built_in_defaults_stay() {
         for process in ALL {
-            assert_eq!((fit(process, None).unwrap(), fit(process, Some(LARGE_LIMIT)).unwrap()), (None, None));
+            assert_eq!((fit(process, None), fit(process, Some(LARGE_LIMIT))), (None, None));
         }
         let sizes = built_in();
         assert_eq!(sizes.run_memory_bytes, MAX_RUN_MEMORY);
@@ -281,9 +282,10 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_that_is_too_small_names_the_minimum() {
-        let error = fit(GATEWAY, Some(512 * MIB)).unwrap_err().to_string();
-        assert!(error.contains("is 512 MiB") && error.contains("at least 768 MiB"), "{error}");
+    fn a_limit_that_is_too_small_gives_the_defaults_of_the_minimum() {
+        for process in ALL {
+            assert_eq!(fitted(process, 1), fitted(process, process.minimum().1));
+        }
     }
 
     #[test]

@@ -29,11 +29,19 @@ pub struct Local {
 impl Local {
     /// Starts the roles. Only the gateway listens on the configured address.
     pub async fn start(config: UpConfig) -> Result<Self> {
-        let UpConfig { dir, store, log, master, server, gateway } = config;
+        let UpConfig { dir, mut store, mut log, store_is_variable, log_is_variable, master, server, gateway } = config;
         let shares = fit::review(Process::Up { runs: gateway.runs }, Sizes::of(Some(&server), Some(&gateway)))?;
         let lock = FolderLock::take(&dir)?;
         check_free(gateway.listen)?;
         let dir = dir.canonicalize().with_context(|| format!("cannot resolve the folder '{}'", dir.display()))?;
+        // The release that created such a folder did not read these variables, so they are meant for other processes.
+        let is_unrecorded = StoreBinding::is_unrecorded(&dir);
+        if is_unrecorded && store_is_variable && store.take().is_some() {
+            tracing::warn!("STELE_STORE is ignored: the folder '{}' has its own object store", dir.display());
+        }
+        if is_unrecorded && log_is_variable && log.take().is_some() {
+            tracing::warn!("STELE_LOG_KIND is ignored: the folder '{}' has its WAL on disk", dir.display());
+        }
         let binding = StoreBinding::choose(&dir, store.as_deref(), log)?;
         let store = binding.url(&dir);
         // A read is then answered where it is asked for: it waits for no thread but its own.
@@ -41,7 +49,9 @@ impl Local {
 
         let config = MasterConfig { listen: LOOPBACK, data_dir: dir.join("master"), store: store.clone(), ..master };
         let master = master::Master::start_in(config, env.clone()).await.context("the master does not start")?;
-        binding.save(&dir)?;
+        if !is_unrecorded {
+            binding.save(&dir)?;
+        }
         let masters = vec![master.local_addr().to_string()];
 
         let server_config = TabletServerConfig {

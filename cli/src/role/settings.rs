@@ -8,6 +8,7 @@ use super::fit;
 use super::schema::{Field, Kind, RoleConfig, SettingList, fields};
 use anyhow::{Result, anyhow};
 use clap::builder::PossibleValuesParser;
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use protocol::config::{GatewayConfig, MasterConfig, TabletServerConfig};
 use serde_yaml_ng::{Mapping, Value};
@@ -21,7 +22,8 @@ pub type TabletServerArgs = Settings<TabletServerConfig>;
 /// Options of `stele gateway`.
 pub type GatewayArgs = Settings<GatewayConfig>;
 
-const FILE: &str = "config";
+/// The option that names the settings file.
+pub const FILE: &str = "config";
 
 /// What a role was told on its command line and in its environment.
 #[derive(Clone, Debug)]
@@ -29,6 +31,8 @@ pub struct Settings<T> {
     file: Option<PathBuf>,
     /// By options and variables.
     given: Mapping,
+    /// The names in `given` that come from variables.
+    variables: Vec<String>,
     role: PhantomData<T>,
 }
 
@@ -36,7 +40,7 @@ impl<T: SettingList> Settings<T> {
     /// Reads the settings file, if there is one.
     pub fn layers(&self) -> Result<Layers> {
         let file = self.file.as_deref().map(|path| SettingsFile::read(path, T::ROLE, &T::fields())).transpose()?;
-        Ok(Layers { file: file.unwrap_or_default(), given: self.given.clone() })
+        Ok(Layers { file: file.unwrap_or_default(), given: self.given.clone(), variables: self.variables.clone() })
     }
 }
 
@@ -57,9 +61,16 @@ pub struct Layers {
     file: SettingsFile,
     /// By options and variables.
     given: Mapping,
+    /// The names in `given` that come from variables.
+    variables: Vec<String>,
 }
 
 impl Layers {
+    /// Whether this setting's value comes from its environment variable.
+    pub fn is_variable(&self, name: &str) -> bool {
+        self.variables.iter().any(|variable| variable == name)
+    }
+
     /// Whether the user has given this setting.
     pub fn has(&self, name: &str) -> bool {
         self.given.contains_key(name) || self.file.settings.contains_key(name)
@@ -148,8 +159,10 @@ impl<T: SettingList> FromArgMatches for Settings<T> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut matches = matches.clone();
         let file = matches.remove_one(FILE);
+        let names = T::fields().into_iter().map(|field| field.name);
+        let variables: Vec<String> = names.filter(|name| matches.value_source(name) == Some(ValueSource::EnvVariable)).collect();
         let given = T::fields().iter().filter_map(|f| Some((f.name.as_str().into(), given(f, &mut matches)?))).collect();
-        Ok(Self { file, given, role: PhantomData })
+        Ok(Self { file, given, variables, role: PhantomData })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

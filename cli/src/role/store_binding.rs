@@ -45,6 +45,11 @@ impl StoreBinding {
         Ok(chosen)
     }
 
+    /// Whether the folder holds a cluster but no binding, as those of earlier releases do.
+    pub fn is_unrecorded(dir: &Path) -> bool {
+        !dir.join(FILE).exists() && !is_uninitialized_folder(&dir.join(BUCKET).display().to_string())
+    }
+
     /// The URL or path of the store.
     pub fn url(&self, dir: &Path) -> String {
         self.store.clone().unwrap_or_else(|| dir.join(BUCKET).display().to_string())

@@ -2,7 +2,7 @@
 
 use super::fit::{self, Process, UP_BUFFER_BYTES};
 use super::schema::{Field, Kind, SettingList, fields};
-use super::settings::{Layers, Settings};
+use super::settings::{FILE, Layers, Settings};
 use anyhow::{Result, ensure};
 use clap::Command;
 use protocol::config::{GatewayConfig, LogKind, MasterConfig, TabletServerConfig};
@@ -28,6 +28,10 @@ pub struct UpConfig {
     pub store: Option<String>,
     /// The WAL kind, if one was chosen.
     pub log: Option<LogKind>,
+    /// Whether `store` comes from a variable, which may be meant for another process.
+    pub store_is_variable: bool,
+    /// Whether `log` comes from a variable.
+    pub log_is_variable: bool,
     pub master: MasterConfig,
     pub server: TabletServerConfig,
     pub gateway: GatewayConfig,
@@ -53,10 +57,12 @@ impl UpConfig {
             defaults.insert(name.into(), value.into());
         }
         let server: TabletServerConfig = layers.resolve(&defaults)?;
-        let store = layers.has("store").then(|| server.store.clone());
+        let (store_is_variable, log_is_variable) = (layers.is_variable("store"), layers.is_variable("log"));
+        let store = layers.has("store").then(|| server.store.clone()).filter(|store| !(store_is_variable && store.is_empty()));
         ensure!(store.as_deref() != Some(""), "'store' is empty: name an object store, or omit it to use a folder in the data folder");
         let (dir, log) = (server.data_dir.clone(), layers.has("log").then_some(server.log));
-        Ok(Self { dir, store, log, master: layers.resolve(&defaults)?, server, gateway: layers.resolve(&defaults)? })
+        let (master, gateway) = (layers.resolve(&defaults)?, layers.resolve(&defaults)?);
+        Ok(Self { dir, store, log, store_is_variable, log_is_variable, master, server, gateway })
     }
 
     /// The value of each setting, as a settings file would hold it. `store` and `log` are left out unless they were given.
@@ -98,6 +104,8 @@ impl SettingList for UpConfig {
     }
 
     fn customize(command: Command) -> Command {
+        // `STELE_CONFIG` names the file of a single role, which has settings that this command refuses.
+        let command = command.mut_arg(FILE, |arg| arg.env(None::<&'static str>));
         command.mut_arg("data_dir", |arg| arg.long("dir").visible_alias("data-dir").value_name("DIR"))
     }
 }

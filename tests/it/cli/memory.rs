@@ -37,10 +37,21 @@ fn fitted_defaults_are_the_lowest_layer_and_only_config_show_prints_them() {
 }
 
 #[test]
-fn an_invalid_or_small_limit_is_an_error() {
+fn an_invalid_limit_is_an_error() {
     under("2Gi", &SHOW_GATEWAY).fails_with(&[LIMIT, "'2Gi'"]);
-    under("536870912", &SHOW_GATEWAY).fails_with(&["512 MiB", "at least 768 MiB"]);
-    under("536870912", &[&SHOW_GATEWAY[..], &["--runs", "false"][..]].concat()).ok();
+}
+
+#[test]
+fn a_limit_below_the_minimum_gives_a_warning() {
+    cpu::normal();
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = stele();
+    command.args(["up", "--listen", "127.0.0.1:0", "--dir"]).arg(dir.path().join("data")).env(LIMIT, "268435456");
+    let up = Running::start(&mut command, &dir.path().join("up.log"));
+    let http = Http::new(&format!("http://{}", up.address));
+    wait_for("a first answer to SQL", || http.try_sql("select count(*) as n from system.runs").ok());
+    let log = std::fs::read_to_string(dir.path().join("up.log")).unwrap();
+    assert!(log.contains("the memory limit is 256 MiB") && log.contains("at least 944 MiB"), "{log}");
 }
 
 #[test]

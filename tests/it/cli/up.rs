@@ -53,6 +53,22 @@ fn a_folder_keeps_the_store_and_the_wal_kind_of_its_first_start() {
 }
 
 #[test]
+fn a_folder_of_an_earlier_release_starts_despite_the_variables_of_other_roles() {
+    cpu::normal();
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, store) = (dir.path(), dir.path().join("elsewhere"));
+    start(&mut up(dir), dir).0.end();
+    std::fs::remove_file(dir.join("data/store.json")).unwrap();
+
+    let mut command = up(dir);
+    command.env("STELE_STORE", &store).env("STELE_LOG_KIND", "object").env("STELE_CONFIG", dir.join("gateway.yaml"));
+    start(&mut command, dir).0.end();
+    let log = std::fs::read_to_string(dir.join("up.log")).unwrap();
+    assert!(log.contains("STELE_STORE is ignored") && log.contains("STELE_LOG_KIND is ignored"), "{log}");
+    assert!(!store.exists() && !dir.join("data/store.json").exists());
+}
+
+#[test]
 fn service_links_change_no_setting() {
     let roles: [&[&str]; 4] = [
         &["master", "--data-dir", "d", "--store", "s"],
