@@ -187,8 +187,8 @@ pub fn review(process: Process, sizes: Sizes) -> Result<Option<MemoryShares>> {
     let (name, minimum) = process.minimum();
     if limit < minimum {
         tracing::warn!(
-            "the memory limit is {} MiB, but {name} needs at least {} MiB, so the container may be killed: raise the container's limit or \
-             {MEMORY_LIMIT_VARIABLE}; continuing with {settings}",
+            "the memory limit is {} MiB, but {name} needs at least {} MiB, so the container may be killed: raise the container's \
+             limit or {MEMORY_LIMIT_VARIABLE}; continuing with {settings}",
             limit / MIB,
             minimum / MIB
         );
