@@ -4,8 +4,8 @@ use super::{assert_refused, load};
 use crate::support::{Cluster, Finished, Running, cpu, stele, wait_for};
 use serde_json::json;
 
-/// The lowest value of `query_memory_bytes`.
-const QUERY_MEMORY: &str = "134217728";
+/// 256 MiB: a sort of 600,000 rows spills, and there is room to merge its files.
+const QUERY_MEMORY: &str = "268435456";
 
 /// Sorts `thousands` of rows of about 240 bytes, and returns their number.
 fn sort(thousands: u32) -> String {
@@ -21,7 +21,7 @@ fn a_query_spills_to_its_folder_and_leaves_no_files() {
     std::fs::create_dir(&dir).unwrap();
     let cluster = Cluster::up_with(&["--query-memory-bytes", QUERY_MEMORY, "--spill-dir", dir.to_str().unwrap()]);
     let http = load(&cluster);
-    assert_eq!(http.number(&sort(400)), 400_000);
+    assert_eq!(http.number(&sort(600)), 600_000);
     // This fails unless the folder is empty.
     std::fs::remove_dir(&dir).unwrap();
     assert_refused(&http, "/v1/sql", &json!({ "sql": sort(1000) }), 429, dir.to_str().unwrap());
