@@ -7,7 +7,7 @@ import urllib.parse
 
 import pytest
 import yaml
-from release import CHART, NODE, ROOT, fetch, is_ready, resources, run, sql, wait_for
+from release import CHART, NODE, ROOT, fetch, is_ready, run, sql, wait_for
 from traffic import TABLE, Traffic
 
 GAME = ROOT / "examples/game"
@@ -30,7 +30,8 @@ sql: select shard, cardinality(range(200000000 + count(*))) as n from raw.traffi
 
 @pytest.fixture(scope="module")
 def stele(cluster_release):
-    controller = {"enabled": True, "updater": {"resources": resources("1Gi")}}
+    # The default is too small for any updater, so that the kernel kills the pod of a table without `resources`.
+    controller = {"enabled": True, "updater": {"resources": {"requests": {"cpu": "10m", "memory": "10Mi"}, "limits": {"memory": "10Mi"}}}}
     with cluster_release("workloads", {"controller": controller, "monitoring": {"podAnnotations": True}}) as created:
         created.deploy()
         yield created
@@ -106,7 +107,7 @@ def test_the_game_example_gives_the_tables_of_the_demo(stele, spawn):
 
 def test_a_table_in_its_own_pod_keeps_up_with_steady_writes(stele, tmp_path):
     with Traffic(stele.url) as traffic:
-        definitions = {"own": "runner: pod", "shared": ""}
+        definitions = {"own": "runner: pod\nresources: {memory: 1Gi}", "shared": ""}
         write_project(tmp_path, {name: COUNTS.format(name=name, more=more) for name, more in definitions.items()})
         stele.stele("derived", "apply", "--yes", cwd=tmp_path)
         wait_for("the table's pod", lambda: [is_ready(pod) for pod in stele.pods("updater")] == [True])
@@ -134,14 +135,13 @@ def test_prometheus_scrapes_all_roles_and_every_dashboard_query_has_data(stele):
 
 
 def test_a_pod_that_runs_out_of_memory_or_stays_pending_harms_no_other_table(stele, tmp_path):
-    write_project(tmp_path, {"hungry": HUNGRY, "huge": COUNTS.format(name="huge", more="runner: pod\nresources: {memory: 10Ti}")})
+    pods = {"starved": "runner: pod", "huge": "runner: pod\nresources: {memory: 1Ti}"}
+    write_project(tmp_path, {"hungry": HUNGRY} | {name: COUNTS.format(name=name, more=more) for name, more in pods.items()})
     with Traffic(stele.url) as traffic:
         stele.stele("derived", "apply", "--yes", cwd=tmp_path)
         wait_for("the lack of memory to be shown", lambda: "memory" in json.dumps(status(stele, "app.hungry")["failures"]))
         wait_for("the pending pod to be shown", lambda: "Insufficient memory" in json.dumps(status(stele, "app.huge")))
-        # An updater that overestimates its memory is killed by the kernel instead.
-        stele.deploy({"controller": {"updater": {"extraEnv": [{"name": "STELE_MEMORY_LIMIT_BYTES", "value": str(8 << 30)}]}}})
-        wait_for("the kill to be shown", lambda: status(stele, "app.hungry")["pod"]["state"] == "oom_killed")
+        wait_for("the kill to be shown", lambda: status(stele, "app.starved")["pod"]["state"] == "oom_killed")
         for table in ("app.own", "app.shared"):
             catches_up(stele, table)
     assert traffic.failures == []
