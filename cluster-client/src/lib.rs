@@ -6,6 +6,7 @@
 //! The modules are:
 //!
 //! - `catalog_watch` keeps the routing table in `view` current, and `readiness` reports on that connection.
+//! - `refresh` asks the leader for a table that the watch has not delivered yet.
 //! - `channels` pools connections, and `traffic` counts received bytes.
 //! - `master` sends commands to the master leader, and `author` attributes them to a user.
 //! - `call` sends one request to a tablet's owner, with timeouts and retries. `hedge` duplicates slow reads.
@@ -31,6 +32,7 @@ mod hedge;
 mod ipc;
 mod master;
 mod readiness;
+mod refresh;
 mod remaining_ranges;
 mod router;
 mod row_stream;
@@ -63,6 +65,7 @@ use protocol::catalog::{Catalog, Cost, Tablet};
 use protocol::rpc::master::{Command, Reply};
 use protocol::rpc::tablet::{Conditional, ConditionalResponse, StatusResponse};
 use protocol::runtime::RuntimeEnv;
+use refresh::LastRefresh;
 pub use router::fit_one_request;
 pub use scan::{TabletScan, is_interrupted_scan};
 pub use stage::WriteToken;
@@ -89,6 +92,7 @@ pub struct Cluster {
     contact: watch::Receiver<MasterContact>,
     channels: Channels,
     hedge: Hedge,
+    last_refresh: LastRefresh,
     clock: SharedClock,
     traffic: Traffic,
     /// Derived tables of which a read has come upon damage.
@@ -157,6 +161,7 @@ impl Cluster {
             contact,
             channels,
             hedge: Hedge::new(hedge_after),
+            last_refresh: LastRefresh::default(),
             clock: env.clock.clone(),
             traffic: Traffic::default(),
             suspects: watch::Sender::default(),
@@ -193,6 +198,7 @@ impl Cluster {
             contact: watch::channel(MasterContact::default()).1,
             channels: channels.clone(),
             hedge: Hedge::new(None),
+            last_refresh: LastRefresh::default(),
             clock: env.clock.clone(),
             traffic: Traffic::default(),
             suspects: watch::Sender::default(),

@@ -14,9 +14,11 @@ if [ "$(id -u)" -ne 0 ] || [ ! -d /sys/fs/cgroup/memory ] || ! command -v microm
   exit 0
 fi
 
-debian_packages containerd runc containernetworking-plugins iptables conntrack catatonit iproute2 openssl prometheus git binutils
+debian_packages containerd runc containernetworking-plugins iptables conntrack catatonit iproute2 openssl git binutils
 conda_packages kubernetes kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 kubernetes-helm etcd coredns
 conda_packages minio minio-server=2025.01.20
+# Debian builds Prometheus without Kubernetes service discovery.
+conda_packages prometheus prometheus
 python_packages
 
 work="$(mktemp -d)"
@@ -41,4 +43,4 @@ pack_image() {
 $cluster up
 pack_image localhost/stele:test "$binary"
 if [ -n "${STELE_TEST_PREVIOUS_BINARY:-}" ]; then pack_image localhost/stele:previous "$STELE_TEST_PREVIOUS_BINARY"; fi
-$cluster run env STELE_TEST_BINARY="$binary" PYTHONDONTWRITEBYTECODE=1 pytest -p no:cacheprovider -v -rs --durations=0 tests/kubernetes "$@"
+$cluster run env STELE_TEST_BINARY="$binary" PYTHONDONTWRITEBYTECODE=1 pytest -p no:cacheprovider -v -rs --tb=short --durations=0 tests/kubernetes "$@"

@@ -9,7 +9,7 @@ def test_default_values_give_a_stele_that_keeps_its_data(release):
         assert "select" in stele.deploy().lower(), "the notes show a first query"
         for _ in range(2):
             stele.helm("test", "stele")
-        stele.stele("table", "create", "-", stdin="{name: raw.notes, key: [id: int64]}")
+        stele.stele("table", "create", "/dev/stdin", stdin="{name: raw.notes, key: [id: int64]}")
         stele.stele("ingest", "raw.notes", stdin='{"id": 7}')
         stele.kubectl("delete", "pod", *stele.names("standalone"))
         wait_for("the new pod", lambda: any(map(is_ready, stele.pods("standalone"))))

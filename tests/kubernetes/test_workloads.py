@@ -69,7 +69,7 @@ def write_project(folder, definitions):
 
 
 def status(stele, table):
-    return next(found for found in stele.get("/v1/derived")["tables"] if found["table"] == table)
+    return stele.get(f"/v1/derived/{table}")["status"]
 
 
 def counted(stele, table):

@@ -57,7 +57,7 @@ impl Service {
         parse_slot: Option<ParseSlot>,
     ) -> Result<Vec<Result<Committed>>> {
         names::no_view(view)?;
-        let table = self.cluster.writable(names::table(table)?)?;
+        let table = self.cluster.find_writable(names::table(table)?).await?;
         check(&entries)?;
         let rows = Rows::of(&table);
         let rows: Vec<_> = entries.into_iter().map(|entry| rows.row(entry.row_key, entry.mutations)).collect();

@@ -5,6 +5,7 @@ use super::routes::{definitions, derived, sql};
 use super::{App, author, deadline, extract};
 use axum::Router;
 use axum::extract::{Request, State};
+use axum::http::StatusCode;
 use axum::middleware::{from_fn, map_request};
 use axum::response::Response;
 use axum::routing::{MethodRouter, post};
@@ -53,6 +54,20 @@ async fn forward(app: Arc<App>, request: Request, workload: Workload) -> Result<
     let (mut head, body) = request.into_parts();
     trace_context::inject(&mut head.headers);
     let body = extract::buffered(&head, body).await?;
-    let response = workers.call(Request::from_parts(head, body), workload, timeout);
-    Ok(if workload == Workload::Query { query::metrics::count_query(response).await? } else { response.await? })
+    let call = || workers.call(Request::from_parts(head.clone(), body.clone()), workload, timeout);
+    if workload == Workload::Compilation {
+        // A plan must see what was just applied or created through another gateway.
+        app.cluster.refresh_catalog().await;
+        return Ok(call().await?);
+    }
+    let query = async {
+        let version = app.cluster.catalog().version;
+        let response = call().await?;
+        if response.status() != StatusCode::NOT_FOUND {
+            return Ok(response);
+        }
+        app.cluster.refresh_catalog().await;
+        if app.cluster.catalog().version == version { Ok(response) } else { call().await }
+    };
+    Ok(query::metrics::count_query(query).await?)
 }

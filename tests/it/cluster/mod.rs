@@ -1,5 +1,6 @@
 //! Cluster behaviour: crash recovery, failover, fencing, tablet procedures, shutdown, identity and health probes.
 
+mod catalog_lag;
 mod crash_recovery;
 mod failover;
 mod fencing;

@@ -74,7 +74,7 @@ pub async fn get(State(app): State<Arc<App>>, Json(batch): Json<Batch>) -> Resul
     if keys > MAX_KEYS {
         return Err(Error::invalid(format!("{keys} keys; at most {MAX_KEYS} may be read in one call")).into());
     }
-    let (schemas, fetched) = (schemas(&app.cluster, &batch)?, AtomicUsize::new(0));
+    let (schemas, fetched) = (schemas(&app.cluster, &batch).await?, AtomicUsize::new(0));
     let mut tables = Vec::with_capacity(batch.reads.len());
     for chunk in batch.reads.chunks(MAX_CONCURRENT_READS) {
         tables.extend(try_join_all(chunk.iter().map(|reads| read(&app.cluster, &schemas[reads.table.as_str()], reads, &fetched))).await?);
@@ -89,11 +89,12 @@ pub async fn get(State(app): State<Arc<App>>, Json(batch): Json<Batch>) -> Resul
 }
 
 /// The JSON form of each table that a call reads, by name.
-fn schemas<'b>(cluster: &Cluster, batch: &'b Batch) -> Result<HashMap<&'b str, JsonRows>> {
+async fn schemas<'b>(cluster: &Cluster, batch: &'b Batch) -> Result<HashMap<&'b str, JsonRows>> {
     let mut schemas = HashMap::new();
-    for name in batch.reads.iter().map(|reads| reads.table.as_str()) {
+    for reads in &batch.reads {
+        let name = reads.table.as_str();
         if !schemas.contains_key(name) {
-            schemas.insert(name, JsonRows::new(cluster.table(name)?));
+            schemas.insert(name, JsonRows::new(cluster.find_table(name).await?));
         }
     }
     Ok(schemas)

@@ -57,7 +57,7 @@ pub async fn check(
     Path(name): Path<String>,
     Json(body): Json<Check>,
 ) -> Result<axum::Json<Checked>, ApiError> {
-    let table = app.cluster.writable(&name)?;
+    let table = app.cluster.find_writable(&name).await?;
     let wanted = Conditional::Check(JsonRows::new(table.clone()).check_and_mutate(body)?);
     let done = app.cluster.write_conditionally(&table, &wanted).await?;
     Ok(axum::Json(Checked { matched: done.matched, seq: done.seq, timestamp: done.seq.map(|_| time(&done)) }))
@@ -75,7 +75,7 @@ pub async fn modify(
     Path(name): Path<String>,
     Json(body): Json<ModifyRow>,
 ) -> Result<axum::Json<Modified>, ApiError> {
-    let table = app.cluster.writable(&name)?;
+    let table = app.cluster.find_writable(&name).await?;
     let rows = JsonRows::new(table.clone());
     let wanted = Conditional::Modify(rows.read_modify_write(&body, app.cluster.clock().now())?);
     let done = app.cluster.write_conditionally(&table, &wanted).await?;

@@ -51,7 +51,7 @@ pub async fn range(
     if !matches!(buffered(&head, body).await?.trim_ascii(), b"" | b"{}" | b"null") {
         return Err(Error::invalid("a delete takes no body, and would ignore it: give key parts and bounds in the URL").into());
     }
-    let rows = JsonRows::new(app.cluster.writable(&name)?);
+    let rows = JsonRows::new(app.cluster.find_writable(&name).await?);
     let ranges = ranges(&rows, &query.unwrap_or_default())?;
     let parts = app.cluster.delete(rows.table(), ranges).await?;
     Ok(axum::Json(Deleted { parts }))

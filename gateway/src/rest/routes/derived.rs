@@ -139,6 +139,10 @@ pub struct DerivedInfo {
 pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     params.only(&["wait", "select"])?;
     let wait = params.get("wait").map(parse_duration).transpose().map_err(|e| Error::invalid(format!("wait: {e}")))?;
+    if wait.is_some() {
+        // The definitions may have been applied through another gateway a moment ago.
+        app.cluster.refresh_catalog().await;
+    }
     let status = api::status(app.runner.as_ref(), wait.map(|w| w.min(MAX_WAIT))).await?;
     let mut status = Status::clone(&status);
     if let Some(select) = params.get("select") {
@@ -154,6 +158,9 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<Respons
 #[utoipa::path(get, path = "/v1/derived/{table}", tag = "derived", params(("table", description = "the table name, as `dataset.name`")),
     responses((status = 200, body = DerivedInfo), (status = 404, body = Problem)))]
 pub async fn get(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<axum::Json<DerivedInfo>, ApiError> {
+    if app.cluster.catalog().definition(&name).is_none() {
+        app.cluster.refresh_catalog().await;
+    }
     let definition = api::get(&app.cluster, &name)?;
     let status = app.runner.as_ref().map(|r| r.status());
     let status = status.and_then(|s| s.tables.iter().find(|t| t.table == name).cloned()).map(Arc::unwrap_or_clone);

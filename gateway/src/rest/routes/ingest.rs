@@ -95,7 +95,7 @@ pub struct LineError {
     responses((status = 200, body = Ingested), (status = 207, body = Ingested, description = "some lines are invalid"),
         (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem), (status = 429, body = Problem)))]
 pub async fn ingest(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, body: Body) -> Result<Response, ApiError> {
-    let rows = Arc::new(JsonRows::new(app.cluster.writable(&name)?));
+    let rows = Arc::new(JsonRows::new(app.cluster.find_writable(&name).await?));
     let until = params.get("complete_until").map(Micros::parse).transpose().map_err(|e| Error::invalid(format!("complete_until: {e}")))?;
     // Without a watermark a table counts as complete up to now: readers wait until it has this one.
     let first = until.is_some() && !app.cluster.catalog().watermarks.contains_key(&rows.table().id);
@@ -125,7 +125,7 @@ pub async fn ingest(State(app): State<Arc<App>>, Path(name): Path<String>, param
     params(("table", Path, description = "the table name, as `dataset.name`"), ("ingest", Path, description = "a name for the bulk ingest, chosen by the client")),
     responses((status = 204), (status = 404, body = Problem)))]
 pub async fn open(State(app): State<Arc<App>>, Path((name, ingest)): Path<(String, String)>) -> Result<Response, ApiError> {
-    app.cluster.writable(&name)?;
+    app.cluster.find_writable(&name).await?;
     app.cluster.submit(open_command(name, ingest)?).await?;
     Ok(no_content())
 }
@@ -135,7 +135,7 @@ pub async fn open(State(app): State<Arc<App>>, Path((name, ingest)): Path<(Strin
     params(("table", Path, description = "the table name, as `dataset.name`"), ("ingest", Path, description = "the name of the bulk ingest")),
     responses((status = 204), (status = 404, body = Problem)))]
 pub async fn close(State(app): State<Arc<App>>, Path((name, ingest)): Path<(String, String)>) -> Result<Response, ApiError> {
-    app.cluster.writable(&name)?;
+    app.cluster.find_writable(&name).await?;
     app.cluster.submit(Command::CloseIngest { ingest }).await?;
     Ok(no_content())
 }

@@ -70,7 +70,7 @@ pub struct RowOutcome {
         (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem, description = "the table is not a raw table"),
         (status = 429, body = Problem), (status = 503, body = Problem)))]
 pub async fn mutate(State(app): State<Arc<App>>, Path(name): Path<String>, body: Body) -> Result<Response, ApiError> {
-    let table = app.cluster.writable(&name)?;
+    let table = app.cluster.find_writable(&name).await?;
     let length = body.size_hint().exact().and_then(|bytes| usize::try_from(bytes).ok());
     let (pieces, _held) = take(body, &app.admission, |_| length).await?;
     let parse_slot = app.admission.wait_for_parse_slot().await;

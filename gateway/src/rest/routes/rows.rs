@@ -41,7 +41,7 @@ const MAX_PAGE_BYTES: usize = 32 << 20;
     responses((status = 200, body = serde_json::Value, description = "key parts, declared columns, undeclared attributes"),
         (status = 404, body = Problem), (status = 400, body = Problem)))]
 pub async fn one(State(app): State<Arc<App>>, Path(name): Path<String>, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
-    let rows = JsonRows::new(app.cluster.table(&name)?);
+    let rows = JsonRows::new(app.cluster.find_table(&name).await?);
     let query = RowQuery::one(&rows, &RowParams::parse(rows.table(), &query.unwrap_or_default())?)?;
     let spec = ReadSpec { row_limit: 1, ..query.spec.clone() };
     let found: Vec<Vec<Row>> = app.cluster.read(rows.table(), spec, None).try_collect().await?;
@@ -83,7 +83,7 @@ pub async fn range(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let rows = JsonRows::new(app.cluster.table(&name)?);
+    let rows = JsonRows::new(app.cluster.find_table(&name).await?);
     let params = RowParams::parse(rows.table(), &query.unwrap_or_default())?;
     let query = RowQuery::parse(&rows, &params)?;
     let reading = RangeRead::begin(app, rows, query, &params).await?;

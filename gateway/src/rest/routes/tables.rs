@@ -145,7 +145,7 @@ pub async fn list(State(app): State<Arc<App>>) -> Result<axum::Json<TableList>, 
 #[utoipa::path(get, path = "/v1/tables/{table}", tag = "tables", params(("table", description = "the table name, as `dataset.name`")),
     responses((status = 200, body = TableInfo), (status = 404, body = Problem)))]
 pub async fn get(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<axum::Json<TableInfo>, ApiError> {
-    let table = app.cluster.table(&name)?;
+    let table = app.cluster.find_table(&name).await?;
     Ok(axum::Json(TableInfo::of(&table, &app.cluster.catalog())))
 }
 
@@ -155,7 +155,7 @@ pub async fn get(State(app): State<Arc<App>>, Path(name): Path<String>) -> Resul
 #[utoipa::path(delete, path = "/v1/tables/{table}", tag = "tables", params(("table", description = "the table name, as `dataset.name`")),
     responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem)))]
 pub async fn delete(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, ApiError> {
-    app.cluster.table(&name)?;
+    app.cluster.find_table(&name).await?;
     app.cluster.submit(Command::DropTable { name }).await?;
     Ok(no_content())
 }
@@ -170,7 +170,7 @@ pub async fn set_watermark(
     Path(name): Path<String>,
     Json(body): Json<Watermark>,
 ) -> Result<Response, ApiError> {
-    app.cluster.writable(&name)?;
+    app.cluster.find_writable(&name).await?;
     let at = Micros::parse(&body.at).map_err(|e| Error::invalid(format!("at: {e}")))?;
     app.cluster.submit(Command::SetWatermark { name, at }).await?;
     Ok(no_content())
