@@ -34,6 +34,10 @@ impl Kubernetes {
                 Error::invalid(format!("no in-cluster Kubernetes configuration ({e}): run in a pod with a token, or pass --kubeconfig"))
             })?,
         };
+        // The client is built without proxy support, and would refuse to start whenever `HTTPS_PROXY` is set.
+        if config.proxy_url.take().is_some() {
+            tracing::warn!("the proxy setting is ignored: the controller connects to the Kubernetes API directly");
+        }
         // The next round is the retry.
         config.default_retry = false;
         let client = Client::try_from(config).map_err(|e| Error::invalid(format!("cannot create a Kubernetes client: {e}")))?;

@@ -95,7 +95,7 @@ pub async fn wait_for(client: &Client, wait: &WaitArgs, StartedProcedure { id }:
                 return Ok(());
             }
             let made: Vec<_> = ended["made"].as_array().into_iter().flatten().map(ToString::to_string).collect();
-            let made = if made.is_empty() { String::new() } else { format!(": tablets {}", made.join(", ")) };
+            let made = if made.is_empty() { String::new() } else { format!("; new tablet ids: {}", made.join(", ")) };
             println!("procedure {id} is done{made}");
             return Ok(());
         }

@@ -13,7 +13,7 @@ fn a_plan_is_looked_at_applied_and_taken_back() {
     project.write("derived/daily.yaml", &DAILY.replace("count(*) as events", "count(*) as events, sum(cents) as cents"));
     let plan = project.derived(&["plan", "--out", "plan.json"]);
     assert_eq!(plan.code, Some(2), "{plan:?}");
-    for word in ["additive", "app.daily", "new: cents", "windows anew", "read by app.totals", "1 table unchanged"] {
+    for word in ["additive", "app.daily", "new: cents", "windows to recompute", "read by app.totals", "1 table unchanged"] {
         assert!(plan.out.contains(word), "no '{word}' in\n{}", plan.out);
     }
     project.derived(&["apply", "plan.json", "--select", "app.totals"]).fails_with(&["made without"]);

@@ -130,6 +130,7 @@ fn the_state_of_a_pod_shows_in_the_status_and_blocks_no_reader() {
     let api = runtime.block_on(MockApi::start());
     let mut command = stele();
     command.args(["controller", "--masters", &pods.masters, "--listen", "127.0.0.1:0", "--namespace", "ns", "--instance", "stele"]);
+    command.env("HTTPS_PROXY", "http://127.0.0.1:1");
     command.args(["--owner", "owner", "--kubeconfig"]).arg(api.kubeconfig()).arg("--pod-template").arg(api.template());
     let mut controller = Running::start(&mut command, &pods.project.cluster.dir().join("controller.log"));
     let both = "select count(*) + (select count(*) from app.daily) * 0 as events from raw.events";

@@ -164,7 +164,7 @@ fn a_test_that_does_not_hold_shows_which_rows_differ() {
     project.edit("tests/daily_users.yaml", "country: France, events: 2", "country: France, events: 3");
     project.edit("tests/daily_users.yaml", "  - {user_id: bob, day: 2026-01-15, country: null, events: 1}\n", "");
     let done = project.run("test", &[]);
-    done.fails_with(&["1 of 1 tests do not hold"]);
+    done.fails_with(&["1 of 1 tests failed"]);
     assert!(done.out.contains("~ day: \"2026-01-15\", user_id: \"ann\": events: 3 → 2"), "{}", done.out);
     assert!(done.out.contains("+ day: \"2026-01-15\", events: 1, user_id: \"bob\""), "{}", done.out);
     project.edit("tests/daily_users.yaml", "expect:", "expected:");

@@ -173,7 +173,7 @@ fn show(plan: &Plan, json: bool) -> Result<ExitCode> {
 /// Asks before tables that serve get another form or are retired.
 fn ask(plan: &Plan) -> Result<()> {
     if !std::io::stdin().is_terminal() {
-        bail!("{}this change needs confirmation: review it with `stele derived plan`, and repeat with --yes", plan.render());
+        bail!("this change needs confirmation: review the plan below, and repeat with --yes\n{}", plan.render().trim_end());
     }
     // Stdout is for the outcome, which a program may read.
     eprint!("{}Apply this? [y/N] ", plan.render());

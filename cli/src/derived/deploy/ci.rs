@@ -205,7 +205,7 @@ impl Report {
         }
         let failed = self.tests.iter().filter(|t| !t.faults.is_empty()).count();
         if failed > 0 {
-            return Some(format!("{failed} of {} tests do not hold", self.tests.len()));
+            return Some(format!("{failed} of {} tests failed", self.tests.len()));
         }
         self.trial.as_ref().and_then(|t| t.differences.as_ref().err()).map(|e| format!("the changed tables cannot be built: {e:#}"))
     }

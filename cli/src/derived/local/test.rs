@@ -113,7 +113,7 @@ fn report(outcomes: &[Outcome], as_json: bool) -> Result<ExitCode> {
         outcome.faults.lines().for_each(|line| println!("  {line}"));
     }
     if failed > 0 {
-        bail!("{failed} of {} tests do not hold", outcomes.len());
+        bail!("{failed} of {} tests failed", outcomes.len());
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -84,7 +84,7 @@ impl Entry {
         let listed = |what: &str, names: &[String]| (!names.is_empty()).then(|| format!("{what} {}", names.join(", ")));
         let windows = (self.windows > 0).then(|| {
             let (windows, rows) = (print::count(self.windows, "window"), print::count(self.rows, "row"));
-            format!("{windows} anew, {rows} now")
+            format!("{windows} to recompute, {rows} now")
         });
         let bytes = (self.bytes > 0).then(|| format!("reads up to {}", indicatif::HumanBytes(self.bytes)));
         let parts = [
