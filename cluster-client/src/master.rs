@@ -34,6 +34,9 @@ impl MasterClient {
         if addresses.is_empty() {
             return Err(Error::invalid("no master address given: write host:port"));
         }
+        if !addresses.iter().any(|address| address.contains(':')) {
+            return Err(Error::invalid(format!("master address '{}' has no port: write host:port", addresses[0])));
+        }
         for address in addresses {
             channels.master(address)?;
         }

@@ -53,7 +53,21 @@ pub fn open(url: &str) -> Result<SharedStore> {
     Ok(Arc::new(observed::Observed::new(open_backend(url)?)))
 }
 
+/// Rejects a cloud URL that lacks its `//`, which would otherwise name a new local folder.
+///
+/// # Errors
+/// `InvalidArgument`, unless such a folder exists.
+pub fn check_url(url: &str) -> Result<()> {
+    match url.split_once(':') {
+        Some((scheme @ ("s3" | "s3a" | "gs" | "az"), rest)) if !rest.starts_with("//") && !std::path::Path::new(url).exists() => {
+            Err(Error::invalid(format!("object store '{url}' is not a URL: write {scheme}://{}", rest.trim_start_matches('/'))))
+        }
+        _ => Ok(()),
+    }
+}
+
 fn open_backend(url: &str) -> Result<SharedStore> {
+    check_url(url)?;
     match url.split_once("://") {
         None => open_folder(std::path::Path::new(url)),
         Some(("file", path)) => open_folder(std::path::Path::new(path)),
@@ -108,5 +122,6 @@ mod tests {
         let e = open("ftp://host/x").unwrap_err();
         assert!(e.message.contains("ftp"), "{e}");
         assert!(open("gs://").is_err());
+        assert!(open("s3:/bucket/x").unwrap_err().message.contains("write s3://bucket/x"));
     }
 }

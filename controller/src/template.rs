@@ -5,6 +5,7 @@ use k8s_openapi::api::core::v1::{Container, EnvVar, Pod};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use protocol::catalog::PodResources;
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::path::Path;
 
@@ -42,6 +43,10 @@ impl Template {
         let updater = updater.filter(|container| !container.name.is_empty() && container.image.is_some());
         let container = updater.ok_or("the first entry of spec.containers must be the updater, with a name and an image")?.name.clone();
         let json = serde_json::to_string(&pod).map_err(|e| e.to_string())?;
+        let given: Value = serde_yaml_ng::from_str(text).map_err(|e| e.to_string())?;
+        if let Some(path) = dropped_field(&given, &serde_json::to_value(&pod).map_err(|e| e.to_string())?) {
+            return Err(format!("'{path}' is not a field of a Pod in Kubernetes 1.34: correct or remove it"));
+        }
         Ok(Self { instance: instance.to_owned(), pod, container, hash: hash(&[&json]) })
     }
 
@@ -92,6 +97,19 @@ impl Template {
             ..ObjectMeta::default()
         };
         Pod { metadata, spec, status: None }
+    }
+}
+
+/// The path of a field that is `given` but not `kept`. The Pod type ignores unknown fields.
+fn dropped_field(given: &Value, kept: &Value) -> Option<String> {
+    let within = |name: String, given, kept| dropped_field(given, kept).map(|path| format!("{name}.{path}"));
+    match given {
+        Value::Object(fields) => fields.iter().filter(|(_, value)| !value.is_null()).find_map(|(name, value)| match kept.get(name) {
+            Some(kept) => within(name.clone(), value, kept),
+            None => Some(name.clone()),
+        }),
+        Value::Array(items) => items.iter().enumerate().find_map(|(n, item)| within(n.to_string(), item, &kept[n])),
+        _ => None,
     }
 }
 
@@ -173,6 +191,8 @@ spec:
     fn a_wrong_template_or_instance_is_refused() {
         assert!(Template::parse(&MANIFEST.replace("kind: Pod", "kind: Job"), "stele").unwrap_err().contains("not a Pod manifest"));
         assert!(Template::parse("apiVersion: v1\nkind: Pod\n", "stele").unwrap_err().contains("spec.containers"));
+        let typo = Template::parse(&MANIFEST.replace("resources:", "resorces:"), "stele").unwrap_err();
+        assert!(typo.contains("'spec.containers.0.resorces' is not a field"), "{typo}");
         assert!(Template::read(Path::new("no-such.yaml"), "stele").unwrap_err().message.contains("no-such.yaml"));
         assert!(Template::read(Path::new("no-such.yaml"), "My_Stele").unwrap_err().message.contains("instance 'My_Stele'"));
     }

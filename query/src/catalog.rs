@@ -101,7 +101,11 @@ impl SchemaProvider for Dataset {
         }
         let full = if self.name == NO_DATASET { name.to_owned() } else { format!("{}.{name}", self.name) };
         let near = near(&full, self.catalog.tables.by_name().map(|t| t.name.as_str()));
-        let hint = if near.is_empty() { "write dataset.name".to_owned() } else { format!("did you mean {}?", near.join(" or ")) };
+        let hint = match near.as_slice() {
+            [] if self.name == NO_DATASET => "write dataset.name".to_owned(),
+            [] => "`stele table list` shows the tables".to_owned(),
+            near => format!("did you mean {}?", near.join(" or ")),
+        };
         Err(into_datafusion(Error::not_found(format!("there is no table '{full}': {hint}"))))
     }
 

@@ -34,7 +34,7 @@ impl Fixture {
             Ok((stele, minio)) => Some(Self { stele, minio, name }),
             Err(why) => {
                 // The test harness would hide `eprintln!`.
-                writeln!(std::io::stderr(), "SKIPPED {test}: {why}").unwrap();
+                let _ = writeln!(std::io::stderr(), "SKIPPED {test}: {why}");
                 None
             }
         }

@@ -6,10 +6,12 @@
 //! - `json` formats log lines as JSON.
 //! - `otlp` exports spans.
 //! - `process_metrics` reports the role, the version and the resource usage.
+//! - `throttle` drops repeated messages of libraries.
 
 mod json;
 mod otlp;
 mod process_metrics;
+mod throttle;
 
 use crate::print::escape_line;
 use anyhow::{Context, Result, bail};
@@ -20,6 +22,8 @@ use opentelemetry_sdk::trace::SdkTracerProvider;
 use std::io::{IsTerminal, stderr};
 use std::sync::OnceLock;
 use std::time::Duration;
+use throttle::Throttle;
+use tracing::level_filters::LevelFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
@@ -105,7 +109,7 @@ pub fn start_role(role: &'static str, default_filter: &str) -> Result<Guard> {
             vec![logs, trace_layer(traces)]
         }
     };
-    tracing_subscriber::registry().with(layers).with(filter(default_filter, traces.is_some())?).init();
+    tracing_subscriber::registry().with(layers).with(Throttle::default()).with(filter(default_filter, traces.is_some())?).init();
     if let Some(error) = trace_error {
         tracing::warn!(error = %error, "tracing is off");
     }
@@ -125,10 +129,17 @@ fn variable(name: &str) -> Option<String> {
     std::env::var_os(name).filter(|value| !value.is_empty()).map(|value| value.to_string_lossy().into_owned())
 }
 
+/// A bare word that is not a level selects a module, so a mistyped level such as `warning` would turn off all logs.
+fn keep_warnings(directives: &str) -> String {
+    let bare: Vec<_> = directives.split(',').filter(|directive| !directive.contains('=')).collect();
+    let is_suspect = !bare.is_empty() && bare.iter().all(|word| word.trim().parse::<LevelFilter>().is_err());
+    if is_suspect { format!("warn,{directives}") } else { directives.to_owned() }
+}
+
 /// The filter in front of all layers, which makes a disabled span or event almost free.
 fn filter(default: &str, traces: bool) -> Result<EnvFilter> {
-    let directives = std::env::var("STELE_LOG").unwrap_or_else(|_| default.to_owned());
-    let filter = EnvFilter::try_new(expand_aliases(&directives))
+    let directives = variable("STELE_LOG").unwrap_or_else(|| default.to_owned());
+    let filter = EnvFilter::try_new(expand_aliases(&keep_warnings(&directives)))
         .with_context(|| format!("STELE_LOG '{directives}': write a filter such as info or warn,gateway=debug"))?;
     let level = if traces { "debug" } else { "off" };
     Ok(filter.add_directive(format!("{TRACE_TARGET}={level}").parse()?))
@@ -214,6 +225,14 @@ mod tests {
             ("gateways=debug,storage::logs=debug", "- - - - - -"),
         ] {
             assert_eq!(levels(filter), expected, "{filter}");
+        }
+    }
+
+    #[test]
+    fn a_mistyped_level_does_not_hide_warnings() {
+        assert_eq!(keep_warnings("warning,gateway=debug"), "warn,warning,gateway=debug");
+        for filter in ["off", "error,gateway", "gateway=debug"] {
+            assert_eq!(keep_warnings(filter), filter);
         }
     }
 

@@ -16,6 +16,9 @@ use tokio::runtime::{Builder, Runtime};
 const SAMPLERS: [&str; 6] =
     ["always_on", "always_off", "traceidratio", "parentbased_always_on", "parentbased_always_off", "parentbased_traceidratio"];
 
+/// The SDK allocates the whole queue at startup.
+const MAX_QUEUED_SPANS: usize = 1_000_000;
+
 /// Looks up an environment variable. An empty one counts as unset.
 pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
@@ -23,6 +26,7 @@ pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 pub fn start(role: &str, variables: Variables<'_>) -> Result<Option<SdkTracerProvider>> {
     let Some(endpoint) = endpoint(variables)? else { return Ok(None) };
     check_sampler(variables)?;
+    check_queue(variables)?;
     let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("otlp").enable_all().build();
     // Never shut down: an export that is still waiting when the role ends would panic without its timers.
     let runtime: &Runtime = Box::leak(Box::new(runtime.context("cannot start the thread that exports traces")?));
@@ -74,6 +78,15 @@ fn check_sampler(variables: Variables<'_>) -> Result<()> {
     Ok(())
 }
 
+fn check_queue(variables: Variables<'_>) -> Result<()> {
+    for name in ["OTEL_BSP_MAX_QUEUE_SIZE", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE"] {
+        if let Some(size) = variables(name).filter(|size| !size.parse().is_ok_and(|size: usize| (1..=MAX_QUEUED_SPANS).contains(&size))) {
+            bail!("{name} '{size}': write a number of spans from 1 to {MAX_QUEUED_SPANS}");
+        }
+    }
+    Ok(())
+}
+
 /// The builder reads `OTEL_RESOURCE_ATTRIBUTES` itself.
 fn resource(role: &str, variables: Variables<'_>) -> Resource {
     let attributes = variables("OTEL_RESOURCE_ATTRIBUTES").unwrap_or_default();
@@ -120,6 +133,7 @@ mod tests {
     fn check(set: &[(&str, &str)]) -> Result<Option<String>> {
         let variables = |name: &str| set.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
         check_sampler(&variables)?;
+        check_queue(&variables)?;
         endpoint(&variables)
     }
 
@@ -142,6 +156,7 @@ mod tests {
             (vec![(ENDPOINT, "https://localhost:4317")], "TLS is not supported"),
             (vec![(ENDPOINT, "http://user:secret@localhost:4317")], "ENDPOINT contains credentials"),
             (vec![COLLECTOR, ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json")], "PROTOCOL 'http/json' is not supported"),
+            (vec![COLLECTOR, ("OTEL_BSP_MAX_QUEUE_SIZE", "99999999999999")], "from 1 to 1000000"),
             (vec![COLLECTOR, ("OTEL_TRACES_SAMPLER", "xray")], "SAMPLER 'xray'"),
             (vec![COLLECTOR, ratio, ("OTEL_TRACES_SAMPLER_ARG", "10")], "SAMPLER_ARG '10'"),
         ] {

@@ -11,6 +11,7 @@ use protocol::config::{GatewayConfig, MasterConfig, TabletServerConfig};
 use protocol::rpc::net::InProcessNet;
 use protocol::runtime::RuntimeEnv;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 
 /// RPC stays on this machine, on a free port.
 const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -48,7 +49,7 @@ impl Local {
         let env = RuntimeEnv { net: InProcessNet::shared(), ..RuntimeEnv::machine(SystemClock::shared()) };
 
         let config = MasterConfig { listen: LOOPBACK, data_dir: dir.join("master"), store: store.clone(), ..master };
-        let master = master::Master::start_in(config, env.clone()).await.context("the master does not start")?;
+        let master = master::Master::start_in(config, env.clone()).await.map_err(|e| master_error(e, &dir, &store))?;
         if !is_unrecorded {
             binding.save(&dir)?;
         }
@@ -104,6 +105,19 @@ impl Local {
         self.master.shutdown().await?;
         Ok(())
     }
+}
+
+/// The master's own advice for an empty data folder names settings that `stele up` does not have.
+fn master_error(error: common::Error, dir: &Path, store: &str) -> anyhow::Error {
+    if !error.message.contains("stele master restore") {
+        return anyhow::Error::new(error).context("the master does not start");
+    }
+    anyhow::anyhow!(
+        "the object store '{store}' has a cluster, but the folder '{}' does not have its master's state: pass that cluster's folder with \
+         --dir, or choose an empty store; if the folder is lost, run `stele master restore --data-dir {} --store {store}` and start again",
+        dir.display(),
+        dir.join("master").display()
+    )
 }
 
 /// Says early and clearly that the address is taken; the gateway binds it later.

@@ -89,6 +89,7 @@ impl StoreBinding {
 
 /// A remote store as it is, a folder as an absolute path, and `None` for the default store.
 fn normalize(dir: &Path, url: &str) -> Result<Option<String>> {
+    common::store::check_url(url)?;
     let folder = match url.split_once("://") {
         None => url,
         Some(("file", path)) => path,

@@ -86,3 +86,39 @@ fn service_links_change_no_setting() {
         assert_eq!(Finished::of(stele().args([role, "--help"]).envs(SERVICE_LINKS)).ok(), plain);
     }
 }
+
+#[test]
+fn a_lost_folder_is_restored_by_the_command_that_the_error_names() {
+    cpu::normal();
+    let dir = tempfile::tempdir().unwrap();
+    let dir = &dir.path().canonicalize().unwrap();
+    let (store, master) = (dir.join("elsewhere"), dir.join("data/master"));
+    let up = || {
+        let mut command = up(dir);
+        command.args(["--log", "object", "--store"]).arg(&store);
+        command
+    };
+    let (mut first, http) = start(&mut up(), dir);
+    assert_eq!(http.post("/v1/tables", &json!({"name": "raw.t", "key": [{"k": "int64"}]})).unwrap().0, 201);
+    assert_eq!(http.ingest("raw.t", r#"{"k": 1}"#).unwrap().0, 200);
+    first.end();
+    std::fs::remove_dir_all(dir.join("data")).unwrap();
+
+    let restore = ["master", "restore", "--data-dir", master.to_str().unwrap(), "--store", store.to_str().unwrap()];
+    Finished::of(&mut up()).fails_with(&[&format!("`stele {}`", restore.join(" "))]);
+    Finished::of(stele().args(restore)).ok();
+    let (_second, http) = start(&mut up(), dir);
+    assert_eq!(wait_for("the table", || http.try_sql("select k from raw.t").ok()), [json!({"k": 1})]);
+}
+
+#[test]
+fn a_mistyped_bucket_url_does_not_become_a_folder() {
+    let dir = tempfile::tempdir().unwrap();
+    Finished::of(up(dir.path()).current_dir(dir.path()).args(["--store", "s3:/bucket/x"])).fails_with(&["write s3://bucket/x"]);
+    assert!(!dir.path().join("s3:").exists());
+}
+
+#[test]
+fn masters_without_a_port_are_rejected() {
+    Finished::of(stele().args(["gateway", "--listen", "127.0.0.1:0", "--masters", "127.0.0.1"])).fails_with(&["'127.0.0.1'", "host:port"]);
+}

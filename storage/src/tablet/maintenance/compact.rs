@@ -26,6 +26,7 @@ use std::time::Duration;
 use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 use tracing::Instrument;
+use tracing::field::Empty;
 
 /// Slice keys that a compaction works on; free again when it goes.
 struct Reserved<'a> {
@@ -235,8 +236,9 @@ impl Inner {
 
     async fn compact(&self, merging: MergePlan, points: SnapshotList, permit: SemaphorePermit<'_>) -> Result<()> {
         let started = Instant::now();
-        let span = tracing::debug_span!(target: "stele_trace", parent: None, "compaction", tablet = self.id.0);
-        Box::pin(self.merge_and_install(merging, points, permit)).instrument(span).await?;
+        let span = tracing::debug_span!(target: "stele_trace", parent: None, "compaction", tablet = self.id.0, otel.status_code = Empty);
+        let merged = Box::pin(self.merge_and_install(merging, points, permit)).instrument(span.clone()).await;
+        merged.inspect_err(|_| _ = span.record("otel.status_code", "error"))?;
         COMPACTION_SECONDS.observe(started.elapsed().as_secs_f64());
         Ok(())
     }

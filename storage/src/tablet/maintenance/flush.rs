@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::time::Instant;
 use tracing::Instrument;
+use tracing::field::Empty;
 
 impl Inner {
     /// Flushes everything visible now, and brings the manifest up to date.
@@ -28,8 +29,9 @@ impl Inner {
         self.check_serving()?;
         self.freeze();
         while let Some(frozen) = self.state().frozen.first().cloned() {
-            let span = tracing::debug_span!(target: "stele_trace", parent: None, "flush", tablet = self.id.0);
-            let flushed = Box::pin(self.flush_one(frozen)).instrument(span).await;
+            let span = tracing::debug_span!(target: "stele_trace", parent: None, "flush", tablet = self.id.0, otel.status_code = Empty);
+            let flushed = Box::pin(self.flush_one(frozen)).instrument(span.clone()).await;
+            let flushed = flushed.inspect_err(|_| _ = span.record("otel.status_code", "error"));
             flushed.inspect_err(|_| self.shared.metrics.flush_failures.add(u64::from(!self.has_ended())))?;
         }
         self.note_position().await
