@@ -194,7 +194,15 @@ async fn drain(server: u64, wait: &WaitArgs) -> Result<()> {
     loop {
         let answer: Value = client.get(&["admin", "servers"]).await?;
         let found = answer["servers"].as_array().and_then(|all| all.iter().find(|s| s["id"] == server).cloned());
-        let left = found.map_or(0, |s| s["tablets"].as_u64().unwrap_or(0));
+        let found = found.unwrap_or_default();
+        let waiting = found["waiting_tablets"].as_u64().unwrap_or(0);
+        if waiting > 0 && found["live"] == false {
+            bail!(
+                "server {server} is stopped, and its volume holds the only WAL of {waiting} tablets: keep the volume, start the \
+                 server on it, and run this command again"
+            );
+        }
+        let left = waiting + found["tablets"].as_u64().unwrap_or(0);
         if left == 0 {
             println!("server {server} is empty");
             return Ok(());

@@ -1,12 +1,14 @@
 //! Tablet placement: assigns each unassigned tablet to the least loaded server that can read its WALs.
 //!
-//! A tablet that its owner failed to open is assigned to the same server again, at a higher epoch.
+//! A tablet that its owner failed to open is assigned to the same server again, at a higher epoch. A draining server
+//! receives only the tablets whose WAL is on its volume. It replays that WAL, and the drain then moves them away.
 
 use super::{LatestReport, Now, SoftState};
 use crate::entry::{Assignment, Change};
-use crate::state::{ClusterState, Tablet};
+use crate::state::{ClusterState, Server, Tablet};
 use crate::timing::{MAX_CLOCK_SKEW, REOPEN_DELAY};
 use common::ids::{Incarnation, ServerId, TableId, TabletId};
+use protocol::config::LogKind;
 use protocol::rpc::master::TabletState;
 use std::collections::BTreeMap;
 
@@ -52,9 +54,17 @@ pub(super) fn assign(state: &ClusterState, soft_state: &SoftState, now: Now) -> 
     waiting.sort_unstable_by_key(|(id, _)| *id);
     waiting.dedup_by_key(|(id, _)| *id);
     let mut candidates = candidates(state, soft_state);
+    let draining = healthy_servers(state, soft_state, |server| server.draining);
     let mut siblings = BTreeMap::new();
     let mut assignments = Vec::new();
     for (id, tablet) in waiting {
+        let on_volume_of = tablet.logs.iter().find(|wal| wal.log == LogKind::Disk).map(|wal| wal.server);
+        if let Some((&server, &Candidate { incarnation, .. })) = on_volume_of.and_then(|s| draining.get_key_value(&s)) {
+            if state.may_take(tablet, server, incarnation) {
+                assignments.push(Assignment { tablet: id, epoch: tablet.epoch.next(), server, incarnation });
+            }
+            continue;
+        }
         let siblings = siblings.entry(tablet.table).or_insert_with(|| tablets_by_server(soft_state, tablet.table));
         let Some(server) = next_owner(tablet, &candidates, siblings, state) else { continue };
         let Some(candidate) = candidates.get_mut(&server) else { continue };
@@ -101,8 +111,13 @@ fn needs_reopen(id: TabletId, tablet: &Tablet, soft_state: &SoftState, now: Now)
 
 /// Live servers that have reported, whose clock is right and that nobody wants empty.
 pub(super) fn candidates(state: &ClusterState, soft_state: &SoftState) -> BTreeMap<ServerId, Candidate> {
+    healthy_servers(state, soft_state, |server| !server.draining)
+}
+
+/// The `wanted` servers that are live, have reported, have a correct clock and are not shutting down.
+fn healthy_servers(state: &ClusterState, soft_state: &SoftState, wanted: impl Fn(&Server) -> bool) -> BTreeMap<ServerId, Candidate> {
     let mut found = BTreeMap::new();
-    for (id, server) in state.servers.iter().filter(|(_, s)| s.live && !s.draining) {
+    for (id, server) in state.servers.iter().filter(|&(_, s)| s.live && wanted(s)) {
         let fits = |seen: &&LatestReport| seen.skew() <= MAX_CLOCK_SKEW && !seen.report.leaving;
         let Some(seen) = soft_state.report_of(*id, server.incarnation).filter(fits) else { continue };
         let (bytes, rows) = (seen.sums().bytes, seen.sums().rows);

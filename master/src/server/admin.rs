@@ -28,10 +28,14 @@ pub(super) fn servers(node: &Node) -> Reply {
             load: Load::default(),
             requests: seen.map_or(0, |seen| seen.report.requests),
             silent_ms: silent,
+            waiting_tablets: 0,
         };
         views.insert(*id, view);
     }
     for (id, tablet) in &state.tablets {
+        if let Some(view) = tablet.waits_for_server().and_then(|server| views.get_mut(&server)) {
+            view.waiting_tablets += 1;
+        }
         let Some(view) = tablet.owner.and_then(|(server, _)| views.get_mut(&server)) else { continue };
         view.tablets += 1;
         if let Some(report) = soft_state.report_on(*id, tablet) {
@@ -40,8 +44,8 @@ pub(super) fn servers(node: &Node) -> Reply {
             view.load.writes += report.load.writes;
         }
     }
-    // What is over and empty is of no interest any more.
-    Reply::Servers { servers: views.into_values().filter(|v| v.live || v.tablets > 0).collect() }
+    // A stopped server is listed only while tablets need it.
+    Reply::Servers { servers: views.into_values().filter(|v| v.live || v.tablets > 0 || v.waiting_tablets > 0).collect() }
 }
 
 /// See [`Command::ListTablets`](protocol::rpc::master::Command::ListTablets).
@@ -81,6 +85,7 @@ fn tablet_view(state: &ClusterState, soft_state: &SoftState, id: TabletId, table
         bytes: report.map_or(0, |r| r.bytes),
         load: report.map(|r| r.load).unwrap_or_default(),
         procedure: tablet.procedure,
+        waits_for_server: tablet.waits_for_server(),
     }
 }
 

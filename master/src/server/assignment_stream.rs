@@ -178,7 +178,7 @@ impl AssignmentStream {
     fn awaits_tablets(&self, state: &ClusterState) -> bool {
         let Some(server) = state.servers.get(&self.server).filter(|s| s.incarnation == self.incarnation) else { return true };
         let waits = |t: &state::Tablet| t.owner.is_none() && t.procedure.is_none() && state.may_take(t, self.server, self.incarnation);
-        !server.draining && state.tablets.values().any(waits)
+        state.tablets.values().any(|t| waits(t) && (!server.draining || t.waits_for_server() == Some(self.server)))
     }
 
     /// Whether this incarnation was replaced or declared dead.

@@ -108,6 +108,28 @@ fn a_drained_tablet_server_with_a_wal_on_disk_can_leave() {
 }
 
 #[test]
+fn a_stopped_server_is_not_drained_until_it_has_replayed_its_wal_on_disk() {
+    let set = StatefulSet::ready(1);
+    let (mut stopped, gateway) = (set.tablet_server(0, "disk"), set.gateway());
+    create_table(&gateway.http);
+    assert_eq!(gateway.http.ingest("raw.killed", &line(0)).unwrap().0, 200);
+    let _staying = set.tablet_server(1, "disk");
+    stopped.kill();
+    let waiting = wait_for("waiting tablets", || gateway.list("tablets").filter(|all| all.iter().all(|t| t["state"] == "waiting")));
+    assert!(waiting.iter().all(|t| t["waits_for_server"] == 1), "{waiting:?}");
+    let listed = gateway.list("servers").unwrap();
+    assert!(listed[0]["id"] == 1 && listed[0]["live"] == false && listed[0]["waiting_tablets"] == waiting.len(), "{listed:?}");
+    let drain = || Finished::of(stele().args(["admin", "drain", "1", "--url", &gateway.url]));
+    drain().fails_with(&["server 1 is stopped", "start the server on it"]);
+
+    let mut returned = set.tablet_server(0, "disk");
+    drain().ok();
+    returned.end();
+    wait_for("moved tablets", || gateway.list("tablets").filter(|all| all.iter().all(|t| t["server"] == 2 && t["state"] == "open")));
+    check(&gateway.http, &[0]);
+}
+
+#[test]
 fn a_killed_tablet_server_is_replaced_at_its_address_with_an_empty_folder() {
     let set = StatefulSet::ready(1);
     let (mut server, gateway) = (set.tablet_server(0, "object"), set.gateway());

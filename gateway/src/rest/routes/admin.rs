@@ -40,6 +40,9 @@ pub struct ServerStatus {
     requests: u64,
     /// Milliseconds since the server's last report. Null if the master leader has received none.
     silent_ms: Option<u64>,
+    /// The number of unassigned tablets whose WAL is on this server's volume. No other server can open them.
+    #[serde(default)]
+    waiting_tablets: u64,
 }
 
 /// The status of a procedure: a long-running operation such as a split or a backup.
@@ -185,8 +188,8 @@ impl From<ServerView> for ServerStatus {
     fn from(v: ServerView) -> Self {
         let Load { reads, writes } = v.load;
         let (id, incarnation) = (v.id.0, v.incarnation.0);
-        let ServerView { live, address, draining, tablets, bytes, requests, silent_ms, .. } = v;
-        Self { id, incarnation, live, address, draining, tablets, bytes, reads, writes, requests, silent_ms }
+        let ServerView { live, address, draining, tablets, bytes, requests, silent_ms, waiting_tablets, .. } = v;
+        Self { id, incarnation, live, address, draining, tablets, bytes, reads, writes, requests, silent_ms, waiting_tablets }
     }
 }
 

@@ -52,6 +52,8 @@ pub struct TabletStatus {
     writes: u64,
     /// The id of the procedure that is operating on the tablet, if any.
     procedure: Option<u64>,
+    /// For a `waiting` tablet with a WAL on disk, the id of the server whose volume holds that WAL. Otherwise null.
+    waits_for_server: Option<u64>,
 }
 
 /// A page of tablets.
@@ -81,6 +83,7 @@ impl From<TabletView> for TabletStatus {
             reads: v.load.reads,
             writes: v.load.writes,
             procedure: v.procedure.map(|p| p.0),
+            waits_for_server: v.waits_for_server.map(|s| s.0),
         }
     }
 }

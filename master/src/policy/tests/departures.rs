@@ -51,6 +51,26 @@ fn a_drained_server_with_a_wal_on_disk_hands_over_only_once_all_masters_are_upgr
 }
 
 #[test]
+fn a_draining_server_reopens_the_tablets_whose_wal_is_on_its_volume() {
+    let (mut leader, first) = serving();
+    leader.pass(LEASE + LEASE_MARGIN + Duration::from_secs(1));
+    leader.settle();
+    second_server(&mut leader);
+    leader.command(Command::Drain { server: first, drain: true });
+    leader.settle();
+    assert!(leader.state.tablets.values().all(|t| t.waits_for_server() == Some(first)));
+
+    leader.report(first, 2, Vec::new());
+    leader.settle();
+    assert_eq!(leader.owner(), Some(first));
+    assert!(leader.state.tablets.values().all(|t| t.waits_for_server().is_none()));
+
+    leader.command(Command::CreateTable { spec: TableSpec::named("raw.a") });
+    leader.settle();
+    assert_eq!(leader.owners().iter().filter(|owner| **owner != Some(first)).count(), 1, "a new tablet goes elsewhere");
+}
+
+#[test]
 fn the_target_of_a_move_waits_for_it_and_departing_servers_do_not_wait_for_each_other() {
     let (mut leader, first) = serving();
     let second = second_server(&mut leader);

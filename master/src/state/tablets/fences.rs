@@ -7,6 +7,14 @@ use crate::state::{ClusterState, Fence, Tablet, WalRef};
 use common::ids::{Incarnation, ServerId};
 use protocol::config::LogKind;
 
+impl Tablet {
+    /// The server whose volume holds the WAL of this unassigned tablet. No other server can open the tablet.
+    #[must_use]
+    pub fn waits_for_server(&self) -> Option<ServerId> {
+        self.logs.iter().find(|wal| self.owner.is_none() && wal.log == LogKind::Disk).map(|wal| wal.server)
+    }
+}
+
 impl ClusterState {
     /// Where the log of an incarnation was ended.
     #[must_use]

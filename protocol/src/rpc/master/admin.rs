@@ -92,6 +92,9 @@ pub struct ServerView {
     pub requests: u64,
     /// Milliseconds since its last report came; `None`: the leader has heard none.
     pub silent_ms: Option<u64>,
+    /// Unassigned tablets whose WAL is on its volume.
+    #[serde(default)]
+    pub waiting_tablets: u64,
 }
 
 /// A tablet as an operator sees it.
@@ -117,4 +120,7 @@ pub struct TabletView {
     pub load: Load,
     /// The procedure that has it.
     pub procedure: Option<ProcedureId>,
+    /// The server whose volume holds its WAL, while it is unassigned.
+    #[serde(default)]
+    pub waits_for_server: Option<ServerId>,
 }
