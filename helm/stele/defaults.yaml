@@ -4,6 +4,7 @@ standalone:
   resources: {requests: {cpu: 100m, memory: 512Mi}, limits: {memory: 2Gi}}
   persistence: {enabled: true, size: 10Gi, storageClass: ""}
   spill: {sizeLimit: 20Gi}
+  restore: false
 master:
   replicas: 3
   settings: {}
@@ -19,6 +20,7 @@ tabletserver:
   persistence: {enabled: false, size: 10Gi, storageClass: ""}
   podDisruptionBudget: {enabled: true, maxUnavailable: 1}
   minReadySeconds: 5
+  drainedTo: null
 gateway:
   replicas: 2
   settings: {shutdown_delay_seconds: 5}

@@ -86,12 +86,14 @@ securityContext:
 # `settings` holds the role's settings from docs/reference/settings.md, such as {cache_bytes: 1073741824}. Memory
 # settings that you omit follow the memory limit.
 
-# Standalone mode only. It takes the tuning settings of all three roles.
+# Standalone mode only. It takes the tuning settings of all three roles. `restore` rebuilds a lost volume from
+# `store.url`. Without `store.url`, the volume holds the only copy of the data.
 standalone: {}
   # settings: {}
   # resources: {requests: {cpu: 100m, memory: 512Mi}, limits: {memory: 2Gi}}
   # persistence: {enabled: true, size: 10Gi, storageClass: ""}
   # spill: {sizeLimit: 20Gi}
+  # restore: false
 
 # Cluster mode only. The number of masters must be odd.
 master: {}
@@ -104,7 +106,8 @@ master: {}
   # restore: false
 
 # Cluster mode only. Without persistence, the data folder is an emptyDir limited to `persistence.size`. The setting
-# `log: disk` needs persistence.
+# `log: disk` needs persistence. To lower `replicas` with it, drain the servers that go, and confirm that by setting
+# `drainedTo` to the new `replicas`.
 tabletserver: {}
   # replicas: 3
   # settings: {}
@@ -112,6 +115,7 @@ tabletserver: {}
   # persistence: {enabled: false, size: 10Gi, storageClass: ""}
   # podDisruptionBudget: {enabled: true, maxUnavailable: 1}
   # minReadySeconds: 5
+  # drainedTo: null
 
 # Cluster mode only. One query or run may fill a quarter of `spill.sizeLimit`, unless `settings.spill_bytes` is set.
 gateway: {}

@@ -28,10 +28,12 @@ FULL = {
     "monitoring": {"podAnnotations": True},
 }
 RESTORE = CLUSTER | {"master": {"restore": True}}
+STANDALONE_RESTORE = {"store": CLUSTER["store"], "standalone": {"restore": True}}
 PORTS = {"master": 7700, "tabletserver": 7710, "gateway": 8080, "standalone": 8080, "updater": 7720, "controller": 7730}
 COMPONENT = "app.kubernetes.io/component"
 
-every_shape = pytest.mark.parametrize("values", [{}, CLUSTER, FULL, RESTORE], ids=["standalone", "cluster", "full", "restore"])
+SHAPES = {"standalone": {}, "cluster": CLUSTER, "full": FULL, "restore": RESTORE, "standalone-restore": STANDALONE_RESTORE}
+every_shape = pytest.mark.parametrize("values", SHAPES.values(), ids=SHAPES.keys())
 
 
 def template(values, *options, release="stele", chart=CHART):
@@ -95,7 +97,15 @@ def test_rendering_twice_gives_the_same_bytes(values):
 
 def test_no_template_depends_on_the_cluster_or_on_chance():
     for path in (CHART / "templates").rglob("*.*"):
-        assert not re.search(r"\{\{[^}]*\b(lookup|rand[A-Z]\w+|uuidv4|now|gen[A-Z]\w+)\b", path.read_text()), path
+        used = re.findall(r"\{\{[^}]*\b(lookup|rand[A-Z]\w+|uuidv4|now|gen[A-Z]\w+)\b", path.read_text())
+        assert used == (["lookup"] if path.name == "validate-upgrade.yaml" else []), path
+
+
+def test_the_upgrade_checks_can_only_fail():
+    text = re.sub(r"(?s)\{\{- /\*.*?\*/( -)?\}\}", "", (CHART / "templates" / "validate-upgrade.yaml").read_text())
+    for line in filter(None, map(str.strip, text.splitlines())):
+        assert re.fullmatch(r"\{\{- (if|with|range|end|fail|\$\w+ :=) [^{}]*\}\}", line), line
+    assert re.findall(r"\b(?:set|unset|merge\w*) ([$.]\S*)", text) == ["$running"]
 
 
 def test_the_comments_of_the_values_show_the_defaults():
@@ -281,6 +291,14 @@ def test_the_restore_runs_as_the_first_master_while_all_masters_are_stopped():
     assert env(restore)["STELE_DATA_DIR"] == env(master)["STELE_DATA_DIR"]
 
 
+def test_the_standalone_restore_writes_the_masters_folder_while_the_pod_is_stopped():
+    manifests = render(STANDALONE_RESTORE)
+    restore, standalone = pods(manifests)["restore"], pods(manifests)["standalone"]
+    assert find(manifests, "StatefulSet", "stele")["spec"]["replicas"] == 0
+    assert {"name": "data", "persistentVolumeClaim": {"claimName": "data-stele-0"}} in restore["spec"]["volumes"]
+    assert env(restore)["STELE_DATA_DIR"] == env(standalone)["STELE_DATA_DIR"] + "/master"
+
+
 def test_sync_gets_its_policy_and_credentials_as_files():
     manifests = render({"sync": SYNC | {"existingSecret": "git", "policy": {"max_bytes": 10**10}}})
     pod = pods(manifests)["sync"]
@@ -310,6 +328,8 @@ def test_a_network_policy_without_clients_admits_only_the_release():
         ({}, "standalone.resources.limits.memory=256Mi", "standalone.resources.requests.memory"),
         ({}, "standalone.persistence.size=10GB", "standalone.persistence.size"),
         ({}, "serviceAccount.create=false,serviceAccount.annotations.a=b", "serviceAccount.annotations"),
+        ({}, "standalone.restore=true", "store.url"),
+        (STANDALONE_RESTORE, "standalone.settings.log=disk", "standalone.settings.log"),
         ({}, "ingress.enabled=true", "ingress.hosts"),
         ({}, "service.nodePort=30080", "service.nodePort"),
         ({}, "service.loadBalancerSourceRanges={10.0.0.0/8}", "service.loadBalancerSourceRanges"),
@@ -329,6 +349,7 @@ def test_a_network_policy_without_clients_admits_only_the_release():
         (CLUSTER, "master.settings.split_byte=1", "split_byte"),
         (CLUSTER, r"master.podLabels.app\.kubernetes\.io/name=x", "master.podLabels"),
         (CLUSTER, "tabletserver.settings.cache_bytes=1Gi", "tabletserver.settings.cache_bytes"),
+        (CLUSTER, "tabletserver.drainedTo=2", "tabletserver.drainedTo"),
         (CLUSTER, "tabletserver.settings.log=disk", "tabletserver.persistence.enabled"),
         (CLUSTER, "tabletserver.persistence.storageClass=ssd", "tabletserver.persistence.storageClass"),
         (CLUSTER, "tabletserver.persistence.size=0.5Gi", "tabletserver.settings.disk_cache_bytes"),
@@ -367,4 +388,5 @@ def test_the_schema_has_every_setting_of_a_role(role, heading, set_by_chart):
 def test_the_standalone_settings_are_options_of_stele_up():
     reference = (ROOT / "docs" / "reference" / "cli.md").read_text()
     section = re.split(r"(?m)^#+ ", re.split(r"(?m)^#+ `?stele up`?$", reference)[1])[0]
-    assert {f"STELE_{name.upper()}" for name in schema_settings("standalone")} <= set(re.findall(r"STELE_\w+", section))
+    variables = {"STELE_LOG_KIND" if name == "log" else f"STELE_{name.upper()}" for name in schema_settings("standalone")}
+    assert variables <= set(re.findall(r"STELE_\w+", section))

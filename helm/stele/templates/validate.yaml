@@ -18,6 +18,12 @@
   {{- if and $store.url (not $roles.standalone.persistence.enabled) }}
     {{- fail "standalone.persistence.enabled must be true with store.url, because the volume holds the master's state" }}
   {{- end }}
+  {{- if and $roles.standalone.restore (not $store.url) }}
+    {{- fail "standalone.restore needs store.url, because without it the volume holds the only copy of the data: remove it, and restore the tables from backups" }}
+  {{- end }}
+  {{- if and $roles.standalone.restore (eq ($roles.standalone.settings.log | default "object") "disk") }}
+    {{- fail "standalone.restore cannot recover a pod with standalone.settings.log=disk, because its tablets need the WAL on the lost volume: install a new release, and restore the tables from backups" }}
+  {{- end }}
 {{- else }}
   {{- range $key, $_ := $all.standalone }}
     {{- fail (printf "standalone.%s has no effect with mode=cluster: remove it, and configure master, tabletserver and gateway" $key) }}
@@ -55,6 +61,9 @@
   {{- end }}
 {{- end }}
 {{- with $roles.tabletserver }}
+  {{- if and (not (kindIs "invalid" .drainedTo)) (ne (int .drainedTo) (int .replicas)) }}
+    {{- fail (printf "tabletserver.drainedTo (%d) differs from tabletserver.replicas (%d): remove it, or drain the servers that go and set both to the same number" (int .drainedTo) (int .replicas)) }}
+  {{- end }}
   {{- if and (eq (.settings.log | default "object") "disk") (not .persistence.enabled) }}
     {{- fail "tabletserver.settings.log=disk keeps the WAL on the pod's volume: set tabletserver.persistence.enabled=true" }}
   {{- end }}
