@@ -4,7 +4,7 @@
 Usage: monitoring_cost.py BASELINE CANDIDATE
 
 Both run `stele up` at the same time and get the same requests in short alternating rounds, so that noise affects both
-alike. `/metrics` is scraped once per round. At saturation, throughput is the inverse of this CPU time.
+alike. `/metrics` is scraped every 50 rounds, which is every few seconds. At saturation, throughput is the inverse of this CPU time.
 """
 
 import http.client
@@ -18,7 +18,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-ROUNDS, READS, WRITES, ROWS_PER_WRITE = 41, 1000, 20, 100
+ROUNDS, READS, WRITES, ROWS_PER_WRITE = 500, 100, 2, 100
+SCRAPE_EVERY = 50
 TABLE = "/v1/tables/raw.events"
 
 
@@ -70,7 +71,8 @@ def read(server: Server, round_number: int) -> None:
 def cost(server: Server, workload: Callable[[Server, int], None], round_number: int) -> int:
     before = server.cpu_nanoseconds()
     workload(server, round_number)
-    server.request("GET", "/metrics")
+    if round_number % SCRAPE_EVERY == 0:
+        server.request("GET", "/metrics")
     return server.cpu_nanoseconds() - before
 
 
@@ -79,9 +81,10 @@ def main() -> None:
         sys.exit(__doc__)
     with start(sys.argv[1]) as baseline, start(sys.argv[2]) as candidate:
         for workload in (ingest, read):
-            ratios = [cost(candidate, workload, n) / cost(baseline, workload, n) for n in range(ROUNDS)]
-            low, median, high = statistics.quantiles(ratios)
-            print(f"{workload.__name__}: CPU ratio {median:.3f} (quartiles {low:.3f} to {high:.3f})")
+            costs = [(cost(baseline, workload, n), cost(candidate, workload, n)) for n in range(ROUNDS)]
+            blocks = [costs[first : first + SCRAPE_EVERY] for first in range(0, ROUNDS, SCRAPE_EVERY)]
+            ratios = [sum(new for _, new in block) / sum(old for old, _ in block) for block in blocks]
+            print(f"{workload.__name__}: CPU ratio {statistics.median(ratios):.3f} ({min(ratios):.3f} to {max(ratios):.3f})")
 
 
 if __name__ == "__main__":

@@ -114,7 +114,8 @@ fn master_error(error: common::Error, dir: &Path, store: &str) -> anyhow::Error 
     }
     anyhow::anyhow!(
         "the object store '{store}' has a cluster, but the folder '{}' does not have its master's state: pass that cluster's folder with \
-         --dir, or choose an empty store; if the folder is lost, run `stele master restore --data-dir {} --store {store}` and start again",
+         --dir, or choose an empty store; if the folder is lost and had `log: object`, run \
+         `stele master restore --data-dir {} --store {store}` and start again",
         dir.display(),
         dir.join("master").display()
     )
