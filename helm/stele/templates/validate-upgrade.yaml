@@ -34,6 +34,6 @@ nothing and change no value, so that `helm template`, which sees no StatefulSets
   {{- $to := int $values.replicas }}
   {{- $disk := has (dict "name" "STELE_LOG_KIND" "value" "disk") (first .template.spec.containers).env }}
   {{- if and $disk (lt $to $from) (kindIs "invalid" $values.drainedTo) }}
-    {{- fail (printf "tabletserver.replicas cannot go from %d to %d with log=disk, because the tablets of a removed server would be unavailable: run `stele admin drain` for the pods numbered %d and above, wait until they have no tablets, then set tabletserver.drainedTo=%d" $from $to $to $to) }}
+    {{- fail (printf "tabletserver.replicas cannot go from %d to %d with log=disk, because the tablets of a removed server would be unavailable: run `stele admin drain` for the pods numbered %d and above, wait until it prints that each is empty, then set tabletserver.drainedTo=%d" $from $to $to $to) }}
   {{- end }}
 {{- end }}
