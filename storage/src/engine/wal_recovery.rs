@@ -232,8 +232,15 @@ impl LogSource for WalRecovery {
             return Ok(reader.records(part));
         }
         // What the store lists may have been stale: the next attempt lists anew.
-        self.logs.lock().insert(log, Cell::default());
+        self.forget_listing(log);
         let text = format!("log of server {} incarnation {}: tablet {} needs segment {from}", log.server, log.incarnation, part.0);
         Err(Error::corrupt(format!("{text}, but only segments {first}..{} exist", reader.end())))
+    }
+
+    fn forget_listing(&self, log: LogName) {
+        // Never inserts: the sweep treats every entry as a dead WAL.
+        if let Some(cell) = self.logs.lock().get_mut(&log) {
+            *cell = Cell::default();
+        }
     }
 }

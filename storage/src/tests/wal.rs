@@ -1,6 +1,6 @@
 //! WAL rewrites, trimming and tablet takeovers, with the WAL on disk and in the object store.
 
-use super::harness::{World, bytes, delete_row, object_log, set, values, write};
+use super::harness::{World, bytes, delete_row, object_log, opening_of, set, values, write};
 use crate::format::LogName;
 use common::ErrorKind;
 use common::ids::{Incarnation, RunId, Seq, ServerId};
@@ -210,6 +210,30 @@ async fn the_wal_of_a_stopped_server_is_deleted_once_no_manifest_references_it()
     assert_eq!(t.write(vec![set("a", "1")], id).await.unwrap(), first);
     // The WAL of the later incarnation is not fenced.
     write(&t, set("b", "2")).await;
+}
+
+#[tokio::test]
+async fn a_tablet_opens_although_a_partitioned_server_trims_its_wal_after_it_was_listed() {
+    let mut world = World::new();
+    world.tune = object_log;
+    let (partitioned, first) = world.start().await;
+    let second = partitioned.open_tablet(opening_of(&world, 10)).await.unwrap();
+    // Too large for the reader to keep with the segment's index.
+    write(&second, set("a", &"x".repeat(100_000))).await;
+    for tablet in [&first, &second] {
+        write(tablet, set("a", "flushed")).await;
+    }
+    for tablet in [&first, &second] {
+        tablet.flush().await.unwrap();
+        write(tablet, set("b", "logged")).await;
+    }
+
+    let (successor, _first) = world.start().await;
+    world.clock.advance(Duration::from_secs(61));
+    partitioned.trim_needed_for_tests().await;
+    assert!(partitioned.metrics().log_segments_trimmed > 0);
+    let second = successor.open_tablet(opening_of(&world, 10)).await.unwrap();
+    assert_eq!(values(&second, Seq::MAX).await, ["a=flushed", "b=logged"]);
 }
 
 #[tokio::test]

@@ -32,11 +32,16 @@ use arc_swap::ArcSwap;
 use common::ids::{Epoch, Seq};
 use common::schema::TableKind;
 use common::time::Micros;
-use common::{Error, Result};
+use common::{Error, ErrorKind, Result};
 use futures::stream::{self, StreamExt};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+
+/// A server that was declared dead but still reaches the store keeps trimming its WAL, so a listed segment may be gone when it is
+/// read. Such a segment is not needed, but skipping it would leave a hole in the records. Replay therefore starts again from a new
+/// listing. Real corruption fails every attempt.
+const MAX_REPLAY_ATTEMPTS: usize = 3;
 
 /// Which records of which log a tablet's recovery needs.
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +59,9 @@ pub(crate) struct LogNeed {
 pub(crate) trait LogSource: Send + Sync {
     /// The records of one tablet and epoch with their segments, in order; those below `from` too as far as they are there.
     async fn records(&self, need: LogNeed) -> Result<RecordStream>;
+
+    /// Makes the next call of [`Self::records`] list the segments of `log` again.
+    fn forget_listing(&self, log: LogName);
 }
 
 /// Takes a tablet over. Without `manifest_epoch`, a tablet that has no manifest is created.
@@ -75,18 +83,30 @@ pub(crate) async fn open(shared: Arc<Shared>, logs: &dyn LogSource, open: Tablet
     };
     fail::fail_point!("recovery-taken", |_| Err(Error::unavailable("failpoint: recovery-taken")));
     let taken = manifest.current().clone();
+    let mut replayed = replay(&shared, logs, &open, &taken).await;
+    for _ in 1..MAX_REPLAY_ATTEMPTS {
+        if !replayed.as_ref().is_err_and(|e| e.kind == ErrorKind::Corrupt) {
+            break;
+        }
+        logs.forget_listing(taken.log);
+        replayed = replay(&shared, logs, &open, &taken).await;
+    }
+    let replayed = replayed?;
+    fail::fail_point!("recovery-replayed", |_| Err(Error::unavailable("failpoint: recovery-replayed")));
+    let inner = start_serving(&shared, &open, manifest, replayed).await?;
+    remove_saved_requests(&shared, &taken).await;
+    Ok(inner)
+}
+
+async fn replay(shared: &Shared, logs: &dyn LogSource, open: &TabletOpen, taken: &Manifest) -> Result<Replayed> {
     let need = LogNeed { log: taken.log, part: (open.tablet, taken.log_epoch), from: taken.log_from, fence: open.log_fence };
-    let records = if is_new(&taken) || !taken.had_owner() { stream::empty().boxed() } else { logs.records(need).await? };
+    let records = if is_new(taken) || !taken.had_owner() { stream::empty().boxed() } else { logs.records(need).await? };
     let mut inherited = Vec::new();
     for part in &taken.requests_from {
         let LogPart { log, tablet, epoch } = *part;
         inherited.push(logs.records(LogNeed { log, part: (tablet, epoch), from: NO_SEGMENT, fence: None }).await?);
     }
-    let replayed = Replayed::read(&taken, records, inherited, shared.config.clock.as_ref()).await?;
-    fail::fail_point!("recovery-replayed", |_| Err(Error::unavailable("failpoint: recovery-replayed")));
-    let inner = start_serving(&shared, &open, manifest, replayed).await?;
-    remove_saved_requests(&shared, &taken).await;
-    Ok(inner)
+    Replayed::read(taken, records, inherited, shared.config.clock.as_ref()).await
 }
 
 /// Deletes the request ids that the previous owner saved. This server's WAL has them now. What stays is deleted with the tablet.
