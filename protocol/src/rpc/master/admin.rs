@@ -1,6 +1,7 @@
 //! Administration messages: tablet moves, splits and merges, and the views of procedures, servers and tablets that operators see.
 
 use super::Load;
+use super::telemetry::{ServerStats, TabletStorage};
 use bytes::Bytes;
 use common::ids::{Epoch, Incarnation, ProcedureId, ServerId, TableId, TabletId};
 use common::key::KeyRange;
@@ -95,6 +96,9 @@ pub struct ServerView {
     /// Unassigned tablets whose WAL is on its volume.
     #[serde(default)]
     pub waiting_tablets: u64,
+    /// Its last reported statistics, which are kept after it has died.
+    #[serde(default)]
+    pub stats: Option<ServerStats>,
 }
 
 /// A tablet as an operator sees it.
@@ -123,4 +127,7 @@ pub struct TabletView {
     /// The server whose volume holds its WAL, while it is unassigned.
     #[serde(default)]
     pub waits_for_server: Option<ServerId>,
+    /// Its LSM tree, while it is open.
+    #[serde(default)]
+    pub storage: Option<TabletStorage>,
 }

@@ -1,6 +1,7 @@
 //! Requests to the master: the commands of `Submit`, the request of `Watch`, and the lifetimes of claims, bulk ingests and undo
 //! data.
 
+use super::telemetry::TelemetryRequest;
 use super::{BackupContents, Cutover, InputProgress, PodReport, Procedure, Publish, RunCommand, Schedule, TableReport, TableSource};
 use crate::catalog::{Alert, AlertKind, Author, RunRecord};
 use bytes::Bytes;
@@ -360,6 +361,8 @@ pub enum Command {
         /// The names of the tables whose reports and pods it asks for.
         wanted: Vec<String>,
     },
+    /// Sends or queries telemetry. It is never committed.
+    Telemetry(TelemetryRequest),
 }
 
 impl Command {

@@ -1,5 +1,6 @@
 //! Heartbeat messages. A tablet server sends a [`Report`], and the master leader sends [`Assignments`] with a lease.
 
+use super::telemetry::{ServerTelemetry, TabletStorage};
 use crate::config::LogKind;
 use bytes::Bytes;
 use common::delta_sync::{Changes, Keyed};
@@ -36,6 +37,9 @@ pub struct Report {
     /// It is about to end and wants its tablets to go on elsewhere.
     #[serde(default)]
     pub leaving: bool,
+    /// Statistics for the console. Most reports have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub telemetry: Option<Box<ServerTelemetry>>,
 }
 
 /// One tablet as its server sees it.
@@ -62,6 +66,12 @@ pub struct TabletReport {
     /// The answer to [`DesiredTablet::flush`]: the newest request that was carried out.
     #[serde(default)]
     pub flushed: Option<ProcedureId>,
+    /// The tablet's LSM tree, while it is open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<TabletStorage>,
+    /// The answer to [`DesiredTablet::maintenance`]: the newest request that has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maintained: Option<Maintained>,
 }
 
 impl Keyed for TabletReport {
@@ -180,6 +190,28 @@ pub struct DesiredTablet {
     /// The tablet must not open without a manifest of at least this epoch. `None`: it may be new.
     #[serde(default)]
     pub manifest_epoch: Option<Epoch>,
+    /// The flush or compaction that an operator has requested.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maintenance: Option<(ProcedureId, Maintenance)>,
+}
+
+/// Work on a tablet's LSM tree that an operator can request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Maintenance {
+    /// Writes the memtables to SSTables.
+    Flush,
+    /// Flushes, and then runs a major compaction.
+    Compact,
+}
+
+/// The result of a [`Maintenance`] request on one tablet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Maintained {
+    /// The request.
+    pub procedure: ProcedureId,
+    /// The reason, if it failed.
+    pub error: Option<String>,
 }
 
 impl Keyed for DesiredTablet {

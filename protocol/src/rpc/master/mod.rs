@@ -6,6 +6,7 @@
 //! - `copies`: snapshots, clones and backups.
 //! - `runs`: runs of derived tables.
 //! - `reports`: soft state of runners and their pods.
+//! - [`telemetry`]: statistics for the console.
 
 mod admin;
 mod command;
@@ -14,11 +15,12 @@ mod heartbeat;
 mod reply;
 mod reports;
 mod runs;
+pub mod telemetry;
 
 pub use admin::{Procedure, ProcedureView, ServerView, TabletView};
 pub use command::{CLAIM_TTL, Command, INGEST_TTL, PutDefinition, UNDO_TTL, WatchRequest};
 pub use copies::{BackupContents, BackupPart, Schedule, SnapshotPartView, SnapshotStage, SnapshotView, TableSource};
-pub use heartbeat::{Assignments, DesiredTablet, Load, Report, SplitBy, SplitPoint, TabletReport, TabletState};
+pub use heartbeat::{Assignments, DesiredTablet, Load, Maintained, Maintenance, Report, SplitBy, SplitPoint, TabletReport, TabletState};
 pub use reply::{MasterNode, Reply};
 pub use reports::{FailureReport, PodReport, PodState, TableReport, report_message};
 pub use runs::{Cutover, InputProgress, Publish, RunCommand};

@@ -1,5 +1,6 @@
 //! The master's replies to commands.
 
+use super::telemetry::TelemetryReply;
 use super::{PodReport, ProcedureView, Schedule, ServerView, SnapshotView, TableReport, TabletView};
 use crate::catalog::Catalog;
 use common::ids::{ClaimId, ProcedureId, RunId, Seq, ServerId};
@@ -98,6 +99,8 @@ pub enum Reply {
         /// Their pods, or `None` if no controller has reported recently.
         pods: Option<Vec<PodReport>>,
     },
+    /// The reply to a telemetry request.
+    Telemetry(TelemetryReply),
 }
 
 /// A master node.
@@ -113,4 +116,13 @@ pub struct MasterNode {
     pub leads: bool,
     /// The newest entry that it is known to have; 0: unknown.
     pub matched: u64,
+    /// The leader's Raft term.
+    #[serde(default)]
+    pub term: u64,
+    /// The number of log entries by which it is behind the leader.
+    #[serde(default)]
+    pub lag: u64,
+    /// Milliseconds since the leader last had an answer from it. `None` if it has had none.
+    #[serde(default)]
+    pub silent_ms: Option<u64>,
 }

@@ -1,0 +1,21 @@
+//! Telemetry: the statistics that tablet servers and gateways send to the leader, and the queries that operators run on them.
+//!
+//! Telemetry is soft state. It bypasses Raft, and no decision of the master depends on it.
+//!
+//! - `measures`: counts, latencies and keys.
+//! - `reports`: the messages of tablet servers and gateways.
+//! - `queries`: requests to the leader, and its replies.
+
+mod measures;
+mod queries;
+mod reports;
+
+pub use measures::{Activity, HexKey, Latency, Metric};
+pub use queries::{
+    DerivedSnapshot, GatewayView, HeatMap, HeatQuery, HeatRow, HistoryPoint, HotKeyQuery, HotKeyView, Percentiles, TableOrder, TableQuery,
+    TableSummary, TelemetryReply, TelemetryRequest,
+};
+pub use reports::{
+    DerivedEntry, DerivedUpdate, GATEWAY_REPORT_INTERVAL, GatewayOrders, GatewayReport, HotKey, KeyBucket, MAX_BOUND_BYTES, RequestStats,
+    RunningQuery, ServerStats, ServerTelemetry, TELEMETRY_INTERVAL, TabletHeat, TabletStorage,
+};
