@@ -184,6 +184,18 @@ impl Cluster {
         Ok(Self::without_watcher(Some(MasterClient::new(masters, &channels)?), channels, env))
     }
 
+    /// A client inside the master at `address`, which feeds it the catalog and forwards its commands to the leader.
+    ///
+    /// Without a leader that has a quorum, a command fails with `Unavailable` within 4 s. [`Self::refresh_catalog`] does nothing.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a malformed address.
+    pub fn in_master(address: &str, env: &RuntimeEnv) -> Result<(Arc<Self>, CatalogFeed)> {
+        let channels = Channels::new(env.net.clone());
+        let master = MasterClient::new(&[address.to_owned()], &channels)?.fail_fast();
+        Ok(Self::without_watcher(Some(master), channels, env))
+    }
+
     /// The masters' addresses; empty for [`Self::shown`].
     #[must_use]
     pub fn masters(&self) -> Vec<String> {

@@ -1,6 +1,7 @@
 //! The master client: sends a command to the Raft leader and returns its reply.
 //!
 //! The client tries the masters in turn, with backoff. A command with an unknown outcome is resent only if it is idempotent.
+//! A [fail-fast](MasterClient::fail_fast) client does not wait for a leader or a quorum to return.
 
 use super::channels::Channels;
 use common::backoff::Backoff;
@@ -19,6 +20,12 @@ pub(crate) const MASTER_MAX_DELAY: Duration = Duration::from_millis(200);
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of one attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a fail-fast client retries a leader check.
+const LEADER_CHECK_RETRIES: Duration = Duration::from_secs(2);
+/// The timeout of a leader check. It exceeds [`LEADER_CHECK_RETRIES`], so that the error of the last attempt is usually known.
+const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time between the leader checks during a command.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sends commands to whichever master leads.
 #[derive(Clone, Debug)]
@@ -27,6 +34,7 @@ pub(super) struct MasterClient {
     /// Index of the master that last answered as leader.
     leader: Arc<AtomicUsize>,
     channels: Channels,
+    fails_fast: bool,
 }
 
 impl MasterClient {
@@ -40,7 +48,12 @@ impl MasterClient {
         for address in addresses {
             channels.master(address)?;
         }
-        Ok(Self { addresses: addresses.into(), leader: Arc::default(), channels: channels.clone() })
+        Ok(Self { addresses: addresses.into(), leader: Arc::default(), channels: channels.clone(), fails_fast: false })
+    }
+
+    /// Makes commands fail within 4 s without a leader that has a quorum. A slow command still gets its full time.
+    pub(super) fn fail_fast(self) -> Self {
+        Self { fails_fast: true, ..self }
     }
 
     pub(super) fn addresses(&self) -> &[String] {
@@ -59,8 +72,50 @@ impl MasterClient {
     }
 
     pub(super) async fn submit(&self, command: &Command) -> Result<Reply> {
+        if self.fails_fast {
+            // Boxed, so that the futures of all other callers stay small.
+            return Box::pin(self.submit_checked(command)).await;
+        }
+        self.send(command, SUBMIT_TIMEOUT).await
+    }
+
+    async fn submit_checked(&self, command: &Command) -> Result<Reply> {
+        // A leader without a quorum would append the command to its log, and apply it whenever the quorum returns.
+        let masters = self.check_leader().await?;
+        if matches!(command, Command::ListMasters) {
+            return Ok(masters);
+        }
+        tokio::select! {
+            reply = self.send(command, SUBMIT_TIMEOUT) => reply,
+            lost = self.leader_lost() => Err(Error::unavailable(format!("the command may still take effect, but {}", lost.message))),
+        }
+    }
+
+    /// Lists the masters, which only a leader with a quorum does.
+    async fn check_leader(&self) -> Result<Reply> {
+        let command = Command::ListMasters;
+        let cause = match tokio::time::timeout(LEADER_CHECK_TIMEOUT, self.send(&command, LEADER_CHECK_RETRIES)).await {
+            Ok(Ok(masters)) => return Ok(masters),
+            Ok(Err(e)) => e.message,
+            Err(_) => format!("no answer within {} s", LEADER_CHECK_TIMEOUT.as_secs()),
+        };
+        Err(Error::unavailable(format!("the masters have no leader with a quorum ({cause}): check that a majority of them is running")))
+    }
+
+    /// Completes when a leader check fails.
+    async fn leader_lost(&self) -> Error {
+        loop {
+            tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
+            if let Err(e) = self.check_leader().await {
+                return e;
+            }
+        }
+    }
+
+    /// Sends a command, and retries it for up to `retry_for`.
+    async fn send(&self, command: &Command, retry_for: Duration) -> Result<Reply> {
         let request = Json::of(command)?;
-        let mut backoff = Backoff::with_timeout(SUBMIT_TIMEOUT).with_max_delay(MASTER_MAX_DELAY);
+        let mut backoff = Backoff::with_timeout(retry_for).with_max_delay(MASTER_MAX_DELAY);
         loop {
             let (at, address) = self.current();
             let mut client = self.channels.master(address)?;

@@ -6,4 +6,4 @@
 mod assets;
 pub mod layout;
 
-pub use assets::{ROUTES, router};
+pub use assets::router;

@@ -5,20 +5,30 @@
 //! - `server` starts and stops a [`Gateway`]. `shutdown_delay` announces its shutdown to clients.
 //! - `connections` accepts client connections and enforces their limits and timeouts.
 //! - [`rest`] and [`bigtable`] implement the two APIs.
+//! - `control_plane` is the [`ControlPlane`]: the admin console and the REST routes that a master serves.
+//! - `app` is the state that the REST handlers share.
 //! - [`api`] exports the REST response types that clients deserialize.
 //! - `admission` is admission control for writes.
 //! - `observe` measures and traces requests, and `metrics` declares the metrics.
+//! - `telemetry` reports to the master leader and queries it. `queries` tracks running queries.
+//! - `dag` builds and caches the graph of derived tables.
 //! - [`query_worker`] is the entry point of the child processes that evaluate user SQL.
 
 mod admission;
 pub mod api;
+mod app;
 pub mod bigtable;
 mod connections;
+mod control_plane;
+mod dag;
 mod metrics;
 mod observe;
+mod queries;
 pub mod query_worker;
 pub mod rest;
 mod server;
 mod shutdown_delay;
+mod telemetry;
 
+pub use control_plane::ControlPlane;
 pub use server::Gateway;

@@ -1,7 +1,7 @@
 //! The entry point of a query worker: the routes that evaluate user SQL, served over a pipe. See [`query::isolation`].
 
-use crate::admission::Admission;
-use crate::rest::{App, isolated};
+use crate::app::{App, Role};
+use crate::rest::isolated;
 use common::Result;
 use query::{SessionTemplate, Sql};
 use runner::detect::probe;
@@ -14,8 +14,7 @@ use std::sync::Arc;
 pub async fn serve() -> Result<()> {
     query::isolation::serve(|cluster, spill_at| {
         let sql = Sql::of(cluster.clone(), Arc::new(SessionTemplate::adjustable(spill_at)?));
-        // None of these routes takes rows from a client, so they need no write buffer.
-        let app = App { cluster, sql: sql.clone(), runner: None, admission: Arc::new(Admission::of(0)) };
+        let app = App::new(Role::Gateway, cluster, sql.clone());
         Ok(isolated::in_worker(Arc::new(app)).merge(probe::routes(sql)))
     })
     .await

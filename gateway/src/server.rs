@@ -1,10 +1,12 @@
 //! Gateway startup and graceful shutdown: wires the cluster client, the SQL engine, the runner and both APIs to one listener.
 
 use crate::admission::Admission;
+use crate::app::{App, Role};
 use crate::bigtable;
 use crate::connections;
-use crate::rest::{App, router};
+use crate::rest::router;
 use crate::shutdown_delay::ShutdownDelay;
+use crate::telemetry::Reporter;
 use cluster_client::Cluster;
 use common::threads::Pool;
 use common::{Error, Result};
@@ -41,6 +43,8 @@ pub struct Gateway {
     server: JoinHandle<()>,
     /// Stops when dropped.
     runner: Option<Arc<Runner>>,
+    /// Sends telemetry to the master leader. Stops when dropped.
+    reporter: Reporter,
     /// Look after derived tables.
     _guards: Vec<AbortOnDropHandle<()>>,
     /// For requests alone: a small read must not wait until the runner, or a tablet server of this process, has done its next step.
@@ -76,10 +80,10 @@ impl Gateway {
         let address = listener.local_addr().map_err(unable)?;
         let name = config.name.unwrap_or_else(|| address.to_string());
         let runner = config.runs.then(|| match config.workers {
-            0 => Runner::start_gateway(None, config.pod_runners, cluster.clone(), sql.clone(), name),
+            0 => Runner::start_gateway(None, config.pod_runners, cluster.clone(), sql.clone(), name.clone()),
             count => {
                 let workers = Workers::new(cluster.clone(), count, config.run_memory_bytes, cgroup).within(shares);
-                Runner::start_gateway(Some(workers), config.pod_runners, cluster.clone(), sql.clone(), name)
+                Runner::start_gateway(Some(workers), config.pod_runners, cluster.clone(), sql.clone(), name.clone())
             }
         });
         if let (Some(runner), Some(webhook)) = (&runner, webhook) {
@@ -89,14 +93,15 @@ impl Gateway {
         guards.extend(config.runs.then(|| AbortOnDropHandle::new(tokio::spawn(verify_daily(cluster.clone())))));
         let admission = Arc::new(Admission::of(config.write_buffer_bytes));
         let grpc = bigtable::routes(cluster.clone(), admission.clone());
-        let rest = router(Arc::new(App { cluster: cluster.clone(), sql: requests_sql, runner: runner.clone(), admission }));
-        let routes = crate::rest::guard(rest.merge(grpc), address, &config.allowed_hosts)?;
+        let app = Arc::new(App { runner: runner.clone(), admission, ..App::new(Role::Gateway, cluster.clone(), requests_sql) });
+        let routes = crate::rest::guard(router(app.clone()).merge(grpc), address, &config.allowed_hosts)?;
         let routes = delay.announce_in(routes);
         let stop = CancellationToken::new();
         let processors = std::thread::available_parallelism().map_or(MIN_HTTP_THREADS, std::num::NonZero::get);
         let threads = Pool::new(env.threads, "http", processors.max(MIN_HTTP_THREADS))?;
         let server = threads.spawn(connections::serve(listener, routes, stop.clone()));
-        Ok(Self { address, cluster, delay, stop, server, runner, _guards: guards, _threads: threads })
+        let reporter = Reporter::start(app, name, address);
+        Ok(Self { address, cluster, delay, stop, server, runner, reporter, _guards: guards, _threads: threads })
     }
 
     /// Where it listens, for HTTP/1.1 and HTTP/2.
@@ -117,8 +122,8 @@ impl Gateway {
         self.runner.as_ref()
     }
 
-    /// Releases the runner's claims, and keeps serving for the shutdown delay. Then it accepts no more connections or requests, and
-    /// waits up to 20 s for those in flight.
+    /// Releases the runner's claims, tells the master leader that it leaves, and keeps serving for the shutdown delay. Then it accepts
+    /// no more connections or requests, and waits up to 20 s for those in flight.
     ///
     /// # Errors
     /// `Internal` if the server had failed before.
@@ -134,7 +139,7 @@ impl Gateway {
                 tracing::warn!("claimed windows could not be released; their claims will expire");
             }
         };
-        tokio::join!(stop_serving, stop_runner);
+        tokio::join!(stop_serving, stop_runner, self.reporter.leave());
         let abort = self.server.abort_handle();
         match tokio::time::timeout(DRAIN_TIMEOUT, self.server).await {
             Ok(Ok(())) => Ok(()),

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MasterConfig {
-    /// Address on which the RPC server listens. Port 0 picks a free port.
+    /// Address on which the master serves both RPC and the admin console. Port 0 picks a free port.
     #[serde(default = "master_listen")]
     pub listen: SocketAddr,
     /// The `host:port` at which other masters reach this one. Default: the listen address.
@@ -55,6 +55,11 @@ pub struct MasterConfig {
     /// same time.
     #[serde(default = "default_procedures")]
     pub procedures_at_once: usize,
+    /// Host names that requests for the admin console and its routes may carry in the `Host` and `Origin` headers, such as the name
+    /// of a reverse proxy. A master that listens on loopback otherwise accepts only `localhost` and loopback addresses.
+    #[serde(default)]
+    #[schemars(example = ["console.stele.example.com"])]
+    pub allowed_hosts: Vec<String>,
 }
 
 fn default_split_bytes() -> u64 {
@@ -89,6 +94,7 @@ impl MasterConfig {
             split_rows_per_second: default_split_rows(),
             moves_per_minute: default_moves(),
             procedures_at_once: default_procedures(),
+            allowed_hosts: Vec::new(),
         }
     }
 }

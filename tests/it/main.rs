@@ -10,6 +10,7 @@ mod cli;
 mod cluster;
 mod compatibility;
 mod consistency;
+mod console;
 mod derived_tables;
 mod docs;
 mod engine_metrics;

@@ -3,11 +3,10 @@
 use super::LocalArgs;
 use super::layout::{Layout, LayoutSpec, ProcessEntry};
 use super::member::Member;
-use crate::role::{FolderLock, ShutdownSignal};
+use crate::role::{FolderLock, ShutdownSignal, print_status};
 use anyhow::{Context, Result};
 use futures::future::{join_all, select_all};
 use protocol::config::MasterConfig;
-use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -83,9 +82,12 @@ impl Local<'_> {
 
     fn say_ready(&self) -> Result<()> {
         self.layout.write(self.dir)?;
-        let lines: Vec<String> =
-            self.layout.gateways.iter().map(|g| format!("  REST at http://{}, docs at http://{}/docs", g.address, g.address)).collect();
-        say(&format!("all processes are listed in {}\n{}\nready", self.dir.join("cluster.json").display(), lines.join("\n")))
+        let mut lines = vec![format!("all processes are listed in {}", self.dir.join("cluster.json").display())];
+        let Layout { gateways, masters, .. } = &self.layout;
+        lines.extend(gateways.iter().map(|g| format!("  REST at http://{}, docs at http://{}/docs", g.address, g.address)));
+        lines.extend(gateways.iter().chain(masters).map(|entry| format!("  console of {} at http://{}/console/", entry.name, entry.address)));
+        print_status(&format!("{}\nready", lines.join("\n")));
+        Ok(())
     }
 
     /// Until told to end, or until nobody is left.
@@ -100,9 +102,10 @@ impl Local<'_> {
             self.layout.entries_mut().filter(|s| s.name == name).for_each(|s| s.pid = None);
             self.layout.write(self.dir)?;
             let status = status.map_or_else(|e| e.to_string(), |s| s.to_string());
-            say(&format!("{name} has ended: {status}; its log is {}", self.dir.join(format!("{name}.log")).display()))?;
+            print_status(&format!("{name} has ended: {status}; its log is {}", self.dir.join(format!("{name}.log")).display()));
         }
-        say("all processes have exited")
+        print_status("all processes have exited");
+        Ok(())
     }
 
     /// Clients before servers. Whether all ended well.
@@ -120,12 +123,6 @@ impl Local<'_> {
 
 async fn start(dir: &Path, entry: &mut ProcessEntry, arguments: &[&str]) -> Result<Member> {
     let member = Member::start(dir, entry, arguments).await?;
-    say(&format!("{:<16} {:<22} process {}", entry.name, entry.address, entry.pid.unwrap_or_default()))?;
+    print_status(&format!("{:<16} {:<22} process {}", entry.name, entry.address, entry.pid.unwrap_or_default()));
     Ok(member)
-}
-
-fn say(text: &str) -> Result<()> {
-    let mut out = std::io::stdout().lock();
-    writeln!(out, "{text}")?;
-    Ok(out.flush()?)
 }

@@ -75,7 +75,7 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     };
     if !args.exit && code == ExitCode::SUCCESS {
         demo.screen.section("Next steps")?;
-        print_urls(reachable(local.address()))?;
+        print_urls(reachable(local.address()));
         demo.screen.text(&format!("stele sql --url {} \"select * from system.runs limit 5\"", demo.client.base()))?;
         demo.screen.text("Press Ctrl-C to stop.")?;
         tokio::select! {

@@ -2,6 +2,7 @@
 //!
 //! - `local`: the single-process cluster of `stele up`.
 //! - `up_settings`, `store_binding`: its settings, and the record of its folder's object store.
+//! - `master_api`: the admin console on a master's port.
 //! - `updater`: the process that maintains one derived table.
 //! - `controller`: the process that keeps an updater pod for each table that asks for one.
 //! - `fit`: derives memory defaults from the container's limit.
@@ -16,6 +17,7 @@ mod file;
 mod fit;
 mod local;
 mod lock;
+mod master_api;
 mod schema;
 mod settings;
 mod signal;
@@ -62,8 +64,8 @@ pub async fn up(args: UpArgs) -> Result<ExitCode> {
     let Some(mut local) = unless_shutdown(&mut signals, Local::start(config)).await? else {
         return Ok(ExitCode::SUCCESS);
     };
-    announce(local.address())?;
-    print_urls(local.address())?;
+    announce(local.address());
+    print_urls(local.address());
     tokio::select! {
         () = signals.requested() => {}
         why = local.failed() => return Err(why),
@@ -133,12 +135,15 @@ async fn restore_master(args: &MasterArgs) -> Result<ExitCode> {
 async fn run_master(args: MasterArgs) -> Result<ExitCode> {
     let _logging = logging::start_role("master", ROLE_LOG_FILTER)?;
     let (config, mut signals) = (args.config()?, ShutdownSignal::listen()?);
+    let allowed_hosts = master_api::allowed_hosts(&config.allowed_hosts, args.is_variable("allowed_hosts"))?;
+    let env = RuntimeEnv::machine(SystemClock::shared());
     let starting = async {
         master::check_bootstrapped(&config).await.context("the master does not start")?;
-        master::Master::start(config, SystemClock::shared()).await.context("the master does not start")
+        master::Master::start_in(config, env.clone()).await.context("the master does not start")
     };
     let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };
-    announce(running.local_addr())?;
+    master_api::serve(&running, &allowed_hosts, &env)?;
+    announce(running.local_addr());
     tokio::select! {
         () = signals.requested() => {}
         why = running.failed() => return Err(why).context("the master has failed"),
@@ -158,7 +163,7 @@ pub async fn tabletserver(args: TabletServerArgs) -> Result<ExitCode> {
         // Port 0 is a free one once only: others find the next life where this one was.
         config.listen = running.local_addr();
         if !announced {
-            announce(running.local_addr())?;
+            announce(running.local_addr());
             announced = true;
         }
         tokio::select! {
@@ -193,7 +198,7 @@ pub async fn gateway(args: GatewayArgs) -> Result<ExitCode> {
     let (delay, env) = (Duration::from_secs(config.shutdown_delay_seconds), RuntimeEnv::machine(SystemClock::shared()));
     let starting = async { gateway::Gateway::start_in(config, &env, shares).await.context("the gateway does not start") };
     let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };
-    announce(running.local_addr())?;
+    announce(running.local_addr());
     tokio::select! {
         () = signals.requested() => {}
         why = running.cluster().rejected() => return Err(why).context("the gateway has lost its cluster"),
@@ -220,17 +225,22 @@ async fn unless_shutdown<T>(signals: &mut ShutdownSignal, starting: impl Future<
 }
 
 /// The line that scripts wait for.
-fn announce(address: SocketAddr) -> Result<()> {
-    let mut out = std::io::stdout().lock();
-    writeln!(out, "listening on {address}")?;
-    Ok(out.flush()?)
+fn announce(address: SocketAddr) {
+    print_status(&format!("listening on {address}"));
 }
 
-/// Where to go on.
-pub fn print_urls(address: SocketAddr) -> Result<()> {
+/// Prints the URLs of the console and of the API.
+pub fn print_urls(address: SocketAddr) {
+    let urls = [("console", "/console/"), ("REST", "/v1/tables"), ("docs", "/docs"), ("OpenAPI", "/openapi.json")];
+    print_status(&urls.map(|(what, path)| format!("  {what:<8} http://{address}{path}")).join("\n"));
+}
+
+/// Prints a server's status on stdout. A failure does not stop the server: a script may close the pipe after the first line.
+pub fn print_status(text: &str) {
     let mut out = std::io::stdout().lock();
-    for (what, path) in [("REST", "/v1/tables"), ("docs", "/docs"), ("OpenAPI", "/openapi.json")] {
-        writeln!(out, "  {what:<8} http://{address}{path}")?;
+    if let Err(e) = writeln!(out, "{text}").and_then(|()| out.flush())
+        && e.kind() != std::io::ErrorKind::BrokenPipe
+    {
+        tracing::warn!(error = %e, "cannot write to stdout");
     }
-    Ok(out.flush()?)
 }

@@ -37,6 +37,11 @@ pub struct Settings<T> {
 }
 
 impl<T: SettingList> Settings<T> {
+    /// Whether this setting's value comes from its environment variable.
+    pub fn is_variable(&self, name: &str) -> bool {
+        self.variables.iter().any(|variable| variable == name)
+    }
+
     /// Reads the settings file, if there is one.
     pub fn layers(&self) -> Result<Layers> {
         let file = self.file.as_deref().map(|path| SettingsFile::read(path, T::ROLE, &T::fields())).transpose()?;

@@ -4,7 +4,7 @@ use super::BigtableClient;
 use super::messages::*;
 use crate::admission::Admission;
 use crate::connections;
-use crate::rest::{App, router};
+use crate::rest::{App, Role, router};
 use axum::body::Body;
 use bytes::Bytes;
 use cluster_client::Cluster;
@@ -72,7 +72,7 @@ impl World {
         let admission = Arc::new(Admission::of(bytes));
         let grpc = super::routes(cluster.clone(), admission.clone());
         let held = admission.clone();
-        let app = App { sql: Sql::new(cluster.clone()).unwrap(), cluster: cluster.clone(), runner: None, admission };
+        let app = App { admission, ..App::new(Role::Gateway, cluster.clone(), Sql::new(cluster.clone()).unwrap()) };
         let listener = tokio::net::TcpListener::bind(listen).await.unwrap();
         let address = listener.local_addr().unwrap();
         let server = connections::serve(listener, router(Arc::new(app)).merge(grpc), CancellationToken::new());

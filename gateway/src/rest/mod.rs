@@ -2,7 +2,7 @@
 //!
 //! Every error is a problem document. The modules are:
 //!
-//! - `routes` has the handlers, and `app` their shared state. `isolated` forwards user SQL to query workers.
+//! - `routes` has the handlers. `isolated` forwards user SQL to query workers.
 //! - `origin`, `deadline`, `author` and `parameters` are middleware for origin checks, timeouts, attribution and query
 //!   parameters.
 //! - `extract`, `json`, `json_limits` and `lines` read requests.
@@ -10,7 +10,6 @@
 //! - `encode` formats Arrow results as JSON and CSV.
 //! - `problem` builds error responses, and `openapi` documents them.
 
-mod app;
 mod author;
 mod deadline;
 mod encode;
@@ -29,16 +28,18 @@ mod row_query;
 #[cfg(test)]
 mod row_query_tests;
 
-pub use app::App;
+pub use crate::app::{App, Role};
 use axum::Router;
 use axum::http::StatusCode;
 use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::routing::{delete, get, post, put};
-pub use origin::guard;
+pub(crate) use origin::guard_unobserved;
+pub use origin::{check_allowed_host, guard};
+pub(crate) use problem::reject;
 pub use problem::{ApiError, Problem};
 use routes::{
-    admin, batch, conditional, definitions, delete, derived, environments, health, ingest, metrics, mutate, rows, runs, snapshots, sql,
-    tables, tablets,
+    admin, batch, changes, conditional, dag, definitions, delete, derived, environments, health, ingest, metrics, mutate, operations,
+    queries, rows, runs, snapshots, sql, tables, tablets,
 };
 use std::sync::Arc;
 use utoipa::OpenApi;
@@ -63,6 +64,8 @@ use utoipa_swagger_ui::SwaggerUi;
         admin::masters, admin::remove_master, admin::servers, admin::drain, admin::undrain, tablets::list, admin::procedures, admin::begin, admin::cancel,
         snapshots::list, snapshots::take, snapshots::discard, snapshots::schedule, snapshots::unschedule, snapshots::protect,
         snapshots::unprotect,
+        operations::process, operations::overview, operations::history, operations::gateways, operations::tables, operations::table,
+        operations::heat_map, operations::hot_keys, queries::list, queries::cancel, changes::list, dag::graph, dag::status, dag::details,
         health::health, health::ready, health::cluster, metrics::scrape,
     ),
     tags(
@@ -76,14 +79,30 @@ use utoipa_swagger_ui::SwaggerUi;
 )]
 struct Api;
 
-/// The OpenAPI document as it is served.
-fn document() -> serde_json::Value {
+/// The OpenAPI document of a gateway.
+pub(crate) fn document() -> serde_json::Value {
     openapi::with_errors(serde_json::json!(Api::openapi()))
 }
 
-/// All routes.
+/// All routes of a gateway.
 pub fn router(app: Arc<App>) -> Router {
     let api = document();
+    site(api_routes(app, &api), api)
+}
+
+/// Adds the admin console, the OpenAPI document `api` and the common middleware to `routes`.
+pub(crate) fn site(routes: Router, api: serde_json::Value) -> Router {
+    routes
+        .merge(admin_console::router())
+        .merge(SwaggerUi::new("/docs").external_url_unchecked("/openapi.json", api))
+        .fallback(async || StatusCode::NOT_FOUND)
+        .layer(from_fn(author::with_author))
+        .layer(from_fn(deadline::within))
+        .layer(map_response(problem::normalise))
+}
+
+/// The routes of the API. Their query parameters are validated against the OpenAPI document `api`.
+pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
     Router::new()
         .route("/v1/tables", post(tables::create).get(tables::list))
         .route("/v1/tables/{table}", get(tables::get).put(tables::change).delete(tables::delete))
@@ -113,9 +132,23 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/v1/derived/{table}/cancel", post(runs::cancel_all))
         .route("/v1/derived/{table}/pause", post(runs::pause))
         .route("/v1/derived/{table}/resume", post(runs::resume))
+        .route("/v1/derived/{table}/details", get(dag::details))
+        .route("/v1/dag", get(dag::graph))
+        .route("/v1/dag/status", get(dag::status))
+        .route("/v1/changes", get(changes::list))
         .route("/v1/runs", get(runs::list))
         .route("/v1/runs/{run}", get(runs::get))
         .route("/v1/runs/{run}/cancel", post(runs::cancel))
+        .route("/v1/admin/process", get(operations::process))
+        .route("/v1/admin/overview", get(operations::overview))
+        .route("/v1/admin/history", get(operations::history))
+        .route("/v1/admin/gateways", get(operations::gateways))
+        .route("/v1/admin/tables", get(operations::tables))
+        .route("/v1/admin/tables/{table}", get(operations::table))
+        .route("/v1/admin/heatmap", get(operations::heat_map))
+        .route("/v1/admin/hot-keys", get(operations::hot_keys))
+        .route("/v1/admin/queries", get(queries::list))
+        .route("/v1/admin/queries/{query}", delete(queries::cancel))
         .route("/v1/admin/masters", get(admin::masters))
         .route("/v1/admin/masters/{node}", delete(admin::remove_master))
         .route("/v1/admin/servers", get(admin::servers))
@@ -134,11 +167,6 @@ pub fn router(app: Arc<App>) -> Router {
         .route_layer(from_fn_with_state(json::budget(), json::prepare))
         .route_layer(from_fn_with_state(Arc::new(api.clone()), parameters::validate))
         .with_state(app)
-        .merge(SwaggerUi::new("/docs").external_url_unchecked("/openapi.json", api))
-        .fallback(async || StatusCode::NOT_FOUND)
-        .layer(from_fn(author::with_author))
-        .layer(from_fn(deadline::within))
-        .layer(map_response(problem::normalise))
 }
 
 #[cfg(test)]
@@ -152,7 +180,7 @@ mod tests {
         for path in ["/v1/tables/{table}/rows", "/v1/tables/{table}/ingest", "/v1/sql", "/v1/derived/{table}/backfill", "/readyz"] {
             assert!(paths.contains_key(path), "{path}");
         }
-        assert_eq!(paths.len(), 54);
+        assert_eq!(paths.len(), 68);
         assert!(api["components"]["schemas"]["Problem"]["properties"]["detail"].is_object());
     }
 }

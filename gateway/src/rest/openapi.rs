@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 /// Any operation can fail in these ways.
 const COMMON: [(&str, &str); 7] = [
     ("400", "a parameter, a header or the body is invalid"),
-    ("403", "a cross-origin write, or a Host header that this gateway does not accept"),
+    ("403", "a cross-origin write, or a Host header that this server does not accept"),
     ("429", "the gateway or the cluster is overloaded"),
     ("500", "an internal error, or damaged stored data"),
     ("503", "a part of the cluster is unavailable"),

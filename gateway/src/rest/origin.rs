@@ -31,6 +31,28 @@ pub fn guard(router: Router, listen: SocketAddr, allowed_hosts: &[String]) -> Re
     Ok(router.layer(from_fn_with_state(Arc::new(Policy::new(listen, allowed_hosts)?), observe_and_enforce)))
 }
 
+/// As [`guard`], without request metrics and traces.
+pub(crate) fn guard_unobserved(router: Router, listen: SocketAddr, allowed_hosts: &[String]) -> Result<Router> {
+    Ok(router.layer(from_fn_with_state(Arc::new(Policy::new(listen, allowed_hosts)?), only_enforce)))
+}
+
+/// Validates one entry of `allowed_hosts`.
+///
+/// # Errors
+/// `InvalidArgument` if it is neither a host name nor `*`.
+pub fn check_allowed_host(host: &str) -> Result<()> {
+    if host == ANY_HOST { Ok(()) } else { parse_allowed_host(host).map(drop) }
+}
+
+fn parse_allowed_host(host: &str) -> Result<String> {
+    let invalid = || Error::invalid(format!("allowed_hosts: '{host}' is not a host name: write it like stele.example.com"));
+    host_name(host).filter(|name| !name.contains('*')).ok_or_else(invalid)
+}
+
+async fn only_enforce(State(policy): State<Arc<Policy>>, request: Request, next: Next) -> Response {
+    enforce(policy, request, next).await
+}
+
 /// One layer does both, because each layer costs several allocations a request.
 async fn observe_and_enforce(State(policy): State<Arc<Policy>>, request: Request, next: Next) -> Response {
     observe(request, move |request| enforce(policy, request, next)).await
@@ -54,13 +76,9 @@ struct Policy {
 
 impl Policy {
     fn new(listen: SocketAddr, allowed_hosts: &[String]) -> Result<Self> {
-        let parse = |host: &String| {
-            let invalid = || Error::invalid(format!("allowed_hosts: '{host}' is not a host name: write it like stele.example.com"));
-            host_name(host).filter(|name| !name.contains('*')).ok_or_else(invalid)
-        };
         let checks_host = listen.ip().to_canonical().is_loopback() && !allowed_hosts.iter().any(|host| host == ANY_HOST);
-        let allowed_hosts = allowed_hosts.iter().filter(|host| *host != ANY_HOST).map(parse).collect::<Result<_>>()?;
-        Ok(Self { checks_host, allowed_hosts })
+        let allowed_hosts = allowed_hosts.iter().filter(|host| *host != ANY_HOST).map(|host| parse_allowed_host(host));
+        Ok(Self { checks_host, allowed_hosts: allowed_hosts.collect::<Result<_>>()? })
     }
 
     fn check(&self, request: &Request) -> Result<(), String> {
@@ -90,7 +108,7 @@ impl Policy {
             return Ok(());
         }
         let origin = origin.unwrap_or("another site");
-        Err(format!("a cross-origin write from '{origin}' is rejected: send it from the gateway's own origin, or not from a browser"))
+        Err(format!("a cross-origin write from '{origin}' is rejected: send it from the server's own origin, or not from a browser"))
     }
 
     fn is_own_origin(&self, origin: &str, request: &Request) -> bool {

@@ -1,10 +1,16 @@
+mod applied_catalog;
+
 use super::start::Running;
 use crate::raft::Disk;
+use applied_catalog::AppliedCatalog;
+use common::identity::ClusterId;
 use common::time::SharedClock;
 use common::{Error, Result};
 use protocol::config::MasterConfig;
+use protocol::rpc::http_api::{CatalogSource, HttpApi};
 use protocol::runtime::RuntimeEnv;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use tokio::runtime::{Builder, Runtime};
 
 /// The master does little, but its answers keep leases alive.
@@ -60,6 +66,20 @@ impl Master {
     #[must_use]
     pub fn cluster(&self) -> &str {
         &self.running.cluster
+    }
+
+    /// The catalog of this master's own applied state.
+    #[must_use]
+    pub fn catalog_source(&self) -> Arc<dyn CatalogSource> {
+        Arc::new(AppliedCatalog::new(ClusterId::from(self.cluster()), self.running.node.applied.clone()))
+    }
+
+    /// Serves `api` on the RPC port from now on. RPC calls, probes and scrapes do not reach it.
+    ///
+    /// # Errors
+    /// `Internal` if the master already has an HTTP API.
+    pub fn serve_http(&self, api: Box<dyn HttpApi>) -> Result<()> {
+        self.running.http.set(api).map_err(|_| Error::internal("this master already has an HTTP API"))
     }
 
     /// Returns once Raft has stopped by itself, because its disk failed or it met a state that must not be.

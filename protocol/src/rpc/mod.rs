@@ -4,10 +4,12 @@
 //! - [`master`]: the control plane, with JSON documents. An older peer can still read a document that has a new optional field.
 //! - [`net`], [`channel`] and [`in_process`]: the injected network, client channels, and calls within one process.
 //! - [`ingress`]: the middleware of an RPC port. It applies [`peer_check`] and [`version`], the checks of cluster and RPC version.
+//! - [`http_api`]: the interfaces of the HTTP API on a master's RPC port.
 //! - [`probes`] and [`readiness`]: `/healthz`, `/readyz` and `/metrics`.
 //! - `metrics` and [`trace_context`]: metrics and spans of served calls, and the propagation of traces.
 
 pub mod channel;
+pub mod http_api;
 pub mod in_process;
 pub mod ingress;
 pub mod master;

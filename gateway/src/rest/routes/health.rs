@@ -11,7 +11,7 @@ use serde::Serialize;
 use std::sync::Arc;
 use utoipa::ToSchema;
 
-/// The cluster layout, as this gateway sees it.
+/// The cluster layout, as this process sees it.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ClusterInfo {
     /// The catalog version, which increases with every change.
@@ -33,7 +33,7 @@ pub struct ServerInfo {
     tablets: usize,
 }
 
-/// A tablet in this gateway's routing table.
+/// A tablet in this process's routing table.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct TabletInfo {
     #[serde(flatten)]

@@ -11,12 +11,16 @@
 //! - `runs` lists and controls the runs of derived tables.
 //! - `environments` lists, compares, promotes and drops environments.
 //! - `admin`, `tablets` and `snapshots` serve operators.
+//! - `operations` summarizes the cluster's state, load and hot keys. `queries` lists and cancels running queries.
+//! - `dag` shows the graph of derived tables, and `changes` the audit log.
 //! - `health` has the liveness and readiness probes, and the cluster layout.
 //! - `metrics` serves Prometheus.
 
 pub(crate) mod admin;
 pub(super) mod batch;
+pub(super) mod changes;
 pub(super) mod conditional;
+pub(super) mod dag;
 pub(super) mod definitions;
 pub(super) mod delete;
 pub(super) mod derived;
@@ -25,6 +29,8 @@ pub(super) mod health;
 pub(crate) mod ingest;
 pub(super) mod metrics;
 pub(super) mod mutate;
+pub(crate) mod operations;
+pub(crate) mod queries;
 pub(super) mod rows;
 pub(super) mod runs;
 pub(super) mod snapshots;

@@ -1,0 +1,47 @@
+//! The state that all REST handlers share.
+
+use crate::admission::Admission;
+use crate::dag::DagCache;
+use crate::queries::RunningQueries;
+use cluster_client::Cluster;
+use query::Sql;
+use runner::Runner;
+use serde::Serialize;
+use std::sync::Arc;
+use utoipa::ToSchema;
+
+/// The role of the process that serves a request. A master serves only the control-plane routes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    /// A master.
+    Master,
+    /// A gateway, or `stele up`.
+    Gateway,
+}
+
+/// The state that all handlers share.
+pub struct App {
+    /// The role of this process.
+    pub role: Role,
+    /// The cluster client.
+    pub cluster: Arc<Cluster>,
+    /// The SQL engine. The handlers of control-plane routes must not use it, because a master has no query workers.
+    pub sql: Arc<Sql>,
+    /// The runner of derived tables, if this process has one.
+    pub runner: Option<Arc<Runner>>,
+    /// Admission control for row writes.
+    pub admission: Arc<Admission>,
+    /// The queries that this process is running.
+    pub queries: Arc<RunningQueries>,
+    /// The cached graphs of derived tables.
+    pub dag: Arc<DagCache>,
+}
+
+impl App {
+    /// The state of a process that has no runner and accepts no rows.
+    #[must_use]
+    pub fn new(role: Role, cluster: Arc<Cluster>, sql: Arc<Sql>) -> Self {
+        Self { role, cluster, sql, runner: None, admission: Arc::new(Admission::of(0)), queries: Arc::default(), dag: Arc::default() }
+    }
+}
