@@ -180,12 +180,32 @@ ingress:
   # For example [{secretName: stele-tls, hosts: [stele.example.com]}].
   tls: []
 
+# Cluster mode only. A ClusterIP Service for the admin console on the masters, which works without gateways and
+# without a ready master. Gateways and the standalone pod serve the console through `service` and `ingress`.
+#
+# WARNING: the masters' port also carries their RPC, and nothing on it is authenticated. Anyone who reaches it controls
+# the cluster. Put authentication in front of `console.ingress`.
+console:
+  enabled: true
+  service:
+    port: 7700
+    annotations: {}
+  # Takes the same values as `ingress`.
+  ingress:
+    enabled: false
+    className: ""
+    annotations: {}
+    hosts: []
+    tls: []
+
 # Limits incoming connections. The pods of this release can always reach each other.
 networkPolicy:
   enabled: false
   # NetworkPolicy peers that may reach the client port. The default is all pods of the namespace.
   clients:
     - podSelector: {}
+  # Cluster mode only. Peers that may reach the masters' port, for the console. They can also send RPCs to the masters.
+  console: []
   # Peers that may reach every role, such as Prometheus. A role serves metrics and RPCs on one port.
   monitoring: []
 

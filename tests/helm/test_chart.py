@@ -27,6 +27,10 @@ FULL = {
     "tracing": {"endpoint": "http://collector:4317", "sampleRatio": 0.25},
     "monitoring": {"podAnnotations": True},
 }
+CONSOLE = CLUSTER | {
+    "console": {"service": {"port": 80}, "ingress": {"enabled": True, "className": "internal", "hosts": ["console.example.com"]}},
+    "ingress": FULL["ingress"],
+}
 RESTORE = CLUSTER | {"master": {"restore": True}}
 STANDALONE_RESTORE = {"store": CLUSTER["store"], "standalone": {"restore": True}}
 PORTS = {"master": 7700, "tabletserver": 7710, "gateway": 8080, "standalone": 8080, "updater": 7720, "controller": 7730}
@@ -157,7 +161,7 @@ def test_the_only_hook_is_the_test(values):
 @every_shape
 def test_each_serving_pod_is_behind_exactly_one_scraped_service(values):
     manifests = render(values)
-    services = of_kind(manifests, "Service")
+    services = [service for service in of_kind(manifests, "Service") if service["metadata"]["name"] != "stele-console"]
     assert all(service["metadata"]["labels"]["stele/metrics"] == "true" for service in services)
     for component, pod in pods(manifests).items():
         assert sum(selects(service["spec"]["selector"], pod) for service in services) == (component in PORTS), component
@@ -313,6 +317,42 @@ def test_a_network_policy_without_clients_admits_only_the_release():
     assert all(selects(policy["podSelector"]["matchLabels"], pod) for pod in pods(render(FULL)).values())
 
 
+def test_the_console_service_reaches_unready_masters_and_is_not_scraped():
+    manifests = render(FULL)
+    service = find(manifests, "Service", "stele-console")
+    spec = service["spec"]
+    assert spec["type"] == "ClusterIP" and spec["publishNotReadyAddresses"]
+    assert spec["ports"] == [{"name": "http", "port": 7700, "targetPort": "http"}]
+    assert [component for component, pod in pods(manifests).items() if selects(spec["selector"], pod)] == ["master"]
+    assert "stele/metrics" not in service["metadata"]["labels"]
+    assert "STELE_ALLOWED_HOSTS" not in env(pods(manifests)["master"])
+
+
+@pytest.mark.parametrize("values", [{}, CLUSTER | {"console": {"enabled": False}}], ids=["standalone", "disabled"])
+def test_the_console_service_needs_a_cluster_and_can_be_disabled(values):
+    assert "stele-console" not in [manifest["metadata"]["name"] for manifest in render(values)]
+
+
+def test_each_ingress_leads_to_its_own_service_and_allows_its_hosts_there():
+    manifests = render(CONSOLE, "--set", "master.settings.allowed_hosts={a}")
+    for name, hosts in [("stele", FULL["ingress"]["hosts"]), ("stele-console", ["console.example.com"])]:
+        rules = find(manifests, "Ingress", name)["spec"]["rules"]
+        assert [rule["host"] for rule in rules] == hosts
+        assert all(rule["http"]["paths"][0]["backend"]["service"] == {"name": name, "port": {"name": "http"}} for rule in rules)
+    assert find(manifests, "Ingress", "stele-console")["spec"]["ingressClassName"] == "internal"
+    assert find(manifests, "Service", "stele-console")["spec"]["ports"][0]["port"] == 80
+    allowed = {component: env(pods(manifests)[component]).get("STELE_ALLOWED_HOSTS") for component in ("master", "gateway", "tabletserver")}
+    assert allowed == {"master": "a,console.example.com", "gateway": "stele.example.com", "tabletserver": None}
+
+
+def test_a_network_policy_admits_console_peers_to_the_masters_and_masters_to_tablet_servers():
+    peers = [{"namespaceSelector": {"matchLabels": {"team": "operations"}}}]
+    manifests = render(CONSOLE | {"networkPolicy": {"enabled": True, "clients": [], "console": peers}})
+    own, console = find(manifests, "NetworkPolicy", "stele")["spec"]["ingress"]
+    assert console == {"ports": [{"port": PORTS["master"]}], "from": peers}
+    assert "ports" not in own and selects(own["from"][0]["podSelector"]["matchLabels"], pods(manifests)["master"])
+
+
 @pytest.mark.parametrize(
     ("base", "bad", "named"),
     [
@@ -355,6 +395,13 @@ def test_a_network_policy_without_clients_admits_only_the_release():
         (CLUSTER, "tabletserver.persistence.size=0.5Gi", "tabletserver.settings.disk_cache_bytes"),
         (CLUSTER, "gateway.settings.spill_bytes=100000000000", "gateway.spill.sizeLimit"),
         (CLUSTER, "gateway.terminationGracePeriodSeconds=5", "gateway.terminationGracePeriodSeconds"),
+        ({}, "console.ingress.enabled=true", "console.ingress.enabled"),
+        ({}, "networkPolicy.console[0].podSelector.matchLabels.a=b", "networkPolicy.console"),
+        (CLUSTER, "console.service.type=LoadBalancer", "console.service"),
+        (CLUSTER, "console.ingress.enabled=true", "console.ingress.hosts"),
+        (CONSOLE, "console.enabled=false", "console.enabled"),
+        (CONSOLE, "console.ingress.hosts={stele.example.com}", "console.ingress.hosts"),
+        (CONSOLE, "networkPolicy.enabled=true", "networkPolicy.console"),
         (FULL, "gateway.replicas=3", "gateway.replicas"),
         (FULL, "gateway.autoscaling.minReplicas=9", "gateway.autoscaling.minReplicas"),
     ],

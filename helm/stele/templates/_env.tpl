@@ -20,10 +20,10 @@
   {{- $_ := set $env "STELE_SPILL_BYTES" (div (include "stele.bytes" .sizeLimit) 4 | toString) -}}
 {{- end -}}
 {{- $settings := deepCopy (.values.settings | default dict) -}}
-{{- if eq .component (include "stele.clientComponent" .root) -}}
+{{- with get (dict (include "stele.clientComponent" .root) $all.ingress "master" $all.console.ingress) .component -}}
   {{- /* Browsers send the public name in `Origin`, also if the ingress controller rewrites `Host`. */ -}}
   {{- $hosts := $settings.allowed_hosts | default list -}}
-  {{- range $all.ingress.hosts }}{{ if not (contains "*" .) }}{{ $hosts = append $hosts . }}{{ end }}{{ end -}}
+  {{- range .hosts }}{{ if not (contains "*" .) }}{{ $hosts = append $hosts . }}{{ end }}{{ end -}}
   {{- $_ := set $settings "allowed_hosts" (uniq $hosts) -}}
 {{- end -}}
 {{- range $name, $value := $settings -}}

@@ -13,6 +13,7 @@ spec:
       {{- include "stele.selectorLabels" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
+    # The roles call each other. For the console, masters also read system tables from tablet servers.
     - from:
         - podSelector:
             matchLabels:
@@ -21,6 +22,13 @@ spec:
     # Only gateways and the standalone pod listen on this port.
     - ports:
         - port: 8080
+      from:
+        {{- toYaml . | nindent 8 }}
+    {{- end }}
+    {{- with .Values.networkPolicy.console }}
+    # Only masters listen on this port.
+    - ports:
+        - port: 7700
       from:
         {{- toYaml . | nindent 8 }}
     {{- end }}

@@ -120,6 +120,27 @@
 {{- if and $all.ingress.enabled (not $all.ingress.hosts) }}
   {{- fail "ingress.hosts is required with ingress.enabled: list at least one host name" }}
 {{- end }}
+{{- range $name, $value := dict "console.ingress.enabled" $all.console.ingress.enabled "console.service.annotations" $all.console.service.annotations "networkPolicy.console" $all.networkPolicy.console }}
+  {{- if and $value (eq $all.mode "standalone") }}
+    {{- fail (printf "%s applies only to a cluster: remove it, because the standalone pod serves the console on its client port" $name) }}
+  {{- end }}
+{{- end }}
+{{- if $all.console.ingress.enabled }}
+  {{- if not $all.console.enabled }}
+    {{- fail "console.ingress.enabled needs the console's Service: set console.enabled=true" }}
+  {{- end }}
+  {{- if not $all.console.ingress.hosts }}
+    {{- fail "console.ingress.hosts is required with console.ingress.enabled: list at least one host name" }}
+  {{- end }}
+  {{- range $all.console.ingress.hosts }}
+    {{- if and $all.ingress.enabled (has . $all.ingress.hosts) }}
+      {{- fail (printf "console.ingress.hosts and ingress.hosts both list %s: give the console a host name of its own" .) }}
+    {{- end }}
+  {{- end }}
+  {{- if and $all.networkPolicy.enabled (not $all.networkPolicy.console) }}
+    {{- fail "networkPolicy.console is empty, so the ingress controller could not reach the console: list the peers that run it" }}
+  {{- end }}
+{{- end }}
 {{- if and $all.service.nodePort (eq $all.service.type "ClusterIP") }}
   {{- fail "service.nodePort has no effect with service.type=ClusterIP: use the type NodePort or LoadBalancer" }}
 {{- end }}
