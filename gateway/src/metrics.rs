@@ -1,10 +1,15 @@
 //! The gateway's Prometheus metrics.
 //!
 //! Labels come from the router and from fixed lists, never from a request, so a client cannot add series without bound.
+//! `requests` keeps the request statistics that the gateway reports to the master leader.
+
+mod requests;
 
 use axum::http::{Method, StatusCode};
-use common::metrics::{Counter, Counters, Gauge, Histogram, Histograms, LATENCY_BUCKETS, counters, gauge, histograms};
+use common::metrics::{Counter, Counters, Gauge, Histogram, Histograms, LATENCY_BUCKETS, counter, counters, gauge, histograms};
 use parking_lot::RwLock;
+pub use requests::REQUEST_TOTALS;
+use requests::RequestClass;
 use std::collections::BTreeMap;
 use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
@@ -34,6 +39,11 @@ pub static WRITE_BUFFER: LazyLock<Gauge> = LazyLock::new(|| gauge("stele_write_b
 pub static WRITE_BUFFER_LIMIT: LazyLock<Gauge> = LazyLock::new(|| gauge("stele_write_buffer_limit_bytes", "The size of the write buffer"));
 /// Set at each scrape.
 pub static READY: LazyLock<Gauge> = LazyLock::new(|| gauge("stele_gateway_ready", "1 if the gateway is ready, else 0"));
+/// SQL queries that are queued, computing or sending their result.
+pub static QUERIES_RUNNING: LazyLock<Gauge> = LazyLock::new(|| gauge("stele_queries_running", "SQL queries whose response has not ended"));
+/// SQL queries that were cancelled by id.
+pub static QUERY_CANCELLATIONS: LazyLock<Counter> =
+    LazyLock::new(|| counter("stele_query_cancellations", "SQL queries that an operator has cancelled"));
 
 /// The routes that have been used, by template. An entry is never freed. The lock is held for one lookup or insertion.
 static ROUTES: RwLock<BTreeMap<&'static str, &'static Route>> = RwLock::new(BTreeMap::new());
@@ -49,6 +59,7 @@ pub struct Endpoint {
     pub route: &'static str,
     /// The HTTP method, or `other`.
     pub method: &'static str,
+    class: Option<RequestClass>,
     succeeded: Counter,
     duration: Histogram,
 }
@@ -65,7 +76,7 @@ impl Endpoint {
     fn new(route: &'static str, method: &'static str) -> Self {
         let duration = DURATIONS.get_or_create_owned(&[("route", route), ("method", method)]);
         let succeeded = REQUESTS.get_or_create_owned(&[("route", route), ("method", method), ("status", "200")]);
-        Self { route, method, succeeded, duration }
+        Self { route, method, class: RequestClass::of(route, method), succeeded, duration }
     }
 
     /// Records a request that has ended.
@@ -76,6 +87,9 @@ impl Endpoint {
             self.counter(status).inc();
         }
         self.duration.observe(duration.as_secs_f64());
+        if let Some(class) = self.class {
+            REQUEST_TOTALS.record(class, status, duration);
+        }
     }
 
     /// The counter of requests with this status.
@@ -106,6 +120,8 @@ fn status_label(status: StatusCode) -> &'static str {
 /// Creates the known series with the value 0.
 pub fn register() {
     LazyLock::force(&IN_FLIGHT);
+    LazyLock::force(&QUERIES_RUNNING);
+    LazyLock::force(&QUERY_CANCELLATIONS);
     Endpoint::of(None, &Method::GET).counter(StatusCode::NOT_FOUND);
     for (template, method) in MAIN_ROUTES {
         for status in [StatusCode::TOO_MANY_REQUESTS, StatusCode::INTERNAL_SERVER_ERROR, StatusCode::SERVICE_UNAVAILABLE] {

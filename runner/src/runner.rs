@@ -13,7 +13,7 @@ use crate::execute::executor::Executor;
 use crate::schedule::peers::Scope;
 use crate::schedule::scheduler::Scheduler;
 use crate::states::TableState;
-use crate::status::report::{Status, StatusSnapshot, TableStatus};
+use crate::status::report::{Status, StatusSnapshot, StatusView, TableStatus};
 use crate::status::shared_state::SharedState;
 use cluster_client::Cluster;
 use common::ids::TableId;
@@ -103,6 +103,13 @@ impl Runner {
     #[must_use]
     pub fn status(&self) -> Arc<Status> {
         Arc::new(self.shared.seen.borrow().status(&self.cluster.catalog()))
+    }
+
+    /// The same status as a view, which costs nothing for the tables that are not looked at.
+    #[must_use]
+    pub fn status_view(&self) -> StatusView {
+        let seen = self.shared.seen.borrow().clone();
+        StatusView::new(seen, self.cluster.catalog())
     }
 
     /// Waits until all currently visible changes have propagated, no further progress is possible, or `wait` has passed.

@@ -3,20 +3,27 @@
 use super::problem::ApiError;
 use super::routes::{definitions, derived, sql};
 use super::{App, author, deadline, extract};
+use crate::admission::offload;
+use crate::queries::Registration;
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{from_fn, map_request};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
 use common::Error;
 use protocol::rpc::trace_context;
 use query::isolation::Workload;
 use std::sync::Arc;
 
+/// The route whose requests are listed as running queries.
+const SQL_ROUTE: &str = "/v1/sql";
+/// The response header with the id of a query.
+const QUERY_ID_HEADER: &str = "stele-query-id";
+
 fn handlers() -> [(&'static str, Workload, MethodRouter<Arc<App>>); 9] {
     [
-        ("/v1/sql", Workload::Query, post(sql::run)),
+        (SQL_ROUTE, Workload::Query, post(sql::run)),
         ("/v1/derived/{table}/audit", Workload::Query, post(derived::audit)),
         ("/v1/derived/validate", Workload::Compilation, post(derived::validate)),
         ("/v1/derived/plan", Workload::Compilation, post(derived::plan)),
@@ -30,8 +37,9 @@ fn handlers() -> [(&'static str, Workload, MethodRouter<Arc<App>>); 9] {
 
 /// These routes as a gateway serves them.
 pub fn forwarding() -> Router<Arc<App>> {
-    handlers().into_iter().fold(Router::new(), |router, (path, workload, _)| {
-        router.route(path, post(move |State(app): State<Arc<App>>, request: Request| forward(app, request, workload)))
+    handlers().into_iter().fold(Router::new(), |router, (path, workload, _)| match path {
+        SQL_ROUTE => router.route(path, post(forward_sql)),
+        _ => router.route(path, post(move |State(app): State<Arc<App>>, request: Request| forward(app, request, workload, None))),
     })
 }
 
@@ -47,13 +55,29 @@ async fn join_trace(request: Request) -> Request {
     request
 }
 
-async fn forward(app: Arc<App>, request: Request, workload: Workload) -> Result<Response, ApiError> {
+/// Forwards a SQL query, which can be listed and cancelled until its response has ended.
+async fn forward_sql(State(app): State<Arc<App>>, request: Request) -> Response {
+    let user = request.headers().get(author::USER_HEADER).map(|user| String::from_utf8_lossy(user.as_bytes()).into_owned());
+    let registration = app.queries.register(&user.unwrap_or_default(), app.cluster.clock().now());
+    let outcome = registration.run(forward(app, request, Workload::Query, Some(&registration))).await;
+    let mut response = outcome.unwrap_or_else(|cancelled| Err(ApiError(cancelled))).into_response();
+    if let Ok(id) = HeaderValue::from_str(registration.id()) {
+        response.headers_mut().insert(QUERY_ID_HEADER, id);
+    }
+    if response.status().is_success() { response.map(|body| registration.stream(body)) } else { response }
+}
+
+async fn forward(app: Arc<App>, request: Request, workload: Workload, registration: Option<&Registration>) -> Result<Response, ApiError> {
     let workers = app.sql.workers().ok_or_else(|| Error::internal("this gateway has no query workers"))?;
     let timeout = deadline::allowed(request.headers())?;
     // The whole body first: a slow upload must not occupy a worker.
     let (mut head, body) = request.into_parts();
     trace_context::inject(&mut head.headers);
     let body = extract::buffered(&head, body).await?;
+    if let Some(registration) = registration {
+        let text = body.clone();
+        registration.set_sql(offload(body.len(), move || Ok(sql::statement_of(&text))).await?);
+    }
     let call = || workers.call(Request::from_parts(head.clone(), body.clone()), workload, timeout);
     if workload == Workload::Compilation {
         // A plan must see what was just applied or created through another gateway.

@@ -7,12 +7,14 @@
 //! - `backfill_progress` reports the progress of backfills.
 //! - `alerts` decides when to raise and resolve alerts.
 //! - `exchange` shares reports with other runners through the master leader.
+//! - `feed` replicates the status of all tables to the master leader.
 //! - `pod` describes the pod of a table.
 
 pub(crate) mod alerts;
 pub(crate) mod backfill_progress;
 pub(crate) mod exchange;
 pub(crate) mod failure_bisect;
+pub(crate) mod feed;
 pub(crate) mod pod;
 pub(crate) mod report;
 pub(crate) mod shared_state;

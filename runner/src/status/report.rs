@@ -1,4 +1,8 @@
 //! Status report: the API types that describe each derived table, and the snapshot from which they are built.
+//!
+//! `view` reads single tables and changes from a snapshot.
+
+mod view;
 
 use super::backfill_progress::BackfillStatus;
 use super::failure_bisect::FailedWindows;
@@ -17,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use utoipa::ToSchema;
+pub use view::StatusView;
 
 /// The status of all derived tables, as of one scheduler tick.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -35,7 +40,7 @@ pub struct Status {
 }
 
 /// The status of one derived table.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TableStatus {
     /// `dataset.name`.
     pub table: String,
@@ -88,7 +93,7 @@ pub struct TableStatus {
 }
 
 /// Windows that are blocked, temporarily or permanently.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WaitStatus {
     /// The windows.
     #[serde(default)]
@@ -99,7 +104,7 @@ pub struct WaitStatus {
 }
 
 /// A run under way.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunningStatus {
     /// Its number; null until it has its windows claimed.
     pub run: Option<u64>,
@@ -115,7 +120,7 @@ pub struct RunningStatus {
 }
 
 /// Windows whose last run failed.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FailureStatus {
     /// The windows.
     #[schema(value_type = Vec<Vec<Option<String>>>)]
@@ -129,7 +134,7 @@ pub struct FailureStatus {
 }
 
 /// A run that has ended.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunStatus {
     /// Its number.
     pub run: u64,
@@ -201,6 +206,11 @@ impl TableStatus {
     pub fn keeps_up(&self) -> bool {
         let goes_on = !self.settled || self.awaited.as_array().is_some_and(|windows| !windows.is_empty());
         self.lag_ms.is_some() && goes_on && self.failures.is_empty() && self.backfill.is_none()
+    }
+
+    /// The status after a change of the definition that no tick has seen yet.
+    fn redefined(&self) -> Self {
+        Self { version: self.version, last_run: self.last_run.clone(), ..Self::unseen(&self.table) }
     }
 
     fn unseen(name: &str) -> Self {
@@ -285,16 +295,20 @@ impl StatusSnapshot {
         let tables = self.tables.values().cloned().collect();
         let mut status = Status { fresh: self.fresh(), settled: self.settled(), as_of: self.as_of, tables };
         for table in &mut status.tables {
-            if let Some(at) = self.followed.get(&table.table).filter(|_| !self.promoting) {
-                Arc::make_mut(table).lag_ms = u64::try_from(self.as_of.saturating_sub(*at).as_micros().div_ceil(1000)).ok();
+            if let Some(lag_ms) = self.lag_ms(&table.table) {
+                Arc::make_mut(table).lag_ms = Some(lag_ms);
             }
         }
         for table in status.tables.iter_mut().filter(|table| self.is_redefined(&table.table, catalog)) {
-            *table =
-                Arc::new(TableStatus { version: table.version, last_run: table.last_run.clone(), ..TableStatus::unseen(&table.table) });
+            *table = Arc::new(table.redefined());
             (status.fresh, status.settled) = (false, false);
         }
         status.with_new(catalog)
+    }
+
+    fn lag_ms(&self, name: &str) -> Option<u64> {
+        let followed = self.followed.get(name).filter(|_| !self.promoting)?;
+        u64::try_from(self.as_of.saturating_sub(*followed).as_micros().div_ceil(1000)).ok()
     }
 
     fn is_redefined(&self, name: &str, catalog: &Catalog) -> bool {

@@ -1,5 +1,6 @@
 //! The SQL route: a statement and its parameters go in, and rows are streamed out as JSON, NDJSON, CSV or Arrow IPC.
 
+use crate::queries::SqlPrefix;
 use crate::rest::App;
 use crate::rest::encode;
 use crate::rest::extract::{JSON, Json, NDJSON, accepted, streamed};
@@ -18,6 +19,7 @@ use futures::stream::{self, Stream, StreamExt};
 use query::from_datafusion;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 use utoipa::ToSchema;
@@ -41,6 +43,18 @@ pub struct Query {
     params: Vec<Box<RawValue>>,
 }
 
+/// A [`Query`] without its parameters, which are skipped and not allocated.
+#[derive(Deserialize)]
+struct Statement<'a> {
+    #[serde(alias = "sql", borrow)]
+    query: Cow<'a, str>,
+}
+
+/// The start of the SQL text in a request body. It is empty for an invalid body, which [`run`] rejects.
+pub(crate) fn statement_of(body: &[u8]) -> SqlPrefix {
+    serde_json::from_slice::<Statement<'_>>(body).map(|statement| SqlPrefix::of(&statement.query)).unwrap_or_default()
+}
+
 /// Run a SQL query.
 ///
 /// SELECT, EXPLAIN, SHOW and DESCRIBE are supported. `Accept` selects the format: JSON, NDJSON, CSV or an Arrow IPC stream. JSON
@@ -48,9 +62,13 @@ pub struct Query {
 /// response has started, the response is cut off.
 ///
 /// `Accept: text/csv; formulas=escape` puts `'` before text that a spreadsheet would evaluate as a formula.
+///
+/// The response header `stele-query-id` has the id under which `GET /v1/admin/queries` lists the query.
 #[utoipa::path(post, path = "/v1/sql", tag = "sql", request_body = Query,
     responses((status = 200, description = "the rows", body = serde_json::Value, content_type = "application/json"),
-        (status = 400, body = Problem), (status = 404, body = Problem), (status = 429, body = Problem, description = "the query needs more memory than is free")))]
+        (status = 400, body = Problem), (status = 404, body = Problem),
+        (status = 409, body = Problem, description = "the query was cancelled"),
+        (status = 429, body = Problem, description = "the query needs more memory than is free")))]
 pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): Json<Query>) -> Result<Response, ApiError> {
     let began = app.cluster.clock().monotonic();
     let params = query.params.iter().enumerate().map(|(i, p)| param(i, p)).collect::<Result<_>>()?;
@@ -144,4 +162,16 @@ fn arrow(batches: SendableRecordBatchStream) -> Result<impl Stream<Item = Result
         }
         Ok(std::mem::take(writer.get_mut()).into())
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_listed_statement_has_no_parameters() {
+        assert_eq!(statement_of(br#"{"params": ["secret"], "query": "select\n$1"}"#), SqlPrefix::of("select\n$1"));
+        assert_eq!(statement_of(br#"{"sql": "select 1"}"#), SqlPrefix::of("select 1"));
+        assert_eq!(statement_of(br#"{"params": ["secret"]"#), SqlPrefix::default());
+    }
 }
