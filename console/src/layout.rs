@@ -51,7 +51,7 @@ pub fn layout(nodes: usize, edges: &[(usize, usize)]) -> Vec<Placement> {
     let max_height = wrap_rows(nodes) as u32 * ROW;
     let mut placements = vec![Placement::default(); nodes];
     // Components are stacked, the largest first. A full stack is continued to its right.
-    let (mut left, mut top, mut stack_width) = (0, 0, 0);
+    let (mut left, mut top, mut stack_width) = (0_u32, 0_u32, 0_u32);
     for component in components(nodes, edges) {
         let drawn = draw(&component, thorough);
         let width = drawn.iter().map(|p| p.x + 1).max().unwrap_or(0);

@@ -8,7 +8,7 @@ pub use crate::deploy::environments::{EnvironmentTable, EnvironmentView, Promoti
 pub use crate::deploy::lint_and_test::{Linted, Tested, lint, unit_tests};
 pub use crate::deploy::preview::{PreviewOptions, preview};
 pub use crate::ops::audit::{Audited, AuditedTest, audit};
-pub use crate::ops::commands::{UnderWayView, backfill, cancel, invalidate, pause, release, table_of, under_way};
+pub use crate::ops::commands::{UnderWayView, backfill, cancel, invalidate, pause, release, table_of, under_way, under_way_of};
 pub use crate::ops::describe::{Rendered, explain, lineage, render};
 pub use crate::ops::table_diff::{Differences, Example, diff, tables_apart};
 pub use crate::ops::verify::{Repair, Verified};
@@ -23,6 +23,7 @@ use cluster_client::Cluster;
 use common::{Error, Result};
 use derived::artifact::{Artifact, Strategy};
 use derived::project::select::{Item, Selection};
+use protocol::catalog::Definition;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -85,6 +86,14 @@ pub async fn status(runner: Option<&Arc<Runner>>, wait: Option<Duration>) -> Res
         None => runner.status(),
         Some(wait) => runner.settled(wait).await,
     })
+}
+
+/// An applied definition as the catalog holds it.
+///
+/// # Errors
+/// `NotFound`, with the names that come close.
+pub fn definition(cluster: &Cluster, name: &str) -> Result<Definition> {
+    find(cluster, name)
 }
 
 /// An applied definition.

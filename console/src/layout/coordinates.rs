@@ -15,10 +15,10 @@ const QUICK_PASSES: usize = 3;
 pub(super) fn assign(graph: &Layered, columns: &[Vec<usize>], thorough: bool) -> Vec<u32> {
     let vertices = graph.successors.len();
     // The position of each vertex in its column if the column has no gaps.
-    let mut packed = vec![0.0; vertices];
-    let mut y = vec![0.0; vertices];
+    let mut packed = vec![0.0_f64; vertices];
+    let mut y = vec![0.0_f64; vertices];
     for column in columns {
-        let mut bottom = 0;
+        let mut bottom = 0_u32;
         for &vertex in column {
             let height = if vertex < graph.nodes { ROW } else { LANE };
             packed[vertex] = f64::from(bottom + height / 2);

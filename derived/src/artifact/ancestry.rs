@@ -80,10 +80,14 @@ pub fn reversed(edges: &Edges) -> Edges {
 }
 
 fn walk(edges: &Edges, root: &str, found: &mut BTreeSet<Edge>, down: bool) {
-    for next in edges.get(root).into_iter().flatten() {
-        let (from, to) = if down { (root.to_owned(), next.clone()) } else { (next.clone(), root.to_owned()) };
-        if found.insert(Edge { from, to }) {
-            walk(edges, next, found, down);
+    let (mut seen, mut left) = (BTreeSet::from([root]), vec![root]);
+    while let Some(name) = left.pop() {
+        for next in edges.get(name).into_iter().flatten() {
+            let (from, to) = if down { (name.to_owned(), next.clone()) } else { (next.clone(), name.to_owned()) };
+            found.insert(Edge { from, to });
+            if seen.insert(next.as_str()) {
+                left.push(next.as_str());
+            }
         }
     }
 }

@@ -74,16 +74,19 @@ impl Selection {
             items.iter().map(|i| (i.name.as_str(), i.inputs.iter().map(String::as_str).collect())).collect();
         let readers = graph::readers(&inputs);
         let mut out = BTreeSet::new();
+        let (mut up, mut down): (Vec<&str>, Vec<&str>) = (Vec::new(), Vec::new());
         for term in &self.0 {
-            let chosen = term.chosen(items, changed)?;
-            if term.up {
-                out.extend(graph::reached(&chosen, &inputs).into_iter().map(str::to_owned));
+            for name in term.chosen(items, changed)? {
+                up.extend(term.up.then_some(name));
+                down.extend(term.down.then_some(name));
+                out.insert(name.to_owned());
             }
-            if term.down {
-                out.extend(graph::reached(&chosen, &readers).into_iter().map(str::to_owned));
-                out.extend(items.iter().filter(|item| item.unread).map(|item| item.name.clone()));
-            }
-            out.extend(chosen.into_iter().map(str::to_owned));
+        }
+        // One traversal in each direction serves all terms.
+        out.extend(graph::reached(&up, &inputs).into_iter().map(str::to_owned));
+        out.extend(graph::reached(&down, &readers).into_iter().map(str::to_owned));
+        if self.0.iter().any(|term| term.down) {
+            out.extend(items.iter().filter(|item| item.unread).map(|item| item.name.clone()));
         }
         out.retain(|name| inputs.contains_key(name.as_str()));
         Ok(out)
@@ -144,13 +147,11 @@ impl Term {
 
 /// Whether a text is what a pattern with `*` for any text stands for.
 fn fits(pattern: &str, text: &str) -> bool {
-    match pattern.split_once('*') {
-        None => pattern == text,
-        Some((start, rest)) => text.strip_prefix(start).is_some_and(|text| {
-            let ends = text.char_indices().map(|(at, _)| at).chain([text.len()]);
-            ends.into_iter().any(|at| fits(rest, &text[at..]))
-        }),
-    }
+    let Some((start, rest)) = pattern.split_once('*') else { return pattern == text };
+    let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let inner = text.strip_prefix(start).and_then(|text| text.strip_suffix(end));
+    // The leftmost match of each part leaves the most text for the others, so no backtracking is needed.
+    inner.and_then(|inner| middle.split('*').try_fold(inner, |left, part| left.find(part).map(|at| &left[at + part.len()..]))).is_some()
 }
 
 impl Compiled {
@@ -253,6 +254,14 @@ mod tests {
             let e = choose(text).unwrap_err();
             assert!(e.contains(says), "{text}: {e}");
         }
+    }
+
+    #[test]
+    fn wildcards_match_without_backtracking() {
+        for (pattern, text, expected) in [("a*a", "a", false), ("a**b*", "ab", true), ("*b*a*", "ab", false), ("a*b*c", "acbbc", true)] {
+            assert_eq!(fits(pattern, text), expected, "{pattern} {text}");
+        }
+        assert!(!fits(&format!("{}b*", "*a".repeat(30)), &"a".repeat(60)));
     }
 
     #[test]

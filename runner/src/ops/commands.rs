@@ -34,18 +34,21 @@ pub struct UnderWayView {
 /// All runs under way, by table.
 #[must_use]
 pub fn under_way(catalog: &Catalog) -> Vec<UnderWayView> {
-    let mut found = Vec::new();
-    for definition in catalog.definitions.values() {
-        let Some(published) = catalog.published(definition.table) else { continue };
-        found.extend(published.under_way.iter().map(|u| UnderWayView {
-            run: u.run.0,
-            table: definition.name.clone(),
-            windows: windows_json(&published.claimed),
-            runner: u.runner.clone(),
-            since: u.since.to_rfc3339(),
-        }));
-    }
-    found
+    catalog.definitions.values().flat_map(|definition| under_way_of(catalog, definition)).collect()
+}
+
+/// The runs of one table that are in progress.
+#[must_use]
+pub fn under_way_of(catalog: &Catalog, definition: &Definition) -> Vec<UnderWayView> {
+    let Some(published) = catalog.published(definition.table) else { return Vec::new() };
+    let views = published.under_way.iter().map(|u| UnderWayView {
+        run: u.run.0,
+        table: definition.name.clone(),
+        windows: windows_json(&published.claimed),
+        runner: u.runner.clone(),
+        since: u.since.to_rfc3339(),
+    });
+    views.collect()
 }
 
 /// Has windows of a table computed anew, all if no range is given; failed ones are tried again. With `hold`, tables that read them
@@ -105,10 +108,10 @@ pub async fn release(cluster: &Arc<Cluster>, name: &str) -> Result<()> {
 /// `NotFound` for a table that no definition makes, or a run that is not under way, unless it was cancelled lately: then there is
 /// nothing left to do.
 pub async fn cancel(cluster: &Arc<Cluster>, name: &str, run: Option<RunId>, pause: bool) -> Result<Vec<UnderWayView>> {
-    let name = find(cluster, name)?.name;
-    let mut found = under_way(&cluster.catalog());
-    found.retain(|u| u.table == name && run.is_none_or(|run| run.0 == u.run));
-    cluster.submit(Command::OrderRuns { name, order: RunCommand::Cancel { run, pause } }).await?;
+    let definition = find(cluster, name)?;
+    let mut found = under_way_of(&cluster.catalog(), &definition);
+    found.retain(|u| run.is_none_or(|run| run.0 == u.run));
+    cluster.submit(Command::OrderRuns { name: definition.name, order: RunCommand::Cancel { run, pause } }).await?;
     Ok(found)
 }
 

@@ -4,6 +4,7 @@ use super::commands::find;
 use crate::deploy::preview::queries;
 use cluster_client::Cluster;
 use common::Result;
+use common::schema::Table;
 use derived::artifact::Artifact;
 use derived::artifact::ancestry::{self, Ancestry, Edges};
 use protocol::catalog::Catalog;
@@ -43,16 +44,16 @@ pub fn render(cluster: &Cluster, name: &str, window: Option<&str>) -> Result<Ren
 }
 
 /// What a table or one of its columns comes from, or with `down` what comes from it. Tables are called as definitions call them, and
-/// are those that the table's environment sees.
+/// are those that the table's environment sees. Only the definitions of `related` are read: the table, and all tables in that direction.
 ///
 /// # Errors
-/// `NotFound` for the table or the column.
-pub fn lineage(cluster: &Cluster, name: &str, column: Option<&str>, down: bool) -> Result<Ancestry> {
-    let table = cluster.table(name)?;
-    let (environment, plain) = split(name);
-    let artifacts = seen_in(&cluster.catalog(), environment)?;
+/// `NotFound` for the column.
+pub fn lineage(catalog: &Catalog, table: &Table, related: &[&str], column: Option<&str>, down: bool) -> Result<Ancestry> {
+    let plain = split(&table.name).1;
+    let definitions = related.iter().filter_map(|name| catalog.definition(name));
+    let artifacts = definitions.map(|definition| Artifact::from_document(&definition.document)).collect::<Result<Vec<_>>>()?;
     let (edges, root): (Edges, String) = match column {
-        Some(column) => (ancestry::columns(artifacts.iter()), ancestry::column(&plain, Some(table.as_ref()), column)?),
+        Some(column) => (ancestry::columns(artifacts.iter()), ancestry::column(&plain, Some(table), column)?),
         None => (artifacts.into_iter().map(|a| (a.name, a.inputs.into_iter().map(|i| i.name).collect())).collect(), plain),
     };
     Ok(Ancestry::of(&edges, &root, !down, down))
@@ -63,11 +64,4 @@ fn applied(cluster: &Cluster, name: &str) -> Result<Artifact> {
     let (definition, catalog) = (find(cluster, name)?, cluster.catalog());
     let found = |input: &str| catalog.resolve(definition.environment(), input).map_or_else(|| input.to_owned(), |t| t.name.clone());
     Artifact::from_document(&definition.document)?.placed(name, found)
-}
-
-/// The definitions of an environment, and those of production of which it has none.
-fn seen_in(catalog: &Catalog, environment: &str) -> Result<Vec<Artifact>> {
-    let all = catalog.definitions.values();
-    let seen = all.filter(|d| catalog.resolve(environment, &split(&d.name).1).is_some_and(|t| t.id == d.table));
-    seen.map(|d| Artifact::from_document(&d.document)).collect()
 }

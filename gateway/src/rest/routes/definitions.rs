@@ -1,5 +1,6 @@
 //! Read-only routes for definitions: explain, render, lineage, lint, unit tests and bounds checks. None of them changes a row.
 
+use crate::dag::blocking;
 use crate::rest::App;
 use crate::rest::extract::{Json, Params};
 use crate::rest::problem::{ApiError, Problem};
@@ -51,7 +52,16 @@ pub async fn render(State(app): State<Arc<App>>, Path(name): Path<String>, param
     responses((status = 200, body = serde_json::Value, description = "`of`, and `edges` with `from` and `to`"), (status = 404, body = Problem)))]
 pub async fn lineage(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<Response, ApiError> {
     params.only(&["column", "down"])?;
-    Ok(axum::Json(api::lineage(&app.cluster, &name, params.get("column"), params.flag("down")?)?).into_response())
+    let (column, down) = (params.get("column").map(str::to_owned), params.flag("down")?);
+    let table = app.cluster.table(&name)?;
+    let graph = app.dag.graph(&app.cluster, protocol::environment::of(&name)).await?;
+    let cluster = app.cluster.clone();
+    let found = blocking(move || {
+        let related = graph.find(&name).map(|start| graph.reached(start, down, usize::MAX)).unwrap_or_default();
+        let related: Vec<&str> = related.iter().map(|node| graph.nodes[*node].table.as_str()).collect();
+        api::lineage(&cluster.catalog(), &table, &related, column.as_deref(), down)
+    });
+    Ok(axum::Json(found.await?).into_response())
 }
 
 /// Lint a project: report valid constructs that may be mistakes.

@@ -1,23 +1,23 @@
 //! Routes for derived tables (incremental materialized views): status, validate, plan, preview, apply, verify and audit.
 
-use super::runs::query_objects;
 use super::sql::answer;
-use crate::rest::App;
 use crate::rest::extract::{Json, Params};
 use crate::rest::problem::{ApiError, Problem};
+use crate::rest::system_rows::{MAX_SEARCHED_ROWS, SystemRows};
+use crate::rest::{App, Role};
+use crate::telemetry::derived_status;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use common::time::{Micros, parse_duration};
 use common::{Error, Result};
-use datafusion::common::ScalarValue;
 use derived::artifact::retained_history::Frozen;
 use derived::deploy::dev_environment::Inputs;
 use protocol::catalog::CHANGES_TABLE;
 use protocol::environment::NEXT;
 use runner::api::{self, ApplyOptions, Audited, DefinitionView, Findings, PlanView, PreviewOptions, Status, TableStatus, Verified};
 use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +25,8 @@ use utoipa::ToSchema;
 
 /// The longest that a status request waits for tables to become fresh.
 const MAX_WAIT: Duration = Duration::from_secs(300);
+/// How long a request for a definition waits for its author, which needs a tablet server.
+const AUTHOR_TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest `limit` of a preview. More rows are read from the applied table.
 const MAX_PREVIEW_ROWS: usize = 1_000_000;
 
@@ -127,17 +129,22 @@ pub struct DerivedInfo {
     /// The user (`who`), message (`why`) and `commit` of the apply. Null if unknown or not recorded yet.
     #[schema(value_type = Option<Object>)]
     applied_by: Option<Value>,
-    /// The status as this gateway's runner sees it. Null if the gateway has no runner.
+    /// The status from this gateway's runner, or else the last one that the master leader received. Null if there is neither.
     status: Option<TableStatus>,
+    /// The age of `status` in milliseconds.
+    status_age_ms: Option<u64>,
 }
 
 /// List the status of all derived tables.
 #[utoipa::path(get, path = "/v1/derived", tag = "derived",
     params(("wait" = Option<String>, Query, description = "wait up to this long (`500ms`, `1m`) until all input changes so far are processed"),
         ("select" = Option<String>, Query, description = "select tables by name (`app.*`), `tag:`, `owner:` or `path:`; `+t` adds upstream tables, `t+` downstream tables")),
-    responses((status = 200, body = Status), (status = 503, body = Problem, description = "this gateway runs no derived tables")))]
+    responses((status = 200, body = Status), (status = 503, body = Problem, description = "this process is a master, or a gateway that runs no derived tables")))]
 pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     params.only(&["wait", "select"])?;
+    if app.role == Role::Master {
+        return Err(Error::unavailable("a master runs no derived tables: ask a gateway, or get the last states from /v1/dag/status").into());
+    }
     let wait = params.get("wait").map(parse_duration).transpose().map_err(|e| Error::invalid(format!("wait: {e}")))?;
     if wait.is_some() {
         // The definitions may have been applied through another gateway a moment ago.
@@ -162,34 +169,42 @@ pub async fn get(State(app): State<Arc<App>>, Path(name): Path<String>) -> Resul
         app.cluster.refresh_catalog().await;
     }
     let definition = api::get(&app.cluster, &name)?;
-    let status = app.runner.as_ref().map(|r| r.status());
-    let status = status.and_then(|s| s.tables.iter().find(|t| t.table == name).cloned()).map(Arc::unwrap_or_clone);
-    // A definition can be read whether its log can or not.
-    let applied_by = applied_by(&app, &definition).await.unwrap_or_else(|e| {
+    let author = tokio::time::timeout(AUTHOR_TIMEOUT, applied_by(&app, &definition));
+    let (reported, author) = futures::future::join(derived_status(&app, &name), author).await;
+    // The definition is returned even if its status or its author cannot be read.
+    let reported = reported.unwrap_or_else(|e| {
+        tracing::debug!(table = %name, error = %e, "cannot get the status of a derived table");
+        None
+    });
+    let applied_by = author.unwrap_or_else(|_| Err(Error::deadline("the read timed out"))).unwrap_or_else(|e| {
         tracing::debug!(table = %name, error = %e, "cannot look up who applied a definition");
         None
     });
-    Ok(axum::Json(DerivedInfo { definition, applied_by, status }))
+    let (status, status_age_ms) = reported.unzip();
+    Ok(axum::Json(DerivedInfo { definition, applied_by, status, status_age_ms }))
 }
 
-/// The change that put a definition there, which is noted with the same time. What was built in an environment has come by a promotion,
-/// often the runner's own: then who applied it there.
+/// The author of the change that has the definition's time.
+///
+/// If that change is a promotion, the author of the apply to the promoted environment is preferred: runners promote rebuilds.
 async fn applied_by(app: &App, definition: &DefinitionView) -> Result<Option<Value>> {
-    let at = || vec![ScalarValue::from(definition.applied_at.trim_end_matches('Z'))];
-    let author = "who, why, \"commit\"";
-    let came = format!("select {author}, kind, environment from {CHANGES_TABLE} where at = cast($1 as timestamp) limit 1");
-    let Some(Value::Object(mut came)) = query_objects(app, &came, at()).await?.into_iter().next() else { return Ok(None) };
-    let [kind, environment] = ["kind", "environment"].map(|key| came.remove(key).unwrap_or_default());
-    if kind != "promote" {
-        return Ok(Some(came.into()));
+    let author = |change: &Value| json!({ "who": change["who"], "why": change["why"], "commit": change["commit"] });
+    let at = &definition.applied_at;
+    let mut changes = SystemRows::read(&app.cluster, CHANGES_TABLE, &format!("at={at}"), 1)?;
+    let Some(change) = changes.search(1, |_| true).await?.pop() else { return Ok(None) };
+    if change["kind"] != "promote" {
+        return Ok(Some(author(&change)));
     }
-    // What is built to take production's place by itself is noted as production's.
-    let environment = environment.as_str().filter(|e| *e != NEXT).unwrap_or_default();
-    let of_table = format!("strpos(tables, '\"{}\"') > 0 and coalesce(environment, '') = '{environment}'", definition.name);
-    let applied = format!(
-        "select {author} from {CHANGES_TABLE} where at <= cast($1 as timestamp) and kind = 'apply' and {of_table} order by at desc limit 1"
-    );
-    Ok(query_objects(app, &applied, at()).await?.into_iter().next().or(Some(came.into())))
+    // The apply that starts a rebuild is recorded as production's.
+    let environment = change["environment"].as_str().filter(|name| *name != NEXT).unwrap_or_default();
+    let is_apply = |earlier: &Value| {
+        let names_table = earlier["tables"].as_array().is_some_and(|tables| tables.iter().any(|table| *table == definition.name));
+        earlier["kind"] == "apply" && earlier["environment"].as_str().unwrap_or_default() == environment && names_table
+    };
+    let until = Micros::parse(at).map_err(Error::internal)?.after(Duration::from_micros(1)).to_rfc3339();
+    let mut earlier = SystemRows::read(&app.cluster, CHANGES_TABLE, &format!("to={until}"), MAX_SEARCHED_ROWS)?;
+    let apply = earlier.search(1, is_apply).await?.pop();
+    Ok(Some(author(apply.as_ref().unwrap_or(&change))))
 }
 
 /// Validate definitions without applying them.

@@ -1,16 +1,14 @@
 //! Routes for the runs of derived tables: run history, cancel, backfill, invalidate, pause and resume.
 
-use crate::rest::App;
 use crate::rest::encode;
 use crate::rest::extract::{JSON, JsonOrDefault, Params};
 use crate::rest::problem::{ApiError, Problem, no_content};
-use crate::rest::row_query::{RowParams, RowQuery};
+use crate::rest::system_rows::{MAX_SEARCHED_ROWS, SystemRows};
+use crate::rest::{App, Role};
 use axum::extract::{Path, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use cluster_client::rows::json::{JsonRows, Shape};
 use common::ids::RunId;
-use common::row::ReadSpec;
 use common::schema::TableKind;
 use common::time::Micros;
 use common::{Error, Result};
@@ -23,12 +21,15 @@ use runner::api::{self, UnderWayView};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::Arc;
+use std::time::Duration;
 use utoipa::ToSchema;
 
 /// The number of runs listed for a request without `limit`.
 const DEFAULT_RUNS: usize = 50;
 /// Runs that are listed at most: the answer is built in memory. SQL on `system.runs` streams any number.
 const MAX_RUNS: usize = 100_000;
+/// How much later than its first stage a run may seem to start, because of clock skew.
+const START_SKEW: Duration = Duration::from_secs(60);
 /// How runs end.
 const STATUSES: [&str; 5] = ["published", "unchanged", "failed", "abandoned", "cancelled"];
 
@@ -144,35 +145,99 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::J
 }
 
 /// Get one run: its windows, inputs and result.
-#[utoipa::path(get, path = "/v1/runs/{run}", tag = "derived", params(("run" = u64, Path, description = "the run id")),
-    responses((status = 200, body = Run), (status = 404, body = Problem)))]
-pub async fn get(State(app): State<Arc<App>>, Path(run): Path<u64>) -> Result<axum::Json<Run>, ApiError> {
-    let under_way = api::under_way(&app.cluster.catalog()).into_iter().find(|u| u.run == run);
+///
+/// Without `table`, a master searches only the first 5,000 rows of each run log.
+#[utoipa::path(get, path = "/v1/runs/{run}", tag = "derived",
+    params(("run" = u64, Path, description = "the run id"), ("table" = Option<String>, Query, description = "the run's table, which makes the lookup faster")),
+    responses((status = 200, body = Run), (status = 400, body = Problem, description = "the master needs `table`"), (status = 404, body = Problem)))]
+pub async fn get(State(app): State<Arc<App>>, Path(run): Path<u64>, params: Params) -> Result<axum::Json<Run>, ApiError> {
     let number = i64::try_from(run).map_err(|_| Error::not_found(format!("there is no run {run}")))?;
-    // Runs lie by their tables: once it is known, nothing is read of others.
+    let table = params.get("table");
+    let under_way = match table {
+        Some(table) => api::under_way_of(&app.cluster.catalog(), &api::definition(&app.cluster, table)?),
+        None => api::under_way(&app.cluster.catalog()),
+    };
+    let under_way = under_way.into_iter().find(|u| u.run == run);
+    let (record, stages) = match table.or(under_way.as_ref().map(|u| u.table.as_str())) {
+        Some(table) => read_run(&app, table, number).await?,
+        None if app.role == Role::Master => search_run(&app, number).await?,
+        None => query_run(&app, number).await?,
+    };
+    if under_way.is_none() && record.is_none() {
+        return Err(Error::not_found(format!("there is no run {number}, or none that is still in the log")).into());
+    }
+    Ok(axum::Json(Run { under_way, run: record, stages }))
+}
+
+/// A run's row of `system.runs`, if it has finished, and its rows of `system.run_stages`.
+type Logged = (Option<Value>, Vec<Value>);
+
+async fn read_stages(app: &App, table: &str, run: i64) -> Result<Vec<Value>> {
+    let query = format!("table_name={table}&run={run}");
+    let mut rows = SystemRows::read(&app.cluster, &system_for(table, STAGES_TABLE), &query, MAX_SEARCHED_ROWS)?;
+    rows.search(MAX_SEARCHED_ROWS, |_| true).await
+}
+
+/// Reads a run of a known table. The log is ordered by start time, which the run's first stage gives approximately.
+async fn read_run(app: &App, table: &str, run: i64) -> Result<Logged> {
+    // An environment's log is created shortly after its first table.
+    if app.cluster.catalog().table(&system_for(table, RUNS_TABLE)).is_none() {
+        return Ok((None, Vec::new()));
+    }
+    let stages = read_stages(app, table, run).await?;
+    let query = match stages.first().and_then(|stage| Micros::parse(stage["started_at"].as_str()?).ok()) {
+        Some(started) => format!("table_name={table}&to={}", started.after(START_SKEW).to_rfc3339()),
+        None => format!("table_name={table}"),
+    };
+    let mut rows = SystemRows::read(&app.cluster, &system_for(table, RUNS_TABLE), &query, MAX_SEARCHED_ROWS)?;
+    let record = rows.search(1, |row| row["run"] == run).await?.pop();
+    // Stages are written before their run. A run that ended between the two reads has them now.
+    let stages = if record.is_some() && stages.is_empty() { read_stages(app, table, run).await? } else { stages };
+    Ok((record, stages))
+}
+
+/// Searches the start of each run log for a run of an unknown table.
+async fn search_run(app: &App, run: i64) -> Result<Logged> {
+    let mut complete = true;
+    for log in run_logs(app) {
+        let mut rows = SystemRows::read(&app.cluster, &log, "", MAX_SEARCHED_ROWS)?;
+        let record = rows.search(1, |row| row["run"] == run).await?.pop();
+        if let Some(record) = record {
+            let stages = read_stages(app, record["table_name"].as_str().unwrap_or_default(), run).await?;
+            return Ok((Some(record), stages));
+        }
+        complete &= rows.count < MAX_SEARCHED_ROWS;
+    }
+    if complete {
+        return Ok((None, Vec::new()));
+    }
+    Err(Error::invalid(format!("the run log is too long for a master to search for run {run}: add ?table=DATASET.NAME, or ask a gateway")))
+}
+
+/// Finds a run of an unknown table with SQL.
+async fn query_run(app: &App, run: i64) -> Result<Logged> {
+    // The logs are ordered by table: once it is known, no rows of other tables are read.
     let place =
-        query_objects(&app, &format!("select table_name from {} where run = $1 limit 1", all_runs(&app)), vec![ScalarValue::from(number)])
-            .await?;
-    let (mut run, mut stages) = (None, Vec::new());
-    if let Some(table) = place.first().and_then(|r| r["table_name"].as_str()) {
-        let [runs, parts] = [RUNS_TABLE, STAGES_TABLE].map(|system| system_for(table, system));
-        let of_run = || vec![ScalarValue::from(table), ScalarValue::from(number)];
-        run = query_objects(&app, &format!("select * from {runs} where table_name = $1 and run = $2"), of_run()).await?.into_iter().next();
-        stages =
-            query_objects(&app, &format!("select * from {parts} where table_name = $1 and run = $2 order by position"), of_run()).await?;
-    }
-    let found = Run { under_way, run, stages };
-    match (&found.under_way, &found.run) {
-        (None, None) => Err(Error::not_found(format!("there is no run {number}, or none that is still in the log")).into()),
-        _ => Ok(axum::Json(found)),
-    }
+        query_objects(app, &format!("select table_name from {} where run = $1 limit 1", all_runs(app)), vec![ScalarValue::from(run)]).await?;
+    let Some(table) = place.first().and_then(|r| r["table_name"].as_str()) else { return Ok((None, Vec::new())) };
+    let [runs, parts] = [RUNS_TABLE, STAGES_TABLE].map(|system| system_for(table, system));
+    let of_run = || vec![ScalarValue::from(table), ScalarValue::from(run)];
+    let record = query_objects(app, &format!("select * from {runs} where table_name = $1 and run = $2"), of_run()).await?.into_iter().next();
+    let stages = query_objects(app, &format!("select * from {parts} where table_name = $1 and run = $2 order by position"), of_run()).await?;
+    Ok((record, stages))
+}
+
+/// The names of the run logs of all environments.
+fn run_logs(app: &App) -> Vec<String> {
+    let catalog = app.cluster.catalog();
+    let logs = catalog.tables.iter().filter(|table| table.kind == TableKind::System && split(&table.name).1 == RUNS_TABLE);
+    logs.map(|log| log.name.clone()).collect()
 }
 
 /// The runs of all environments, as SQL can name them after `from`.
 fn all_runs(app: &App) -> String {
-    let catalog = app.cluster.catalog();
-    let logs = catalog.tables.iter().filter(|table| table.kind == TableKind::System && split(&table.name).1 == RUNS_TABLE);
-    format!("({}) as runs", logs.map(|log| format!("select * from {}", log.name)).collect::<Vec<_>>().join(" union all by name "))
+    let selects: Vec<_> = run_logs(app).iter().map(|log| format!("select * from {log}")).collect();
+    format!("({}) as runs", selects.join(" union all by name "))
 }
 
 /// Runs a query and returns its rows as JSON objects.
@@ -221,19 +286,14 @@ pub async fn cancel_all(
     responses((status = 200, body = serde_json::Value, description = "`{runs: […]}`"), (status = 404, body = Problem)))]
 pub async fn of_table(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<Response, ApiError> {
     let limit = limit(&params)?;
-    api::get(&app.cluster, &name)?;
-    let rows = JsonRows::new(app.cluster.table(&system_for(&name, RUNS_TABLE))?);
+    api::definition(&app.cluster, &name)?;
     // The name is that of an existing table, so it needs no escaping.
-    let key = RowParams::parse(rows.table(), &format!("table_name={name}&limit={limit}"))?;
-    let query = RowQuery::parse(&rows, &key)?;
-    let spec = ReadSpec { row_limit: limit as u64, ..query.spec };
-    let found: Vec<_> = app.cluster.read(rows.table(), spec, None).try_collect().await?;
-    let mut out = String::from("{\"runs\":[");
-    for (i, row) in found.iter().flatten().enumerate() {
-        out.push_str(if i > 0 { "," } else { "" });
-        rows.write(row, Shape::Values, &mut out)?;
+    let mut rows = SystemRows::read(&app.cluster, &system_for(&name, RUNS_TABLE), &format!("table_name={name}&limit={limit}"), limit)?;
+    let mut runs = Vec::new();
+    while let Some(batch) = rows.next_batch().await? {
+        runs.extend(batch);
     }
-    out.push_str("]}");
+    let out = format!("{{\"runs\":[{}]}}", runs.join(","));
     Ok(([(CONTENT_TYPE, JSON)], out).into_response())
 }
 

@@ -1,0 +1,211 @@
+//! Table details: describes one derived table, as the response of `GET /v1/derived/{table}/details`.
+
+use super::graph::Graph;
+use super::states::state;
+use super::timeline::{Timeline, timeline};
+use common::Result;
+use common::schema::Table;
+use common::time::Micros;
+use derived::Artifact;
+use derived::time::window::WindowSpec;
+use protocol::catalog::{Catalog, Definition, RefreshState};
+use runner::api::TableStatus;
+use serde::Serialize;
+use std::time::Duration;
+use utoipa::ToSchema;
+
+/// The number of readers that are listed.
+const MAX_READERS: usize = 200;
+
+/// The columns, tests, neighbours, settings and windows of a derived table.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct DerivedDetails {
+    /// A state of `GET /v1/derived`, or `unknown`.
+    state: String,
+    /// The status that a runner last reported. Null if none has.
+    status: Option<TableStatus>,
+    /// The age of `status` in milliseconds.
+    status_age_ms: Option<u64>,
+    /// When the newest version was published. Null if nothing is published.
+    published_at: Option<String>,
+    /// The visible key parts, then the other columns.
+    columns: Vec<DerivedColumn>,
+    /// The data tests.
+    tests: Vec<DerivedTest>,
+    /// The tables that it reads.
+    inputs: Vec<DerivedInput>,
+    /// The first 200 tables of its environment that read it, by name.
+    readers: Vec<String>,
+    /// The number of tables that read it.
+    reader_count: usize,
+    /// When and how it runs.
+    settings: DerivedSettings,
+    /// Its windows. Null for a table without windows.
+    timeline: Option<Timeline>,
+}
+
+/// A column of a derived table.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct DerivedColumn {
+    /// The name.
+    name: String,
+    /// The type.
+    #[serde(rename = "type")]
+    ty: String,
+    /// Whether it is part of the row key.
+    key: bool,
+    /// The description from the definition.
+    description: Option<String>,
+    /// Privacy tags.
+    tags: Vec<String>,
+    /// The input columns that it is computed from.
+    from: Vec<SourceColumn>,
+}
+
+/// A column of an input.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct SourceColumn {
+    /// The table's name, including its environment.
+    table: String,
+    /// The column's name.
+    column: String,
+    /// Whether a definition makes the table.
+    derived: bool,
+}
+
+/// A data test and its last known result.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct DerivedTest {
+    /// A description of the test.
+    test: String,
+    /// `failed` if it made a run fail whose windows are still due. Otherwise `passed` if a run has published since the definition
+    /// was applied, and else `unknown`.
+    result: String,
+    /// The error of the failed run.
+    error: Option<String>,
+}
+
+/// An input of a derived table.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct DerivedInput {
+    /// The table's name, including its environment.
+    table: String,
+    /// Whether a definition makes the table.
+    derived: bool,
+    /// Which of its rows a window reads.
+    why: String,
+}
+
+/// The settings of a derived table. A field is null if the definition does not set it.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct DerivedSettings {
+    /// The window size and time zone, such as `day (UTC)`.
+    window: Option<String>,
+    /// The schedule and its time zone.
+    schedule: Option<String>,
+    /// The next scheduled time.
+    next_scheduled_at: Option<String>,
+    /// The lag at which the table counts as stale.
+    freshness_ms: Option<u64>,
+    /// The retention period.
+    keep_ms: Option<u64>,
+    /// The minimum time between runs.
+    min_interval_ms: Option<u64>,
+    /// The time limit of a run.
+    timeout_ms: Option<u64>,
+    /// How many times a failed run is retried.
+    retries: u32,
+    /// Whether windows run before their inputs are complete.
+    eager: bool,
+}
+
+/// Describes a table. `reported` is its status with the age in milliseconds, and `before` selects a page of the timeline.
+///
+/// # Errors
+/// `Corrupt` or `FailedPrecondition` for a definition that this version cannot read.
+pub fn describe(
+    catalog: &Catalog,
+    graph: &Graph,
+    definition: &Definition,
+    reported: Option<(TableStatus, u64)>,
+    before: Option<Micros>,
+    now: Micros,
+) -> Result<DerivedDetails> {
+    let resolve = |name: &str| catalog.resolve(definition.environment(), name).map_or_else(|| name.to_owned(), |table| table.name.clone());
+    let artifact = Artifact::from_document(&definition.document)?.placed(&definition.name, resolve)?;
+    let (status, status_age_ms) = reported.unzip();
+    let unpublished = RefreshState::default();
+    let refresh = catalog.published(definition.table).unwrap_or(&unpublished);
+    let published_at = (refresh.version.0 > 0).then_some(refresh.published_at);
+    let tested = published_at.is_some_and(|at| at >= definition.applied_at);
+    let readers: &[usize] = graph.find(&definition.name).map(|at| graph.nodes[at].readers.as_slice()).unwrap_or_default();
+    let frozen = derived::due::frozen(&artifact, catalog, now).union(&artifact.kept(&refresh.windows));
+    let input = |input: &derived::artifact::Input| DerivedInput {
+        table: input.name.clone(),
+        derived: catalog.definition(&input.name).is_some(),
+        why: input.why.clone(),
+    };
+    Ok(DerivedDetails {
+        state: state(catalog, definition, status.as_ref().map(|status| status.state.as_str())).to_owned(),
+        published_at: published_at.map(Micros::to_rfc3339),
+        columns: catalog.table_by_id(definition.table).map(|table| columns(catalog, table, &artifact, resolve)).unwrap_or_default(),
+        tests: artifact.tests.iter().map(|test| test_result(test.to_string(), status.as_ref(), tested)).collect(),
+        inputs: artifact.inputs.iter().map(input).collect(),
+        readers: readers.iter().take(MAX_READERS).map(|reader| graph.nodes[*reader].table.clone()).collect(),
+        reader_count: readers.len(),
+        settings: settings(&artifact, now),
+        timeline: artifact.window.as_ref().map(|window| timeline(&window.windows, refresh, status.as_ref(), &frozen, before, now)),
+        status,
+        status_age_ms,
+    })
+}
+
+fn columns(catalog: &Catalog, table: &Table, artifact: &Artifact, resolve: impl Fn(&str) -> String) -> Vec<DerivedColumn> {
+    let key = table.key.iter().filter(|part| !part.hidden).map(|part| (&part.name, part.codec.ty, true));
+    let mut columns = Vec::new();
+    for (name, ty, key) in key.chain(table.columns.iter().map(|column| (&column.name, column.ty, false))) {
+        let output = artifact.columns.iter().find(|column| column.name == *name);
+        let mut from = Vec::new();
+        for source in output.iter().flat_map(|column| column.from.iter()) {
+            let table = resolve(&source.table);
+            from.push(SourceColumn { derived: catalog.definition(&table).is_some(), table, column: source.column.clone() });
+        }
+        columns.push(DerivedColumn {
+            name: name.clone(),
+            ty: ty.to_string(),
+            key,
+            description: artifact.column_descriptions.iter().find(|(column, _)| column == name).map(|(_, text)| text.clone()),
+            tags: output.map(|column| column.tags.clone()).unwrap_or_default(),
+            from,
+        });
+    }
+    columns
+}
+
+/// A run publishes only if all tests pass, and the error of a run names the test that failed.
+fn test_result(test: String, status: Option<&TableStatus>, tested: bool) -> DerivedTest {
+    let quoted = format!("'{test}'");
+    let failure = status.and_then(|status| status.failures.iter().find(|failure| failure.error.contains(&quoted)));
+    let result = match failure {
+        Some(_) => "failed",
+        None if tested => "passed",
+        None => "unknown",
+    };
+    DerivedTest { test, result: result.to_owned(), error: failure.map(|failure| failure.error.clone()) }
+}
+
+fn settings(artifact: &Artifact, now: Micros) -> DerivedSettings {
+    let millis = |duration: Option<Duration>| duration.map(|duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
+    let (timing, window) = (&artifact.timing, artifact.window.as_ref());
+    DerivedSettings {
+        window: window.map(|window| WindowSpec::from(window.windows.clone())).map(|spec| format!("{} ({})", spec.every, spec.zone)),
+        schedule: timing.schedule.as_ref().map(|schedule| format!("{} ({})", schedule.text, schedule.zone)),
+        next_scheduled_at: timing.schedule.as_ref().and_then(|schedule| schedule.next(now)).map(Micros::to_rfc3339),
+        freshness_ms: millis(timing.freshness),
+        keep_ms: millis(window.and_then(|window| window.keep)),
+        min_interval_ms: millis(timing.min_interval),
+        timeout_ms: millis(timing.timeout),
+        retries: timing.retries,
+        eager: timing.eager,
+    }
+}

@@ -1,0 +1,134 @@
+//! The graph index: the derived tables that one environment sees, the tables that they read, and the edges between them.
+
+use common::{Error, Result};
+use protocol::catalog::{Catalog, Definition};
+use protocol::environment::{name_in, split};
+use serde::Deserialize;
+use std::collections::{BTreeMap, HashMap};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+/// The fields of a compiled definition that the graph needs.
+#[derive(Debug, Default, Deserialize, Hash)]
+#[serde(default)]
+pub struct Summary {
+    /// The definition's file, relative to its project.
+    pub file: String,
+    /// The owner from the definition.
+    pub owner: Option<String>,
+    /// Labels.
+    pub tags: Vec<String>,
+    inputs: Vec<Named>,
+}
+
+#[derive(Debug, Deserialize, Hash)]
+struct Named {
+    name: String,
+}
+
+/// The summary of each applied definition, by table name.
+#[derive(Default)]
+pub struct Summaries(HashMap<String, (Arc<Definition>, Arc<Summary>)>);
+
+impl Summaries {
+    /// Parses the documents that changed. A document that does not parse has no inputs; its runner reports it as broken.
+    pub fn update(&mut self, catalog: &Catalog) {
+        let mut previous = std::mem::take(&mut self.0);
+        for definition in catalog.definitions.values() {
+            let summary = match previous.remove(&definition.name) {
+                Some((old, summary)) if Arc::ptr_eq(&old, definition) || old.document == definition.document => summary,
+                _ => Arc::new(serde_json::from_str::<Summary>(&definition.document).unwrap_or_default()),
+            };
+            self.0.insert(definition.name.clone(), (definition.clone(), summary));
+        }
+    }
+}
+
+/// A table in a [`Graph`].
+#[derive(Debug, Hash)]
+pub struct Node {
+    /// The name that definitions use, without an environment.
+    pub name: String,
+    /// The table that the name means in the graph's environment.
+    pub table: String,
+    /// The table's description.
+    pub description: Option<String>,
+    /// `None` for a source or a seed.
+    pub summary: Option<Arc<Summary>>,
+    /// The nodes that it reads.
+    pub inputs: Vec<usize>,
+    /// The nodes that read it.
+    pub readers: Vec<usize>,
+}
+
+/// The tables that one environment sees: its own, and production's for all other names.
+#[derive(Debug)]
+pub struct Graph {
+    /// A hash of the environment and the nodes.
+    pub version: String,
+    /// Ordered by name.
+    pub nodes: Vec<Node>,
+}
+
+impl Graph {
+    /// Indexes an environment; `""` is production.
+    ///
+    /// # Errors
+    /// `NotFound` for an environment without tables.
+    pub fn new(catalog: &Catalog, summaries: &Summaries, environment: &str) -> Result<Self> {
+        if !environment.is_empty() && !catalog.tables.iter().any(|table| protocol::environment::of(&table.name) == environment) {
+            return Err(Error::not_found(format!("environment '{environment}' has no tables: `stele derived env list` lists environments")));
+        }
+        let mut tables: BTreeMap<String, Option<&Arc<Summary>>> = BTreeMap::new();
+        for (table, (_, summary)) in &summaries.0 {
+            let (own, name) = split(table);
+            if own == environment || (own.is_empty() && catalog.table(&name_in(environment, &name)).is_none()) {
+                tables.insert(name, Some(summary));
+                for input in &summary.inputs {
+                    tables.entry(input.name.clone()).or_insert(None);
+                }
+            }
+        }
+        let positions: HashMap<&str, usize> = tables.keys().enumerate().map(|(at, name)| (name.as_str(), at)).collect();
+        let mut nodes = Vec::with_capacity(tables.len());
+        for (name, summary) in &tables {
+            let table = catalog.resolve(environment, name);
+            let inputs = summary.iter().flat_map(|summary| summary.inputs.iter());
+            nodes.push(Node {
+                name: name.clone(),
+                table: table.map_or_else(|| name.clone(), |table| table.name.clone()),
+                description: table.and_then(|table| table.spec.description.clone()),
+                summary: summary.map(Arc::clone),
+                inputs: inputs.filter_map(|input| positions.get(input.name.as_str()).copied()).collect(),
+                readers: Vec::new(),
+            });
+        }
+        let edges: Vec<(usize, usize)> =
+            nodes.iter().enumerate().flat_map(|(reader, node)| node.inputs.iter().map(move |input| (*input, reader))).collect();
+        for (input, reader) in edges {
+            nodes[input].readers.push(reader);
+        }
+        let mut hasher = DefaultHasher::new();
+        (environment, &nodes).hash(&mut hasher);
+        Ok(Self { version: format!("{:016x}", hasher.finish()), nodes })
+    }
+
+    /// The node of a table, named with or without its environment.
+    pub fn find(&self, table: &str) -> Option<usize> {
+        let name = split(table).1;
+        self.nodes.binary_search_by(|node| node.name.cmp(&name)).ok()
+    }
+
+    /// A node and the nodes up to `depth` edges downstream of it, or upstream (breadth-first search).
+    pub fn reached(&self, start: usize, downstream: bool, depth: usize) -> Vec<usize> {
+        let mut seen = std::collections::HashSet::from([start]);
+        let mut found = vec![(start, 0_usize)];
+        let mut next = 0_usize;
+        while let Some(&(at, distance)) = found.get(next).filter(|(_, distance)| *distance < depth) {
+            let neighbours = if downstream { &self.nodes[at].readers } else { &self.nodes[at].inputs };
+            found.extend(neighbours.iter().filter(|other| seen.insert(**other)).map(|other| (*other, distance + 1)));
+            next += 1;
+        }
+        found.into_iter().map(|(at, _)| at).collect()
+    }
+}
