@@ -7,26 +7,15 @@ tokio::task_local! {
     static AUTHOR: Author;
 }
 
-/// Runs `work`, and attributes its changes of tables and definitions to `author` in `system.changes`.
+/// Runs `work`, and attributes its changes to tables, definitions and the cluster to `author` in `system.changes`.
 pub async fn with_author<T>(author: Author, work: impl Future<Output = T>) -> T {
     AUTHOR.scope(author, work).await
 }
 
 /// Attaches the task's author to a command, if an author is set and `system.changes` records such commands.
 pub(super) fn with_current_author(command: Command) -> Command {
-    let is_noted = matches!(
-        command,
-        Command::ApplyDefinitions { .. }
-            | Command::Promote { .. }
-            | Command::DropEnvironment { .. }
-            | Command::ChangeTable { .. }
-            | Command::DropTable { .. }
-            | Command::PauseDerived { .. }
-            | Command::MarkDirty { .. }
-            | Command::OrderRuns { .. }
-    );
     match AUTHOR.try_with(Author::clone) {
-        Ok(author) if is_noted => Command::By { author, what: Box::new(command) },
+        Ok(author) if command.is_recorded() => command.by(author),
         _ => command,
     }
 }

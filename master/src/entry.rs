@@ -178,6 +178,20 @@ pub enum Change {
         /// The incarnation that has reported.
         incarnation: Incarnation,
     },
+    /// Tablets have done the work of a flush or compaction. Needs log format 2.
+    TabletsMaintained {
+        /// The procedure.
+        procedure: ProcedureId,
+        /// The tablets that have reported success.
+        tablets: Vec<TabletId>,
+    },
+    /// A tablet cannot do the work of a flush or compaction. Needs log format 2.
+    MaintenanceFailed {
+        /// The procedure.
+        procedure: ProcedureId,
+        /// The reason.
+        error: String,
+    },
 }
 
 /// A tablet given to one incarnation of a server.

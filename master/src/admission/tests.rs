@@ -34,7 +34,7 @@ fn commands_with(spec: TableSpec) -> [Command; 4] {
         Command::CreateTable { spec: spec.clone() },
         Command::ChangeTable { spec: spec.clone() },
         Command::CreateSeed { environment: "dev".into(), spec },
-        Command::By { author: Author::default(), what: Box::new(apply) },
+        apply.by(Author::default()),
     ]
 }
 
@@ -55,7 +55,7 @@ fn every_command_with_a_spec_is_checked() {
 #[test]
 fn oversized_and_deeply_nested_commands_are_refused() {
     assert_refused(Command::DropTable { name: "x".repeat(MAX_COMMAND_BYTES) }, "the change takes");
-    let by = |author, what| Command::By { author, what: Box::new(what) };
+    let by = |author, what: Command| what.by(author);
     assert_refused(by(Author { why: "x".repeat(MAX_AUTHOR_BYTES), ..Author::default() }, Command::RegisterServer), "reason");
     assert_refused((0..100).fold(Command::RegisterServer, |command, _| by(Author::default(), command)), "nested");
 }

@@ -12,6 +12,7 @@
 //! - `balancer` drains servers and evens out load, using the estimates of `carried_load`.
 //! - `split_policy` chooses tablets to split and merge.
 //! - `procedure_steps` advances moves, splits and merges.
+//! - `maintenance` advances flushes and compactions.
 //! - `progress` commits the progress that tablets report.
 //! - `snapshots` starts and expires scheduled snapshots.
 //! - `expiry` ends claims, bulk ingests and retired definitions.
@@ -22,6 +23,7 @@ mod expiry;
 mod handover;
 mod index;
 mod liveness;
+mod maintenance;
 mod placement;
 mod procedure_steps;
 mod progress;
@@ -108,6 +110,7 @@ pub fn decide(state: &ClusterState, soft_state: &SoftState, policy: &MasterConfi
     changes.extend(procedure_steps::closed(state, soft_state));
     changes.extend(procedure_steps::chosen(state, soft_state));
     changes.extend(procedure_steps::overdue(state, now));
+    changes.extend(maintenance::answered(state, soft_state));
     changes.extend(begin(state, soft_state, policy, now));
     changes.extend(snapshots::due(state, soft_state, now));
     changes.extend(snapshots::outlived(state, now));

@@ -1,6 +1,7 @@
 //! Tests of the leader's decisions, driven by synthetic reports and a manual clock.
 
 mod departures;
+mod maintenance;
 
 use super::{Now, SoftState, decide};
 use crate::entry::{Change, Entry, Operation};
@@ -108,6 +109,7 @@ impl Leader {
             requests: 0,
             wall,
             leaving: false,
+            telemetry: None,
         };
         self.soft_state.record_report(report, self.now());
     }
@@ -140,6 +142,8 @@ fn tablet(tablet: TabletId, epoch: Epoch, state: TabletState, visible: u64) -> T
         load: Default::default(),
         split: None,
         flushed: None,
+        storage: None,
+        maintained: None,
     }
 }
 
@@ -526,6 +530,7 @@ fn changed(leader: &Leader, (server, incarnation): (ServerId, u64), sequence: u6
         requests: 0,
         wall: leader.now().wall,
         leaving: false,
+        telemetry: None,
     }
 }
 

@@ -95,6 +95,7 @@ async fn commit_all(node: &Node, changes: Vec<Change>) -> bool {
                 tracing::info!(procedure = %procedure.0, why, "starting procedure");
             }
             Change::GiveUp { procedure, error } => tracing::warn!(procedure = procedure.0, error, "procedure timed out"),
+            Change::MaintenanceFailed { procedure, error } => tracing::warn!(procedure = procedure.0, error, "flush or compaction failed"),
             Change::Verified { table, ahead: true } => tracing::error!(
                 table = table.0,
                 "a tablet of this derived table shows a run that the restored state does not know: the table is paused and keeps serving its rows; apply its \

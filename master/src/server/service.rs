@@ -1,9 +1,13 @@
+//! The gRPC service of the control plane. A follower forwards each call to the leader. `operator` prepares the commands of operators.
+
+mod operator;
+
 use super::node::Node;
-use super::{forward, heartbeat, submit, watch};
+use super::{forward, heartbeat, watch};
 use common::grpc_status::not_executed;
 use futures::stream::BoxStream;
 use protocol::rpc::Json;
-use protocol::rpc::master::WatchRequest;
+use protocol::rpc::master::{Command, WatchRequest};
 use protocol::rpc::master_service::master_server::Master as Rpc;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -32,7 +36,8 @@ impl Rpc for Service {
             drop(admitted);
             return forward::submit(leader, request.into_inner()).await.map(Response::new);
         }
-        let reply = submit::submit(&self.node, request.into_inner().parse()?).await?;
+        let command = Command::from_request(&request.into_inner())?;
+        let reply = operator::execute(&self.node, command).await?;
         Ok(Response::new(Json::of(&reply)?))
     }
 

@@ -84,6 +84,7 @@ impl Fake {
             requests: 0,
             wall: SystemClock::shared().now(),
             leaving: false,
+            telemetry: None,
         };
         self.up.send(Json::of(&report).unwrap()).await.unwrap();
     }
@@ -109,6 +110,8 @@ impl Fake {
                 load: Default::default(),
                 split: None,
                 flushed: None,
+                storage: None,
+                maintained: None,
             };
             self.held = self.list.iter().map(open).collect();
             self.report().await;

@@ -3,7 +3,7 @@
 //! The state's version grows only if the entry changed something.
 
 use super::derived::{change_log, claims, commands, definitions, environments, publishing, retirement, seeds};
-use super::tables::{alerts, ddl, snapshots, system, table_procedures, watermarks};
+use super::tables::{alerts, ddl, maintenance, snapshots, system, table_procedures, watermarks};
 use super::tablets::{assignment, fences, procedures, servers, tablet_gc};
 use super::{ClusterState, Fence, WHY_SCHEDULE, restored};
 use crate::entry::{Change, Entry, Operation};
@@ -22,9 +22,16 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
     let reply = match &entry.what {
         Operation::Command(command) => {
             let nobody = Author::default();
-            let author = if let Command::By { author, .. } = &command.0 { author } else { &nobody };
-            let reply = run_command(&mut next, command.0.plain(), entry.at)?;
-            change_log::note(state, &mut next, command.0.plain(), author, entry.at);
+            let (author, audited) = match &command.0 {
+                Command::By { author, audited, .. } => (author, *audited),
+                _ => (&nobody, false),
+            };
+            let reply = match command.0.plain() {
+                // The membership is not in this state. The entry only makes the audit record.
+                Command::RemoveMaster { .. } if audited => done(),
+                plain => run_command(&mut next, plain, entry.at)?,
+            };
+            change_log::note(state, &mut next, command.0.plain(), author, audited, entry.at);
             reply
         }
         Operation::Change(change) => {
@@ -94,6 +101,13 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         Command::SetWatermark { name, at } => watermarks::set(state, name, *at).map(|()| done()),
         Command::RegisterServer => Ok(Reply::Registered { server: servers::register(state) }),
         Command::Begin { procedure } => procedures::begin(state, procedure, "operator", at).map(|procedure| Reply::Begun { procedure }),
+        Command::Maintain { table, tablet, work } => {
+            maintenance::begin(state, table, *tablet, *work, at).map(|procedure| Reply::Begun { procedure })
+        }
+        Command::Cancel { procedure } if state.maintenance.contains_key(procedure) => {
+            maintenance::fail(state, *procedure, "cancelled", at);
+            Ok(done())
+        }
         Command::Cancel { procedure } => match table_procedures::cancel(state, *procedure, at)? {
             true => Ok(done()),
             false => procedures::cancel(state, *procedure, "cancelled", at).map(|()| done()),
@@ -144,6 +158,7 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         | Command::ListSnapshots
         | Command::ReportPods { .. }
         | Command::ExchangeReports { .. }
+        | Command::Telemetry(_)
         | Command::Deletable { .. } => Err(Error::internal("this command is handled by the leader and must not be in the Raft log")),
     }
 }
@@ -185,6 +200,8 @@ fn run_change(state: &mut ClusterState, change: &Change, at: Micros) -> Result<(
         Change::SnapshotGone(id) => snapshots::gone(state, *id),
         Change::TableDone { procedure } => table_procedures::done(state, *procedure, at),
         Change::TableFailed { procedure, error } => table_procedures::fail(state, *procedure, error, at),
+        Change::TabletsMaintained { procedure, tablets } => maintenance::succeeded(state, *procedure, tablets, at),
+        Change::MaintenanceFailed { procedure, error } => maintenance::fail(state, *procedure, error, at),
         Change::TabletEnded(tablet) => tablet_gc::done(state, *tablet),
         Change::ForgetRetired => retirement::forget_retired(state, at),
         Change::ExpireClaims(expired) => expired.iter().for_each(|c| claims::abort(state, *c, at)),

@@ -29,6 +29,7 @@ pub fn check(state: &ClusterState) -> Result<(), String> {
     procedures_have_their_tablets(state)?;
     snapshots_are_whole(state)?;
     copies_have_their_sources(state)?;
+    maintenance_has_work_left(state)?;
     claims_do_not_overlap(state)?;
     runs_ascend(state)
 }
@@ -168,6 +169,20 @@ fn copies_have_their_sources(state: &ClusterState) -> Result<(), String> {
         }
         if state.table_named(&table.name).is_some() || !names.insert(&table.name) {
             return Err(format!("procedure {id} makes a table whose name is taken"));
+        }
+    }
+    Ok(())
+}
+
+/// A running flush or compaction has a table, and remaining keys that are ordered, disjoint and inside its range.
+fn maintenance_has_work_left(state: &ClusterState) -> Result<(), String> {
+    for (id, p) in &state.maintenance {
+        if p.ended_at.is_some() || p.remaining.is_empty() || !state.tables.contains_key(&p.table) {
+            return Err(format!("procedure {id} is running, but has no work left"));
+        }
+        let ordered = p.remaining.windows(2).all(|w| w[0].end.as_ref().is_some_and(|end| *end <= w[1].start));
+        if !ordered || p.remaining.iter().any(|r| r.is_empty() || !p.range.covers(r)) {
+            return Err(format!("procedure {id} has invalid remaining ranges: {:?}", p.remaining));
         }
     }
     Ok(())

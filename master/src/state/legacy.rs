@@ -43,8 +43,10 @@ pub fn declared_specs(command: &mut Command) -> Vec<&mut TableSpec> {
 
 /// Repairs the table that a restore has read from a backup.
 pub fn repair_backup(command: &mut Command) {
-    if let Command::RestoreTable { contents: Some(contents), .. } = command {
-        repair_table(&mut contents.table);
+    match command {
+        Command::RestoreTable { contents: Some(contents), .. } => repair_table(&mut contents.table),
+        Command::By { what, .. } => repair_backup(what),
+        _ => {}
     }
 }
 

@@ -5,7 +5,7 @@
 //!
 //! - `model` defines the stored records and their indexes.
 //! - `tablets` changes servers, assignments, pins and tablet procedures.
-//! - `tables` changes schemas, snapshots, table procedures, watermarks and alerts.
+//! - `tables` changes schemas, snapshots, table procedures, flushes, compactions, watermarks and alerts.
 //! - `derived` changes definitions, environments, claims and refresh state.
 //! - `dispatch` routes each entry to one of those three.
 //! - `view` derives what gateways and tablet servers see.
@@ -35,6 +35,7 @@ pub use model::by_table::ByTable;
 pub use model::records::{AbortedRun, Claim, Definition, DerivedState, Fence, Server, Tablet, WalRef};
 pub use model::table_procedure::{PlannedTablet, TableOperation, TableProcedure, TableStep};
 pub use restored::{ManifestSummary, RESTORE_GAP, RestoreSummary, StoreInventory, restore};
+pub use tables::maintenance::MaintenanceProcedure;
 pub use tables::snapshots::{TableSnapshot, WHY_SCHEDULE, object_name};
 pub use tables::system::{named_environments, outdated_system_tables};
 pub use tablets::pins::Pins;
@@ -129,6 +130,12 @@ pub struct ClusterState {
     /// What somebody is yet to be told, by its number: oldest first.
     #[serde(default, with = "common::delta_sync::as_list")]
     pub notices: OrdMap<u64, Notice>,
+    /// Running flushes and compactions.
+    #[serde(default)]
+    pub maintenance: OrdMap<ProcedureId, Arc<MaintenanceProcedure>>,
+    /// The newest flushes and compactions that have ended, in the order of their ends.
+    #[serde(default)]
+    pub past_maintenance: Vector<(ProcedureId, Arc<MaintenanceProcedure>)>,
 }
 
 /// Takes out of a map what is not to be kept; a map that keeps everything goes on sharing all of it.

@@ -1,9 +1,11 @@
 //! The rules of the state machine, each test named after one.
 
 mod alerts;
+mod audit;
 mod clones;
 mod definitions;
 mod environments;
+mod maintenance;
 mod procedures;
 mod properties;
 mod publishing;

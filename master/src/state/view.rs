@@ -145,6 +145,7 @@ pub fn desired_tablet(state: &ClusterState, by_table: &ByTable, id: TabletId, ow
         split: split(state, tablet),
         flush: flush(state, tablet),
         manifest_epoch: tablet.manifest_epoch,
+        maintenance: state.maintenance_of(tablet.table, &tablet.range),
     })
 }
 
@@ -164,6 +165,10 @@ pub fn touched(from: &ClusterState, to: &ClusterState, by_table: &ByTable) -> BT
     let refresh_state: Vec<_> = tables.iter().flat_map(|id| from.derived.get(id).into_iter().chain(to.derived.get(id))).collect();
     tables.extend(refresh_state.iter().flat_map(|d| &d.inputs).map(|f| f.input));
     touched.extend(tables.iter().flat_map(|table| by_table.tablets(*table)));
+    for (id, _) in differences(&from.maintenance, &to.maintenance) {
+        let procedure = to.maintenance.get(id).or_else(|| from.maintenance.get(id));
+        touched.extend(procedure.into_iter().flat_map(|p| by_table.tablets(p.table)));
+    }
     if from.fences != to.fences {
         touched.extend(to.tablets.iter().filter(|(_, t)| !t.logs.is_empty()).map(|(id, _)| *id));
     }

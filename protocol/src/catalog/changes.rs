@@ -1,5 +1,5 @@
-//! The audit log of changes to tables and definitions. Each record is made by the Raft entry that applies the change, and appears
-//! in `system.changes`.
+//! The audit log of changes to tables, definitions and the cluster. Each record is made by the Raft entry that applies the change,
+//! and appears in `system.changes`.
 
 use common::time::Micros;
 use common::version::RangeSet;
@@ -26,7 +26,7 @@ pub struct ChangeRecord {
     pub change: u64,
     /// When.
     pub at: Micros,
-    /// `apply`, `promote`, `rollback`, `backfill`, `pause`, `resume` or `drop`.
+    /// The kind of change, such as `apply`, `drop` or `split`. `docs/reference/system-tables.md` lists all kinds.
     pub kind: String,
     /// Where; `""` is production.
     pub environment: String,
@@ -36,4 +36,7 @@ pub struct ChangeRecord {
     pub windows: RangeSet,
     /// Whose change it is.
     pub author: Author,
+    /// What an administrative change did, such as `split tablet 7`.
+    #[serde(default)]
+    pub detail: Option<String>,
 }

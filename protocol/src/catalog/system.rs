@@ -100,8 +100,16 @@ fn stages() -> TableSpec {
 
 /// The table of changes, newest first.
 fn changes() -> TableSpec {
-    let columns =
-        [("kind", Text), ("environment", Text), ("tables", Json), ("windows", Json), ("who", Text), ("why", Text), ("commit", Text)];
+    let columns = [
+        ("kind", Text),
+        ("environment", Text),
+        ("tables", Json),
+        ("windows", Json),
+        ("who", Text),
+        ("why", Text),
+        ("commit", Text),
+        ("detail", Text),
+    ];
     TableSpec {
         description: Some("one row a change of definitions and tables, and a wish to compute something anew; kept for two years".into()),
         key: vec![part("at", Timestamp, true), part("change", Int64, false)],

@@ -13,14 +13,17 @@ use common::time::Micros;
 use common::value::Value;
 use common::version::RangeSet;
 use common::{Error, Result};
-use protocol::catalog::{CHANGES_TABLE, Cost, RUNS_TABLE, RunRecord, STAGES_TABLE};
+use protocol::catalog::{CHANGES_TABLE, ChangeRecord, Cost, RUNS_TABLE, RunRecord, STAGES_TABLE};
 use protocol::environment::{self, name_in, system_for};
 use protocol::rpc::master::Command;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The maximum number of run records, and of change records, that one drain moves.
 const MAX_BATCH_ROWS: usize = 500;
+/// The delay after a failed write of change records.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Writes the catalog's records of runs and changes, then clears them. A repetition writes the same rows again.
 ///
@@ -45,7 +48,26 @@ pub async fn drain(cluster: &Arc<Cluster>) -> Result<()> {
         }
         cluster.submit(Command::ClearRunRecords { runs: runs.iter().map(|r| r.run).collect() }).await?;
     }
-    let changed = &catalog.change_records[..catalog.change_records.len().min(MAX_BATCH_ROWS)];
+    write_changes(cluster, &catalog.change_records).await
+}
+
+/// Moves change records into `system.changes` until it is dropped. A gateway without a runner runs this task.
+pub async fn drain_changes(cluster: Arc<Cluster>) {
+    loop {
+        let catalog = cluster.catalog();
+        if let Err(e) = write_changes(&cluster, &catalog.change_records).await {
+            tracing::debug!(error = %e, "cannot drain change records; retrying");
+            tokio::time::sleep(RETRY_DELAY).await;
+        } else if cluster.catalog_after(catalog.version).await.version <= catalog.version {
+            // The catalog watch has ended, so the wait returned at once.
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
+/// Writes the oldest of the pending records, and clears them from the catalog.
+async fn write_changes(cluster: &Arc<Cluster>, pending: &[ChangeRecord]) -> Result<()> {
+    let changed = &pending[..pending.len().min(MAX_BATCH_ROWS)];
     if let Some(newest) = changed.last() {
         write(cluster, CHANGES_TABLE, changed, changes::row_of).await?;
         cluster.submit(Command::ClearChangeRecords { upto: newest.change }).await?;

@@ -116,6 +116,7 @@ fn report(server: ServerId, sequence: u64) -> Report {
         // So far off that it is given no tablets.
         wall: Micros(0),
         leaving: true,
+        telemetry: None,
     }
 }
 

@@ -1,6 +1,11 @@
 //! Audit log: compares the states before and after a command, and queues a record for `system.changes`.
 //!
 //! The record has the author and the reason. It is committed in the same Raft entry as the change.
+//!
+//! `operations` describes administrative commands. They are recorded only if their entry is marked as audited, so that all releases
+//! compute the same state from an unmarked entry.
+
+mod operations;
 
 use crate::state::{ClusterState, Definition, differences};
 use common::ids::TableId;
@@ -15,6 +20,10 @@ use std::collections::BTreeSet;
 
 /// Records queued for `system.changes`. Beyond this the oldest are dropped, so that an unwritable table blocks no change.
 const MAX_QUEUED_CHANGES: usize = 10_000;
+/// The bytes of text in the queue beyond which an audited entry drops the oldest records. Gateways receive the queue in the catalog.
+const MAX_QUEUED_BYTES: usize = 16 << 20;
+/// The characters of a record's `detail` that are kept.
+const MAX_DETAIL_CHARS: usize = 1000;
 
 /// What a command has changed, by the names that are shown.
 struct Changed {
@@ -22,18 +31,24 @@ struct Changed {
     /// With their environments' marks.
     tables: BTreeSet<String>,
     windows: RangeSet,
+    detail: Option<String>,
 }
 
 impl Changed {
     fn of(kind: &'static str, tables: impl IntoIterator<Item = String>) -> Self {
-        Self { kind, tables: tables.into_iter().collect(), windows: RangeSet::empty() }
+        Self { kind, tables: tables.into_iter().collect(), windows: RangeSet::empty(), detail: None }
     }
 }
 
 /// Notes what a command has changed between two states, if it is of the kind that people ask after. One that changes nothing
 /// (it came twice) is not noted.
-pub(crate) fn note(before: &ClusterState, after: &mut ClusterState, command: &Command, author: &Author, at: Micros) {
-    let Some(found) = changed(before, after, command).filter(|c| !c.tables.is_empty()) else { return };
+pub(crate) fn note(before: &ClusterState, after: &mut ClusterState, command: &Command, author: &Author, audited: bool, at: Micros) {
+    let found = match changed(before, after, command).filter(|c| !c.tables.is_empty()) {
+        Some(found) if audited => Some(Changed { detail: operations::detail(before, command), ..found }),
+        None if audited => administered(before, after, command),
+        found => found,
+    };
+    let Some(found) = found else { return };
     let record = ChangeRecord {
         change: before.version + 1,
         at,
@@ -42,11 +57,35 @@ pub(crate) fn note(before: &ClusterState, after: &mut ClusterState, command: &Co
         tables: found.tables.iter().map(|name| environment::split(name).1).collect::<BTreeSet<_>>().into_iter().collect(),
         windows: found.windows,
         author: author.clone(),
+        detail: found.detail.map(|detail| detail.chars().take(MAX_DETAIL_CHARS).collect()),
     };
     after.changes.push_back(record);
     while after.changes.len() > MAX_QUEUED_CHANGES {
         after.changes.pop_front();
     }
+    if audited {
+        trim_bytes(after);
+    }
+}
+
+/// Drops the oldest records until the queue fits [`MAX_QUEUED_BYTES`]. The newest one always stays.
+fn trim_bytes(state: &mut ClusterState) {
+    let mut bytes: usize = state.changes.iter().map(text_bytes).sum();
+    while bytes > MAX_QUEUED_BYTES && state.changes.len() > 1 {
+        bytes -= state.changes.pop_front().as_ref().map_or(0, text_bytes);
+    }
+}
+
+fn text_bytes(record: &ChangeRecord) -> usize {
+    let Author { who, why, commit } = &record.author;
+    [who, why, commit].into_iter().chain(&record.tables).chain(&record.detail).map(String::len).sum()
+}
+
+/// The record of an administrative command, unless the command was a repetition that changed nothing.
+fn administered(before: &ClusterState, after: &ClusterState, command: &Command) -> Option<Changed> {
+    let has_effect = matches!(command, Command::RemoveMaster { .. }) || before != after;
+    let action = operations::action(before, command).filter(|_| has_effect)?;
+    Some(Changed { detail: Some(action.detail), ..Changed::of(action.kind, action.tables) })
 }
 
 fn changed(before: &ClusterState, after: &ClusterState, command: &Command) -> Option<Changed> {

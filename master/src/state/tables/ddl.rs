@@ -1,6 +1,6 @@
 //! Table DDL: creates, alters, renames, protects and drops tables. Creating or dropping a table includes its tablets.
 
-use super::{alerts, snapshots, table_procedures};
+use super::{alerts, maintenance, snapshots, table_procedures};
 use crate::state::ClusterState;
 use crate::state::model::names;
 use crate::state::tablets::{assignment, presplit, procedures, tablet_gc};
@@ -148,6 +148,7 @@ pub(crate) fn drop_raw(state: &mut ClusterState, name: &str, at: Micros) -> Resu
 pub(crate) fn remove(state: &mut ClusterState, id: TableId, at: Micros) {
     table_procedures::table_dropped(state, id, at);
     snapshots::table_dropped(state, id, at);
+    maintenance::table_dropped(state, id, at);
     state.protected.remove(&id);
     state.seeds.remove(&id);
     let tablets: Vec<_> = state.tablets_of(id).map(|(tablet, _)| tablet).collect();

@@ -161,7 +161,7 @@ fn changes_are_noted_once_with_their_author() {
     let mut c = Cluster::default();
     c.raw("raw.a");
     let author = Author { who: "ann".into(), why: "asked for".into(), commit: "c0ffee".into() };
-    let mut by = |command: Command| c.command(Command::By { author: author.clone(), what: Box::new(command) }).unwrap();
+    let mut by = |command: Command| c.command(command.by(author.clone())).unwrap();
     let apply = |environment: &str| Command::ApplyDefinitions {
         sources: vec![spec("raw.b")],
         put: vec![PutDefinition { environment: environment.into(), ..put("core.b", "f1", &["raw.a", "raw.b"]) }],

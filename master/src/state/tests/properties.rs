@@ -4,9 +4,9 @@ use crate::state::{ByTable, catalog, catalog_changes, desired, desired_tablet, t
 use common::ids::ProcedureId;
 use common::objects::Referrer;
 use proptest::prelude::*;
-use protocol::catalog::{Alert, AlertKind, Catalog};
+use protocol::catalog::{Alert, AlertKind, Author, Catalog};
 use protocol::environment::split;
-use protocol::rpc::master::{BackupContents, BackupPart, DesiredTablet, Procedure, Schedule, SnapshotPartView, TableSource};
+use protocol::rpc::master::{BackupContents, BackupPart, DesiredTablet, Maintenance, Procedure, Schedule, SnapshotPartView, TableSource};
 use std::collections::{BTreeMap, BTreeSet};
 
 const RAW: [&str; 2] = ["raw.a", "raw.b"];
@@ -94,6 +94,11 @@ enum Step {
     WellAgain,
     /// Somebody was told of the oldest notice.
     Told,
+    /// Flushes or compacts a raw or derived table, or one tablet.
+    Maintain(usize, Option<u64>, bool),
+    /// The n-th running flush or compaction hears of these tablets.
+    Maintained(usize, Vec<u64>),
+    MaintenanceFailed(u64),
 }
 
 fn procedures() -> impl Strategy<Value = Procedure> {
@@ -107,7 +112,15 @@ fn procedures() -> impl Strategy<Value = Procedure> {
 }
 
 fn steps() -> impl Strategy<Value = Step> {
-    prop_oneof![4 => usual_steps(), 3 => procedure_steps(), 3 => table_steps()]
+    prop_oneof![4 => usual_steps(), 3 => procedure_steps(), 3 => table_steps(), 1 => maintenance_steps()]
+}
+
+fn maintenance_steps() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        3 => (0..5usize, prop::option::of(1..8u64), any::<bool>()).prop_map(|(t, tablet, compact)| Step::Maintain(t, tablet, compact)),
+        3 => (0..2usize, prop::collection::vec(1..12u64, 0..5)).prop_map(|(p, tablets)| Step::Maintained(p, tablets)),
+        1 => (1..12u64).prop_map(Step::MaintenanceFailed),
+    ]
 }
 
 /// A table with one of its snapshots; 0: as it is now.
@@ -205,7 +218,7 @@ fn usual_steps() -> impl Strategy<Value = Step> {
 }
 
 fn what(state: &ClusterState, step: &Step) -> Operation {
-    let command = |c: Command| Operation::Command(AsJson(c));
+    let command = |c: Command| Operation::Command(AsJson(Command::By { author: Author::default(), what: Box::new(c), audited: true }));
     let id = |n: usize| state.table_named(DERIVED[n]).map_or(TableId(999), |t| t.id);
     match step.clone() {
         Step::Create(n, split) => {
@@ -313,6 +326,16 @@ fn what(state: &ClusterState, step: &Step) -> Operation {
             let first = state.alerts.values().next().cloned().unwrap_or_default();
             command(Command::Settle { table: first.table, trouble: first.trouble, since: first.since })
         }
+        Step::Maintain(t, tablet, compact) => {
+            let table = RAW.iter().chain(&DERIVED).nth(t).unwrap();
+            let work = if compact { Maintenance::Compact } else { Maintenance::Flush };
+            command(Command::Maintain { table: (*table).into(), tablet: tablet.map(TabletId), work })
+        }
+        Step::Maintained(n, tablets) => {
+            let procedure = state.maintenance.keys().nth(n).copied().unwrap_or_default();
+            Operation::Change(Change::TabletsMaintained { procedure, tablets: tablets.into_iter().map(TabletId).collect() })
+        }
+        Step::MaintenanceFailed(p) => Operation::Change(Change::MaintenanceFailed { procedure: ProcedureId(p), error: "e".into() }),
         Step::Told => command(Command::EndNotice { notice: state.notices.keys().next().copied().unwrap_or_default() }),
         Step::Settled(t, v) => Operation::Change(Change::Settled { table: id(t), applied: Seq(v), dropped: Vec::new() }),
     }

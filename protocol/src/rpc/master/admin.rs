@@ -55,7 +55,7 @@ pub struct ProcedureView {
     pub what: String,
     /// Who or what began it: `operator`, `drain`, `balance`, `size`, `load`, `cold`, `schedule`.
     pub why: String,
-    /// `choosing`, `closing`, `deriving`, `flushing` or `copying` while it is under way; then `done` or `failed`.
+    /// `choosing`, `closing`, `deriving`, `flushing`, `compacting` or `copying` while it is under way; then `done` or `failed`.
     pub step: String,
     /// How far that step is, if that is known.
     pub progress: Option<String>,

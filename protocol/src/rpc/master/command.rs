@@ -2,7 +2,9 @@
 //! data.
 
 use super::telemetry::TelemetryRequest;
-use super::{BackupContents, Cutover, InputProgress, PodReport, Procedure, Publish, RunCommand, Schedule, TableReport, TableSource};
+use super::{
+    BackupContents, Cutover, InputProgress, Maintenance, PodReport, Procedure, Publish, RunCommand, Schedule, TableReport, TableSource,
+};
 use crate::catalog::{Alert, AlertKind, Author, RunRecord};
 use bytes::Bytes;
 use common::ids::{ClaimId, Epoch, ProcedureId, RunId, Seq, ServerId, TableId, TabletId};
@@ -186,6 +188,10 @@ pub enum Command {
         author: Author,
         /// Not again one of these.
         what: Box<Self>,
+        /// Whether administrative commands are recorded too, and records get a `detail`. The leader sets it once all masters read log
+        /// format 2, and ignores a client's value. Entries of earlier releases lack it, and so replay unchanged.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        audited: bool,
     },
     /// Sets the time before which a raw table's data is complete; it never goes back.
     SetWatermark {
@@ -234,7 +240,7 @@ pub enum Command {
         /// What to do.
         procedure: Procedure,
     },
-    /// Ends a procedure that has not closed its tablets yet.
+    /// Ends a procedure. A split or merge that has closed its tablets cannot be cancelled.
     Cancel {
         /// Which.
         procedure: ProcedureId,
@@ -363,6 +369,16 @@ pub enum Command {
     },
     /// Sends or queries telemetry. It is never committed.
     Telemetry(TelemetryRequest),
+    /// Begins a flush or major compaction, or names the running one that an identical request has begun. Needs log format 2.
+    Maintain {
+        /// `dataset.name` of a raw, derived or system table.
+        table: String,
+        /// Restricts the work to the keys of this tablet of the table.
+        #[serde(default)]
+        tablet: Option<TabletId>,
+        /// The work for each tablet.
+        work: Maintenance,
+    },
 }
 
 impl Command {

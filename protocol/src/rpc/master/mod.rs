@@ -1,6 +1,7 @@
 //! Messages of `stele.v1.Master`, the control plane. All of them are JSON documents.
 //!
 //! - `command`, `reply`: requests to the master, and its replies.
+//! - `attribution`: the authors of commands.
 //! - `heartbeat`: tablet server reports and tablet assignments.
 //! - `admin`: tablet procedures and operator views.
 //! - `copies`: snapshots, clones and backups.
@@ -9,6 +10,7 @@
 //! - [`telemetry`]: statistics for the console.
 
 mod admin;
+mod attribution;
 mod command;
 mod copies;
 mod heartbeat;

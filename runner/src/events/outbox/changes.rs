@@ -19,6 +19,7 @@ pub(super) fn row_of(table: &Table, record: &ChangeRecord) -> Result<RowMutation
         ("who", said(&author.who)),
         ("why", said(&author.why)),
         ("commit", said(&author.commit)),
+        ("detail", record.detail.as_deref().and_then(text)),
     ];
     row(table, &[Some(Value::Timestamp(record.at)), count(record.change)], record.at, values)
 }
@@ -35,7 +36,8 @@ mod tests {
     fn a_change_becomes_a_row_with_every_column() {
         let table = Table::create(TableId(1), TableKind::System, system_tables().remove(2)).unwrap();
         let author = Author { who: "ann".into(), why: "x".into(), commit: "c".into() };
-        let record = ChangeRecord { change: 3, tables: vec!["a.b".into()], windows: RangeSet::all(), author, ..ChangeRecord::default() };
+        let (tables, detail) = (vec!["a.b".into()], Some("d".into()));
+        let record = ChangeRecord { change: 3, tables, windows: RangeSet::all(), author, detail, ..ChangeRecord::default() };
         assert_eq!(row_of(&table, &record).unwrap().mutations.len(), table.columns.len());
     }
 }

@@ -1,0 +1,137 @@
+//! Audit records of administrative commands: their kind, their tables and a description in words.
+
+use crate::state::tables::maintenance;
+use crate::state::{ClusterState, TableOperation, TableProcedure};
+use common::ids::ProcedureId;
+use protocol::rpc::master::{Command, Procedure, RunCommand, TableSource};
+
+/// An administrative action.
+pub(super) struct Action {
+    pub(super) kind: &'static str,
+    /// With their environments' marks. Empty for an action on a server.
+    pub(super) tables: Vec<String>,
+    pub(super) detail: String,
+}
+
+/// The action of a command that has succeeded on `before`, or `None` if the command is not administrative.
+pub(super) fn action(before: &ClusterState, command: &Command) -> Option<Action> {
+    let on = |kind: &'static str, table: &str, detail: String| Action { kind, tables: vec![table.to_owned()], detail };
+    Some(match command {
+        Command::CreateTable { spec } => on("create", &spec.name, format!("create table {}", spec.name)),
+        Command::ProtectTable { name, protected } => {
+            let kind = if *protected { "protect" } else { "unprotect" };
+            on(kind, name, format!("{kind} table {name}"))
+        }
+        Command::Begin { procedure } => tablet_action(before, procedure),
+        Command::Maintain { table, tablet, work } => on(maintenance::verb(*work), table, maintenance::describe(*work, table, *tablet)),
+        Command::Cancel { procedure } => {
+            let cancelled = running(before, *procedure)?;
+            Action { kind: "cancel", detail: format!("cancel procedure {procedure}: {}", cancelled.detail), tables: cancelled.tables }
+        }
+        Command::Drain { server, drain } => {
+            let kind = if *drain { "drain" } else { "undrain" };
+            Action { kind, tables: Vec::new(), detail: format!("{kind} server {server}") }
+        }
+        Command::RemoveMaster { node } => Action { kind: "remove_master", tables: Vec::new(), detail: format!("remove master {node}") },
+        Command::TakeSnapshot { table, name, .. } => snapshot(table, name),
+        Command::DropSnapshot { table, name } => on("drop_snapshot", table, format!("drop snapshot '{table}@{name}'")),
+        Command::ScheduleSnapshots { table, schedule: Some(schedule) } => {
+            on("schedule", table, format!("take a snapshot of {table} every {} s and keep {}", schedule.every, schedule.keep))
+        }
+        Command::ScheduleSnapshots { table, schedule: None } => on("unschedule", table, format!("remove the snapshot schedule of {table}")),
+        Command::CloneTable { source, name } => clone(source, name),
+        Command::BackupTable { source, location } => backup(source, location),
+        Command::RestoreTable { location, name, .. } => restore(location, name),
+        _ => return None,
+    })
+}
+
+/// The description of a change to a table or its runs, if kind, tables and windows do not say everything.
+pub(super) fn detail(before: &ClusterState, command: &Command) -> Option<String> {
+    match command {
+        Command::ChangeTable { spec } => {
+            let keys = before.table_named(&spec.name)?.spec.differences(spec).join(", ");
+            Some(format!("change table {}: {keys}", spec.name))
+        }
+        Command::OrderRuns { name, order: RunCommand::Cancel { run, pause } } => {
+            let runs = run.map_or_else(|| "all runs".to_owned(), |run| format!("run {run}"));
+            Some(format!("cancel {runs} of {name}{}", if *pause { " and pause the table" } else { "" }))
+        }
+        _ => None,
+    }
+}
+
+/// The action that began a running procedure.
+fn running(state: &ClusterState, id: ProcedureId) -> Option<Action> {
+    if let Some(p) = state.maintenance.get(&id) {
+        return Some(Action { kind: maintenance::verb(p.work), tables: vec![p.name.clone()], detail: p.describe() });
+    }
+    let on_tablets = state.procedures.get(&id).map(|p| tablet_action(state, &p.procedure));
+    on_tablets.or_else(|| state.copies.get(&id).map(|p| table_action(p)))
+}
+
+fn tablet_action(state: &ClusterState, procedure: &Procedure) -> Action {
+    let (kind, tablet) = match procedure {
+        Procedure::Move { tablet, .. } => ("move", tablet),
+        Procedure::Split { tablet, .. } => ("split", tablet),
+        Procedure::Merge { tablets: [lower, _] } => ("merge", lower),
+    };
+    let table = state.tablets.get(tablet).and_then(|t| state.tables.get(&t.table));
+    Action { kind, tables: table.map(|t| t.name.clone()).into_iter().collect(), detail: procedure.to_string() }
+}
+
+fn table_action(procedure: &TableProcedure) -> Action {
+    match &procedure.what {
+        TableOperation::Snapshot { table, name } => snapshot(table, name),
+        TableOperation::Clone { source, table, .. } => clone(source, &table.name),
+        TableOperation::Backup { source, location, .. } => backup(source, location),
+        TableOperation::Restore { location, table, .. } => restore(location, &table.name),
+    }
+}
+
+fn snapshot(table: &str, name: &str) -> Action {
+    Action { kind: "snapshot", tables: vec![table.to_owned()], detail: format!("take snapshot '{table}@{name}'") }
+}
+
+fn clone(source: &TableSource, name: &str) -> Action {
+    Action { kind: "clone", tables: vec![table_of(source), name.to_owned()], detail: format!("clone {source} as '{name}'") }
+}
+
+fn backup(source: &TableSource, location: &str) -> Action {
+    Action { kind: "backup", tables: vec![table_of(source)], detail: format!("back up {source} to '{}'", without_credentials(location)) }
+}
+
+fn restore(location: &str, name: &str) -> Action {
+    Action { kind: "restore", tables: vec![name.to_owned()], detail: format!("restore '{name}' from '{}'", without_credentials(location)) }
+}
+
+fn table_of(source: &TableSource) -> String {
+    let (TableSource::Table { table } | TableSource::Snapshot { table, .. } | TableSource::At { table, .. }) = source;
+    table.clone()
+}
+
+/// Removes the user information, the query and the fragment of a URL. A folder has none of them.
+fn without_credentials(location: &str) -> String {
+    let Some((scheme, rest)) = location.split_once("://").filter(|(scheme, _)| *scheme != "file") else { return location.to_owned() };
+    let rest = rest.split(['?', '#']).next().unwrap_or_default();
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    format!("{scheme}://{}{path}", authority.rsplit('@').next().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_lose_their_credentials() {
+        for (location, shown) in [
+            ("s3://key:secret@bucket/a@b?token=x@y", "s3://bucket/a@b"),
+            ("az://container?sig=a/b#c", "az://container"),
+            ("gs://bucket/folder", "gs://bucket/folder"),
+            ("file:///backups/a?b", "file:///backups/a?b"),
+            ("/backups/a@b", "/backups/a@b"),
+        ] {
+            assert_eq!(without_credentials(location), shown);
+        }
+    }
+}
