@@ -1,0 +1,33 @@
+// The data page, with tabs for SQL, row reads and running queries. Only gateways read data.
+
+import { h } from "../../lib/dom.js";
+import { href } from "../../lib/route.js";
+import { segmented } from "../../ui/controls.js";
+import { card, empty, pageHeader } from "../../ui/parts.js";
+import { queriesTab } from "./queries.js";
+import { rowsTab } from "./rows.js";
+import { sqlTab } from "./sql.js";
+
+/** @type {import("../../ui/controls.js").Choices} */
+const TABS = [
+  ["sql", "SQL"],
+  ["rows", "Rows"],
+  ["queries", "Running queries"],
+];
+
+/** @type {import("../../lib/page.js").Mount} */
+export default function data(page) {
+  const isGateway = page.process.role === "gateway";
+  const tab = () => page.param("tab", isGateway ? "sql" : "queries");
+  const views = new Map([["queries", queriesTab(page, () => tab() === "queries")]]);
+  if (isGateway) views.set("sql", sqlTab(page)).set("rows", rowsTab(page, () => tab() === "rows"));
+  return () => [
+    pageHeader("Data", { actions: segmented("View", "tab", tab(), TABS) }),
+    h("div.stack", { key: tab() }, views.get(tab())?.() ?? gatewaysOnly()),
+  ];
+}
+
+function gatewaysOnly() {
+  const advice = ["Masters do not run queries. Open /console on one of the ", h("a", { href: href("servers") }, "gateways"), "."];
+  return card("Data", {}, empty("This view needs a gateway", advice));
+}

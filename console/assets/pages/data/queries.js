@@ -1,0 +1,50 @@
+// The SQL queries that are running on any gateway.
+
+import { path } from "../../lib/api.js";
+import { h } from "../../lib/dom.js";
+import * as format from "../../lib/format.js";
+import { actionButton } from "../../ui/action.js";
+import { grid } from "../../ui/grid.js";
+import { card, empty, loaded } from "../../ui/parts.js";
+import { sqlBlock } from "../../ui/sql.js";
+
+/**
+ * @param {import("../../lib/page.js").Page} page
+ * @param {() => boolean} isShown
+ * @returns {() => import("../../lib/dom.js").Child}
+ */
+export function queriesTab(page, isShown) {
+  /** @type {import("../../lib/page.js").Resource<{ queries: RunningQuery[] }>} */
+  const running = page.poll(() => (isShown() ? "/v1/admin/queries" : null), 1000);
+  const list = (/** @type {RunningQuery[]} */ queries) =>
+    grid(
+      queries,
+      [
+        { title: "Query", kind: "text", cell: (q) => h("div.running-sql", null, sqlBlock(format.visible(q.sql))) },
+        { title: "User", cell: (q) => (q.user ? format.visible(q.user) : format.NONE) },
+        { title: "Gateway", cell: (q) => [q.gateway, h("small", null, `query ${q.id}`)] },
+        { title: "Running for", kind: "number", cell: (q) => format.duration(q.elapsed_ms) },
+        { title: "Actions", kind: "actions", cell: (q) => actionButton(page, "Cancel", cancel(q), { class: "small" }) },
+      ],
+      { key: (q) => q.id },
+    );
+  const nothing = () => empty("No query is running", "Queries of all clients appear here while they run.");
+  return () => card("Running queries", { note: "On all gateways, oldest first" }, loaded(running, ({ queries }) => (queries.length > 0 ? list(queries) : nothing())));
+}
+
+/**
+ * @param {RunningQuery} query
+ * @returns {import("../../ui/action.js").Action}
+ */
+function cancel({ id }) {
+  return {
+    title: `Cancel query ${id}`,
+    text: "The query stops, and its client gets an error.",
+    confirm: "Cancel query",
+    destructive: true,
+    unlogged: true,
+    command: () => ["admin", "cancel-query", id],
+    request: () => ({ method: "DELETE", url: path`/v1/admin/queries/${id}` }),
+    done: `Query ${id} is cancelled.`,
+  };
+}

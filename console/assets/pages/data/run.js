@@ -1,0 +1,60 @@
+// Runs SQL for the editor, and bounds how much of a result the browser holds.
+
+import { ApiError, request } from "../../lib/api.js";
+import { bytes } from "../../lib/format.js";
+import { parse, parseWholeRows } from "../../lib/json.js";
+import { setting } from "../../lib/settings.js";
+
+const MAX_SHOWN_BYTES = 4 << 20;
+const MAX_DOWNLOAD_BYTES = 512 << 20;
+const CUT_OFF = "The result was cut off: the query failed or was cancelled after its first rows. Run it with `stele sql` to see the rows before that.";
+
+/**
+ * Returns the result, or its first rows if it is large.
+ * @param {string} query
+ * @param {AbortSignal} signal
+ * @returns {Promise<SqlResult & { truncated: boolean }>}
+ */
+export async function runQuery(query, signal) {
+  const { body, complete } = await receive(query, "application/json", MAX_SHOWN_BYTES, signal);
+  const text = await body.text();
+  const result = /** @type {SqlResult | null} */ (complete ? parse(text) : parseWholeRows(text));
+  if (!result) throw new ApiError(0, `The first row is larger than ${bytes(MAX_SHOWN_BYTES)}. Download the result as CSV.`);
+  return { ...result, truncated: !complete };
+}
+
+/**
+ * Saves the whole result as a file. Text that a spreadsheet would run as a formula is escaped.
+ * @param {string} query
+ * @param {AbortSignal} signal
+ */
+export async function downloadCsv(query, signal) {
+  const { body, complete } = await receive(query, "text/csv; formulas=escape", MAX_DOWNLOAD_BYTES, signal);
+  if (!complete) throw new ApiError(0, `The result is larger than ${bytes(MAX_DOWNLOAD_BYTES)}. Export it with \`stele sql --format csv\`.`);
+  const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(body), download: "result.csv" });
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+}
+
+/**
+ * Reads a response up to about `limit` bytes. Closing it early stops the query.
+ * @param {string} query
+ * @param {string} accept
+ * @param {number} limit
+ * @param {AbortSignal} signal
+ */
+async function receive(query, accept, limit, signal) {
+  const response = await request("POST", "/v1/sql", { body: { query }, headers: { accept, "stele-user": setting("user") }, signal });
+  const reader = /** @type {NonNullable<typeof response.body>} */ (response.body).getReader();
+  const chunks = [];
+  for (let size = 0; size <= limit; ) {
+    const { value } = await reader.read().catch((error) => {
+      throw signal.aborted ? error : new ApiError(0, CUT_OFF);
+    });
+    if (!value) return { body: new Blob(chunks), complete: true };
+    chunks.push(value);
+    size += value.length;
+  }
+  await reader.cancel();
+  return { body: new Blob(chunks), complete: false };
+}

@@ -1,0 +1,57 @@
+// The schema of a table: key parts, columns, families with their GC rules, and settings.
+
+import { h } from "../../lib/dom.js";
+import * as format from "../../lib/format.js";
+import { grid } from "../../ui/grid.js";
+import { badge, card, facts, literal } from "../../ui/parts.js";
+
+/** @param {TableInfo} table */
+export function schema({ spec, watermark }) {
+  const parts = spec.key.flatMap((part) => Object.entries(part)).map(([name, type]) => ({ name, type, family: null }));
+  const notes = new Map(Object.entries(spec.notes ?? {}));
+  const about = (/** @type {string} */ name) => [notes.get(name)?.description, notes.get(name)?.tags?.map((tag) => badge(tag, "warning"))];
+  const columns = grid(
+    [...parts, ...spec.columns],
+    [
+      { title: "Name", kind: "text", cell: (c) => [literal(c.name), h("small", null, about(c.name))] },
+      { title: "Type", cell: (c) => literal(c.type) },
+      { title: "Family", cell: (c) => c.family ?? badge("key", "info") },
+    ],
+  );
+  const families = grid(
+    Object.entries(spec.families).filter(([, family]) => !family.hidden),
+    [
+      { title: "Family", kind: "text", cell: ([name]) => literal(name) },
+      { title: "GC rule", kind: "text", cell: ([, { gc }]) => (gc === "keep_all" ? "Keeps all cells" : `Drops cells ${describe(gc ?? { max_versions: 1 })}`) },
+    ],
+  );
+  const settings = facts([
+    ["Row key", parts.length === 0 && "raw bytes"],
+    ["Time column", spec.time_column],
+    ["Lateness", spec.lateness],
+    ["Watermark", watermark && format.time(watermark)],
+    ["Undeclared attributes", spec.undeclared],
+    ["Append only", spec.append_only ? "yes" : "no"],
+    ["Compaction", spec.compaction ?? "default"],
+  ]);
+  return h("div.columns", null, card("Columns", {}, columns), h("div.stack", null, card("Families", {}, families), card("Settings", { padded: true }, settings)));
+}
+
+/**
+ * The cells that a rule drops.
+ * @param {GcRule} rule
+ * @returns {string}
+ */
+function describe(rule, isNested = false) {
+  if (rule === "keep_all") return "never";
+  if (rule.max_versions !== undefined) return `beyond the newest ${rule.max_versions === 1 ? "version" : `${rule.max_versions} versions`}`;
+  if (rule.max_age_seconds !== undefined) return `older than ${exactAge(Number(rule.max_age_seconds))}`;
+  const text = (rule.union ?? rule.intersection ?? []).map((inner) => describe(inner, true)).join(rule.union ? " or " : " and ");
+  return isNested ? `(${text})` : text;
+}
+
+/** @param {number} seconds */
+function exactAge(seconds) {
+  const [unit, length] = Object.entries({ day: 86_400, hour: 3600, minute: 60 }).find(([, n]) => seconds % n === 0) ?? ["second", 1];
+  return format.plural(seconds / length, unit);
+}

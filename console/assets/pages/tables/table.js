@@ -1,0 +1,81 @@
+// One table: its size, its tablets and its schema.
+
+import { path, withQuery } from "../../lib/api.js";
+import { h } from "../../lib/dom.js";
+import * as format from "../../lib/format.js";
+import { href } from "../../lib/route.js";
+import { actionButton } from "../../ui/action.js";
+import { tokenPager } from "../../ui/controls.js";
+import { badge, card, empty, loaded, pageHeader, stats } from "../../ui/parts.js";
+import { takeSnapshot, toggleProtection } from "../actions/backups.js";
+import { compact, flush } from "../actions/tablets.js";
+import { schema } from "./schema.js";
+import { keyRange, tabletGrid } from "./tablets.js";
+
+/** @typedef {import("../../lib/page.js").Page} Page */
+
+const PAGE_SIZE = 100;
+
+/** @type {import("../../lib/page.js").Mount} */
+export default function table(page) {
+  const { name } = page;
+  /** @type {import("../../lib/page.js").Resource<TableInfo>} */
+  const info = page.poll(() => path`/v1/tables/${name}`, 10_000);
+  const ifFound = (/** @type {string} */ url) => (info.error?.status === 404 ? null : url);
+  /** @type {import("../../lib/page.js").Resource<TableSummary>} */
+  const summary = page.poll(() => ifFound(path`/v1/admin/tables/${name}`));
+  /** @type {import("../../lib/page.js").Resource<{ tablets: TabletStatus[], next?: string }>} */
+  const tablets = page.poll(() => ifFound(withQuery("/v1/admin/tablets", { table: name, limit: PAGE_SIZE, after: page.param("after") })));
+  /** @type {import("../../lib/page.js").Resource<{ servers: ServerStatus[] }>} */
+  const servers = page.poll(() => "/v1/admin/servers", 10_000);
+
+  return () => {
+    const parent = /** @type {[string, string]} */ (["Tables", href("tables")]);
+    if (info.error?.status === 404) return [pageHeader(name, { parent }), empty("There is no such table", info.error.message)];
+    const { data } = info;
+    return [
+      pageHeader(name, { parent, badges: data && badges(data), text: data?.spec.description, actions: data && actions(page, data) }),
+      summary.data && figures(summary.data),
+      card(
+        "Tablets",
+        { note: "In key order" },
+        loaded(tablets, (list) => [keyRange(page, list.tablets), tabletGrid(page, list.tablets, servers.data?.servers ?? []), tokenPager(page, list.next)]),
+      ),
+      loaded(info, schema),
+    ];
+  };
+}
+
+/** @param {TableInfo} table */
+function badges(table) {
+  return [badge(table.kind), table.protected && badge("protected", "info"), table.ingesting && badge("ingesting", "info")];
+}
+
+/**
+ * @param {Page} page
+ * @param {TableInfo} table
+ */
+function actions(page, { name, kind, protected: isProtected }) {
+  return [
+    kind === "derived" && h("a.button", { href: href("derived", name) }, "Definition"),
+    page.process.role === "gateway" && h("a.button", { href: href("data", null, { tab: "rows", table: name }) }, "Rows"),
+    h("a.button", { href: href("heatmap", null, { table: name }) }, "Heat map"),
+    actionButton(page, "Flush", flush(name)),
+    actionButton(page, "Compact", compact(name)),
+    kind === "raw" && actionButton(page, "Snapshot", takeSnapshot(name)),
+    kind === "raw" && actionButton(page, isProtected ? "Unprotect" : "Protect", toggleProtection(name, isProtected)),
+  ];
+}
+
+/** @param {TableSummary} table */
+function figures(table) {
+  const unavailable = table.unavailable_tablets > 0;
+  return stats([
+    { label: "Size", value: format.bytes(table.bytes) },
+    { label: "Tablets", value: format.count(table.tablets), note: unavailable && `${table.unavailable_tablets} unavailable`, tone: unavailable && "critical" },
+    { label: "Rows read", value: format.rate(table.reads) },
+    { label: "Rows written", value: format.rate(table.writes) },
+    { label: "SSTables", value: format.count(table.sstables) },
+    { label: "Compaction debt", value: format.bytes(table.compaction_debt_bytes) },
+  ]);
+}

@@ -1,0 +1,63 @@
+// Table specs, snapshots and rows, as the REST API returns them.
+
+type GcRule = "keep_all" | { max_versions?: number; max_age_seconds?: Int; union?: GcRule[]; intersection?: GcRule[] };
+
+interface TableSpec {
+  description: string | null;
+  /** One name with its type and modifiers, such as `{at: "timestamp desc"}`. */
+  key: Record<string, string>[];
+  columns: { name: string; type: string; family: string }[];
+  notes?: Record<string, { description?: string | null; tags?: string[] }>;
+  families: Record<string, { gc: GcRule | null; hidden: boolean }>;
+  time_column: string | null;
+  undeclared: string | null;
+  lateness: string | null;
+  append_only: boolean;
+  compaction?: string;
+}
+
+/** GET /v1/tables/{table} */
+interface TableInfo {
+  name: string;
+  kind: "raw" | "derived" | "system";
+  protected: boolean;
+  ingesting: boolean;
+  watermark: string | null;
+  spec: TableSpec;
+}
+
+interface SnapshotStatus {
+  id: Int;
+  table: string;
+  name: string;
+  state: string;
+  why: string;
+  bytes: Int;
+  begun_at: string;
+  expires_at: string | null;
+}
+
+interface ScheduleStatus {
+  table: string;
+  every_seconds: number;
+  keep: number;
+}
+
+/** GET /v1/admin/snapshots */
+interface Snapshots {
+  snapshots: SnapshotStatus[];
+  schedules: ScheduleStatus[];
+}
+
+/** GET /v1/tables/{table}/rows */
+interface RowPage {
+  rows: Record<string, Json>[];
+  next_page_token?: string | null;
+}
+
+/** POST /v1/sql */
+interface SqlResult {
+  columns: { name: string; type: string }[];
+  rows: Json[][];
+  elapsed_ms?: number;
+}
