@@ -46,7 +46,7 @@ mod wal;
 
 pub use arrow::ScanSpec;
 pub use config::{CompactionConfig, DiskCacheConfig, EngineConfig, LogConfig, ObjectLogSettings};
-pub use engine::{Engine, remove_dead_wals};
+pub use engine::{Engine, EngineUsage, remove_dead_wals};
 pub use failpoints::FAILPOINTS;
 pub use metrics::MetricsSnapshot;
 pub use store_requests::Requests;

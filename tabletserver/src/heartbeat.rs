@@ -18,6 +18,7 @@ use common::{Error, Result};
 use futures::StreamExt;
 use protocol::config::LogKind;
 use protocol::rpc::Json;
+use protocol::rpc::master::telemetry::ServerTelemetry;
 use protocol::rpc::master::{Assignments, Report, TabletReport};
 use protocol::rpc::master_service::master_client::MasterClient;
 use protocol::rpc::net::SharedNet;
@@ -57,6 +58,17 @@ pub struct Reporter {
     pub net: SharedNet,
 }
 
+/// The progress of [`Host::telemetry`] on the current stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Delivery {
+    /// The master has not answered yet, and may not be the leader.
+    Connecting,
+    /// The next report may carry a message.
+    Ready,
+    /// The report with this sequence number carried the message, and is not answered yet.
+    Sent(u64),
+}
+
 /// The heartbeat of one life.
 pub struct Heartbeat {
     host: Arc<Host>,
@@ -65,6 +77,7 @@ pub struct Heartbeat {
     sequence: u64,
     /// The tablets as they were last reported; its versions are `sequence`.
     reports: VersionedMap<TabletReport>,
+    delivery: Delivery,
     /// Why the last stream ended.
     last_error: Option<Error>,
     /// Masters that have rejected this server as one of another cluster, in their latest answer.
@@ -75,7 +88,8 @@ impl Heartbeat {
     /// Reports as `reporter`, and passes assignments to `mailbox`.
     #[must_use]
     pub fn new(host: Arc<Host>, reporter: Reporter, mailbox: Mailbox) -> Self {
-        Self { host, reporter, mailbox, sequence: 0, reports: VersionedMap::new(0), last_error: None, rejected_by: BTreeSet::new() }
+        let (reports, delivery) = (VersionedMap::new(0), Delivery::Connecting);
+        Self { host, reporter, mailbox, sequence: 0, reports, delivery, last_error: None, rejected_by: BTreeSet::new() }
     }
 
     /// [`Self::run`] on a thread of its own, so that a process whose other threads are all busy keeps its lease.
@@ -156,6 +170,7 @@ impl Heartbeat {
         let (reports, outbound) = mpsc::channel(MAX_QUEUED_REPORTS);
         // What another stream's master has heard says nothing of this one.
         self.mailbox.begin_stream();
+        self.delivery = Delivery::Connecting;
         self.report(&reports, Registry::report)?;
         // A master that accepts but never answers must not hold up the search for the leader.
         let opened = tokio::time::timeout(LEADER_TIMEOUT, client.heartbeat(ReceiverStream::new(outbound))).await;
@@ -200,6 +215,7 @@ impl Heartbeat {
         look(&self.host.registry, &mut self.reports, now);
         let heard = self.mailbox.heard();
         self.reports.acknowledge(heard.unwrap_or(0));
+        let telemetry = self.unsent_telemetry();
         slot.send(Json::of(&Report {
             server: self.reporter.identity.server,
             incarnation: self.reporter.identity.incarnation,
@@ -211,8 +227,28 @@ impl Heartbeat {
             requests: self.host.engine.store_requests(),
             wall: self.host.clock.now(),
             leaving: self.host.leaving.load(Ordering::Acquire),
+            telemetry,
         })?);
         Ok(())
+    }
+
+    /// The telemetry for the current report. A message is sent once per stream, until the leader answers the report that carried it.
+    fn unsent_telemetry(&mut self) -> Option<Box<ServerTelemetry>> {
+        if self.delivery != Delivery::Ready {
+            return None;
+        }
+        let message = self.host.telemetry.lock().clone()?;
+        self.delivery = Delivery::Sent(self.sequence);
+        Some(message)
+    }
+
+    fn acknowledge_telemetry(&mut self, answered: u64) {
+        match self.delivery {
+            Delivery::Sent(sequence) if answered < sequence => return,
+            Delivery::Sent(_) => *self.host.telemetry.lock() = None,
+            Delivery::Connecting | Delivery::Ready => {}
+        }
+        self.delivery = Delivery::Ready;
     }
 
     fn take(&mut self, message: &Json) -> Result<()> {
@@ -226,6 +262,7 @@ impl Heartbeat {
             )));
         }
         self.last_error = None;
+        self.acknowledge_telemetry(assignments.answers);
         self.host.others.store(assignments.others, Ordering::Release);
         let assigning = assignments.assigning;
         if let Some(until) = self.mailbox.take(assignments) {

@@ -1,10 +1,13 @@
 //! What all parts of one tablet server share.
 
+use crate::heat::Recorder;
 use crate::lease::LeaseGuard;
 use crate::registry::Registry;
 use common::ids::{RunId, Seq};
 use common::time::SharedClock;
 use common::{Error, ErrorKind, Result};
+use parking_lot::Mutex;
+use protocol::rpc::master::telemetry::ServerTelemetry;
 use protocol::rpc::tablet::Target;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -27,6 +30,10 @@ pub struct Host {
     pub others: AtomicBool,
     /// The master has yet to assign this incarnation its first tablets, or, while it is leaving, to move its last ones.
     pub assigning: AtomicBool,
+    /// The traffic of its tablets in the current telemetry interval.
+    pub heat: Recorder,
+    /// The telemetry message that the leader has yet to acknowledge. Held to set, copy or clear it.
+    pub telemetry: Mutex<Option<Box<ServerTelemetry>>>,
 }
 
 impl Host {

@@ -7,7 +7,9 @@
 //! - `registry`, `host`: the state of each local tablet, and the state that all parts share.
 //! - `service`: handles requests.
 //! - `pool`, `ipc`: run scans on dedicated threads, and encode their results as Arrow IPC streams.
-//! - `load`: measures the load of each tablet.
+//! - `load`: measures the load of each tablet, for splits and placement.
+//! - `heat`, `telemetry`: sample the traffic by key, and summarize it with the server's statistics for the console.
+//! - `maintenance`: runs the flushes and major compactions that operators request.
 //! - `pins`: asks the master before SSTables are deleted that others may reference.
 //! - `cache_folder`: reserves a folder in `cache_dir` for the disk cache.
 //! - `readiness`, `metrics`: the check behind `/readyz`, and the values behind `/metrics`.
@@ -15,11 +17,13 @@
 mod bootstrap;
 mod cache_folder;
 mod heartbeat;
+mod heat;
 mod host;
 mod identity;
 mod ipc;
 mod lease;
 mod load;
+mod maintenance;
 mod metrics;
 mod pins;
 mod pool;
@@ -29,6 +33,7 @@ mod reconciler;
 mod registry;
 mod server;
 mod service;
+mod telemetry;
 #[cfg(test)]
 mod tests;
 

@@ -1,9 +1,11 @@
 //! What clients do to a tablet: how much, and to which keys.
 
+use crate::heat::Traffic;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol::rpc::master::Load;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -19,6 +21,8 @@ const MIN_RATE_INTERVAL: Duration = Duration::from_millis(200);
 /// Counts what is done to one tablet.
 #[derive(Debug, Default)]
 pub struct Meter {
+    /// The traffic by key, for the heat map. It does not affect [`Load`] or splits.
+    pub traffic: Arc<Traffic>,
     reads: AtomicU64,
     writes: AtomicU64,
     requests: AtomicU64,

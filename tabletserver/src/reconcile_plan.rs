@@ -144,6 +144,7 @@ mod tests {
             split: None,
             flush: None,
             manifest_epoch: None,
+            maintenance: None,
         };
         (tablet, AssignedTablet { desired, table })
     }

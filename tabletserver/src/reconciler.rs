@@ -4,6 +4,7 @@
 //! therefore costs only a retry. [`plan`] decides the actions, and this module starts one job for each.
 
 use crate::host::Host;
+use crate::maintenance::MaintenanceQueue;
 use crate::reconcile_plan::{Action, AssignedTablet, AssignedTablets, plan};
 use bytes::Bytes;
 use common::{ErrorKind, Result};
@@ -26,9 +27,13 @@ pub type AssignmentWatch = watch::Receiver<Option<Arc<AssignedTablets>>>;
 /// Keeps the tablets held at what is desired, until `stop`. Jobs under way are finished first.
 pub async fn run(host: Arc<Host>, mut assignments: AssignmentWatch, stop: CancellationToken) {
     let (mut jobs, slots) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_CONCURRENT_TABLETS)));
+    let maintenance = MaintenanceQueue::new(host.clone(), assignments.clone(), stop.clone());
     while !stop.is_cancelled() {
         let assigned = assignments.borrow_and_update().clone();
-        let next_retry = assigned.and_then(|assigned| start(&host, &assigned, &mut jobs, &slots));
+        let next_retry = assigned.and_then(|assigned| {
+            maintenance.enqueue(&assigned);
+            start(&host, &assigned, &mut jobs, &slots)
+        });
         // A look goes over all tablets: those that are opened one after the other share one.
         tokio::select! {
             () = stop.cancelled() => break,

@@ -8,7 +8,8 @@ use common::ids::{Epoch, ProcedureId, RunId, Seq, TabletId};
 use common::schema::Table;
 use common::{Error, ErrorKind, Result};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use protocol::rpc::master::{SplitBy, SplitPoint, TabletReport, TabletState};
+use protocol::rpc::master::telemetry::TabletStorage;
+use protocol::rpc::master::{Maintained, SplitBy, SplitPoint, TabletReport, TabletState};
 use protocol::rpc::tablet::Target;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -61,6 +62,10 @@ struct Slot {
     found: Option<SplitPoint>,
     /// The newest snapshot that it was flushed for.
     flushed: Option<ProcedureId>,
+    /// The manual flush or compaction that was queued last. It may have ended.
+    maintenance: Option<ProcedureId>,
+    /// The result of the last one that has ended.
+    maintained: Option<Maintained>,
     meter: Arc<Meter>,
 }
 
@@ -295,6 +300,40 @@ impl Registry {
         });
     }
 
+    /// Claims a maintenance request. `None` if it is claimed already, or if the tablet is not yet open with the assigned epoch and
+    /// schema: a compaction must apply the GC rules that were set before it was requested.
+    pub fn begin_maintenance(&self, assigned: &AssignedTablet, procedure: ProcedureId) -> Option<Tablet> {
+        let id = assigned.desired.tablet;
+        let unclaimed = |slot: &Slot| match &slot.phase {
+            Phase::Open { tablet, .. } if slot.maintenance != Some(procedure) && slot.epoch == assigned.desired.epoch => {
+                slot.knows_table(tablet, &assigned.table).then(|| tablet.clone())
+            }
+            _ => None,
+        };
+        // Only the reconciler claims requests and replaces slots, so the check still holds under the write lock.
+        let tablet = self.read().get(&id).and_then(unclaimed)?;
+        self.write().get_mut(&id)?.maintenance = Some(procedure);
+        Some(tablet)
+    }
+
+    /// Releases a request that was withdrawn before it started.
+    pub fn skip_maintenance(&self, tablet: &Tablet, procedure: ProcedureId) {
+        self.change(tablet.id(), |slot| {
+            if slot.has_claimed(tablet, procedure) {
+                slot.maintenance = None;
+            }
+        });
+    }
+
+    /// Records the result of a request. The failure of a tablet that is closing is not reported, because its next owner retries.
+    pub fn end_maintenance(&self, tablet: &Tablet, procedure: ProcedureId, error: Option<String>) {
+        self.change(tablet.id(), |slot| {
+            if slot.has_claimed(tablet, procedure) && (error.is_none() || matches!(slot.phase, Phase::Open { .. })) {
+                slot.maintained = Some(Maintained { procedure, error });
+            }
+        });
+    }
+
     fn change(&self, id: TabletId, change: impl FnOnce(&mut Slot)) {
         if let Some(slot) = self.write().get_mut(&id) {
             change(slot);
@@ -317,6 +356,8 @@ impl Slot {
             asked: None,
             found: None,
             flushed: None,
+            maintenance: None,
+            maintained: None,
             meter: Arc::default(),
         }
     }
@@ -356,6 +397,10 @@ impl Slot {
         assigned.desired.flush > self.flushed
     }
 
+    fn has_claimed(&self, tablet: &Tablet, procedure: ProcedureId) -> bool {
+        self.epoch == tablet.epoch() && self.maintenance == Some(procedure)
+    }
+
     fn report(&self, tablet: TabletId, now: Duration) -> TabletReport {
         let (state, open) = match &self.phase {
             Phase::Opening => (TabletState::Opening, None),
@@ -368,9 +413,17 @@ impl Slot {
             (_, Some(tablet)) => (tablet.durable(), tablet.floor()),
             _ => (Seq::ZERO, Seq::ZERO),
         };
-        let bytes = open.map(Tablet::stats).map_or(0, |s| s.stored_bytes + s.memtable_bytes);
+        let stats = open.map(Tablet::stats);
+        let bytes = stats.map_or(0, |s| s.stored_bytes + s.memtable_bytes);
+        let storage = stats.map(|s| TabletStorage {
+            sstables: s.sstables as u64,
+            sorted_runs: s.sorted_runs as u64,
+            memtable_bytes: s.memtable_bytes,
+            compaction_debt_bytes: s.compaction_debt_bytes,
+        });
+        let (flushed, maintained) = (self.flushed, self.maintained.clone());
         let (load, split) = (self.meter.load(now), self.found.clone());
-        TabletReport { tablet, epoch: self.epoch, state, visible_seq, floor, bytes, load, split, flushed: self.flushed }
+        TabletReport { tablet, epoch: self.epoch, state, visible_seq, floor, bytes, load, split, flushed, storage, maintained }
     }
 }
 

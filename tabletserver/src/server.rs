@@ -92,7 +92,7 @@ struct Parts {
     /// Stops the reconciler.
     stop_reconciler: CancellationToken,
     reconciler_task: JoinHandle<()>,
-    /// Stops the heartbeat.
+    /// Stops the heartbeat and the telemetry task.
     stop_heartbeat: CancellationToken,
     /// Stops the heartbeat when the runtime is dropped, because the heartbeat has its own thread.
     _heartbeat_guard: DropGuard,
@@ -138,7 +138,8 @@ impl TabletServer {
         let RuntimeEnv { clock, net, threads, .. } = env;
         let (lease, registry) = (LeaseGuard::new(clock.clone()), Registry::default());
         let (leaving, others, assigning) = (AtomicBool::new(false), AtomicBool::new(false), AtomicBool::new(true));
-        let host = Arc::new(Host { engine, registry, lease, clock, leaving, others, assigning });
+        let (heat, telemetry) = Default::default();
+        let host = Arc::new(Host { engine, registry, lease, clock, leaving, others, assigning, heat, telemetry });
         let reporter = Reporter { identity: identity.clone(), address, log: config.log, masters: config.masters, net };
         let parts = Parts::start(host, data, cache, reporter, listening, threads, cluster)?;
         let (stop, (tell, ended)) = (CancellationToken::new(), watch::channel(None));
@@ -260,9 +261,11 @@ impl Parts {
             served.await.map_err(|e| Error::unavailable(format!("rpc listener: {e}")))
         });
         let heartbeat = Heartbeat::new(host.clone(), reporter, Mailbox::new(desired, progress));
+        let heartbeat = heartbeat.spawn(threads, stop_heartbeat.clone())?;
+        crate::telemetry::spawn(host.clone(), stop_heartbeat.clone());
         Ok(Self {
             reconciler_task: tokio::spawn(reconciler::run(host.clone(), assignments, stop_reconciler.clone())),
-            heartbeat: heartbeat.spawn(threads, stop_heartbeat.clone())?,
+            heartbeat,
             progress: progressed,
             _metrics: crate::metrics::export(Arc::downgrade(&host)),
             host,

@@ -3,6 +3,7 @@
 
 mod conditional;
 mod derived;
+mod misses;
 mod read;
 mod scan;
 mod write;

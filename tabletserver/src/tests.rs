@@ -3,4 +3,6 @@
 mod derived;
 mod harness;
 mod lifecycle;
+mod maintenance;
 mod raw;
+mod telemetry;

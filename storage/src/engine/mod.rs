@@ -41,6 +41,29 @@ enum Slot {
     Open(Arc<Inner>),
 }
 
+/// The use of an engine's shared resources. Counts run from the engine's start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct EngineUsage {
+    /// Bytes in memtables.
+    pub memtable_bytes: u64,
+    /// The limit of `memtable_bytes`.
+    pub memtable_limit_bytes: u64,
+    /// Bytes in the block cache.
+    pub cache_bytes: u64,
+    /// The capacity of the block cache.
+    pub cache_limit_bytes: u64,
+    /// Block cache hits, including those of indexes and filters.
+    pub cache_hits: u64,
+    /// Block cache misses, including those of indexes and filters.
+    pub cache_misses: u64,
+    /// Bytes of WAL that have not been trimmed.
+    pub wal_bytes: u64,
+    /// Bytes appended to the WAL.
+    pub wal_written_bytes: u64,
+    /// Times that backpressure delayed or rejected a write.
+    pub write_stalls: u64,
+}
+
 /// One log, one memory budget, one block cache, many tablets.
 #[derive(Debug)]
 pub struct Engine {
@@ -227,6 +250,23 @@ impl Engine {
         metrics.cache_bytes.set(cache.bytes());
         metrics.cache_partition_bytes.set(cache.partition_bytes());
         metrics.snapshot()
+    }
+
+    /// The use of the shared resources. Unlike [`Self::metrics`], it visits no tablet.
+    #[must_use]
+    pub fn usage(&self) -> EngineUsage {
+        let (shared, counts) = (&self.shared, self.shared.metrics.snapshot());
+        EngineUsage {
+            memtable_bytes: shared.memory.used() as u64,
+            memtable_limit_bytes: shared.memory.limit() as u64,
+            cache_bytes: shared.reader.cache.bytes(),
+            cache_limit_bytes: shared.config.cache_bytes as u64,
+            cache_hits: counts.cache_hits + counts.cache_index_hits + counts.cache_filter_hits,
+            cache_misses: counts.cache_misses + counts.cache_index_misses + counts.cache_filter_misses,
+            wal_bytes: shared.log.bytes(),
+            wal_written_bytes: counts.log_bytes,
+            write_stalls: counts.writes_delayed + counts.writes_refused,
+        }
     }
 
     /// Adds this engine's Prometheus metrics to a scrape. It does no I/O.

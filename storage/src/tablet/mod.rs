@@ -75,6 +75,10 @@ pub struct TabletStats {
     pub sstables: usize,
     /// SSTables that were flushed and not compacted yet, in the slice that has the most: writers are slowed by them.
     pub level0_files: usize,
+    /// The largest number of SSTables of one slice that may hold the same key.
+    pub sorted_runs: usize,
+    /// Bytes of SSTables that the compaction strategy wants to rewrite next, as of the newest manifest and schema.
+    pub compaction_debt_bytes: u64,
     /// Rows as estimated from properties and memtables; an upper bound.
     pub row_estimate: u64,
     /// The earliest event time in SSTables of which each row key has one, deleted rows included.
@@ -332,6 +336,7 @@ impl Tablet {
     /// Takes a newer schema or GC rules.
     pub fn set_table(&self, table: Arc<Table>) {
         self.inner.change_state(|state| state.known = table.into());
+        self.inner.update_compaction_debt();
     }
 
     /// Flushes everything visible now to SSTables.
@@ -351,10 +356,10 @@ impl Tablet {
         self.inner.relieve(at_most).await
     }
 
-    /// Merges all SSTables into one, dropping what no reader needs.
+    /// Runs a major compaction: rewrites all SSTables into one sorted run per slice, and drops the cells that no reader needs.
     ///
     /// # Errors
-    /// As for [`Self::flush`].
+    /// As for [`Self::flush`]; `Unavailable` also if the tablet begins to close.
     pub async fn compact(&self) -> Result<()> {
         self.inner.compact_all().await
     }

@@ -253,3 +253,32 @@ async fn closing_does_not_wait_for_a_compaction() {
     let (_, t) = world.start().await;
     assert_eq!(values(&t, Seq::MAX).await.len(), 600);
 }
+
+#[tokio::test]
+async fn compaction_debt_is_what_the_strategy_wants_to_merge() {
+    let mut world = World::new();
+    let (_engine, t) = world.start().await;
+    for flushes in 1..=4 {
+        assert_eq!(t.stats().compaction_debt_bytes, 0);
+        write(&t, set("a", "1")).await;
+        t.flush().await.unwrap();
+        assert_eq!(t.stats().sorted_runs, flushes);
+    }
+    let (_engine, t) = world.start().await;
+    assert_eq!(t.stats().compaction_debt_bytes, t.stats().stored_bytes);
+    t.compact().await.unwrap();
+    assert_eq!((t.stats().compaction_debt_bytes, t.stats().sorted_runs), (0, 1));
+}
+
+#[tokio::test]
+async fn a_close_aborts_a_major_compaction_that_waits_for_a_thread() {
+    let mut world = World::new();
+    let (engine, t) = world.start().await;
+    write(&t, set("a", "1")).await;
+    t.flush().await.unwrap();
+    let threads = &t.inner_for_tests().shared.compactions;
+    let _busy = threads.acquire_many(threads.available_permits() as u32).await.unwrap();
+    let both = futures::future::join(t.compact(), engine.close_tablet(t.id()));
+    let (compacted, closed) = tokio::time::timeout(Duration::from_secs(20), both).await.unwrap();
+    assert_eq!((compacted.unwrap_err().kind, closed), (ErrorKind::Unavailable, Ok(())));
+}

@@ -106,6 +106,10 @@ impl Log for DiskLog {
         self.shared.segments.keep_from(bytes, segments)
     }
 
+    fn bytes(&self) -> u64 {
+        self.shared.segments.bytes()
+    }
+
     fn reader(&self, from: u64) -> LogReader {
         LogReader::live(self.files.clone(), self.name, self.shared.segments.indexes(from))
     }

@@ -65,6 +65,11 @@ impl LiveSegments {
         from
     }
 
+    /// Bytes of all segments.
+    pub(super) fn bytes(&self) -> u64 {
+        self.segments.lock().values().map(|segment| segment.bytes).sum()
+    }
+
     /// Numbers and contents of those from `from` on, as far as they are durable.
     pub(super) fn indexes(&self, from: u64) -> Vec<(u64, Arc<Index>)> {
         self.segments.lock().range(from..).map(|(number, s)| (*number, s.index.clone())).collect()

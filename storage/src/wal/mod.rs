@@ -68,6 +68,8 @@ pub(crate) trait Log: Send + Sync + fmt::Debug {
     fn newest(&self) -> u64;
     /// The first segment to keep so that those kept are at most `segments` and hold at most `bytes`; the newest stays.
     fn keep_from(&self, bytes: u64, segments: usize) -> u64;
+    /// Bytes of the segments that have not been trimmed.
+    fn bytes(&self) -> u64;
     /// Reads back the segments from `from` on, as far as they are durable now.
     fn reader(&self, from: u64) -> LogReader;
     /// Deletes segments below `needed`, upward, except the newest and those younger than request ids are remembered.

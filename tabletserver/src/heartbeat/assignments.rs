@@ -163,6 +163,7 @@ mod tests {
             split: None,
             flush: None,
             manifest_epoch: None,
+            maintenance: None,
         }
     }
 

@@ -1,6 +1,7 @@
 //! Writes that depend on what the row holds.
 
-use super::write::{check_families, check_writer, hidden_families, request_id};
+use super::write::{check_families, check_writer, hidden_families, payload_bytes, request_id};
+use crate::heat::Access;
 use crate::host::Host;
 use common::Result;
 use common::conditional::{CheckAndMutate, ReadModifyWrite};
@@ -16,7 +17,9 @@ pub async fn conditional(host: &Host, request: ConditionalRequest) -> Result<Con
     check_writer(&table, false)?;
     let id = request_id(&request.request_id)?;
     let wanted = Conditional::decode(&request.record)?;
-    host.registry.meter(tablet.id()).written(1, || Some(wanted.key().clone()));
+    let meter = host.registry.meter(tablet.id());
+    meter.written(1, || Some(wanted.key().clone()));
+    host.heat.record(&tablet, &meter.traffic, Access::Write, std::iter::once((&wanted.key()[..], written_bytes(&wanted))));
     let hidden = hidden_families(&table);
     let done = match wanted {
         Conditional::Check(mut check) => {
@@ -38,6 +41,15 @@ pub async fn conditional(host: &Host, request: ConditionalRequest) -> Result<Con
         host.lease.check()?;
     }
     Ok(done)
+}
+
+/// An estimate of the bytes that a request writes, made before its outcome is known.
+fn written_bytes(request: &Conditional) -> usize {
+    let payload = match request {
+        Conditional::Check(check) => payload_bytes(&check.then).max(payload_bytes(&check.otherwise)),
+        Conditional::Modify(modify) => modify.rules.iter().map(|rule| rule.qualifier.len() + size_of::<i64>()).sum(),
+    };
+    request.key().len() + payload
 }
 
 fn check_lists(check: &CheckAndMutate, table: &Table, hidden: &[FamilyId]) -> Result<()> {

@@ -1,6 +1,8 @@
 //! Staging and publishing runs of derived tables.
 
+use crate::heat::Access;
 use crate::host::Host;
+use common::edit::RowEdit;
 use common::ids::{RunId, Seq};
 use common::schema::Table;
 use common::{Error, Result};
@@ -11,7 +13,10 @@ use protocol::rpc::tablet::{ApplyRequest, Done, DropStagedRequest, StageRequest}
 pub async fn stage(host: &Host, request: StageRequest) -> Result<Done> {
     let tablet = host.tablet(request.target)?;
     check_owner(&tablet.table(), &request.environment)?;
-    tablet.stage_edits(RunId(request.run), request.part, request.edits).await.map_err(|e| host.refuse(&tablet, e))?;
+    tablet.stage_edits(RunId(request.run), request.part, request.edits.clone()).await.map_err(|e| host.refuse(&tablet, e))?;
+    let edits = RowEdit::unpack(&request.edits).flatten();
+    let rows: Vec<_> = edits.map(|edit| (edit.key, edit.key.len() + edit.deletes.len() + edit.sets.len())).collect();
+    host.heat.record(&tablet, &host.registry.meter(tablet.id()).traffic, Access::Write, rows.into_iter());
     Ok(Done {})
 }
 

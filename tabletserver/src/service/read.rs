@@ -1,5 +1,7 @@
 //! Reads of cells and a tablet's status.
 
+use super::misses::Misses;
+use crate::heat::Access;
 use crate::host::Host;
 use common::ids::{RunId, Seq};
 use common::row::{ReadSpec, Row};
@@ -7,10 +9,11 @@ use common::schema::TableKind;
 use common::time::TimeRange;
 use common::{Error, Result, limits};
 use futures::StreamExt;
-use futures::stream::{BoxStream, unfold};
+use futures::stream::{self, BoxStream, unfold};
 use protocol::rpc::tablet::{
     ChangedTimes, ChangesRequest, ReadAt, ReadRequest, ReadResponse, StatusRequest, StatusResponse, WireReadSpec, required,
 };
+use std::future::ready;
 use std::sync::Arc;
 use storage::{Requests, RowBatches, Tablet};
 use tonic::Status;
@@ -21,17 +24,25 @@ pub async fn read(host: Arc<Host>, request: ReadRequest) -> Result<BoxStream<'st
     let tablet = host.tablet(request.target)?;
     let at = version(&host, &tablet, request.at).await?;
     let spec = clip(&tablet, required(request.spec, "spec")?);
+    let mut misses = Misses::new(&spec);
     let rows = tablet.read(spec, at).map_err(|e| host.refuse(&tablet, e))?;
     let meter = host.registry.meter(tablet.id());
     let requests = Requests::default();
     let counted = requests.clone();
-    let answer = move |batch: Result<Vec<Row>>| {
+    // `None` marks the end of the rows.
+    let mut answer = move |batch: Option<Result<Vec<Row>>>| -> Result<Option<ReadResponse>, Status> {
+        let Some(batch) = batch else {
+            misses.keys().for_each(|key| host.heat.record(&tablet, &meter.traffic, Access::Read, std::iter::once((key, 0))));
+            return Ok(None);
+        };
         let rows = batch.map_err(|e| host.refuse(&tablet, e))?;
         meter.read(rows.len(), || rows.get(rows.len() / 2).map(|row| row.key.clone()));
+        host.heat.record(&tablet, &meter.traffic, Access::Read, rows.iter().map(|row| (&row.key[..], row.bytes())));
+        misses.found(&rows);
         rows.iter().try_for_each(check_row)?;
         // The result is collected: whoever lost the lease meanwhile must not hand it out.
         host.lease.check()?;
-        Ok(ReadResponse { rows: rows.into_iter().map(Into::into).collect(), object_requests: counted.take() })
+        Ok(Some(ReadResponse { rows: rows.into_iter().map(Into::into).collect(), object_requests: counted.take() }))
     };
     // The rows are read while the response is polled, after this function has returned.
     let span = Span::current();
@@ -39,7 +50,8 @@ pub async fn read(host: Arc<Host>, request: ReadRequest) -> Result<BoxStream<'st
         let requests = requests.clone();
         async move { requests.count(rows.next()).await.map(|batch| (batch, rows)) }.instrument(span.clone())
     };
-    Ok(unfold(rows, next).map(answer).boxed())
+    let batches = unfold(rows, next).map(Some).chain(stream::iter([None]));
+    Ok(batches.filter_map(move |batch| ready(answer(batch).transpose())).boxed())
 }
 
 /// A tablet's state; its visible seq is the snapshot that readers go on with.

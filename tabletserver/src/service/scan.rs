@@ -1,6 +1,7 @@
 //! Scans and change scans: batches made on the scan pool, IPC pieces out.
 
 use super::read::{clip, version};
+use crate::heat::ScanTarget;
 use crate::host::Host;
 use crate::ipc::IpcEncoder;
 use crate::pool::{Permits, ScanPool};
@@ -38,7 +39,9 @@ pub async fn scan(host: &Arc<Host>, pool: &ScanPool, request: ScanRequest) -> Re
     let tablet = host.tablet(request.target)?;
     let (predicates, grouping, ordered) = (request.predicates()?, request.grouping()?, !request.any_order);
     let at = version(host, &tablet, request.at).await?;
-    let rows = ScanSpec::rows_of(clip(&tablet, required(request.spec, "spec")?), request.columns);
+    let clipped = clip(&tablet, required(request.spec, "spec")?);
+    let target = ScanTarget::of(&tablet.table(), &clipped.ranges);
+    let rows = ScanSpec::rows_of(clipped, request.columns);
     let position = (ordered && grouping.is_none()).then(ScanPosition::default);
     let mut spec = ScanSpec { predicates, ordered, position: position.clone(), ..rows };
     if request.batch_rows > 0 {
@@ -50,7 +53,7 @@ pub async fn scan(host: &Arc<Host>, pool: &ScanPool, request: ScanRequest) -> Re
         None => (Projection::new(tablet.table(), &spec.columns)?.schema().clone(), tablet.scan(spec, at)),
     };
     let batches = batches.map_err(|e| host.refuse(&tablet, e))?;
-    Ok(send(host, pool, tablet, Output { schema, batches, position }))
+    Ok(send(host, pool, tablet, Output { schema, batches, position, target }))
 }
 
 /// Scans the changes of the asked columns.
@@ -64,6 +67,7 @@ pub async fn changes(host: &Arc<Host>, pool: &ScanPool, request: ChangesRequest)
     let data = projection.table().key_schema().data_range();
     let asked = request.range.map_or(KeyRange::ALL, Into::into);
     let range = asked.intersect(tablet.range()).and_then(|r| r.intersect(&data));
+    let target = ScanTarget::of(&tablet.table(), range.as_slice());
     let times = request.times.map(Into::into);
     let rows = match range {
         Some(range) if request.from < to.0 => {
@@ -79,7 +83,7 @@ pub async fn changes(host: &Arc<Host>, pool: &ScanPool, request: ChangesRequest)
     };
     let schema = images.builder.schema().clone();
     let batches = try_unfold(images, |mut images| async move { Ok(images.next().await?.map(|batch| (batch, images))) });
-    Ok(send(host, pool, tablet, Output { schema, batches: batches.boxed(), position: None }))
+    Ok(send(host, pool, tablet, Output { schema, batches: batches.boxed(), position: None, target }))
 }
 
 /// Verifies the stored objects of a tablet: one message for each, so that the asker sees that it goes on.
@@ -143,6 +147,8 @@ struct Output {
     batches: ArrowBatches,
     /// `None`: the scan cannot be resumed.
     position: Option<ScanPosition>,
+    /// The keys that the heat map attributes the rows to. `None`: no key is scanned.
+    target: Option<ScanTarget>,
 }
 
 /// Makes batches on the pool and hands them out as long as there is a lease and a reader.
@@ -153,7 +159,7 @@ fn send(host: &Arc<Host>, pool: &ScanPool, tablet: Tablet, mut output: Output) -
         let ended = tokio::select! {
             // The reader has gone: stop at once, in the middle of a batch.
             () = chunks.closed() => Ok(()),
-            ended = produce(&host, &permits, &mut output, &chunks) => ended,
+            ended = produce(&host, &tablet, &permits, &mut output, &chunks) => ended,
         };
         if let Err(e) = ended {
             // A failed send means that nobody waits for the reason.
@@ -165,17 +171,21 @@ fn send(host: &Arc<Host>, pool: &ScanPool, tablet: Tablet, mut output: Output) -
 
 type ChunkSender = mpsc::Sender<Result<ArrowChunk, Status>>;
 
-async fn produce(host: &Host, permits: &Permits, output: &mut Output, chunks: &ChunkSender) -> Result<()> {
-    let Output { schema, batches, position } = output;
+async fn produce(host: &Host, tablet: &Tablet, permits: &Permits, output: &mut Output, chunks: &ChunkSender) -> Result<()> {
+    let Output { schema, batches, position, target } = output;
+    let meter = host.registry.meter(tablet.id());
     let (mut encoder, requests) = (IpcEncoder::new(schema)?, Requests::default());
     loop {
-        let (bytes, last) = {
+        let (bytes, rows, last) = {
             let _turn = permits.turn().await?;
             match requests.count(batches.next()).await.transpose()? {
-                Some(batch) => (encoder.encode(&batch)?, false),
-                None => (encoder.finish()?, true),
+                Some(batch) => (encoder.encode(&batch)?, batch.num_rows(), false),
+                None => (encoder.finish()?, 0, true),
             }
         };
+        if let Some(target) = target.as_ref() {
+            host.heat.record_scan(tablet, &meter.traffic, target, rows, bytes.len());
+        }
         host.lease.check()?;
         let resume_after = position.as_ref().filter(|_| !last).map(ScanPosition::key);
         if !send_chunks(bytes, requests.take(), resume_after, chunks).await || last {

@@ -1,5 +1,6 @@
 //! Writes: who may write what; the engine validates each row against limits, range and schema.
 
+use crate::heat::Access;
 use crate::host::Host;
 use common::ids::FamilyId;
 use common::key::KeyRange;
@@ -24,7 +25,10 @@ pub async fn write(host: &Host, request: WriteRequest) -> Result<WriteResponse> 
         }
     }
     let sent = rows.len();
-    host.registry.meter(tablet.id()).written(sent, || rows.get(sent / 2).map(|row| row.key.clone()));
+    let meter = host.registry.meter(tablet.id());
+    meter.written(sent, || rows.get(sent / 2).map(|row| row.key.clone()));
+    let sizes = rows.iter().map(|row| (&row.key[..], row.key.len() + payload_bytes(&row.mutations)));
+    host.heat.record(&tablet, &meter.traffic, Access::Write, sizes);
     tablet.supersede(&mut rows).await.map_err(|e| host.refuse(&tablet, e))?;
     let written = if rows.is_empty() { Vec::new() } else { tablet.write(rows, request_id).await.map_err(|e| host.refuse(&tablet, e))? };
     if written.len() != sent {
@@ -41,9 +45,22 @@ pub async fn delete_range(host: &Host, request: DeleteRangeRequest) -> Result<De
     let tablet = host.tablet(request.target)?;
     check_writer(&tablet.table(), false)?;
     let (range, id) = (KeyRange::from(required(request.range, "range")?), request_id(&request.request_id)?);
-    host.registry.meter(tablet.id()).written(1, || Some(range.start.clone()));
+    let meter = host.registry.meter(tablet.id());
+    meter.written(1, || Some(range.start.clone()));
+    host.heat.record(&tablet, &meter.traffic, Access::Write, std::iter::once((&range.start[..], range.start.len())));
     let done = tablet.delete_range(range, id).await.map_err(|e| host.refuse(&tablet, e))?;
     Ok(DeleteRangeResponse { seq: done.seq.0, timestamp: done.timestamp.0 })
+}
+
+/// Bytes of the qualifiers and values of `mutations`.
+pub(super) fn payload_bytes(mutations: &[Mutation]) -> usize {
+    let bytes = |mutation: &Mutation| match mutation {
+        Mutation::Set { qualifier, value, .. } => qualifier.len() + value.len(),
+        Mutation::Combine { qualifier, .. } => qualifier.len() + size_of::<i64>(),
+        Mutation::DeleteColumn { qualifier, .. } => qualifier.len(),
+        Mutation::DeleteFamily { .. } | Mutation::DeleteRow => 0,
+    };
+    mutations.iter().map(bytes).sum()
 }
 
 fn result(written: Result<Committed>) -> RowResult {

@@ -13,6 +13,7 @@ use common::{Error, Result};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use protocol::config::{LogKind, TabletServerConfig};
+use protocol::rpc::master::telemetry::ServerTelemetry;
 use protocol::rpc::master::{Assignments, Command, DesiredTablet, Reply, Report, TabletReport, TabletState};
 use protocol::rpc::master_service::master_server::{Master, MasterServer};
 use protocol::rpc::net::Tcp;
@@ -50,6 +51,8 @@ pub(super) struct MasterState {
 pub(super) struct FakeMaster {
     said: Arc<watch::Sender<MasterState>>,
     heard: Arc<watch::Sender<Option<ReceivedReport>>>,
+    /// The telemetry that arrived while it was not silent, without repeated messages.
+    telemetry: Arc<watch::Sender<Vec<ServerTelemetry>>>,
 }
 
 /// A report with all tablets as reported up to it.
@@ -83,6 +86,12 @@ impl FakeMaster {
                     let Some(Ok(report)) = report else { return };
                     let report: Report = report.parse().unwrap();
                     answers = report.sequence;
+                    if let Some(message) = report.telemetry.as_deref().filter(|_| !said.borrow().silent) {
+                        self.telemetry.send_modify(|all| {
+                            all.push(message.clone());
+                            all.dedup();
+                        });
+                    }
                     tablets.take(report.tablets.clone()).unwrap();
                     self.heard.send_replace(Some(ReceivedReport { report, tablets: tablets.iter().cloned().collect() }));
                 }
@@ -129,7 +138,8 @@ pub(super) struct World {
 
 impl World {
     pub(super) async fn new() -> Self {
-        let master = FakeMaster { said: Arc::new(watch::channel(MasterState::default()).0), heard: Arc::new(watch::channel(None).0) };
+        let (said, heard) = (Arc::new(watch::channel(MasterState::default()).0), Arc::new(watch::channel(None).0));
+        let master = FakeMaster { said, heard, telemetry: Arc::new(watch::channel(Vec::new()).0) };
         let listener = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = listener.local_addr().unwrap().to_string();
         tokio::spawn(Server::builder().add_service(MasterServer::new(master.clone())).serve_with_incoming(listener));
@@ -198,6 +208,13 @@ impl World {
             .unwrap()
     }
 
+    /// Waits until the telemetry received so far `is` what the test wants.
+    pub(super) async fn until_telemetry(&self, is: impl Fn(&[ServerTelemetry]) -> bool) -> Vec<ServerTelemetry> {
+        let mut received = self.master.telemetry.subscribe();
+        let found = tokio::time::timeout(DEADLINE, received.wait_for(|all| is(all))).await;
+        found.expect("the telemetry waited for does not come").unwrap().clone()
+    }
+
     /// Waits until tablet `id` is as it should be.
     pub(super) async fn until_tablet(&self, id: u64, is: impl Fn(u64, &TabletState) -> bool) -> ReceivedReport {
         self.until(|r| r.tablets.iter().any(|t| t.tablet == TabletId(id) && is(t.epoch.0, &t.state))).await
@@ -226,6 +243,7 @@ pub(super) fn desired(table: &Table, epoch: u64) -> DesiredTablet {
         split: None,
         flush: None,
         manifest_epoch: None,
+        maintenance: None,
     }
 }
 

@@ -135,6 +135,23 @@ impl Strategy {
         }
     }
 
+    /// Compaction debt: bytes of the SSTables that the next merge of each group would read. Drops and moves rewrite nothing.
+    pub(crate) fn debt(&self, at: &PickerInput<'_>) -> u64 {
+        let groups = groups(at);
+        let mut inputs: HashSet<SstableName> = HashSet::new();
+        for (key, files) in &groups {
+            if let Choice::Merge(merging) = self.within(*key, files, at) {
+                inputs.extend(merging.inputs);
+            }
+        }
+        let others = [coalesce::join(&groups, at), obsolete::tombstones(at), obsolete::aged(self, at)];
+        inputs.extend(others.into_iter().flatten().flat_map(|merging| merging.inputs));
+        for name in obsolete::expired(self, at) {
+            inputs.remove(&name);
+        }
+        at.files.iter().filter(|f| inputs.contains(&f.name)).map(|f| f.size).sum()
+    }
+
     fn within(&self, key: SliceKey, files: &[&SstableRef], at: &PickerInput<'_>) -> Choice {
         match self.kind {
             CompactionKind::SizeTiered => self.size_tiered.choose(files),

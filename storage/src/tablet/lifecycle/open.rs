@@ -212,6 +212,7 @@ async fn start_serving(shared: &Arc<Shared>, open: &TabletOpen, mut manifest: Ma
     let inner = begin(shared, open, manifest, replayed);
     inner.update_level0_count();
     inner.note_space();
+    inner.update_compaction_debt();
     Ok(inner)
 }
 
@@ -289,6 +290,7 @@ fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, repla
         level0: AtomicUsize::new(0),
         kept: AtomicU64::new(0),
         sorted_runs: Default::default(),
+        compaction_debt: AtomicU64::new(0),
         next_sstable: Arc::new(AtomicU64::new(current.next_sstable)),
         log_from: AtomicU64::new(current.log_from),
         manifest: tokio::sync::Mutex::new(manifest),

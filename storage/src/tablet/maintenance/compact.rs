@@ -106,16 +106,42 @@ impl Inner {
         Ok(true)
     }
 
+    /// Callers hold `compacting`, which a close needs. The close must not wait for a long compaction of another tablet.
     async fn permit(&self) -> Result<SemaphorePermit<'_>> {
-        self.shared.compactions.acquire().await.map_err(|_| Error::unavailable("the engine is shutting down"))
+        tokio::select! {
+            biased;
+            permit = self.shared.compactions.acquire() => permit.map_err(|_| Error::unavailable("the engine is shutting down")),
+            () = self.until_leaving() => Err(Error::unavailable(format!("tablet {} closes", self.id))),
+        }
+    }
+
+    /// Recomputes the compaction debt. It is called when the SSTables or the schema have changed.
+    pub(crate) fn update_compaction_debt(&self) {
+        loop {
+            let state = self.state();
+            let files = entries(&state, |_| true);
+            let situation = PickerInput {
+                files: &files.iter().collect::<Vec<_>>(),
+                busy: &HashSet::new(),
+                floor: state.readable.floor(),
+                removal: self.shared.removal_time().before(AGE_SLACK),
+                now: self.shared.config.clock.now(),
+            };
+            self.compaction_debt.store(self.strategy().debt(&situation), Ordering::SeqCst);
+            // Otherwise this may have overwritten the result of a concurrent call for a newer state.
+            if Arc::ptr_eq(&state, &self.state()) {
+                return;
+            }
+        }
     }
 
     /// Merges all SSTables: one a slice is left, or one level.
     pub(crate) async fn compact_all(&self) -> Result<()> {
         let _alone = self.compacting.write().await;
+        let (strategy, slices) = (self.strategy(), self.whole_slices());
+        // Checked second, because a tablet that has ended lists no SSTables.
         self.check_serving()?;
-        let strategy = self.strategy();
-        for names in self.whole_slices() {
+        for names in slices {
             let permit = self.permit().await?;
             let files = entries(&self.state(), |name| names.contains(&name));
             let merging = strategy.full(&files.iter().collect::<Vec<_>>());

@@ -34,6 +34,8 @@ impl Inner {
             let flushed = flushed.inspect_err(|_| _ = span.record("otel.status_code", "error"));
             flushed.inspect_err(|_| self.shared.metrics.flush_failures.add(u64::from(!self.has_ended())))?;
         }
+        // A tablet that has ended meanwhile has dropped its memtables without flushing them.
+        self.check_serving()?;
         self.note_position().await
     }
 
@@ -162,6 +164,7 @@ impl Inner {
         });
         self.update_level0_count();
         self.note_space();
+        self.update_compaction_debt();
         Ok(())
     }
 }

@@ -21,6 +21,7 @@ use common::{Error, Result};
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 impl Inner {
     pub(crate) fn read(self: &Arc<Self>, spec: ReadSpec, at: Seq) -> Result<RowBatches> {
@@ -127,6 +128,8 @@ impl Inner {
             memtable_bytes: state.memtable_bytes() as u64,
             sstables: sstables.len(),
             level0_files: self.level0_files(),
+            sorted_runs: self.sorted_runs.load(Ordering::Relaxed),
+            compaction_debt_bytes: self.compaction_debt.load(Ordering::Acquire),
             row_estimate: sstables.iter().map(|s| s.0.entry.rows).sum::<u64>() + in_memory as u64,
             earliest: sstables.iter().filter_map(|s| s.0.entry.event_times).map(|(lowest, _)| lowest).min(),
         }

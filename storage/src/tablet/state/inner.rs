@@ -81,6 +81,8 @@ pub(crate) struct Inner {
     pub(crate) kept: AtomicU64,
     /// Read amplification as of the newest manifest: see [`crate::compaction::sorted_runs`].
     pub(crate) sorted_runs: AtomicUsize,
+    /// Bytes that the compaction strategy wants to rewrite, as of the newest manifest and schema.
+    pub(crate) compaction_debt: AtomicU64,
     pub(crate) manifest: tokio::sync::Mutex<ManifestStore>,
     pub(crate) next_sstable: Arc<AtomicU64>,
     /// `log_from` of the newest manifest put: the log is kept from there.

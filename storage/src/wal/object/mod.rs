@@ -146,6 +146,10 @@ impl Log for ObjectLog {
         self.shared.objects.keep_from(bytes, segments)
     }
 
+    fn bytes(&self) -> u64 {
+        self.shared.objects.bytes()
+    }
+
     fn reader(&self, from: u64) -> LogReader {
         LogReader::live(self.objects.store.clone(), self.objects.name, self.shared.objects.indexes(from))
     }
