@@ -1,0 +1,51 @@
+//! PostgreSQL's SQL semantics on DataFusion. A session of [`SqlVersion::V2`] gives PostgreSQL's answer to a query, or an error.
+//!
+//! - `version` names the semantics of a session, and `parts` collects what the other modules add to it.
+//! - `numeric`: overflow checks, decimals, casts between numbers, and numeric aggregates.
+//! - `temporal`: timestamps, dates, intervals and time zones.
+//! - `relational`: subqueries, joins, grouping sets, and three-valued logic.
+//! - `functions`: text, JSON, list and aggregate functions, and the function names of other databases.
+
+mod functions;
+mod numeric;
+mod parts;
+mod relational;
+mod temporal;
+#[cfg(test)]
+mod testing;
+mod version;
+
+use datafusion::execution::session_state::SessionStateBuilder;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::sql::sqlparser::ast::Statement;
+use parts::Parts;
+use std::collections::BTreeSet;
+pub use version::SqlVersion;
+
+/// Gives a session the semantics of `version`. Call it last, after the session has its configuration, functions and rules.
+#[must_use]
+pub fn install(session: SessionStateBuilder, version: SqlVersion) -> SessionStateBuilder {
+    let mut parts = Parts::default();
+    if version == SqlVersion::V2 {
+        for install in [relational::install, temporal::install, functions::install, numeric::install] {
+            install(&mut parts);
+        }
+    }
+    parts.add_to(session, version)
+}
+
+/// Rewrites a parsed statement of [`SqlVersion::V2`] for DataFusion's planner.
+///
+/// # Errors
+/// `InvalidArgument` for an unsupported construct. The message names an alternative.
+pub fn rewrite(statement: &mut Statement) -> common::Result<()> {
+    [relational::rewrite, functions::rewrite, temporal::rewrite, numeric::rewrite].iter().try_for_each(|rewrite| rewrite(statement))
+}
+
+/// The constructs of an analyzed [`SqlVersion::V1`] plan whose values can differ under [`SqlVersion::V2`], as short phrases.
+///
+/// A wrong value that becomes an error, such as an overflow, is not listed.
+#[must_use]
+pub fn corrections(plan: &LogicalPlan) -> BTreeSet<&'static str> {
+    [relational::corrections, temporal::corrections, functions::corrections, numeric::corrections].iter().flat_map(|of| of(plan)).collect()
+}
