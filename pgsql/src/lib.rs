@@ -25,13 +25,17 @@ pub use version::SqlVersion;
 /// Gives a session the semantics of `version`. Call it last, after the session has its configuration, functions and rules.
 #[must_use]
 pub fn install(session: SessionStateBuilder, version: SqlVersion) -> SessionStateBuilder {
+    parts(version).add_to(session, version)
+}
+
+fn parts(version: SqlVersion) -> Parts {
     let mut parts = Parts::default();
     if version == SqlVersion::V2 {
         for install in [relational::install, temporal::install, functions::install, numeric::install] {
             install(&mut parts);
         }
     }
-    parts.add_to(session, version)
+    parts
 }
 
 /// Rewrites a parsed statement of [`SqlVersion::V2`] for DataFusion's planner.
