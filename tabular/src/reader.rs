@@ -1,0 +1,174 @@
+//! The row iterator: records of a source go in, and NDJSON lines for a table come out.
+
+use crate::columns::Columns;
+use crate::convert::Converter;
+use crate::formats::{Record, json};
+use crate::messages::{Warning, Warnings};
+use crate::options::{Format, ReadOptions};
+use crate::source::{LOOKAHEAD_BYTES, Source};
+use crate::values::{Conventions, Fault, Question, Survey};
+use common::schema::TableSpec;
+use common::{Error, Result};
+
+/// The outcome of reading one record.
+///
+/// A position starts at 1. It is the record's first line in a text format, and its row number in Parquet and Arrow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Next {
+    /// A row from this position. The server can still reject it, for example if a key part is missing.
+    Row(u64),
+    /// A rejected record at this position, and the reason.
+    Bad(u64, String),
+    /// The end of the input.
+    End,
+}
+
+/// Row numbers that the reader fills in. Rejected records use up a number, and empty ones do not.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Numbering {
+    /// The `int64` key part or column that receives the number.
+    pub column: String,
+    /// The number of the first row.
+    pub first: u64,
+}
+
+/// Reads the rows of one input for one table. It is `Send`.
+pub struct Reader {
+    source: Source,
+    converter: Converter,
+    record: Record,
+    next_number: u64,
+}
+
+impl Reader {
+    /// Reads the header, if the format has one, and matches it to the table.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the header lacks a key part or has a column twice, or if the numbered column is not an `int64`.
+    pub fn new(mut source: Source, spec: &TableSpec, numbering: Option<Numbering>) -> Result<Self> {
+        let columns = Columns::new(spec, numbering.as_ref().map(|n| n.column.as_str())).map_err(Error::invalid)?;
+        source.prepare(Some(&columns))?;
+        let mut converter = Converter::new(columns, source.conventions()?);
+        source.bind(&mut converter)?;
+        Ok(Self { source, converter, record: Record::default(), next_number: numbering.map_or(1, |n| n.first) })
+    }
+
+    /// Reads the next record. A row is appended to `out` as a JSON object without a newline. Otherwise `out` is unchanged.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the rest of the input is unreliable: it is truncated or corrupt, or a quote is never closed.
+    pub fn read(&mut self, out: &mut Vec<u8>) -> Result<Next> {
+        loop {
+            if !self.source.read(&mut self.record)? {
+                return Ok(Next::End);
+            }
+            let position = self.record.position;
+            let next = match self.converter.convert(&self.record, self.next_number, out, &mut self.source.warnings) {
+                Ok(()) => Next::Row(position),
+                Err(Fault::Undecided(question)) => {
+                    self.survey(question);
+                    continue;
+                }
+                Err(fault) => Next::Bad(position, fault.into_message()),
+            };
+            self.next_number += 1;
+            return Ok(next);
+        }
+    }
+
+    /// Looks ahead for values that answer `question`. The current record is then read again.
+    fn survey(&mut self, question: Question) {
+        let (converter, mut survey) = (&self.converter, Survey::new(question));
+        self.source.unread();
+        // A fatal error recurs when reading gets there.
+        _ = self.source.sample(LOOKAHEAD_BYTES, |record| {
+            converter.survey(record, &mut survey);
+            !survey.is_decided()
+        });
+        self.converter.conventions.conclude(&survey);
+    }
+
+    /// The last record as written, decoded to UTF-8 and without its line ending. For Parquet, Arrow and JSON that is not one object
+    /// per line, it is the record as one line of JSON. It is empty for a line above the size limit.
+    pub fn original(&mut self) -> &[u8] {
+        self.source.original(&self.record)
+    }
+
+    /// The header of a CSV, TSV or `COPY` input as written, without its line ending.
+    #[must_use]
+    pub fn header(&self) -> Option<&[u8]> {
+        self.source.header_text()
+    }
+
+    /// The warnings since the last call. An input has at most 101.
+    pub fn take_warnings(&mut self) -> Vec<Warning> {
+        self.source.warnings.take()
+    }
+
+    /// The number that the next record gets. Use it as [`Numbering::first`] of the next input.
+    #[must_use]
+    pub fn next_number(&self) -> u64 {
+        self.next_number
+    }
+
+    /// The name of the input.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.source.name()
+    }
+
+    /// The given or detected format.
+    #[must_use]
+    pub fn format(&self) -> Format {
+        self.source.format()
+    }
+
+    /// The stored (compressed) bytes read so far, buffered ones included.
+    #[must_use]
+    pub fn bytes_read(&self) -> u64 {
+        self.source.bytes_read()
+    }
+}
+
+/// Converts NDJSON lines one at a time. It cannot look ahead, so only earlier lines and options settle an ambiguous value.
+pub struct LineConverter {
+    converter: Converter,
+    record: Record,
+    warnings: Warnings,
+}
+
+impl LineConverter {
+    /// A converter for the lines of one input.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if an option is invalid.
+    pub fn new(spec: &TableSpec, options: &ReadOptions) -> Result<Self> {
+        let columns = Columns::new(spec, None).map_err(Error::invalid)?;
+        let conventions = Conventions::new(options, true).map_err(Error::invalid)?;
+        Ok(Self { converter: Converter::new(columns, conventions), record: Record::default(), warnings: Warnings::default() })
+    }
+
+    /// Appends the row in `line`, which must not be blank, to `out`. Warnings carry `position`.
+    ///
+    /// # Errors
+    /// The reason why the line is rejected. `out` is then unchanged.
+    pub fn convert(&mut self, position: u64, line: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
+        self.record.reset(position);
+        json::parse_object(line, &mut self.record, self.converter.conventions.style, &mut self.warnings);
+        loop {
+            match self.converter.convert(&self.record, 0, out, &mut self.warnings) {
+                Err(Fault::Undecided(question)) => {
+                    let mut survey = Survey::new(question);
+                    self.converter.survey(&self.record, &mut survey);
+                    self.converter.conventions.conclude(&survey);
+                }
+                done => return done.map_err(Fault::into_message),
+            }
+        }
+    }
+
+    /// The warnings since the last call.
+    pub fn take_warnings(&mut self) -> Vec<Warning> {
+        self.warnings.take()
+    }
+}
