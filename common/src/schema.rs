@@ -18,8 +18,8 @@ mod spec;
 mod stored;
 mod table;
 
+pub use crate::value::{arrow_field, arrow_type, is_json, is_uuid};
 pub use column_note::ColumnNote;
-pub use columnar::{arrow_type, is_json};
 pub use gc::GcRule;
 pub use key_role::{PartRole, Salt};
 pub use keyspec::{DATA_PREFIX, HIDDEN_PREFIX, KeyPart, KeySchema};
