@@ -4,6 +4,8 @@ use crate::client::{ARROW, Client, NDJSON, UrlArgs, pipe};
 use crate::print::{Grid, count, time};
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
+use reqwest::Method;
+use reqwest::header::ACCEPT;
 use std::io::{IsTerminal, Read, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -24,6 +26,9 @@ pub struct SqlArgs {
     /// With --format csv: put `'` before text that a spreadsheet would run as a formula.
     #[arg(long)]
     escape_formulas: bool,
+    /// The SQL semantics: 2 for PostgreSQL's, or 1 for the results and result types of release 0.1.0 [default: 2].
+    #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u8).range(1..=2))]
+    sql_version: Option<u8>,
     #[command(flatten)]
     url: UrlArgs,
 }
@@ -56,7 +61,12 @@ pub async fn run(args: SqlArgs) -> Result<ExitCode> {
         Format::Json => "application/json",
         Format::Ndjson => NDJSON,
     };
-    let response = client.sql(&query, accept).await?;
+    let mut body = serde_json::json!({ "query": query });
+    // A gateway of release 0.1.0 rejects the field.
+    if let Some(version) = args.sql_version {
+        body["sql_version"] = version.into();
+    }
+    let response = client.send(client.request(Method::POST, &["sql"]).header(ACCEPT, accept).json(&body)).await?;
     if args.format != Format::Table {
         pipe(response).await?;
         return Ok(ExitCode::SUCCESS);

@@ -6,13 +6,17 @@
 //! - [`ancestry`]: lineage across artifacts.
 //! - [`retained_history`]: windows kept from a previous definition.
 //! - `dev_state`: the state of an artifact in a development environment.
+//! - `format`: the versions of the document.
 
 pub mod ancestry;
 mod dev_state;
 pub mod explain;
+mod format;
 pub mod retained_history;
 
 pub use dev_state::DevState;
+pub use format::FORMAT;
+pub(crate) use format::{first_sql_version, format_of};
 
 use crate::analysis::bounds::Reach;
 use crate::analysis::lineage::ColumnRef;
@@ -26,19 +30,17 @@ use common::time::{Micros, TimeRange};
 use common::value::ValueType;
 use common::version::RangeSet;
 use common::{Error, Result};
+use pgsql::SqlVersion;
 use protocol::catalog::PodResources;
 use retained_history::RetainedHistory;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The version of the document; a runner refuses a newer one.
-pub const FORMAT: u32 = 4;
-
 /// A compiled definition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Artifact {
-    /// [`FORMAT`] of its compiler.
+    /// The version of the document, at most [`FORMAT`].
     pub format: u32,
     /// `dataset.name`.
     pub name: String,
@@ -53,6 +55,9 @@ pub struct Artifact {
     pub source: String,
     /// Its SQL after templates, in one form whatever the layout; window ends are `$window_start` and `$window_end`.
     pub sql: String,
+    /// The semantics of its SQL and of its data tests.
+    #[serde(default = "first_sql_version", skip_serializing_if = "SqlVersion::is_v1")]
+    pub sql_version: SqlVersion,
     /// The table it makes.
     pub spec: TableSpec,
     /// What the SQL gives, in order; not all of it is published by a merge.
@@ -90,6 +95,9 @@ pub struct Artifact {
     pub functions: BTreeMap<String, u32>,
     /// Of everything that decides its rows: the resolved plan, strategy, window and key.
     pub fingerprint: String,
+    /// The fingerprint of its own plan, if `fingerprint` is kept from an equivalent definition of another SQL version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compiled_fingerprint: Option<String>,
     /// What its author should know.
     pub warnings: Vec<String>,
     /// Windows that keep the rows of an earlier definition; a compiler knows of none.
@@ -236,19 +244,7 @@ impl Artifact {
     /// # Errors
     /// `Corrupt` if it is no document, `FailedPrecondition` if a newer Stele wrote it.
     pub fn from_document(document: &str) -> Result<Self> {
-        #[derive(Deserialize)]
-        struct Head {
-            format: u32,
-        }
-        let wrong = |e| Error::corrupt(format!("a compiled definition does not decode: {e}"));
-        let head: Head = serde_json::from_str(document).map_err(wrong)?;
-        if head.format > FORMAT {
-            return Err(Error::refused(format!(
-                "a compiled definition has format {}, this version reads up to {FORMAT}: upgrade it",
-                head.format
-            )));
-        }
-        serde_json::from_str(document).map_err(wrong)
+        format::decode(document)
     }
 
     /// Whether its windows read earlier ones of the table itself: then they run in order, one at a time.

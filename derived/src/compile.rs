@@ -35,7 +35,7 @@ pub(crate) use session::{ParsedSql, Planner};
 
 use crate::analysis::bounds::{BoundsRequest, Reach, reaches};
 use crate::analysis::lineage::{self, ColumnRef, Lineage};
-use crate::artifact::{Artifact, FORMAT, OutputWindow, Strategy, Timing};
+use crate::artifact::{Artifact, OutputWindow, Strategy, Timing, format_of};
 use crate::definition::problem::{KeyError, Problem};
 use crate::definition::{Definition, Late, Meaning, StrategySpec};
 use crate::time::window::Windows;
@@ -163,13 +163,14 @@ impl Draft {
         let tags_of = |c: &Column| tags.get(&c.name).into_iter().flat_map(BTreeMap::keys).cloned().collect();
         let column_tags = columns.iter().map(tags_of).collect();
         let mut artifact = Artifact {
-            format: FORMAT,
+            format: format_of(self.parsed.version),
             name: definition.name.clone(),
             renamed_from: definition.renamed_from.clone(),
             file: self.file.clone(),
             yaml: self.yaml.clone(),
             source: self.source.clone(),
             sql: self.parsed.sql.clone(),
+            sql_version: self.parsed.version,
             spec,
             columns: output::outputs(&columns, lineage.columns, column_tags),
             inputs,
@@ -190,6 +191,7 @@ impl Draft {
             conditions: lineage.conditions,
             functions: functions::revised(&plans.pruned),
             fingerprint: String::new(),
+            compiled_fingerprint: None,
             warnings,
             earlier: None,
             trial: None,

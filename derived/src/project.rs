@@ -7,7 +7,7 @@
 //! | `derived/*.yaml`, with optional `*.sql` | one derived table each |
 //! | `macros/*.jinja` | macros for SQL |
 //! | `tests/*.yaml` | one unit test each |
-//! | `stele.yaml` | `variables:` for SQL, `environments:` that override them, `defaults:` by folder, and `lint:` settings |
+//! | `stele.yaml` | `variables:` for SQL, `environments:` that override them, `defaults:` by folder, `sql_version:`, and `lint:` settings |
 //!
 //! A broken file fails its own table and blocks that table's dependents. All other tables still compile.
 //!
@@ -15,6 +15,7 @@
 //! - `draft`: parses one definition and renders its SQL.
 //! - `graph`: the dependency graph, with failed and blocked tables.
 //! - `compiler`: incremental compilation.
+//! - `sql_versions`: selects the SQL version of each definition.
 //! - `nodes`: the compiled project.
 //! - [`select`]: `--select` expressions.
 //! - [`lint`]: lint rules.
@@ -26,10 +27,12 @@ mod graph;
 pub mod lint;
 mod nodes;
 pub mod select;
+mod sql_versions;
 
 pub use compiler::Compiler;
 pub use files::{FOLDERS, Project, SETTINGS};
 pub use nodes::{Compiled, Node, NodeState, Outline};
+pub use sql_versions::Deployed;
 
 #[cfg(test)]
 mod soundness;

@@ -9,6 +9,7 @@
 //! - `macros`, `patterns`, `lists`, `times`: rewrite functions, date patterns, table functions and time expressions.
 //! - `unsupported`: rejected constructs.
 //! - `laterals`, `predicates`: plan rules for lateral subqueries, and for `EXISTS` and `IN` as values.
+//! - `messages`: plain messages for DataFusion's errors.
 //! - `text`: placeholders, and wrappers around SQL text.
 
 mod chains;
@@ -17,6 +18,7 @@ mod laterals;
 mod limits;
 mod lists;
 mod macros;
+mod messages;
 mod patterns;
 mod predicates;
 mod statement;
@@ -26,15 +28,23 @@ mod unsupported;
 
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::optimizer::Optimizer;
+use datafusion::prelude::SessionContext;
 pub(crate) use limits::MAX_SQL_BYTES;
 pub use limits::STACK_BYTES;
-pub use statement::{parse, refusal};
+pub use messages::refusal;
+pub use pgsql::SqlVersion;
+pub use statement::parse;
 use std::sync::Arc;
 pub use text::{RUN_TIME, WINDOW_END, WINDOW_START, at_run_time, bind, only};
-pub(crate) use text::{placeholders, rename_tables, replace, within, without_clocks};
+pub(crate) use text::{placeholders, rename_tables, replace, within, without_clocks, without_semicolon};
 
 /// The rule before which [`predicates`] are looked at: it knows them in conditions alone.
 const DECORRELATION: &str = "decorrelate_predicate_subquery";
+
+/// Makes an empty session of any SQL version. Sessions have it as a configuration extension, so that the compiler can make one of the
+/// other version when a definition first needs it.
+#[derive(Clone, Copy, Debug)]
+pub struct SessionFactory(pub fn(SqlVersion) -> common::Result<SessionContext>);
 
 /// The rules that sessions need beside DataFusion's for what [`parse`] lets through.
 #[must_use]

@@ -1,13 +1,13 @@
 //! What the tests of several modules share.
 
 use crate::project::{Compiled, Project};
+use crate::sql::{SessionFactory, SqlVersion};
 use common::ids::TableId;
 use common::schema::{Table, TableKind, TableSpec};
 use common::time::Micros;
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::config::Dialect;
 use datafusion::common::{DFSchema, Result as PlanResult};
-use datafusion::execution::FunctionRegistry;
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::logical_expr::expr_fn::SimpleScalarUDF;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
@@ -31,15 +31,19 @@ pub fn cases(short: u32, long: u32) -> ProptestConfig {
 
 /// A session as the gateway makes them; of its functions the types alone.
 pub fn session() -> common::Result<SessionContext> {
-    let mut config = SessionConfig::new();
+    versioned_session(SqlVersion::V2)
+}
+
+/// As [`session`], of any SQL version.
+pub fn versioned_session(version: SqlVersion) -> common::Result<SessionContext> {
+    let mut config = SessionConfig::new().with_extension(Arc::new(SessionFactory(versioned_session)));
     config.options_mut().sql_parser.dialect = Dialect::PostgreSQL;
     config.options_mut().sql_parser.map_string_types_to_utf8view = false;
-    let state = SessionStateBuilder::new().with_config(config).with_default_features();
-    let mut session = SessionContext::new_with_state(crate::sql::with_rules(state).build());
+    let mut state = crate::sql::with_rules(SessionStateBuilder::new().with_config(config).with_default_features());
     let list = DataType::List(Arc::new(Field::new_list_field(DataType::Utf8, true)));
-    session.register_udf(stand_in("json_array_elements_text", 1, list));
-    session.register_expr_planner(Arc::new(Arrows)).unwrap();
-    Ok(session)
+    state.scalar_functions().get_or_insert_default().push(Arc::new(stand_in("json_array_elements_text", 1, list)));
+    state.expr_planners().get_or_insert_default().push(Arc::new(Arrows));
+    Ok(SessionContext::new_with_state(pgsql::install(state, version).build()))
 }
 
 fn stand_in(name: &str, arguments: usize, returns: DataType) -> ScalarUDF {

@@ -224,7 +224,8 @@ mod tests {
         let constant = Arc::new(|_: &[ColumnarValue]| Ok(ColumnarValue::Scalar(ScalarValue::Int64(Some(-7)))));
         let strpos = SimpleScalarUDF::new_with_signature("strpos", Signature::any(2, Volatility::Immutable), DataType::Int64, constant);
         let parts = Parts { scalar_functions: vec![strpos.into()], ..Parts::default() };
-        let session = SessionContext::new_with_state(parts.add_to(SessionStateBuilder::new_with_default_features(), SqlVersion::V2).build());
+        let session =
+            SessionContext::new_with_state(parts.add_to(SessionStateBuilder::new_with_default_features(), SqlVersion::V2).build());
         for call in ["strpos('ab', 'b')", "instr('ab', 'b')", "position('b' in 'ab')"] {
             let batches = session.sql(&format!("select {call}")).await.unwrap().collect().await.unwrap();
             assert_eq!(ScalarValue::try_from_array(batches[0].column(0), 0).unwrap(), ScalarValue::Int64(Some(-7)), "{call}");

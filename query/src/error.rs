@@ -1,8 +1,10 @@
 //! Error conversion between DataFusion and Stele. Stele's errors pass through a query unchanged, and all others get an error
 //! kind.
 
-use common::{Error, ErrorKind};
+use common::Error;
+use datafusion::arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
+use derived::sql::refusal;
 use std::error::Error as StdError;
 use std::time::Duration;
 
@@ -13,19 +15,20 @@ pub fn from_datafusion(error: &DataFusionError) -> Error {
         return ours;
     }
     let root = error.find_root();
-    // What runs but fails (a cast, a division by zero) is in the query or its data.
-    let kind = match root {
-        DataFusionError::NotImplemented(_) => ErrorKind::Unimplemented,
-        DataFusionError::Internal(_) | DataFusionError::IoError(_) | DataFusionError::ExecutionJoin(_) => ErrorKind::Internal,
+    match root {
+        DataFusionError::IoError(_) | DataFusionError::ExecutionJoin(_) => Error::internal(root.strip_backtrace()),
+        DataFusionError::ArrowError(cause, _) if matches!(**cause, ArrowError::IoError(..)) => Error::internal(cause.to_string()),
         DataFusionError::ResourcesExhausted(_) => {
-            return Error::exhausted(
-                format!("the query needs more memory than is free: {}", root.strip_backtrace()),
-                Duration::from_secs(5),
-            );
+            Error::exhausted(format!("the query needs more memory than is free: {}", root.strip_backtrace()), Duration::from_secs(5))
         }
-        _ => ErrorKind::InvalidArgument,
-    };
-    Error::new(kind, root.strip_backtrace())
+        DataFusionError::Internal(cause) => {
+            // Usually an unsupported construct, but it can also be a bug.
+            tracing::warn!(%cause, "DataFusion reported an internal error");
+            refusal(root)
+        }
+        // The cause is in the query or its data: an unsupported construct, a failed cast, an overflow.
+        _ => refusal(root),
+    }
 }
 
 /// An error of ours that a part of the query has met.
@@ -45,4 +48,20 @@ fn ours(error: &DataFusionError) -> Option<Error> {
 /// Carries an error of ours through `DataFusion`.
 pub(super) fn into_datafusion(error: Error) -> DataFusionError {
     DataFusionError::External(Box::new(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use common::ErrorKind;
+
+    #[test]
+    fn only_faults_of_the_server_are_internal() {
+        let kind = |error: DataFusionError| from_datafusion(&error).kind;
+        assert_eq!(kind(DataFusionError::NotImplemented("x".into())), ErrorKind::InvalidArgument);
+        assert_eq!(kind(DataFusionError::Internal("x".into())), ErrorKind::InvalidArgument);
+        assert_eq!(kind(std::io::Error::other("disk").into()), ErrorKind::Internal);
+        assert_eq!(kind(ArrowError::from(std::io::Error::other("disk")).into()), ErrorKind::Internal);
+        assert_eq!(kind(into_datafusion(Error::unavailable("x"))), ErrorKind::Unavailable);
+    }
 }

@@ -5,6 +5,7 @@
 //! - `session` sets up sessions and runs statements. `memory` is their memory pool, and `error` translates their errors.
 //! - `catalog` resolves table names, and `versions` fixes the version of each table that a session reads.
 //! - `table` is the table provider, and `exec` is its scan operator. `system` has the virtual system tables.
+//! - `bound_view` lets a query read a view of another SQL version.
 //! - `filter_pushdown`, `row_predicates` and `time_predicates` do predicate pushdown. `residual` restores inexact filters.
 //! - `planner` applies the final rewrites, including `partial_aggregate` and `day_truncation`.
 //! - `fast_path` and `wide` reduce planning time for small runs and for wide tables.
@@ -13,6 +14,7 @@
 //! - [`functions`] adds JSON and time functions.
 //! - [`isolation`] runs user SQL in worker processes, which [`process`] starts and limits.
 
+mod bound_view;
 mod catalog;
 mod day_truncation;
 #[cfg(test)]
@@ -44,8 +46,10 @@ mod wide;
 #[cfg(test)]
 mod wide_tests;
 
+pub use bound_view::BoundView;
 pub use error::from_datafusion;
 pub use exec::ROWS_SCANNED;
 pub use fast_path::enable_fast_path;
+pub use pgsql::SqlVersion;
 pub use planner::plan_for_run;
-pub use session::{SessionTemplate, Sql, plan, session_with, session_without_tables};
+pub use session::{SessionTemplate, Sql, plan, session_with, session_without_tables, versioned_session_with};

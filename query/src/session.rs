@@ -1,6 +1,8 @@
 //! DataFusion sessions: their setup, and the entry points that plan and run a statement.
 //!
 //! SQL text and parameters go in, and a stream of record batches comes out. Only statements that read are accepted.
+//!
+//! A session has one [`SqlVersion`]. SQL of a definition must run in a session of its artifact's version.
 
 use crate::catalog::{Datasets, NO_DATASET};
 use crate::error::from_datafusion;
@@ -27,9 +29,11 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::SendableRecordBatchStream;
 use datafusion::prelude::{DataFrame, SQLOptions, SessionConfig, SessionContext};
 use datafusion::sql::parser::Statement;
-use derived::project::{Compiled, Compiler};
+use derived::project::{Compiled, Compiler, Deployed};
+use derived::sql::SessionFactory;
 use derived::{Artifact, Project};
 use parking_lot::Mutex;
+use pgsql::SqlVersion;
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
@@ -48,7 +52,8 @@ pub struct SessionTemplate {
     runtime: Arc<RuntimeEnv>,
     /// The parallelism of a query. Each partition of a sort reserves memory, so little memory allows only a few.
     partitions: usize,
-    state: OnceLock<Result<SessionState>>,
+    v1: OnceLock<Result<SessionState>>,
+    v2: OnceLock<Result<SessionState>>,
 }
 
 impl SessionTemplate {
@@ -80,20 +85,21 @@ impl SessionTemplate {
     fn with(bytes: Arc<AtomicU64>, partitions: usize) -> Result<Self> {
         let pool = Arc::new(TrackConsumersPool::new(AdjustablePool::new(bytes), REPORTED_CONSUMERS));
         let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).with_disk_manager_builder(spill::disk_manager());
-        Ok(Self { runtime: runtime.build_arc().map_err(|e| from_datafusion(&e))?, partitions, state: OnceLock::new() })
+        Ok(Self { runtime: runtime.build_arc().map_err(|e| from_datafusion(&e))?, partitions, v1: OnceLock::new(), v2: OnceLock::new() })
     }
 
-    fn empty_session(&self) -> Result<SessionContext> {
-        empty_session(self.runtime.clone(), SessionConfig::new().with_target_partitions(self.partitions))
+    fn empty_session(&self, version: SqlVersion) -> Result<SessionContext> {
+        empty_session(version, self.runtime.clone(), SessionConfig::new().with_target_partitions(self.partitions))
     }
 
-    /// The session that others are copies of, made now if it is not there yet.
+    /// The session that others of `version` are copies of, made now if it is not there yet.
     ///
     /// # Errors
     /// `Internal` if it cannot be set up.
-    pub fn state(&self) -> Result<&SessionState> {
-        let make = || Ok(self.empty_session()?.state());
-        self.state.get_or_init(make).as_ref().map_err(Clone::clone)
+    pub fn state(&self, version: SqlVersion) -> Result<&SessionState> {
+        let make = || Ok(self.empty_session(version)?.state());
+        let state = if version.is_v1() { &self.v1 } else { &self.v2 };
+        state.get_or_init(make).as_ref().map_err(Clone::clone)
     }
 }
 
@@ -152,23 +158,23 @@ impl Sql {
     }
 
     /// A session for one query (or several over the same versions), with every table as `dataset.name` and the
-    /// [`functions`]: at its version in `pins`, else as it is when the session first uses it.
+    /// [`functions`]: at its version in `pins`, else as it is when the session first uses it. It has the default SQL version.
     ///
     /// # Errors
     /// `Internal` if the session cannot be set up.
     pub fn context(&self, pins: HashMap<TableId, VersionMap>) -> Result<SessionContext> {
-        Ok(SessionContext::new_with_state(self.session(pins)?))
+        Ok(SessionContext::new_with_state(self.session(SqlVersion::default(), pins)?))
     }
 
     /// What [`Self::context`] is made of. A context copies it, with hundreds of functions, each time that it plans a query.
     ///
     /// # Errors
     /// `Internal` if it cannot be set up.
-    pub fn session(&self, pins: HashMap<TableId, VersionMap>) -> Result<SessionState> {
+    pub fn session(&self, version: SqlVersion, pins: HashMap<TableId, VersionMap>) -> Result<SessionState> {
         let versions = Arc::new(Versions::new(self.cluster.clone(), pins));
         let catalogs = MemoryCatalogProviderList::new();
         catalogs.register_catalog(CATALOG.to_owned(), Arc::new(Datasets::new(self.cluster.catalog(), versions)));
-        let mut session = self.template.state()?.clone();
+        let mut session = self.template.state(version)?.clone();
         session.register_catalog_list(Arc::new(catalogs));
         session.mark_start_execution();
         Ok(session)
@@ -178,22 +184,23 @@ impl Sql {
     ///
     /// # Errors
     /// As [`session_with`].
-    pub fn session_with(&self, tables: Vec<(String, Arc<dyn TableProvider>)>) -> Result<SessionContext> {
-        fill(self.template.empty_session()?, tables)
+    pub fn session_with(&self, version: SqlVersion, tables: Vec<(String, Arc<dyn TableProvider>)>) -> Result<SessionContext> {
+        fill(self.template.empty_session(version)?, tables)
     }
 
-    /// Compiles a project of derived tables; `tables` are the raw ones of the cluster. It takes its time, so not on a thread of
-    /// the runtime.
+    /// Compiles a project of derived tables; `tables` are the raw ones of the cluster. The definitions deployed in `environment`
+    /// decide the SQL versions that the project leaves open. It takes its time, so not on a thread of the runtime.
     ///
     /// # Errors
     /// `Internal` if no session can be set up.
-    pub fn compile(&self, project: &Project, tables: &[Table]) -> Result<Compiled> {
+    pub fn compile(&self, project: &Project, tables: &[Table], environment: &str) -> Result<Compiled> {
         let mut kept = self.compiler.lock();
         // Taken out, so that one that panicked is not used again.
         let mut compiler = match kept.take() {
             Some(compiler) => compiler,
             None => Compiler::new(&session_without_tables)?,
         };
+        compiler.set_deployed(Deployed::of(&self.cluster.catalog(), environment));
         let compiled = compiler.compile(project, tables);
         *kept = Some(compiler);
         Ok(compiled)
@@ -202,15 +209,15 @@ impl Sql {
     /// See [`Compiler::keeps_rows`]; as [`Self::compile`], not on a thread of the runtime.
     #[must_use]
     pub fn keeps_rows(&self, old: &Artifact, new: &Artifact) -> bool {
-        self.compiler.lock().as_ref().is_some_and(|compiler| compiler.keeps_rows(old, new))
+        self.compiler.lock().as_mut().is_some_and(|compiler| compiler.keeps_rows(old, new))
     }
 
     /// Runs one statement that only reads: SELECT, EXPLAIN, SHOW or DESCRIBE. `params` are `$1`, `$2`, ….
     ///
     /// # Errors
     /// `InvalidArgument` for SQL that does not parse or resolve, or that would write.
-    pub async fn query(&self, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
-        run(self.session(HashMap::new())?, sql, params).await
+    pub async fn query(&self, version: SqlVersion, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
+        run(self.session(version, HashMap::new())?, sql, params).await
     }
 }
 
@@ -263,7 +270,11 @@ pub async fn plan(session: &SessionState, sql: &str) -> Result<LogicalPlan> {
 /// # Errors
 /// `Internal` if the session cannot be set up.
 pub fn session_without_tables() -> Result<SessionContext> {
-    empty_session(Arc::default(), SessionConfig::new())
+    standalone_session(SqlVersion::default())
+}
+
+fn standalone_session(version: SqlVersion) -> Result<SessionContext> {
+    empty_session(version, Arc::default(), SessionConfig::new())
 }
 
 /// A session as [`session_without_tables`] gives it, with these tables by `dataset.name`.
@@ -271,7 +282,15 @@ pub fn session_without_tables() -> Result<SessionContext> {
 /// # Errors
 /// `InvalidArgument` for a name without a dataset.
 pub fn session_with(tables: Vec<(String, Arc<dyn TableProvider>)>) -> Result<SessionContext> {
-    fill(session_without_tables()?, tables)
+    versioned_session_with(SqlVersion::default(), tables)
+}
+
+/// As [`session_with`], for any SQL version.
+///
+/// # Errors
+/// As [`session_with`].
+pub fn versioned_session_with(version: SqlVersion, tables: Vec<(String, Arc<dyn TableProvider>)>) -> Result<SessionContext> {
+    fill(standalone_session(version)?, tables)
 }
 
 fn fill(session: SessionContext, tables: Vec<(String, Arc<dyn TableProvider>)>) -> Result<SessionContext> {
@@ -288,9 +307,9 @@ fn fill(session: SessionContext, tables: Vec<(String, Arc<dyn TableProvider>)>) 
     Ok(session)
 }
 
-fn empty_session(runtime: Arc<RuntimeEnv>, config: SessionConfig) -> Result<SessionContext> {
+fn empty_session(version: SqlVersion, runtime: Arc<RuntimeEnv>, config: SessionConfig) -> Result<SessionContext> {
     let mut config = config.with_information_schema(true).with_create_default_catalog_and_schema(false);
-    config = config.with_default_catalog_and_schema(CATALOG, NO_DATASET);
+    config = config.with_default_catalog_and_schema(CATALOG, NO_DATASET).with_extension(Arc::new(SessionFactory(standalone_session)));
     let parser = &mut config.options_mut().sql_parser;
     // The one dialect in which -> and ->> bind tighter than comparisons.
     parser.dialect = Dialect::PostgreSQL;
@@ -300,8 +319,16 @@ fn empty_session(runtime: Arc<RuntimeEnv>, config: SessionConfig) -> Result<Sess
         .with_runtime_env(runtime)
         .with_default_features()
         .with_query_planner(Arc::new(planner::Planner));
-    let session = SessionContext::new_with_state(fast_path::with_rules(derived::sql::with_rules(state)).build());
-    functions::register(&session).map_err(|e| from_datafusion(&e))?;
+    let state = with_functions(fast_path::with_rules(derived::sql::with_rules(state)))?;
+    Ok(SessionContext::new_with_state(pgsql::install(state, version).build()))
+}
+
+/// Adds the [`functions`] and their operators before the session is built, so that [`pgsql::install`] can replace them.
+fn with_functions(mut session: SessionStateBuilder) -> Result<SessionStateBuilder> {
+    let mut registry = SessionStateBuilder::new().build();
+    functions::register_in(&mut registry).map_err(|e| from_datafusion(&e))?;
+    session.scalar_functions().get_or_insert_default().extend(registry.scalar_functions().values().cloned());
+    session.expr_planners().get_or_insert_default().extend(registry.expr_planners().iter().cloned());
     Ok(session)
 }
 
@@ -319,6 +346,40 @@ fn only_reads(error: Error) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use common::ErrorKind;
+    use datafusion::arrow::util::display::array_value_to_string;
+    use futures::TryStreamExt;
+
+    async fn value(version: SqlVersion, sql: &str) -> Result<String> {
+        let batches = run(standalone_session(version)?.state(), sql, Vec::new()).await?;
+        let batches: Vec<_> = batches.try_collect().await.map_err(|e| from_datafusion(&e))?;
+        Ok(array_value_to_string(batches[0].column(0), 0).unwrap())
+    }
+
+    #[tokio::test]
+    async fn only_version_1_wraps_on_overflow() {
+        let sql = "select n + 1 from (values (9223372036854775807)) v(n)";
+        assert_eq!(value(SqlVersion::V1, sql).await.unwrap(), i64::MIN.to_string());
+        assert_eq!(value(SqlVersion::V2, sql).await.unwrap_err().kind, ErrorKind::InvalidArgument);
+    }
+
+    #[tokio::test]
+    async fn mistakes_in_a_query_are_invalid_arguments_with_plain_messages() {
+        for version in [SqlVersion::V1, SqlVersion::V2] {
+            for (sql, says) in [
+                ("select 1 / n from (values (0)) v(n)", "division by zero"),
+                ("select cast(s as bigint) from (values ('abc')) v(s)", "abc"),
+                ("select sqrt(true, 1)", "sqrt"),
+                ("select cast(1 as no_such_type)", "no_such_type"),
+                ("select coalese(1, 2)", "did you mean 'coalesce'"),
+                ("select frobnicate(1)", "no function has this name"),
+            ] {
+                let error = value(version, sql).await.unwrap_err();
+                let is_plain = !error.message.contains("error: ") && !error.message.contains("DataFusion");
+                assert!(error.kind == ErrorKind::InvalidArgument && error.message.contains(says) && is_plain, "{version}: {sql}: {error}");
+            }
+        }
+    }
 
     #[tokio::test]
     async fn queries_of_hundreds_of_parts_fit_on_a_thread() {

@@ -29,6 +29,9 @@ pub fn explain(artifact: &Artifact) -> String {
     );
     line("window", window(artifact));
     line("key", key(artifact));
+    if artifact.sql_version.is_v1() {
+        line("sql", "version 1".to_owned());
+    }
     if let Some(schedule) = &artifact.timing.schedule {
         let due = if artifact.uses_run_time { "; each makes it due" } else { "" };
         line("schedule", format!("due work starts at {} in {}{due}", schedule.text, schedule.zone));
@@ -54,7 +57,7 @@ pub fn explain_json(a: &Artifact) -> Value {
         |i: &Input| json!({ "name": i.name, "reads": i.reach, "why": i.why, "need": i.need, "on_change": i.on_change, "cost": cost(a, i) });
     json!({
         "name": a.name, "strategy": a.strategy, "window": a.window, "inputs": a.inputs.iter().map(input).collect::<Vec<_>>(),
-        "tests": a.tests, "warnings": a.warnings, "text": explain(a),
+        "tests": a.tests, "warnings": a.warnings, "sql_version": a.sql_version, "text": explain(a),
     })
 }
 

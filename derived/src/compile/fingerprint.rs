@@ -5,6 +5,7 @@ use common::schema::KeyPartSpec;
 use common::{Error, Result};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::LogicalPlan;
+use pgsql::SqlVersion;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -23,6 +24,9 @@ struct Settings<'a> {
     reaches: Vec<(&'a str, &'a crate::analysis::bounds::Reach)>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     functions: &'a BTreeMap<String, u32>,
+    /// The same plan text can give other rows under another version.
+    #[serde(skip_serializing_if = "SqlVersion::is_v1")]
+    sql_version: SqlVersion,
 }
 
 /// The SHA-256 of the plan as it would run, with the types of all its columns, and of the settings.
@@ -35,6 +39,7 @@ pub(super) fn of(artifact: &Artifact, plan: &LogicalPlan) -> Result<String> {
         unique: &artifact.unique,
         reaches: artifact.inputs.iter().map(|i| (i.name.as_str(), &i.reach)).collect(),
         functions: &artifact.functions,
+        sql_version: artifact.sql_version,
     };
     let settings =
         serde_json::to_vec(&settings).map_err(|e| Error::internal(format!("settings of '{}' do not encode: {e}", artifact.name)))?;

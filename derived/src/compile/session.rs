@@ -1,7 +1,10 @@
 //! DataFusion as a compiler: one session that knows schemas only, statements, and resolved plans.
 
 use crate::analysis::bounds::{END_FUNCTION, START_FUNCTION};
-use crate::sql::{RUN_TIME, WINDOW_END, WINDOW_START, parse, placeholders, refusal, replace, without_clocks};
+use crate::sql::{
+    RUN_TIME, SessionFactory, SqlVersion, WINDOW_END, WINDOW_START, parse, placeholders, refusal, replace, without_clocks,
+    without_semicolon,
+};
 use common::schema::Table;
 use common::{Error, Result};
 use datafusion::arrow::datatypes::{DataType, SchemaRef, TimeUnit};
@@ -19,7 +22,7 @@ use futures::FutureExt;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-/// Makes an empty session with the gateway's dialect and functions. Its tables are not used.
+/// Makes an empty session with the gateway's dialect and functions. Its tables are not used. It must have a [`SessionFactory`].
 pub type NewSession<'a> = &'a dyn Fn() -> Result<SessionContext>;
 
 /// A definition's SQL, parsed but not yet planned.
@@ -33,6 +36,8 @@ pub(crate) struct ParsedSql {
     pub uses_window: bool,
     /// It uses the scheduled time.
     pub uses_run_time: bool,
+    /// The version under which it was read, and must be planned.
+    pub version: SqlVersion,
     /// With functions in place of window ends.
     statement: Statement,
 }
@@ -48,7 +53,10 @@ pub(crate) struct Plans {
 
 /// Reads and resolves SQL. A session's state takes longer to make than a definition to compile, so there is one for all.
 pub(crate) struct Planner {
+    /// The session of the [selected](Self::select) SQL version.
     state: SessionState,
+    /// The session of the other version, once it has been selected.
+    other: Option<SessionState>,
     catalog: Arc<MemoryCatalogProvider>,
     /// Tables that the catalog has.
     schemas: HashMap<String, SchemaRef>,
@@ -62,22 +70,44 @@ impl std::fmt::Debug for Planner {
 }
 
 impl Planner {
-    /// A planner with the dialect and the functions of a session.
+    /// A planner with the dialect, the functions and the SQL version of a session.
+    pub fn new(session: &SessionContext) -> Self {
+        let catalog = Arc::new(MemoryCatalogProvider::new());
+        let pruning = Optimizer::with_rules(vec![Arc::new(OptimizeProjections::new())]);
+        Self { state: compiler_state(session, &catalog), other: None, catalog, schemas: HashMap::new(), pruning }
+    }
+
+    /// Reads and plans under `version` from now on. Both versions see the same tables.
     ///
     /// # Errors
-    /// `Internal` if the session cannot be set up.
-    pub fn new(session: &SessionContext) -> Self {
-        for name in [START_FUNCTION, END_FUNCTION] {
-            let timestamp = DataType::Timestamp(TimeUnit::Microsecond, None);
-            let never =
-                Arc::new(|_: &[ColumnarValue]| datafusion::common::exec_err!("a window's end is not known when a definition is compiled"));
-            // Volatile, so that no rule evaluates it.
-            session.register_udf(create_udf(name, Vec::new(), timestamp, Volatility::Volatile, never));
+    /// `Internal` if no session of that version can be made.
+    pub fn select(&mut self, version: SqlVersion) -> Result<()> {
+        if self.version() == version {
+            return Ok(());
         }
-        let catalog = Arc::new(MemoryCatalogProvider::new());
-        session.register_catalog(session.state().config_options().catalog.default_catalog.clone(), catalog.clone());
-        let pruning = Optimizer::with_rules(vec![Arc::new(OptimizeProjections::new())]);
-        Self { state: session.state(), catalog, schemas: HashMap::new(), pruning }
+        let state = match self.other.take() {
+            Some(state) => state,
+            None => {
+                let factory = self.state.config().get_extension::<SessionFactory>();
+                let factory = factory.ok_or_else(|| Error::internal(format!("the compiler has no session of SQL version {version}")))?;
+                compiler_state(&(factory.0)(version)?, &self.catalog)
+            }
+        };
+        self.other = Some(std::mem::replace(&mut self.state, state));
+        Ok(())
+    }
+
+    fn version(&self) -> SqlVersion {
+        SqlVersion::of(self.state.config_options())
+    }
+
+    /// The constructs of a query that version 2 evaluates differently from version 1. It selects version 1.
+    ///
+    /// # Errors
+    /// As [`Self::read`] and [`Self::plan`], under version 1.
+    pub fn corrections(&mut self, sql: &str, windowed: bool) -> Result<BTreeSet<&'static str>> {
+        self.select(SqlVersion::V1)?;
+        Ok(pgsql::corrections(&self.plan(&self.read(sql, windowed)?)?.analyzed))
     }
 
     /// Lets SQL read a table, or read it as it is now.
@@ -110,7 +140,10 @@ impl Planner {
     /// # Errors
     /// A sentence: it is not one SELECT, or reads what has no `dataset.name`.
     pub fn read(&self, sql: &str, windowed: bool) -> Result<ParsedSql> {
-        let sql = without_clocks(sql.trim().trim_end_matches(';').trim_end(), if windowed { WINDOW_END } else { RUN_TIME });
+        let sql = sql.trim().trim_end_matches(';').trim_end();
+        // A table of version 1 without windows runs with a semicolon before a comment, and its stored text must not change.
+        let sql = if self.version().is_v1() && !windowed { sql } else { without_semicolon(sql) };
+        let sql = without_clocks(sql, if windowed { WINDOW_END } else { RUN_TIME });
         let (uses_window, uses_run_time) = check_placeholders(&sql, windowed)?;
         let with_functions = (uses_window || uses_run_time).then(|| {
             replace(&sql, |name| match name {
@@ -131,7 +164,7 @@ impl Planner {
                 _ => return Err(Error::invalid(format!("table '{reference}': write dataset.name"))),
             }
         }
-        Ok(ParsedSql { sql, reads, uses_window, uses_run_time, statement })
+        Ok(ParsedSql { sql, reads, uses_window, uses_run_time, version: self.version(), statement })
     }
 
     /// Resolves SQL against the schemas of the tables that are [registered](Self::register).
@@ -161,6 +194,19 @@ impl Planner {
     pub fn optimized(&self, plans: &Plans) -> Result<LogicalPlan> {
         self.state.optimizer().optimize(plans.analyzed.clone(), &self.state, |_, _| {}).map_err(|e| refusal(&e))
     }
+}
+
+/// The state of a session that has the placeholder functions for window ends, and the tables of `catalog`.
+fn compiler_state(session: &SessionContext, catalog: &Arc<MemoryCatalogProvider>) -> SessionState {
+    for name in [START_FUNCTION, END_FUNCTION] {
+        let timestamp = DataType::Timestamp(TimeUnit::Microsecond, None);
+        let never =
+            Arc::new(|_: &[ColumnarValue]| datafusion::common::exec_err!("a window's end is not known when a definition is compiled"));
+        // Volatile, so that no rule evaluates it.
+        session.register_udf(create_udf(name, Vec::new(), timestamp, Volatility::Volatile, never));
+    }
+    session.register_catalog(session.state().config_options().catalog.default_catalog.clone(), catalog.clone());
+    session.state()
 }
 
 /// Whether a plan has a subquery that must become a join before it can execute.
@@ -217,6 +263,15 @@ fn one_select(found: &str) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_semicolon_before_a_final_comment_is_dropped() {
+        let planner = Planner::new(&crate::testing::session().unwrap());
+        for sql in ["select ';' as s; -- the end", "select ';' as s ;; /* the; end */\n", "select ';' as s;"] {
+            assert_eq!(planner.read(sql, true).unwrap().sql, "select ';' as s");
+        }
+        assert!(planner.read("select 1; select 2; -- the end", true).is_err());
+    }
 
     #[test]
     fn functions_in_place_of_window_ends_keep_places() {

@@ -102,6 +102,9 @@ pub struct Entry {
     /// What its author should know.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// What its SQL version means for its results. An unchanged table can have a note too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
 }
 
 /// What a plan is for.
@@ -192,7 +195,7 @@ pub fn plan(compiled: &Compiled, catalog: &Catalog, options: PlanOptions<'_>) ->
     let sample = options.sample_from.map(|from| Sample::of(compiled, from)).unwrap_or_default();
     let mut builder = PlanBuilder { catalog, options, defined, beside, base, sample };
     for node in &compiled.nodes {
-        let mut entry = Entry::of(&node.name, &node.file);
+        let mut entry = Entry { note: compiled.notes.get(&node.name).cloned(), ..Entry::of(&node.name, &node.file) };
         match &node.state {
             NodeState::Compiled(artifact) => builder.place(artifact, &mut entry, &mut plan)?,
             NodeState::Failed(_) => entry.change = Change::Failed,
@@ -222,6 +225,7 @@ impl Entry {
             bytes: 0,
             inputs: Vec::new(),
             warnings: Vec::new(),
+            note: None,
         }
     }
 }
@@ -411,7 +415,12 @@ fn fill_affected(plan: &mut Plan, catalog: &Catalog) {
 impl Plan {
     /// Reclassifies an additive change as breaking, unless `keeps_rows(old, new)` confirms that the existing columns keep their
     /// rows.
-    pub fn verify_additive_changes(&mut self, compiled: &Compiled, catalog: &Catalog, keeps_rows: impl Fn(&Artifact, &Artifact) -> bool) {
+    pub fn verify_additive_changes(
+        &mut self,
+        compiled: &Compiled,
+        catalog: &Catalog,
+        mut keeps_rows: impl FnMut(&Artifact, &Artifact) -> bool,
+    ) {
         for entry in self.entries.iter_mut().filter(|entry| entry.change == Change::Additive) {
             let old = catalog.definition(&entry.name).and_then(|serving| Artifact::from_document(&serving.document).ok());
             if !old.zip(compiled.artifacts().find(|new| new.name == entry.name)).is_some_and(|(old, new)| keeps_rows(&old, new)) {

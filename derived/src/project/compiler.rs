@@ -2,12 +2,13 @@
 //!
 //! A draft (a definition that is read, rendered and parsed) stays as long as its texts, the settings and the macros. An
 //! artifact stays as long as its draft and what its inputs look like from outside ([`InputTable`]). So an edit that keeps a
-//! table's output schema compiles one table.
+//! table's output schema compiles one table. Both are cached for each SQL version that a definition has needed.
 
 use super::draft::sql_file;
 use super::files::Project;
 use super::graph::Graph;
 use super::nodes::{Compiled, Node, NodeState, Outline};
+use super::sql_versions::{self, Deployed, Resolved, Versions};
 use crate::artifact::Artifact;
 use crate::compile::{Draft, InputTable, NewSession, Planner, keeps_rows};
 use crate::definition::Defaults;
@@ -16,7 +17,8 @@ use crate::definition::template::{Renderer, Templates};
 use common::Result as CommonResult;
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
-use std::collections::HashMap;
+use pgsql::SqlVersion;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// Compiles projects, one state after another of the same one at best.
@@ -27,9 +29,10 @@ pub struct Compiler {
     /// The defaults that the drafts were made with.
     defaults: Defaults,
     /// By file.
-    drafts: HashMap<String, CachedDraft>,
+    drafts: HashMap<(String, SqlVersion), CachedDraft>,
     /// By table.
-    done: HashMap<String, CachedArtifact>,
+    done: HashMap<(String, SqlVersion), CachedArtifact>,
+    deployed: Arc<Deployed>,
     /// Definitions that the last compilation resolved anew.
     resolved: usize,
 }
@@ -48,7 +51,31 @@ struct CachedDraft {
 struct CachedArtifact {
     draft: Arc<Draft>,
     inputs: Vec<Arc<InputTable>>,
-    result: Result<(Arc<Artifact>, Arc<InputTable>), Problem>,
+    result: Result<Resolved, Problem>,
+}
+
+/// One definition whose inputs are all known, for compilation under either SQL version.
+struct Candidate<'a> {
+    compiler: &'a mut Compiler,
+    project: &'a Project,
+    graph: &'a Graph,
+    draft: &'a Draft,
+}
+
+impl Versions for Candidate<'_> {
+    fn compile(&mut self, version: SqlVersion) -> Result<Resolved, Problem> {
+        let draft = self.compiler.draft_in(version, self.project, &self.draft.file, &self.draft.yaml)?;
+        let key = (draft.definition.name.clone(), version);
+        let before = self.compiler.done.remove(&key);
+        let done = self.compiler.one(draft, self.graph, before);
+        let result = done.result.clone();
+        self.compiler.done.insert(key, done);
+        result
+    }
+
+    fn corrections(&mut self, sql: &str) -> BTreeSet<&'static str> {
+        self.compiler.planner.corrections(sql, self.draft.definition.window.is_some()).unwrap_or_default()
+    }
 }
 
 impl Compiler {
@@ -58,7 +85,13 @@ impl Compiler {
     /// `Internal` if no session can be made.
     pub fn new(new_session: NewSession<'_>) -> CommonResult<Self> {
         let (planner, renderer) = (Planner::new(&new_session()?), Renderer::new(Templates::default()));
-        Ok(Self { planner, renderer, defaults: Defaults::default(), drafts: HashMap::new(), done: HashMap::new(), resolved: 0 })
+        let (drafts, done) = (HashMap::new(), HashMap::new());
+        Ok(Self { planner, renderer, defaults: Defaults::default(), drafts, done, deployed: Arc::default(), resolved: 0 })
+    }
+
+    /// Sets the deployed definitions from which the next compilations infer SQL versions.
+    pub fn set_deployed(&mut self, deployed: Deployed) {
+        self.deployed = Arc::new(deployed);
     }
 
     /// How many definitions the last compilation resolved anew.
@@ -69,8 +102,10 @@ impl Compiler {
 
     /// Whether a definition of the last compilation, kept to the columns of an older one, gives that one's rows for certain.
     #[must_use]
-    pub fn keeps_rows(&self, old: &Artifact, new: &Artifact) -> bool {
-        keeps_rows(&self.planner, old, new)
+    pub fn keeps_rows(&mut self, old: &Artifact, new: &Artifact) -> bool {
+        let same_semantics = old.sql_version == new.sql_version
+            || self.planner.corrections(&old.sql, old.window.is_some()).is_ok_and(|corrections| corrections.is_empty());
+        same_semantics && self.planner.select(new.sql_version).is_ok() && keeps_rows(&self.planner, old, new)
     }
 
     /// Compiles all definitions of a project. `cluster`: raw tables that exist; the project's own sources win over them.
@@ -111,21 +146,43 @@ impl Compiler {
             });
         }
         graph.add_cluster(cluster);
-        let mut before = std::mem::take(&mut self.drafts);
+        self.drafts.retain(|(path, _), _| project.file(path).is_some());
         for (path, text) in project.definitions() {
-            let drafted = self.drafted(project, path, text, before.remove(path));
-            graph.add(path, text, drafted.draft.clone());
-            self.drafts.insert(path.to_owned(), drafted);
+            graph.add(path, text, self.any_draft(project, path, text));
         }
-        let nodes = self.nodes(&mut graph);
+        let (nodes, notes) = self.nodes(project, &mut graph);
         let wrong = nodes.iter().filter(|node| !matches!(node.state, NodeState::Compiled(_)));
         let outlines = wrong.filter_map(|node| Some((node.file.clone(), self.outline(&node.file)?))).collect();
-        Compiled { sources: graph.sources, seeds: graph.seeds, nodes, problems, unknown: graph.unknown, outlines }
+        Compiled { sources: graph.sources, seeds: graph.seeds, nodes, problems, unknown: graph.unknown, outlines, notes }
     }
 
     fn outline(&self, file: &str) -> Option<Outline> {
-        let Draft { definition, parsed, .. } = self.drafts.get(file)?.draft.as_deref().ok()?;
+        let Draft { definition, parsed, .. } = self.drafts.get(&(file.to_owned(), SqlVersion::V2))?.draft.as_deref().ok()?;
         Some(Outline { owner: definition.owner.clone(), tags: definition.tags.clone(), inputs: parsed.reads.iter().cloned().collect() })
+    }
+
+    /// A draft that gives the definition its place in the graph. Its SQL version is not final.
+    fn any_draft(&mut self, project: &Project, path: &str, yaml: &str) -> Result<Arc<Draft>, Problem> {
+        self.draft_in(SqlVersion::V2, project, path, yaml).or_else(|problem| {
+            let Ok(definition) = crate::definition::parse(path, yaml) else { return Err(problem) };
+            let is_deployed_as_v1 = self.deployed.counterparts(&definition).iter().any(|old| old.sql_version.is_v1());
+            match definition.sql_version.or_else(|| project.sql_version()) {
+                Some(SqlVersion::V1) => self.draft_in(SqlVersion::V1, project, path, yaml),
+                None if is_deployed_as_v1 => self.draft_in(SqlVersion::V1, project, path, yaml).or(Err(problem)),
+                _ => Err(problem),
+            }
+        })
+    }
+
+    /// The draft of a definition under `version`, which the planner keeps selected.
+    fn draft_in(&mut self, version: SqlVersion, project: &Project, path: &str, yaml: &str) -> Result<Arc<Draft>, Problem> {
+        self.planner.select(version).map_err(|e| Problem::in_file(path, e.message))?;
+        let key = (path.to_owned(), version);
+        let before = self.drafts.remove(&key);
+        let drafted = self.drafted(project, path, yaml, before);
+        let draft = drafted.draft.clone();
+        self.drafts.insert(key, drafted);
+        draft
     }
 
     fn drafted(&self, project: &Project, path: &str, yaml: &str, before: Option<CachedDraft>) -> CachedDraft {
@@ -140,10 +197,12 @@ impl Compiler {
         CachedDraft { yaml: yaml.to_owned(), sql, draft }
     }
 
-    fn nodes(&mut self, graph: &mut Graph) -> Vec<Node> {
-        let mut before = std::mem::take(&mut self.done);
+    /// The nodes, and the notes about their SQL versions.
+    fn nodes(&mut self, project: &Project, graph: &mut Graph) -> (Vec<Node>, BTreeMap<String, String>) {
+        self.done.retain(|(name, _), _| graph.drafts.contains_key(name));
         self.resolved = 0;
-        let mut nodes = Vec::new();
+        let (deployed, default_version) = (self.deployed.clone(), project.sql_version());
+        let (mut nodes, mut notes) = (Vec::new(), BTreeMap::new());
         for draft in graph.sorted() {
             let (name, file) = (draft.definition.name.clone(), draft.file.clone());
             if let Some(by) = graph.blockers(&draft) {
@@ -154,18 +213,19 @@ impl Compiler {
                 graph.fail(name, &file, problem);
                 continue;
             }
-            let done = self.one(draft, graph, before.remove(&name));
-            match &done.result {
-                Ok((artifact, known)) => {
-                    graph.known.insert(name.clone(), known.clone());
-                    nodes.push(Node { name: name.clone(), file, state: NodeState::Compiled(artifact.clone()) });
+            let (requested, counterparts) = (draft.definition.sql_version.or(default_version), deployed.counterparts(&draft.definition));
+            let mut candidate = Candidate { compiler: &mut *self, project, graph: &*graph, draft: &draft };
+            match sql_versions::select(&draft.parsed.sql, requested, counterparts, &mut candidate) {
+                Ok((Resolved { artifact, table, .. }, note)) => {
+                    graph.known.insert(name.clone(), table);
+                    notes.extend(note.map(|note| (name.clone(), note)));
+                    nodes.push(Node { name, file, state: NodeState::Compiled(artifact) });
                 }
-                Err(problem) => graph.fail(name.clone(), &file, problem.clone()),
+                Err(problem) => graph.fail(name, &file, problem),
             }
-            self.done.insert(name, done);
         }
         nodes.append(&mut graph.failed);
-        nodes
+        (nodes, notes)
     }
 
     fn register(&mut self, known: &InputTable) -> Result<(), Problem> {
@@ -182,7 +242,13 @@ impl Compiler {
         }
         self.resolved += 1;
         let registered = inputs.iter().try_for_each(|k| self.register(k));
-        let result = registered.and_then(|()| self.resolve(&draft, graph));
+        let result = registered.and_then(|()| self.resolve(&draft, graph)).and_then(|(artifact, table)| {
+            let corrections = match artifact.sql_version {
+                SqlVersion::V1 => self.planner.corrections(&artifact.sql, artifact.window.is_some()),
+                SqlVersion::V2 => Ok(BTreeSet::new()),
+            };
+            Ok(Resolved { artifact, table, corrections: corrections.map_err(|e| Problem::in_file(&draft.file, e.message))? })
+        });
         CachedArtifact { draft, inputs, result }
     }
 
@@ -226,7 +292,6 @@ fn alike((a, b): (&Arc<InputTable>, &Arc<InputTable>)) -> bool {
 mod tests {
     use super::*;
     use crate::testing::{EVENTS, session};
-    use std::collections::BTreeMap;
 
     fn project(edits: &[(&str, &str)]) -> Project {
         let table = |name: &str, sql: &str| format!("name: a.{name}\nkey: {{partition: [user_id]}}\nsql: {sql}\n");

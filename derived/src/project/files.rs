@@ -6,6 +6,7 @@ use crate::definition::unit_test::UnitTest;
 use crate::definition::yaml;
 use crate::definition::{Defaults, Seed, Source};
 use common::{Error, Result};
+use pgsql::SqlVersion;
 use protocol::environment::{self, PRODUCTION};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -43,6 +44,8 @@ struct Settings {
     /// Default `runner` and `resources` of definitions, by folder.
     #[serde(default)]
     defaults: Defaults,
+    /// The default `sql_version` of definitions.
+    sql_version: Option<SqlVersion>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -184,6 +187,11 @@ impl Project {
         let definitions: Vec<&str> = self.definitions().map(|(path, _)| path).collect();
         defaults.check(SETTINGS, self.file(SETTINGS).unwrap_or_default(), &definitions)?;
         Ok(defaults)
+    }
+
+    /// The `sql_version` of `stele.yaml`. [`Self::variables`] reports an invalid file.
+    pub(super) fn sql_version(&self) -> Option<SqlVersion> {
+        self.settings().ok()?.sql_version
     }
 
     /// Variables and macros.

@@ -23,6 +23,8 @@ pub struct Compiled {
     pub unknown: BTreeSet<String>,
     /// What could be read of definitions that do not compile, by file.
     pub outlines: BTreeMap<String, Outline>,
+    /// What a table's SQL version means for its results, by table name. See [`super::Deployed`].
+    pub notes: BTreeMap<String, String>,
 }
 
 /// What a definition says of itself before it is resolved.

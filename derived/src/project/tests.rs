@@ -1,6 +1,7 @@
 mod placement;
 mod plans;
 mod reach;
+mod sql_versions;
 
 use super::*;
 use crate::analysis::bounds::Reach;

@@ -2,15 +2,17 @@
 //! it has.
 
 use super::dialect::WarehouseDialect;
+use super::messages::refusal;
 use super::{chains, limits, lists, macros, times, unsupported};
 use common::{Error, Result};
 use datafusion::error::DataFusionError;
 use datafusion::execution::session_state::SessionState;
 use datafusion::sql::parser::{DFParserBuilder, Statement};
 use datafusion::sql::sqlparser::ast::{Expr, Query, Select, Statement as SqlStatement, TableFactor, VisitMut, VisitorMut};
+use pgsql::SqlVersion;
 use std::ops::ControlFlow;
 
-/// Reads one statement, for a session's planner.
+/// Reads one statement for a session's planner, under the session's [`SqlVersion`].
 ///
 /// # Errors
 /// `InvalidArgument`: it does not parse, is not one, or has something that cannot be computed, with what to write instead.
@@ -25,22 +27,14 @@ pub fn parse(state: &SessionState, sql: &str) -> Result<Statement> {
     if let Some(sql) = inner(&mut statement) {
         chains::balance(sql);
         limits::check_depth(sql)?;
+        if SqlVersion::of(state.config_options()) == SqlVersion::V2 {
+            pgsql::rewrite(sql)?;
+        }
         if let ControlFlow::Break(wrong) = sql.visit(&mut StatementRewriter) {
             return Err(wrong);
         }
     }
     Ok(statement)
-}
-
-/// What the planner says of a statement that it refuses, without what people have no use for.
-#[must_use]
-pub fn refusal(error: &DataFusionError) -> Error {
-    const PREFIXES: [&str; 4] = ["Error during planning: ", "Schema error: ", "SQL error: ", "This feature is not implemented: "];
-    let text = PREFIXES.iter().fold(error.strip_backtrace(), |text, prefix| match text.strip_prefix(prefix) {
-        Some(rest) => rest.to_owned(),
-        None => text,
-    });
-    Error::invalid(text)
 }
 
 fn unread(error: &DataFusionError) -> Error {

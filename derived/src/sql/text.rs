@@ -61,6 +61,16 @@ pub(crate) fn without_clocks(sql: &str, placeholder: &str) -> String {
     out
 }
 
+/// `sql` up to its final semicolon, if only comments follow that. A query with a semicolon cannot be a subquery.
+pub(crate) fn without_semicolon(sql: &str) -> &str {
+    if !sql.contains(';') {
+        return sql;
+    }
+    let Ok(tokens) = Tokenizer::new(&WarehouseDialect, sql).tokenize_with_location() else { return sql };
+    let tail = tokens.iter().rev().take_while(|t| matches!(t.token, Token::Whitespace(_) | Token::SemiColon));
+    tail.filter(|t| t.token == Token::SemiColon).last().map_or(sql, |t| sql[..offset_of(sql, t.span.start)].trim_end())
+}
+
 /// `sql` with another text for each placeholder that `with` knows. Placeholders in text and comments are none.
 pub(crate) fn replace(sql: &str, with: impl Fn(&str) -> Option<String>) -> String {
     let mut out = String::with_capacity(sql.len());

@@ -58,7 +58,7 @@ impl RunPipeline {
         let lookback = record.windows.subtract(&work.windows());
         record.windows = record.windows.subtract(&lookback);
         let pins = work.inputs.iter().map(|i| (i.table.id, i.version.clone())).collect();
-        let mut session = self.sql.session(pins)?;
+        let mut session = self.sql.session(work.artifact.sql_version, pins)?;
         plan_for_run(&mut session, MAX_LARGE_RUNS);
         let path = dirty_keys::path(&self.cluster, &session, work).await?;
         record.path = path.as_ref().map(RefreshPath::text).unwrap_or_default();

@@ -45,6 +45,9 @@ pub struct Finding {
     pub inputs: Vec<String>,
     /// What its author should know.
     pub warnings: Vec<String>,
+    /// What its SQL version means for its results.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
 }
 
 /// The effects of applying a project.
@@ -270,7 +273,7 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions)
         return Err(Error::invalid("production cannot be sampled: name an environment for the sample, or omit the sample"));
     }
     let variables_of = options.variables_of.as_ref().unwrap_or(&options.environment);
-    let compiled = compile(cluster, sql, project(&options.files, variables_of)).await?;
+    let compiled = compile(cluster, sql, project(&options.files, variables_of), &options.environment).await?;
     let apart = match options.environment.as_str() {
         "" => seeds::reshaped(&cluster.catalog(), &compiled.seeds)?,
         _ => seeds::apart(cluster, &compiled.seeds).await?,
@@ -335,14 +338,14 @@ pub(crate) fn project(files: &BTreeMap<String, String>, environment: &str) -> Pr
     Project::from_files(files.iter().map(|(path, text)| (place(path), text.clone())).collect()).in_environment(environment)
 }
 
-/// Compiles a project against the raw tables of the cluster.
+/// Compiles a project against the raw tables of the cluster, and the definitions deployed in `environment`.
 ///
 /// # Errors
 /// `Internal` if no session can be set up.
-pub(crate) async fn compile(cluster: &Arc<Cluster>, sql: &Arc<Sql>, project: Project) -> Result<Compiled> {
-    let (tables, sql) = (raw_tables(cluster), sql.clone());
+pub(crate) async fn compile(cluster: &Arc<Cluster>, sql: &Arc<Sql>, project: Project, environment: &str) -> Result<Compiled> {
+    let (tables, sql, environment) = (raw_tables(cluster), sql.clone(), environment.to_owned());
     // Compiling is work for a thread of its own.
-    let compiled = tokio::task::spawn_blocking(move || sql.compile(&project, &tables));
+    let compiled = tokio::task::spawn_blocking(move || sql.compile(&project, &tables, &environment));
     compiled.await.map_err(|e| Error::internal(format!("the compilation task failed: {e}")))?
 }
 
@@ -370,6 +373,7 @@ fn findings(plan: &Plan) -> Vec<Finding> {
         },
         inputs: e.inputs.clone(),
         warnings: e.warnings.clone(),
+        note: e.note.clone(),
     };
     plan.entries.iter().map(finding).collect()
 }

@@ -13,7 +13,7 @@ use common::time::Micros;
 use common::version::RangeSet;
 use common::{Error, Result};
 use datafusion::arrow::array::{AsArray, RecordBatch};
-use datafusion::arrow::datatypes::{DataType, Float64Type, Int64Type};
+use datafusion::arrow::datatypes::{DataType, Float64Type, TimestampMicrosecondType};
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::row::{RowConverter, SortField};
 use datafusion::execution::session_state::SessionState;
@@ -51,7 +51,7 @@ pub async fn check_bounds(
     if samples > MAX_SAMPLES {
         return Err(Error::invalid(format!("samples {samples} is too large: at most {MAX_SAMPLES} windows can be checked")));
     }
-    let compiled = compile(cluster, sql, project(files, variables_of)).await?;
+    let compiled = compile(cluster, sql, project(files, variables_of), variables_of).await?;
     let artifact = preview::find(&compiled, table)?;
     // One session: both computations read the same versions.
     let session = preview::session(cluster, sql, &compiled, artifact).await?.state();
@@ -75,9 +75,10 @@ async fn sample(session: &SessionState, artifact: &Artifact, window: &OutputWind
     let mut starts = BTreeSet::new();
     for (input, time) in artifact.inputs.iter().filter(|i| i.declared).filter_map(|i| Some((&i.name, i.time.as_ref()?))) {
         let at = format!("cast(\"{}\" as timestamp(6))", time.column);
-        let firsts = format!("select cast(cast(min({at}) as timestamp(6)) as bigint) from {input} group by date_trunc('hour', {at})");
+        // The query means the same in both SQL versions.
+        let firsts = format!("select cast(min({at}) as timestamp(6)) from {input} group by date_trunc('hour', {at})");
         for batch in window_plan::run(session, window_plan::plan(session, &firsts).await?).await?.batches {
-            let times = batch.column(0).as_primitive::<Int64Type>().iter().flatten().map(Micros);
+            let times = batch.column(0).as_primitive::<TimestampMicrosecondType>().iter().flatten().map(Micros);
             starts.extend(times.map(|at| window.windows.floor(if time.date { window.windows.instant(at) } else { at })));
         }
     }

@@ -52,7 +52,7 @@ pub struct TestOutcome {
 pub async fn lint(cluster: &Arc<Cluster>, sql: &Arc<Sql>, files: &BTreeMap<String, String>, environment: &str) -> Result<Linted> {
     let project = project(files, environment);
     check_off(&project).map_err(|problem| problem.to_error())?;
-    let compiled = compile(cluster, sql, project.clone()).await?;
+    let compiled = compile(cluster, sql, project.clone(), environment).await?;
     let problems = compiled.problems().map(ToString::to_string).collect();
     Ok(Linted { findings: derived::project::lint::lint(&project, &compiled), problems })
 }
@@ -64,7 +64,7 @@ pub async fn lint(cluster: &Arc<Cluster>, sql: &Arc<Sql>, files: &BTreeMap<Strin
 pub async fn unit_tests(cluster: &Arc<Cluster>, sql: &Arc<Sql>, files: &BTreeMap<String, String>, environment: &str) -> Result<Tested> {
     let project = project(files, environment);
     let read: Vec<UnitTest> = project.tests().map(|test| test.map_err(|problem| problem.to_error())).collect::<Result<_>>()?;
-    let compiled = compile(cluster, sql, project).await?;
+    let compiled = compile(cluster, sql, project, environment).await?;
     let (tables, mut tests) = (raw_tables(cluster), Vec::new());
     for test in read {
         let found = match find(&compiled, &test.contents.table) {

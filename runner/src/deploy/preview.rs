@@ -14,7 +14,7 @@ use derived::artifact::{Artifact, Query, Strategy};
 use derived::project::{Compiled, NodeState};
 use derived::sql::at_run_time;
 use protocol::catalog::Catalog;
-use query::{Sql, from_datafusion};
+use query::{BoundView, Sql, from_datafusion};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ pub struct PreviewOptions {
 /// `NotFound` if the project has no such definition, `InvalidArgument` if it is wrong, or for a window that it does not have,
 /// `FailedPrecondition` if it reads a changed table that one query cannot compute.
 pub async fn preview(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &PreviewOptions) -> Result<SendableRecordBatchStream> {
-    let compiled = compile(cluster, sql, project(&order.files, &order.variables_of)).await?;
+    let compiled = compile(cluster, sql, project(&order.files, &order.variables_of), &order.variables_of).await?;
     let artifact = find(&compiled, &order.table)?;
     let session = session(cluster, sql, &compiled, artifact).await?.state();
     let mut all: Option<DataFrame> = None;
@@ -107,13 +107,18 @@ pub(crate) async fn session(cluster: &Arc<Cluster>, sql: &Sql, compiled: &Compil
     let order: Vec<&Artifact> = compiled.artifacts().collect();
     let (others, read) = (others(&catalog, &order), ancestors(&order, artifact));
     // Inputs come first.
-    for needed in order.iter().filter(|a| read.contains(a.name.as_str()) && others.contains(a.name.as_str())) {
+    let computed: Vec<&Artifact> =
+        order.iter().copied().filter(|a| read.contains(a.name.as_str()) && others.contains(a.name.as_str())).collect();
+    let mixes_versions = computed.iter().any(|needed| needed.sql_version != artifact.sql_version);
+    for needed in computed {
         add_inputs(&published, compiled, needed, &mut tables).await?;
-        let view = as_view(&sql.session_with(pairs(&tables))?, needed, cluster.clock().now()).await?;
-        tables.insert(needed.name.clone(), Arc::new(view));
+        let session = sql.session_with(needed.sql_version, pairs(&tables))?;
+        let view = as_view(&session, needed, cluster.clock().now()).await?;
+        let table: Arc<dyn TableProvider> = if mixes_versions { Arc::new(BoundView::new(view, session.state())) } else { Arc::new(view) };
+        tables.insert(needed.name.clone(), table);
     }
     add_inputs(&published, compiled, artifact, &mut tables).await?;
-    sql.session_with(pairs(&tables))
+    sql.session_with(artifact.sql_version, pairs(&tables))
 }
 
 fn pairs(tables: &BTreeMap<String, Arc<dyn TableProvider>>) -> Vec<(String, Arc<dyn TableProvider>)> {

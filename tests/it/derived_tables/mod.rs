@@ -6,6 +6,7 @@ mod faults;
 mod pods;
 mod project_commands;
 mod salt;
+mod sql_versions;
 mod stream;
 
 use crate::support::{Cluster, Finished, stele};

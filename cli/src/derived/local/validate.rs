@@ -100,6 +100,9 @@ fn show(loaded: &LoadedProject, chosen: Option<&BTreeSet<String>>) {
             NodeState::Compiled(artifact) => {
                 println!("{}: valid", node.name);
                 artifact.warnings.iter().for_each(|warning| println!("  warning: {warning}"));
+                if let Some(note) = loaded.compiled.notes.get(&node.name) {
+                    println!("  note: {note}");
+                }
             }
             NodeState::Blocked(by) => println!("{}: blocked by {}", node.name, by.join(", ")),
             NodeState::Failed(_) => println!("{}: wrong", node.name),
@@ -109,7 +112,10 @@ fn show(loaded: &LoadedProject, chosen: Option<&BTreeSet<String>>) {
 
 fn as_json(loaded: &LoadedProject, chosen: Option<&BTreeSet<String>>, problems: &[String]) -> Value {
     let node = |n: &derived::project::Node| match &n.state {
-        NodeState::Compiled(a) => json!({ "name": n.name, "file": n.file, "state": "valid", "warnings": a.warnings }),
+        NodeState::Compiled(a) => {
+            let note = loaded.compiled.notes.get(&n.name);
+            json!({ "name": n.name, "file": n.file, "state": "valid", "warnings": a.warnings, "note": note })
+        }
         NodeState::Blocked(by) => json!({ "name": n.name, "file": n.file, "state": "blocked", "by": by }),
         NodeState::Failed(p) => {
             json!({ "name": n.name, "file": n.file, "state": "wrong", "problem": { "file": p.file, "line": p.line, "column": p.column, "message": p.message } })

@@ -1,6 +1,7 @@
 //! Local compilation: reads a project's folder and compiles it in this process.
 //!
-//! If the project reads tables that it does not declare, their schemas come from the gateway when one is reachable.
+//! If the project reads tables that it does not declare, their schemas come from the gateway when one is reachable. So do the
+//! deployed definitions that decide SQL versions. Without a gateway, a definition without `sql_version` has version 2.
 
 use super::plan_output::Plan;
 use super::upload::DeployRequest;
@@ -11,13 +12,17 @@ use clap::Args;
 use common::ids::TableId;
 use common::schema::{Table, TableKind, TableSpec};
 use derived::project::select::Selection;
-use derived::project::{Compiled, Compiler, NodeState};
+use derived::project::{Compiled, Compiler, Deployed, NodeState};
 use derived::{Artifact, Problem};
 use protocol::environment::PRODUCTION;
 use reqwest::Method;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// How long a local command waits for the deployed definitions before it goes on without them.
+const DEPLOYED_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A project and how to show it.
 #[derive(Clone, Debug, Args)]
@@ -75,6 +80,7 @@ pub async fn load_with(mut compiler: Compiler, dir: &Path, environment: &str, ur
     let files = Project::folder(dir)?;
     files.definitions()?;
     let project = files.all().in_environment(environment);
+    compiler.set_deployed(deployed(environment, url).await.unwrap_or_default());
     let compiled = compiler.compile(&project, &[]);
     if compiled.unknown.is_empty() {
         return Ok((LoadedProject { dir: dir.to_owned(), project, compiled, cluster: Vec::new() }, compiler));
@@ -86,6 +92,13 @@ pub async fn load_with(mut compiler: Compiler, dir: &Path, environment: &str, ur
     };
     let compiled = compiler.compile(&project, &cluster);
     Ok((LoadedProject { dir: dir.to_owned(), project, compiled, cluster }, compiler))
+}
+
+/// `None` if no gateway of this release answers, which must not fail a local command.
+async fn deployed(environment: &str, url: &UrlArgs) -> Option<Deployed> {
+    let client = Client::new(&url.url).ok()?;
+    let request = client.request(Method::GET, &["derived", "sql-versions"]).query(&[("environment", environment)]);
+    client.json(request.timeout(DEPLOYED_TIMEOUT)).await.ok()
 }
 
 async fn raw_tables(client: &Client) -> Result<Vec<Table>> {

@@ -71,6 +71,8 @@ struct Entry {
     inputs: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    note: Option<String>,
 }
 
 impl Entry {
@@ -151,10 +153,16 @@ impl Plan {
         format!("| change | table | what |\n| --- | --- | --- |\n{}", self.lines().into_iter().map(line).collect::<String>())
     }
 
+    /// What SQL versions mean for the results of tables, one table a line. Unchanged tables are included.
+    pub fn notes(&self) -> String {
+        self.tables.iter().filter_map(|t| Some(format!("note: {}: {}\n", t.name, t.note.as_ref()?))).collect()
+    }
+
     /// For people: what differs, one a line.
     pub fn render(&self) -> String {
+        let notes = self.notes();
         if !self.changes {
-            return "nothing to do\n".into();
+            return format!("{notes}nothing to do\n");
         }
         let mut grid = Grid::with(&["change", "table", "what"]);
         self.lines().into_iter().for_each(|line| grid.push(line.into()));
@@ -162,7 +170,7 @@ impl Plan {
         let warnings = differing.iter().flat_map(|t| t.warnings.iter().map(move |warning| format!("warning: {}: {warning}\n", t.name)));
         let of_sources = self.change.iter().flat_map(|s| s.warnings.iter().map(move |warning| format!("warning: {}: {warning}\n", s.name)));
         let warnings: String = of_sources.chain(warnings).collect();
-        format!("{}{warnings}{} unchanged\n", grid.render("", 160), print::count(unchanged.len() as u64, "table"))
+        format!("{}{warnings}{notes}{} unchanged\n", grid.render("", 160), print::count(unchanged.len() as u64, "table"))
     }
 }
 

@@ -53,6 +53,8 @@ pub struct Finding {
     status: String,
     #[serde(default)]
     warnings: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    note: Option<String>,
 }
 
 /// The body of a plan or apply request: a project's files and the deployment options.
@@ -113,6 +115,9 @@ pub fn report(found: &Findings) {
         println!("{}: {}", table.name, table.status);
         for warning in &table.warnings {
             println!("  warning: {warning}");
+        }
+        if let Some(note) = &table.note {
+            println!("  note: {note}");
         }
     }
 }

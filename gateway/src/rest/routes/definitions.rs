@@ -1,4 +1,4 @@
-//! Read-only routes for definitions: explain, render, lineage, lint, unit tests and bounds checks. None of them changes a row.
+//! Read-only routes for definitions: explain, render, lineage, SQL versions, lint, unit tests and bounds checks.
 
 use crate::dag::blocking;
 use crate::rest::App;
@@ -6,6 +6,7 @@ use crate::rest::extract::{Json, Params};
 use crate::rest::problem::{ApiError, Problem};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
+use derived::project::Deployed;
 use runner::api::{self, BoundsChecked, Linted, Rendered, Tested};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -41,6 +42,18 @@ pub async fn explain(State(app): State<Arc<App>>, Path(name): Path<String>) -> R
 pub async fn render(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<axum::Json<Rendered>, ApiError> {
     params.only(&["window"])?;
     Ok(axum::Json(api::render(&app.cluster, &name, params.get("window"))?))
+}
+
+/// List the SQL and the SQL version of each deployed definition.
+///
+/// Commands that compile a project locally use it to choose the same SQL versions as a plan.
+#[utoipa::path(get, path = "/v1/derived/sql-versions", tag = "derived",
+    params(("environment" = Option<String>, Query, description = "list this environment's definitions before those of production")),
+    responses((status = 200, body = serde_json::Value, description = "`definitions`, by table name")))]
+pub async fn sql_versions(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
+    let (catalog, environment) = (app.cluster.catalog(), params.get("environment").unwrap_or_default().to_owned());
+    let deployed: Deployed = blocking(move || Ok(Deployed::of(&catalog, &environment))).await?;
+    Ok(axum::Json(deployed).into_response())
 }
 
 /// Show the upstream or downstream lineage of a table or a column.

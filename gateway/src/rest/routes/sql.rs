@@ -16,7 +16,7 @@ use datafusion::arrow::ipc::writer::StreamWriter;
 use datafusion::common::ScalarValue;
 use datafusion::physical_plan::SendableRecordBatchStream;
 use futures::stream::{self, Stream, StreamExt};
-use query::from_datafusion;
+use query::{SqlVersion, from_datafusion};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
@@ -41,6 +41,10 @@ pub struct Query {
     #[serde(default)]
     #[schema(value_type = Vec<serde_json::Value>)]
     params: Vec<Box<RawValue>>,
+    /// `2` (the default) for PostgreSQL's semantics, or `1` for the results and result types of release 0.1.0.
+    #[serde(default)]
+    #[schema(value_type = Option<u8>)]
+    sql_version: Option<SqlVersion>,
 }
 
 /// A [`Query`] without its parameters, which are skipped and not allocated.
@@ -72,7 +76,7 @@ pub(crate) fn statement_of(body: &[u8]) -> SqlPrefix {
 pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): Json<Query>) -> Result<Response, ApiError> {
     let began = app.cluster.clock().monotonic();
     let params = query.params.iter().enumerate().map(|(i, p)| param(i, p)).collect::<Result<_>>()?;
-    let batches = app.sql.query(&query.query, params).await?;
+    let batches = app.sql.query(query.sql_version.unwrap_or_default(), &query.query, params).await?;
     answer(&app, &headers, batches, began).await
 }
 

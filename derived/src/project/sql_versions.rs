@@ -1,0 +1,237 @@
+//! SQL version selection: a definition and its deployed counterparts go in, and the artifact of the right [`SqlVersion`] comes out.
+//!
+//! The first rule that applies decides the version:
+//!
+//! 1. The key `sql_version` of the definition, or else of `stele.yaml`.
+//! 2. The version of a deployed counterpart with the same SQL.
+//! 3. Version 2.
+//!
+//! If a table changes only its version, and that changes no values and no types, it keeps its deployed fingerprint and so its rows.
+
+use crate::artifact::{Artifact, first_sql_version};
+use crate::compile::InputTable;
+use crate::definition::Definition;
+use crate::definition::problem::Problem;
+use common::value::ValueType;
+use datafusion::sql::sqlparser::dialect::GenericDialect;
+use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+use pgsql::SqlVersion::{self, V1, V2};
+use protocol::catalog::Catalog;
+use protocol::environment::{NEXT, PRODUCTION, split};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The deployed definitions that decide the SQL versions of a project in one environment. The default has none.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Deployed {
+    /// By table name. The environment's definition comes before production's.
+    definitions: BTreeMap<String, Vec<Counterpart>>,
+}
+
+/// The fields of a deployed [`Artifact`] that version selection reads.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Counterpart {
+    sql: String,
+    #[serde(default = "first_sql_version")]
+    pub sql_version: SqlVersion,
+    fingerprint: String,
+    #[serde(default)]
+    compiled_fingerprint: Option<String>,
+    columns: Vec<TypedName>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct TypedName {
+    name: String,
+    ty: ValueType,
+}
+
+impl Deployed {
+    /// The definitions of `environment` and of production. For production (`""` or `prod`), they include the replacements being built.
+    #[must_use]
+    pub fn of(catalog: &Catalog, environment: &str) -> Self {
+        let own = if environment.is_empty() || environment == PRODUCTION { NEXT } else { environment };
+        let mut definitions = BTreeMap::<String, Vec<Counterpart>>::new();
+        for place in [own, ""] {
+            for definition in catalog.definitions.values().filter(|definition| definition.environment() == place) {
+                // A document that does not decode cannot run either, and an apply replaces it.
+                if let Ok(counterpart) = serde_json::from_str::<Counterpart>(&definition.document) {
+                    definitions.entry(split(&definition.name).1).or_default().push(counterpart);
+                }
+            }
+        }
+        Self { definitions }
+    }
+
+    /// The deployed definitions of the same table, under its name or else its previous name.
+    pub(super) fn counterparts(&self, definition: &Definition) -> &[Counterpart] {
+        let found = self.definitions.get(&definition.name).or_else(|| self.definitions.get(definition.renamed_from.as_ref()?));
+        found.map(Vec::as_slice).unwrap_or_default()
+    }
+}
+
+impl Counterpart {
+    /// Whether `artifact`, as the compiler made it, has the plan and the settings of this definition.
+    fn is_compiled_as(&self, artifact: &Artifact) -> bool {
+        *self.compiled_fingerprint.as_ref().unwrap_or(&self.fingerprint) == artifact.fingerprint
+    }
+}
+
+/// A definition, compiled under one version.
+#[derive(Clone, Debug)]
+pub(super) struct Resolved {
+    pub artifact: Arc<Artifact>,
+    /// Its table, as downstream definitions see it.
+    pub table: Arc<InputTable>,
+    /// Under version 1, the constructs that version 2 evaluates differently.
+    pub corrections: BTreeSet<&'static str>,
+}
+
+/// Compiles one definition under either version.
+pub(super) trait Versions {
+    /// The definition under `version`. Results are cached, so repeated calls are cheap.
+    fn compile(&mut self, version: SqlVersion) -> Result<Resolved, Problem>;
+
+    /// The corrections of other SQL over the same inputs. They are empty if that SQL is no longer valid.
+    fn corrections(&mut self, sql: &str) -> BTreeSet<&'static str>;
+}
+
+/// Compiles a definition with the rendered `sql` under the right version. Also returns a note for its author, if the version matters.
+pub(super) fn select(
+    sql: &str,
+    requested: Option<SqlVersion>,
+    deployed: &[Counterpart],
+    versions: &mut impl Versions,
+) -> Result<(Resolved, Option<String>), Problem> {
+    let version = requested.or_else(|| inherited(sql, deployed, versions)).unwrap_or_default();
+    let deployed_v1 = deployed.iter().find(|old| old.sql_version.is_v1());
+    let mut resolved = versions.compile(version).map_err(|mut problem| {
+        let other = if version.is_v1() { V2 } else { V1 };
+        if requested.is_none() && deployed_v1.is_some() && versions.compile(other).is_ok() {
+            problem.message += &format!(" (under SQL version {version}; the definition is valid with `sql_version: {other}`)");
+        }
+        problem
+    })?;
+    let note = match (version, deployed_v1) {
+        (V1, _) if requested.is_none() => staying_note(&resolved, versions),
+        (V2, Some(old)) => Some(moving_note(old, &resolved, requested.is_some(), versions)),
+        _ => None,
+    };
+    let same_rows = deployed.iter().find(|old| has_same_rows(old, &resolved, versions));
+    if let Some(old) = same_rows.filter(|old| old.fingerprint != resolved.artifact.fingerprint) {
+        let artifact = Arc::make_mut(&mut resolved.artifact);
+        artifact.compiled_fingerprint = Some(std::mem::replace(&mut artifact.fingerprint, old.fingerprint.clone()));
+    }
+    Ok((resolved, note))
+}
+
+/// The version of the first counterpart with the same SQL.
+fn inherited(sql: &str, deployed: &[Counterpart], versions: &mut impl Versions) -> Option<SqlVersion> {
+    if !deployed.iter().any(|old| old.sql_version.is_v1()) {
+        return None;
+    }
+    // The fingerprint also ignores differences such as redundant parentheses.
+    let same = deployed.iter().find(|old| {
+        is_same_text(&old.sql, sql) || versions.compile(old.sql_version).is_ok_and(|new| old.is_compiled_as(&new.artifact))
+    });
+    same.map(|old| old.sql_version)
+}
+
+/// Whether the rows that `old` has computed are those that `new` would compute.
+fn has_same_rows(old: &Counterpart, new: &Resolved, versions: &mut impl Versions) -> bool {
+    if old.sql_version == new.artifact.sql_version {
+        return old.is_compiled_as(&new.artifact);
+    }
+    let Ok(before) = versions.compile(old.sql_version) else { return false };
+    let (a, b) = (&before.artifact, &new.artifact);
+    old.is_compiled_as(a)
+        && before.corrections.is_empty()
+        && new.corrections.is_empty()
+        && types(a).eq(types(b))
+        && (&a.spec, &a.strategy, &a.window, &a.driver) == (&b.spec, &b.strategy, &b.window, &b.driver)
+        && a.inputs.iter().map(|input| (&input.name, &input.reach)).eq(b.inputs.iter().map(|input| (&input.name, &input.reach)))
+}
+
+fn staying_note(current: &Resolved, versions: &mut impl Versions) -> Option<String> {
+    Some(match versions.compile(V2) {
+        Ok(latest) => {
+            let differences = differences(&current.corrections, types(&current.artifact), &latest.artifact)?;
+            format!("stays on SQL version 1; version 2 {differences}; set `sql_version: 2` to rebuild the table under it")
+        }
+        Err(problem) => format!("stays on SQL version 1; version 2 rejects it ({}); fix that, and set `sql_version: 2`", problem.message),
+    })
+}
+
+fn moving_note(old: &Counterpart, new: &Resolved, is_requested: bool, versions: &mut impl Versions) -> String {
+    let differences = match versions.compile(V1) {
+        Ok(before) => differences(&before.corrections, types(&before.artifact), &new.artifact),
+        Err(_) => {
+            let columns = old.columns.iter().map(|column| (column.name.as_str(), column.ty));
+            differences(&versions.corrections(&old.sql), columns, &new.artifact)
+        }
+    };
+    match differences {
+        None => "moves to SQL version 2, which changes none of its values or types".to_owned(),
+        Some(differences) if is_requested => format!("moves to SQL version 2, which {differences}"),
+        Some(differences) => format!("moves to SQL version 2, which {differences}; set `sql_version: 1` to prevent that"),
+    }
+}
+
+fn types(artifact: &Artifact) -> impl Iterator<Item = (&str, ValueType)> {
+    artifact.columns.iter().map(|column| (column.name.as_str(), column.ty))
+}
+
+/// The effects of version 2, as the predicate of a sentence. `None` if it has none.
+fn differences<'a>(corrections: &BTreeSet<&str>, before: impl Iterator<Item = (&'a str, ValueType)>, after: &Artifact) -> Option<String> {
+    let retyped = before.filter_map(|(name, was)| {
+        let (_, is) = types(after).find(|(other, is)| *other == name && *is != was)?;
+        Some(format!("column '{name}' from {was} to {is}"))
+    });
+    let lists = [("corrects", corrections.iter().map(|phrase| (*phrase).to_owned()).collect::<Vec<_>>()), ("changes", retyped.collect())];
+    let parts: Vec<_> =
+        lists.iter().filter(|(_, list)| !list.is_empty()).map(|(verb, list)| format!("{verb} {}", list.join(", "))).collect();
+    (!parts.is_empty()).then(|| parts.join(", and "))
+}
+
+/// Whether two queries differ only in layout, comments, the case of unquoted words, and the columns added for data tests.
+fn is_same_text(a: &str, b: &str) -> bool {
+    a == b || words(a).zip(words(b)).is_some_and(|(a, b)| without_tests(&a) == without_tests(&b))
+}
+
+fn words(sql: &str) -> Option<Vec<String>> {
+    let tokens = Tokenizer::new(&GenericDialect {}, sql).tokenize().ok()?;
+    let word = |token: Token| match token {
+        Token::Whitespace(_) => None,
+        Token::Word(word) if word.quote_style.is_none() => Some(word.value.to_ascii_lowercase()),
+        other => Some(other.to_string()),
+    };
+    Some(tokens.into_iter().filter_map(word).collect())
+}
+
+/// Removes the `SELECT _q.*, … FROM (…) AS _q` that the compiler wraps around a query for data tests.
+fn without_tests(mut words: &[String]) -> &[String] {
+    while words.iter().take(4).eq(["select", "_q", ".", "*"]) {
+        let Some(inner) = subquery_in_from(words) else { break };
+        words = inner;
+    }
+    words
+}
+
+fn subquery_in_from(words: &[String]) -> Option<&[String]> {
+    let (mut depth, mut start) = (0_usize, None);
+    for (at, word) in words.iter().enumerate() {
+        match word.as_str() {
+            "from" if depth == 0 => start = Some(at + 2),
+            "(" => depth += 1,
+            ")" => {
+                depth = depth.checked_sub(1)?;
+                if let (0, Some(start)) = (depth, start) {
+                    return words.get(start..at);
+                }
+            }
+            _ => {}
+        }
+    }
+    None
+}
