@@ -1,9 +1,11 @@
 //! Row encoding: turns the record batches of a query into stored rows of a derived table, sorted by row key.
 //!
 //! - `column` casts an output column to its stored type.
+//! - `interval` converts intervals and durations.
 //! - `output` holds the encoded rows.
 
 mod column;
+mod interval;
 mod output;
 
 pub use column::TypedColumn;
@@ -186,10 +188,20 @@ pub fn describe<S: AsRef<str>>(names: &[S], values: &[Option<Value>]) -> String 
             Some(Value::Timestamp(t)) => t.to_rfc3339(),
             Some(Value::Date(d)) => Micros(i64::from(*d) * DAY_MICROS).to_rfc3339().chars().take(10).collect(),
             Some(Value::Bytes(b)) => format!("{b:?}"),
+            Some(value @ (Value::Uuid(_) | Value::Interval { .. })) => format!("'{}'", value.to_text()),
+            Some(value @ (Value::Decimal { .. } | Value::List(..) | Value::Struct(..))) => json_text(value),
         };
         format!("{} = {value}", name.as_ref())
     };
     names.iter().zip(values).map(one).collect::<Vec<_>>().join(", ")
+}
+
+/// A value as JSON.
+#[must_use]
+pub fn json_text(value: &Value) -> String {
+    let mut text = String::new();
+    value.write_json(&mut text);
+    text
 }
 
 /// A row key as people read it.
@@ -247,7 +259,7 @@ impl Columns {
         out.clear();
         for ((family, qualifier), column) in &self.declared {
             if let Some(value) = column.cell(row, &mut [0; 8]) {
-                EditCell { family: *family, qualifier, value }.pack(out);
+                EditCell { family: *family, qualifier, value: &value }.pack(out);
             }
         }
         if out.is_empty() {

@@ -1,5 +1,6 @@
 //! The table that a definition makes: columns, types and row key.
 
+use super::column_type::{accepts, stored_type};
 use super::{expectations, references};
 use crate::analysis::lineage::ColumnRef;
 use crate::artifact::OutputColumn;
@@ -7,10 +8,10 @@ use crate::definition::fold::{MergeColumn, MergeRules, Part};
 use crate::definition::problem::KeyError;
 use crate::definition::row_test::RowTest;
 use crate::definition::{ColumnTest, Definition, RangeSpec, StrategySpec};
-use common::schema::{ColumnSpec, DATA_FAMILY, FamilySpec, GcRule, KeyPartSpec, PartRole, TableSpec, is_json};
+use common::schema::{ColumnSpec, DATA_FAMILY, FamilySpec, GcRule, KeyPartSpec, PartRole, TableSpec};
 use common::time::parse_duration;
 use common::value::ValueType;
-use datafusion::arrow::datatypes::{DataType, Field, TimeUnit};
+use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::DFSchema;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,7 +33,8 @@ pub(super) struct Column {
 pub(super) fn columns(definition: &Definition, schema: &DFSchema) -> Result<Vec<Column>, KeyError> {
     let mut names = BTreeSet::new();
     let columns = schema.fields().iter().filter(|field| !is_test_column(field.name())).map(|field| {
-        let ty = value_type(field).map_err(|e| ("sql", e))?;
+        let refused = |hint| ("sql", format!("output column '{}' is of type {}: {hint}", field.name(), field.data_type()));
+        let ty = stored_type(field).map_err(refused)?;
         if !names.insert(field.name().as_str()) {
             return Err(("sql", format!("two output columns are called '{}': name one with AS", field.name())));
         }
@@ -51,51 +53,16 @@ fn is_test_column(column: &str) -> bool {
 
 fn column(definition: &Definition, field: &Field, ty: ValueType) -> Result<Column, KeyError> {
     let declared = definition.columns.get(field.name()).and_then(|c| c.ty);
-    let ty = match declared {
-        Some(ValueType::Json) if ty == ValueType::String => ValueType::Json,
-        Some(want) if want != ty => {
-            return Err(("columns", format!("column '{}' is declared {want} but the SQL gives {ty}: cast it", field.name())));
+    let name = field.name();
+    if definition.time_column.as_ref() == Some(name) && matches!(field.data_type(), DataType::Timestamp(_, Some(_))) {
+        return Err(("sql", format!("output column '{name}' is of type {}: cast it to timestamp, which is in UTC", field.data_type())));
+    }
+    match declared {
+        Some(want) if !accepts(want, ty) && !field.data_type().is_null() => {
+            Err(("columns", format!("column '{name}' is declared {want} but the SQL gives {ty}: cast it")))
         }
-        _ => ty,
-    };
-    Ok(Column { name: field.name().clone(), ty, nullable: field.is_nullable() })
-}
-
-/// The type under which a column is stored.
-fn value_type(field: &Field) -> Result<ValueType, String> {
-    let refuse = |hint: &str| Err(format!("output column '{}' is of type {}: {hint}", field.name(), field.data_type()));
-    stored_as(field, field.data_type()).map_or_else(
-        || match field.data_type() {
-            DataType::Null => refuse("give it one, as in cast(null as text)"),
-            DataType::Decimal32(..) | DataType::Decimal64(..) | DataType::Decimal128(..) | DataType::Decimal256(..) => {
-                refuse("cast it to double or bigint")
-            }
-            DataType::Timestamp(_, Some(_)) => refuse("cast it to timestamp, which is in UTC"),
-            DataType::Interval(_) | DataType::Duration(_) => refuse("cast it to a number, as in extract(epoch from x)"),
-            DataType::Map(..) => refuse("select single attributes, as in attrs->>'price'"),
-            DataType::Union(..) => refuse("read it as text with ->> or cast it"),
-            _ => refuse("unnest it, or select its fields"),
-        },
-        Ok,
-    )
-}
-
-fn stored_as(field: &Field, ty: &DataType) -> Option<ValueType> {
-    Some(match ty {
-        DataType::Int8 | DataType::Int16 | DataType::Int32 | DataType::Int64 => ValueType::Int64,
-        DataType::UInt8 | DataType::UInt16 | DataType::UInt32 | DataType::UInt64 => ValueType::Int64,
-        DataType::Float16 | DataType::Float32 | DataType::Float64 => ValueType::Float64,
-        DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View if is_json(field) => ValueType::Json,
-        DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => ValueType::String,
-        DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_) => ValueType::Bytes,
-        DataType::Boolean => ValueType::Bool,
-        DataType::Date32 | DataType::Date64 => ValueType::Date,
-        DataType::Timestamp(TimeUnit::Second | TimeUnit::Millisecond | TimeUnit::Microsecond | TimeUnit::Nanosecond, None) => {
-            ValueType::Timestamp
-        }
-        DataType::Dictionary(_, value) => return stored_as(field, value),
-        _ => return None,
-    })
+        _ => Ok(Column { name: name.clone(), ty: declared.unwrap_or(ty), nullable: field.is_nullable() }),
+    }
 }
 
 fn unknown(what: &str, name: &str, columns: &[Column]) -> String {
@@ -237,7 +204,7 @@ pub(super) fn tests(definition: &Definition, columns: &[Column]) -> Result<Vec<R
             out.push(match test {
                 ColumnTest::NotNull => RowTest::NotNull { column: column.clone() },
                 ColumnTest::Unique => RowTest::Unique { column: published(definition, column)? },
-                ColumnTest::AcceptedValues(values) => RowTest::AcceptedValues { column: column.clone(), values: texts(column, values)? },
+                ColumnTest::AcceptedValues(values) => accepted(column, find("columns", "columns", column, columns)?.ty, values)?,
                 ColumnTest::Range(range) => self::range(column, find("columns", "columns", column, columns)?.ty, range)?,
                 ColumnTest::References(_) => continue,
             });
@@ -273,8 +240,12 @@ fn range(column: &str, ty: ValueType, range: &RangeSpec) -> Result<RowTest, KeyE
     Ok(test)
 }
 
-fn texts(column: &str, values: &[serde_json::Value]) -> Result<Vec<String>, KeyError> {
-    values.iter().map(|v| text(column, v)).collect()
+fn accepted(column: &str, ty: ValueType, values: &[serde_json::Value]) -> Result<RowTest, KeyError> {
+    let canonical = |text: String| if ty == ValueType::Uuid { text.to_ascii_lowercase() } else { text };
+    let values = values.iter().map(|value| text(column, value).map(canonical)).collect::<Result<_, _>>()?;
+    let test = RowTest::AcceptedValues { column: column.to_owned(), values };
+    test.check(ty).map_err(|e| ("columns", format!("columns: {column}: accepted_values: {e}")))?;
+    Ok(test)
 }
 
 fn text(column: &str, value: &serde_json::Value) -> Result<String, KeyError> {

@@ -9,10 +9,11 @@
 mod part;
 mod rules;
 
-pub use part::Part;
-pub use rules::{MergeColumn, MergeRules, Rule};
+pub use part::{Part, interval_micros};
+pub use rules::{MergeColumn, MergeRules, Overflow, Rule};
 
 use common::value::Value;
+use common::{Error, Result};
 
 /// A row's values, or a part's, in the order they were declared.
 pub type Values = Vec<Option<Value>>;
@@ -20,26 +21,32 @@ pub type Values = Vec<Option<Value>>;
 impl MergeRules {
     /// The part that rows of one key make within a window, in any order; `None` for no rows.
     /// A row is the values of [`MergeRules::columns`], with that of the order column (`None` without one).
-    #[must_use]
-    pub fn part(&self, mut rows: Vec<(Option<Value>, Values)>) -> Option<Part> {
+    ///
+    /// # Errors
+    /// `InvalidArgument`, naming the column, if a sum overflows.
+    pub fn part(&self, mut rows: Vec<(Option<Value>, Values)>, overflow: Overflow) -> Result<Option<Part>> {
         rows.sort_by(|a, b| part::order(a.0.as_ref(), b.0.as_ref()).then_with(|| part::order_all(&a.1, &b.1)));
-        let mut rows = rows.into_iter();
-        let first = Part(self.columns.iter().zip(rows.next()?.1).map(|(c, v)| c.rule.begin(v)).collect());
-        Some(rows.fold(first, |part, (_, row)| {
-            let later = self.columns.iter().zip(row).map(|(c, v)| c.rule.begin(v)).collect();
-            self.join(part, Part(later))
-        }))
+        let parts = rows.into_iter().map(|(_, row)| Part(self.columns.iter().zip(row).map(|(c, v)| c.rule.begin(v)).collect()));
+        Ok(self.fold(parts, overflow)?.map(Part))
     }
 
     /// What is published for a key from its parts in window order; `None`: the key is gone.
-    #[must_use]
-    pub fn fold(&self, parts: impl IntoIterator<Item = Part>) -> Option<Values> {
-        parts.into_iter().reduce(|earlier, later| self.join(earlier, later)).map(|p| p.0)
+    ///
+    /// # Errors
+    /// As [`Self::part`].
+    pub fn fold(&self, parts: impl IntoIterator<Item = Part>, overflow: Overflow) -> Result<Option<Values>> {
+        let mut parts = parts.into_iter().map(|part| part.0);
+        let Some(first) = parts.next() else { return Ok(None) };
+        parts.try_fold(first, |earlier, later| self.join(earlier, later, overflow)).map(Some)
     }
 
-    fn join(&self, earlier: Part, later: Part) -> Part {
-        let pairs = earlier.0.into_iter().zip(later.0);
-        Part(self.columns.iter().zip(pairs).map(|(c, (a, b))| c.rule.join(a, b)).collect())
+    fn join(&self, earlier: Values, later: Values, overflow: Overflow) -> Result<Values> {
+        let mut joined = Values::with_capacity(self.columns.len());
+        for (MergeColumn { name, rule }, (a, b)) in self.columns.iter().zip(earlier.into_iter().zip(later)) {
+            let overflows = |ty| Error::invalid(format!("column '{name}': the sum overflows {ty}: cast the column to a wider type"));
+            joined.push(rule.join(a, b, overflow).map_err(overflows)?);
+        }
+        Ok(joined)
     }
 }
 

@@ -4,7 +4,7 @@
 //! checks it.
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Scalar, StringArray};
-use arrow::compute::kernels::cmp::{gt, lt};
+use arrow::compute::kernels::cmp::{eq, gt, lt};
 use arrow::compute::{CastOptions, cast_with_options, is_null, or_kleene};
 use arrow::datatypes::{DataType, TimeUnit};
 use arrow::error::ArrowError;
@@ -14,6 +14,9 @@ use common::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
+
+/// Holds every decimal that a table can store, so that neither a value nor the bound of a test is rounded.
+const WIDE_DECIMAL: DataType = DataType::Decimal256(76, 38);
 
 /// What must hold in every row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +36,7 @@ pub enum RowTest {
     AcceptedValues {
         /// The column.
         column: String,
-        /// As SQL casts them to text.
+        /// As SQL casts them to text. Decimals are compared as numbers.
         values: Vec<String>,
     },
     /// Its value, if it has one, lies between these, both included.
@@ -139,13 +142,21 @@ impl RowTest {
                     .ok_or_else(|| Error::internal(format!("test '{self}': its result column is not boolean")))?;
                 Ok(held.iter().map(|held| Some(held == Some(false))).collect())
             }
+            Self::AcceptedValues { column, values } if find(column)?.data_type().is_decimal() => {
+                let (numbers, mut listed) = (widened(find(column)?).map_err(wrong)?, none());
+                for value in values.iter().filter_map(|value| literal(value, &WIDE_DECIMAL).ok()) {
+                    listed = or_kleene(&listed, &eq(&numbers, &value).map_err(wrong)?).map_err(wrong)?;
+                }
+                Ok((0..numbers.len()).map(|row| Some(numbers.is_valid(row) && !listed.value(row))).collect())
+            }
             Self::AcceptedValues { column, values } => {
                 let text = cast_with_options(find(column)?, &DataType::Utf8, &CastOptions::default()).map_err(wrong)?;
                 let text = text.as_any().downcast_ref::<StringArray>().ok_or_else(|| Error::internal("a cast to text gave no text"))?;
                 Ok(text.iter().map(|v| Some(v.is_some_and(|v| !values.iter().any(|w| w == v)))).collect())
             }
+            Self::Range { column, .. } if find(column)?.data_type().is_null() => Ok(none()),
             Self::Range { column, min, max } => {
-                let values = find(column)?;
+                let values = &widened(find(column)?).map_err(wrong)?;
                 let end = |text: &String| literal(text, values.data_type()).map_err(Error::internal);
                 let mut outside = none();
                 if let Some(min) = min {
@@ -164,6 +175,13 @@ impl RowTest {
     /// # Errors
     /// A sentence that says what cannot.
     pub fn check(&self, ty: ValueType) -> std::result::Result<(), String> {
+        if let Self::AcceptedValues { values, .. } = self {
+            return match ty {
+                ValueType::Decimal { .. } => values.iter().try_for_each(|value| literal(value, &WIDE_DECIMAL).map(drop)),
+                ValueType::Interval | ValueType::List(_) | ValueType::Struct(_) => Err(unsupported(ty)),
+                _ => Ok(()),
+            };
+        }
         let Self::Range { min, max, .. } = self else { return Ok(()) };
         let ty = match ty {
             ValueType::Int64 => DataType::Int64,
@@ -171,7 +189,8 @@ impl RowTest {
             ValueType::String => DataType::Utf8,
             ValueType::Date => DataType::Date32,
             ValueType::Timestamp => DataType::Timestamp(TimeUnit::Microsecond, None),
-            other => return Err(format!("values of type {other} have no order")),
+            ValueType::Decimal { .. } => WIDE_DECIMAL,
+            other => return Err(unsupported(other)),
         };
         let ends = [min, max].map(|end| end.as_deref().map(|text| literal(text, &ty)).transpose());
         let [min, max] = ends;
@@ -184,17 +203,44 @@ impl RowTest {
     }
 }
 
+fn unsupported(ty: ValueType) -> String {
+    format!("it does not take values of type {ty}: write a SQL condition under tests")
+}
+
+/// Decimals as [`WIDE_DECIMAL`], and other values as they are.
+fn widened(values: &ArrayRef) -> std::result::Result<ArrayRef, ArrowError> {
+    let strict = CastOptions { safe: false, ..CastOptions::default() };
+    if values.data_type().is_decimal() { cast_with_options(values, &WIDE_DECIMAL, &strict) } else { Ok(Arc::clone(values)) }
+}
+
 /// A text as a value of a type.
 fn literal(text: &str, ty: &DataType) -> std::result::Result<Scalar<ArrayRef>, String> {
-    let array: ArrayRef = Arc::new(StringArray::from(vec![text]));
+    // Very small and very large YAML numbers arrive with an exponent. Rust prints floats without one.
+    let plain = text.parse::<f64>().ok().filter(|_| ty.is_decimal() && text.contains(['e', 'E'])).map(|number| number.to_string());
+    let array: ArrayRef = Arc::new(StringArray::from(vec![plain.as_deref().unwrap_or(text)]));
     let cast = cast_with_options(&array, ty, &CastOptions::default()).map_err(|e| format!("'{text}': {e}"))?;
-    if cast.null_count() > 0 { Err(format!("'{text}' is not a {ty}")) } else { Ok(Scalar::new(cast)) }
+    match cast.null_count() {
+        0 => Ok(Scalar::new(cast)),
+        _ if ty.is_decimal() => Err(format!("'{text}' is not a decimal")),
+        _ => Err(format!("'{text}' is not a {ty}")),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use arrow::array::{Date32Array, Int64Array};
+    use arrow::array::{Date32Array, Decimal128Array, Int64Array};
+
+    #[test]
+    fn decimals_are_compared_as_numbers_and_bounds_are_not_rounded() {
+        let prices = Decimal128Array::from(vec![Some(0), Some(50), None, Some(100)]).with_precision_and_scale(3, 2).unwrap();
+        let batch = RecordBatch::try_from_iter([("p", Arc::new(prices) as ArrayRef)]).unwrap();
+        let accepted = RowTest::AcceptedValues { column: "p".into(), values: vec!["0.5".into(), "1".into(), "0.001".into()] };
+        assert_eq!(accepted.failures(&batch).unwrap(), 1);
+        let range = RowTest::Range { column: "p".into(), min: Some("1e-7".into()), max: Some("1000000".into()) };
+        assert_eq!((range.check(ValueType::decimal(3, 2).unwrap()), range.failures(&batch).unwrap()), (Ok(()), 1));
+        assert!(accepted.check(ValueType::Interval).unwrap_err().contains("SQL condition"));
+    }
 
     #[test]
     fn failing_rows_are_counted() {

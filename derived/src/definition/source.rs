@@ -173,7 +173,7 @@ freshness: 6h
             ("type: string, ", "", "7:3", "needs a type"),
             ("6h", "soon", "10:1", "freshness"),
             ("1h", "soon", "9:1", "lateness"),
-            ("country: string", "country: text", "8:3", "unknown type 'text'"),
+            ("country: string", "country: words", "8:3", "unknown type 'words'"),
             ("raw.users", "users", "1:1", "dataset.name"),
         ] {
             let e = Source::parse("sources/users.yaml", &WHOLE.replacen(from, to, 1)).unwrap_err().to_string();

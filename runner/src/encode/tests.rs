@@ -147,11 +147,48 @@ fn a_unique_key_beside_the_row_key_is_held_too() {
 
 #[test]
 fn cells_of_every_type_are_those_of_their_values() {
-    let texts = [(ValueType::Timestamp, "1969-01-02T03:04:05"), (ValueType::Date, "1969-01-02"), (ValueType::Bool, "true")];
-    for ty in ValueType::ALL {
+    let texts = [
+        (ValueType::Timestamp, "1969-01-02T03:04:05"),
+        (ValueType::Date, "1969-01-02"),
+        (ValueType::Bool, "true"),
+        (ValueType::Uuid, "00000000-0000-0000-0000-0000000000ff"),
+        (ValueType::Interval, "1 day"),
+    ];
+    for ty in ValueType::ALL.into_iter().chain([ValueType::decimal(5, 2).unwrap()]) {
         let text = texts.iter().find(|(of, _)| *of == ty).map_or("-7", |(_, text)| text);
         let column = TypedColumn::cast(&(Arc::new(StringArray::from(vec![Some(text), None])) as ArrayRef), ty, 1).unwrap();
-        assert_eq!(column.cell(0, &mut [0; 8]).unwrap(), column.value(0).unwrap().to_cell(), "{ty}");
+        assert_eq!(column.cell(0, &mut [0; 8]).unwrap().to_vec(), column.value(0).unwrap().to_cell().to_vec(), "{ty}");
         assert_eq!(column.cell(1, &mut [0; 8]), None);
     }
+}
+
+/// The value of a DataFusion expression as JSON, after its cast to a stored type.
+async fn stored(expr: &str, ty: &str) -> Result<String> {
+    let batches = datafusion::prelude::SessionContext::new().sql(&format!("select {expr}")).await.unwrap().collect().await.unwrap();
+    let value = TypedColumn::cast(batches[0].column(0), ValueType::parse(ty).unwrap(), 1)?.value(0);
+    Ok(value.as_ref().map_or_else(|| "null".to_owned(), json_text))
+}
+
+#[tokio::test]
+async fn arrow_variants_of_a_type_are_stored_alike() {
+    for (expr, ty, expected) in [
+        ("arrow_cast('-1.5', 'Decimal256(50, 2)')", "decimal(38,2)", "-1.50"),
+        ("arrow_cast('0.1', 'Decimal128(38, 30)')", "float64", "0.1"),
+        ("arrow_cast(93600, 'Duration(Second)')", "interval", "\"P1DT2H\""),
+        ("arrow_cast([1, null], 'LargeList(Int32)')", "list<int64>", "[1,null]"),
+        ("arrow_cast([1, 2], 'FixedSizeList(2, Int32)')", "list<decimal(3,1)>", "[1.0,2.0]"),
+        ("named_struct('a', [arrow_cast('x', 'Utf8View')], 'b', null)", "struct<a: list<string>, b: string>", r#"{"a":["x"],"b":null}"#),
+        ("null", "list<int64>", "null"),
+    ] {
+        assert_eq!(stored(expr, ty).await.unwrap(), expected, "{expr}");
+    }
+}
+
+#[tokio::test]
+async fn a_value_that_does_not_fit_its_type_fails() {
+    for (expr, ty) in [("arrow_cast('1000', 'Decimal128(10, 2)')", "decimal(5,2)"), ("'soon'", "uuid"), ("[100]", "list<decimal(2,0)>")] {
+        assert!(stored(expr, ty).await.unwrap_err().message.contains("row 1"), "{expr}");
+    }
+    let unchecked = arrow::array::Decimal128Array::from(vec![100]).with_precision_and_scale(2, 0).unwrap();
+    assert!(TypedColumn::cast(&(Arc::new(unchecked) as ArrayRef), ValueType::decimal(2, 0).unwrap(), 1).is_err());
 }

@@ -1,7 +1,7 @@
 //! Table diff: compares a table in two environments, row by row and column by column.
 
 use super::comparable::comparable_versions;
-use crate::encode::key_text;
+use crate::encode::{key_text, type_of};
 use crate::events::outbox::windows_json;
 use crate::runner::Runner;
 use crate::states::DiffSide;
@@ -23,6 +23,7 @@ use protocol::catalog::Catalog;
 use protocol::environment::split;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::value::RawValue;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -258,7 +259,8 @@ impl<'a> RowComparer<'a> {
             let (Some(json), Some(row)) = (&self.values, row) else { return Ok(None) };
             let mut text = String::new();
             json[which].write(&row, Shape::Values, &mut text)?;
-            serde_json::from_str(&text).map(Some).map_err(|e| Error::internal(format!("a row was serialized as invalid JSON: {e}")))
+            let row = exact_row(self.tables[which], &text);
+            row.map(Some).map_err(|e| Error::internal(format!("a row was serialized as invalid JSON: {e}")))
         };
         Ok(Example { key, first: shown(0, first)?, second: shown(1, second)? })
     }
@@ -270,6 +272,25 @@ impl<'a> RowComparer<'a> {
         let apart = [&found.columns_only_first, &found.columns_only_second];
         found.tags.retain(|name, _| found.columns.contains_key(name) || apart.iter().any(|names| names.contains(name)));
         self.found
+    }
+}
+
+/// Parses a row. A value with decimals becomes a string of its JSON text, because a JSON number would be rounded to a float.
+fn exact_row(table: &Table, json: &str) -> serde_json::Result<Value> {
+    let mut row: Value = serde_json::from_str(json)?;
+    for (name, raw) in serde_json::from_str::<BTreeMap<String, Box<RawValue>>>(json)? {
+        if raw.get() != "null" && type_of(table, &name).is_ok_and(has_decimals) {
+            row[name.as_str()] = raw.get().into();
+        }
+    }
+    Ok(row)
+}
+
+fn has_decimals(ty: ValueType) -> bool {
+    match ty {
+        ValueType::List(element) => has_decimals(*element),
+        ValueType::Struct(members) => members.iter().any(|(_, member)| has_decimals(*member)),
+        _ => matches!(ty, ValueType::Decimal { .. }),
     }
 }
 
@@ -333,6 +354,14 @@ mod tests {
         let value = Stored::Timestamp(Micros(at)).to_cell();
         let cell = Cell { family: column.family, qualifier: column.stored(), timestamp: Micros(0), value };
         Row { key: table.key_schema().encode(&[Some(Stored::Int64(id))]).unwrap(), cells: vec![cell] }
+    }
+
+    #[test]
+    fn examples_keep_every_digit_of_a_decimal() {
+        let mut spec = table(1, "x").spec.clone();
+        spec.columns[0].ty = ValueType::decimal(30, 2).unwrap();
+        let row = exact_row(&Table::create(TableId(1), TableKind::Raw, spec).unwrap(), r#"{"id":1,"x":12345678901234567890.10}"#);
+        assert_eq!(row.unwrap(), serde_json::json!({ "id": 1, "x": "12345678901234567890.10" }));
     }
 
     #[test]

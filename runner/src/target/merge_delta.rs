@@ -7,7 +7,7 @@
 use super::delta::Delta;
 use super::stored_row::{StoredRow, checksum};
 use super::window_records::{RowDigest, contains_time};
-use crate::encode::{OutputCell, OutputRow};
+use crate::encode::{OutputCell, OutputRow, key_text};
 use bytes::Bytes;
 use common::edit::RowEdit;
 use common::ids::FamilyId;
@@ -28,7 +28,7 @@ pub trait FoldParts: Send + Sync {
     /// The shown cells, sorted; never empty.
     ///
     /// # Errors
-    /// `Corrupt` for a part that does not decode.
+    /// `Corrupt` for a part that does not decode; `InvalidArgument` if a sum overflows.
     fn fold(&self, parts: &Parts) -> Result<Vec<OutputCell>>;
 
     /// The [base part](Part::base) that stands for these, which are all before `until`.
@@ -122,7 +122,7 @@ impl<'a> MergeDeltaBuilder<'a> {
             self.found.push(RowEdit::delete(&key));
             return Ok(());
         }
-        let parts = self.with_base(parts, self.frozen_until.max(based))?;
+        let parts = self.with_base(parts, self.frozen_until.max(based)).map_err(|e| at_key(self.table, &key, e))?;
         self.rewrite(&key, old, &parts, shown)
     }
 
@@ -140,7 +140,7 @@ impl<'a> MergeDeltaBuilder<'a> {
     fn rewrite(&mut self, key: &[u8], old: &Parts, new: &Parts, shown: &[OutputCell]) -> Result<()> {
         let changed = new.iter().filter(|(w, p)| old.get(w) != Some(p)).map(|(w, p)| self.cell(*w, p));
         let gone = old.keys().filter(|w| !new.contains_key(w)).map(|w| self.cell(*w, &Bytes::new()));
-        let folded = self.fold.fold(new)?;
+        let folded = self.fold.fold(new).map_err(|e| at_key(self.table, key, e))?;
         let same = |list: &[OutputCell], c: &OutputCell| list.binary_search(c).is_ok();
         let sets: Vec<_> = folded.iter().filter(|c| !same(shown, c)).cloned().chain(changed).collect();
         let outdated = shown.iter().filter(|c| !same(&folded, c)).cloned().chain(gone);
@@ -162,6 +162,11 @@ impl<'a> MergeDeltaBuilder<'a> {
         let parts = stored.hidden.iter().filter(|c| c.family == self.family);
         parts.map(|c| Ok((window_of(&c.qualifier)?, c.value.clone()))).collect()
     }
+}
+
+/// Adds the table and the row key to the error of a fold.
+pub(super) fn at_key(table: &Table, key: &[u8], error: Error) -> Error {
+    error.context(format!("table '{}': key ({})", table.name, key_text(table, key)))
 }
 
 /// Where the part of a window lies; in the order of windows.

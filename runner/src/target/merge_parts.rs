@@ -1,6 +1,6 @@
 //! Merge parts: encodes the output of a merge's SQL as one part per key and window, and folds parts into the visible cells of a row.
 
-use super::merge_delta::{FoldParts, Parts};
+use super::merge_delta::{FoldParts, Parts, at_key};
 use crate::encode::{Output, OutputCell, OutputRow, TypedColumn, time_type, time_within, type_of};
 use bytes::Bytes;
 use common::schema::{ROW_MARKER, Table};
@@ -9,7 +9,8 @@ use common::value::{Value, ValueType};
 use common::{Error, Result};
 use datafusion::arrow::record_batch::RecordBatch;
 use derived::artifact::Artifact;
-use derived::definition::fold::{MergeRules, Part, Values};
+use derived::definition::fold::{MergeRules, Overflow, Part, Values};
+use pgsql::SqlVersion;
 use std::collections::BTreeMap;
 
 /// The rows of one key in one window: the order column's value with those of the folded columns.
@@ -43,13 +44,19 @@ impl<'a> PartsEncoder<'a> {
     /// The parts of each key, by row key.
     ///
     /// # Errors
-    /// `Internal` if a part does not encode.
+    /// `InvalidArgument`, naming table, key and column, if a sum overflows.
     pub fn finish(self) -> Result<BTreeMap<Bytes, Parts>> {
-        let rules = self.rules;
-        let part = |(window, rows): (Micros, Rows)| rules.part(rows).map(|part| Ok((window, part.encode()?)));
-        let parts =
-            |(key, windows): (Bytes, BTreeMap<Micros, Rows>)| Ok((key, windows.into_iter().filter_map(part).collect::<Result<_>>()?));
-        self.rows.into_iter().map(parts).collect()
+        let (overflow, mut all) = (overflow(self.artifact.sql_version), BTreeMap::new());
+        for (key, windows) in self.rows {
+            let mut parts = Parts::new();
+            for (window, rows) in windows {
+                if let Some(part) = self.rules.part(rows, overflow).map_err(|e| at_key(self.table, &key, e))? {
+                    parts.insert(window, part.encode()?);
+                }
+            }
+            all.insert(key, parts);
+        }
+        Ok(all)
     }
 
     fn push_batch(&mut self, batch: &RecordBatch, piece: TimeRange) -> Result<()> {
@@ -80,12 +87,18 @@ impl<'a> PartsEncoder<'a> {
     }
 }
 
+fn overflow(version: SqlVersion) -> Overflow {
+    if version.is_v1() { Overflow::Saturate } else { Overflow::Fail }
+}
+
 /// Shows the fold of parts by a table's rules.
 pub struct Fold<'a> {
     /// The table.
     pub table: &'a Table,
     /// Its rules.
     pub rules: &'a MergeRules,
+    /// The SQL version of its definition, which decides what an overflow does.
+    pub version: SqlVersion,
 }
 
 impl Fold<'_> {
@@ -96,14 +109,15 @@ impl Fold<'_> {
     pub fn rows(&self, parts: &BTreeMap<Bytes, Parts>) -> Result<Output> {
         let mut rows = Output::default();
         for (key, parts) in parts {
-            rows.push(OutputRow { key, cells: &OutputCell::pack(&self.fold(parts)?), time: Micros::default() });
+            let cells = self.fold(parts).map_err(|e| at_key(self.table, key, e))?;
+            rows.push(OutputRow { key, cells: &OutputCell::pack(&cells), time: Micros::default() });
         }
         Ok(rows)
     }
 
     fn values(&self, parts: &Parts) -> Result<Values> {
         let parts = parts.values().map(|p| Part::decode(p)).collect::<Result<Vec<_>>>()?;
-        Ok(self.rules.fold(parts).unwrap_or_default())
+        Ok(self.rules.fold(parts, overflow(self.version))?.unwrap_or_default())
     }
 }
 

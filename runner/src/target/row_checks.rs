@@ -6,14 +6,12 @@
 use super::stored_row::value_in;
 use super::test_failures::TestFailures;
 use crate::encode::{Output, OutputRow, type_of};
-use common::schema::{Table, arrow_type};
-use common::value::Value;
+use common::schema::Table;
+use common::value::to_array;
 use common::{Error, Result};
 use datafusion::arrow::array::{ArrayRef, RecordBatch};
-use datafusion::common::ScalarValue;
 use derived::artifact::{Artifact, Strategy};
 use derived::definition::row_test::RowTest;
-use query::from_datafusion;
 
 /// Holds a definition's tests against rows that its SQL gives.
 ///
@@ -58,19 +56,6 @@ fn hold(artifact: &Artifact, test: &RowTest, batches: &[RecordBatch]) -> Result<
 
 /// A key part or column of at least one row.
 fn array(table: &Table, name: &str, rows: &Output) -> Result<ArrayRef> {
-    let null = ScalarValue::try_new_null(&arrow_type(type_of(table, name)?)).map_err(|e| from_datafusion(&e))?;
-    let one = |OutputRow { key, cells, .. }| Ok(value_in(table, name, key, cells)?.map_or_else(|| null.clone(), scalar));
-    ScalarValue::iter_to_array(rows.rows().map(one).collect::<Result<Vec<_>>>()?).map_err(|e| from_datafusion(&e))
-}
-
-fn scalar(value: Value) -> ScalarValue {
-    match value {
-        Value::Int64(n) => n.into(),
-        Value::Float64(f) => f.into(),
-        Value::Bool(b) => b.into(),
-        Value::String(text) | Value::Json(text) => text.into(),
-        Value::Timestamp(at) => ScalarValue::TimestampMicrosecond(Some(at.0), None),
-        Value::Date(day) => ScalarValue::Date32(Some(day)),
-        Value::Bytes(bytes) => ScalarValue::Binary(Some(bytes.into())),
-    }
+    let values = rows.rows().map(|OutputRow { key, cells, .. }| value_in(table, name, key, cells)).collect::<Result<Vec<_>>>()?;
+    to_array(type_of(table, name)?, &values)
 }

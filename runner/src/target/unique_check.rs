@@ -17,6 +17,7 @@ use common::version::VersionMap;
 use common::{Error, Result};
 use datafusion::arrow::array::RecordBatch;
 use derived::artifact::Artifact;
+use derived::definition::fold::interval_micros;
 use derived::definition::row_test::RowTest;
 use futures::TryStreamExt;
 use std::collections::{HashMap, HashSet};
@@ -59,6 +60,11 @@ fn rules<'a>(table: &Table, artifact: &'a Artifact) -> Vec<Rule<'a>> {
     }
     rules.retain(|rule| !table.key_schema().unsalted().iter().all(|part| rule.columns.contains(&part.name.as_str())));
     rules
+}
+
+/// Whether tablets can look for this value in an `IN` list.
+fn is_listable(value: &Value) -> bool {
+    value.ty().is_comparable() && value.ty() != ValueType::Float64
 }
 
 impl Rule<'_> {
@@ -106,7 +112,7 @@ impl Rule<'_> {
     /// The keys and values of all rows that may have one of the taken values, and of few others where these are few.
     fn scan(&self, table: &Table, taken: &ChangedValues<'_>) -> Result<TabletScan> {
         let listed = |(at, column): (usize, &&str)| {
-            let values = taken.values().map(|(_, values)| values[at].clone().filter(|value| value.ty() != ValueType::Float64));
+            let values = taken.values().map(|(_, values)| values[at].clone().filter(is_listable));
             Some(Predicate { column: (*column).to_owned(), test: Test::In(values.collect::<Option<_>>()?) })
         };
         let predicates: Vec<_> = self.columns.iter().enumerate().filter(|_| taken.len() <= MAX_IN_LIST_VALUES).filter_map(listed).collect();
@@ -124,8 +130,15 @@ impl Rule<'_> {
     fn encode(values: &[Option<Value>]) -> Result<Vec<u8>> {
         let mut encoded = Vec::new();
         for value in values {
-            let ty = value.as_ref().map_or(ValueType::Bytes, Value::ty);
-            PartCodec { ty, descending: false, nullable: true }.encode(value.as_ref(), &mut encoded)?;
+            let bytes = match value {
+                Some(Value::Interval { months, days, micros }) => {
+                    Some(Value::Bytes(interval_micros(*months, *days, *micros).to_be_bytes().to_vec().into()))
+                }
+                Some(nested @ (Value::List(..) | Value::Struct(..))) => Some(Value::Bytes(nested.to_cell())),
+                _ => None,
+            };
+            let value = bytes.as_ref().or(value.as_ref());
+            PartCodec { ty: value.map_or(ValueType::Bytes, Value::ty), descending: false, nullable: true }.encode(value, &mut encoded)?;
         }
         Ok(encoded)
     }

@@ -52,3 +52,16 @@ async fn parts_of_frozen_windows_fold_into_one_base_part() {
     world.fresh().await;
     assert_eq!(world.rows("select n from a.spent").await, ["11"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sum_that_overflows_fails_its_run() {
+    let world = World::new().await;
+    let large = 6_000_000_000_000_000_000;
+    world.put(&[("u1".into(), 1, 1, large)]).await;
+    world.apply(&[("spent.yaml", &SPENT.replace(", max: 100", ""))]).await;
+    world.fresh().await;
+    world.put(&[("u1".into(), 25, 2, large)]).await;
+    let status = world.settled().await;
+    assert!(status.tables[0].failures[0].error.contains("column 'n': the sum overflows int64"), "{status:?}");
+    assert_eq!(world.rows("select n from a.spent").await, [large.to_string()]);
+}

@@ -2,8 +2,8 @@
 
 use super::Values;
 use bytes::Bytes;
-use common::time::Micros;
-use common::value::Value;
+use common::time::{DAY_MICROS, Micros};
+use common::value::{Value, ValueType};
 use common::{Error, Result};
 use std::cmp::Ordering;
 
@@ -55,8 +55,8 @@ impl Part {
     /// # Errors
     /// `Internal`: only if values cannot be written as JSON.
     pub fn encode(&self) -> Result<Bytes> {
-        let exact: Vec<_> = self.0.iter().map(|v| v.as_ref().map(Exact::of)).collect();
-        serde_json::to_vec(&exact).map(Bytes::from).map_err(|e| Error::internal(format!("a merge part does not encode: {e}")))
+        let encoded = serde_json::to_vec(&Exact::all(&self.0));
+        encoded.map(Bytes::from).map_err(|e| Error::internal(format!("a merge part does not encode: {e}")))
     }
 
     /// Reads a cell back.
@@ -66,7 +66,7 @@ impl Part {
     pub fn decode(cell: &[u8]) -> Result<Self> {
         let exact: Vec<Option<Exact>> =
             serde_json::from_slice(cell).map_err(|e| Error::corrupt(format!("a merge part does not decode: {e}")))?;
-        Ok(Self(exact.into_iter().map(|v| v.map(Exact::value)).collect()))
+        Ok(Self(Exact::values(exact)))
     }
 }
 
@@ -82,9 +82,22 @@ enum Exact {
     D(i32),
     X(Vec<u8>),
     J(String),
+    N(i128, u8, u8),
+    U([u8; 16]),
+    V(i32, i32, i64),
+    L(ValueType, Vec<Option<Exact>>),
+    R(ValueType, Vec<Option<Exact>>),
 }
 
 impl Exact {
+    fn all(values: &[Option<Value>]) -> Vec<Option<Self>> {
+        values.iter().map(|value| value.as_ref().map(Self::of)).collect()
+    }
+
+    fn values(all: Vec<Option<Self>>) -> Values {
+        all.into_iter().map(|exact| exact.map(Self::value)).collect()
+    }
+
     fn of(value: &Value) -> Self {
         match value {
             Value::Int64(n) => Self::I(*n),
@@ -95,6 +108,11 @@ impl Exact {
             Value::Date(d) => Self::D(*d),
             Value::Bytes(b) => Self::X(b.to_vec()),
             Value::Json(j) => Self::J(j.clone()),
+            Value::Decimal { units, precision, scale } => Self::N(*units, *precision, *scale),
+            Value::Uuid(bytes) => Self::U(*bytes),
+            Value::Interval { months, days, micros } => Self::V(*months, *days, *micros),
+            Value::List(ty, items) => Self::L(*ty, Self::all(items)),
+            Value::Struct(ty, members) => Self::R(*ty, Self::all(members)),
         }
     }
 
@@ -108,11 +126,16 @@ impl Exact {
             Self::D(d) => Value::Date(d),
             Self::X(b) => Value::Bytes(b.into()),
             Self::J(j) => Value::Json(j),
+            Self::N(units, precision, scale) => Value::Decimal { units, precision, scale },
+            Self::U(bytes) => Value::Uuid(bytes),
+            Self::V(months, days, micros) => Value::Interval { months, days, micros },
+            Self::L(ty, items) => Value::List(ty, Self::values(items)),
+            Self::R(ty, members) => Value::Struct(ty, Self::values(members)),
         }
     }
 }
 
-/// A total order of values: null first, floats by `total_cmp`, text by bytes.
+/// A total order of values: null first, floats by `total_cmp`, text by bytes, intervals by their length.
 pub(super) fn order(a: Option<&Value>, b: Option<&Value>) -> Ordering {
     match (a, b) {
         (None, None) => Ordering::Equal,
@@ -131,9 +154,21 @@ fn order_values(a: &Value, b: &Value) -> Ordering {
         (Value::Timestamp(a), Value::Timestamp(b)) => a.cmp(b),
         (Value::Date(a), Value::Date(b)) => a.cmp(b),
         (Value::Bytes(a), Value::Bytes(b)) => a.cmp(b),
+        (Value::Decimal { units: a, .. }, Value::Decimal { units: b, .. }) => a.cmp(b),
+        (Value::Uuid(a), Value::Uuid(b)) => a.cmp(b),
+        (&Value::Interval { months, days, micros }, &Value::Interval { months: m, days: d, micros: u }) => {
+            (interval_micros(months, days, micros), months, days).cmp(&(interval_micros(m, d, u), m, d))
+        }
+        (Value::List(_, a), Value::List(_, b)) | (Value::Struct(_, a), Value::Struct(_, b)) => order_all(a, b).then(a.len().cmp(&b.len())),
         // A column has one type, so this orders nothing that occurs; it keeps the order total.
-        (a, b) => (a.ty() as u8).cmp(&(b.ty() as u8)),
+        (a, b) => a.ty().name().cmp(b.ty().name()),
     }
+}
+
+/// The length by which intervals compare, in microseconds. As in PostgreSQL, a month has 30 days and a day has 24 hours.
+#[must_use]
+pub fn interval_micros(months: i32, days: i32, micros: i64) -> i128 {
+    (i128::from(months) * 30 + i128::from(days)) * i128::from(DAY_MICROS) + i128::from(micros)
 }
 
 pub(super) fn order_all(a: &Values, b: &Values) -> Ordering {

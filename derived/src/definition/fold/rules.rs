@@ -1,7 +1,7 @@
 //! Merge rules: the output type of each rule, and how it combines two values.
 
 use super::part::order;
-use common::value::{Value, ValueType};
+use common::value::{MAX_DECIMAL_PRECISION, Value, ValueType};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -20,10 +20,19 @@ pub enum Rule {
     Min,
     /// The largest value.
     Max,
-    /// The sum of the values. An integer sum saturates at the limits of `int64`.
+    /// The sum of the values. A sum that overflows its type fails the run. A sum of decimals has the precision 38.
     Sum,
     /// The number of non-null values.
     Count,
+}
+
+/// What happens to an integer sum beyond the limits of `int64`. Sums of other types always fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Overflow {
+    /// It stops at the limit, as in SQL version 1.
+    Saturate,
+    /// The fold fails.
+    Fail,
 }
 
 /// A merge: its key, and a rule for each other published column.
@@ -58,36 +67,59 @@ impl Rule {
     /// # Errors
     /// A sentence, if the rule does not take values of type `ty`.
     pub fn output(self, ty: ValueType) -> Result<ValueType, String> {
-        match self {
-            Self::Count => Ok(ValueType::Int64),
-            Self::Sum if !matches!(ty, ValueType::Int64 | ValueType::Float64) => Err(format!("sum takes int64 or float64, not {ty}")),
-            Self::Min | Self::Max if ty == ValueType::Json => Err("min and max do not take json: cast it to text".into()),
+        match (self, ty) {
+            (Self::Count, _) => Ok(ValueType::Int64),
+            (Self::Sum, ValueType::Int64 | ValueType::Float64 | ValueType::Interval) => Ok(ty),
+            (Self::Sum, ValueType::Decimal { scale, .. }) => Ok(ValueType::Decimal { precision: MAX_DECIMAL_PRECISION, scale }),
+            (Self::Sum, _) => Err(format!("sum takes int64, float64, decimal or interval, not {ty}")),
+            (Self::Min | Self::Max, ValueType::Json | ValueType::List(_) | ValueType::Struct(_)) => {
+                Err(format!("min and max do not take {ty}: cast it to text"))
+            }
             _ => Ok(ty),
         }
     }
 
     /// What one row's value is before it meets another.
     pub(super) fn begin(self, value: Option<Value>) -> Option<Value> {
-        if self == Self::Count { Some(Value::Int64(i64::from(value.is_some()))) } else { value }
-    }
-
-    pub(super) fn join(self, earlier: Option<Value>, later: Option<Value>) -> Option<Value> {
-        match self {
-            Self::Latest => later,
-            Self::First => earlier,
-            Self::Coalesce => later.or(earlier),
-            Self::Min | Self::Max => match (earlier, later) {
-                (Some(a), Some(b)) => {
-                    let b_is_greater = order(Some(&a), Some(&b)).is_lt();
-                    Some(if b_is_greater == (self == Self::Max) { b } else { a })
-                }
-                (a, b) => a.or(b),
-            },
-            Self::Sum | Self::Count => match (earlier, later) {
-                (Some(Value::Int64(a)), Some(Value::Int64(b))) => Some(Value::Int64(a.saturating_add(b))),
-                (Some(Value::Float64(a)), Some(Value::Float64(b))) => Some(Value::Float64(a + b)),
-                (a, b) => a.or(b),
-            },
+        match (self, value) {
+            (Self::Count, value) => Some(Value::Int64(i64::from(value.is_some()))),
+            (Self::Sum, Some(Value::Decimal { units, scale, .. })) => {
+                Some(Value::Decimal { units, precision: MAX_DECIMAL_PRECISION, scale })
+            }
+            (_, value) => value,
         }
     }
+
+    /// Combines two values. The error is the type that a sum overflows.
+    pub(super) fn join(self, earlier: Option<Value>, later: Option<Value>, overflow: Overflow) -> Result<Option<Value>, ValueType> {
+        Ok(match (self, earlier, later) {
+            (Self::Latest, _, later) => later,
+            (Self::First, earlier, _) => earlier,
+            (Self::Min | Self::Max, Some(a), Some(b)) => {
+                let b_is_greater = order(Some(&a), Some(&b)).is_lt();
+                Some(if b_is_greater == (self == Self::Max) { b } else { a })
+            }
+            (Self::Sum | Self::Count, Some(a), Some(b)) => Some(sum(&a, &b, overflow).ok_or(a.ty())?),
+            (_, earlier, later) => later.or(earlier),
+        })
+    }
+}
+
+/// The sum of two values of one type; `None` if it overflows.
+fn sum(a: &Value, b: &Value, overflow: Overflow) -> Option<Value> {
+    Some(match (a, b) {
+        (Value::Int64(a), Value::Int64(b)) if overflow == Overflow::Saturate => Value::Int64(a.saturating_add(*b)),
+        (Value::Int64(a), Value::Int64(b)) => Value::Int64(a.checked_add(*b)?),
+        (Value::Float64(a), Value::Float64(b)) => Value::Float64(a + b),
+        (&Value::Decimal { units, precision, scale }, Value::Decimal { units: more, .. }) => {
+            let units = units.checked_add(*more).filter(|sum| sum.unsigned_abs() < 10_u128.pow(u32::from(precision)))?;
+            Value::Decimal { units, precision, scale }
+        }
+        (Value::Interval { months, days, micros }, Value::Interval { months: m, days: d, micros: u }) => {
+            // Arrow counts the time of an interval in nanoseconds.
+            let micros = micros.checked_add(*u).filter(|sum| sum.checked_mul(1_000).is_some())?;
+            Value::Interval { months: months.checked_add(*m)?, days: days.checked_add(*d)?, micros }
+        }
+        _ => a.clone(),
+    })
 }

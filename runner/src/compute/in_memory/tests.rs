@@ -4,6 +4,7 @@ use super::*;
 use common::ids::TableId;
 use common::schema::TableKind;
 use derived::project::Compiled;
+use serde_json::Value;
 
 const EVENTS: &str = "name: raw.events\nkey: [user_id: string, at: timestamp desc, id: int64]\ncolumns: {cents: int64, share: float64, raw: bytes, doc: json, ok: bool, day: date}\ntime_column: at\n";
 
@@ -81,4 +82,14 @@ async fn what_fails_a_run_fails_here_too() {
         let wrong = run(unique, row, None).await.unwrap_err().message;
         assert!(wrong.contains(says) && wrong.contains("raw.events") && wrong.contains("row 1"), "{wrong}");
     }
+}
+
+#[test]
+fn decimals_of_fixtures_are_never_rounded_silently() {
+    let source = derived::definition::Source::parse("s.yaml", "name: raw.x\nkey: [id: int64]\ncolumns:\n  price: decimal(30,2)\n").unwrap();
+    let table = Table::create(TableId(1), TableKind::Raw, source.spec).unwrap();
+    let fixture = |price: Value| rows(serde_json::json!([{ "id": 1, "price": price }]));
+    assert_eq!(expected(&table, &fixture(Value::from(0.5))[0]).unwrap()["price"], "\"0.50\"");
+    assert!(batch(&table, &fixture("1234567890123456.25".into())).is_ok());
+    assert!(batch(&table, &fixture(Value::from(1e15 + 0.25))).unwrap_err().message.contains("in quotes"));
 }

@@ -52,7 +52,8 @@ fn same(a: &str, b: &str) -> bool {
         return true;
     }
     let is_float = |text: &str| text.contains(['.', 'e', 'E']) && !text.starts_with('"');
-    match (a.parse::<f64>(), b.parse::<f64>()) {
+    // Decimals are in quotes. They get the tolerance only against a float.
+    match (a.trim_matches('"').parse::<f64>(), b.trim_matches('"').parse::<f64>()) {
         (Ok(x), Ok(y)) if is_float(a) || is_float(b) => derived::definition::floats::alike(x, y),
         _ => false,
     }
@@ -99,5 +100,7 @@ mod tests {
         assert_eq!(diff(&[], vec![row(&[("k", "1"), ("x", "0.3")])], vec![one()]), "");
         assert!(diff(&[], vec![one()], vec![one(), one()]).starts_with("+ k: 1"));
         assert!(!diff(&[], vec![row(&[("k", "1")])], vec![row(&[("k", "2")])]).is_empty(), "integers are exact");
+        assert!(!same("\"1000000000.01\"", "\"1000000000.02\""), "decimals are exact");
+        assert!(same("0.3333333333333333", "\"0.33333333333333333333\""));
     }
 }
