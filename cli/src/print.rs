@@ -5,11 +5,13 @@ mod escape;
 pub use escape::{StreamEscaper, escape, escape_line};
 
 use anyhow::{Context, Result};
-use arrow::array::RecordBatch;
-use arrow::datatypes::SchemaRef;
+use arrow::array::{AsArray, RecordBatch};
+use arrow::datatypes::{IntervalMonthDayNanoType, SchemaRef};
 use arrow::ipc::reader::StreamReader;
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use serde_json::Value;
+use serde_json::value::RawValue;
+use std::collections::HashMap;
 use std::fmt::Write;
 use std::time::Duration;
 use unicode_width::UnicodeWidthStr;
@@ -58,12 +60,30 @@ impl Grid {
         grid
     }
 
+    /// From one JSON object a line, like [`Self::from_json`]. Numbers keep the digits that they were sent with.
+    pub fn from_ndjson(body: &[u8]) -> Result<Self> {
+        let lines = || body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+        let rows: Vec<_> = lines().map(serde_json::from_slice).collect::<Result<_, _>>().context("a row is not a JSON object")?;
+        let mut grid = Self::from_json(&rows);
+        for (cells, line) in grid.rows.iter_mut().zip(lines()) {
+            let members: HashMap<String, Box<RawValue>> = serde_json::from_slice(line)?;
+            for ((name, _), cell) in grid.columns.iter().zip(cells) {
+                if let Some(raw) = members.get(name).filter(|raw| cell.is_some() && !raw.get().starts_with('"')) {
+                    *cell = Some(raw.get().to_owned());
+                }
+            }
+        }
+        Ok(grid)
+    }
+
     fn add(&mut self, batch: &RecordBatch) -> Result<()> {
-        let options = FormatOptions::default();
+        let options = FormatOptions::default().with_null("null");
         let columns: Vec<_> = batch.columns().iter().map(|c| ArrayFormatter::try_new(c, &options)).collect::<Result<_, _>>()?;
         for i in 0..batch.num_rows() {
-            let cell =
-                |(array, text): (&arrow::array::ArrayRef, &ArrayFormatter<'_>)| (!array.is_null(i)).then(|| text.value(i).to_string());
+            let cell = |(array, text): (&arrow::array::ArrayRef, &ArrayFormatter<'_>)| {
+                let is_null = array.is_null(i) || array.data_type().is_null();
+                (!is_null).then(|| interval_text(array, i).unwrap_or_else(|| text.value(i).to_string()))
+            };
             self.rows.push(batch.columns().iter().zip(&columns).map(cell).collect());
         }
         Ok(())
@@ -97,6 +117,12 @@ impl Grid {
 
 fn headings(schema: &SchemaRef) -> Vec<(String, bool)> {
     schema.fields().iter().map(|f| (f.name().clone(), f.data_type().is_numeric())).collect()
+}
+
+/// ISO 8601, as in the other formats; `None` if the array holds no intervals.
+fn interval_text(array: &arrow::array::ArrayRef, row: usize) -> Option<String> {
+    let parts = array.as_primitive_opt::<IntervalMonthDayNanoType>()?.value(row);
+    Some(common::value::Value::Interval { months: parts.months, days: parts.days, micros: parts.nanoseconds / 1_000 }.to_text())
 }
 
 fn json_text(value: &Value) -> Option<String> {
@@ -182,6 +208,12 @@ mod tests {
         assert_eq!(grid.columns, [("a".into(), true), ("b".into(), false)]);
         assert_eq!(grid.rows[0], [Some("1".into()), None]);
         assert_eq!(grid.rows[1][1].as_deref(), Some(r#"{"c":null}"#));
+    }
+
+    #[test]
+    fn decimals_in_json_rows_are_not_rounded() {
+        let grid = Grid::from_ndjson(b"{\"a\":12345678901234567890.10,\"b\":\"x\",\"c\":null}\n").unwrap();
+        assert_eq!(grid.rows, [[Some("12345678901234567890.10".to_owned()), Some("x".to_owned()), None]]);
     }
 
     #[test]

@@ -2,6 +2,8 @@
 //!
 //! Each filter is reported to DataFusion as exact, inexact or unsupported.
 
+mod decimal_bounds;
+
 use crate::row_predicates::{self, conditions, value};
 use crate::time_predicates;
 use cluster_client::rows::ranges::{KeyPartConstraint, MAX_KEY_RANGES, key_ranges};
@@ -49,6 +51,7 @@ pub(super) struct PushedFilters {
 
 impl PushedFilters {
     pub(super) fn of(table: &Table, filters: &[&Expr]) -> Self {
+        let filters: Vec<_> = filters.iter().map(|filter| decimal_bounds::without_casts(table, filter)).collect();
         let facts: Vec<_> = filters.iter().map(|f| facts(table, f)).collect();
         let mut known: HashMap<&str, ColumnBounds> = HashMap::new();
         for fact in facts.iter().flatten().flatten() {
@@ -218,6 +221,8 @@ fn compare(a: &Value, b: &Value) -> Option<std::cmp::Ordering> {
         (Value::Timestamp(a), Value::Timestamp(b)) => Some(a.cmp(b)),
         (Value::Date(a), Value::Date(b)) => Some(a.cmp(b)),
         (Value::Bytes(a), Value::Bytes(b)) => Some(a.cmp(b)),
+        (Value::Decimal { units: a, .. }, Value::Decimal { units: b, .. }) => Some(a.cmp(b)),
+        (Value::Uuid(a), Value::Uuid(b)) => Some(a.cmp(b)),
         _ => None,
     }
 }

@@ -6,7 +6,7 @@ use common::ids::TableId;
 use common::predicate::Test;
 use common::schema::{Table, TableKind};
 use common::time::Micros;
-use common::value::{Value, ValueType};
+use common::value::{Value, ValueType, to_array};
 use datafusion::arrow::array::{ArrayRef, BooleanArray, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray};
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 const USERS: [&str; 3] = ["a", "ab", "b"];
+const PRICE: ValueType = ValueType::Decimal { precision: 4, scale: 2 };
 const NUMBERS: [Option<i64>; 4] = [Some(-1), Some(0), Some(7), None];
 
 /// A table that gives out the rows within its pushed ranges, as tablets do.
@@ -74,7 +75,8 @@ impl TableProvider for Ranged {
 
 fn value(column: &ArrayRef, row: usize) -> Option<Value> {
     let literal = ScalarValue::try_from_array(column, row).unwrap();
-    [ValueType::Int64, ValueType::String, ValueType::Timestamp].into_iter().find_map(|ty| crate::row_predicates::value(&literal, ty))
+    let types = [ValueType::Int64, ValueType::Uuid, ValueType::String, ValueType::Timestamp, PRICE];
+    types.into_iter().find_map(|ty| crate::row_predicates::value(&literal, ty))
 }
 
 /// What a test means, value by value.
@@ -83,6 +85,8 @@ fn holds(test: &Test, value: Option<Value>) -> bool {
         (Value::Int64(a), Value::Int64(b)) => a.cmp(b),
         (Value::String(a), Value::String(b)) => a.cmp(b),
         (Value::Timestamp(a), Value::Timestamp(b)) => a.cmp(b),
+        (Value::Decimal { units: a, .. }, Value::Decimal { units: b, .. }) => a.cmp(b),
+        (Value::Uuid(a), Value::Uuid(b)) => a.cmp(b),
         _ => panic!("{a:?} against {b:?}"),
     };
     match (test, value) {
@@ -193,5 +197,52 @@ async fn what_tablets_do_is_not_done_again() {
         support.lock().clear();
         answer(&session, &format!("select count(*) from ranged where {condition}")).await;
         assert_eq!(support.lock()[0], want, "{condition}");
+    }
+}
+
+/// Five rows: `price` from -0.02 to 0.02 in the key, `n` from -2 to 2, and `id` from `0a0a…` to `0e0e…`.
+fn priced() -> Ranged {
+    let spec = r#"{"name": "raw.p", "key": [{"price": "decimal(4,2)"}], "columns": {"n": "int64", "id": "uuid"}, "undeclared": "none"}"#;
+    let table = Table::create(TableId(1), TableKind::Derived, serde_json::from_str(spec).unwrap()).unwrap();
+    let prices: Vec<_> = (-2..=2).map(|units| Some(Value::Decimal { units, precision: 4, scale: 2 })).collect();
+    let ids: Vec<_> = (10..15).map(|byte| Some(Value::Uuid([byte; 16]))).collect();
+    let column = |field: &datafusion::arrow::datatypes::FieldRef| match field.name().as_str() {
+        "price" => to_array(PRICE, &prices).unwrap(),
+        "id" => to_array(ValueType::Uuid, &ids).unwrap(),
+        _ => Arc::new(Int64Array::from_iter_values(-2..=2)) as ArrayRef,
+    };
+    let rows = RecordBatch::try_new(table.arrow_schema(), table.arrow_schema().fields().iter().map(column).collect()).unwrap();
+    let keys = prices.chunks(1).map(|price| (table.key_schema().encode(price).unwrap(), Micros(0))).collect();
+    Ranged { keys, rows, table, read: Arc::default(), support: Arc::default() }
+}
+
+#[tokio::test]
+async fn decimal_and_uuid_literals_are_pushed_down_without_rounding() {
+    let config = datafusion::prelude::SessionConfig::new().set_bool("datafusion.sql_parser.parse_float_as_decimal", true);
+    let (ranged, session) = (priced(), SessionContext::new_with_config(config));
+    let (all, read) = (MemTable::try_new(ranged.schema(), vec![vec![ranged.rows.clone()]]).unwrap(), ranged.read.clone());
+    session.register_table("all_rows", Arc::new(all)).unwrap();
+    session.register_table("ranged", Arc::new(ranged)).unwrap();
+    for (condition, most) in [
+        ("price = 0.01", 1),
+        ("price in (0.01, -0.02)", 2),
+        ("price > -0.02 and price > 0", 2),
+        ("price >= 0.005", 2),
+        ("price < -0.005", 2),
+        ("-0.015 < price", 4),
+        ("price = 0.005", 5),
+        ("price < 1000.001", 5),
+        ("n >= -0.5", 3),
+        ("n < 0.5", 3),
+        ("n = 1.0", 1),
+        ("id = '0a0a0a0a-0a0a-0a0a-0a0a-0a0a0a0a0a0a'", 1),
+        ("id > '0c000000-0000-0000-0000-000000000000'", 3),
+        ("id > '0C000000-0000-0000-0000-000000000000'", 5),
+        ("id > '0c'", 5),
+    ] {
+        let sql = |table: &str| format!("select * from {table} where {condition} order by price");
+        read.store(0, Ordering::SeqCst);
+        assert_eq!(answer(&session, &sql("ranged")).await, answer(&session, &sql("all_rows")).await, "{condition}");
+        assert!(read.load(Ordering::SeqCst) <= most, "{condition}: {} rows read", read.load(Ordering::SeqCst));
     }
 }

@@ -69,7 +69,7 @@ fn literal(literal: &ScalarValue, ty: ValueType) -> Option<Value> {
     value(literal, if ty == ValueType::Json { ValueType::String } else { ty })
 }
 
-/// The type of a column with single values.
+/// The type of a column that tablets can test.
 pub(super) fn type_of(table: &Table, column: &str) -> Option<ValueType> {
     if let Some((_, part)) = table.key_part(column) {
         return Some(part.codec.ty);
@@ -77,7 +77,7 @@ pub(super) fn type_of(table: &Table, column: &str) -> Option<ValueType> {
     if table.key.is_empty() && column == Table::ROW_KEY {
         return Some(ValueType::Bytes);
     }
-    table.column(column).map(|c| c.ty)
+    table.column(column).map(|c| c.ty).filter(|ty| ty.is_comparable())
 }
 
 /// A literal as a value of exactly this type.
@@ -88,6 +88,12 @@ pub(super) fn value(literal: &ScalarValue, ty: ValueType) -> Option<Value> {
         (ValueType::String, ScalarValue::Utf8(Some(s)) | ScalarValue::LargeUtf8(Some(s)) | ScalarValue::Utf8View(Some(s))) => {
             Value::String(s.clone())
         }
+        (ValueType::Decimal { precision, scale }, ScalarValue::Decimal128(Some(units), _, given))
+            if u8::try_from(*given) == Ok(scale) && units.unsigned_abs() < 10_u128.pow(u32::from(precision)) =>
+        {
+            Value::Decimal { units: *units, precision, scale }
+        }
+        (ValueType::Uuid, ScalarValue::Utf8(Some(s)) | ScalarValue::LargeUtf8(Some(s)) | ScalarValue::Utf8View(Some(s))) => uuid(s)?,
         (ValueType::Bool, ScalarValue::Boolean(Some(b))) => Value::Bool(*b),
         (ValueType::Timestamp, ScalarValue::TimestampMicrosecond(Some(t), None)) => Value::Timestamp(Micros(*t)),
         (ValueType::Date, ScalarValue::Date32(Some(d))) => Value::Date(*d),
@@ -96,4 +102,9 @@ pub(super) fn value(literal: &ScalarValue, ty: ValueType) -> Option<Value> {
         }
         _ => return None,
     })
+}
+
+/// SQL compares UUIDs as their text. Only for the canonical, lower-case form does that agree with the order of their bytes.
+fn uuid(text: &str) -> Option<Value> {
+    Value::parse(ValueType::Uuid, text).ok().filter(|value| value.to_text() == text)
 }

@@ -51,10 +51,8 @@ async fn perform(demo: &Demo, read: &Read) -> Result<(String, Duration, Grid)> {
     let began = Instant::now();
     let body = demo.client.send(request()).await?.bytes().await?;
     let took = began.elapsed();
-    let lines = body.split(|b| *b == b'\n').filter(|line| !line.is_empty());
-    let rows: Vec<_> = lines.map(serde_json::from_slice).collect::<Result<_, _>>().context("a row is not a JSON object")?;
     let query = shown.query().map(|q| format!("?{q}")).unwrap_or_default().replace("%2C", ",").replace("%3A", ":");
-    Ok((format!("GET {}{query}", shown.path()), took, Grid::from_json(&rows)))
+    Ok((format!("GET {}{query}", shown.path()), took, Grid::from_ndjson(&body)?))
 }
 
 fn one_line(sql: &str) -> String {

@@ -1,18 +1,21 @@
 //! Arrow values as JSON and CSV.
 //!
-//! Times are RFC 3339, bytes base64, JSON columns and undeclared attributes the JSON that they are.
+//! Times are RFC 3339, bytes base64, JSON columns and undeclared attributes the JSON that they are. Decimals are numbers with all
+//! their digits, and intervals are ISO 8601.
 
 use super::extract::accept_parameter;
 use axum::http::HeaderMap;
 use base64::Engine;
 use chrono::{DateTime, SecondsFormat};
 use cluster_client::rows::values::{BASE64, day, is_json, write_document, write_float, write_string};
-use common::time::Micros;
+use common::time::{DAY_MICROS, Micros};
+use common::value::{Value, is_uuid};
 use common::{Error, Result, schema};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Date32Type, Field, Float32Type, Float64Type, Schema, TimeUnit, TimestampMicrosecondType};
-use datafusion::arrow::datatypes::{TimestampNanosecondType, TimestampSecondType};
+use datafusion::arrow::datatypes::{Decimal32Type, Decimal64Type, Decimal128Type, Decimal256Type, DurationMicrosecondType};
+use datafusion::arrow::datatypes::{IntervalMonthDayNanoType, IntervalUnit, TimestampNanosecondType, TimestampSecondType};
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use std::sync::Arc;
 
@@ -20,7 +23,13 @@ use std::sync::Arc;
 pub fn type_name(field: &Field) -> String {
     match field.data_type() {
         _ if schema::is_json(field) => "json".into(),
+        DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View if is_uuid(field) => "uuid".into(),
         DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => "string".into(),
+        DataType::Decimal32(precision, scale)
+        | DataType::Decimal64(precision, scale)
+        | DataType::Decimal128(precision, scale)
+        | DataType::Decimal256(precision, scale) => format!("decimal({precision},{scale})"),
+        DataType::Interval(_) | DataType::Duration(_) => "interval".into(),
         ty if ty.is_integer() => "int64".into(),
         DataType::Float16 | DataType::Float32 | DataType::Float64 => "float64".into(),
         DataType::Boolean => "bool".into(),
@@ -28,6 +37,12 @@ pub fn type_name(field: &Field) -> String {
         DataType::Date32 => "date".into(),
         DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_) => "bytes".into(),
         DataType::List(inner) | DataType::LargeList(inner) | DataType::FixedSizeList(inner, _) => format!("list of {}", type_name(inner)),
+        DataType::ListView(inner) | DataType::LargeListView(inner) => format!("list of {}", type_name(inner)),
+        DataType::Struct(fields) => {
+            let members: Vec<_> = fields.iter().map(|field| format!("{}: {}", field.name(), type_name(field))).collect();
+            format!("struct<{}>", members.join(", "))
+        }
+        DataType::Dictionary(_, values) => type_name(&field.clone().with_data_type(values.as_ref().clone())),
         DataType::Map(..) => "map".into(),
         other => other.to_string().to_lowercase(),
     }
@@ -149,6 +164,8 @@ fn plain(array: &ArrayRef) -> Result<ArrayRef> {
         DataType::Dictionary(_, value) => value.as_ref().clone(),
         DataType::Date64 => DataType::Timestamp(TimeUnit::Microsecond, None),
         DataType::Timestamp(TimeUnit::Millisecond, zone) => DataType::Timestamp(TimeUnit::Microsecond, zone.clone()),
+        DataType::Interval(IntervalUnit::YearMonth | IntervalUnit::DayTime) => DataType::Interval(IntervalUnit::MonthDayNano),
+        DataType::Duration(TimeUnit::Second | TimeUnit::Millisecond | TimeUnit::Nanosecond) => DataType::Duration(TimeUnit::Microsecond),
         _ => return Ok(array.clone()),
     };
     let cast = cast(array, &to).map_err(|e| Error::internal(format!("a result column does not convert: {e}")))?;
@@ -164,12 +181,27 @@ fn write_json(array: &ArrayRef, field: &Field, row: usize, out: &mut String) -> 
         DataType::Utf8 => write_text(array.as_string::<i32>().value(row), schema::is_json(field), out),
         DataType::Float64 => write_float(array.as_primitive::<Float64Type>().value(row), out),
         DataType::Float32 => write_float(array.as_primitive::<Float32Type>().value(row).into(), out),
+        DataType::Decimal32(_, scale) => write_decimal(array.as_primitive::<Decimal32Type>().value(row), *scale, out),
+        DataType::Decimal64(_, scale) => write_decimal(array.as_primitive::<Decimal64Type>().value(row), *scale, out),
+        DataType::Decimal128(_, scale) => write_decimal(array.as_primitive::<Decimal128Type>().value(row), *scale, out),
+        DataType::Decimal256(_, scale) => write_decimal(array.as_primitive::<Decimal256Type>().value(row), *scale, out),
+        DataType::Interval(IntervalUnit::MonthDayNano) => {
+            let parts = array.as_primitive::<IntervalMonthDayNanoType>().value(row);
+            Value::Interval { months: parts.months, days: parts.days, micros: parts.nanoseconds / 1_000 }.write_json(out);
+        }
+        DataType::Duration(TimeUnit::Microsecond) => {
+            let micros = array.as_primitive::<DurationMicrosecondType>().value(row);
+            let days = i32::try_from(micros / DAY_MICROS).expect("64 bits of microseconds are fewer than 2^31 days");
+            Value::Interval { months: 0, days, micros: micros % DAY_MICROS }.write_json(out);
+        }
         DataType::Date32 => write_string(&day(array.as_primitive::<Date32Type>().value(row)), out),
         DataType::Timestamp(unit, _) => write_string(&time(array, *unit, row)?, out),
         DataType::Binary => write_string(&BASE64.encode(array.as_binary::<i32>().value(row)), out),
         DataType::List(inner) => write_list(&array.as_list::<i32>().value(row), inner, out)?,
         DataType::LargeList(inner) => write_list(&array.as_list::<i64>().value(row), inner, out)?,
         DataType::FixedSizeList(inner, _) => write_list(&array.as_fixed_size_list().value(row), inner, out)?,
+        DataType::ListView(inner) => write_list(&array.as_list_view::<i32>().value(row), inner, out)?,
+        DataType::LargeListView(inner) => write_list(&array.as_list_view::<i64>().value(row), inner, out)?,
         DataType::Struct(fields) => {
             let columns = array.as_struct().columns();
             out.push('{');
@@ -189,6 +221,19 @@ fn write_json(array: &ArrayRef, field: &Field, row: usize, out: &mut String) -> 
         }
     }
     Ok(())
+}
+
+/// Appends `units / 10^scale` as a JSON number. Arrow's formatter drops the digits that exceed the precision of the type.
+fn write_decimal(units: impl ToString, scale: i8, out: &mut String) {
+    let (units, places) = (units.to_string(), usize::from(scale.unsigned_abs()));
+    if scale <= 0 {
+        out.push_str(&units);
+        out.push_str(&"0".repeat(if units == "0" { 0 } else { places }));
+        return;
+    }
+    let digits = format!("{:0>width$}", units.trim_start_matches('-'), width = places + 1);
+    let (whole, fraction) = digits.split_at(digits.len() - places);
+    out.extend([if units.starts_with('-') { "-" } else { "" }, whole, ".", fraction]);
 }
 
 /// An array of the type of null has no marks of its own.
@@ -274,8 +319,29 @@ mod tests {
         ndjson(&batches(sql).await[0], &mut out).unwrap();
         assert_eq!(
             out,
-            "{\"i\":1,\"f\":1.5,\"s\":\"a\\\"b\",\"b\":true,\"n\":null,\"d\":\"2016-02-29\",\"t\":\"2016-02-29T12:00:00.500Z\",\"x\":\"AP8=\",\"l\":[1,null],\"o\":{\"k\":\"v\"},\"m\":{\"a\":2},\"j\":{\"a\":{\"x\": 1.50}},\"c\":\"1.10\",\"v\":\"v\"}\n"
+            "{\"i\":1,\"f\":1.5,\"s\":\"a\\\"b\",\"b\":true,\"n\":null,\"d\":\"2016-02-29\",\"t\":\"2016-02-29T12:00:00.500Z\",\"x\":\"AP8=\",\"l\":[1,null],\"o\":{\"k\":\"v\"},\"m\":{\"a\":2},\"j\":{\"a\":{\"x\": 1.50}},\"c\":1.10,\"v\":\"v\"}\n"
         );
+    }
+
+    #[test]
+    fn decimals_are_valid_json_numbers_with_every_digit() {
+        for (units, scale, expected) in [(-5, 3, "-0.005"), (0, 2, "0.00"), (0, -2, "0"), (-12, -2, "-1200"), (7, 0, "7"), (1234, 2, "12.34")] {
+            let mut out = String::new();
+            write_decimal(units, scale, &mut out);
+            assert_eq!(out, expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn decimals_intervals_and_structs_are_written_and_named_as_in_tables() {
+        let sql = "select '12345678901234567890.10'::decimal(30, 2), interval '1 day 2 hours', arrow_cast(93600, 'Duration(Second)'),
+            named_struct('a', '0.5'::decimal(2, 1)), [1]";
+        let batch = &batches(sql).await[0];
+        let names: Vec<_> = batch.schema().fields().iter().map(|field| type_name(field)).collect();
+        assert_eq!(names, ["decimal(30,2)", "interval", "interval", "struct<a: decimal(2,1)>", "list of int64"]);
+        let mut out = String::new();
+        json_rows(batch, true, &mut out).unwrap();
+        assert_eq!(out, r#"[12345678901234567890.10,"P1DT2H","P1DT2H",{"a":0.5},[1]]"#);
     }
 
     #[tokio::test]

@@ -6,7 +6,8 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result};
 use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::logical_expr::expr::AggregateFunction;
-use datafusion::logical_expr::{Expr, ExprSchemable, ident, when};
+use datafusion::logical_expr::{Expr, ExprSchemable, cast, ident, when};
+use pgsql::SqlVersion;
 
 /// Aggregate functions whose result depends on neither duplicates nor order.
 const DUPLICATE_INSENSITIVE: [&str; 7] = ["min", "max", "bool_and", "bool_or", "bit_and", "bit_or", "approx_distinct"];
@@ -23,11 +24,11 @@ pub(super) struct Merged {
 }
 
 /// What takes the place of a call over rows of this schema; `None` if it needs each of them.
-pub(super) fn merged(call: &Expr, schema: &DFSchema, path: &PushdownPath<'_>) -> Result<Option<Merged>> {
+pub(super) fn merged(call: &Expr, schema: &DFSchema, path: &PushdownPath<'_>, version: SqlVersion) -> Result<Option<Merged>> {
     let Expr::AggregateFunction(AggregateFunction { func, mut params }) = call.clone().unalias_nested().data else { return Ok(None) };
     let ([arg], []) = (params.args.as_slice(), params.order_by.as_slice()) else { return Ok(None) };
     let (ty, lowered, rows) = (arg.get_type(schema)?, path.lower(arg)?, ident(Grouping::ROWS));
-    let function = function(func.name()).filter(|function| !params.distinct && function.takes(&ty));
+    let function = function(func.name()).filter(|function| !params.distinct && function.takes(&ty) && is_groupable(&ty));
     let measure = function.zip(lowered.try_as_col()).map(|(function, column)| Measure { function, column: column.name.clone() });
     let is_of_set = DUPLICATE_INSENSITIVE.contains(&func.name())
         || (params.distinct && (func.name() == "count" || (func.name() == "sum" && ty == DataType::Int64)));
@@ -35,7 +36,7 @@ pub(super) fn merged(call: &Expr, schema: &DFSchema, path: &PushdownPath<'_>) ->
         (Some(measure), _) => ident(measure.to_string()),
         (None, Some(Function::Count)) if arg.as_literal().is_some_and(|value| !value.is_null()) => rows,
         (None, Some(Function::Count)) => when(arg.clone().is_not_null(), rows).end()?,
-        (None, Some(Function::Sum)) => arg.clone() * rows,
+        (None, Some(Function::Sum)) => product(arg.clone(), rows, version),
         _ if is_of_set => arg.clone(),
         _ => return Ok(None),
     }];
@@ -44,6 +45,17 @@ pub(super) fn merged(call: &Expr, schema: &DFSchema, path: &PushdownPath<'_>) ->
     let counts = function == Some(Function::Count);
     let call = Expr::AggregateFunction(AggregateFunction { func: if counts { sum_udaf() } else { func }, params });
     Ok(Some(Merged { call, measure, uses, counts }))
+}
+
+/// Whether tablets are asked to group by, or to measure, a column of this type. Their groups hold 64-bit numbers and text.
+pub(super) fn is_groupable(ty: &DataType) -> bool {
+    !ty.is_decimal() && !matches!(ty, DataType::Interval(_))
+}
+
+/// The sum of `rows` equal integers. The plan is analyzed already, so a plain `*` would wrap around in every SQL version.
+fn product(value: Expr, rows: Expr, version: SqlVersion) -> Expr {
+    let exact = |integer: Expr| cast(integer, DataType::Decimal128(19, 0));
+    if version.is_v1() { value * rows } else { cast(exact(value) * exact(rows), DataType::Int64) }
 }
 
 fn function(name: &str) -> Option<Function> {

@@ -15,7 +15,7 @@ mod grain;
 mod pushdown_path;
 
 use super::table::TabletTable;
-use calls::{Merged, merged};
+use calls::{Merged, is_groupable, merged};
 use common::ids::TableId;
 use common::partial_aggregate::{GroupKey, Grouping};
 use common::schema::Table;
@@ -23,12 +23,13 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, Projection, TableScan, lit, when};
+use pgsql::SqlVersion;
 use pushdown_path::PushdownPath;
 use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Has tablets group the largest input of each aggregate, where that changes no answer.
-pub(super) async fn group_at_tablets(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(super) async fn group_at_tablets(plan: LogicalPlan, version: SqlVersion) -> Result<LogicalPlan> {
     let mut rows = HashMap::new();
     for (id, table) in candidate_tables(&plan)? {
         rows.insert(id, table.count(|_| true).await);
@@ -36,7 +37,7 @@ pub(super) async fn group_at_tablets(plan: LogicalPlan) -> Result<LogicalPlan> {
     let rewritten = plan.transform_up(|node| {
         let LogicalPlan::Aggregate(aggregate) = &node else { return Ok(Transformed::no(node)) };
         let largest = inputs(aggregate).into_iter().max_by_key(|(_, input)| rows.get(&input.table.id));
-        let staged = largest.map(|(path, input)| in_two_stages(aggregate, &path, &input)).transpose()?.flatten();
+        let staged = largest.map(|(path, input)| in_two_stages(aggregate, &path, &input, version)).transpose()?.flatten();
         Ok(staged.map_or(Transformed::no(node), Transformed::yes))
     });
     Ok(rewritten?.data)
@@ -63,11 +64,11 @@ fn candidate_tables(plan: &LogicalPlan) -> Result<HashMap<TableId, TabletTable>>
 }
 
 /// The aggregate over the groups of one of its inputs; `None` if that cannot be, or would save nothing.
-fn in_two_stages(aggregate: &Aggregate, path: &PushdownPath<'_>, input: &TabletTable) -> Result<Option<LogicalPlan>> {
+fn in_two_stages(aggregate: &Aggregate, path: &PushdownPath<'_>, input: &TabletTable, version: SqlVersion) -> Result<Option<LogicalPlan>> {
     if aggregate.group_expr.iter().chain(&aggregate.aggr_expr).any(|expr| expr.is_volatile() || matches!(expr, Expr::GroupingSet(_))) {
         return Ok(None);
     }
-    let calls = aggregate.aggr_expr.iter().map(|call| merged(call, aggregate.input.schema(), path));
+    let calls = aggregate.aggr_expr.iter().map(|call| merged(call, aggregate.input.schema(), path, version));
     let Some(calls) = calls.collect::<Result<Option<Vec<_>>>>()? else { return Ok(None) };
     let mut uses = path.conditions()?;
     uses.extend(aggregate.group_expr.iter().map(|key| path.lower(key)).collect::<Result<Vec<_>>>()?);
@@ -89,6 +90,7 @@ fn keys(table: &Table, uses: &[Expr]) -> Result<Option<Vec<GroupKey>>> {
     for (column, grain) in grain::grains(uses)? {
         // Tablets are quickest where the keys with few values come last.
         let (rank, grain) = match schema.field_with_name(&column)?.data_type() {
+            ty if !is_groupable(ty) => return Ok(None),
             DataType::Timestamp(..) if grain == 1 => return Ok(None),
             DataType::Timestamp(..) => (0, grain),
             _ if table.key_part(&column).is_some() => (1, 1),

@@ -60,7 +60,7 @@ pub(super) fn batch(rows: &[Row]) -> Result<RecordBatch> {
         ("column_name", texts(rows, |r| Some(r.column.clone()))),
         ("position", numbers(rows, |r| Some(r.position as u64))),
         ("key_position", numbers(rows, |r| r.key_position.map(|at| at as u64))),
-        ("type", texts(rows, |r| Some(r.ty.name().to_owned()))),
+        ("type", texts(rows, |r| Some(r.ty.to_string()))),
         ("family", texts(rows, |r| r.family.clone())),
         ("description", texts(rows, |r| r.description.clone())),
         ("tags", texts(rows, |r| r.tags.clone())),
