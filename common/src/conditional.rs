@@ -5,6 +5,7 @@
 use crate::ids::FamilyId;
 use crate::row::{Cell, ColumnRange, Columns, Committed, Mutation, Row};
 use crate::time::{Micros, TimeRange};
+use crate::value::{Value, ValueType};
 use crate::{Error, Result, limits};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -175,6 +176,15 @@ pub enum Modify {
     Append(Bytes),
     /// Adds to an 8-byte big-endian integer; no value counts as 0.
     Increment(i64),
+    /// Adds to a decimal, exactly; no value counts as 0.
+    IncrementDecimal {
+        /// The amount times 10 to the power of `scale`.
+        units: i128,
+        /// The column's precision.
+        precision: u8,
+        /// The column's scale.
+        scale: u8,
+    },
 }
 
 impl Modify {
@@ -199,8 +209,21 @@ impl Modify {
                 let sum = now.checked_add(*by).ok_or_else(overflow)?;
                 Ok(Bytes::copy_from_slice(&sum.to_be_bytes()))
             }
+            &Self::IncrementDecimal { units, precision, scale } => add_decimal(old, units, precision, scale),
         }
     }
+}
+
+fn add_decimal(old: Option<&Bytes>, by: i128, precision: u8, scale: u8) -> Result<Bytes> {
+    let (ty, number) = (ValueType::Decimal { precision, scale }, |units: i128| Value::Decimal { units, precision, scale });
+    let now = match old.map(|old| Value::from_cell(ty, old)).transpose().map_err(|e| Error::refused(e.message))? {
+        Some(Value::Decimal { units, .. }) => units,
+        _ => 0,
+    };
+    let sum = now.checked_add(by).map(|sum| number(sum).to_cell()).filter(|cell| Value::check_cell(ty, cell).is_ok());
+    sum.ok_or_else(|| {
+        Error::refused(format!("an increment of {} by {} leaves the range of {ty}", number(now).to_text(), number(by).to_text()))
+    })
 }
 
 fn counter(value: &[u8]) -> Result<i64> {
@@ -286,5 +309,14 @@ mod tests {
         assert!(holds(&both, b"a") && holds(&both, b"bb") && !holds(&both, b"ab") && holds(&not, b"ab"));
         let deep = (0..30).fold(test(ValueTest::Any), |p, _| Predicate::Not(Box::new(p)));
         assert!(deep.check().is_err() && both.check().is_ok());
+    }
+
+    #[test]
+    fn decimal_increments_are_exact_and_stay_within_the_precision() {
+        let number = |units: i128| Bytes::copy_from_slice(&Value::decimal_cell(units));
+        let add = |old: Option<Bytes>, units| Modify::IncrementDecimal { units, precision: 3, scale: 2 }.apply(old.as_ref());
+        assert_eq!(add(None, -10).unwrap(), number(-10));
+        assert_eq!(add(Some(number(10)), 20).unwrap(), number(30));
+        assert!(add(Some(number(999)), 1).unwrap_err().message.contains("9.99 by 0.01 leaves the range of decimal(3,2)"));
     }
 }

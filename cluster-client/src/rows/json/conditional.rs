@@ -54,7 +54,7 @@ struct Branch {
 pub struct ModifyRow {
     /// The row's key parts (or `row_key`).
     key: Box<RawValue>,
-    /// What to add to int64 columns; no value counts as 0.
+    /// What to add to int64 and decimal columns; no value counts as 0.
     #[serde(default)]
     increment: Option<Box<RawValue>>,
     /// What to write behind the values of string and bytes columns; no value counts as an empty one.
@@ -143,32 +143,34 @@ impl JsonRows {
     }
 
     fn increment(&self, name: &str, json: &RawValue, (family, qualifier): (FamilyId, Bytes)) -> Result<ModifyRule> {
-        self.check_type(name, &[ValueType::Int64], "incremented")?;
-        let by = from_json(ValueType::Int64, json).map_err(|e| Error::invalid(format!("field '{name}': {e}")))?;
+        let ty = self.check_type(name, &["int64", "decimal"], "incremented")?;
+        let by = from_json(ty, json).map_err(|e| Error::invalid(format!("field '{name}': {e}")))?;
         match by {
             Some(Value::Int64(by)) => Ok(ModifyRule { family, qualifier, modify: Modify::Increment(by) }),
+            Some(Value::Decimal { units, precision, scale }) => {
+                Ok(ModifyRule { family, qualifier, modify: Modify::IncrementDecimal { units, precision, scale } })
+            }
             _ => Err(Error::invalid(format!("field '{name}': {} is not a number to add", shown(json.get())))),
         }
     }
 
     fn append(&self, name: &str, json: &RawValue, (family, qualifier): (FamilyId, Bytes)) -> Result<ModifyRule> {
-        let ty = self.check_type(name, &[ValueType::String, ValueType::Bytes], "appended to")?;
+        let ty = self.check_type(name, &["string", "bytes"], "appended to")?;
         let tail = from_json(ty, json).map_err(|e| Error::invalid(format!("field '{name}': {e}")))?;
         let tail = tail.ok_or_else(|| Error::invalid(format!("field '{name}': null cannot be appended")))?;
         Ok(ModifyRule { family, qualifier, modify: Modify::Append(tail.to_cell()) })
     }
 
     /// The type of a declared column, if it is one of these. Undeclared attributes are JSON texts: neither counters nor lists.
-    fn check_type(&self, name: &str, allowed: &[ValueType], what: &str) -> Result<ValueType> {
+    fn check_type(&self, name: &str, allowed: &[&str], what: &str) -> Result<ValueType> {
         let column = self.index.by_name(name);
         let ty = column
             .map(|c| c.ty)
             .ok_or_else(|| Error::invalid(format!("field '{name}' is not a declared column: only declared columns can be {what}")))?;
-        if allowed.contains(&ty) {
+        if allowed.contains(&ty.name()) {
             return Ok(ty);
         }
-        let names: Vec<_> = allowed.iter().map(ToString::to_string).collect();
-        Err(Error::invalid(format!("field '{name}' is {ty}: only {} columns can be {what}", names.join(" and "))))
+        Err(Error::invalid(format!("field '{name}' is {ty}: only {} columns can be {what}", allowed.join(" and "))))
     }
 }
 

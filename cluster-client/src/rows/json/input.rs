@@ -1,6 +1,6 @@
 //! JSON row parsing: an object goes in, is checked against the schema, and comes out as an encoded key and cells.
 
-use super::{JsonRows, Role, named};
+use super::{JsonRows, Role, WriteMode, named};
 use crate::rows::bounded::check_depth;
 use crate::rows::documents::member;
 use crate::rows::values::{BASE64, from_json, shown};
@@ -109,10 +109,9 @@ impl JsonRows {
 
     fn cells(&self, sets: Vec<(FamilyId, Bytes, Bytes)>, timestamp: Option<Micros>) -> Vec<Mutation> {
         let cell = |(family, qualifier, value)| Mutation::Set { family, qualifier, timestamp, value };
-        if sets.is_empty() {
-            return vec![cell((self.table.marker_family(), Bytes::from_static(ROW_MARKER), Bytes::new()))];
-        }
-        sets.into_iter().map(cell).collect()
+        let marker = sets.is_empty().then(|| (self.table.marker_family(), Bytes::from_static(ROW_MARKER), Bytes::new()));
+        let delete = (self.mode == WriteMode::Replace).then_some(Mutation::DeleteRow);
+        delete.into_iter().chain(sets.into_iter().chain(marker).map(cell)).collect()
     }
 
     fn typed(&self, object: &Object<'_>) -> Result<PendingRow> {
@@ -203,15 +202,17 @@ impl JsonRows {
         Ok(Some((family, named(name), value)))
     }
 
-    /// The row key of these parts; hidden ones are null.
+    /// The row key of these parts. A salt is computed, and other hidden parts are null.
     fn encode_key(&self, parts: &[Option<Value>]) -> Result<Bytes> {
-        for (part, value) in self.table.key.iter().zip(parts) {
+        let keys = self.table.key_schema();
+        let parts = &parts[usize::from(keys.salt().is_some())..];
+        for (part, value) in keys.unsalted().iter().zip(parts) {
             if value.is_none() && !part.codec.nullable {
                 let from = self.table.spec.from.get(&part.name).map_or_else(String::new, |path| format!(" (from {path})"));
                 return Err(Error::invalid(format!("key part '{}'{from} of type {} is missing", part.name, part.codec.ty)));
             }
         }
-        self.table.key_schema().encode(parts)
+        keys.encode_unsalted(parts)
     }
 
     /// What cells of a row are stamped with, where its key says when it happened: writing it again replaces them.

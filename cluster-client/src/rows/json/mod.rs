@@ -50,6 +50,30 @@ enum Role {
     Column(usize),
 }
 
+/// What a write does with the columns that its row leaves out or sets to null.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum WriteMode {
+    /// They keep their values.
+    #[default]
+    Merge,
+    /// They become null. The stored row is deleted and the new one is written, in one atomic mutation.
+    Replace,
+}
+
+impl WriteMode {
+    /// The mode of this name: `merge` or `replace`.
+    ///
+    /// # Errors
+    /// `InvalidArgument`, listing the names.
+    pub fn parse(name: &str) -> Result<Self> {
+        match name {
+            "merge" => Ok(Self::Merge),
+            "replace" => Ok(Self::Replace),
+            other => Err(Error::invalid(format!("mode: '{}' is invalid: write merge or replace", shown(other)))),
+        }
+    }
+}
+
 /// Reads and writes rows of one table as JSON.
 #[derive(Debug)]
 pub struct JsonRows {
@@ -58,6 +82,7 @@ pub struct JsonRows {
     roles: HashMap<String, Role>,
     /// Parts and columns that lie deeper in the input, with the names that lead there.
     deep: Vec<(Role, Vec<String>)>,
+    mode: WriteMode,
 }
 
 impl JsonRows {
@@ -77,7 +102,19 @@ impl JsonRows {
                 path => deep.push((role, path.iter().map(|&n| n.to_owned()).collect())),
             }
         }
-        Self { index: ColumnIndex::new(table.clone()), table, roles, deep }
+        Self { index: ColumnIndex::new(table.clone()), table, roles, deep, mode: WriteMode::Merge }
+    }
+
+    /// The same codec, whose [`Self::read`] and [`Self::change`] write rows in this mode.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` for replace mode on an append-only table.
+    pub fn with_mode(self, mode: WriteMode) -> Result<Self> {
+        if mode == WriteMode::Replace && self.table.spec.append_only {
+            let name = &self.table.name;
+            return Err(Error::refused(format!("table '{name}' is append-only, so its rows cannot be replaced: leave out the mode")));
+        }
+        Ok(Self { mode, ..self })
     }
 
     /// The table.

@@ -247,3 +247,50 @@ fn conditions_and_rules_are_read_by_the_columns_types() {
         assert!(e.message.contains(word), "{text}: {e}");
     }
 }
+
+#[test]
+fn decimals_uuids_intervals_lists_and_structs_come_back_exactly() {
+    let rows = rows(
+        r#"{"name": "raw.t", "key": [{"id": "uuid"}, {"n": "decimal(38, 2) desc"}],
+            "columns": {"wait": "interval", "tags": "text[]", "item": "struct<price: decimal(20,2), doc: json>"}}"#,
+    );
+    let text = concat!(
+        r#"{"id":"123e4567-e89b-12d3-a456-426614174000","n":-123456789012345678901234567890123456.70,"wait":"P1DT2H","#,
+        r#""tags":["a",null],"item":{"price":9007199254740993.01,"doc":{"a": 1}}}"#
+    );
+    assert_eq!(round(&rows, text), text);
+    let e = rows.read(&text.replace(".01", ".011")).unwrap_err();
+    assert!(e.message.contains("field 'item': field 'price': 9007199254740993.011 has more than 2 digits"), "{e}");
+}
+
+#[test]
+fn replace_mode_deletes_the_row_before_it_writes() {
+    let replacing = events().with_mode(WriteMode::parse("replace").unwrap()).unwrap();
+    for text in [r#"{"user":"u","at":"2016-02-01","price":1,"ok":null}"#, r#"{"user":"u","at":"2016-02-01"}"#] {
+        let (merged, replaced) = (events().read(text).unwrap(), replacing.read(text).unwrap());
+        assert_eq!(replaced.mutations, [vec![Mutation::DeleteRow], merged.mutations].concat());
+        let change: Change = serde_json::from_str(&format!(r#"{{"set": {text}}}"#)).unwrap();
+        assert_eq!(replacing.change(&change).unwrap(), replaced);
+    }
+    let log = rows(r#"{"name": "raw.log", "append_only": true}"#);
+    assert!(log.with_mode(WriteMode::Replace).unwrap_err().message.contains("append-only"));
+    assert!(WriteMode::parse("overwrite").is_err());
+}
+
+#[test]
+fn writes_lookups_and_increments_agree_on_a_salted_key() {
+    let rows = rows(r#"{"name": "raw.t", "key": ["salt(id, 4)", {"user": "string"}, {"id": "int64"}], "columns": {"n": "decimal(5,2)"}}"#);
+    let mut buckets = std::collections::BTreeSet::new();
+    for id in 0..32 {
+        let text = format!(r#"{{"user":"u","id":{id}}}"#);
+        let key = rows.read(&text).unwrap().key;
+        assert_eq!(round(&rows, &text), text);
+        assert_eq!(rows.lookup(serde_json::from_str(&text).unwrap()).unwrap(), [common::key::KeyRange::single(&key)]);
+        let modify: ModifyRow = serde_json::from_str(&format!(r#"{{"key": {text}, "increment": {{"n": 0.1}}}}"#)).unwrap();
+        let request = rows.read_modify_write(&modify, Micros(0)).unwrap();
+        assert_eq!(request.key, key);
+        assert_eq!(request.rules[0].modify, common::conditional::Modify::IncrementDecimal { units: 10, precision: 5, scale: 2 });
+        buckets.insert(key[7]);
+    }
+    assert!(buckets.len() > 1 && buckets.iter().all(|bucket| *bucket < 4));
+}

@@ -2,7 +2,7 @@
 
 use crate::admission::{offload, take, write_each};
 use crate::rest::App;
-use crate::rest::extract::parsed;
+use crate::rest::extract::{Params, parsed};
 use crate::rest::problem::{ApiError, Problem, RowProblem};
 use axum::body::{Body, HttpBody};
 use axum::extract::{Path, State};
@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use cluster_client::rows::bounded::list;
-use cluster_client::rows::json::{Change, JsonRows};
+use cluster_client::rows::json::{Change, JsonRows, WriteMode};
 use common::limits::MAX_MUTATIONS_PER_REQUEST;
 use common::row::{Committed, RowMutation};
 use common::schema::Table;
@@ -63,13 +63,17 @@ pub struct RowOutcome {
 /// For each row, `delete` is applied first, then `set`. `delete` is `"row"`, or an object with `columns` or `families`. Its
 /// `from` and `to` restrict `columns` to a range of cell timestamps.
 ///
+/// By default, columns that `set` omits or sets to null keep their values. With `mode=replace`, they become null.
+///
 /// Each row has its own result. The status is 200 if all rows succeeded, and 207 if some failed. If the cluster temporarily
 /// accepts none of the rows, the response is a problem document (429 or 503) that says when to retry.
-#[utoipa::path(post, path = "/v1/tables/{table}/rows", tag = "rows", params(("table", Path, description = "the table name, as `dataset.name`")),
+#[utoipa::path(post, path = "/v1/tables/{table}/rows", tag = "rows", params(("table", Path, description = "the table name, as `dataset.name`"),
+        ("mode" = Option<String>, Query, description = "`merge` (default), or `replace` to make each `set` the whole row")),
     request_body = Changes, responses((status = 200, body = Changed), (status = 207, body = Changed, description = "some rows were rejected"),
         (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem, description = "the table is not a raw table"),
         (status = 429, body = Problem), (status = 503, body = Problem)))]
-pub async fn mutate(State(app): State<Arc<App>>, Path(name): Path<String>, body: Body) -> Result<Response, ApiError> {
+pub async fn mutate(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, body: Body) -> Result<Response, ApiError> {
+    let mode = params.get("mode").map_or(Ok(WriteMode::Merge), WriteMode::parse)?;
     let table = app.cluster.find_writable(&name).await?;
     let length = body.size_hint().exact().and_then(|bytes| usize::try_from(bytes).ok());
     let (pieces, _held) = take(body, &app.admission, |_| length).await?;
@@ -77,7 +81,7 @@ pub async fn mutate(State(app): State<Arc<App>>, Path(name): Path<String>, body:
     let (bytes, schema) = (pieces.iter().map(Bytes::len).sum(), table.clone());
     let convert = move || {
         let _parse_slot = parse_slot;
-        changed(schema, &pieces.concat())
+        changed(schema, mode, &pieces.concat())
     };
     let rows = offload(bytes, convert).await?;
     let results = write_each(&app.cluster, &table, rows).await?;
@@ -88,8 +92,8 @@ pub async fn mutate(State(app): State<Arc<App>>, Path(name): Path<String>, body:
 }
 
 /// The rows that a body changes, each by itself right or wrong.
-fn changed(table: Arc<Table>, body: &[u8]) -> Result<Vec<Result<RowMutation>>> {
-    let (changes, rows) = (parsed::<Changes>(body)?, JsonRows::new(table));
+fn changed(table: Arc<Table>, mode: WriteMode, body: &[u8]) -> Result<Vec<Result<RowMutation>>> {
+    let (changes, rows) = (parsed::<Changes>(body)?, JsonRows::new(table).with_mode(mode)?);
     let (mut changed, mut count) = (Vec::with_capacity(changes.rows.len()), 0);
     for change in &changes.rows {
         let row = rows.change(change);

@@ -302,7 +302,7 @@ impl Request {
 fn appended_bytes(rule: &ModifyRule) -> usize {
     match &rule.modify {
         Modify::Append(tail) => tail.len(),
-        Modify::Increment(_) => 0,
+        Modify::Increment(_) | Modify::IncrementDecimal { .. } => 0,
     }
 }
 
