@@ -1,0 +1,41 @@
+//! Relational semantics: subqueries, joins, grouping sets, set operations and three-valued logic.
+//!
+//! - `syntax` rewrites the constructs that DataFusion's planner rejects or misreads.
+//! - `subqueries` decorrelates the subqueries that DataFusion cannot run, or runs with wrong results.
+//! - `multisets` computes `EXCEPT ALL` and `INTERSECT ALL`.
+//! - `in_lists` keeps the simplifier from merging `IN` lists where that loses nulls.
+//! - `null_safe_joins` keeps `=` and `IS NOT DISTINCT FROM` apart when joins are reordered.
+//! - `corrections` finds the affected constructs in plans of version 1.
+
+mod corrections;
+mod in_lists;
+mod multisets;
+mod null_safe_joins;
+mod plans;
+mod subqueries;
+mod syntax;
+#[cfg(test)]
+mod tests;
+
+use crate::parts::Parts;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::sql::sqlparser::ast::Statement;
+use std::sync::Arc;
+
+pub(crate) fn install(parts: &mut Parts) {
+    parts.analyzer_rules.push(Arc::new(multisets::NumberDuplicates));
+    parts.analyzer_rules.push(Arc::new(subqueries::Decorrelate));
+    parts.lowering_rules.push(Arc::new(subqueries::Decorrelate));
+    parts.rules_before.push(("simplify_expressions", Arc::new(in_lists::SeparateInLists)));
+    parts.rules_before.push(("extract_equijoin_predicate", Arc::new(null_safe_joins::KeysToFilter)));
+    parts.rules_before.push(("eliminate_cross_join", Arc::new(null_safe_joins::KeysToFilter)));
+    parts.rules_before.push(("eliminate_group_by_constant", Arc::new(null_safe_joins::FilterToKeys)));
+}
+
+pub(crate) fn rewrite(statement: &mut Statement) -> common::Result<()> {
+    syntax::rewrite(statement)
+}
+
+pub(crate) fn corrections(plan: &LogicalPlan) -> Vec<&'static str> {
+    corrections::find(plan)
+}

@@ -1,0 +1,83 @@
+//! Constructors for syntax nodes.
+
+use common::{Error, Result};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, Query, SetExpr, Value, VisitMut, VisitorMut};
+use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::parser::{Parser, ParserError};
+use std::ops::ControlFlow;
+
+/// An identifier as the planner resolves it.
+pub(super) fn normalized(ident: &Ident) -> String {
+    if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() }
+}
+
+pub(super) fn unnested(mut expr: &Expr) -> &Expr {
+    while let Expr::Nested(inner) = expr {
+        expr = inner.as_ref();
+    }
+    expr
+}
+
+/// `(left op right)`.
+pub(super) fn binary(left: Expr, op: BinaryOperator, right: Expr) -> Expr {
+    Expr::Nested(Box::new(Expr::BinaryOp { left: Box::new(left), op, right: Box::new(right) }))
+}
+
+/// Combines terms with `AND` or `OR` in a balanced tree.
+pub(super) fn combine(mut terms: Vec<Expr>, op: &BinaryOperator) -> Expr {
+    if terms.len() <= 1 {
+        return terms.pop().unwrap_or_else(|| Expr::value(Value::Boolean(*op == BinaryOperator::And)));
+    }
+    let right = terms.split_off(terms.len() / 2);
+    binary(combine(terms, op), op.clone(), combine(right, op))
+}
+
+/// Parses an expression in which `$1`, `$2`, … stand for `args`, and each `VALUES` query stands for `rows`.
+pub(super) fn expression(template: &str, args: &[Expr], rows: Option<&SetExpr>) -> Result<Expr> {
+    let mut expr = parser(template)?.parse_expr().map_err(|e| broken(&e))?;
+    let _ = expr.visit(&mut Filler { args, rows });
+    Ok(expr)
+}
+
+/// `SELECT * FROM (rows) AS alias`.
+pub(super) fn aliased(rows: &SetExpr, alias: &str) -> Result<SetExpr> {
+    let template = format!("SELECT * FROM (VALUES (0)) AS {alias}");
+    let mut query = parser(&template)?.parse_query().map_err(|e| broken(&e))?;
+    let _ = query.visit(&mut Filler { args: &[], rows: Some(rows) });
+    Ok(*query.body)
+}
+
+fn parser(template: &str) -> Result<Parser<'static>> {
+    Parser::new(&PostgreSqlDialect {}).try_with_sql(template).map_err(|e| broken(&e))
+}
+
+fn broken(error: &ParserError) -> Error {
+    Error::internal(format!("a SQL template does not parse: {error}"))
+}
+
+/// Replaces nodes after their visit, so the replacements are not searched.
+struct Filler<'a> {
+    args: &'a [Expr],
+    rows: Option<&'a SetExpr>,
+}
+
+impl VisitorMut for Filler<'_> {
+    type Break = ();
+
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
+        if let (SetExpr::Values(_), Some(rows)) = (query.body.as_ref(), self.rows) {
+            *query.body = rows.clone();
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        if let Expr::Value(value) = &*expr
+            && let Value::Placeholder(name) = &value.value
+            && let Some(arg) = name[1..].parse::<usize>().ok().and_then(|number| self.args.get(number - 1))
+        {
+            *expr = arg.clone();
+        }
+        ControlFlow::Continue(())
+    }
+}

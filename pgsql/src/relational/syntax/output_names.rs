@@ -1,0 +1,86 @@
+//! Duplicate names in a select list. The planner rejects them, so a repeated column gets a suffix: `a`, `a_2`, `a_3`.
+
+use super::build::{normalized, unnested};
+use datafusion::sql::sqlparser::ast::{Expr, Ident, Select, SelectItem, SetExpr};
+use std::collections::{HashMap, HashSet};
+
+/// What decides whether the planner gives two items the same name.
+#[derive(Clone, PartialEq)]
+enum Origin {
+    Alias,
+    /// The planner names a cast after its operand, but without a separate qualifier.
+    Column { table: Option<String>, is_cast: bool },
+    Expression,
+}
+
+impl Origin {
+    fn collides(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Column { table: Some(a), .. }, Self::Column { table: Some(b), .. }) => a == b,
+            (Self::Alias, Self::Column { is_cast, .. }) | (Self::Column { is_cast, .. }, Self::Alias) => !is_cast,
+            _ => true,
+        }
+    }
+}
+
+pub(super) fn make_unique(select: &mut Select) {
+    if select.projection.len() < 2 {
+        return;
+    }
+    let has_all_columns = select.projection.iter().any(|item| matches!(item, SelectItem::Wildcard(o) if o.to_string().is_empty()));
+    let has_one_table = matches!(select.from.as_slice(), [from] if from.joins.is_empty());
+    let origins: Vec<_> = select.projection.iter().map(origin).collect();
+    let mut taken: HashSet<String> = origins.iter().flatten().map(|(name, _)| name.clone()).collect();
+    // The origins and the last suffix of each name.
+    let mut seen: HashMap<String, (Vec<Origin>, usize)> = HashMap::new();
+    for (item, found) in select.projection.iter_mut().zip(origins) {
+        let Some((name, origin)) = found else { continue };
+        let (earlier, suffix) = seen.entry(name.clone()).or_insert_with(|| (Vec::new(), 1));
+        let in_wildcard = has_all_columns && matches!(&origin, Origin::Column { table, .. } if table.is_none() || has_one_table);
+        if !in_wildcard && !earlier.iter().any(|other| other.collides(&origin)) {
+            earlier.push(origin);
+            continue;
+        }
+        let unique = loop {
+            *suffix += 1;
+            let candidate = format!("{name}_{suffix}");
+            if taken.insert(candidate.clone()) {
+                break candidate;
+            }
+        };
+        if let SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } = &*item {
+            *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias: Ident::with_quote('"', unique) };
+        }
+    }
+}
+
+fn origin(item: &SelectItem) -> Option<(String, Origin)> {
+    let mut expr = match item {
+        SelectItem::ExprWithAlias { alias, .. } => return Some((normalized(alias), Origin::Alias)),
+        SelectItem::UnnamedExpr(expr) => unnested(expr),
+        _ => return None,
+    };
+    let is_cast = matches!(expr, Expr::Cast { .. });
+    while let Expr::Cast { expr: operand, .. } = expr {
+        expr = unnested(operand);
+    }
+    let name = match expr {
+        Expr::Identifier(name) => return Some((normalized(name), Origin::Column { table: None, is_cast })),
+        Expr::CompoundIdentifier(parts) => {
+            let (name, table) = parts.split_last()?;
+            return Some((normalized(name), Origin::Column { table: table.last().map(normalized), is_cast }));
+        }
+        Expr::Exists { negated, .. } => if *negated { "not exists" } else { "exists" }.to_owned(),
+        Expr::InSubquery { expr, negated, .. } => format!("{expr} {}", if *negated { "not in" } else { "in" }),
+        // A scalar subquery has the name of its column, which includes the table unless it is `count(*)`.
+        Expr::Subquery(query) => match query.body.as_ref() {
+            SetExpr::Select(inner) => match (inner.projection.first()?.to_string(), inner.from.first()) {
+                (column, Some(from)) if !column.eq_ignore_ascii_case("count(*)") => format!("{column} from {}", from.relation),
+                (column, _) => column,
+            },
+            _ => return None,
+        },
+        other => other.to_string(),
+    };
+    Some((name, Origin::Expression))
+}

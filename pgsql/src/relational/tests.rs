@@ -1,0 +1,142 @@
+//! Queries on two small tables with nulls. The expected rows are PostgreSQL's.
+
+use crate::SqlVersion;
+use crate::testing::{analyzed, check};
+
+const TABLES: &str = "with a(k, x) as (values (1, 1), (1, 2), (2, null), (3, 3), (null, 4)), \
+                      b(k, y) as (values (1, 2), (1, 2), (2, 5), (3, null), (null, 1), (7, 7))";
+
+async fn check_on_tables(cases: &[(&str, &str)]) {
+    check(&cases.iter().map(|(sql, expected)| (format!("{TABLES} {sql}"), *expected)).collect::<Vec<_>>()).await;
+}
+
+#[tokio::test]
+async fn in_subqueries_follow_three_valued_logic() {
+    check_on_tables(&[
+        ("select x from a where x not in (select y from b) or x = 3 order by x", "3"),
+        ("select x from a where x not in (select y from b where y is not null) order by x", "3;4"),
+        ("select x from a where x not in (select y from b where b.k = a.k) order by x", "1;4"),
+        ("select x from a where not (x in (select y from b) and k = 1) order by x", "3;NULL"),
+        ("select x in (select y from b) from a order by x", "true;true;NULL;NULL;NULL"),
+        ("select x not in (select y from b where y > 100) from a order by x", "true;true;true;true;true"),
+        ("select x in (select y from b where b.k = a.k) from a order by x", "false;true;NULL;false;NULL"),
+        ("select x > all (select y from b where y < 3) from a order by x", "false;false;true;true;NULL"),
+        ("select x <= any (select y from b where b.k = a.k) from a order by x", "true;true;NULL;false;NULL"),
+        ("select x <> all (select y from b) from a order by x", "false;false;NULL;NULL;NULL"),
+        ("select exists (select 1 from b where b.y = a.x), exists (select 1 from b where y > 9) from a order by x", "true|false;true|false;false|false;false|false;false|false"),
+        ("select sum(case when x in (select y from b) then 1 else 0 end) from a", "2"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn correlated_subqueries_of_any_shape_are_joined() {
+    check_on_tables(&[
+        ("select (select count(*) from b where b.k = a.k) from a order by x", "2;2;1;0;1"),
+        ("select (select count(*) from b where b.y < a.x) from a order by x", "0;1;3;3;0"),
+        ("select (select count(*) from b where b.k = a.k or a.k is null) from a order by x", "2;2;1;6;1"),
+        ("select (select max(y + a.x) from b) from a order by x", "8;9;10;11;NULL"),
+        ("select (select y from b where b.y > a.x order by k desc, y limit 1) from a order by x", "7;7;7;7;NULL"),
+        ("select (select y from b where b.y >= a.x order by y limit 1 offset 1) from a order by x", "2;2;7;7;NULL"),
+        ("select (select k from b where b.y = a.x + 4) from a order by x", "2;NULL;7;NULL;NULL"),
+        ("select (select count(*) from b where b.k = a.k having count(*) < 2) from a order by x", "NULL;NULL;1;0;1"),
+        ("select x from a where exists (select count(*) from b where b.k = a.k + 10) order by x", "1;2;3;4;NULL"),
+        ("select x from a where exists (select 1 from b where exists (select 1 from b c where c.k = a.k and c.y = b.y)) order by x", "1;2;NULL"),
+        ("select x from a where x in (select y from b where b.k = a.k union all select 4) order by x", "2;4"),
+        ("select x from a order by (select max(y) from b where b.k = a.k), x", "1;2;NULL;3;4"),
+        ("select sum((select max(y) from b where b.k = a.k)) from a", "9"),
+        ("select a.x, b.y from a join b on a.k = b.k and b.y = (select min(c.y) from b c where c.k = a.k) order by 1, 2", "1|2;1|2;2|2;2|2;NULL|5"),
+        ("select a.x, b.y from a left join b on b.y = (select max(c.y) from b c where c.k = a.k) order by 1, 2", "1|2;1|2;2|2;2|2;3|NULL;4|NULL;NULL|5"),
+        ("select x, y from a left join lateral (select y from b where b.y > a.x order by y limit 2) l on true order by 1, 2", "1|2;1|2;2|5;2|7;3|5;3|7;4|5;4|7;NULL|NULL"),
+        ("select (select y from b where b.k = a.k) from a", "error: more than one row"),
+        ("select (select sum(a.x) from b) from a", "error: only columns of the outer query"),
+        ("select 1 from a left join b on exists (select 1 from b c where c.k = a.k and c.y = b.y)", "error: both sides"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn rows_compare_field_by_field() {
+    check_on_tables(&[
+        ("select (k, x) = (2, 2), (k, x) <> (1, 2), (k, x) < (2, 3), (k, x) >= (1, 2) from a order by x", "false|true|true|false;false|false|true|true;false|true|false|true;false|true|NULL|NULL;NULL|true|NULL|true"),
+        ("select (k, x) in ((1, 2), (2, 2)), (k, x) is not null, (k, x) is distinct from (2, null) from a order by x", "false|true|true;true|true|true;false|true|true;false|false|true;NULL|false|false"),
+        ("select x from a where (k, x) in (select k, y from b) order by x", "2"),
+        ("select (k, x) not in (select k, y from b) from a order by x", "NULL;false;NULL;NULL;NULL"),
+        ("select (k, x) = (1, 2, 3) from a", "error: rows of 2 and 3 fields"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn in_lists_keep_their_nulls() {
+    check_on_tables(&[
+        ("select x in (1, 2, 5, 6) and x in (7, 8, 9, 10) from a order by x", "false;false;false;false;NULL"),
+        ("select x from a where x not in (1, 2, 5, 6) or x not in (7, 8, 9, 10) order by x", "1;2;3;4"),
+        ("select x from a where x in (1, 2, 3, 4) and x not in (1, null, 8, 9) order by x", ""),
+        ("select x from a where x in (k, 7, 8, 9) and x in (1, 3, 5, 6) order by x", "1;3"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn joins_merge_using_columns_and_keep_null_keys_apart() {
+    check_on_tables(&[
+        ("select k from a join b using (k) join a c using (k) join b d using (k) where k > 1 order by k", "2;3"),
+        ("select * from a full join b using (k) where k > 2 order by k", "3|3|NULL;7|NULL|7"),
+        ("select k, count(*) from a right join b using (k) group by k order by k", "1|4;2|1;3|1;7|1;NULL|1"),
+        ("select * from b left join a using (k) where y = 7", "7|7|NULL"),
+        ("select * from (select 5 as v, 3 as k) c join a using (k)", "3|5|3"),
+        ("select count(*) from a join b on a.k = b.k join b c on a.k is not distinct from c.k", "10"),
+        ("select count(*) from a join b on a.k is not distinct from b.k where a.x + b.k = b.y + a.k", "2"),
+        ("select * from a natural full join b", "error: join with ON"),
+        ("select 1 from a join crm.a using (k)", "error: specified more than once"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn clauses_of_postgresql_are_accepted() {
+    check_on_tables(&[
+        ("select k, x, count(*) from a where k = 1 group by rollup ((k, x)) order by 1, 2", "1|1|1;1|2|1;NULL|NULL|2"),
+        ("select count(*) from a where k = 3 group by cube ((k, x), x)", "1;1;1;1"),
+        ("select count(*) from a group by ()", "5"),
+        ("select k, k, x + 1, x + 1, k as x from a where k = 3", "3|3|4|4|3"),
+        ("select k, * from a where k = 3", "3|3|3"),
+        ("select (select count(*) from a), (select count(*) from b)", "5|6"),
+        ("select x from a order by x offset 1 row fetch first 2 rows only", "2;3"),
+        ("select x from a order by x fetch first row only", "1"),
+        ("select distinct on (1) k, x from a order by k, x desc", "1|2;2|NULL;3|3;NULL|4"),
+        ("select k from a except all select 1 order by 1", "1;2;3;NULL"),
+        ("select k from a intersect all select k from b order by 1", "1;1;2;3;NULL"),
+        ("select k from b except all select k from a except all select 2 order by 1", "7"),
+        ("select x from a order by x fetch first 1 row with ties", "error: rank()"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn common_subqueries_keep_their_plan_and_are_not_reported() {
+    for query in [
+        "select x from a where exists (select 1 from b where b.k = a.k and b.y <> a.x)",
+        "select x from a where k in (select k from b) and x not in (select y from b)",
+        "select x from a where x < (select max(y) from b where b.k = a.k)",
+    ] {
+        let sql = format!("{TABLES} {query}");
+        assert!(analyzed(&sql, SqlVersion::V2).await.to_string().contains("Subquery:"), "{query}");
+        assert_eq!(super::corrections(&analyzed(&sql, SqlVersion::V1).await), Vec::<&str>::new(), "{query}");
+    }
+}
+
+#[tokio::test]
+async fn corrected_constructs_are_reported() {
+    for (query, phrase) in [
+        ("select x from a where x not in (select y from b) or x = 3", "IN and NOT IN subqueries with nulls"),
+        ("select x from a where exists (select count(*) from b where b.k = a.k)", "correlated subqueries with aggregates or limits"),
+        ("select k from a full join b using (k)", "the USING column of an outer join"),
+        ("select (k, x) = (1, 2) from a", "row comparisons with nulls"),
+        ("select x in (1, 2) and x in (3, 4) from a", "several IN lists on one value"),
+    ] {
+        let found = super::corrections(&analyzed(&format!("{TABLES} {query}"), SqlVersion::V1).await);
+        assert!(found.contains(&phrase), "{query}: {found:?}");
+    }
+}
