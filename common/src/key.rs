@@ -8,6 +8,9 @@
 //! | int64, timestamp, date | 8 bytes big-endian, sign bit flipped |
 //! | float64 | 8 bytes big-endian: positive: sign bit flipped, negative: all bits; −0 is stored as 0, NaN sorts last |
 //! | bool | `00` or `01` |
+//! | decimal | its units in 16 bytes big-endian, sign bit flipped |
+//! | uuid | its 16 bytes |
+//! | interval | its length in µs (16 bytes; a month has 30 days), months (4) and days (4), each big-endian with the sign bit flipped |
 //!
 //! A nullable part has one byte in front: `01` for a value, `02` for null (nulls last). A descending
 //! part has all its bytes complemented. The method is that of FoundationDB's tuple layer.
@@ -22,7 +25,8 @@ pub use range::{KeyRange, prefix_end};
 use crate::time::Micros;
 use crate::value::{Value, ValueType};
 use crate::{Error, Result, limits};
-use encoding::{bytes_length, complement, decode_value, encode_value, take, take_bool, take_bytes, take_f64, take_i64};
+use encoding::{INTERVAL_BYTES, bytes_length, complement, decode_value, encode_value};
+use encoding::{take, take_bool, take_bytes, take_cell, take_f64, take_i64};
 use serde::{Deserialize, Serialize};
 
 /// How one key part is encoded.
@@ -94,6 +98,10 @@ impl PartCodec {
             ValueType::Int64 | ValueType::Timestamp | ValueType::Date => PartRef::Int(take_i64(key, self.flip())?),
             ValueType::Float64 => PartRef::Float(take_f64(key, self.flip())?),
             ValueType::Bool => PartRef::Bool(take_bool(key, self.flip())?),
+            ValueType::Decimal { .. } | ValueType::Uuid | ValueType::Interval | ValueType::List(_) | ValueType::Struct(_) => {
+                scratch.extend(take_cell(self.ty, key, self.flip())?);
+                PartRef::Bytes(scratch)
+            }
         }))
     }
 
@@ -106,6 +114,9 @@ impl PartCodec {
             ValueType::String | ValueType::Json | ValueType::Bytes => bytes_length(key, self.flip())?,
             ValueType::Int64 | ValueType::Timestamp | ValueType::Date | ValueType::Float64 => 8,
             ValueType::Bool => 1,
+            ValueType::Decimal { .. } | ValueType::Uuid => 16,
+            ValueType::Interval => INTERVAL_BYTES,
+            ValueType::List(_) | ValueType::Struct(_) => return None,
         };
         *key = key.get(length..)?;
         Some(())
@@ -152,7 +163,7 @@ pub enum PartRef<'a> {
     Bool(bool),
     /// A string or JSON text.
     Text(&'a str),
-    /// Raw bytes.
+    /// Raw bytes, or the cell of a decimal, UUID, interval, list or struct.
     Bytes(&'a [u8]),
 }
 
@@ -174,7 +185,7 @@ pub fn check_key(key: &[u8]) -> Result<()> {
 mod tests {
     use super::*;
     use crate::time::Micros;
-    use bytes::Bytes;
+    use crate::value::tests::values;
     use proptest::prelude::*;
     use std::cmp::Ordering;
 
@@ -198,6 +209,8 @@ mod tests {
             pair(ValueType::Date, any::<i32>().prop_map(Value::Date)),
             pair(ValueType::Float64, any::<f64>().prop_filter("total order", |f| !f.is_nan()).prop_map(|f| Value::Float64(f + 0.0))),
             pair(ValueType::Bool, any::<bool>().prop_map(Value::Bool)),
+            proptest::sample::select(vec![ValueType::Uuid, ValueType::Interval, ValueType::Decimal { precision: 38, scale: 2 }])
+                .prop_flat_map(|ty| pair(ty, values(ty))),
         ]
     }
 
@@ -210,7 +223,28 @@ mod tests {
             (Value::Date(a), Value::Date(b)) => a.cmp(b),
             (Value::Float64(a), Value::Float64(b)) => a.partial_cmp(b).unwrap(),
             (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
-            _ => unreachable!(),
+            (Value::Decimal { units: a, .. }, Value::Decimal { units: b, .. }) => a.cmp(b),
+            (Value::Uuid(_), Value::Uuid(_)) => a.to_text().cmp(&b.to_text()),
+            _ => interval_order(a).cmp(&interval_order(b)),
+        }
+    }
+
+    fn interval_order(value: &Value) -> (i128, i32, i32) {
+        let &Value::Interval { months, days, micros } = value else { unreachable!("{value:?}") };
+        ((i128::from(months) * 30 + i128::from(days)) * 86_400_000_000 + i128::from(micros), months, days)
+    }
+
+    #[test]
+    fn keys_have_their_golden_bytes() {
+        for (ty, text, descending, bytes) in [
+            ("decimal(12,2)", "19.99", false, "01800000000000000000000000000007cf"),
+            ("decimal(12,2)", "-0.01", true, "fe80000000000000000000000000000000"),
+            ("uuid", "123e4567-e89b-12d3-a456-426614174000", false, "01123e4567e89b12d3a456426614174000"),
+            ("interval", "P1M-30DT0.000001S", false, "0180000000000000000000000000000001800000017fffffe2"),
+        ] {
+            let (ty, mut out) = (ValueType::parse(ty).unwrap(), Vec::new());
+            PartCodec { ty, descending, nullable: true }.encode(Some(&Value::parse(ty, text).unwrap()), &mut out).unwrap();
+            assert_eq!(out.iter().map(|b| format!("{b:02x}")).collect::<Vec<_>>().concat(), bytes);
         }
     }
 
@@ -222,7 +256,7 @@ mod tests {
             (_, PartRef::Float(f)) => Value::Float64(f),
             (_, PartRef::Bool(b)) => Value::Bool(b),
             (_, PartRef::Text(s)) => Value::String(s.into()),
-            (_, PartRef::Bytes(b)) => Value::Bytes(Bytes::copy_from_slice(b)),
+            (_, PartRef::Bytes(b)) => Value::from_slice(ty, b).unwrap(),
             other => unreachable!("{other:?}"),
         }
     }
@@ -252,6 +286,8 @@ mod tests {
             let read = codec.decode_ref(&mut rest, &mut scratch).unwrap();
             prop_assert_eq!(read.map(|r| owned(ty, r)), a);
             prop_assert_eq!(rest, tail.as_slice());
+            let mut rest = ka.as_slice();
+            prop_assert_eq!(codec.skip(&mut rest).map(|()| rest), Some(tail.as_slice()));
         }
 
         #[test]

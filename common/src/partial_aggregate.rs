@@ -51,12 +51,18 @@ pub enum Function {
     Max,
 }
 
+/// Whether tablets group and count values of this type. They do so for numbers of 64 bits and for byte strings, UUIDs included.
+#[must_use]
+pub fn is_groupable(ty: &DataType) -> bool {
+    !ty.is_nested() && !matches!(ty, DataType::Decimal128(..) | DataType::Interval(_))
+}
+
 impl Function {
     /// Whether it is known for a column of this type.
     #[must_use]
     pub fn takes(self, ty: &DataType) -> bool {
         match self {
-            Self::Count => !ty.is_nested(),
+            Self::Count => is_groupable(ty),
             Self::Sum => *ty == DataType::Int64,
             Self::Min | Self::Max => matches!(ty, DataType::Int64 | DataType::Timestamp(..) | DataType::Date32),
         }
@@ -90,7 +96,7 @@ impl Grouping {
         };
         let mut fields = Vec::new();
         for GroupKey { column, grain } in &self.keys {
-            let fits = |ty: &DataType| if matches!(ty, DataType::Timestamp(..)) { *grain > 0 } else { *grain == 1 && !ty.is_nested() };
+            let fits = |ty: &DataType| if matches!(ty, DataType::Timestamp(..)) { *grain > 0 } else { *grain == 1 && is_groupable(ty) };
             fields.push(field(column, &fits)?.clone());
         }
         for measure in &self.measures {

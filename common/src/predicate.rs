@@ -18,7 +18,8 @@ pub struct Predicate {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Test {
     /// Compares the column with this value. Floats compare in IEEE 754's total order, except that -0 equals 0, as in SQL. Text and
-    /// JSON compare by bytes.
+    /// JSON compare by bytes. A decimal must have the scale of its column. The column's type must be
+    /// [comparable](crate::value::ValueType::is_comparable).
     Compare(Comparison, Value),
     /// Equal to one of these.
     In(Vec<Value>),

@@ -19,7 +19,7 @@ mod types;
 mod uuid;
 
 pub use arrays::{array_of_cells, to_array, value_at};
-pub(crate) use cell::{interval_cell, interval_parts};
+pub(crate) use cell::interval_cell;
 pub use fields::{arrow_field, arrow_type, is_json, is_uuid};
 pub use json::MAX_NESTED_VALUES;
 pub use types::{MAX_DECIMAL_PRECISION, MAX_FIELD_NAME_BYTES, MAX_TYPE_DEPTH, MAX_TYPE_FIELDS, ValueType};

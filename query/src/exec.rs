@@ -76,6 +76,8 @@ impl TabletScanExec {
 /// The order of rows as far as the scanned columns show it: by the leading key parts.
 fn ordering(table: &Table, schema: &SchemaRef) -> Vec<PhysicalSortExpr> {
     let columns = table.key.iter().map(|p| (schema.index_of(&p.name), p)).take_while(|(at, p)| at.is_ok() && !p.hidden);
+    // Keys sort intervals by their length, and Arrow sorts them by their months first.
+    let columns = columns.take_while(|(_, p)| p.codec.ty.is_comparable());
     let sorted = |(at, part): (std::result::Result<usize, _>, &common::schema::KeyPart)| {
         // Nulls sort last, so a descending part has them first.
         let options = SortOptions { descending: part.codec.descending, nulls_first: part.codec.descending };

@@ -228,6 +228,7 @@ impl Heartbeat {
             wall: self.host.clock.now(),
             leaving: self.host.leaving.load(Ordering::Acquire),
             telemetry,
+            rpc_version: protocol::rpc::version::RPC_VERSION,
         })?);
         Ok(())
     }

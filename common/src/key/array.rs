@@ -1,8 +1,8 @@
 //! One part of many keys at a time, straight into an Arrow array: for scans.
 
-use super::encoding::{from_order_bits, take_bool, take_bytes};
+use super::encoding::{from_order_bits, take_bool, take_bytes, take_cell};
 use super::{NULL, PartCodec, VALUE};
-use crate::value::ValueType;
+use crate::value::{ValueType, array_of_cells};
 use crate::{Error, Result};
 use arrow::array::{
     ArrayRef, BinaryArray, BooleanArray, Date32Array, Float64Array, Int64Array, NullBufferBuilder, StringArray, TimestampMicrosecondArray,
@@ -55,6 +55,9 @@ impl PartCodec {
                 let Texts { offsets, data, nulls } = self.texts(keys)?;
                 Arc::new(BinaryArray::new(offsets, data.into(), nulls))
             }
+            ValueType::Decimal { .. } | ValueType::Uuid | ValueType::Interval | ValueType::List(_) | ValueType::Struct(_) => {
+                self.by_cells(keys)?
+            }
         })
     }
 
@@ -91,6 +94,9 @@ impl PartCodec {
             }
             ValueType::Bool => skip(key, 1),
             ValueType::Int64 | ValueType::Timestamp | ValueType::Date | ValueType::Float64 => skip(key, 8),
+            ValueType::Decimal { .. } | ValueType::Uuid | ValueType::Interval | ValueType::List(_) | ValueType::Struct(_) => {
+                take_cell(self.ty, key, self.flip()).map(drop)
+            }
         })
         .map(|_| ())
     }
@@ -113,6 +119,16 @@ impl PartCodec {
             Ok(())
         })?;
         Ok((values, nulls))
+    }
+
+    fn by_cells(&self, keys: &mut [&[u8]]) -> Result<ArrayRef, KeyError> {
+        let mut owned: Vec<Option<[u8; 16]>> = Vec::with_capacity(keys.len());
+        self.each(keys, |key, null| {
+            owned.push(if null { None } else { Some(take_cell(self.ty, key, self.flip())?) });
+            Ok(())
+        })?;
+        let cells: Vec<Option<&[u8]>> = owned.iter().map(|cell| cell.as_ref().map(|cell| cell.as_slice())).collect();
+        array_of_cells(self.ty, &cells).map_err(|e| (0, e))
     }
 
     fn bools(&self, keys: &mut [&[u8]]) -> Result<ArrayRef, KeyError> {
@@ -195,9 +211,8 @@ fn check_text(offsets: &OffsetBuffer<i32>, data: &[u8]) -> Result<(), KeyError> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::value::Value;
-    use arrow::array::{Array, AsArray};
-    use arrow::datatypes::{Date32Type, Float64Type, Int64Type, TimestampMicrosecondType};
+    use crate::value::{Value, value_at};
+    use arrow::array::Array;
     use proptest::prelude::*;
 
     fn value(ty: ValueType) -> BoxedStrategy<Value> {
@@ -211,25 +226,17 @@ mod tests {
             ValueType::String => text.prop_map(Value::String).boxed(),
             ValueType::Json => text.prop_map(Value::Json).boxed(),
             ValueType::Bytes => proptest::collection::vec(any::<u8>(), 0..20).prop_map(|b| Value::Bytes(b.into())).boxed(),
+            _ => crate::value::tests::values(ty),
         }
     }
 
     fn typed() -> impl Strategy<Value = (ValueType, Vec<Option<Value>>)> {
-        proptest::sample::select(ValueType::ALL.to_vec())
+        proptest::sample::select(key_types())
             .prop_flat_map(|ty| (Just(ty), proptest::collection::vec(proptest::option::of(value(ty)), 0..20)))
     }
 
-    fn nth(ty: ValueType, array: &ArrayRef, i: usize) -> Option<Value> {
-        array.is_valid(i).then(|| match ty {
-            ValueType::Int64 => Value::Int64(array.as_primitive::<Int64Type>().value(i)),
-            ValueType::Timestamp => Value::Timestamp(crate::time::Micros(array.as_primitive::<TimestampMicrosecondType>().value(i))),
-            ValueType::Date => Value::Date(array.as_primitive::<Date32Type>().value(i)),
-            ValueType::Float64 => Value::Float64(array.as_primitive::<Float64Type>().value(i)),
-            ValueType::Bool => Value::Bool(array.as_boolean().value(i)),
-            ValueType::String => Value::String(array.as_string::<i32>().value(i).into()),
-            ValueType::Json => Value::Json(array.as_string::<i32>().value(i).into()),
-            ValueType::Bytes => Value::Bytes(bytes::Bytes::copy_from_slice(array.as_binary::<i32>().value(i))),
-        })
+    fn key_types() -> Vec<ValueType> {
+        crate::value::tests::types().into_iter().filter(|ty| ty.can_be_key()).collect()
     }
 
     proptest! {
@@ -246,7 +253,7 @@ mod tests {
             let mut keys: Vec<_> = encoded.iter().map(Vec::as_slice).collect();
             let array = codec.decode_array(&mut keys).unwrap();
             prop_assert_eq!(array.data_type(), &crate::schema::arrow_type(ty));
-            let got: Vec<_> = (0..array.len()).map(|i| nth(ty, &array, i)).collect();
+            let got: Vec<_> = (0..array.len()).map(|i| value_at(ty, array.as_ref(), i).unwrap()).collect();
             prop_assert_eq!(got, values);
             prop_assert!(keys.iter().all(|k| *k == tail.as_slice()));
         }
@@ -267,7 +274,7 @@ mod tests {
 
         #[test]
         fn any_bytes_decode_or_are_refused(keys in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..20), 1..4), descending: bool, nullable: bool) {
-            for ty in ValueType::ALL {
+            for ty in key_types() {
                 let codec = PartCodec { ty, descending, nullable };
                 let single: Vec<_> = keys.iter().map(|k| codec.decode(&mut k.as_slice()).is_ok()).collect();
                 let mut slices: Vec<_> = keys.iter().map(Vec::as_slice).collect();

@@ -1,12 +1,14 @@
 //! The bytes of one value in a row key: the table in the parent's page. `flip` is `FF` for descending parts, else 0.
 
-use crate::time::Micros;
-use crate::value::{Value, ValueType};
+use crate::time::{DAY_MICROS, Micros};
+use crate::value::{Value, ValueType, interval_cell};
 use crate::{Error, Result};
 
 const ESCAPE: u8 = 0x00;
 const ESCAPED_ZERO: u8 = 0xFF;
 const TERMINATOR: u8 = 0x01;
+/// Bytes of an interval: its length, its months and its days.
+pub(super) const INTERVAL_BYTES: usize = 24;
 
 pub(super) fn encode_value(ty: ValueType, value: &Value, out: &mut Vec<u8>) -> Result<()> {
     match (ty, value) {
@@ -18,9 +20,25 @@ pub(super) fn encode_value(ty: ValueType, value: &Value, out: &mut Vec<u8>) -> R
         (ValueType::Date, Value::Date(d)) => encode_i64(i64::from(*d), out),
         (ValueType::Float64, Value::Float64(f)) => out.extend(order_bits(*f).to_be_bytes()),
         (ValueType::Bool, Value::Bool(b)) => out.push(u8::from(*b)),
+        (ValueType::Decimal { scale, .. }, Value::Decimal { units, scale: given, .. }) if scale == *given => {
+            let cell = Value::decimal_cell(*units);
+            Value::check_cell(ty, &cell).map_err(|_| Error::invalid(format!("{} is too large for {ty}", value.to_text())))?;
+            out.extend(cell);
+        }
+        (ValueType::Uuid, Value::Uuid(bytes)) => out.extend_from_slice(bytes),
+        (ValueType::Interval, Value::Interval { months, days, micros }) => {
+            out.extend(((calendar_micros(*months, *days) + i128::from(*micros)) ^ i128::MIN).to_be_bytes());
+            out.extend((*months ^ i32::MIN).to_be_bytes());
+            out.extend((*days ^ i32::MIN).to_be_bytes());
+        }
         (want, found) => return Err(Error::invalid(format!("a key part of type {want} cannot hold {found:?}"))),
     }
     Ok(())
+}
+
+/// The length of months and days as PostgreSQL compares intervals: a month has 30 days, and a day has 24 hours.
+fn calendar_micros(months: i32, days: i32) -> i128 {
+    (i128::from(months) * 30 + i128::from(days)) * i128::from(DAY_MICROS)
 }
 
 fn encode_i64(n: i64, out: &mut Vec<u8>) {
@@ -133,6 +151,24 @@ pub(super) fn take_i64(key: &mut &[u8], flip: u8) -> Result<i64> {
     Ok((u64::from_be_bytes(take::<8>(key, flip)?) ^ 1 << 63) as i64)
 }
 
+/// Takes a decimal, a UUID or an interval, and returns its cell, which is a valid one.
+pub(super) fn take_cell(ty: ValueType, key: &mut &[u8], flip: u8) -> Result<[u8; 16]> {
+    let out_of_range = || Error::corrupt(format!("key part: {ty} out of range"));
+    let cell = match ty {
+        ValueType::Decimal { .. } | ValueType::Uuid => take::<16>(key, flip)?,
+        ValueType::Interval => {
+            let length = i128::from_be_bytes(take::<16>(key, flip)?) ^ i128::MIN;
+            let months = i32::from_be_bytes(take::<4>(key, flip)?) ^ i32::MIN;
+            let days = i32::from_be_bytes(take::<4>(key, flip)?) ^ i32::MIN;
+            let micros = length.checked_sub(calendar_micros(months, days)).and_then(|micros| i64::try_from(micros).ok());
+            interval_cell(months, days, micros.ok_or_else(out_of_range)?)
+        }
+        _ => return Err(Error::corrupt(format!("key part: {ty} has no key encoding"))),
+    };
+    Value::check_cell(ty, &cell).map_err(|_| out_of_range())?;
+    Ok(cell)
+}
+
 pub(super) fn decode_value(ty: ValueType, key: &mut &[u8], flip: u8) -> Result<Value> {
     Ok(match ty {
         ValueType::String => Value::String(take_string(key, flip)?),
@@ -147,5 +183,8 @@ pub(super) fn decode_value(ty: ValueType, key: &mut &[u8], flip: u8) -> Result<V
         ValueType::Date => Value::Date(i32::try_from(take_i64(key, flip)?).map_err(|_| Error::corrupt("key part: date out of range"))?),
         ValueType::Float64 => Value::Float64(take_f64(key, flip)?),
         ValueType::Bool => Value::Bool(take_bool(key, flip)?),
+        ValueType::Decimal { .. } | ValueType::Uuid | ValueType::Interval | ValueType::List(_) | ValueType::Struct(_) => {
+            Value::from_slice(ty, &take_cell(ty, key, flip)?)?
+        }
     })
 }

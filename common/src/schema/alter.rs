@@ -1,6 +1,7 @@
 //! Schema evolution (`ALTER TABLE`): applies a new [`TableSpec`] to a table that may already have rows.
 //!
-//! Columns and families can be added, and GC rules can change. A change that would require rewriting existing rows is rejected.
+//! Columns and families can be added, decimal columns can gain precision, and GC rules can change. A change that would require
+//! rewriting existing rows is rejected.
 
 use super::{Column, ColumnSpec, Family, GcRule, Table, TableSpec};
 use crate::ids::FamilyId;
@@ -25,7 +26,7 @@ impl Table {
         let mut columns = Vec::with_capacity(spec.columns.len());
         for declared in &spec.columns {
             columns.push(match column_by_name.get(declared.name.as_str()).copied() {
-                Some(column) => column.clone(),
+                Some(column) => Column { ty: declared.ty, ..column.clone() },
                 None => {
                     last = last.next();
                     Column::of(last, declared, family_by_name.get(declared.family.as_str()).copied())?
@@ -82,7 +83,7 @@ impl TableSpec {
 fn hidden_attribute(spec: &TableSpec, column: &ColumnSpec, family: &str) -> String {
     let name = &column.name;
     let attribute = spec.from.get(name).filter(|path| !path.contains('.')).unwrap_or(name);
-    let cast = if column.ty == ValueType::String { String::new() } else { format!(", cast to {}", column.ty.name()) };
+    let cast = if column.ty == ValueType::String { String::new() } else { format!(", cast to {}", column.ty) };
     format!(
         "column '{name}' is null in existing rows, even if they have the attribute '{attribute}'. Row reads hide an attribute that is \
          named like a column. SQL finds old values in {family}->>'{attribute}'{cast}, and new values only in the column: \
@@ -112,17 +113,17 @@ fn check_form(old: &TableSpec, new: &TableSpec) -> Result<(), String> {
     if old.undeclared_family() != new.undeclared_family() {
         return stays("family of undeclared attributes");
     }
-    let bound = |c: &ColumnSpec| (c.ty, c.family.clone(), c.qualifier.clone().unwrap_or_else(|| c.name.clone()));
+    let bound = |c: &ColumnSpec| (c.family.clone(), c.qualifier.clone().unwrap_or_else(|| c.name.clone()));
     let declared: BTreeMap<&String, &ColumnSpec> = new.columns.iter().map(|c| (&c.name, c)).collect();
     for column in &old.columns {
         let name = &column.name;
         match declared.get(name).copied() {
             None => return Err(format!("column '{name}' cannot be removed, as existing rows may use it: declare it again")),
-            Some(same) if bound(same) == bound(column) => {}
-            Some(other) if other.ty != column.ty => {
-                let (was, is) = (column.ty.name(), other.ty.name());
+            Some(other) if !column.ty.widens_to(other.ty) => {
+                let (was, is) = (column.ty, other.ty);
                 return Err(format!("column '{name}' is of type {was} and cannot become {is}: declare another column"));
             }
+            Some(same) if bound(same) == bound(column) => {}
             Some(_) => return Err(format!("column '{name}' cannot change its family or qualifier: declare another column")),
         }
     }
@@ -194,5 +195,16 @@ mod tests {
         }
         let wrong = spec(json!({"lateness": "soon"}));
         assert!(table().redeclared(&wrong).unwrap_err().message.contains("lateness"));
+    }
+
+    #[test]
+    fn a_decimal_may_gain_precision_at_the_same_scale() {
+        let with = |ty: &str| spec(json!({"columns": {"a": ty}}));
+        let old = Table::create(TableId(7), TableKind::Raw, with("decimal(12,2)")).unwrap();
+        let new = old.redeclared(&with("decimal(38,2)")).unwrap();
+        assert_eq!((new.columns[0].id, new.columns[0].ty.to_string().as_str()), (old.columns[0].id, "decimal(38,2)"));
+        for other in ["decimal(11,2)", "decimal(14,3)"] {
+            assert!(old.redeclared(&with(other)).unwrap_err().message.contains(&format!("cannot become {other}")));
+        }
     }
 }

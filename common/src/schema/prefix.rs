@@ -8,6 +8,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::Value as Json;
 
+/// A float holds every number of 15 digits and a point exactly.
+const MAX_FLOAT_CHARS: usize = 16;
+
 impl Table {
     /// Encodes JSON values of the leading key parts as a row key prefix. A table without key parts takes one string.
     ///
@@ -37,6 +40,7 @@ fn typed(part: &KeyPart, value: &Json) -> Result<Option<Value>> {
     let ty = part.codec.ty;
     let wrong = || Error::invalid(format!("key part '{}': {value} is not a {ty}", part.name));
     let time = |text: &str| Micros::parse(text).map_err(|e| Error::invalid(format!("key part '{}': {e}", part.name)));
+    let parsed = |text: &str| Value::parse(ty, text).map_err(|e| e.context(format!("key part '{}'", part.name)));
     Ok(Some(match (ty, value) {
         (_, Json::Null) => return Ok(None),
         (ValueType::Int64, Json::Number(n)) => Value::Int64(n.as_i64().ok_or_else(wrong)?),
@@ -47,6 +51,13 @@ fn typed(part: &KeyPart, value: &Json) -> Result<Option<Value>> {
         (ValueType::Date, Json::String(s)) => Value::Date(i32::try_from(time(s)?.0.div_euclid(DAY_MICROS)).map_err(|_| wrong())?),
         (ValueType::Json, any) => Value::Json(any.to_string()),
         (ValueType::Bytes, Json::String(s)) => Value::Bytes(BASE64.decode(s).map_err(|_| wrong())?.into()),
+        (ValueType::Decimal { .. } | ValueType::Uuid | ValueType::Interval, Json::String(s)) => parsed(s.as_str())?,
+        (ValueType::Decimal { .. }, Json::Number(n)) if !n.is_f64() || n.to_string().len() <= MAX_FLOAT_CHARS => {
+            parsed(n.to_string().as_str())?
+        }
+        (ValueType::Decimal { .. }, Json::Number(_)) => {
+            return Err(Error::invalid(format!("key part '{}': {value} may have lost digits: write it in quotes", part.name)));
+        }
         _ => return Err(wrong()),
     }))
 }

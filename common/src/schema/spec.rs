@@ -2,13 +2,14 @@
 
 use super::column_note::ColumnNote;
 use super::gc::GcRule;
+use super::key_part::KeyPartSpec;
 use super::key_role::{PartRole, Salt};
 use super::names::{check_column_name, check_family_name, check_table_name};
 use crate::time::parse_duration;
 use crate::value::ValueType;
 use crate::{Error, Result, limits};
-use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The family of declared columns that name none.
@@ -96,23 +97,6 @@ pub struct FamilySpec {
     pub hidden: bool,
 }
 
-/// One part of the row key: `{user_id: string}`, `{at: timestamp desc}`; derived tables also use `nullable` and `hidden`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyPartSpec {
-    /// The part's name, a column in SQL and JSON.
-    pub name: String,
-    /// Its type.
-    pub ty: ValueType,
-    /// Largest first.
-    pub descending: bool,
-    /// Null is a value.
-    pub nullable: bool,
-    /// Not shown in SQL `*` nor JSON, optional in key reads (a derived table's tie-break).
-    pub hidden: bool,
-    /// Why it is there.
-    pub role: PartRole,
-}
-
 /// One declared column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -132,70 +116,6 @@ pub struct ColumnSpec {
 
 fn data_family() -> String {
     DATA_FAMILY.into()
-}
-
-impl JsonSchema for KeyPartSpec {
-    fn schema_name() -> std::borrow::Cow<'static, str> {
-        "KeyPart".into()
-    }
-
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        let types: Vec<_> = ValueType::ALL.iter().map(|t| t.name()).collect();
-        json_schema!({
-            "description": "one name with its type, as in {user_id: string} or {at: timestamp desc}",
-            "type": "object",
-            "minProperties": 1,
-            "maxProperties": 1,
-            "additionalProperties": { "type": "string", "pattern": format!("^({})( (asc|desc|nullable|hidden))*$", types.join("|")) }
-        })
-    }
-}
-
-impl Serialize for KeyPartSpec {
-    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        let mut words = self.ty.name().to_owned();
-        for (set, word) in [(self.descending, " desc"), (self.nullable, " nullable"), (self.hidden, " hidden")] {
-            if set {
-                words.push_str(word);
-            }
-        }
-        match &self.role {
-            PartRole::Declared => {}
-            PartRole::Unique => words.push_str(" unique"),
-            PartRole::Salt(salt) => words.push_str(&format!(" {salt}")),
-        }
-        BTreeMap::from([(&self.name, words)]).serialize(s)
-    }
-}
-
-impl<'de> Deserialize<'de> for KeyPartSpec {
-    fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
-        let one = BTreeMap::<String, String>::deserialize(d)?;
-        let mut parts = one.into_iter();
-        let (Some((name, words)), None) = (parts.next(), parts.next()) else {
-            return Err(de::Error::custom("a key part is one name with its type, as in {user_id: string} or {at: timestamp desc}"));
-        };
-        let mut words = words.split_whitespace();
-        let ty = ValueType::parse(words.next().unwrap_or_default()).map_err(de::Error::custom)?;
-        let mut part = Self { name, ty, descending: false, nullable: false, hidden: false, role: PartRole::Declared };
-        for word in words {
-            match word {
-                "asc" => part.descending = false,
-                "desc" => part.descending = true,
-                "nullable" => part.nullable = true,
-                "hidden" => part.hidden = true,
-                "unique" => part.role = PartRole::Unique,
-                salt if salt.starts_with(Salt::OPENING) => part.role = PartRole::Salt(Salt::parse(salt).map_err(de::Error::custom)?),
-                other => {
-                    return Err(de::Error::custom(format!(
-                        "key part '{}': unknown word '{other}': write asc, desc or nullable",
-                        part.name
-                    )));
-                }
-            }
-        }
-        Ok(part)
-    }
 }
 
 /// `columns` is a list of column objects, or a map of name → type for the usual case.
@@ -261,6 +181,26 @@ impl TableSpec {
     /// The key parts behind its salt; all, if it has none.
     pub fn unsalted_key(&self) -> impl Iterator<Item = &KeyPartSpec> {
         self.key.iter().filter(|part| !matches!(part.role, PartRole::Salt(_)))
+    }
+
+    /// Its salt, if it is a raw table with a salted key.
+    #[must_use]
+    pub fn raw_salt(&self) -> Option<&Salt> {
+        self.key.first()?.raw_salt()
+    }
+
+    /// The number of tablets that a new table has. A salted raw table has one for each bucket, and `split_at` cuts every bucket.
+    #[must_use]
+    pub fn initial_tablets(&self) -> usize {
+        (self.split_at.len() + 1) * self.raw_salt().map_or(1, |salt| usize::from(salt.buckets))
+    }
+
+    /// What servers of RPC version 1 cannot read in this spec, for messages; `None` if they can read all of it.
+    #[must_use]
+    pub fn newer_feature(&self) -> Option<String> {
+        let mut types = self.key.iter().map(|part| part.ty).chain(self.columns.iter().map(|column| column.ty));
+        let of_type = types.find(|ty| !ty.is_basic()).map(|ty| format!("the type {}", ty.name()));
+        of_type.or_else(|| self.raw_salt().map(|_| "a salted key".to_owned()))
     }
 
     /// A spec with a name and nothing else.
@@ -342,8 +282,26 @@ impl TableSpec {
         if let Some(name) = self.notes.keys().find(|name| !names.contains(name.as_str())) {
             return Err(format!("notes: '{name}' is neither a key part nor a column"));
         }
+        self.check_key()?;
         self.check_from(&names)?;
         self.check_time_column()
+    }
+
+    fn check_key(&self) -> Result<(), String> {
+        for (at, part) in self.key.iter().enumerate() {
+            if !part.ty.can_be_key() {
+                let (name, kind) = (&part.name, part.ty.name());
+                return Err(format!("key part '{name}': a {kind} cannot be in a key: declare it as a column, and use scalar key parts"));
+            }
+            let Some(salt) = part.raw_salt() else { continue };
+            if at > 0 {
+                return Err(format!("key part {salt}: the salt must be the first entry of key"));
+            }
+            if !self.key.iter().any(|other| other.name == salt.column && !other.hidden) {
+                return Err(format!("key part {salt}: '{}' is not a key part: add it to the key, with its type", salt.column));
+            }
+        }
+        Ok(())
     }
 
     fn check_from(&self, names: &BTreeSet<&str>) -> Result<(), String> {

@@ -111,8 +111,12 @@ impl Table {
     /// `InvalidArgument` if the spec is not [consistent](TableSpec::check_consistency).
     pub fn create(id: TableId, kind: TableKind, spec: TableSpec) -> Result<Self> {
         spec.check_consistency()?;
-        if let Some(part) = spec.key.iter().find(|p| kind != TableKind::Derived && !p.role.is_declared()) {
-            return Err(Error::invalid(format!("table '{}': key part '{}': salt and unique are for derived tables", spec.name, part.name)));
+        if let Some(part) = spec.key.iter().find(|p| kind != TableKind::Derived && !p.role.is_declared() && p.raw_salt().is_none()) {
+            return Err(Error::invalid(format!(
+                "table '{}': key part '{}': salt and unique after a type are for derived tables: \
+                 to salt a raw table, write \"salt(column, n)\" as the first entry of key",
+                spec.name, part.name
+            )));
         }
         let family_id = |i: usize| FamilyId(i as u32 + 1);
         let families: Vec<_> = (spec.family_names().into_iter().enumerate())

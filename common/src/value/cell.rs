@@ -151,7 +151,7 @@ pub(crate) fn interval_cell(months: i32, days: i32, micros: i64) -> [u8; 16] {
 }
 
 /// Months, days and microseconds in the cell of an interval.
-pub(crate) fn interval_parts(cell: &[u8]) -> Result<(i32, i32, i64)> {
+pub(super) fn interval_parts(cell: &[u8]) -> Result<(i32, i32, i64)> {
     let bits = i128::from_be_bytes(fixed(ValueType::Interval, cell)?);
     let (months, days, micros) = ((bits >> 96) as i32, (bits >> 64) as i32, bits as i64);
     if micros.unsigned_abs() > interval::MAX_MICROS {

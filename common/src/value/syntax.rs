@@ -3,6 +3,7 @@
 use super::text::shown;
 use super::types::{MAX_DECIMAL_PRECISION, MAX_DESERIALIZED_BYTES, MAX_INTERNED_BYTES, ValueType};
 use super::types::{check_depth, check_field_count, is_word_char};
+use crate::suggest::nearest;
 use crate::{Error, Result};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -205,11 +206,11 @@ impl<'a> Parser<'a> {
 
     fn unknown(&self, word: &str) -> Error {
         let names: Vec<_> = ValueType::ALL.iter().map(|t| t.name()).collect();
-        Error::invalid(format!(
-            "unknown type '{}': write one of {}, decimal(p,s), list<type>, struct<name: type>",
-            shown(if word.is_empty() { self.text } else { word }),
-            names.join(", ")
-        ))
+        let name = shown(if word.is_empty() { self.text } else { word });
+        let meant = nearest(&name, names.iter().copied().chain(["decimal", "list", "struct"]));
+        let hint = meant.map_or_else(String::new, |meant| format!(" (did you mean '{meant}'?)"));
+        let names = names.join(", ");
+        Error::invalid(format!("unknown type '{name}'{hint}: write one of {names}, decimal(p,s), list<type>, struct<name: type>"))
     }
 }
 
@@ -289,8 +290,9 @@ impl JsonSchema for ValueType {
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         let mut examples: Vec<_> = Self::ALL.iter().map(|t| t.name()).collect();
         examples.extend(["decimal(12,2)", "list<string>", "struct<a: int64, b: string>"]);
+        let description = format!("The type of a key part or a declared column: `{}`, or an SQL name.", examples.join("`, `"));
         json_schema!({
-            "description": "The type of a key part or a declared column. SQL names such as bigint and varchar(20) are accepted too.",
+            "description": description,
             "type": "string",
             "examples": examples
         })

@@ -190,7 +190,7 @@ fn wrong_type_names_say_what_to_write() {
     let wide = |fields: usize| format!("struct<{}>", (0..fields).map(|i| format!("f{i}: bool")).collect::<Vec<_>>().join(","));
     assert!(ValueType::parse(&nested(MAX_TYPE_DEPTH)).is_ok() && ValueType::parse(&wide(MAX_TYPE_FIELDS)).is_ok());
     for (name, message) in [
-        ("strng".to_owned(), "unknown type 'strng'"),
+        ("strng".to_owned(), "unknown type 'strng' (did you mean 'string'?)"),
         ("decimal(12".to_owned(), "put the type in quotes"),
         ("decimal(39,2)".to_owned(), "1 to 38"),
         ("decimal(2,3)".to_owned(), "scale"),

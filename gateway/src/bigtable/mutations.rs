@@ -59,7 +59,15 @@ impl<'t> Rows<'t> {
                 parts.join(", ")
             ))
         };
-        self.table.key_schema().decode(key).map_err(wrong)?;
+        let keys = self.table.key_schema();
+        let values = keys.decode(key).map_err(wrong)?;
+        // Reads look for a row only in its own bucket.
+        if let Some(salt) = keys.salt()
+            && keys.encode_unsalted(&values[1..])? != *key
+        {
+            let (column, buckets) = (&salt.column, salt.buckets);
+            return Err(wrong(Error::invalid(format!("the bucket must be the CRC-32C of the encoded '{column}', modulo {buckets}"))));
+        }
         Ok(())
     }
 

@@ -55,7 +55,7 @@ fn failed_recently(state: &ClusterState, tablet: TabletId, now: Now) -> bool {
 /// Neighbours that are small together and see no load; each tablet in one pair at most. A table keeps as many tablets as
 /// it was created with: whoever cut it knew why.
 pub(super) fn merges(state: &ClusterState, soft_state: &SoftState, policy: &MasterConfig, now: Now) -> Vec<Proposal> {
-    let created_with = |table: TableId| state.tables.get(&table).map_or(0, |t| t.spec.split_at.len() as u64 + 1);
+    let created_with = |table: TableId| state.tables.get(&table).map_or(0, |t| t.spec.initial_tablets() as u64);
     let sizes = soft_state.index.table_sizes().map(|(table, count)| (table, count.saturating_sub(created_with(table))));
     let mut spare: BTreeMap<TableId, u64> = sizes.filter(|(_, spare)| *spare > 0).collect();
     let of_tables = spare.keys().flat_map(|table| soft_state.index.of_table(*table));

@@ -110,6 +110,7 @@ impl Leader {
             wall,
             leaving: false,
             telemetry: None,
+            rpc_version: protocol::rpc::version::RPC_VERSION,
         };
         self.soft_state.record_report(report, self.now());
     }
@@ -531,6 +532,7 @@ fn changed(leader: &Leader, (server, incarnation): (ServerId, u64), sequence: u6
         wall: leader.now().wall,
         leaving: false,
         telemetry: None,
+        rpc_version: protocol::rpc::version::RPC_VERSION,
     }
 }
 

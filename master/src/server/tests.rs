@@ -85,6 +85,7 @@ impl Fake {
             wall: SystemClock::shared().now(),
             leaving: false,
             telemetry: None,
+            rpc_version: protocol::rpc::version::RPC_VERSION,
         };
         self.up.send(Json::of(&report).unwrap()).await.unwrap();
     }

@@ -1,7 +1,7 @@
 //! Leaving blocks out by what the index says of their values.
 
 use super::block::Shape;
-use super::check::{Check, total_order};
+use super::check::{Check, total_order, wide};
 use super::required_columns::Binding;
 use crate::sstable::{IndexEntry, PREFIX_BYTES, ValueBounds};
 use std::cmp::Ordering;
@@ -32,6 +32,9 @@ fn check_may_pass(check: &Check, bounds: &ValueBounds) -> bool {
         (Check::Bool(c), ValueBounds::Bool(lowest, highest)) => c.may_pass(|v| lowest.cmp(v), |v| highest.cmp(v)),
         (Check::Bytes(c), ValueBounds::Prefix(lowest, highest)) => {
             c.may_pass(|v| lowest.as_ref().cmp(v.as_slice()), |v| of_highest(highest, v))
+        }
+        (Check::Wide(c), ValueBounds::Prefix(lowest, highest)) => {
+            wide(lowest).zip(wide(highest)).is_none_or(|(lowest, highest)| c.may_pass(|v| lowest.cmp(v), |v| highest.cmp(v)))
         }
         // A version that shows may be newer than what is known to be there, or nothing is known.
         _ => true,

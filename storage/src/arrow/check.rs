@@ -19,6 +19,8 @@ pub(super) enum Check {
     Bool(Condition<bool>),
     /// Text, JSON and bytes.
     Bytes(Condition<Vec<u8>>),
+    /// Decimals and UUIDs, by their cells as [`wide`] numbers.
+    Wide(Condition<u128>),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -32,6 +34,11 @@ pub(super) enum Condition<T> {
 pub(super) fn total_order(f: f64) -> i64 {
     let bits = if f == 0.0 { 0 } else { f.to_bits() as i64 };
     bits ^ (((bits >> 63) as u64) >> 1) as i64
+}
+
+/// A cell of 16 bytes as a big-endian number.
+pub(super) fn wide(cell: &[u8]) -> Option<u128> {
+    cell.try_into().ok().map(u128::from_be_bytes)
 }
 
 impl<T: Ord> Condition<T> {
@@ -102,6 +109,10 @@ impl Check {
             }
             ValueType::Bool => Condition::of(test, |v| if let Value::Bool(b) = v { Some(*b) } else { None }).map(Self::Bool),
             ValueType::String | ValueType::Json | ValueType::Bytes => Condition::of(test, |v| bytes(ty, v)).map(Self::Bytes),
+            ValueType::Decimal { .. } | ValueType::Uuid => Condition::of(test, |v| wide_value(ty, v)).map(Self::Wide),
+            ValueType::Interval | ValueType::List(_) | ValueType::Struct(_) => {
+                return Err(Error::invalid(format!("its type is {ty}, which a scan can only test for null")));
+            }
         };
         check.ok_or_else(|| Error::invalid(format!("its type is {ty}, but {test:?} compares it with a value of another type")))
     }
@@ -116,6 +127,7 @@ impl Check {
             (Self::Bool(c), Some(PartRef::Bool(b))) => c.accepts_by(|v| b.cmp(v)),
             (Self::Bytes(c), Some(PartRef::Text(s))) => c.accepts_by(|v| s.as_bytes().cmp(v)),
             (Self::Bytes(c), Some(PartRef::Bytes(b))) => c.accepts_by(|v| b.cmp(v)),
+            (Self::Wide(c), Some(PartRef::Bytes(cell))) => wide(cell).is_some_and(|n| c.accepts_by(|v| n.cmp(v))),
             // A check is made for its column's type.
             (_, Some(_)) => false,
         }
@@ -127,6 +139,16 @@ fn int(ty: ValueType, value: &Value) -> Option<i64> {
         (ValueType::Int64, Value::Int64(n)) => Some(*n),
         (ValueType::Timestamp, Value::Timestamp(t)) => Some(t.0),
         (ValueType::Date, Value::Date(d)) => Some(i64::from(*d)),
+        _ => None,
+    }
+}
+
+fn wide_value(ty: ValueType, value: &Value) -> Option<u128> {
+    match (ty, value) {
+        (ValueType::Decimal { scale, .. }, Value::Decimal { units, scale: given, .. }) if scale == *given => {
+            wide(&Value::decimal_cell(*units))
+        }
+        (ValueType::Uuid, Value::Uuid(bytes)) => wide(bytes),
         _ => None,
     }
 }

@@ -8,6 +8,7 @@ use arrow_array::builder::{
 };
 use arrow_schema::DataType;
 use common::key::PartRef;
+use common::value::{Value, ValueType, array_of_cells, arrow_type};
 use common::{Error, Result};
 
 /// A builder for one of the types that a table's Arrow schema has.
@@ -19,6 +20,8 @@ pub(super) enum ColumnBuilder {
     Time(TimestampMicrosecondBuilder),
     Date(Date32Builder),
     Bytes(BinaryBuilder),
+    /// Valid cells of a type that is not [basic](ValueType::is_basic). They are decoded together, when the array is finished.
+    Cells(ValueType, BinaryBuilder),
     /// Names as text, values as JSON text.
     Attributes(Box<MapBuilder<StringBuilder, StringBuilder>>),
     /// Names and values as bytes.
@@ -26,7 +29,12 @@ pub(super) enum ColumnBuilder {
 }
 
 impl ColumnBuilder {
-    /// The builder of a type; see `common::schema::arrow_type` for the types there are.
+    /// The builder of a key part or a declared column.
+    pub(super) fn of_value(ty: ValueType) -> Self {
+        if ty.is_basic() { Self::of(&arrow_type(ty)) } else { Self::Cells(ty, BinaryBuilder::new()) }
+    }
+
+    /// The builder of a map, or of the Arrow type of a [basic](ValueType::is_basic) type.
     pub(super) fn of(ty: &DataType) -> Self {
         match ty {
             DataType::Int64 => Self::Int64(Int64Builder::new()),
@@ -52,7 +60,7 @@ impl ColumnBuilder {
             (Self::Float64(b), Some(PartRef::Float(f))) => b.append_value(f),
             (Self::Bool(b), Some(PartRef::Bool(v))) => b.append_value(v),
             (Self::Text(b), Some(PartRef::Text(s))) => b.append_value(s),
-            (Self::Bytes(b), Some(PartRef::Bytes(v))) => b.append_value(v),
+            (Self::Bytes(b) | Self::Cells(_, b), Some(PartRef::Bytes(v))) => b.append_value(v),
             (_, Some(part)) => return Err(Error::internal(format!("key part {part:?} does not fit its column"))),
         }
         Ok(())
@@ -75,6 +83,10 @@ impl ColumnBuilder {
             Self::Bool(b) => b.append_value(flag(cell)?),
             Self::Text(b) => b.append_value(text(cell)?),
             Self::Bytes(b) => b.append_value(cell),
+            Self::Cells(ty, b) => {
+                Value::check_cell(*ty, cell)?;
+                b.append_value(cell);
+            }
             Self::Attributes(_) | Self::Family(_) => return Err(Error::internal("a map column is given a single cell")),
         }
         Ok(())
@@ -115,7 +127,7 @@ impl ColumnBuilder {
             Self::Bool(b) => b.append_null(),
             Self::Time(b) => b.append_null(),
             Self::Date(b) => b.append_null(),
-            Self::Bytes(b) => b.append_null(),
+            Self::Bytes(b) | Self::Cells(_, b) => b.append_null(),
             Self::Attributes(b) => b.append(false).expect("no entry was begun, so names and values are equally many"),
             Self::Family(b) => b.append(false).expect("no entry was begun, so names and values are equally many"),
         }
@@ -131,6 +143,11 @@ impl ColumnBuilder {
             Self::Time(b) => b,
             Self::Date(b) => b,
             Self::Bytes(b) => b,
+            Self::Cells(ty, b) => {
+                let encoded = b.finish();
+                let cells: Vec<_> = encoded.iter().collect();
+                return array_of_cells(*ty, &cells).expect("each cell was checked, and a batch is far below the limit of an array");
+            }
             Self::Attributes(b) => b.as_mut(),
             Self::Family(b) => b.as_mut(),
         };

@@ -4,7 +4,7 @@ use super::page::{Column, Form, internal};
 use arrow_array::builder::GenericByteBuilder;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{
-    ArrowPrimitiveType, BinaryType, ByteArrayType, Date32Type, Float64Type, Int64Type, TimestampMicrosecondType, Utf8Type,
+    ArrowPrimitiveType, BinaryType, ByteArrayType, Date32Type, Decimal128Type, Float64Type, Int64Type, TimestampMicrosecondType, Utf8Type,
 };
 use arrow_array::{Array, ArrayRef, BooleanArray, GenericByteArray, PrimitiveArray, UInt32Array, new_null_array};
 use arrow_buffer::{BooleanBuffer, BooleanBufferBuilder, Buffer, NullBuffer, OffsetBuffer, ScalarBuffer};
@@ -99,6 +99,10 @@ pub(super) fn gather(ty: &DataType, pieces: &[Piece<'_>], rows: usize) -> Result
         DataType::Float64 => numbers::<Float64Type>(pieces, rows),
         DataType::Timestamp(TimeUnit::Microsecond, None) => numbers::<TimestampMicrosecondType>(pieces, rows),
         DataType::Date32 => numbers::<Date32Type>(pieces, rows),
+        DataType::Decimal128(..) => {
+            let units = numbers::<Decimal128Type>(pieces, rows)?;
+            Ok(Arc::new(units.as_primitive::<Decimal128Type>().clone().with_data_type(ty.clone())))
+        }
         DataType::Boolean => bools(pieces, rows),
         DataType::Utf8 => texts::<Utf8Type>(pieces, rows),
         DataType::Binary => texts::<BinaryType>(pieces, rows),

@@ -4,9 +4,10 @@ use super::check::{Check, Condition, total_order};
 use super::page::{Column, Form};
 use arrow_array::Array;
 use arrow_array::cast::AsArray;
-use arrow_array::types::{Date32Type, Float64Type, Int64Type, TimestampMicrosecondType};
+use arrow_array::types::{Date32Type, Decimal128Type, Float64Type, Int64Type, TimestampMicrosecondType};
 use arrow_buffer::{BooleanBuffer, Buffer, NullBuffer};
 use arrow_schema::DataType;
+use common::value::Value;
 use common::{Error, Result};
 
 /// Which of a column's `rows` rows pass.
@@ -76,9 +77,22 @@ fn mask(check: &Check, array: &dyn Array) -> Result<BooleanBuffer> {
             let values = array.as_binary::<i32>();
             BooleanBuffer::collect_bool(len, |i| c.accepts_by(|v| values.value(i).cmp(v.as_slice())))
         }
+        (Check::Wide(c), DataType::Decimal128(..)) => {
+            let units = array.as_primitive::<Decimal128Type>().values();
+            c.mask(len, |i| u128::from_be_bytes(Value::decimal_cell(units[i])))
+        }
+        (Check::Wide(c), DataType::Utf8) => {
+            let texts = array.as_string::<i32>();
+            c.mask(len, |i| uuid_number(texts.value(i)))
+        }
         (check, ty) => return Err(Error::internal(format!("a test {check:?} on an array of {ty}"))),
     };
     Ok(present(passing, array.nulls()))
+}
+
+/// The hexadecimal digits of a UUID as one number.
+fn uuid_number(text: &str) -> u128 {
+    text.chars().filter_map(|c| c.to_digit(16)).fold(0, |number, digit| (number << 4) | u128::from(digit))
 }
 
 /// Which values of 8 bytes pass: the check says what they are.

@@ -10,8 +10,7 @@ use arrow_buffer::{BooleanBuffer, BooleanBufferBuilder, Buffer, NullBuffer, Offs
 use arrow_schema::ArrowError;
 use arrow_select::take::take;
 use bytes::Bytes;
-use common::schema::arrow_type;
-use common::value::ValueType;
+use common::value::{ValueType, array_of_cells};
 use common::{Error, Result};
 use std::ops::Range;
 use std::sync::Arc;
@@ -169,6 +168,7 @@ impl Column {
     pub(super) fn of_page(page: &ColumnPage, ty: ValueType) -> Self {
         let nulls = page.present.clone();
         let form = match (&page.values, ty) {
+            (_, ty) if !ty.is_basic() => decoded(page, ty).map(Form::Plain),
             (Values::Fixed8(values), ty) => fixed(values, nulls, ty),
             (Values::Bool(values), ValueType::Bool) => Some(Form::Plain(Arc::new(BooleanArray::new(values.clone(), nulls)))),
             (Values::Bool(_), _) => None,
@@ -226,7 +226,7 @@ impl Column {
             Values::Bool(_) => ty == ValueType::Bool,
             Values::Var { .. } | Values::Dict { .. } => matches!(ty, ValueType::String | ValueType::Json | ValueType::Bytes),
         };
-        same_form && self.bad.is_empty()
+        same_form && ty.is_basic() && self.bad.is_empty()
     }
 
     /// The first row in `rows` whose value is not of the column's type.
@@ -250,7 +250,24 @@ fn fixed(values: &ScalarBuffer<i64>, nulls: Option<NullBuffer>, ty: ValueType) -
             let days: Vec<_> = values.iter().map(|days| day(*days)).collect::<Result<_>>().ok()?;
             Some(Form::Plain(Arc::new(Date32Array::new(days.into(), nulls))))
         }
-        ValueType::Bool | ValueType::String | ValueType::Json | ValueType::Bytes => None,
+        _ => None,
+    }
+}
+
+/// A page of a type whose cells are not Arrow's values. The entries of a dictionary are decoded once.
+/// `None` if some cell is not of type `ty`, and for pages without offsets.
+fn decoded(page: &ColumnPage, ty: ValueType) -> Option<ArrayRef> {
+    let decode = |encoded: ArrayRef| {
+        let cells: Vec<_> = encoded.as_binary::<i32>().iter().collect();
+        array_of_cells(ty, &cells).ok()
+    };
+    match &page.values {
+        Values::Var { offsets, data } => decode(binary(offsets, data, page.present.clone())?),
+        Values::Dict { codes, offsets, data } => {
+            let entries = decode(binary(offsets, data, None)?).filter(|entries| all_below(codes, entries.len()))?;
+            take(&entries, &UInt32Array::new(codes.clone(), page.present.clone()), None).ok()
+        }
+        Values::Fixed8(_) | Values::Bool(_) => None,
     }
 }
 
@@ -309,7 +326,7 @@ struct Cells {
 
 impl Cells {
     fn new(ty: ValueType) -> Self {
-        Self { builder: ColumnBuilder::of(&arrow_type(ty)), rows: 0, bad: Vec::new() }
+        Self { builder: ColumnBuilder::of_value(ty), rows: 0, bad: Vec::new() }
     }
 
     fn push(&mut self, value: &[u8]) {

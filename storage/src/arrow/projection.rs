@@ -165,7 +165,19 @@ impl Projection {
 
     /// One builder an output column.
     pub(super) fn builders(&self) -> Vec<ColumnBuilder> {
-        self.schema.fields().iter().map(|f| ColumnBuilder::of(f.data_type())).collect()
+        let mut types: Vec<Option<ValueType>> = vec![None; self.schema.fields().len()];
+        for (codec, output) in &self.parts {
+            if let Some(output) = output {
+                types[*output] = Some(codec.ty);
+            }
+        }
+        for slot in &self.slots {
+            if let SlotKind::Column(ty) = slot.kind {
+                types[slot.output] = Some(ty);
+            }
+        }
+        let fields = self.schema.fields().iter().zip(types);
+        fields.map(|(field, ty)| ty.map_or_else(|| ColumnBuilder::of(field.data_type()), ColumnBuilder::of_value)).collect()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use common::key::PartRef;
 use common::schema::Table;
-use common::value::ValueType;
+use common::value::{Value, ValueType};
 use common::{Error, Result};
 
 /// The value of type `ty` in a cell's bytes.
@@ -17,6 +17,10 @@ pub(super) fn cell_ref(ty: ValueType, cell: &[u8]) -> Result<PartRef<'_>> {
         ValueType::Bool => PartRef::Bool(flag(cell)?),
         ValueType::String | ValueType::Json => PartRef::Text(text(cell)?),
         ValueType::Bytes => PartRef::Bytes(cell),
+        ValueType::Decimal { .. } | ValueType::Uuid | ValueType::Interval | ValueType::List(_) | ValueType::Struct(_) => {
+            Value::check_cell(ty, cell)?;
+            PartRef::Bytes(cell)
+        }
     })
 }
 

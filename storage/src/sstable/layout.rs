@@ -33,6 +33,8 @@ impl Kind {
             ValueType::Float64 => Self::Float,
             ValueType::Bool => Self::Bool,
             ValueType::String | ValueType::Bytes | ValueType::Json => Self::Bytes,
+            // Decimals and UUIDs sort as their cells do. The bounds of the other types are never used.
+            ValueType::Decimal { .. } | ValueType::Uuid | ValueType::Interval | ValueType::List(_) | ValueType::Struct(_) => Self::Bytes,
         }
     }
 }

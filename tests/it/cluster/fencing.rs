@@ -117,6 +117,7 @@ fn report(server: ServerId, sequence: u64) -> Report {
         wall: Micros(0),
         leaving: true,
         telemetry: None,
+        rpc_version: protocol::rpc::version::RPC_VERSION,
     }
 }
 

@@ -129,8 +129,8 @@ fn column(c: &ColumnSpec, note: Option<&ColumnNote>) -> String {
     more.extend(note.into_iter().flat_map(said));
     let name = flow(&c.name.clone().into());
     match more.is_empty() {
-        true => format!("  {name}: {}\n", c.ty.name()),
-        false => format!("  {name}: {{type: {}, {}}}\n", c.ty.name(), more.join(", ")),
+        true => format!("  {name}: {}\n", flow(&c.ty.to_string().into())),
+        false => format!("  {name}: {{type: {}, {}}}\n", flow(&c.ty.to_string().into()), more.join(", ")),
     }
 }
 

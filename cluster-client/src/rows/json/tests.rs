@@ -238,7 +238,7 @@ fn conditions_and_rules_are_read_by_the_columns_types() {
     assert_eq!(done, [Modify::Increment(-2), Modify::Append("x".into())]);
     for (text, word) in [
         (r#"{"key": {"job": "j"}}"#, "nothing to write"),
-        (r#"{"key": {"job": "j"}, "increment": {"log": 1}}"#, "only int64 columns"),
+        (r#"{"key": {"job": "j"}, "increment": {"log": 1}}"#, "only int64 and decimal columns"),
         (r#"{"key": {"job": "j"}, "append": {"tries": "x"}}"#, "only string and bytes columns"),
         (r#"{"key": {"job": "j"}, "increment": {"other": 1}}"#, "not a declared column"),
         (r#"{"key": {"job": "j"}, "append": {"log": null}}"#, "null"),

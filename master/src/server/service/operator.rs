@@ -2,25 +2,34 @@
 //!
 //! Both need log format 2. A master of release 0.1.0 cannot decode [`Command::Maintain`]. It would also apply an audited command
 //! without making its record, and its state would then differ from the leader's.
+//!
+//! Specs with a type or a salted raw key that release 0.1.0 lacks are rejected while a master or tablet server runs that release.
 
 use crate::backup;
 use crate::server::node::Node;
 use crate::server::{members, submit};
+use crate::state::declared_specs;
+use common::schema::TableSpec;
 use common::{Error, Result};
 use protocol::catalog::Author;
 use protocol::rpc::master::{Command, Reply};
 
+/// The first RPC version whose tablet servers read every [`TableSpec::newer_feature`].
+const NEWER_SPECS_VERSION: u32 = 2;
+
 /// Carries out a client's command.
 ///
 /// # Errors
-/// Those of the command; `FailedPrecondition` for a flush or compaction unless all masters are upgraded.
-pub(super) async fn execute(node: &Node, command: Command) -> Result<Reply> {
+/// Those of the command; `FailedPrecondition` for a flush, a compaction or a spec that an older server cannot handle.
+pub(super) async fn execute(node: &Node, mut command: Command) -> Result<Reply> {
     if matches!(command.plain(), Command::Maintain { .. }) && !all_upgraded(node).await {
         return Err(Error::refused(
             "cannot flush or compact: a master runs an older release, or has not answered since the leader started; upgrade, start or \
              remove that master",
         ));
     }
+    let feature = declared_specs(&mut command).into_iter().find_map(|spec| newer_feature(spec));
+    check_releases(node, feature).await?;
     let (author, what) = match command {
         Command::By { author, what, .. } => (author, *what),
         plain => return submit::submit(node, plain).await,
@@ -29,13 +38,44 @@ pub(super) async fn execute(node: &Node, command: Command) -> Result<Reply> {
         Command::RemoveMaster { node: id } => return remove_master(node, id, author).await,
         Command::RestoreTable { location, name, .. } => {
             node.check_leads()?;
-            let contents = Some(Box::new(backup::read(&location).await?.contents()));
-            Command::RestoreTable { location, name, contents }
+            let contents = Box::new(backup::read(&location).await?.contents());
+            check_releases(node, newer_feature(&contents.table.spec)).await?;
+            Command::RestoreTable { location, name, contents: Some(contents) }
         }
         other => other,
     };
     let audited = what.is_recorded() && can_audit(node, &author).await;
     submit::submit(node, Command::By { author, what: Box::new(what), audited }).await
+}
+
+fn newer_feature(spec: &TableSpec) -> Option<String> {
+    spec.newer_feature().map(|feature| format!("table '{}' uses {feature}", spec.name))
+}
+
+/// Rejects a `feature` of a spec while a master or a live tablet server could not decode it.
+async fn check_releases(node: &Node, feature: Option<String>) -> Result<()> {
+    let Some(feature) = feature else { return Ok(()) };
+    if !all_upgraded(node).await {
+        return Err(Error::refused(format!(
+            "{feature}, but a master runs an older release, or has not answered since the leader started: upgrade, start or remove \
+             that master"
+        )));
+    }
+    match older_server(node) {
+        Some(address) => Err(Error::refused(format!("{feature}, but the tablet server at {address} runs an older release: upgrade it"))),
+        None => Ok(()),
+    }
+}
+
+/// The address of a live tablet server that has reported an older RPC version to this leader.
+fn older_server(node: &Node) -> Option<String> {
+    let (applied, soft_state) = (node.state(), node.soft_state());
+    for (id, server) in applied.state.servers.iter().filter(|(_, server)| server.live) {
+        if soft_state.report_of(*id, server.incarnation).is_some_and(|latest| latest.report.rpc_version < NEWER_SPECS_VERSION) {
+            return Some(server.address.clone());
+        }
+    }
+    None
 }
 
 /// Whether all masters read log format 2. The others are asked again if not, because one may have joined or restarted just now.

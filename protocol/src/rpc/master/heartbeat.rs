@@ -40,6 +40,9 @@ pub struct Report {
     /// Statistics for the console. Most reports have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub telemetry: Option<Box<ServerTelemetry>>,
+    /// The server's RPC version; 0 for release 0.1.0, which names none.
+    #[serde(default)]
+    pub rpc_version: u32,
 }
 
 /// One tablet as its server sees it.

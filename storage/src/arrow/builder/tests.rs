@@ -209,5 +209,31 @@ fn images_are_told_apart_by_the_last_column() {
 fn rows_without_columns_are_counted() {
     let table = typed(TableKind::Raw);
     assert_eq!(batch(&table, &[], &rows(&table)).unwrap().num_rows(), 2);
-    assert_eq!(ValueType::ALL.len(), 8, "a new type needs a builder and a row in these tests");
+    assert_eq!(ValueType::ALL.len(), 10, "a new type needs a builder and a row in these tests");
+}
+
+#[test]
+fn decimals_uuids_intervals_and_nested_values_are_decoded() {
+    const UUID: &str = "123e4567-e89b-12d3-a456-426614174000";
+    let spec = serde_json::json!({"name": "a.b", "key": [{"k": "decimal(5,2) desc"}, {"u": "uuid"}, {"w": "interval"}],
+        "columns": {"m": "decimal(38,1)", "id": "uuid", "i": "interval", "l": "list<struct<a: int64>>"}});
+    let table = Arc::new(Table::create(common::ids::TableId(1), TableKind::Raw, serde_json::from_value(spec).unwrap()).unwrap());
+    let types = table.key.iter().map(|part| part.codec.ty).chain(table.columns.iter().map(|column| column.ty));
+    let texts = ["-1.50", UUID, "P1MT1S", "0.1", UUID, "P-1D", r#"[{"a":1},null]"#];
+    let values: Vec<_> = types.zip(texts).map(|(ty, text)| Some(Value::parse(ty, text).unwrap())).collect();
+    let cells = table.columns.iter().zip(values[3..].iter().flatten()).map(|(column, value)| common::row::Cell {
+        family: column.family,
+        qualifier: column.stored(),
+        timestamp: common::time::Micros(1),
+        value: value.to_cell(),
+    });
+    let mut row = Row { key: table.key_schema().encode(&values[..3]).unwrap(), cells: cells.collect() };
+    let names = ["k", "u", "w", "m", "id", "i", "l"].map(String::from);
+    let mut builder = BatchBuilder::new(Arc::new(Projection::new(table.clone(), &names).unwrap()));
+    builder.push(&row).unwrap();
+    for (array, value) in builder.finish().unwrap().columns().iter().zip(values.iter().flatten()) {
+        assert_eq!(common::value::value_at(value.ty(), array.as_ref(), 0).unwrap().as_ref(), Some(value));
+    }
+    row.cells[0].value = vec![0_u8; 16].into();
+    assert!(builder.push(&row).unwrap_err().message.contains("column 'm'"));
 }

@@ -1,6 +1,7 @@
 use super::super::gather::{Piece, gather};
 use super::*;
 use arrow_array::cast::AsArray;
+use common::schema::arrow_type;
 use proptest::prelude::*;
 
 fn page(values: Values, present: Vec<bool>) -> ColumnPage {

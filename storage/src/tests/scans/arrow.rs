@@ -36,6 +36,8 @@ pub(crate) fn table() -> Arc<Table> {
                     {"name": "n", "type": "int64"}, {"name": "f", "type": "float64"}, {"name": "s", "type": "string"},
                     {"name": "b", "type": "bool"}, {"name": "t", "type": "timestamp"}, {"name": "d", "type": "date"},
                     {"name": "raw", "type": "bytes"}, {"name": "j", "type": "json"},
+                    {"name": "m", "type": "decimal(38,2)"}, {"name": "u", "type": "uuid"}, {"name": "i", "type": "interval"},
+                    {"name": "l", "type": "list<struct<a: bool, m: decimal(5,1)>>"},
                     {"name": "y", "type": "int64", "family": "young"}, {"name": "v", "type": "string", "family": "versions"},
                 ],
                 "families": {
@@ -77,6 +79,19 @@ fn value(ty: ValueType) -> BoxedStrategy<Value> {
         ValueType::String => prop_oneof![4 => "[a-cé]{0,2}", 1 => "[a-z]{60,90}"].prop_map(Value::String).boxed(),
         ValueType::Json => (0i64..4).prop_map(|n| Value::Json(n.to_string())).boxed(),
         ValueType::Bytes => prop::collection::vec(0u8..3, 0..3).prop_map(|b| Value::Bytes(b.into())).boxed(),
+        ValueType::Decimal { precision, scale } => {
+            let most = 10_i128.pow(precision.into()) - 1;
+            prop::sample::select(vec![-most, -1, 0, 1, 256, most]).prop_map(move |units| Value::Decimal { units, precision, scale }).boxed()
+        }
+        ValueType::Uuid => prop::sample::select(vec![0, 9, 10, 1 << 127, u128::MAX]).prop_map(|n| Value::Uuid(n.to_be_bytes())).boxed(),
+        ValueType::Interval => (-1i32..2, -1i64..2).prop_map(|(days, micros)| Value::Interval { months: 1, days, micros }).boxed(),
+        ValueType::List(element) => {
+            prop::collection::vec(prop::option::of(value(*element)), 0..3).prop_map(move |all| Value::List(ty, all)).boxed()
+        }
+        ValueType::Struct(fields) => {
+            let entries: Vec<_> = fields.iter().map(|(_, ty)| prop::option::of(value(*ty))).collect();
+            entries.prop_map(move |all| Value::Struct(ty, all)).boxed()
+        }
     }
 }
 
@@ -127,7 +142,7 @@ fn row() -> impl Strategy<Value = RowMutation> {
 
 /// Rows as a loader writes them: one user's, of one kind, all cells of a row of one timestamp.
 fn fill() -> impl Strategy<Value = Vec<RowMutation>> {
-    let columns = prop::sample::subsequence(table().columns.clone(), 1..=10);
+    let columns = prop::sample::subsequence(table().columns.clone(), 1..=table().columns.len());
     let values = columns.prop_flat_map(|columns| {
         let row: Vec<_> = columns.into_iter().map(|c| (Just(c.clone()), prop::option::weighted(0.8, value(c.ty)))).collect();
         prop::collection::vec(row, 1..60)
@@ -160,6 +175,7 @@ fn test(ty: ValueType) -> impl Strategy<Value = Test> {
         1 => Just(Test::IsNull),
         1 => Just(Test::IsNotNull),
     ]
+    .prop_map(move |test| if ty.is_comparable() || test == Test::IsNull { test } else { Test::IsNotNull })
 }
 
 fn predicate() -> impl Strategy<Value = Predicate> {
@@ -226,6 +242,8 @@ fn order(a: &Value, b: &Value) -> std::cmp::Ordering {
         (Value::Timestamp(a), Value::Timestamp(b)) => a.cmp(b),
         (Value::Date(a), Value::Date(b)) => a.cmp(b),
         (Value::Bytes(a), Value::Bytes(b)) => a.cmp(b),
+        (Value::Decimal { units: a, .. }, Value::Decimal { units: b, .. }) => a.cmp(b),
+        (Value::Uuid(a), Value::Uuid(b)) => a.cmp(b),
         (Value::String(a) | Value::Json(a), Value::String(b) | Value::Json(b)) => a.as_bytes().cmp(b.as_bytes()),
         other => unreachable!("{other:?}"),
     }

@@ -7,7 +7,7 @@ use arrow_array::types::{Date32Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{ArrayRef, RecordBatch};
 use common::ErrorKind;
 use common::ids::Seq;
-use common::partial_aggregate::{Function, GroupKey, Grouping, Measure};
+use common::partial_aggregate::{Function, GroupKey, Grouping, Measure, is_groupable};
 use common::row::{Mutation, RowMutation};
 use futures::TryStreamExt;
 use proptest::prelude::*;
@@ -59,7 +59,7 @@ async fn compare(run: &Run, spec: &ScanSpec, grouping: &Grouping) -> usize {
 
 fn grouping() -> impl Strategy<Value = Grouping> {
     let schema = table().full_arrow_schema();
-    let fields = || schema.fields().iter().filter(|field| !field.data_type().is_nested());
+    let fields = || schema.fields().iter().filter(|field| is_groupable(field.data_type()));
     let measures = [Function::Count, Function::Sum, Function::Min, Function::Max].into_iter().flat_map(|function| {
         fields().filter(move |field| function.takes(field.data_type())).map(move |field| Measure { function, column: field.name().clone() })
     });
@@ -107,7 +107,7 @@ async fn groups_that_fill_their_memory_go_out_and_come_again() {
 async fn what_cannot_be_grouped_is_refused() {
     let run = Run::new().await;
     let floats = Grouping { keys: Vec::new(), measures: vec![Measure { function: Function::Sum, column: "f".into() }] };
-    for grouping in [by("at", 0), by("n", 2), by("attrs", 1), by("none", 1), floats] {
+    for grouping in [by("at", 0), by("n", 2), by("attrs", 1), by("m", 1), by("i", 1), by("none", 1), floats] {
         assert_eq!(run.tablet.scan_groups(ScanSpec::default(), grouping, Seq::MAX).err().unwrap().kind, ErrorKind::InvalidArgument);
     }
 }

@@ -26,7 +26,7 @@ pub struct RawTable {
 
 /// An event table with time slices, a table with a random key, and an append-only log.
 pub fn tables(random: &mut Generator) -> Vec<RawTable> {
-    let mut key = random.some(&["who", "at", "day", "n", "f", "b", "y"], 1, 3);
+    let mut key = random.some(&["who", "at", "day", "n", "f", "b", "y", "m", "u"], 1, 3);
     key.push("id");
     let compaction = random.pick(&["size_tiered", "leveled"]);
     vec![
@@ -40,7 +40,7 @@ impl RawTable {
     fn new(random: &mut Generator, name: &'static str, key: Vec<&'static str>, mut spec: serde_json::Value) -> Self {
         spec["name"] = name.into();
         spec["key"] = key.iter().map(|part| json!({*part: format!("{}{}", type_of(part), random.pick(&["", " desc"]))})).collect();
-        spec["columns"] = COLUMNS.iter().filter(|(column, _)| !key.contains(column)).map(|(column, ty)| (*column, ty.name())).collect();
+        spec["columns"] = COLUMNS.iter().filter(|(column, _)| !key.contains(column)).map(|(column, ty)| (*column, json!(ty))).collect();
         Self { name, key, spec, rows: BTreeMap::new(), deleted: Vec::new() }
     }
 
@@ -65,10 +65,28 @@ impl RawTable {
         let ids = random.some(&self.rows.keys().copied().collect::<Vec<_>>(), count, count);
         let mut changes = self.restore(random);
         changes.extend(ids.into_iter().map(|id| self.change(random, id)));
+        self.post(http, "", &changes);
+        let replaced = self.replace(random);
+        self.post(http, "?mode=replace", &replaced);
+    }
+
+    fn post(&self, http: &Http, query: &str, changes: &[String]) {
         let body = format!("{{\"rows\":[{}]}}", changes.join(","));
-        let path = format!("/v1/tables/{}/rows", self.name);
+        let path = format!("/v1/tables/{}/rows{query}", self.name);
         let (status, answer) = http.request(Method::POST, &path, "application/json", Some(("application/json", body.into()))).unwrap();
         assert_eq!(status, 200, "{answer}");
+    }
+
+    /// Gives some rows new cells, in place of all that they have.
+    fn replace(&mut self, random: &mut Generator) -> Vec<String> {
+        let mut changes = Vec::new();
+        for id in random.some(&self.rows.keys().copied().collect::<Vec<_>>(), 1, 3) {
+            let mut row = self.key_of(&self.rows[&id]);
+            row.extend(self.random_cells(random));
+            changes.push(format!("{{\"set\":{}}}", object(&row)));
+            self.rows.insert(id, row);
+        }
+        changes
     }
 
     /// Writes a range tombstone over one user, if the key starts with the user.

@@ -12,7 +12,7 @@ use rand::seq::IndexedRandom;
 use std::sync::Arc;
 
 /// Every column with its type. Derived tables reuse these names, so a name always implies its type and its values.
-pub const COLUMNS: [(&str, ValueType); 11] = [
+pub const COLUMNS: [(&str, ValueType); 13] = [
     ("id", ValueType::Int64),
     ("who", ValueType::String),
     ("at", ValueType::Timestamp),
@@ -24,6 +24,8 @@ pub const COLUMNS: [(&str, ValueType); 11] = [
     ("s", ValueType::String),
     ("j", ValueType::Json),
     ("seen", ValueType::Timestamp),
+    ("m", ValueType::Decimal { precision: 12, scale: 2 }),
+    ("u", ValueType::Uuid),
 ];
 
 /// An undeclared attribute of the raw tables. It holds integers.
@@ -36,6 +38,8 @@ const INTEGERS: [i64; 10] = [i64::MIN, -257, -1, 0, 1, 2, 3, 255, 256, i64::MAX]
 const FLOATS: [f64; 7] = [-1024.5, -1.0, -0.0, 0.0, 0.25, 1.0, 3.5];
 const SPECIAL_FLOATS: [f64; 3] = [f64::NAN, f64::INFINITY, f64::NEG_INFINITY];
 const BYTES: [&[u8]; 7] = [b"", b"\0", b"\0\0", b"\0\xff", b"a", b"\xff", b"\xff\xff"];
+const CENTS: [i128; 7] = [-999_999_999_999, -150, -1, 0, 1, 256, 999_999_999_999];
+const UUIDS: [u128; 5] = [0, 9, 10, 1 << 127, u128::MAX];
 const DOCUMENTS: [&str; 5] = ["1", "\"a\"", "[1,2]", "{\"k\":1}", "{\"k\":\"a\"}"];
 
 pub fn type_of(column: &str) -> ValueType {
@@ -85,6 +89,9 @@ impl Generator {
             (_, ValueType::Bool) => Value::Bool(self.chance(0.5)),
             (_, ValueType::Bytes) => Value::Bytes(self.pick(&BYTES).into()),
             (_, ValueType::Json) => Value::Json(self.pick(&DOCUMENTS).into()),
+            (_, ValueType::Decimal { precision, scale }) => Value::Decimal { units: self.pick(&CENTS), precision, scale },
+            (_, ValueType::Uuid) => Value::Uuid(self.pick(&UUIDS).to_be_bytes()),
+            (_, other) => panic!("no column has the type {other}"),
         }
     }
 
@@ -114,6 +121,8 @@ pub fn sql(value: &Value) -> String {
         Value::Timestamp(at) => format!("'{}'", at.to_rfc3339().trim_end_matches('Z')),
         Value::Date(_) => format!("date '{}'", json(value).trim_matches('"')),
         Value::Bytes(bytes) => format!("X'{}'", bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()),
+        Value::Decimal { .. } => format!("'{}'::{}", value.to_text(), value.ty()),
+        other => format!("'{}'", other.to_text()),
     }
 }
 
@@ -131,6 +140,7 @@ pub fn array<'a>(ty: ValueType, values: impl Iterator<Item = Option<&'a Value>>)
         ValueType::Timestamp => collect!(TimestampMicrosecondArray, Value::Timestamp(at) => at.0),
         ValueType::Date => collect!(Date32Array, Value::Date(day) => *day),
         ValueType::Bytes => collect!(BinaryArray, Value::Bytes(bytes) => bytes),
+        other => common::value::to_array(other, &values.map(|value| value.cloned()).collect::<Vec<_>>()).unwrap(),
     }
 }
 
