@@ -18,7 +18,7 @@ reads:
 queries:
   - title: revenue by day and device
     sql: >
-      select day, device, purchases, buyers, cents / 100.0 as revenue
+      select day, device, purchases, buyers, round(cents / 100.0, 2) as revenue
       from game.revenue_daily order by cents desc, device, day limit 8
   - title: active players a day
     sql: >
@@ -30,5 +30,5 @@ queries:
       from game.retention where cohort = '2026-01-12' order by days_later limit 7
   - title: players with the most sessions
     sql: >
-      select user_id, country, active_days, sessions, purchases, cents / 100.0 as spent, uses_voice_chat
+      select user_id, country, active_days, sessions, purchases, round(cents / 100.0, 2) as spent, uses_voice_chat
       from game.user_features order by sessions desc, user_id limit 5

@@ -8,7 +8,7 @@ sql: |
          min(o.order_date) as first_order,
          max(o.order_date) as most_recent_order,
          count(distinct o.id) as number_of_orders,
-         sum(p.amount) / 100.0 as customer_lifetime_value
+         round(sum(p.amount) / 100.0, 2) as customer_lifetime_value
   from raw.customers c
   left join raw.orders o on o.user_id = c.id
   left join raw.payments p on p.order_id = o.id

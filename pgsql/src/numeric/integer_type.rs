@@ -1,0 +1,122 @@
+//! The type that PostgreSQL gives to an expression that is an integer here.
+//!
+//! PostgreSQL's `sum(bigint)` is a `numeric`, so dividing it keeps the fraction. Its `sum(integer)` is a `bigint`, and small literals
+//! are integers. Here all of these are bigints, so the difference is found by tracing columns back through the plan.
+
+use super::arithmetic::is_arithmetic;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::{Column, DFSchema, ScalarValue};
+use datafusion::logical_expr::{Distinct, Expr, ExprSchemable, LogicalPlan};
+use std::collections::HashMap;
+
+/// Scalar functions whose result has the widest type of their arguments.
+const WIDEST_ARGUMENT: [&str; 7] = ["abs", "coalesce", "greatest", "least", "mod", "nullif", "nvl"];
+/// Aggregate and window functions whose result has the type of their first argument.
+const FIRST_ARGUMENT: [&str; 8] = ["any_value", "first_value", "lag", "last_value", "lead", "max", "min", "nth_value"];
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum IntegerType {
+    Integer,
+    Bigint,
+    Numeric,
+}
+
+/// Whether an integer expression over these inputs is a `numeric` in PostgreSQL.
+pub(super) fn is_numeric(expr: &Expr, inputs: &[&LogicalPlan]) -> bool {
+    Tracer::default().expr(expr, inputs) == IntegerType::Numeric
+}
+
+fn declared(ty: &DataType) -> IntegerType {
+    match ty {
+        DataType::Null | DataType::Int8 | DataType::Int16 | DataType::Int32 => IntegerType::Integer,
+        _ => IntegerType::Bigint,
+    }
+}
+
+#[derive(Default)]
+struct Tracer {
+    /// By plan node and column index. Without it, each `a + a` in a chain of subqueries would double the work.
+    traced: HashMap<(*const LogicalPlan, usize), IntegerType>,
+}
+
+impl Tracer {
+    fn expr(&mut self, expr: &Expr, inputs: &[&LogicalPlan]) -> IntegerType {
+        match expr {
+            Expr::Alias(alias) => self.expr(&alias.expr, inputs),
+            Expr::Negative(operand) => self.expr(operand, inputs),
+            Expr::Literal(ScalarValue::Int64(value), _) if value.is_none_or(|value| i32::try_from(value).is_ok()) => IntegerType::Integer,
+            Expr::Column(column) => self.named(column, inputs),
+            Expr::BinaryExpr(binary) if is_arithmetic(binary.op) => self.expr(&binary.left, inputs).max(self.expr(&binary.right, inputs)),
+            Expr::Case(case) => self.widest(case.when_then_expr.iter().map(|(_, then)| &**then).chain(case.else_expr.as_deref()), inputs),
+            Expr::ScalarFunction(call) if WIDEST_ARGUMENT.contains(&call.name()) => self.widest(call.args.iter(), inputs),
+            Expr::AggregateFunction(call) => self.aggregate(call.func.name(), &call.params.args, inputs),
+            Expr::WindowFunction(call) => self.aggregate(call.fun.name(), &call.params.args, inputs),
+            Expr::ScalarSubquery(subquery) => self.column(&subquery.subquery, 0),
+            _ => {
+                let ty = inputs.iter().find_map(|input| expr.get_type(input.schema().as_ref()).ok());
+                ty.or_else(|| expr.get_type(&DFSchema::empty()).ok()).map_or(IntegerType::Bigint, |ty| declared(&ty))
+            }
+        }
+    }
+
+    fn widest<'a>(&mut self, exprs: impl Iterator<Item = &'a Expr>, inputs: &[&LogicalPlan]) -> IntegerType {
+        exprs.map(|expr| self.expr(expr, inputs)).max().unwrap_or(IntegerType::Integer)
+    }
+
+    fn aggregate(&mut self, name: &str, args: &[Expr], inputs: &[&LogicalPlan]) -> IntegerType {
+        match args.first() {
+            Some(arg) if name == "sum" && self.expr(arg, inputs) >= IntegerType::Bigint => IntegerType::Numeric,
+            Some(arg) if FIRST_ARGUMENT.contains(&name) => self.expr(arg, inputs),
+            _ => IntegerType::Bigint,
+        }
+    }
+
+    fn named(&mut self, column: &Column, inputs: &[&LogicalPlan]) -> IntegerType {
+        let found = inputs.iter().find_map(|input| Some((*input, input.schema().maybe_index_of_column(column)?)));
+        found.map_or(IntegerType::Bigint, |(input, index)| self.column(input, index))
+    }
+
+    fn column(&mut self, plan: &LogicalPlan, index: usize) -> IntegerType {
+        let key = (std::ptr::from_ref(plan), index);
+        if let Some(ty) = self.traced.get(&key) {
+            return *ty;
+        }
+        let ty = self.trace(plan, index);
+        self.traced.insert(key, ty);
+        ty
+    }
+
+    fn trace(&mut self, plan: &LogicalPlan, index: usize) -> IntegerType {
+        let (inputs, width) = (plan.inputs(), plan.schema().fields().len());
+        // The results of aggregate and window functions are the last columns.
+        let call = |calls: &[Expr]| (index + calls.len()).checked_sub(width);
+        let source = match plan {
+            LogicalPlan::Projection(projection) => projection.expr.get(index),
+            LogicalPlan::Distinct(Distinct::On(distinct)) => distinct.select_expr.get(index),
+            LogicalPlan::Window(window) => call(&window.window_expr).map(|at| &window.window_expr[at]),
+            LogicalPlan::Aggregate(aggregate) => match call(&aggregate.aggr_expr) {
+                Some(at) => aggregate.aggr_expr.get(at),
+                None if aggregate.group_expr.iter().any(|key| matches!(key, Expr::GroupingSet(_))) => None,
+                None => aggregate.group_expr.get(index),
+            },
+            LogicalPlan::Values(values) => return self.widest(values.values.iter().map(|row| before_widening(&row[index])), &[]),
+            LogicalPlan::SubqueryAlias(_) | LogicalPlan::Union(_) | LogicalPlan::RecursiveQuery(_) => {
+                return inputs.iter().map(|input| self.column(input, index)).max().unwrap_or(IntegerType::Bigint);
+            }
+            _ if inputs.is_empty() => return declared(plan.schema().field(index).data_type()),
+            _ => None,
+        };
+        match source {
+            Some(expr) => self.expr(expr, &inputs),
+            None => self.named(&Column::from(plan.schema().qualified_field(index)), &inputs),
+        }
+    }
+}
+
+/// Removes the cast that DataFusion adds to `1::int` in a column of `VALUES` that also has plain literals.
+fn before_widening(cell: &Expr) -> &Expr {
+    match cell {
+        Expr::Cast(cast) if matches!(*cast.expr, Expr::Cast(_)) => cast.expr.as_ref(),
+        _ => cell,
+    }
+}

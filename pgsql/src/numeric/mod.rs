@@ -1,0 +1,48 @@
+//! Numbers: overflow checks, decimals, casts, math functions and numeric aggregates.
+//!
+//! A query passes through these modules in order:
+//!
+//! - `syntax` normalizes literals and type names, and `planner` types decimal operators and ranks.
+//! - `coercion` resolves mixed operand types before DataFusion does. `integer_type` tells it which integer divisions are fractional.
+//! - `lowering` replaces operators and casts by checked functions, and `guards` keeps those from failing on rows that a condition excludes.
+//!
+//! The functions are in `arithmetic`, `casts`, `rounding`, `math` and `aggregates`. They build on `function`, `types`, `decimal`,
+//! `float` and `plans`. `corrections` finds the constructs of older plans whose values these modules change.
+
+mod aggregates;
+mod arithmetic;
+mod casts;
+mod coercion;
+mod corrections;
+mod decimal;
+mod float;
+mod function;
+mod guards;
+mod integer_type;
+mod lowering;
+mod math;
+mod planner;
+mod plans;
+mod rounding;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod types;
+
+use crate::parts::Parts;
+pub(crate) use corrections::corrections;
+use std::sync::Arc;
+pub(crate) use syntax::rewrite;
+
+pub(crate) fn install(parts: &mut Parts) {
+    parts.options.push(|options| options.sql_parser.parse_float_as_decimal = true);
+    parts.scalar_functions.extend(arithmetic::functions());
+    parts.scalar_functions.extend(rounding::functions());
+    parts.scalar_functions.extend(math::functions());
+    parts.scalar_functions.push(casts::to_numeric());
+    parts.aggregate_functions.extend(aggregates::functions());
+    parts.type_planners.push(Arc::new(syntax::NumericTypePlanner));
+    parts.expr_planners.push(Arc::new(planner::NumericPlanner));
+    parts.analyzer_rules.push(Arc::new(coercion::NumericCoercion));
+    parts.lowering_rules.push(Arc::new(lowering::CheckedNumbers));
+}
