@@ -56,6 +56,7 @@ struct Fake {
     list: Replica<protocol::rpc::master::DesiredTablet>,
     tables: Replica<Arc<common::schema::Table>>,
     held: Vec<TabletReport>,
+    rpc_version: u32,
     up: mpsc::Sender<Json>,
     down: Streaming<Json>,
 }
@@ -65,8 +66,8 @@ impl Fake {
         let (up, reports) = mpsc::channel(8);
         let down = client.heartbeat(ReceiverStream::new(reports)).await.unwrap().into_inner();
         let incarnation = Incarnation(incarnation);
-        let mut fake =
-            Self { server, incarnation, sequence: 0, list: Replica::default(), tables: Replica::default(), held: Vec::new(), up, down };
+        let (list, tables, rpc_version) = (Replica::default(), Replica::default(), protocol::rpc::version::RPC_VERSION);
+        let mut fake = Self { server, incarnation, sequence: 0, list, tables, held: Vec::new(), rpc_version, up, down };
         fake.report().await;
         fake
     }
@@ -85,7 +86,7 @@ impl Fake {
             wall: SystemClock::shared().now(),
             leaving: false,
             telemetry: None,
-            rpc_version: protocol::rpc::version::RPC_VERSION,
+            rpc_version: self.rpc_version,
         };
         self.up.send(Json::of(&report).unwrap()).await.unwrap();
     }
@@ -264,4 +265,24 @@ async fn an_old_copy_of_the_data_folder_is_refused() {
     let e = Master::start(config(folder.path(), "old", "store"), SystemClock::shared()).await.map(|_| ()).unwrap_err();
     assert!(e.kind == ErrorKind::FailedPrecondition && e.message.contains("old copy"), "{e}");
     start(folder.path()).await.0.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_type_is_refused_until_the_tablet_servers_are_upgraded() {
+    let folder = tempfile::tempdir().unwrap();
+    let (master, mut client) = start(folder.path()).await;
+    let server = register(&mut client).await;
+    let mut fake = Fake::join(&mut client, server, 1).await;
+    fake.hold(system_tables().len()).await;
+    let spec: TableSpec = serde_json::from_str(r#"{"name": "raw.a", "columns": {"price": "decimal(12,2)"}}"#).unwrap();
+    for version in [0, protocol::rpc::version::RPC_VERSION] {
+        fake.rpc_version = version;
+        fake.report().await;
+        while fake.next().await.unwrap().answers < fake.sequence {}
+        match submit(&mut client, Command::CreateTable { spec: spec.clone() }).await {
+            Ok(_) => assert_ne!(version, 0),
+            Err(e) => assert!(version == 0 && e.message.contains("the type decimal, but the tablet server at 127.0.0.1:9"), "{e}"),
+        }
+    }
+    master.shutdown().await.unwrap();
 }

@@ -4,4 +4,5 @@ mod documents;
 mod keys;
 mod limits;
 mod ordering;
+mod salt;
 mod server;
