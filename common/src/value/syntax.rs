@@ -3,7 +3,7 @@
 use super::text::shown;
 use super::types::{MAX_DECIMAL_PRECISION, MAX_DESERIALIZED_BYTES, MAX_INTERNED_BYTES, ValueType};
 use super::types::{check_depth, check_field_count, is_word_char};
-use crate::suggest::nearest;
+use crate::suggest::is_typo_of;
 use crate::{Error, Result};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -207,7 +207,7 @@ impl<'a> Parser<'a> {
     fn unknown(&self, word: &str) -> Error {
         let names: Vec<_> = ValueType::ALL.iter().map(|t| t.name()).collect();
         let name = shown(if word.is_empty() { self.text } else { word });
-        let meant = nearest(&name, names.iter().copied().chain(["decimal", "list", "struct"]));
+        let meant = names.iter().copied().chain(["decimal", "list", "struct"]).find(|known| is_typo_of(&name, known));
         let hint = meant.map_or_else(String::new, |meant| format!(" (did you mean '{meant}'?)"));
         let names = names.join(", ");
         Error::invalid(format!("unknown type '{name}'{hint}: write one of {names}, decimal(p,s), list<type>, struct<name: type>"))
