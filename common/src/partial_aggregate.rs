@@ -43,7 +43,7 @@ pub struct Measure {
 pub enum Function {
     /// How many.
     Count,
-    /// Beyond 64 bits it wraps around, as in SQL.
+    /// A sum beyond 64 bits is split over several rows of its group.
     Sum,
     /// The lowest.
     Min,

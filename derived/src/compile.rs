@@ -2,7 +2,7 @@
 //!
 //! - `session`: parses and plans SQL with DataFusion.
 //! - `check`: rejects non-deterministic functions, and warns about order-dependent results.
-//! - `output`: the columns and the row key of the target table.
+//! - `output`, `column_type`: the columns and the row key of the target table.
 //! - `inputs`, `columns`, `keys`: the time range and columns read of each input, and whether its changes can be traced.
 //! - `append`, `self_reference`: rules for append tables without windows, and for tables that read themselves.
 //! - `expectations`, `references`: data tests that are evaluated in SQL.
@@ -12,6 +12,7 @@
 mod additive;
 mod append;
 mod check;
+mod column_type;
 mod columns;
 mod expectations;
 mod fingerprint;
@@ -269,9 +270,9 @@ impl Draft {
         Ok(found)
     }
 
-    /// Where the columns of the row key are, if no two rows can share one.
+    /// Where the columns of the row key are, if no two rows can share one. Equal intervals can be different keys, so they are not traced.
     fn key_positions(&self, columns: &[Column], spec: &TableSpec) -> Option<Vec<usize>> {
-        spec.unsalted_key().map(|p| columns.iter().position(|c| c.name == p.name)).collect()
+        spec.unsalted_key().map(|p| columns.iter().position(|c| c.name == p.name && c.ty != ValueType::Interval)).collect()
     }
 
     fn time_bounds(

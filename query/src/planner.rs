@@ -51,7 +51,7 @@ impl QueryPlanner for Planner {
         let mut plan = annotate_scans(restore_filters(plan.clone())?, Usage { any_order, counted })?;
         // Few rows are not worth the look.
         if !fast_path {
-            plan = group_at_tablets(plan).await?.transform_up(count_days)?.data;
+            plan = group_at_tablets(plan, pgsql::SqlVersion::of(session.config_options())).await?.transform_up(count_days)?.data;
         }
         DefaultPhysicalPlanner::default().create_physical_plan(&plan, session).await
     }

@@ -22,3 +22,4 @@ mod reads;
 mod real_data;
 mod requests;
 mod rows;
+mod types;

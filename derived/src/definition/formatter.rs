@@ -8,7 +8,7 @@ use super::yaml;
 use serde_yaml_ng::Value;
 
 /// The canonical order of a definition's keys.
-const KEY_ORDER: [&str; 27] = [
+const KEY_ORDER: [&str; 28] = [
     "name",
     "renamed_from",
     "description",
@@ -36,6 +36,7 @@ const KEY_ORDER: [&str; 27] = [
     "memory",
     "runner",
     "resources",
+    "sql_version",
 ];
 
 /// Words of SQL that are written in lower case.

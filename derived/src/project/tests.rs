@@ -111,13 +111,17 @@ fn errors_in_sql_name_file_and_line() {
 
 #[test]
 fn output_types_map_to_value_types_or_are_refused_with_a_hint() {
-    for (expr, hint) in [
-        ("cast(1.5 as decimal(10, 2))", "cast it to double"),
-        ("null", "cast(null as text)"),
-        ("make_array(1, 2)", "unnest"),
-        ("at - at", "cast it to a number"),
-        ("named_struct('a', 1)", "select its fields"),
+    for (expr, expected) in [
+        ("cast(1.5 as decimal(10, 2))", "decimal(10,2)"),
+        ("null", "string"),
+        ("make_array(1, 2)", "list<int64>"),
+        ("at - at", "interval"),
+        ("named_struct('a', 1)", "struct<a: int64>"),
     ] {
+        let artifact = one(&format!("select user_id, at::date as day, {expr} as v from raw.events"), "").unwrap();
+        assert_eq!(artifact.columns[2].ty.to_string(), expected, "{expr}");
+    }
+    for (expr, hint) in [("cast('10:00' as time)", "cast it to text"), ("map(['a'], [1])", "single attributes")] {
         let e = one(&format!("select user_id, at::date as day, {expr} as v from raw.events"), "").unwrap_err();
         assert!(e.message.contains(hint), "{expr}: {e}");
     }
@@ -127,7 +131,7 @@ fn output_types_map_to_value_types_or_are_refused_with_a_hint() {
     )
     .unwrap();
     let types: Vec<_> = artifact.columns.iter().map(|c| c.ty.name()).collect();
-    assert_eq!(types, ["string", "date", "int64", "float64", "bool", "timestamp", "int64"]);
+    assert_eq!(types, ["string", "date", "int64", "decimal", "bool", "timestamp", "int64"]);
 }
 
 #[test]

@@ -58,6 +58,7 @@ use utoipa_swagger_ui::SwaggerUi;
         rows::one, rows::range, mutate::mutate, delete::range, conditional::check, conditional::modify, ingest::ingest, ingest::open, ingest::close,
         batch::get, sql::run,
         derived::list, derived::get, derived::validate, derived::plan, derived::preview, derived::apply, derived::verify, derived::audit,
+        definitions::sql_versions,
         definitions::explain, definitions::render, definitions::lineage, definitions::lint, definitions::unit_tests, definitions::bounds,
         runs::list, runs::get, runs::cancel, runs::of_table, runs::backfill, runs::release, runs::invalidate, runs::cancel_all, runs::pause, runs::resume,
         environments::list, environments::promote, environments::diff, environments::discard,
@@ -120,6 +121,7 @@ pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
         .route("/v1/environments/{environment}/promote", post(environments::promote))
         .route("/v1/environments/{environment}/diff/{other}", get(environments::diff))
         .route("/v1/environments/{environment}", delete(environments::discard))
+        .route("/v1/derived/sql-versions", get(definitions::sql_versions))
         .route("/v1/derived/{table}", get(derived::get))
         .route("/v1/derived/{table}/explain", get(definitions::explain))
         .route("/v1/derived/{table}/render", get(definitions::render))
@@ -180,7 +182,7 @@ mod tests {
         for path in ["/v1/tables/{table}/rows", "/v1/tables/{table}/ingest", "/v1/sql", "/v1/derived/{table}/backfill", "/readyz"] {
             assert!(paths.contains_key(path), "{path}");
         }
-        assert_eq!(paths.len(), 68);
+        assert_eq!(paths.len(), 69);
         assert!(api["components"]["schemas"]["Problem"]["properties"]["detail"].is_object());
     }
 }

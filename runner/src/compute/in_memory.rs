@@ -25,7 +25,7 @@ use derived::artifact::{Artifact, Query, Strategy};
 use derived::definition::row_test::RowTest;
 use derived::definition::unit_test::FixtureRow;
 use fixture::{batch, shown_value};
-use query::{from_datafusion, session_with};
+use query::{SqlVersion, from_datafusion, versioned_session_with};
 use serde_json::value::RawValue;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -40,14 +40,14 @@ impl InMemoryRun {
     ///
     /// # Errors
     /// `InvalidArgument`, naming table, row and field.
-    pub fn new(tables: &[(Arc<Table>, &[FixtureRow])]) -> Result<Self> {
+    pub fn new(version: SqlVersion, tables: &[(Arc<Table>, &[FixtureRow])]) -> Result<Self> {
         let mut found = Vec::new();
         for (table, rows) in tables {
             let batch = batch(table, rows).map_err(|e| e.context(format!("table '{}'", table.name)))?;
             let memory = MemTable::try_new(batch.schema(), vec![vec![batch]]).map_err(|e| from_datafusion(&e))?;
             found.push((table.name.clone(), Arc::new(memory) as _));
         }
-        Ok(Self { session: session_with(found)?.state() })
+        Ok(Self { session: versioned_session_with(version, found)?.state() })
     }
 
     /// The rows that a definition's table would show once its windows in a range (`None`: all there is) are published and

@@ -153,7 +153,7 @@ async fn difference(
                     work.table.name
                 )));
             };
-            let fold = Fold { table: &work.table, rules };
+            let fold = Fold { table: &work.table, rules, version: work.artifact.sql_version };
             // Of one more than are read by themselves, all are.
             let keys = parts.keys().take(MAX_KEYS + 1).cloned().collect();
             let mut comparison = MergeDeltaBuilder::new(&work.table, &windows, parts, &fold, at)?.frozen_until(work.frozen_until);

@@ -65,7 +65,7 @@ pub fn in_memory_run(compiled: &Compiled, cluster: &[Table], artifact: &Artifact
         let rows = test.contents.inputs.get(&input.name).map(Vec::as_slice).or(seeded).unwrap_or_default();
         tables.push((Arc::new(table), rows));
     }
-    InMemoryRun::new(&tables).map_err(|e| Error::invalid(format!("{}: inputs: {e}", test.file)))
+    InMemoryRun::new(artifact.sql_version, &tables).map_err(|e| Error::invalid(format!("{}: inputs: {e}", test.file)))
 }
 
 /// The times that a test computes.

@@ -90,7 +90,7 @@ fn columns_said(artifact: &Artifact) -> Option<HashMap<String, Vec<String>>> {
 
 /// The same by a plan of the SQL, which takes far longer.
 async fn columns_planned(sql: &Sql, artifact: &Artifact) -> Result<HashMap<String, Vec<String>>> {
-    let session = sql.session(HashMap::new())?;
+    let session = sql.session(artifact.sql_version, HashMap::new())?;
     let some_window = artifact.window.as_ref().map(|w| (w.windows.floor(Micros(0)), w.windows.next(Micros(0))));
     let Some(query) = artifact.queries(some_window).into_iter().next() else { return Ok(HashMap::new()) };
     let plan = window_plan::plan(&session, &at_run_time(&query.sql, Micros(0))).await?;

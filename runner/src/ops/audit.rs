@@ -53,7 +53,8 @@ pub async fn audit(cluster: &Arc<Cluster>, sql: &Arc<Sql>, name: &str) -> Result
     let version = cluster.catalog().published(table.id).map(|p| p.version).unwrap_or_default();
     // Of a merge not all that is tested is published.
     let tests: Vec<_> = artifact.tests.iter().filter(|t| t.columns().iter().all(|c| has(&table, c))).collect();
-    let context = sql.context(HashMap::from([(table.id, VersionMap::whole(version))]))?;
+    let pins = HashMap::from([(table.id, VersionMap::whole(version))]);
+    let context = SessionContext::new_with_state(sql.session(artifact.sql_version, pins)?);
     let mut failing = vec![TestFailures::default(); tests.len()];
     by_row(&context, &artifact, &table, &tests, &mut failing).await?;
     let catalog = cluster.catalog();

@@ -34,7 +34,7 @@ const GROUPED: [(&str, &str); 29] = [
         "b, s",
         "select b, count(*) filter (where s = 'u1'), sum(n) filter (where s = 'none'), count(n) filter (where not b) from raw.all group by 1",
     ),
-    ("n", "select sum(n + 9223372036854775000) from raw.all"),
+    ("n", "select sum(n + 9223372036854) from raw.all"),
     ("id", "select k, sum(m), min(m) from (select id % 3 as k, n as m, s from raw.all) x where k > 0 group by 1 having count(*) > 1"),
     ("s", "select sum(s), max(n) from (select s as n, n as s from raw.all) swapped"),
     ("s", "select country, count(*), sum(n), count(country), max(u.user) from raw.all a join raw.users u on u.user = a.s group by 1"),
@@ -105,5 +105,13 @@ async fn groups_made_by_tablets_change_no_answer() {
         assert_eq!(rows, answer(&memory, sql, false).await.0, "{sql}");
         let grouped = plan.split_once("grouped by [").and_then(|(_, rest)| rest.split(']').next());
         assert_eq!(grouped, keys, "{sql}\n{plan}");
+    }
+    let large = 6_000_000_000_000_000_000;
+    world.put(&[("u1".into(), 1, 1, large), ("u1".into(), 1, 2, large)]).await;
+    for sql in ["select sum(n) from raw.events", "select sum(n + 1) - 2 from raw.events"] {
+        if let Ok(batches) = world.sql.context(HashMap::new()).unwrap().sql(sql).await.unwrap().collect().await {
+            let sum = datafusion::arrow::util::display::array_value_to_string(batches[0].column(0), 0).unwrap();
+            assert_eq!(sum, "12000000000000000000", "{sql}: neither the exact sum nor an error");
+        }
     }
 }

@@ -29,6 +29,8 @@ struct Accumulator {
     column: usize,
     /// By group: what it has come to, and whether that is of any value.
     numbers: Vec<(i64, bool)>,
+    /// Sums that were set aside because the next value would have overflowed them, with their groups.
+    carries: Vec<(u32, i64)>,
 }
 
 impl Groups {
@@ -37,7 +39,7 @@ impl Groups {
         let columns = grouping.columns();
         let measured = |Measure { function, column }: &Measure| {
             let column = columns.iter().position(|name| name == column).expect("a grouping reads what it measures");
-            Accumulator { function: *function, column, numbers: Vec::new() }
+            Accumulator { function: *function, column, numbers: Vec::new(), carries: Vec::new() }
         };
         Self {
             keys: Keys::new(grouping.keys.iter().map(|key| key.grain), first),
@@ -59,16 +61,44 @@ impl Groups {
 
     /// Bytes in memory, about.
     pub(super) fn bytes(&self) -> usize {
-        self.keys.bytes() + self.rows.len() * (1 + self.measures.len()) * size_of::<(i64, bool)>()
+        let carries: usize = self.measures.iter().map(|measure| measure.carries.len()).sum();
+        self.keys.bytes() + (self.rows.len() * (1 + self.measures.len()) + carries) * size_of::<(i64, bool)>()
     }
 
     /// All groups, at most `batch_rows` at a time.
-    pub(super) fn into_batches(self, schema: SchemaRef, batch_rows: usize) -> impl Iterator<Item = Result<RecordBatch>> {
+    pub(super) fn into_batches(mut self, schema: SchemaRef, batch_rows: usize) -> impl Iterator<Item = Result<RecordBatch>> {
         let (most, mut rest) = ((BATCH_BYTES / self.keys.widest().max(1)).clamp(1, batch_rows), 0..self.rows.len() as u32);
         std::iter::from_fn(move || {
             let groups: Vec<_> = rest.by_ref().filter(|group| self.rows[*group as usize] > 0).take(most).collect();
-            (!groups.is_empty()).then(|| self.batch(&groups, &schema))
+            if groups.is_empty() { self.take_carries(most, &schema) } else { Some(self.batch(&groups, &schema)) }
         })
+    }
+
+    /// A batch of at most `most` carries of one sum, if any are left.
+    fn take_carries(&mut self, most: usize, schema: &SchemaRef) -> Option<Result<RecordBatch>> {
+        let sum = self.measures.iter().position(|measure| !measure.carries.is_empty())?;
+        let carries = &mut self.measures[sum].carries;
+        let first = carries.len().saturating_sub(most);
+        let (groups, values): (Vec<u32>, Vec<i64>) = carries.drain(first..).unzip();
+        Some(self.carry_batch(sum, &groups, &values, schema))
+    }
+
+    /// Further rows of these groups, which add `values` to the measure at `sum` and change nothing else.
+    fn carry_batch(&self, sum: usize, groups: &[u32], values: &[i64], schema: &SchemaRef) -> Result<RecordBatch> {
+        let mut columns = self.keys.arrays(groups, schema)?;
+        for (at, measure) in self.measures.iter().enumerate() {
+            let numbers = groups.iter().zip(values).map(|(group, value)| {
+                let (number, any) = measure.numbers[*group as usize];
+                any.then_some(match measure.function {
+                    _ if at == sum => *value,
+                    Function::Count | Function::Sum => 0,
+                    Function::Min | Function::Max => number,
+                })
+            });
+            columns.push(typed(numbers.collect(), schema.field(columns.len()).data_type()));
+        }
+        columns.push(Arc::new(Int64Array::from(vec![0_i64; groups.len()])));
+        RecordBatch::try_new(schema.clone(), columns).map_err(|e| internal(&e))
     }
 
     fn batch(&self, groups: &[u32], schema: &SchemaRef) -> Result<RecordBatch> {
@@ -99,15 +129,22 @@ impl Accumulator {
             (Values::Numbers(numbers), _) => numbers,
         };
         match self.function {
-            Function::Count | Function::Sum => self.fold(numbers, groups, i64::wrapping_add),
-            Function::Min => self.fold(numbers, groups, i64::min),
-            Function::Max => self.fold(numbers, groups, i64::max),
+            Function::Count | Function::Sum => self.fold(numbers, groups, i64::checked_add),
+            Function::Min => self.fold(numbers, groups, |a, b| Some(a.min(b))),
+            Function::Max => self.fold(numbers, groups, |a, b| Some(a.max(b))),
         }
     }
 
-    fn fold(&mut self, numbers: &Int64Array, groups: &[u32], with: impl Fn(i64, i64) -> i64) {
-        let so_far = self.numbers.as_mut_slice();
-        let mut add = |group: u32, number: i64| so_far[group as usize] = (with(so_far[group as usize].0, number), true);
+    fn fold(&mut self, numbers: &Int64Array, groups: &[u32], with: impl Fn(i64, i64) -> Option<i64>) {
+        let (so_far, carries) = (self.numbers.as_mut_slice(), &mut self.carries);
+        let mut add = |group: u32, number: i64| {
+            let before = so_far[group as usize].0;
+            let after = with(before, number).unwrap_or_else(|| {
+                carries.push((group, before));
+                number
+            });
+            so_far[group as usize] = (after, true);
+        };
         match numbers.nulls() {
             None => groups.iter().zip(numbers.values()).for_each(|(group, number)| add(*group, *number)),
             Some(nulls) => nulls.valid_indices().for_each(|row| add(groups[row], numbers.value(row))),

@@ -14,7 +14,7 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 
 /// By keys as text: the measures, then the rows.
-type Totals = BTreeMap<Vec<String>, Vec<Option<i64>>>;
+type Totals = BTreeMap<Vec<String>, Vec<Option<i128>>>;
 
 fn number(array: &ArrayRef, row: usize) -> Option<i64> {
     let time = array.as_primitive_opt::<TimestampMicrosecondType>().map(|times| times.value(row));
@@ -39,8 +39,8 @@ fn totals(grouping: &Grouping, batches: &[RecordBatch], grouped: bool) -> Totals
         let values = grouping.measures.iter().map(|measure| (measure.function, value(measure))).chain([(Function::Count, rows)]);
         let so_far = totals.entry(grouping.keys.iter().map(key).collect()).or_insert(vec![None; grouping.measures.len() + 1]);
         for (total, (function, value)) in so_far.iter_mut().zip(values) {
-            *total = total.iter().copied().chain(value).reduce(|a, b| match function {
-                Function::Count | Function::Sum => a.wrapping_add(b),
+            *total = total.iter().copied().chain(value.map(i128::from)).reduce(|a, b| match function {
+                Function::Count | Function::Sum => a + b,
                 Function::Min => a.min(b),
                 Function::Max => a.max(b),
             });
