@@ -146,7 +146,7 @@ async fn what_would_not_mean_what_it_says_is_refused_with_what_to_write() {
         ("select n from raw.t fetch first 2 rows only", "write LIMIT"),
         ("select n from raw.t tablesample bernoulli (10)", "choose by a hash"),
         ("select n from raw.t except all select n from raw.t", "row_number()"),
-        ("select parse_json(doc) from raw.t", "doc->>'name' reads it"),
+        ("select get_json_object(doc, '$.x') from raw.t", "doc->>'name'"),
         ("select datediff('fortnight', at, at) from raw.t", "write one of second"),
         ("select sum(n) over (w rows 1 preceding) from raw.t window w as (order by n)", "write all of it out"),
         ("select 1; select 2", "one SELECT"),
@@ -157,10 +157,23 @@ async fn what_would_not_mean_what_it_says_is_refused_with_what_to_write() {
     }
 }
 
-/// What is defined or refused by name must not stand in the way of a function that there is.
+#[tokio::test]
+async fn json_and_ordered_set_functions_replace_rejections() {
+    check(&[
+        ("select json_extract_string(doc, '$.x[1]'), doc ? 'x', doc ?| array['x', 'y'], doc ?& '{x,y}' from raw.t where n = 1", "q|true|true|false"),
+        ("select mode() within group (order by n desc), regexp_extract(min(s), '(a),', 1) from raw.t", "3|a"),
+        ("select jsonb_agg(e order by e desc) from raw.t, jsonb_array_elements(doc->'x') as e", r#"["q", "p"]"#),
+        ("select value from raw.t, jsonb_array_elements_text(doc->'x') order by 1", "p q"),
+        ("select struct_pack(a := n, b := s) from raw.t where n = 2", "{a: 2, b: c}"),
+    ])
+    .await;
+}
+
+/// Under SQL version 1, macros and rejections take precedence, so they must not have the name of a function.
 #[tokio::test]
 async fn no_function_is_hidden() {
-    let state = session().state();
+    let template = crate::session::SessionTemplate::new().unwrap();
+    let state = template.state(pgsql::SqlVersion::V1).unwrap();
     let hidden = derived::sql::names().filter(|name| {
         state.scalar_functions().contains_key(*name)
             || state.aggregate_functions().contains_key(*name)

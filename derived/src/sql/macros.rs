@@ -6,11 +6,13 @@
 use super::dialect::WarehouseDialect;
 use super::patterns;
 use common::{Error, Result};
+use datafusion::execution::session_state::SessionState;
 use datafusion::sql::sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList, FunctionArguments, Ident, ObjectName,
     Value, ValueWithSpan, visit_expressions_mut,
 };
 use datafusion::sql::sqlparser::parser::Parser;
+use pgsql::SqlVersion;
 use std::ops::ControlFlow;
 
 /// The name, the number of arguments and the expansion of each macro.
@@ -55,6 +57,14 @@ const UNITS: [&str; 8] = ["second", "minute", "hour", "day", "week", "month", "q
 /// The functions that are defined here.
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
     MACROS.iter().map(|(name, ..)| *name).chain(COMPUTED_MACROS)
+}
+
+/// Whether an expression calls a function of a version 2 session. Such a function takes precedence over macros and rejections.
+pub(super) fn is_provided(state: &SessionState, expr: &Expr) -> bool {
+    let Expr::Function(call) = expr else { return false };
+    let name = call.name.to_string().to_ascii_lowercase();
+    SqlVersion::of(state.config_options()) == SqlVersion::V2
+        && (state.scalar_functions().contains_key(&name) || state.aggregate_functions().contains_key(&name))
 }
 
 /// What an expression stands for, if it is a call of a function that is defined here.

@@ -12,33 +12,33 @@ pub(super) const ASOF: &str = "ASOF JOIN: join all earlier rows, and keep the la
 const ROW_FUNCTION: &str =
     "LATERAL with a function: unnest the list that it gives, as in FROM t, unnest(string_to_array(t.tags, ',')) AS u(tag)";
 
-/// Functions of other databases, each with its replacement.
+/// Functions of other databases, each with its replacement. An entry does not apply where SQL version 2 has the function.
 const UNSUPPORTED_FUNCTIONS: [(&str, &str); 25] = [
-    ("age", "a - b, or date_diff('day', b, a)"),
-    ("dayname", "to_char(at, 'Dy')"),
+    ("age", "age under SQL version 2, or a - b for the time between them in days"),
+    ("dayname", "to_char(at, '%A')"),
     ("dayofweek", "extract(dow from at), where Sunday is 0"),
-    ("farm_fingerprint", "md5(id)"),
+    ("farm_fingerprint", "md5(cast(id as text)) if any stable hash will do; it gives other values, as text"),
     ("get_json_object", "doc->>'name'"),
-    ("hash", "md5(id)"),
+    ("hash", "md5(cast(id as text)) if any stable hash will do; it gives other values, as text"),
     ("json_extract", "doc->'name'"),
     ("json_extract_path_text", "doc->>'name'"),
     ("json_extract_scalar", "doc->>'name'"),
     ("json_extract_string", "doc->>'name'"),
     ("json_value", "doc->>'name'"),
     ("mode", "a count of each value, and QUALIFY row_number() OVER (ORDER BY n DESC, value) = 1"),
-    ("monthname", "to_char(at, 'Mon')"),
+    ("monthname", "to_char(at, '%B')"),
     ("parse_date", "to_date(text, '%Y-%m-%d')"),
     ("parse_json", "the text itself: doc->>'name' reads it"),
     ("parse_timestamp", "to_timestamp(text, '%Y-%m-%d %H:%M')"),
-    ("regexp_extract", "(regexp_match(text, 'a(b)'))[1]"),
-    ("regexp_substr", "(regexp_match(text, 'a(b)'))[1]"),
+    ("regexp_extract", "(regexp_match(text, 'a(b)'))[1] for the first group, which is null without a match"),
+    ("regexp_substr", "(regexp_match(text, '(ab)'))[1], with the whole pattern in parentheses"),
     ("str_to_date", "to_date(text, '%Y-%m-%d')"),
     ("strptime", "to_timestamp(text, '%Y-%m-%d %H:%M')"),
-    ("timestamp_diff", "date_diff('hour', from, to)"),
+    ("timestamp_diff", "trunc(extract(epoch from later - earlier) / 3600) for whole hours"),
     ("timestamp_trunc", "date_trunc('hour', at)"),
-    ("to_number", "cast(text as double)"),
+    ("to_number", "cast(text as decimal(38, 2)) with the scale that you need, after removing separators and symbols"),
     ("to_varchar", "cast(x as text), or to_char(at, 'YYYY-MM-DD')"),
-    ("try_to_number", "try_cast(text as double)"),
+    ("try_to_number", "try_cast(text as decimal(38, 2)) with the scale that you need"),
 ];
 
 pub(super) fn in_query(query: &Query) -> Option<String> {
@@ -97,7 +97,8 @@ pub(super) fn in_table(table: &TableFactor) -> Option<String> {
     Some(found.to_owned())
 }
 
-pub(super) fn in_expr(expr: &Expr) -> Option<String> {
+/// `provided` says that the expression calls a function that the session has, which is then not rejected by name.
+pub(super) fn in_expr(expr: &Expr, provided: bool) -> Option<String> {
     match expr {
         Expr::InUnnest { .. } => Some("IN UNNEST: write x = ANY(list)".to_owned()),
         Expr::Like { any: true, .. } | Expr::ILike { any: true, .. } => {
@@ -108,6 +109,7 @@ pub(super) fn in_expr(expr: &Expr) -> Option<String> {
             Some(WindowType::WindowSpec(window)) if window.window_name.is_some() => {
                 Some("OVER with a named window and more: write all of it out in OVER (…)".to_owned())
             }
+            _ if provided => None,
             _ => elsewhere(&call.name.to_string()),
         },
         _ => None,

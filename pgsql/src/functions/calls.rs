@@ -1,0 +1,273 @@
+//! Rewrites of function calls in the syntax tree: synonyms, SQL templates, `WITHIN GROUP` and the JSON aggregates.
+
+use common::{Error, Result};
+use datafusion::sql::sqlparser::ast::{
+    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList, FunctionArguments,
+    Ident, ObjectName, OrderByExpr, OrderByOptions, Value, visit_expressions, visit_expressions_mut,
+};
+use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::parser::Parser;
+use std::ops::ControlFlow;
+
+/// The most expressions in an argument that a rewrite repeats. Nested calls would otherwise grow exponentially.
+const MAX_REPEATED_NODES: usize = 2000;
+
+/// Names, each with the function that it stands for.
+const SYNONYMS: &[(&str, &str)] = &[
+    ("arbitrary", "any_value"),
+    ("array_replace", "array_replace_all"),
+    ("editdist3", "levenshtein"),
+    ("every", "bool_and"),
+    ("gen_random_uuid", "uuid"),
+    ("generate_array", "generate_series"),
+    ("generate_uuid", "uuid"),
+    ("json_query", "json_extract"),
+    ("json_value", "json_extract_scalar"),
+    ("jsonb_extract_path", "json_extract_path"),
+    ("jsonb_extract_path_text", "json_extract_path_text"),
+    ("jsonb_typeof", "json_typeof"),
+    ("lcase", "lower"),
+    ("len", "value_length"),
+    ("list", "array_agg"),
+    ("list_pack", "make_array"),
+    ("list_value", "make_array"),
+    ("parse_json", "json_in"),
+    ("prefix", "starts_with"),
+    ("quantile_cont", "percentile_cont"),
+    ("quantile_disc", "percentile_disc"),
+    ("regexp_contains", "regexp_matches"),
+    ("split", "string_split"),
+    ("str_split", "string_split"),
+    ("str_split_regex", "regexp_split_to_array"),
+    ("string_split_regex", "regexp_split_to_array"),
+    ("suffix", "ends_with"),
+    ("ucase", "upper"),
+    ("unicode", "ascii"),
+];
+
+/// The name, the number of arguments and the expansion of each template. An expansion is not rewritten again.
+const TEMPLATES: &[(&str, usize, &str)] = &[
+    ("array_length", 2, "nullif(cast(array_length($1, $2) as bigint), 0)"),
+    ("array_lower", 2, "case when array_length($1, $2) > 0 then 1 end"),
+    ("array_remove", 2, "case when $2 is null then array_compact($1) else array_remove_all($1, $2) end"),
+    ("array_to_json", 1, "to_json($1)"),
+    ("array_upper", 2, "nullif(cast(array_length($1, $2) as bigint), 0)"),
+    ("byte_length", 1, "octet_length($1)"),
+    ("from_base64", 1, "decode($1, 'base64')"),
+    ("from_hex", 1, "decode($1, 'hex')"),
+    ("split", 1, "string_split($1, ',')"),
+    ("strlen", 1, "octet_length($1)"),
+    ("to_base64", 1, "encode($1, 'base64pad')"),
+    ("to_json_string", 1, "text_out(to_json($1))"),
+    ("to_jsonb", 1, "jsonb_in(to_json($1))"),
+    ("unhex", 1, "decode($1, 'hex')"),
+];
+
+/// Parses `template`, and puts the arguments in place of `$1`, `$2` and so on.
+pub(super) fn expand(template: &str, args: &[&Expr]) -> Result<Expr> {
+    for (at, arg) in args.iter().enumerate() {
+        if template.matches(&format!("${}", at + 1)).count() > 1 {
+            check_repeatable(arg)?;
+        }
+    }
+    let parsed = Parser::new(&PostgreSqlDialect {}).try_with_sql(template).and_then(|mut parser| parser.parse_expr());
+    let mut expr = parsed.map_err(|e| Error::internal(format!("'{template}' does not parse: {e}")))?;
+    let _ = visit_expressions_mut(&mut expr, |part| {
+        if let Some(arg) = placeholder(part).and_then(|number| args.get(number.checked_sub(1)?)) {
+            *part = (*arg).clone();
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    Ok(expr)
+}
+
+fn placeholder(expr: &Expr) -> Option<usize> {
+    let Expr::Value(value) = expr else { return None };
+    let Value::Placeholder(name) = &value.value else { return None };
+    name.strip_prefix('$')?.parse().ok()
+}
+
+fn check_repeatable(arg: &Expr) -> Result<()> {
+    let mut nodes = 0;
+    let _ = visit_expressions(arg, |_| {
+        nodes += 1;
+        ControlFlow::<()>::Continue(())
+    });
+    if nodes > MAX_REPEATED_NODES {
+        return Err(Error::invalid(format!("an argument has more than {MAX_REPEATED_NODES} expressions: compute it in a subquery")));
+    }
+    Ok(())
+}
+
+pub(super) fn string(text: &str) -> Expr {
+    Expr::value(Value::SingleQuotedString(text.to_owned()))
+}
+
+pub(super) fn string_value(expr: &Expr) -> Option<&str> {
+    let Expr::Value(value) = expr else { return None };
+    match &value.value {
+        Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => Some(text),
+        _ => None,
+    }
+}
+
+/// The lower-case name of a function, without PostgreSQL's schema.
+pub(super) fn name_of(name: &ObjectName) -> String {
+    name.to_string().to_ascii_lowercase().trim_start_matches("pg_catalog.").to_owned()
+}
+
+pub(super) fn object_name(name: &str) -> ObjectName {
+    ObjectName::from(vec![Ident::new(name)])
+}
+
+pub(super) fn unnamed(expr: Expr) -> FunctionArg {
+    FunctionArg::Unnamed(FunctionArgExpr::Expr(expr))
+}
+
+pub(super) fn call(name: &str, args: Vec<FunctionArg>) -> Expr {
+    Expr::Function(Function {
+        name: object_name(name),
+        uses_odbc_syntax: false,
+        parameters: FunctionArguments::None,
+        args: FunctionArguments::List(FunctionArgumentList { duplicate_treatment: None, args, clauses: Vec::new() }),
+        filter: None,
+        null_treatment: None,
+        over: None,
+        within_group: Vec::new(),
+    })
+}
+
+/// The arguments of a call, if all are unnamed expressions.
+pub(super) fn arguments(function: &Function) -> Option<Vec<&Expr>> {
+    let FunctionArguments::List(list) = &function.args else { return None };
+    let mut args = Vec::new();
+    for arg in &list.args {
+        let FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) = arg else { return None };
+        args.push(expr);
+    }
+    Some(args)
+}
+
+/// The same call, with its `DISTINCT`, `ORDER BY`, `FILTER` and `OVER`, of another function on other arguments.
+fn recast(function: &Function, name: &str, args: Vec<Expr>) -> Function {
+    let mut function = function.clone();
+    function.name = object_name(name);
+    if let FunctionArguments::List(list) = &mut function.args {
+        list.args = args.into_iter().map(unnamed).collect();
+    }
+    function
+}
+
+fn is_distinct(function: &Function) -> bool {
+    matches!(&function.args, FunctionArguments::List(list) if list.duplicate_treatment == Some(DuplicateTreatment::Distinct))
+}
+
+/// Changes a call in place, and returns its replacement if it has one.
+pub(super) fn rewrite(function: &mut Function) -> Result<Option<Expr>> {
+    let mut name = name_of(&function.name);
+    let count = arguments(function).map(|args| args.len());
+    let template = TEMPLATES.iter().find(|(known, arity, _)| *known == name && Some(*arity) == count);
+    if let (Some((_, _, template)), Some(args), None, None) = (template, arguments(function), &function.over, &function.filter) {
+        return expand(template, &args).map(Some);
+    }
+    if let Some((_, meaning)) = SYNONYMS.iter().find(|(known, _)| *known == name) {
+        (*meaning).clone_into(&mut name);
+        function.name = object_name(meaning);
+    }
+    match name.as_str() {
+        "percentile_cont" | "percentile_disc" | "mode" => ordered_set(&name, function)?,
+        "array_agg" | "string_agg" | "listagg" | "group_concat" | "json_agg" | "jsonb_agg" => order_distinct(function)?,
+        "struct_pack" => return struct_pack(function).map(Some),
+        _ => {}
+    }
+    replacement(&name, function)
+}
+
+fn replacement(name: &str, function: &Function) -> Result<Option<Expr>> {
+    let Some(args) = arguments(function) else { return Ok(None) };
+    let with = |name: &str, args: Vec<Expr>| Expr::Function(recast(function, name, args));
+    let owned = || args.iter().map(|arg| (*arg).clone()).collect::<Vec<Expr>>();
+    let json = match (name, args.as_slice()) {
+        ("string_agg" | "listagg" | "group_concat", [value]) if function.within_group.is_empty() => {
+            return Ok(Some(with("string_agg", vec![(*value).clone(), string(",")])));
+        }
+        ("group_concat", [_, _]) => return Ok(Some(with("string_agg", owned()))),
+        // The result of `md5` is hexadecimal text already. In BigQuery it is bytes.
+        ("to_hex", [Expr::Function(inner)]) if name_of(&inner.name) == "md5" => return Ok(Some(args[0].clone())),
+        ("to_hex", [Expr::Function(inner)]) if name_of(&inner.name).starts_with("sha") => return expand("encode($1, 'hex')", &args).map(Some),
+        ("encode", [_, format]) if string_value(format) == Some("base64") => {
+            let lines = string("\\1\n");
+            return expand("regexp_replace(encode($1, 'base64pad'), '(.{76})', $2, 'g')", &[args[0], &lines]).map(Some);
+        }
+        ("jsonb_build_object", _) => with("json_build_object", owned()),
+        ("jsonb_build_array", _) => with("json_build_array", owned()),
+        // `DISTINCT` must see the values themselves. `any_value` tells whether they are JSON, which a list does not record.
+        ("json_agg" | "jsonb_agg", [_]) if is_distinct(function) => {
+            expand("json_from_elements($1, any_value($2))", &[&with("array_agg", owned()), args[0]])?
+        }
+        ("json_agg" | "jsonb_agg", [_]) => expand("json_from_elements($1)", &[&with("array_agg", vec![expand("to_json($1)", &args)?])])?,
+        ("json_object_agg" | "jsonb_object_agg", [_, _]) => {
+            let member = match &function.filter {
+                // A null name is an error only in a row that passes the filter.
+                Some(filter) => {
+                    check_repeatable(filter)?;
+                    expand("case when $3 then json_member($1, $2) end", &[args[0], args[1], filter.as_ref()])?
+                }
+                None => expand("json_member($1, $2)", &args)?,
+            };
+            expand("json_from_members($1)", &[&with("array_agg", vec![member])])?
+        }
+        _ => return Ok(None),
+    };
+    Ok(Some(if name.starts_with("jsonb") { call("jsonb_in", vec![unnamed(json)]) } else { json }))
+}
+
+/// Turns `WITHIN GROUP (ORDER BY x DESC)` into the first argument `x` and the last argument `true`.
+fn ordered_set(name: &str, function: &mut Function) -> Result<()> {
+    let FunctionArguments::List(list) = &mut function.args else { return Ok(()) };
+    if function.within_group.len() > 1 || !list.clauses.is_empty() {
+        return Err(Error::invalid(format!("{name} orders by one expression: write WITHIN GROUP (ORDER BY x) after the call")));
+    }
+    if let Some(order) = function.within_group.pop() {
+        if order.options.asc == Some(false) {
+            list.args.push(unnamed(Expr::value(Value::Boolean(true))));
+        }
+        list.args.insert(0, unnamed(order.expr));
+    }
+    Ok(())
+}
+
+/// PostgreSQL removes duplicates by sorting, so `DISTINCT` without `ORDER BY` gives ascending values.
+fn order_distinct(function: &mut Function) -> Result<()> {
+    if !is_distinct(function) || function.over.is_some() || !function.within_group.is_empty() {
+        return Ok(());
+    }
+    let value = arguments(function).and_then(|args| args.first().map(|value| (*value).clone()));
+    if let (Some(expr), FunctionArguments::List(list)) = (value, &mut function.args)
+        && list.clauses.is_empty()
+        // The planner would read a number as the position of a column.
+        && !matches!(expr, Expr::Value(_))
+    {
+        check_repeatable(&expr)?;
+        let order = OrderByExpr { expr, options: OrderByOptions { asc: None, nulls_first: None }, with_fill: None };
+        list.clauses.push(FunctionArgumentClause::OrderBy(vec![order]));
+    }
+    Ok(())
+}
+
+fn struct_pack(function: &Function) -> Result<Expr> {
+    let unnamed_field = || Error::invalid("struct_pack needs a name for each field: write struct_pack(a := 1, b := 2)");
+    let FunctionArguments::List(list) = &function.args else { return Err(unnamed_field()) };
+    let mut args = Vec::new();
+    for arg in &list.args {
+        let (name, value) = match arg {
+            FunctionArg::Named { name, arg: FunctionArgExpr::Expr(value), .. }
+            | FunctionArg::ExprNamed { name: Expr::Identifier(name), arg: FunctionArgExpr::Expr(value), .. }
+            | FunctionArg::Unnamed(FunctionArgExpr::Expr(value @ Expr::Identifier(name))) => (name, value),
+            _ => return Err(unnamed_field()),
+        };
+        let name = if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() };
+        args.extend([unnamed(string(&name)), unnamed(value.clone())]);
+    }
+    Ok(call("named_struct", args))
+}

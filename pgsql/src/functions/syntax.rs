@@ -1,0 +1,301 @@
+//! Rewrites of the syntax tree: casts, pattern operators, slices and set-returning functions. `calls` rewrites the other calls.
+
+use super::calls::{self, arguments, call, expand, name_of, object_name, string, string_value, unnamed};
+use super::patterns::operator_pattern;
+use common::{Error, Result};
+use datafusion::sql::sqlparser::ast::{
+    AccessExpr, BinaryOperator, CastKind, CharacterLength, DataType, ExactNumberInfo, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
+    Ident, Query, Select, SelectItem, SetExpr, Subscript, TableAlias, TableAliasColumnDef, TableFactor, VisitorMut, visit_expressions_mut,
+};
+use std::ops::ControlFlow;
+
+/// Functions that return rows, each with the function that returns those rows as a list.
+const SET_RETURNING: [(&str, &str); 9] = [
+    ("json_array_elements", "json_array_elements"),
+    ("json_array_elements_text", "json_array_elements_text"),
+    ("json_object_keys", "json_object_keys"),
+    ("jsonb_array_elements", "jsonb_array_elements"),
+    ("jsonb_array_elements_text", "jsonb_array_elements_text"),
+    ("jsonb_object_keys", "jsonb_object_keys"),
+    ("regexp_matches", "regexp_match_list"),
+    ("regexp_split_to_table", "regexp_split_to_array"),
+    ("string_to_table", "string_to_array"),
+];
+
+/// Functions that treat a JSON argument differently from text.
+const JSON_CONSTRUCTORS: [&str; 11] = [
+    "json_agg",
+    "json_build_array",
+    "json_build_object",
+    "json_object_agg",
+    "jsonb_agg",
+    "jsonb_build_array",
+    "jsonb_build_object",
+    "jsonb_object_agg",
+    "to_json",
+    "to_json_string",
+    "to_jsonb",
+];
+
+pub(super) struct Rewriter;
+
+fn flow(result: Result<()>) -> ControlFlow<Error> {
+    result.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+}
+
+impl VisitorMut for Rewriter {
+    type Break = Error;
+
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
+        type_values(&mut query.body);
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
+        mark_elements(select);
+        flow(select.projection.iter_mut().try_for_each(|item| match item {
+            SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => unnest_item(expr),
+            _ => Ok(()),
+        }))
+    }
+
+    fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Error> {
+        unnest_table(table);
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
+        flow(rewrite(expr).map(|replacement| {
+            if let Some(replacement) = replacement {
+                *expr = replacement;
+            }
+        }))
+    }
+}
+
+/// Changes an expression in place, and returns its replacement if it has one.
+fn rewrite(expr: &mut Expr) -> Result<Option<Expr>> {
+    match expr {
+        Expr::Function(function) => return calls::rewrite(function),
+        Expr::Cast { kind, expr: value, data_type, format: None, .. } => {
+            return cast(value, data_type, matches!(kind, CastKind::TryCast | CastKind::SafeCast));
+        }
+        Expr::TypedString(typed) => return cast(&Expr::Value(typed.value.clone()), &mut typed.data_type, false),
+        Expr::Substring { expr: text, substring_from: Some(pattern), substring_for: None, shorthand: false, .. }
+            if string_value(pattern).is_some() =>
+        {
+            return expand("regexp_substring($1, $2)", &[&**text, &**pattern]).map(Some);
+        }
+        Expr::SimilarTo { negated, expr: text, pattern, escape_char } => {
+            let escape = escape_char.take().map_or_else(|| string("\\"), Expr::Value);
+            let template = format!("$1 {} regex_pattern(similar_to_escape($2, $3))", if *negated { "!~" } else { "~" });
+            return expand(&template, &[&**text, &**pattern, &escape]).map(Some);
+        }
+        Expr::Like { pattern, escape_char, any: false, .. } | Expr::ILike { pattern, escape_char, any: false, .. } => {
+            if let Some(escape) = escape_char.take().map(Expr::Value).filter(|escape| string_value(escape) != Some("\\")) {
+                **pattern = expand("like_escape($1, $2)", &[&**pattern, &escape])?;
+            }
+        }
+        Expr::BinaryOp {
+            op: BinaryOperator::PGRegexMatch | BinaryOperator::PGRegexIMatch | BinaryOperator::PGRegexNotMatch | BinaryOperator::PGRegexNotIMatch,
+            right,
+            ..
+        } => {
+            let translated = match string_value(right) {
+                Some(pattern) => string(&operator_pattern(pattern).map_err(|e| Error::invalid(e.message().into_owned()))?),
+                None => expand("regex_pattern($1)", &[&**right])?,
+            };
+            **right = translated;
+        }
+        Expr::BinaryOp { left, op: BinaryOperator::PGStartsWith, right } => return expand("starts_with($1, $2)", &[&**left, &**right]).map(Some),
+        Expr::CompoundFieldAccess { access_chain, .. } => {
+            for access in access_chain {
+                if let AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, .. }) = access {
+                    lower_bound.get_or_insert(expand("1", &[])?);
+                    upper_bound.get_or_insert(expand("2147483647", &[])?);
+                }
+            }
+        }
+        _ => {}
+    }
+    Ok(None)
+}
+
+/// Replaces a type name of another database in place. Returns the call that replaces a cast that must check or shorten its value.
+fn cast(value: &Expr, data_type: &mut DataType, lenient: bool) -> Result<Option<Expr>> {
+    let input = |name: &str| expand(&format!("{name}($1{})", if lenient { ", true" } else { "" }), &[value]).map(Some);
+    let limit = |length: u64| length.min(u64::from(i32::MAX.unsigned_abs()));
+    *data_type = match &*data_type {
+        DataType::JSON => return input("json_in"),
+        DataType::JSONB => return input("jsonb_in"),
+        DataType::Uuid => return input("uuid_in"),
+        DataType::Varchar(length) | DataType::CharacterVarying(length) | DataType::CharVarying(length) | DataType::Nvarchar(length) => {
+            match length {
+                Some(CharacterLength::IntegerLength { length, .. }) => {
+                    return expand(&format!("left(cast($1 as text), {})", limit(*length)), &[value]).map(Some);
+                }
+                _ => DataType::Varchar(None),
+            }
+        }
+        // Trailing spaces of `char(n)` count in no comparison, length or concatenation, so the value is kept without them.
+        DataType::Char(length) | DataType::Character(length) => {
+            let length = if let Some(CharacterLength::IntegerLength { length, .. }) = length { limit(*length) } else { 1 };
+            return expand(&format!("rtrim(left(cast($1 as text), {length}))"), &[value]).map(Some);
+        }
+        DataType::Int64 => DataType::BigInt(None),
+        DataType::Float64 => DataType::DoublePrecision,
+        DataType::HugeInt => DataType::Decimal(ExactNumberInfo::PrecisionAndScale(38, 0)),
+        DataType::Bytes(None) | DataType::Blob(None) | DataType::Varbinary(None) | DataType::Binary(None) => DataType::Bytea,
+        _ => return Ok(None),
+    };
+    Ok(None)
+}
+
+/// Gives the literals of a `VALUES` column the JSON or UUID type of another row. The planner requires equal metadata in all rows.
+fn type_values(body: &mut SetExpr) {
+    match body {
+        SetExpr::Values(values) => {
+            let mut casts: Vec<(usize, String)> = Vec::new();
+            for (column, value) in values.rows.iter().flat_map(|row| row.iter().enumerate()) {
+                if let Expr::Function(function) = value
+                    && let name @ ("json_in" | "jsonb_in" | "uuid_in") = name_of(&function.name).as_str()
+                    && casts.iter().all(|(known, _)| *known != column)
+                {
+                    casts.push((column, name.to_owned()));
+                }
+            }
+            for (column, value) in values.rows.iter_mut().flat_map(|row| row.iter_mut().enumerate()) {
+                if let Some((_, name)) = casts.iter().find(|(known, _)| *known == column)
+                    && matches!(value, Expr::Value(_))
+                {
+                    *value = call(name, vec![unnamed(value.clone())]);
+                }
+            }
+        }
+        SetExpr::SetOperation { left, right, .. } => {
+            type_values(left);
+            type_values(right);
+        }
+        _ => {}
+    }
+}
+
+fn list_function(name: &str) -> Option<&'static str> {
+    SET_RETURNING.iter().find(|(known, _)| *known == name).map(|(_, list)| *list)
+}
+
+/// Unnests a set-returning function in the select list. As the argument of another function, such as `unnest`, it stays a list.
+fn unnest_item(expr: &mut Expr) -> Result<()> {
+    if let Expr::Function(function) = &*expr
+        && name_of(&function.name) == "regexp_matches"
+        && arguments(function).is_some_and(|args| args.len() == 2)
+    {
+        return Err(Error::invalid(
+            "regexp_matches as a column returns rows in PostgreSQL and a boolean in DuckDB: write regexp_match or regexp_like",
+        ));
+    }
+    unnest_operand(expr);
+    Ok(())
+}
+
+fn unnest_operand(expr: &mut Expr) {
+    match expr {
+        Expr::Function(function) => {
+            let name = name_of(&function.name);
+            if let Some(list) = list_function(&name) {
+                function.name = object_name(list);
+                let rows = call("unnest", vec![unnamed(expr.clone())]);
+                *expr = if name.ends_with("_elements") { call("as_json", vec![unnamed(rows)]) } else { rows };
+            }
+        }
+        Expr::CompoundFieldAccess { root: inner, .. }
+        | Expr::BinaryOp { left: inner, op: BinaryOperator::Arrow | BinaryOperator::LongArrow, .. }
+        | Expr::Nested(inner) => unnest_operand(inner),
+        // `regexp_matches(…)::int` is DuckDB's boolean.
+        Expr::Cast { expr: inner, .. } if !matches!(&**inner, Expr::Function(f) if name_of(&f.name) == "regexp_matches") => {
+            unnest_operand(inner);
+        }
+        _ => {}
+    }
+}
+
+/// Turns a set-returning function in `FROM` into `unnest` of its list.
+fn unnest_table(table: &mut TableFactor) {
+    let (name, args, alias) = match table {
+        TableFactor::Table { name, args: Some(args), alias, .. } => (name, &mut args.args, alias),
+        TableFactor::Function { name, args, alias, .. } => (name, args, alias),
+        _ => return,
+    };
+    let written = name_of(name);
+    // The SQL front end unnests the `json_` functions itself.
+    let Some(list) = list_function(&written).filter(|_| !written.starts_with("json_")) else { return };
+    *args = vec![unnamed(call(list, std::mem::take(args)))];
+    *name = object_name("unnest");
+    alias.get_or_insert_with(|| {
+        let column = TableAliasColumnDef::from_name(if written.contains("_elements") { "value" } else { written.as_str() });
+        TableAlias { explicit: true, name: Ident::new(written.as_str()), columns: vec![column], at: None }
+    });
+}
+
+/// The table name and the column name of `json_array_elements` in `FROM`.
+fn element_column(table: &TableFactor) -> Option<(String, String)> {
+    let (TableFactor::Table { name, args: Some(_), alias, .. } | TableFactor::Function { name, alias, .. }) = table else { return None };
+    let function = name_of(name);
+    if function != "json_array_elements" && function != "jsonb_array_elements" {
+        return None;
+    }
+    Some(match alias {
+        Some(alias) => (alias.name.value.clone(), alias.columns.first().map_or(&alias.name, |column| &column.name).value.clone()),
+        None => (function, "value".to_owned()),
+    })
+}
+
+/// Marks unnested JSON elements as JSON where they are selected or put into a document. `unnest` does not keep field metadata.
+fn mark_elements(select: &mut Select) {
+    let tables = select.from.iter().flat_map(|from| std::iter::once(&from.relation).chain(from.joins.iter().map(|join| &join.relation)));
+    let columns: Vec<(String, String)> = tables.filter_map(element_column).collect();
+    if columns.is_empty() {
+        return;
+    }
+    let mark = |expr: &mut Expr| -> Option<Ident> {
+        let (table, name) = match &*expr {
+            Expr::Identifier(name) => (None, name.clone()),
+            Expr::CompoundIdentifier(parts) if parts.len() == 2 => (Some(parts[0].value.clone()), parts[1].clone()),
+            _ => return None,
+        };
+        let is_element = |(of, column): &(String, String)| {
+            column.eq_ignore_ascii_case(&name.value) && table.as_ref().is_none_or(|table| table.eq_ignore_ascii_case(of))
+        };
+        if !columns.iter().any(is_element) {
+            return None;
+        }
+        *expr = call("as_json", vec![unnamed(expr.clone())]);
+        Some(name)
+    };
+    for item in &mut select.projection {
+        match item {
+            SelectItem::UnnamedExpr(expr) => {
+                if let Some(alias) = mark(expr) {
+                    *item = SelectItem::ExprWithAlias { expr: expr.clone(), alias };
+                }
+            }
+            SelectItem::ExprWithAlias { expr, .. } => {
+                mark(expr);
+            }
+            _ => {}
+        }
+    }
+    let _ = visit_expressions_mut(&mut select.projection, |expr| {
+        if let Expr::Function(function) = expr
+            && JSON_CONSTRUCTORS.contains(&name_of(&function.name).as_str())
+            && let FunctionArguments::List(list) = &mut function.args
+        {
+            for arg in &mut list.args {
+                if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = arg {
+                    mark(value);
+                }
+            }
+        }
+        ControlFlow::<()>::Continue(())
+    });
+}

@@ -1,0 +1,193 @@
+//! Functions on text, bytes, UUIDs and lists that DataFusion lacks or defines differently.
+
+use super::document::excerpt;
+use super::json::cast_result;
+use super::row_function::Param::{Any, AsText, Int, Text, Texts};
+use super::row_function::{Out, Returns, Row, RowFunction, function, is_binary, is_list};
+use super::values::{list_at, text_list, text_of};
+use datafusion::arrow::array::Array;
+use datafusion::common::{Result, ScalarValue, exec_datafusion_err, exec_err};
+use std::iter::Peekable;
+use std::str::Chars;
+
+/// The largest field width of `format`.
+const MAX_WIDTH: usize = 1 << 16;
+
+/// The keywords that PostgreSQL quotes in identifiers.
+const KEYWORDS: &str = "\
+    all analyse analyze and any array as asc asymmetric authorization between bigint binary bit boolean both case cast char character \
+    check coalesce collate collation column concurrently constraint create cross current_catalog current_date current_role \
+    current_schema current_time current_timestamp current_user dec decimal default deferrable desc distinct do else end except exists \
+    extract false fetch float for foreign freeze from full grant greatest group grouping having ilike in initially inner inout int \
+    integer intersect interval into is isnull join lateral leading least left like limit localtime localtimestamp national natural \
+    nchar none normalize not notnull null nullif numeric offset on only or order out outer overlaps overlay placing position \
+    precision primary real references returning right row select session_user setof similar smallint some substring symmetric table \
+    tablesample then time timestamp to trailing treat trim true union unique user using values varchar variadic verbose when where \
+    window with xmlattributes xmlconcat xmlelement xmlexists xmlforest xmlnamespaces xmlparse xmlpi xmlroot xmlserialize xmltable";
+
+pub(super) fn functions() -> Vec<RowFunction> {
+    vec![
+        function("uuid_in", &[Text, Any], Returns::Uuid, |row| cast_result(row, uuid(row.text(0)).map(Out::text))).requiring(1),
+        function("as_uuid", &[Text], Returns::Uuid, |row| Ok(Out::text(row.text(0)))),
+        function("bytea_in", &[Text], Returns::Bytes, |row| match bytea(row.text(0)) {
+            Some(bytes) => Ok(Out::Bytes(bytes)),
+            None => exec_err!(r"invalid input syntax for type bytea: '{}': write \x and pairs of hex digits", excerpt(row.text(0))),
+        }),
+        function("array_in", &[Texts], Returns::Texts, |row| text_list(row, 0).map(Out::Texts)),
+        function("text_out", &[Any], Returns::Text, |row| {
+            let (array, at) = row.cell(0);
+            Ok(text_of(array, at)?.map_or(Out::Null, Out::text))
+        }),
+        function("convert_to", &[Text, Text], Returns::Bytes, |row| utf8(row).map(|()| Out::Bytes(row.text(0).as_bytes().to_vec()))),
+        function("convert_from", &[Any, Text], Returns::Text, |row| {
+            utf8(row)?;
+            let text = String::from_utf8(bytes(row)?).map_err(|e| exec_datafusion_err!("convert_from: {e}: write encode(x, 'hex')"))?;
+            Ok(Out::text(text))
+        }),
+        function("value_length", &[Any], Returns::Int, length),
+        function("at_least", &[Int, Int], Returns::Int, |row| Ok(row.int(0).max(row.int(1)).map_or(Out::Null, Out::Int))),
+        function("format", &[Text, AsText], Returns::Text, format_row).variadic().requiring(1).called_on_null(),
+        function("quote_ident", &[Text], Returns::Text, |row| Ok(Out::text(identifier(row.text(0))))),
+        function("quote_literal", &[AsText], Returns::Text, |row| Ok(Out::text(literal(row.optional_text(0))))),
+        function("quote_nullable", &[AsText], Returns::Text, |row| Ok(Out::text(literal(row.optional_text(0))))).called_on_null(),
+        function("string_split", &[Text, Text], Returns::Texts, |row| {
+            let (text, separator) = (row.text(0), row.text(1));
+            Ok(Out::Texts(if separator.is_empty() && !text.is_empty() {
+                text.chars().map(|c| Some(c.to_string())).collect()
+            } else {
+                text.splitn(text.len() + 1, separator).map(|part| Some(part.to_owned())).collect()
+            }))
+        }),
+        function("array_to_string", &[Any, Text, Text], Returns::Text, |row| {
+            let mut parts = Vec::new();
+            let (array, at) = row.cell(0);
+            if row.is_null(0) || row.is_null(1) {
+                return Ok(Out::Null);
+            }
+            if !is_list(array.data_type()) {
+                return exec_err!("array_to_string takes a list, not {}", array.data_type());
+            }
+            flatten(array, at, row.optional_text(2), &mut parts)?;
+            Ok(Out::text(parts.join(row.text(1))))
+        })
+        .requiring(2)
+        .called_on_null(),
+    ]
+}
+
+/// A UUID in its canonical form. The input may have braces, capitals, and a hyphen after any group of four digits.
+pub(super) fn uuid(text: &str) -> Result<String> {
+    let inner = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or(text);
+    let digits = inner.replace('-', "").to_ascii_lowercase();
+    let grouped = inner.split('-').all(|group| !group.is_empty() && group.len().is_multiple_of(4));
+    if !grouped || digits.len() != 32 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        return exec_err!("invalid input syntax for type uuid: '{}': write 32 hex digits", excerpt(text));
+    }
+    Ok([&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-"))
+}
+
+/// Parses the hex format or the escape format of `bytea`.
+fn bytea(text: &str) -> Option<Vec<u8>> {
+    let byte = |digits: &[u8], radix: u32| -> Option<u8> {
+        u8::try_from(digits.iter().try_fold(0u32, |value, digit| Some(value * radix + char::from(*digit).to_digit(radix)?))?).ok()
+    };
+    if let Some(hex) = text.strip_prefix("\\x") {
+        let digits: Vec<u8> = hex.bytes().filter(|digit| !digit.is_ascii_whitespace()).collect();
+        return digits.chunks(2).map(|pair| byte(pair.get(..2)?, 16)).collect();
+    }
+    let (mut out, mut rest) = (Vec::new(), text.as_bytes());
+    loop {
+        let (value, length) = match rest {
+            [] => return Some(out),
+            [b'\\', b'\\', ..] => (b'\\', 2),
+            [b'\\', ..] => (byte(rest.get(1..4)?, 8)?, 4),
+            [other, ..] => (*other, 1),
+        };
+        out.push(value);
+        rest = &rest[length..];
+    }
+}
+
+fn utf8(row: &Row<'_>) -> Result<()> {
+    if row.text(1).replace('-', "").eq_ignore_ascii_case("utf8") {
+        return Ok(());
+    }
+    exec_err!("unsupported encoding '{}': write 'UTF8'", row.text(1))
+}
+
+fn bytes(row: &Row<'_>) -> Result<Vec<u8>> {
+    let (array, at) = row.cell(0);
+    match ScalarValue::try_from_array(array, at)? {
+        ScalarValue::Binary(bytes) | ScalarValue::LargeBinary(bytes) | ScalarValue::BinaryView(bytes) => Ok(bytes.unwrap_or_default()),
+        other => exec_err!("expected bytes, found {}: add a cast", other.data_type()),
+    }
+}
+
+/// The number of characters, bytes or elements.
+fn length<'a>(row: &Row<'a>) -> Result<Out<'a>> {
+    let (array, at) = row.cell(0);
+    match (row.optional_text(0), list_at(array, at)) {
+        (Some(text), _) => Ok(Out::count(text.chars().count())),
+        (_, Some((items, _))) => Ok(Out::count(items.len())),
+        _ if is_binary(array.data_type()) => Ok(Out::count(bytes(row)?.len())),
+        _ => exec_err!("len takes text, bytes or a list, not {}: add a cast", array.data_type()),
+    }
+}
+
+fn flatten(array: &dyn Array, at: usize, null: Option<&str>, parts: &mut Vec<String>) -> Result<()> {
+    match list_at(array, at) {
+        Some((items, _)) => (0..items.len()).try_for_each(|item| flatten(items.as_ref(), item, null, parts))?,
+        None => parts.extend(text_of(array, at)?.or_else(|| null.map(str::to_owned))),
+    }
+    Ok(())
+}
+
+fn identifier(name: &str) -> String {
+    let plain = name.starts_with(|c: char| c.is_ascii_lowercase() || c == '_')
+        && name.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == b'_')
+        && !KEYWORDS.split(' ').any(|word| word == name);
+    if plain { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
+}
+
+fn literal(text: Option<&str>) -> String {
+    let Some(text) = text else { return "NULL".to_owned() };
+    format!("{}'{}'", if text.contains('\\') { "E" } else { "" }, text.replace('\'', "''").replace('\\', "\\\\"))
+}
+
+fn number(chars: &mut Peekable<Chars<'_>>) -> Option<usize> {
+    let digits: String = std::iter::from_fn(|| chars.next_if(char::is_ascii_digit)).collect();
+    (!digits.is_empty()).then(|| digits.parse().unwrap_or(usize::MAX))
+}
+
+/// PostgreSQL's `format`, with specifiers of the form `%[position$][-][width]type`.
+fn format_row<'a>(row: &Row<'a>) -> Result<Out<'a>> {
+    let Some(template) = row.optional_text(0) else { return Ok(Out::Null) };
+    let (mut out, mut chars, mut arg) = (String::new(), template.chars().peekable(), 0);
+    while let Some(c) = chars.next() {
+        if c != '%' || chars.next_if_eq(&'%').is_some() {
+            out.push(c);
+            continue;
+        }
+        let mut width = number(&mut chars);
+        let position = if chars.next_if_eq(&'$').is_some() { Some(width.take().unwrap_or(0)) } else { None };
+        let left = chars.next_if_eq(&'-').is_some();
+        let width = width.or_else(|| number(&mut chars)).unwrap_or(0);
+        arg = position.unwrap_or(arg + 1);
+        if arg == 0 || arg >= row.count() {
+            return exec_err!("too few arguments for format('{}'): argument {arg} is missing", excerpt(template));
+        }
+        let text = match (chars.next(), row.optional_text(arg)) {
+            (Some('s'), value) => value.unwrap_or_default().to_owned(),
+            (Some('L'), value) => literal(value),
+            (Some('I'), Some(name)) => identifier(name),
+            (Some('I'), None) => return exec_err!("format cannot write null as an identifier: use coalesce"),
+            _ => return exec_err!("unsupported specifier in format('{}'): write %s, %I, %L or %%", excerpt(template)),
+        };
+        if width > MAX_WIDTH {
+            return exec_err!("a width in format is more than {MAX_WIDTH}: use lpad or rpad");
+        }
+        let padding = " ".repeat(width.saturating_sub(text.chars().count()));
+        out.extend(if left { [text, padding] } else { [padding, text] });
+    }
+    Ok(Out::text(out))
+}
