@@ -1,6 +1,6 @@
 //! Predicate analysis: extracts from comparisons the distance between two times, or between a time and a window bound.
 
-use super::expr::{duration, grain, moved};
+use super::expr::{duration, grain, length, moved};
 use super::facts::{Distance, strip_alias};
 use super::reach::{Bound, Edge};
 use super::side::Side;
@@ -69,16 +69,24 @@ fn common_grain(a: &Expr, b: &Expr, schemas: &[&DFSchema]) -> i64 {
 
 /// `a - b` against a duration.
 fn difference<'a>(left: &'a Expr, op: Operator, right: &'a Expr, schemas: &[&DFSchema]) -> Option<TimeRelation<'a>> {
-    let (expr, op, by) = match (duration(right), duration(left)) {
-        (Some(by), None) => (left, op, by),
-        (None, Some(by)) => (right, op.swap()?, by),
-        _ => return None,
+    let (op, (a, b, by)) = match operands(left, right) {
+        Some(found) => (op, found),
+        None => (op.swap()?, operands(right, left)?),
     };
-    let Expr::BinaryExpr(minus) = uncast(expr) else { return None };
-    let (a, b) = (strip_alias(&minus.left), strip_alias(&minus.right));
     // The duration need not be of the times' grain, but is of whole µs.
-    let within = within(op, by, || common_grain(a, b, schemas).min(1)).filter(|_| minus.op == Operator::Minus)?;
-    Some(TimeRelation { a, b, within })
+    Some(TimeRelation { a, b, within: within(op, by, || common_grain(a, b, schemas).min(1))? })
+}
+
+/// The two times of a subtraction, and the µs of the literal that it is compared with.
+fn operands<'a>(subtraction: &'a Expr, limit: &Expr) -> Option<(&'a Expr, &'a Expr, i64)> {
+    match uncast(subtraction) {
+        Expr::BinaryExpr(minus) if minus.op == Operator::Minus => Some((strip_alias(&minus.left), strip_alias(&minus.right), duration(limit)?)),
+        Expr::ScalarFunction(call) => match (call.name(), call.args.as_slice()) {
+            ("time_difference", [a, b]) => Some((strip_alias(a), strip_alias(b), length(limit)?)),
+            _ => None,
+        },
+        _ => None,
+    }
 }
 
 /// How far `a` lies from `b` where `a op b + by`.

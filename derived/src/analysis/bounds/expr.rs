@@ -74,6 +74,16 @@ pub(super) fn moved<'a>(expr: &'a Expr, schema: &DFSchema) -> Option<(&'a Expr, 
             ("date_bin", [stride, of, origin]) => {
                 Some((of, TimeTransform::Round(Step::Bin { stride: stride_of(stride)?, origin: instant(origin)?.0 })))
             }
+            ("add_days", [a, b]) => {
+                let (of, count) = integer(b).map(|count| (a, count)).or_else(|| Some((b, integer(a)?)))?;
+                Some((of, TimeTransform::Shift(Interval::exact(count.checked_mul(DAY_MICROS)?)?)))
+            }
+            ("subtract_days", [of, count]) => Some((of, TimeTransform::Shift(Interval::exact(integer(count)?.checked_mul(-DAY_MICROS)?)?))),
+            // The local time of an instant. `times_of` has no types and so does not follow it: the offsets are those of two centuries.
+            ("timezone", [zone, of]) if matches!(of.get_type(schema), Ok(DataType::Timestamp(_, None))) => {
+                let (least, most) = local::ahead(&text(zone)?)?;
+                Some((of, TimeTransform::Shift(Interval { least, most })))
+            }
             _ => None,
         },
         Expr::BinaryExpr(b) => {
@@ -83,8 +93,7 @@ pub(super) fn moved<'a>(expr: &'a Expr, schema: &DFSchema) -> Option<(&'a Expr, 
                 _ => return None,
             };
             // A part of a day cannot be added to a date.
-            let fits =
-                by.least % DAY_MICROS == 0 && by.most % DAY_MICROS == 0 || matches!(of.get_type(schema), Ok(DataType::Timestamp(_, None)));
+            let fits = by.is_of_days() || matches!(of.get_type(schema), Ok(DataType::Timestamp(_, None)));
             fits.then_some((of, TimeTransform::Shift(by)))
         }
         _ => None,
@@ -128,7 +137,9 @@ pub fn times_of(mut expr: &Expr, mut given: TimeRange) -> Option<(&Column, TimeR
 pub(super) fn series(expr: &Expr) -> Option<(&Expr, &Expr)> {
     let Expr::ScalarFunction(f) = expr else { return None };
     match (f.func.name(), f.args.as_slice()) {
-        ("generate_series" | "range", [from, until, step]) => interval(step).filter(|by| by.least > 0).map(|_| (from, until)),
+        ("generate_series" | "range" | "timestamp_series" | "timestamp_range", [from, until, step]) => {
+            interval(step).filter(|by| by.least > 0).map(|_| (from, until))
+        }
         _ => None,
     }
 }
@@ -140,6 +151,8 @@ pub(super) fn grain(expr: &Expr, schema: &DFSchema) -> Option<i64> {
         Some((of, TimeTransform::Keep)) => grain(of, schema),
         Some((_, TimeTransform::Round(Step::Trunc(unit)))) if unit.is_of_days() => Some(DAY_MICROS),
         Some((of, TimeTransform::Shift(by))) if by.least == by.most => finer(of, by.least),
+        // A date that was cast to a timestamp and moved by months is still a midnight.
+        Some((of @ Expr::Cast(_), TimeTransform::Shift(by))) if by.is_of_days() && grain(of, schema) == Some(DAY_MICROS) => Some(DAY_MICROS),
         _ => match expr.get_type(schema) {
             Ok(DataType::Date32) => Some(DAY_MICROS),
             Ok(DataType::Timestamp(TimeUnit::Second | TimeUnit::Millisecond | TimeUnit::Microsecond, None)) => Some(1),
@@ -175,6 +188,18 @@ fn text(expr: &Expr) -> Option<String> {
     }
 }
 
+/// A literal integer, which may be cast to another integer type.
+fn integer(expr: &Expr) -> Option<i64> {
+    if let Expr::Cast(Cast { expr, field }) = expr {
+        return integer(expr).filter(|_| field.data_type().is_integer());
+    }
+    match literal(expr)? {
+        ScalarValue::Int64(value) => *value,
+        ScalarValue::Int32(value) => value.map(i64::from),
+        _ => None,
+    }
+}
+
 fn stride_of(expr: &Expr) -> Option<i64> {
     interval(expr).filter(|i| i.least == i.most && i.least > 0).map(|i| i.least)
 }
@@ -203,6 +228,13 @@ pub(super) fn duration(expr: &Expr) -> Option<i64> {
         ScalarValue::IntervalYearMonth(_) | ScalarValue::IntervalDayTime(_) => None,
         value => Interval::of(value).filter(|i| i.least == i.most).map(|i| i.least),
     }
+}
+
+/// The length in µs by which SQL version 2 compares a literal interval. A month counts as 30 days.
+pub(super) fn length(expr: &Expr) -> Option<i64> {
+    let ScalarValue::IntervalMonthDayNano(Some(value)) = literal(expr)? else { return None };
+    let days = value.months.checked_mul(30)?.checked_add(value.days)?;
+    Interval::of(&ScalarValue::IntervalMonthDayNano(Some(IntervalMonthDayNano::new(0, days, value.nanoseconds)))).map(|by| by.least)
 }
 
 impl Interval {
@@ -236,6 +268,10 @@ impl Interval {
         let (least, most) = if months < 0 { (-long, -short) } else { (short, long) };
         let sum = Self { least: self.least.checked_add(least)?, most: self.most.checked_add(most)? };
         (sum.least.abs() <= MAX_INTERVAL_MICROS && sum.most.abs() <= MAX_INTERVAL_MICROS).then_some(sum)
+    }
+
+    fn is_of_days(self) -> bool {
+        self.least % DAY_MICROS == 0 && self.most % DAY_MICROS == 0
     }
 
     pub fn negated(self) -> Self {

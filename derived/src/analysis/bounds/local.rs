@@ -27,7 +27,7 @@ fn given_zone(expr: &Expr) -> Option<(&Expr, &str)> {
 }
 
 /// [`offsets`], looked up once for each zone: these are ten thousand lookups, and the tables of a project share few zones.
-fn ahead(zone: &str) -> Option<(i64, i64)> {
+pub(super) fn ahead(zone: &str) -> Option<(i64, i64)> {
     static OFFSET_CACHE: Mutex<BTreeMap<String, (i64, i64)>> = Mutex::new(BTreeMap::new());
     let mut known = OFFSET_CACHE.lock();
     if !known.contains_key(zone) {

@@ -127,14 +127,32 @@ fn the_day_of_a_time_in_a_zone_reads_as_far_as_its_clocks_may_be_ahead() {
 }
 
 #[test]
-fn a_time_with_a_zone_is_not_followed_as_a_timestamp() {
+fn a_local_time_is_followed_as_a_timestamp() {
     let days = "name: raw.days\nkey: [day: date]\ncolumns: {n: int64}\ntime_column: day\n";
     let local = "(e.at at time zone '+02:00')";
     let sql = format!("select e.user_id, {local}::timestamp as at, d.n from raw.events e join raw.days d on d.day = {local}::date");
     let yaml = format!("name: a.x\nkey: {{partition: [user_id]}}\nwindow: {{every: hour}}\ntime_column: at\nsql: {sql}\n");
     let found = compiled(&[("sources/days.yaml", days), ("derived/x.yaml", &yaml)]);
     let artifact = found.artifacts().next().unwrap_or_else(|| panic!("{:?}", found.problems().next()));
-    assert!(!artifact.input("raw.days").unwrap().reach.is_bounded(), "{artifact:?}");
+    let at = |text: &str| Micros::parse(text).unwrap();
+    let window = Some((at("2026-01-12T00:00:00Z"), at("2026-01-12T01:00:00Z")));
+    // As in PostgreSQL, the zone '+02:00' is west of UTC.
+    let events = artifact.reads(artifact.input("raw.events").unwrap(), window);
+    assert_eq!(events, Some(TimeRange { start: at("2026-01-12T02:00:00Z"), end: at("2026-01-12T03:00:00Z") }));
+    let days = artifact.reads(artifact.input("raw.days").unwrap(), window).unwrap();
+    assert!(at("2026-01-10") < days.start && days.start <= at("2026-01-12") && at("2026-01-12") < days.end, "{days:?}");
+}
+
+#[test]
+fn constant_intervals_and_differences_are_followed() {
+    for (day, dirty) in [("at + 3 * interval '1 day'", 13), ("dateadd(day, -2, at)", 8), ("at + make_interval(days => 1)", 11), ("1 + at::date", 11)] {
+        assert_eq!(dirty_days(&daily(&format!("select user_id, ({day})::date as day from raw.events"))), [dirty], "{day}");
+    }
+    let near = "select a.user_id, a.at::date as day from raw.events a join raw.events b on b.at <= a.at and a.at - b.at <= interval '2 days'";
+    assert_eq!(dirty_days(&daily(near)), [10, 11, 12]);
+    for day in ["at + cents * interval '1 day'", "at::date + cents", "at::timestamp at time zone 'Europe/Berlin'"] {
+        assert!(is_all(&daily(&format!("select user_id, ({day})::date as day from raw.events")), "raw.events"), "{day}");
+    }
 }
 
 #[test]

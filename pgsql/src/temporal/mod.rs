@@ -1,0 +1,62 @@
+//! Dates, times, timestamps, intervals and time zones, with PostgreSQL's semantics in the session time zone UTC.
+//!
+//! - Values: `unit`, `calendar`, `interval`, `zone`, `fields`.
+//! - Text: `input`, `interval_text`, `output`, `pattern`, `pattern_input`, `c_format`.
+//! - Functions: `value` and `function` are the frame for `library`, `operators` and `casts`; also `aggregate` and `overrides`.
+//! - Rewrites, in the order in which they run: `syntax`, `wall_clock`, `analyzer`, `lowering`. They share `ordering` and `walk`.
+//! - `corrections`: the differences from V1.
+//!
+//! Incremental analysis matches these function names in analyzed plans: `date_trunc`, `date_bin`, `timezone`, `add_days`,
+//! `subtract_days`, `time_difference`, `timestamp_series` and `timestamp_range`.
+
+mod aggregate;
+mod analyzer;
+mod c_format;
+mod calendar;
+mod casts;
+mod corrections;
+mod fields;
+mod function;
+mod input;
+mod interval;
+mod interval_text;
+mod library;
+mod lowering;
+mod operators;
+mod ordering;
+mod output;
+mod overrides;
+mod pattern;
+mod pattern_input;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod unit;
+mod value;
+mod walk;
+mod wall_clock;
+mod zone;
+
+use crate::parts::Parts;
+use datafusion::logical_expr::{LogicalPlan, ScalarUDF};
+use datafusion::sql::sqlparser::ast::Statement;
+use std::sync::Arc;
+
+/// Adds the functions, planners and rules.
+pub(crate) fn install(parts: &mut Parts) {
+    parts.scalar_functions.extend(library::all().into_iter().map(ScalarUDF::from).chain(overrides::all()));
+    parts.type_planners.push(Arc::new(casts::TimestampTypes));
+    parts.expr_planners.push(Arc::new(operators::TemporalPlanner));
+    parts.analyzer_rules.push(Arc::new(analyzer::ResolveTemporal));
+    parts.lowering_rules.push(Arc::new(lowering::LowerTemporal));
+}
+
+/// Rewrites temporal syntax and the functions of other databases.
+pub(crate) fn rewrite(statement: &mut Statement) -> common::Result<()> {
+    syntax::rewrite(statement)
+}
+
+/// The temporal constructs of a V1 plan that V2 corrects.
+pub(crate) fn corrections(plan: &LogicalPlan) -> Vec<&'static str> {
+    corrections::of_plan(plan)
+}
