@@ -12,7 +12,7 @@ reads:
   - title: the same user's last days, from a derived table
     table: chat.user_days
     pick: >
-      select user_id, day - interval '7 days' as "from", day + interval '1 day' as "to"
+      select user_id, day - 7 as "from", day + 1 as "to"
       from chat.users order by messages desc, user_id limit 1
     columns: [day, messages, rooms, first_at, last_at]
   - title: the same user's row by its key
