@@ -40,6 +40,13 @@ step() {
 # Always selects the whole workspace: `-p` would change the features of dependencies and rebuild DataFusion.
 cargo_test() { cargo test --locked --workspace "$@" 2>&1 | tee -a "$test_log"; }
 
+# Compares the SQL of a binary with PostgreSQL's. Without PostgreSQL, pytest reports the test as skipped.
+test_sql() {
+  python_packages
+  if [ "$(id -u)" -eq 0 ]; then debian_packages postgresql || true; fi
+  STELE="$1" STELE_SQL_REPORT="$CARGO_TARGET_DIR/sql-report.txt" PYTHONDONTWRITEBYTECODE=1 pytest -p no:cacheprovider --quiet -rs tests/sql
+}
+
 summary() {
   echo
   printf '%s\n' "${timings[@]}" "$(timing "$SECONDS" total)"

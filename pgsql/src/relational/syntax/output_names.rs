@@ -70,7 +70,7 @@ fn origin(item: &SelectItem) -> Option<(String, Origin)> {
             let (name, table) = parts.split_last()?;
             return Some((normalized(name), Origin::Column { table: table.last().map(normalized), is_cast }));
         }
-        Expr::Exists { negated, .. } => if *negated { "not exists" } else { "exists" }.to_owned(),
+        Expr::Exists { negated, .. } => String::from(if *negated { "not exists" } else { "exists" }),
         Expr::InSubquery { expr, negated, .. } => format!("{expr} {}", if *negated { "not in" } else { "in" }),
         // A scalar subquery has the name of its column, which includes the table unless it is `count(*)`.
         Expr::Subquery(query) => match query.body.as_ref() {

@@ -164,7 +164,7 @@ pub(super) fn merge_columns(select: &mut Select, order_by: Option<&mut OrderBy>)
     if needs.is_opaque || !needs.has_using || !(needs.needs_on || has_plain_wildcard) {
         return Ok(());
     }
-    let (mut keys, mut all_columns) = (Vec::new(), Vec::new());
+    let (mut keys, mut all_columns) = (Vec::<Key>::new(), Vec::<SelectItem>::new());
     for (at, from) in select.from.iter_mut().enumerate() {
         let (own, tables) = chain(from, at, needs.needs_on, has_plain_wildcard)?;
         all_columns.extend(own.iter().filter(|key| key.is_listed).filter_map(|key| Some(item(key.value.clone()?, &key.name))));
