@@ -1,5 +1,6 @@
 """Starts PostgreSQL and Stele in a temporary folder, loads the tables, and runs queries."""
 
+import http.client
 import json
 import os
 import re
@@ -120,15 +121,13 @@ class Stele:
                 return json.loads(response.read(), parse_float=Decimal)
         except urllib.error.HTTPError as error:
             return Failure(error.code, json.loads(error.read())["detail"])
+        except http.client.IncompleteRead:
+            # The response is cut off if the query fails after its first rows.
+            return Failure(400, "the response was cut off")
 
     def run(self, sql: str) -> Answer:
         answer = self.post("/v1/sql", json.dumps({"sql": sql}))
-        if isinstance(answer, Failure):
-            return answer
-        # An error after the first rows is a member of the response.
-        if "error" in answer:
-            return Failure(answer["error"].get("status", 500), answer["error"].get("detail", ""))
-        return list(answer["rows"])
+        return answer if isinstance(answer, Failure) else list(answer["rows"])
 
     def load(self) -> None:
         columns = {"k": "int64"} | {name: kind for name, kind, _ in tables.COLUMNS.values()}
