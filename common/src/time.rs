@@ -1,5 +1,9 @@
 //! Wall and monotonic time, behind a trait so that tests can drive them.
 
+mod text;
+
+pub use text::{TimeOfDay, split_date};
+
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
@@ -44,30 +48,33 @@ impl Micros {
         }
     }
 
-    /// Parses RFC 3339 (any offset), `YYYY-MM-DD[ T]HH:MM[:SS[.fraction]]` (UTC) or `YYYY-MM-DD` (UTC midnight).
+    /// Parses a date with an optional time of day and offset, in the forms of [`split_date`] and [`TimeOfDay::parse`].
+    ///
+    /// A time without an offset is UTC. Digits beyond microseconds are dropped.
     ///
     /// # Errors
     /// A sentence that quotes `text` and names the accepted forms.
     pub fn parse(text: &str) -> Result<Self, String> {
+        let parsed = split_date(text.trim()).and_then(|(date, rest)| Some(TimeOfDay::parse(rest)?.on(date)));
+        parsed
+            .or_else(|| Self::parse_iso(text))
+            .ok_or_else(|| format!("'{text}' is not a time: write RFC 3339 (2026-01-31T12:00:00Z) or a date (2026-01-31)"))
+    }
+
+    /// Parses only RFC 3339 (any offset), `YYYY-MM-DD[ T]HH:MM[:SS[.fraction]]` (UTC) and `YYYY-MM-DD` (UTC midnight).
+    #[must_use]
+    pub fn parse_iso(text: &str) -> Option<Self> {
         use chrono::{DateTime, NaiveDate, NaiveDateTime};
-        if let Ok(t) = DateTime::parse_from_rfc3339(text) {
-            return Ok(Self(t.timestamp_micros()));
-        }
-        let wrong = || format!("'{text}' is not a time: write RFC 3339 (2026-01-31T12:00:00Z) or a date (2026-01-31)");
         if !begins_with_year(text) {
-            return Err(wrong());
+            return None;
         }
-        for form in ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M"] {
-            if let Ok(t) = NaiveDateTime::parse_from_str(text, form) {
-                return Ok(Self(t.and_utc().timestamp_micros()));
-            }
+        if let Ok(t) = DateTime::parse_from_rfc3339(text) {
+            return Some(Self(t.timestamp_micros()));
         }
-        if let Ok(d) = NaiveDate::parse_from_str(text, "%Y-%m-%d")
-            && let Some(t) = d.and_hms_opt(0, 0, 0)
-        {
-            return Ok(Self(t.and_utc().timestamp_micros()));
-        }
-        Err(wrong())
+        let forms = ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M"];
+        let time = forms.iter().find_map(|form| NaiveDateTime::parse_from_str(text, form).ok());
+        let time = time.or_else(|| NaiveDate::parse_from_str(text, "%Y-%m-%d").ok()?.and_hms_opt(0, 0, 0))?;
+        Some(Self(time.and_utc().timestamp_micros()))
     }
 }
 

@@ -4,10 +4,10 @@ use common::Error;
 use std::collections::HashSet;
 use std::fmt;
 
+pub(crate) use common::value::text::shown;
+
 /// Warnings of one input. Further ones are dropped.
 const MAX_WARNINGS: usize = 100;
-/// The length at which a value quoted in a message is truncated.
-const MAX_QUOTED_CHARS: usize = 80;
 
 /// A reading of the input that the user may not expect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,12 +86,4 @@ pub fn error_position<'a>(error: &'a Error, name: &str) -> (u64, &'a str) {
     let rest = error.message.strip_prefix(format!("'{name}': ").as_str()).unwrap_or(&error.message);
     let located = rest.strip_prefix("line ").and_then(|after| after.split_once(": "));
     located.and_then(|(line, message)| Some((line.parse().ok()?, message))).unwrap_or((0, rest))
-}
-
-/// A value for a message, truncated if it is long.
-pub(crate) fn shown(text: &str) -> String {
-    match text.char_indices().nth(MAX_QUOTED_CHARS) {
-        Some((cut, _)) => format!("{}… ({} bytes)", &text[..cut], text.len()),
-        None => text.to_owned(),
-    }
 }

@@ -1,0 +1,220 @@
+//! Row conversion: an untyped record goes in, and a JSON object with values of the table's types comes out.
+
+use crate::columns::{Columns, Slot, Target, member};
+use crate::formats::{Field, Header, Kind, Record, json};
+use crate::messages::{Warnings, shown};
+use crate::values::{self, Context, Conventions, Fault, Survey};
+use common::limits::MAX_INGEST_LINE_BYTES;
+use std::io::Write;
+
+/// The member positions, and the length of a name, for which the last lookup is cached.
+const MAX_CACHED_MEMBERS: usize = 1_024;
+const MAX_CACHED_NAME_BYTES: usize = 256;
+
+/// Converts the records of one input.
+pub(crate) struct Converter {
+    pub(crate) columns: Columns,
+    pub(crate) conventions: Conventions,
+    /// The fields of the header. `None` if records name their own fields.
+    slots: Option<Vec<Slot>>,
+    /// The last quoted name at each member position, with its target. Most JSON records have the same members.
+    recent: Vec<(String, Target)>,
+    /// The target of each field of the current record.
+    targets: Vec<Target>,
+    members: Vec<Field>,
+}
+
+impl Converter {
+    pub(crate) fn new(columns: Columns, conventions: Conventions) -> Self {
+        Self { columns, conventions, slots: None, recent: Vec::new(), targets: Vec::new(), members: Vec::new() }
+    }
+
+    /// Matches the header of positional records to the table.
+    pub(crate) fn bind(&mut self, header: &Header, warnings: &mut Warnings) -> Result<(), String> {
+        let style = self.conventions.style;
+        let remedy = match (&header.text, header.names.len()) {
+            (None, _) => String::new(),
+            (_, 1) => format!("; if its fields are not separated by commas, set {}", style.spell("separator", "CHARACTER")),
+            _ => format!("; if the input has no header, set {}", style.spell("header", "NAME,NAME")),
+        };
+        let slots = self.columns.bind(&header.names, &remedy, warnings)?;
+        self.targets = slots.iter().map(|slot| slot.target).collect();
+        self.slots = Some(slots);
+        Ok(())
+    }
+
+    /// Appends the row of `record` to `out`, which is unchanged after an error. `number` is used if rows are numbered.
+    pub(crate) fn convert(&mut self, record: &Record, number: u64, out: &mut Vec<u8>, warnings: &mut Warnings) -> Result<(), Fault> {
+        if let Some(problem) = &record.problem {
+            return Err(Fault::Invalid(problem.clone()));
+        }
+        let from = out.len();
+        let mut result =
+            if self.slots.is_some() { self.write_row(record, number, out, warnings) } else { self.rewrite_object(record, number, out, warnings) };
+        if result.is_ok() && out.len() - from > MAX_INGEST_LINE_BYTES {
+            result = Err(Fault::Invalid(format!("a row of more than {MAX_INGEST_LINE_BYTES} bytes as JSON")));
+        }
+        if result.is_err() {
+            out.truncate(from);
+        }
+        result
+    }
+
+    /// Counts the values of `record` that answer the question of `survey`.
+    pub(crate) fn survey(&self, record: &Record, survey: &mut Survey) {
+        for (at, field) in record.fields.iter().enumerate() {
+            let target = match &self.slots {
+                Some(slots) => slots[at].target,
+                None => self.columns.target(&json::unquote(record.name(field))),
+            };
+            if let Target::Column(column) = target {
+                survey.count(column, self.columns.list[column].ty, field.kind, record.value(field));
+            }
+        }
+    }
+
+    /// Writes a positional record. Nulls are left out.
+    fn write_row(&mut self, record: &Record, number: u64, out: &mut Vec<u8>, warnings: &mut Warnings) -> Result<(), Fault> {
+        out.push(b'{');
+        let start = out.len();
+        self.write_number(number, out);
+        for (at, field) in record.fields.iter().enumerate() {
+            let (text, target, before) = (record.value(field), self.targets[at], out.len());
+            if self.conventions.is_null(field.kind, text) {
+                continue;
+            }
+            out.extend((before > start).then_some(b','));
+            if target == Target::Family
+                && let Some(members) = self.attributes(record, field, warnings)
+            {
+                json::write_document(members, out);
+                out.truncate(if members.is_empty() { before } else { out.len() });
+                continue;
+            }
+            out.extend_from_slice(self.slots.as_ref().map_or(&[][..], |slots| slots[at].member.as_slice()));
+            let value = out.len();
+            match target {
+                Target::Column(column) => self.write_value(column, record, field, out, warnings)?,
+                Target::Family if self.columns.has_raw_key && text.starts_with('{') && json::is_valid(text) => json::write_document(text, out),
+                _ => values::write_attribute(field.kind, text, &self.conventions, out),
+            }
+            if out[value..] == *b"null" {
+                out.truncate(before);
+            }
+        }
+        out.push(b'}');
+        Ok(())
+    }
+
+    /// Copies a JSON object, and replaces only the values that need it.
+    fn rewrite_object(&mut self, record: &Record, number: u64, out: &mut Vec<u8>, warnings: &mut Warnings) -> Result<(), Fault> {
+        self.resolve(record, warnings);
+        let text = record.text.as_bytes();
+        let mut copied = text.len() - text.trim_ascii_start().len() + 1;
+        out.extend_from_slice(&text[..copied]);
+        if self.write_number(number, out) && !record.fields.is_empty() {
+            out.push(b',');
+        }
+        for (at, field) in record.fields.iter().enumerate().filter(|(_, field)| field.kind != Kind::Null) {
+            match self.targets[at] {
+                Target::Column(column) => {
+                    // The server takes a name with a dot for a path.
+                    if record.name(field).contains('.') {
+                        out.extend_from_slice(&text[copied..field.name.start]);
+                        out.extend(member(&self.columns.list[column].name));
+                    } else {
+                        out.extend_from_slice(&text[copied..field.value.start]);
+                    }
+                    self.write_value(column, record, field, out, warnings)?;
+                }
+                Target::Family => match self.attributes(record, field, warnings) {
+                    Some("") => {
+                        out.extend_from_slice(&text[copied..field.value.start]);
+                        out.extend_from_slice(b"null");
+                    }
+                    Some(members) => {
+                        out.extend_from_slice(&text[copied..field.name.start]);
+                        out.extend_from_slice(members.as_bytes());
+                    }
+                    None => continue,
+                },
+                Target::Attribute => continue,
+            }
+            copied = field.value.end;
+        }
+        out.extend_from_slice(&text[copied..]);
+        Ok(())
+    }
+
+    /// Finds the target of each member. JSON names must match exactly, because attributes may differ from columns in case.
+    fn resolve(&mut self, record: &Record, warnings: &mut Warnings) {
+        self.targets.clear();
+        for (at, field) in record.fields.iter().enumerate() {
+            let quoted = record.name(field);
+            if let Some((_, target)) = self.recent.get(at).filter(|(name, _)| name == quoted) {
+                self.targets.push(*target);
+                continue;
+            }
+            let name = json::unquote(quoted);
+            let target = self.columns.target(&name);
+            if target == Target::Attribute
+                && let Some(similar) = self.columns.similar(&name)
+            {
+                warnings.once_per_column("similar", similar, record.position, || {
+                    let (name, column) = (shown(&name), &self.columns.list[similar].name);
+                    format!("'{name}' does not fill the column '{column}': to map it, add `from: {{{column}: {name}}}` to the table")
+                });
+            }
+            self.targets.push(target);
+            if at < MAX_CACHED_MEMBERS && quoted.len() <= MAX_CACHED_NAME_BYTES {
+                self.recent.resize(self.recent.len().max(at + 1), (String::new(), Target::Attribute));
+                quoted.clone_into(&mut self.recent[at].0);
+                self.recent[at].1 = target;
+            }
+        }
+    }
+
+    /// The members of `field` without their braces, if the record is a row of `select *` and `field` holds its undeclared attributes.
+    fn attributes<'a>(&mut self, record: &'a Record, field: &Field, warnings: &mut Warnings) -> Option<&'a str> {
+        let declared = self.targets.iter().filter(|target| matches!(target, Target::Column(_))).count();
+        let is_complete = declared + usize::from(self.columns.number.is_some()) == self.columns.list.len();
+        if self.columns.has_raw_key || !is_complete || self.targets.contains(&Target::Attribute) {
+            return None;
+        }
+        let text = record.value(field).trim();
+        self.members.clear();
+        json::split(text, true, &mut self.members).ok()?;
+        if self.members.iter().any(|member| matches!(self.columns.target(&json::unquote(&text[member.name.clone()])), Target::Column(_))) {
+            return None;
+        }
+        if !self.members.is_empty() {
+            let family = self.columns.undeclared().unwrap_or_default();
+            warnings.once("attributes", record.position, || format!("the members of '{family}' are stored as undeclared attributes"));
+        }
+        Some(text[1..text.len() - 1].trim())
+    }
+
+    fn write_number(&self, number: u64, out: &mut Vec<u8>) -> bool {
+        let Some(member) = &self.columns.number else { return false };
+        out.extend_from_slice(member);
+        _ = write!(out, "{number}");
+        true
+    }
+
+    fn write_value(&mut self, at: usize, record: &Record, field: &Field, out: &mut Vec<u8>, warnings: &mut Warnings) -> Result<(), Fault> {
+        let (column, text, from) = (&self.columns.list[at], record.value(field), out.len());
+        let mut context = Context { conventions: &mut self.conventions, warnings, column, index: at, position: record.position };
+        let why = match values::write(column.ty, field.kind, text, &mut context, out) {
+            // The server accepts or rejects JSON in a form that is unknown here.
+            Err(Fault::Mismatch) if field.kind == Kind::Json => {
+                out.truncate(from);
+                out.extend_from_slice(text.as_bytes());
+                return Ok(());
+            }
+            Err(Fault::Mismatch) => values::mismatch(column.ty, text, self.conventions.style),
+            Err(Fault::Invalid(why)) => why,
+            other => return other,
+        };
+        Err(Fault::Invalid(format!("column '{}': {why}", column.name)))
+    }
+}

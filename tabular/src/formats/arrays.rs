@@ -1,0 +1,239 @@
+//! Arrow values as fields and as JSON, without loss.
+
+use super::Kind;
+use super::json::{is_valid, write_document, write_string};
+use arrow::array::{Array, AsArray};
+use arrow::datatypes::{
+    DataType, Date32Type, Date64Type, DurationMicrosecondType, DurationMillisecondType, DurationNanosecondType, DurationSecondType, Field,
+    Float16Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type, IntervalDayTimeType, IntervalMonthDayNanoType,
+    IntervalUnit, IntervalYearMonthType, TimeUnit, TimestampMicrosecondType, TimestampMillisecondType, TimestampNanosecondType,
+    TimestampSecondType, UInt8Type, UInt16Type, UInt32Type, UInt64Type,
+};
+use arrow::util::display::{ArrayFormatter, FormatOptions};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use chrono::{DateTime, NaiveDateTime};
+use common::limits::MAX_INGEST_LINE_BYTES;
+use common::value::ValueType;
+use std::fmt;
+use std::io::Write;
+
+const NANOS_PER_SECOND: i128 = 1_000_000_000;
+
+/// The column type for an Arrow field.
+pub(super) fn column_type(field: &Field) -> ValueType {
+    ValueType::of_field(field).unwrap_or(if field.data_type().is_nested() { ValueType::Json } else { ValueType::String })
+}
+
+/// Whether the strings of a field are JSON documents.
+pub(super) fn is_json(field: &Field) -> bool {
+    common::schema::is_json(field) || field.metadata().get("ARROW:extension:name").is_some_and(|name| name == "arrow.json")
+}
+
+/// Appends a value in the form of the returned kind. `has_json` says that its strings are JSON documents.
+pub(super) fn write_field(array: &dyn Array, row: usize, has_json: bool, out: &mut Vec<u8>) -> Result<Kind, String> {
+    if out.len() > MAX_INGEST_LINE_BYTES {
+        return Err(format!("a row of more than {MAX_INGEST_LINE_BYTES} bytes"));
+    }
+    if *array.data_type() == DataType::Null || array.is_null(row) {
+        return Ok(Kind::Null);
+    }
+    Ok(match array.data_type() {
+        DataType::Utf8 => text(array.as_string::<i32>().value(row), has_json, out),
+        DataType::LargeUtf8 => text(array.as_string::<i64>().value(row), has_json, out),
+        DataType::Utf8View => text(array.as_string_view().value(row), has_json, out),
+        DataType::Binary => binary(array.as_binary::<i32>().value(row), out),
+        DataType::LargeBinary => binary(array.as_binary::<i64>().value(row), out),
+        DataType::BinaryView => binary(array.as_binary_view().value(row), out),
+        DataType::FixedSizeBinary(_) => binary(array.as_fixed_size_binary().value(row), out),
+        DataType::Boolean => put(Kind::Json, format_args!("{}", array.as_boolean().value(row)), out),
+        DataType::Float16 => float(array.as_primitive::<Float16Type>().value(row).to_f32(), out),
+        DataType::Float32 => float(array.as_primitive::<Float32Type>().value(row), out),
+        DataType::Float64 => float(array.as_primitive::<Float64Type>().value(row), out),
+        DataType::Date32 => {
+            let seconds = i128::from(array.as_primitive::<Date32Type>().value(row)) * 86_400;
+            put(Kind::Text, format_args!("{:?}", calendar(seconds * NANOS_PER_SECOND)?.date()), out)
+        }
+        DataType::Date64 => {
+            let millis = i128::from(array.as_primitive::<Date64Type>().value(row));
+            put(Kind::Text, format_args!("{:?}", calendar(millis * 1_000_000)?), out)
+        }
+        DataType::Timestamp(unit, zone) => {
+            let time = calendar(timestamp_nanos(array, *unit, row))?;
+            put(Kind::Text, format_args!("{time:?}{}", if zone.is_some() { "Z" } else { "" }), out)
+        }
+        DataType::Duration(unit) => interval((0, 0, duration_nanos(array, *unit, row)), out),
+        DataType::Interval(unit) => interval(interval_parts(array, *unit, row), out),
+        DataType::Dictionary(..) => {
+            let dictionary = array.as_any_dictionary();
+            let key = integer(dictionary.keys(), row).and_then(|key| usize::try_from(key).ok()).ok_or("an invalid dictionary key")?;
+            write_field(dictionary.values().as_ref(), key, has_json, out)?
+        }
+        DataType::List(item) => list(array.as_list::<i32>().value(row).as_ref(), item, out)?,
+        DataType::LargeList(item) => list(array.as_list::<i64>().value(row).as_ref(), item, out)?,
+        DataType::ListView(item) => list(array.as_list_view::<i32>().value(row).as_ref(), item, out)?,
+        DataType::LargeListView(item) => list(array.as_list_view::<i64>().value(row).as_ref(), item, out)?,
+        DataType::FixedSizeList(item, _) => list(array.as_fixed_size_list().value(row).as_ref(), item, out)?,
+        DataType::Struct(_) => structure(array, row, out)?,
+        DataType::Map(..) => map(array, row, has_json, out)?,
+        other => match integer(array, row) {
+            Some(number) => put(Kind::Json, format_args!("{number}"), out),
+            None => {
+                let options = FormatOptions::default();
+                let formatter = ArrayFormatter::try_new(array, &options).map_err(|e| e.to_string())?;
+                out.extend_from_slice(formatter.value(row).try_to_string().map_err(|e| e.to_string())?.as_bytes());
+                if other.is_numeric() { Kind::Json } else { Kind::Text }
+            }
+        },
+    })
+}
+
+/// Appends a value as JSON.
+pub(super) fn write_json(array: &dyn Array, row: usize, has_json: bool, out: &mut Vec<u8>) -> Result<(), String> {
+    let from = out.len();
+    match write_field(array, row, has_json, out)? {
+        Kind::Json => {}
+        Kind::Null => out.extend_from_slice(b"null"),
+        _ => quote_from(from, out),
+    }
+    Ok(())
+}
+
+/// Turns the text at the end of `out` into a JSON string.
+fn quote_from(from: usize, out: &mut Vec<u8>) {
+    if out[from..].iter().any(|byte| *byte < b' ' || matches!(byte, b'"' | b'\\')) {
+        let text = out.split_off(from);
+        write_string(&String::from_utf8_lossy(&text), out);
+    } else {
+        out.insert(from, b'"');
+        out.push(b'"');
+    }
+}
+
+fn put(kind: Kind, value: fmt::Arguments<'_>, out: &mut Vec<u8>) -> Kind {
+    _ = out.write_fmt(value);
+    kind
+}
+
+fn text(text: &str, is_document: bool, out: &mut Vec<u8>) -> Kind {
+    if is_document && is_valid(text) {
+        write_document(text.trim(), out);
+        return Kind::Json;
+    }
+    out.extend_from_slice(text.as_bytes());
+    Kind::Text
+}
+
+fn binary(bytes: &[u8], out: &mut Vec<u8>) -> Kind {
+    out.extend_from_slice(STANDARD.encode(bytes).as_bytes());
+    Kind::Binary
+}
+
+/// A float in the shortest form that identifies it in its own width.
+fn float<F: Copy + fmt::Debug + Into<f64>>(value: F, out: &mut Vec<u8>) -> Kind {
+    let wide: f64 = value.into();
+    if wide.is_finite() {
+        return put(Kind::Json, format_args!("{value:?}"), out);
+    }
+    let infinity = if wide > 0.0 { "Infinity" } else { "-Infinity" };
+    text(if wide.is_nan() { "NaN" } else { infinity }, false, out)
+}
+
+fn integer(array: &dyn Array, row: usize) -> Option<i128> {
+    Some(match array.data_type() {
+        DataType::Int8 => array.as_primitive::<Int8Type>().value(row).into(),
+        DataType::Int16 => array.as_primitive::<Int16Type>().value(row).into(),
+        DataType::Int32 => array.as_primitive::<Int32Type>().value(row).into(),
+        DataType::Int64 => array.as_primitive::<Int64Type>().value(row).into(),
+        DataType::UInt8 => array.as_primitive::<UInt8Type>().value(row).into(),
+        DataType::UInt16 => array.as_primitive::<UInt16Type>().value(row).into(),
+        DataType::UInt32 => array.as_primitive::<UInt32Type>().value(row).into(),
+        DataType::UInt64 => array.as_primitive::<UInt64Type>().value(row).into(),
+        _ => return None,
+    })
+}
+
+fn calendar(nanos: i128) -> Result<NaiveDateTime, String> {
+    let seconds = i64::try_from(nanos.div_euclid(NANOS_PER_SECOND)).ok();
+    let time = seconds.and_then(|seconds| DateTime::from_timestamp(seconds, nanos.rem_euclid(NANOS_PER_SECOND) as u32));
+    time.map(|time| time.naive_utc()).ok_or_else(|| "the time is outside the calendar".to_owned())
+}
+
+fn timestamp_nanos(array: &dyn Array, unit: TimeUnit, row: usize) -> i128 {
+    match unit {
+        TimeUnit::Second => i128::from(array.as_primitive::<TimestampSecondType>().value(row)) * NANOS_PER_SECOND,
+        TimeUnit::Millisecond => i128::from(array.as_primitive::<TimestampMillisecondType>().value(row)) * 1_000_000,
+        TimeUnit::Microsecond => i128::from(array.as_primitive::<TimestampMicrosecondType>().value(row)) * 1_000,
+        TimeUnit::Nanosecond => i128::from(array.as_primitive::<TimestampNanosecondType>().value(row)),
+    }
+}
+
+fn duration_nanos(array: &dyn Array, unit: TimeUnit, row: usize) -> i128 {
+    match unit {
+        TimeUnit::Second => i128::from(array.as_primitive::<DurationSecondType>().value(row)) * NANOS_PER_SECOND,
+        TimeUnit::Millisecond => i128::from(array.as_primitive::<DurationMillisecondType>().value(row)) * 1_000_000,
+        TimeUnit::Microsecond => i128::from(array.as_primitive::<DurationMicrosecondType>().value(row)) * 1_000,
+        TimeUnit::Nanosecond => i128::from(array.as_primitive::<DurationNanosecondType>().value(row)),
+    }
+}
+
+/// Months, days and nanoseconds.
+fn interval_parts(array: &dyn Array, unit: IntervalUnit, row: usize) -> (i32, i32, i128) {
+    match unit {
+        IntervalUnit::YearMonth => (array.as_primitive::<IntervalYearMonthType>().value(row), 0, 0),
+        IntervalUnit::DayTime => {
+            let value = array.as_primitive::<IntervalDayTimeType>().value(row);
+            (0, value.days, i128::from(value.milliseconds) * 1_000_000)
+        }
+        IntervalUnit::MonthDayNano => {
+            let value = array.as_primitive::<IntervalMonthDayNanoType>().value(row);
+            (value.months, value.days, i128::from(value.nanoseconds))
+        }
+    }
+}
+
+/// An interval in ISO 8601. It has nine fractional digits only if it needs them.
+fn interval((months, days, nanos): (i32, i32, i128), out: &mut Vec<u8>) -> Kind {
+    let (sign, seconds, fraction) = (if nanos < 0 { "-" } else { "" }, nanos.abs() / NANOS_PER_SECOND, nanos.abs() % NANOS_PER_SECOND);
+    let (fraction, digits) = if fraction % 1_000 == 0 { (fraction / 1_000, 6_usize) } else { (fraction, 9) };
+    put(Kind::Text, format_args!("P{months}M{days}DT{sign}{seconds}.{fraction:0digits$}S"), out)
+}
+
+fn list(items: &dyn Array, item: &Field, out: &mut Vec<u8>) -> Result<Kind, String> {
+    let has_json = is_json(item);
+    out.push(b'[');
+    for at in 0..items.len() {
+        out.extend((at > 0).then_some(b','));
+        write_json(items, at, has_json, out)?;
+    }
+    out.push(b']');
+    Ok(Kind::Json)
+}
+
+fn structure(array: &dyn Array, row: usize, out: &mut Vec<u8>) -> Result<Kind, String> {
+    let array = array.as_struct();
+    out.push(b'{');
+    for (at, (field, column)) in array.fields().iter().zip(array.columns()).enumerate() {
+        out.extend((at > 0).then_some(b','));
+        write_string(field.name(), out);
+        out.push(b':');
+        write_json(column.as_ref(), row, is_json(field), out)?;
+    }
+    out.push(b'}');
+    Ok(Kind::Json)
+}
+
+fn map(array: &dyn Array, row: usize, has_json: bool, out: &mut Vec<u8>) -> Result<Kind, String> {
+    let entries = array.as_map().value(row);
+    out.push(b'{');
+    for at in 0..entries.len() {
+        out.extend((at > 0).then_some(b','));
+        let from = out.len();
+        write_field(entries.column(0).as_ref(), at, false, out)?;
+        quote_from(from, out);
+        out.push(b':');
+        write_json(entries.column(1).as_ref(), at, has_json, out)?;
+    }
+    out.push(b'}');
+    Ok(Kind::Json)
+}

@@ -1,0 +1,233 @@
+//! Record reader of Parquet and Arrow IPC: record batches go in, and one record per row comes out.
+
+use super::arrays::{column_type, is_json, write_field, write_json};
+use super::ipc::CheckedStream;
+use super::json::write_string;
+use super::{Field, Header, Record};
+use crate::input::buffer::Buffer;
+use crate::messages::{Fatal, shown};
+use arrow::array::{RecordBatch, RecordBatchReader};
+use arrow::datatypes::{DataType, SchemaRef};
+use arrow::ipc::reader::{FileReader, StreamReader};
+use bytes::Bytes;
+use common::schema::UNDECLARED_FAMILY;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use parquet::file::reader::ChunkReader;
+use std::collections::VecDeque;
+use std::fmt::Display;
+use std::fs::File;
+use std::io::Read;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+/// Rows that are decoded from Parquet at a time.
+const PARQUET_BATCH_ROWS: usize = 1_024;
+/// The memory of the batches that a sample keeps. It matters if they are much larger than their text.
+const MAX_PINNED_BYTES: usize = 256 << 20;
+
+type Decoder = Box<dyn RecordBatchReader + Send>;
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Cursor {
+    /// An index into the buffered batches, and a row of that batch.
+    batch: usize,
+    row: usize,
+    rows_read: u64,
+}
+
+/// The rows of record batches.
+pub(crate) struct Batches {
+    format: &'static str,
+    /// `None` after the end or a failure.
+    decoder: Option<Decoder>,
+    failure: Option<Fatal>,
+    schema: SchemaRef,
+    /// For each column, whether its strings are JSON documents.
+    has_json: Vec<bool>,
+    /// The current batch, and those since the pin.
+    batches: VecDeque<RecordBatch>,
+    cursor: Cursor,
+    pin: Option<Cursor>,
+    pinned_bytes: usize,
+    /// The number of rows, if the input states it.
+    total_rows: Option<u64>,
+    original: Vec<u8>,
+}
+
+/// Runs a step of a decoder. The decoders panic on some corrupt inputs.
+fn guarded<T, E: Display>(format: &str, step: impl FnOnce() -> Result<T, E>) -> Result<T, Fatal> {
+    match catch_unwind(AssertUnwindSafe(step)) {
+        Ok(result) => result.map_err(|e| Fatal::new(format!("cannot read the {format} data: {e}"))),
+        Err(_) => Err(Fatal::new(format!("cannot read the {format} data: it is corrupt"))),
+    }
+}
+
+impl Batches {
+    /// Reads Parquet from `file` in place, or else from `buffer` after copying at most `limit` bytes to memory.
+    pub(crate) fn parquet(file: Option<File>, buffer: Buffer, limit: usize) -> Result<Self, Fatal> {
+        if let Some(file) = file {
+            return Self::parquet_from(file);
+        }
+        let mut bytes = Vec::new();
+        guarded("Parquet", || buffer.take((limit as u64).saturating_add(1)).read_to_end(&mut bytes))?;
+        if bytes.len() > limit {
+            return Err(Fatal::new(format!("streamed Parquet data has more than {limit} bytes: load it from a local file")));
+        }
+        Self::parquet_from(Bytes::from(bytes))
+    }
+
+    fn parquet_from(source: impl ChunkReader + 'static) -> Result<Self, Fatal> {
+        let builder = guarded("Parquet", || ParquetRecordBatchReaderBuilder::try_new(source))?;
+        let total_rows = u64::try_from(builder.metadata().file_metadata().num_rows()).ok();
+        let decoder = guarded("Parquet", || builder.with_batch_size(PARQUET_BATCH_ROWS).build())?;
+        Ok(Self { total_rows, ..Self::new("Parquet", Box::new(decoder)) })
+    }
+
+    /// Reads an IPC file in place, or else `buffer` as a stream whose messages have at most `limit` bytes.
+    pub(crate) fn arrow(file: Option<File>, buffer: Buffer, limit: usize) -> Result<Self, Fatal> {
+        let decoder: Decoder = match file.filter(|_| buffer.pending().starts_with(b"ARROW1")) {
+            Some(file) => Box::new(guarded("Arrow", || FileReader::try_new_buffered(file, None))?),
+            None => {
+                let stream = guarded("Arrow", || CheckedStream::new(buffer, limit))?;
+                Box::new(guarded("Arrow", || StreamReader::try_new(stream, None))?)
+            }
+        };
+        Ok(Self::new("Arrow", decoder))
+    }
+
+    fn new(format: &'static str, decoder: Decoder) -> Self {
+        let mut batches = Self {
+            format,
+            schema: decoder.schema(),
+            decoder: Some(decoder),
+            failure: None,
+            has_json: Vec::new(),
+            batches: VecDeque::new(),
+            cursor: Cursor::default(),
+            pin: None,
+            pinned_bytes: 0,
+            total_rows: None,
+            original: Vec::new(),
+        };
+        batches.set_attribute_map(UNDECLARED_FAMILY);
+        batches
+    }
+
+    /// Names the map column that holds undeclared attributes. Its values are JSON documents, as in a SQL result.
+    pub(crate) fn set_attribute_map(&mut self, name: &str) {
+        let fields = self.schema.fields().iter();
+        self.has_json = fields.map(|field| is_json(field) || (field.name() == name && matches!(field.data_type(), DataType::Map(..)))).collect();
+    }
+
+    pub(crate) fn header(&self) -> Header {
+        let fields = self.schema.fields();
+        let (names, types) = fields.iter().map(|field| (field.name().clone(), Some(column_type(field)))).unzip();
+        Header { names, types, ..Header::default() }
+    }
+
+    /// The share of the rows that is read, if their number is known.
+    pub(crate) fn progress(&self) -> Option<f64> {
+        let has_ended = self.decoder.is_none();
+        self.total_rows.map(|total| self.cursor.rows_read as f64 / total.max(1) as f64).or(has_ended.then_some(1.0))
+    }
+
+    /// Reads the next row. Returns false at the end.
+    pub(crate) fn read(&mut self, record: &mut Record) -> Result<bool, Fatal> {
+        if !self.seek_row()? {
+            return Ok(false);
+        }
+        record.reset(self.cursor.rows_read + 1);
+        let mut text = std::mem::take(&mut record.text).into_bytes();
+        for (at, column) in self.batches[self.cursor.batch].columns().iter().enumerate() {
+            let from = text.len();
+            match write_field(column.as_ref(), self.cursor.row, self.has_json[at], &mut text) {
+                Ok(kind) => record.fields.push(Field { name: 0..0, value: from..text.len(), kind }),
+                Err(why) => {
+                    record.problem = Some(format!("column '{}': {why}", shown(self.schema.field(at).name())));
+                    break;
+                }
+            }
+        }
+        // Each field counts, so that a sample of nulls ends too.
+        self.pinned_bytes = self.pinned_bytes.saturating_add(text.len() + record.fields.len() + 1);
+        record.text = String::from_utf8(text).map_err(|_| Fatal::at(record.position, "a string is not UTF-8"))?;
+        self.cursor.row += 1;
+        self.cursor.rows_read += 1;
+        Ok(true)
+    }
+
+    /// Moves the cursor to the next batch that has a row left.
+    fn seek_row(&mut self) -> Result<bool, Fatal> {
+        loop {
+            match self.batches.get(self.cursor.batch).map(RecordBatch::num_rows) {
+                Some(rows) if self.cursor.row < rows => return Ok(true),
+                Some(_) if self.pin.is_some() => self.cursor = Cursor { batch: self.cursor.batch + 1, row: 0, ..self.cursor },
+                Some(_) => {
+                    self.batches.drain(..=self.cursor.batch);
+                    self.cursor = Cursor { batch: 0, row: 0, ..self.cursor };
+                }
+                None if self.decoder.is_none() => return self.failure.clone().map_or(Ok(false), Err),
+                None => self.decode(),
+            }
+        }
+    }
+
+    fn decode(&mut self) {
+        let Some(mut decoder) = self.decoder.take() else { return };
+        match guarded(self.format, || decoder.next().transpose()) {
+            Ok(Some(batch)) => {
+                self.batches.extend((batch.num_rows() > 0).then_some(batch));
+                self.decoder = Some(decoder);
+                if self.batches.len().is_power_of_two() && self.batches.iter().map(retained_bytes).sum::<usize>() > MAX_PINNED_BYTES {
+                    self.pinned_bytes = usize::MAX;
+                }
+            }
+            Ok(None) => {}
+            Err(fatal) => self.failure = Some(fatal),
+        }
+    }
+
+    /// The last row as a JSON object.
+    pub(crate) fn original(&mut self) -> &[u8] {
+        let out = &mut self.original;
+        out.clear();
+        if let (Some(batch), Some(row)) = (self.batches.get(self.cursor.batch), self.cursor.row.checked_sub(1)) {
+            out.push(b'{');
+            for (at, column) in batch.columns().iter().enumerate() {
+                out.extend((at > 0).then_some(b','));
+                write_string(self.schema.field(at).name(), out);
+                out.push(b':');
+                let from = out.len();
+                if write_json(column.as_ref(), row, self.has_json[at], out).is_err() {
+                    out.truncate(from);
+                    out.extend_from_slice(b"null");
+                }
+            }
+            out.push(b'}');
+        }
+        &self.original
+    }
+
+    /// Makes the last row the next one.
+    pub(crate) fn unread(&mut self) {
+        self.cursor.row -= 1;
+        self.cursor.rows_read -= 1;
+    }
+
+    pub(crate) fn pin(&mut self) {
+        (self.pin, self.pinned_bytes) = (Some(self.cursor), 0);
+    }
+
+    /// The size of the rows since the pin, as text.
+    pub(crate) fn pinned_bytes(&self) -> usize {
+        self.pinned_bytes
+    }
+
+    pub(crate) fn rewind(&mut self) {
+        self.cursor = self.pin.take().unwrap_or(self.cursor);
+    }
+}
+
+/// The memory of a batch. Columns of an IPC batch share one allocation, so their capacities cannot be added up.
+fn retained_bytes(batch: &RecordBatch) -> usize {
+    batch.columns().iter().map(|column| column.to_data().get_slice_memory_size().unwrap_or(0)).sum()
+}
