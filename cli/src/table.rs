@@ -1,6 +1,7 @@
-//! `stele table`: creates, changes, lists, shows and deletes tables.
+//! `stele table`: infers, creates, changes, lists, shows and deletes tables.
 
 use crate::client::{ChangeArgs, Client, UrlArgs};
+use crate::ingest::{InferArgs, print_inferred};
 use crate::print::Grid;
 use anyhow::{Context, Result, anyhow};
 use clap::Subcommand;
@@ -22,6 +23,8 @@ pub enum TableCommand {
         #[command(flatten)]
         url: UrlArgs,
     },
+    /// Infer a table spec from a sample of files, and print it. No cluster is needed.
+    Infer(Box<InferArgs>),
     /// Change the specs of existing tables, such as to add columns or set the lateness or a GC rule. Stored rows are not rewritten.
     Change {
         /// The spec files, YAML or JSON. Each must describe its whole table.
@@ -62,6 +65,7 @@ pub async fn run(command: TableCommand) -> Result<ExitCode> {
                 println!("table {} exists", spec.name);
             }
         }
+        TableCommand::Infer(args) => print_inferred(&args)?,
         TableCommand::Change { files, url } => {
             let specs = read_specs(&files)?;
             let client = url.client()?;
@@ -94,7 +98,7 @@ pub async fn create(client: &Client, spec: &TableSpec) -> Result<()> {
 
 /// Reads and checks a spec; what a project's source says beside is left to the project.
 pub fn parse_spec(text: &str, name: &str) -> Result<TableSpec> {
-    Source::parse(name, text).map(|source| source.spec).map_err(|e| anyhow!("{e}"))
+    Source::parse(name, text.trim_start_matches('\u{feff}')).map(|source| source.spec).map_err(|e| anyhow!("{e}"))
 }
 
 /// Reads all, before anything is done: nothing is half applied for a mistake in the last.

@@ -54,7 +54,7 @@ impl Feed {
                 Ok((Box::new(Generated { game, next: 0, line: String::new() }), Some(total), Unit::Lines))
             }
             Origin::Files(files, count) => {
-                let source = FileSource::open(&files, None, spec, &[], None)?;
+                let source = FileSource::of_paths(&files, spec)?;
                 let total = source.total();
                 match count {
                     Some(n) => Ok((Box::new(First { source, left: n as u64, taken: 0 }), Some(n as u64), Unit::Lines)),
@@ -82,7 +82,7 @@ pub async fn run(demo: &Demo, feed: Feed, checkpoint: &mut Checkpoint) -> Result
     let (rows_of, total, unit) = feed.open(&table::spec(&demo.client, source).await?)?;
     let complete_until = demo.script.events.complete_until.as_deref().map(Micros::parse).transpose();
     let complete_until = complete_until.map_err(|e| anyhow::anyhow!("demo.yaml: complete_until: {e}"))?;
-    let job = Upload { table: source.clone(), parallel: PARALLEL, total, unit, complete_until };
+    let job = Upload { table: source.clone(), parallel: PARALLEL, total, unit, complete_until, ..Upload::default() };
     let batches = Batches::start(rows_of, Limits { skip, ..Limits::default() });
     let shared = RefCell::new(checkpoint);
     let summary = upload(&demo.client, &job, batches, |lines| shared.borrow_mut().set_lines(skip + lines)).await?;
@@ -154,5 +154,9 @@ impl RowSource for First {
 
     fn position(&self) -> u64 {
         self.taken
+    }
+
+    fn take_warnings(&mut self) -> Vec<String> {
+        self.source.take_warnings()
     }
 }

@@ -1,6 +1,6 @@
 //! Batching: a reader thread groups rows into request bodies, and records the file and line of each row.
 
-use super::source::{Next, RowSource};
+use super::source::{Next, Original, RowSource};
 use anyhow::Result;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -18,11 +18,13 @@ pub struct Limits {
     pub bytes: usize,
     /// Rows at the beginning that are left out.
     pub skip: u64,
+    /// Whether batches keep the records as written, for a rejects file.
+    pub keeps_originals: bool,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { rows: 5_000, bytes: 4 << 20, skip: 0 }
+        Self { rows: 5_000, bytes: 4 << 20, skip: 0, keeps_originals: false }
     }
 }
 
@@ -39,6 +41,12 @@ pub struct Batch {
     pub bad: Vec<(Arc<str>, u64, String)>,
     /// How far the source is after this batch.
     pub position: u64,
+    /// The records in input order, each with its line in `body` unless the source rejected it.
+    pub originals: Vec<(Option<u64>, Original)>,
+    /// The source's warnings.
+    pub warnings: Vec<String>,
+    /// [`RowSource::overwritten`] after this batch.
+    pub overwritten: u64,
 }
 
 /// The batches of a source, made by a thread of its own.
@@ -74,7 +82,8 @@ impl Batcher<'_> {
     /// The next batch, `None` at the end.
     fn next(&mut self) -> Result<Option<Batch>> {
         let (mut batch, mut body) = (Batch::default(), Vec::new());
-        while batch.origins.len() < self.limits.rows && batch.bad.len() < self.limits.rows && body.len() < self.limits.bytes {
+        let mut kept_bytes = 0;
+        while batch.origins.len().max(batch.bad.len()) < self.limits.rows && body.len().max(kept_bytes) < self.limits.bytes {
             let from = body.len();
             let next = self.source.next(&mut body)?;
             if next == Next::End {
@@ -84,6 +93,11 @@ impl Batcher<'_> {
                 self.skip -= 1;
                 body.truncate(from);
                 continue;
+            }
+            if self.limits.keeps_originals {
+                let original = self.source.original();
+                kept_bytes += original.text.len();
+                batch.originals.push((matches!(next, Next::Row(_)).then_some(batch.origins.len() as u64 + 1), original));
             }
             let name = self.source.name();
             match next {
@@ -97,7 +111,9 @@ impl Batcher<'_> {
         }
         batch.position = self.source.position();
         batch.body = body.into();
-        Ok((!batch.origins.is_empty() || !batch.bad.is_empty()).then_some(batch))
+        batch.warnings = self.source.take_warnings();
+        batch.overwritten = self.source.overwritten();
+        Ok((batch.lines() > 0 || !batch.warnings.is_empty()).then_some(batch))
     }
 }
 
@@ -152,7 +168,7 @@ mod tests {
     #[test]
     fn batches_know_where_their_lines_came_from() {
         let mut source = Numbers(0);
-        let mut batcher = Batcher { source: &mut source, limits: Limits { rows: 4, bytes: 100, skip: 1 }, skip: 1 };
+        let mut batcher = Batcher { source: &mut source, limits: Limits { rows: 4, bytes: 100, skip: 1, keeps_originals: false }, skip: 1 };
         let first = batcher.next().unwrap().unwrap();
         assert_eq!(first.body, "2\n4\n5\n6\n");
         assert_eq!([first.origin(1), first.origin(3), first.origin(9)], ["a:2", "b:5", "line 9 of the request"]);

@@ -6,9 +6,10 @@ use indicatif::{DecimalBytes, HumanCount, ProgressBar, ProgressStyle};
 use std::time::{Duration, Instant};
 
 /// What a progress bar counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Unit {
     /// Stored bytes of files.
+    #[default]
     Bytes,
     /// Lines.
     Lines,

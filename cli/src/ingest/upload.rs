@@ -2,7 +2,9 @@
 
 use super::batch::{Batch, Batches};
 use super::lease::IngestLease;
+use super::numbers::NumberGuard;
 use super::progress::{Progress, Unit};
+use super::rejects::Rejects;
 use crate::client::{Client, NDJSON, retry_after};
 use anyhow::{Context, Result};
 use common::time::Micros;
@@ -18,7 +20,7 @@ const MAX_SHOWN_ERRORS: u64 = 100;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What to upload and how.
-#[derive(Clone, Debug)]
+#[derive(Default)]
 pub struct Upload {
     /// dataset.name
     pub table: String,
@@ -30,6 +32,12 @@ pub struct Upload {
     pub unit: Unit,
     /// If all rows are stored, nothing older than this is expected any more.
     pub complete_until: Option<Micros>,
+    /// Whether each row replaces the whole stored row.
+    pub replaces: bool,
+    /// Receives the rejected records.
+    pub rejects: Option<Rejects>,
+    /// Checks each batch before it is sent.
+    pub guard: Option<NumberGuard>,
 }
 
 /// What became of it.
@@ -41,6 +49,8 @@ pub struct Summary {
     pub failed: u64,
     /// Rows whose event time lies more than 10 minutes after now.
     pub ahead: u64,
+    /// Rows that have the key of an earlier row of the input, and other values.
+    pub overwritten: u64,
     /// Bytes of rows sent.
     pub bytes: u64,
     /// Lines taken from the source.
@@ -57,7 +67,7 @@ pub async fn upload(client: &Client, job: &Upload, batches: Batches, stored: imp
     let mut summary = Summary::default();
     let answers = ReceiverStream::new(batches.receiver).map(|batch| async {
         let batch = batch?;
-        let answer = send(client, &job.table, &batch).await?;
+        let answer = send(client, job, &batch).await?;
         anyhow::Ok((batch, answer))
     });
     let mut answers = std::pin::pin!(answers.buffered(job.parallel));
@@ -66,6 +76,9 @@ pub async fn upload(client: &Client, job: &Upload, batches: Batches, stored: imp
             Ok(Some((batch, answer))) => {
                 summary.add(&batch, &answer, &progress);
                 progress.update(batch.position, summary.stored, summary.bytes);
+                if let Some(Err(e)) = job.rejects.as_ref().map(|rejects| rejects.add(&batch, &answer)) {
+                    break Err(e);
+                }
                 stored(summary.lines)?;
             }
             Ok(None) => break Ok(()),
@@ -76,12 +89,13 @@ pub async fn upload(client: &Client, job: &Upload, batches: Batches, stored: imp
     if summary.failed > MAX_SHOWN_ERRORS {
         eprintln!("… and {} more rows failed", summary.failed - MAX_SHOWN_ERRORS);
     }
-    outcome.with_context(|| format!("the ingest into {} ended after {}", job.table, summary.sentence()))?;
+    let ended = || format!("the ingest into {} ended after {}", job.table, summary.sentence());
+    outcome.with_context(ended)?;
     if let Some(at) = job.complete_until.filter(|_| summary.failed == 0) {
         // Before its readers go on: without a watermark, a table counts as complete up to now.
-        set_watermark(client, &job.table, at).await?;
+        set_watermark(client, &job.table, at).await.with_context(ended)?;
     }
-    lease.close().await?;
+    lease.close().await.with_context(ended)?;
     Ok(summary)
 }
 
@@ -91,15 +105,13 @@ async fn set_watermark(client: &Client, table: &str, at: Micros) -> Result<()> {
 }
 
 /// Sends one batch until it is taken or refused for good. Sending again is safe: the same rows are the same cells.
-async fn send(client: &Client, table: &str, batch: &Batch) -> Result<Ingested> {
+async fn send(client: &Client, job: &Upload, batch: &Batch) -> Result<Ingested> {
     if batch.body.is_empty() {
         return Ok(Ingested::default());
     }
     let began = Instant::now();
     loop {
-        let request = client.request(Method::POST, &["tables", table, "ingest"]);
-        let request = request.header(reqwest::header::CONTENT_TYPE, NDJSON).body(batch.body.clone());
-        match client.json(request).await {
+        match attempt(client, job, batch).await {
             Ok(answer) => return Ok(answer),
             Err(e) => match retry_after(&e) {
                 Some(wait) if began.elapsed() < RETRY_TIMEOUT => tokio::time::sleep(wait).await,
@@ -109,8 +121,20 @@ async fn send(client: &Client, table: &str, batch: &Batch) -> Result<Ingested> {
     }
 }
 
+async fn attempt(client: &Client, job: &Upload, batch: &Batch) -> Result<Ingested> {
+    if let Some(guard) = &job.guard {
+        guard.check(client, batch).await?;
+    }
+    let request = client.request(Method::POST, &["tables", &job.table, "ingest"]);
+    // A gateway of release 0.1.0 rejects the parameter, so the default is not spelled out.
+    let request = if job.replaces { request.query(&[("mode", "replace")]) } else { request };
+    client.json(request.header(reqwest::header::CONTENT_TYPE, NDJSON).body(batch.body.clone())).await
+}
+
 impl Summary {
     fn add(&mut self, batch: &Batch, answer: &Ingested, progress: &Progress) {
+        batch.warnings.iter().for_each(|warning| progress.say(&format!("warning: {warning}")));
+        self.overwritten = batch.overwritten;
         let errors = answer.errors.iter().map(|e| format!("{}: {}", batch.origin(e.line), e.error));
         let bad = batch.bad.iter().map(|(name, line, why)| format!("{name}:{line}: {why}"));
         let room = MAX_SHOWN_ERRORS.saturating_sub(self.failed) as usize;

@@ -1,16 +1,23 @@
 //! Seeds: lookup tables stored in the project as `seeds/*.csv`. An optional YAML file of the same name declares keys and types.
+//!
+//! `sheet` reads the records with the reader of `stele ingest`. `plain` has the type rules of a seed without `read` options.
+
+mod plain;
+mod sheet;
 
 use super::problem::Problem;
 use super::serde_helpers::{self, ColumnDeclaration};
 use super::source::notes;
 use super::yaml;
-use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, Table, TableKind, TableSpec};
-use common::time::Micros;
+use bytes::Bytes;
+use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, Table, TableKind, TableSpec};
 use common::value::ValueType;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
-use std::collections::{BTreeSet, HashMap};
+use serde_json::{Map, Value};
+use sheet::{Sheet, key_part};
+use std::collections::HashMap;
+use tabular::ReadOptions;
 
 /// The dataset of a seed whose files name none.
 const DEFAULT_DATASET: &str = "seeds";
@@ -37,6 +44,9 @@ pub struct SeedFile {
     #[serde(default, deserialize_with = "serde_helpers::columns")]
     #[schemars(schema_with = "serde_helpers::columns_schema")]
     columns: Vec<ColumnDeclaration>,
+    /// Options of the file reader, such as `{separator: ";", nulls: [NA]}`. With them, even as `{}`, the file is read as `stele ingest`
+    /// reads it. Default: comma-separated values that are trimmed, with empty text as null.
+    read: Option<ReadOptions>,
 }
 
 /// A lookup table of the project.
@@ -51,7 +61,9 @@ pub struct Seed {
     /// For people: labels.
     pub tags: Vec<String>,
     /// Its rows as JSON objects, as they are written to the table; an empty cell is left out.
-    pub rows: Vec<serde_json::Map<String, Value>>,
+    pub rows: Vec<Map<String, Value>>,
+    /// Readings of the file that its author may not expect.
+    pub warnings: Vec<String>,
 }
 
 impl Seed {
@@ -71,7 +83,15 @@ impl Seed {
             Some((path, text)) => Problem::at_key(path, text, key, message),
             None => Problem::in_file(file, message),
         };
-        let sheet = CsvFile::read(file, text)?;
+        let has_other_separator = text.lines().next().is_some_and(|header| !header.contains(',') && header.contains([';', '\t', '|']));
+        let cells = match Cells::read(file, text, declaration.read.as_ref()) {
+            Err(_) if declaration.read.is_none() && has_other_separator => Cells::read(file, text, Some(&ReadOptions::default()))?,
+            read => read?,
+        };
+        let sheet = &cells.sheet;
+        let mut warnings = if cells.is_plain { Vec::new() } else { sheet.warnings.clone() };
+        let separator = "the header has no comma, so it is one column: to detect its separator, add `read: {}` to the seed's YAML file";
+        warnings.extend((cells.is_plain && has_other_separator).then(|| separator.to_owned()));
         for name in declaration.columns.iter().map(|c| &c.name).chain(&declaration.key) {
             if !sheet.columns.contains(name) {
                 let key = if declaration.key.contains(name) { "key" } else { "columns" };
@@ -79,12 +99,14 @@ impl Seed {
             }
         }
         let key = if declaration.key.is_empty() { vec![sheet.columns[0].clone()] } else { declaration.key.clone() };
-        let types = sheet.types(&declaration.columns);
+        let types = cells.types(&declaration.columns, &mut warnings);
         let name = declaration.name.clone().unwrap_or_else(|| default_name(file));
         let spec = spec(name, &declaration, &sheet.columns, &key, &types);
-        spec.check().map_err(|e| said("name", e.message))?;
-        let rows = sheet.rows(file, &types, &key)?;
-        Ok(Self { file: file.into(), spec, owner: declaration.owner, tags: declaration.tags, rows })
+        spec.check().map_err(|e| said("name", warnings.iter().fold(e.message, |message, warning| format!("{message}; {warning}"))))?;
+        let rows = cells.typed(&types, &mut warnings)?;
+        check_keys(file, &spec.key, &rows)?;
+        let rows = rows.into_iter().map(|(_, row)| row).collect();
+        Ok(Self { file: file.into(), spec, owner: declaration.owner, tags: declaration.tags, rows, warnings })
     }
 }
 
@@ -97,14 +119,7 @@ fn default_name(file: &str) -> String {
 
 fn spec(name: String, declaration: &SeedFile, columns: &[String], key: &[String], types: &[ValueType]) -> TableSpec {
     let ty = |name: &String| columns.iter().position(|c| c == name).map_or(ValueType::String, |at| types[at]);
-    let part = |name: &String| KeyPartSpec {
-        name: name.clone(),
-        ty: ty(name),
-        descending: false,
-        nullable: false,
-        hidden: false,
-        role: PartRole::Declared,
-    };
+    let part = |name: &String| key_part(name, ty(name));
     let column = |name: &String| ColumnSpec { name: name.clone(), ty: ty(name), family: DATA_FAMILY.into(), qualifier: None };
     TableSpec {
         description: declaration.description.clone(),
@@ -116,118 +131,107 @@ fn spec(name: String, declaration: &SeedFile, columns: &[String], key: &[String]
     }
 }
 
-/// The header and the records of a CSV file, as strings.
-struct CsvFile {
-    columns: Vec<String>,
-    /// Each with its line.
-    records: Vec<(usize, Vec<String>)>,
+/// Values by column name.
+type Row = Map<String, Value>;
+
+/// A seed's records as text, before they have types.
+struct Cells<'a> {
+    sheet: Sheet<'a>,
+    /// Whether the rules of [`plain`] apply.
+    is_plain: bool,
+    /// Each record's line, and its fields by column.
+    records: Vec<(usize, Row)>,
 }
 
-impl CsvFile {
-    fn read(file: &str, text: &str) -> Result<Self, Problem> {
-        let at = |line: usize, message: String| Problem { file: file.into(), line, column: 0, message };
-        let mut reader = csv::ReaderBuilder::new().trim(csv::Trim::All).from_reader(text.as_bytes());
-        let columns: Vec<String> = reader.headers().map_err(|e| at(1, fault(&e)))?.iter().map(str::to_owned).collect();
-        if columns.iter().all(String::is_empty) {
-            return Err(at(1, "the file is empty: write the column names on its first line".into()));
+impl<'a> Cells<'a> {
+    fn read(file: &'a str, text: &str, options: Option<&ReadOptions>) -> Result<Self, Problem> {
+        let sheet = Sheet::open(file, text, options)?;
+        let (found, _) = sheet.read(&vec![ValueType::String; sheet.columns.len()])?;
+        let mut records = Vec::with_capacity(found.len());
+        for (line, record) in found {
+            records.push((line, record.map_err(|why| at_line(file, line, format!("invalid CSV: {why}")))?));
         }
-        let mut seen = BTreeSet::new();
-        if let Some(twice) = columns.iter().find(|c| c.is_empty() || !seen.insert(c.as_str())) {
-            return Err(at(1, format!("column '{twice}' appears twice or has no name")));
-        }
-        // A record ends with its CR: the LF after it counts with the next one.
-        let behind = u64::from(reader.position().line() == 1);
-        let line = |place: Option<&csv::Position>| place.map_or(0, |p| usize::try_from(p.line() + behind).unwrap_or(0));
-        let mut records = Vec::new();
-        for record in reader.records() {
-            let record = record.map_err(|e| at(line(e.position()), fault(&e)))?;
-            records.push((line(record.position()), record.iter().map(str::to_owned).collect()));
-        }
-        Ok(Self { columns, records })
+        Ok(Self { sheet, is_plain: options.is_none(), records })
     }
 
-    /// The declared type of each column, or else the narrowest that fits all its values.
-    fn types(&self, declared: &[ColumnDeclaration]) -> Vec<ValueType> {
-        const NARROW_FIRST: [ValueType; 5] = [ValueType::Int64, ValueType::Float64, ValueType::Bool, ValueType::Date, ValueType::Timestamp];
-        let of = |(at, name): (usize, &String)| {
-            let fits = |ty: &ValueType| {
-                let mut cells = self.records.iter().map(|(_, r)| r[at].as_str()).filter(|c| !c.is_empty()).peekable();
-                cells.peek().is_some() && cells.all(|c| plain(c) && json(c, *ty).is_some())
-            };
-            declared
-                .iter()
-                .find(|c| c.name == *name)
-                .and_then(|c| c.ty)
-                .or_else(|| NARROW_FIRST.into_iter().find(fits))
-                .unwrap_or(ValueType::String)
+    /// The declared type of each column, or else the inferred one.
+    fn types(&self, declared: &[ColumnDeclaration], warnings: &mut Vec<String>) -> Vec<ValueType> {
+        let of = |(name, inferred): (&String, &ValueType)| match declared.iter().find(|c| c.name == *name).and_then(|c| c.ty) {
+            Some(ty) => ty,
+            None if self.is_plain => {
+                let cells: Vec<&str> = self.records.iter().map(|(_, record)| cell(record, name)).filter(|text| !text.is_empty()).collect();
+                let ty = plain::narrowest(&cells);
+                warnings.extend(plain::warning(name, ty, &cells));
+                ty
+            }
+            None => *inferred,
         };
-        self.columns.iter().enumerate().map(of).collect()
+        self.sheet.columns.iter().zip(&self.sheet.inferred).map(of).collect()
     }
 
-    fn rows(&self, file: &str, types: &[ValueType], key: &[String]) -> Result<Vec<serde_json::Map<String, Value>>, Problem> {
-        let mut lines: HashMap<Vec<&str>, usize> = HashMap::new();
-        let places: Vec<usize> = key.iter().filter_map(|k| self.columns.iter().position(|c| c == k)).collect();
+    /// Each record's line and values. The reader converts the fields that the plain rules do not cover.
+    fn typed(&self, types: &[ValueType], warnings: &mut Vec<String>) -> Result<Vec<(usize, Row)>, Problem> {
+        let (file, columns) = (self.sheet.file, || self.sheet.columns.iter().zip(types.iter().copied()));
+        let is_covered = |record: &Row| {
+            columns().all(|(name, ty)| cell(record, name).is_empty() || plain::json(cell(record, name), ty).is_some())
+        };
+        let mut converted: HashMap<usize, Result<Row, String>> = HashMap::new();
+        if !self.is_plain || !self.records.iter().all(|(_, record)| is_covered(record)) {
+            let (records, notes) = self.sheet.read(types)?;
+            converted.extend(records);
+            warnings.extend(notes);
+        }
         let mut rows = Vec::with_capacity(self.records.len());
-        for (line, cells) in &self.records {
-            let at = |message: String| Problem { file: file.into(), line: *line, column: 0, message };
-            let mut row = serde_json::Map::new();
-            for ((name, ty), cell) in self.columns.iter().zip(types).zip(cells) {
-                match (cell.is_empty(), key.contains(name)) {
-                    (true, true) => {
-                        return Err(at(format!(
-                            "column '{name}' is part of the key and empty: declare another key in the seed's YAML file"
-                        )));
-                    }
-                    (true, false) => {}
-                    (false, _) => {
-                        let value = json(cell, *ty).ok_or_else(|| at(format!("column '{name}': '{cell}' is not a {ty}")))?;
-                        row.insert(name.clone(), value);
-                    }
+        for (line, record) in &self.records {
+            let mut read = converted.remove(line).unwrap_or_else(|| Ok(Map::new()));
+            let mut row = Map::new();
+            for (name, ty) in columns() {
+                let text = cell(record, name);
+                if self.is_plain && text.is_empty() {
+                    continue;
                 }
+                let value = match (plain::json(text, ty).filter(|_| self.is_plain), &mut read) {
+                    (Some(value), _) => Some(value),
+                    (None, Ok(values)) => values.remove(name),
+                    (None, Err(why)) if self.is_plain => {
+                        return Err(at_line(file, *line, format!("column '{name}': '{text}' is not a {ty} ({why})")));
+                    }
+                    (None, Err(why)) => return Err(at_line(file, *line, why.clone())),
+                };
+                row.extend(value.map(|value| (name.clone(), value)));
             }
-            if let Some(other) = lines.insert(places.iter().map(|p| cells[*p].as_str()).collect(), *line) {
-                return Err(at(format!(
-                    "the key ({}) duplicates that of line {other}: remove one, or declare a longer key in the seed's YAML file",
-                    key.join(", ")
-                )));
-            }
-            rows.push(row);
+            rows.push((*line, row));
         }
         Ok(rows)
     }
 }
 
-/// What is wrong with a record, without its place.
-fn fault(e: &csv::Error) -> String {
-    match e.kind() {
-        csv::ErrorKind::UnequalLengths { expected_len, len, .. } => {
-            format!("invalid CSV: {len} fields where the header has {expected_len}")
+/// A field's text. It is empty for null.
+fn cell<'r>(record: &'r Row, name: &str) -> &'r str {
+    record.get(name).and_then(Value::as_str).map_or("", str::trim)
+}
+
+/// Checks that every row has a key of its own. Keys are compared as stored, so `01` equals `1` in an `int64`.
+fn check_keys(file: &str, key: &[KeyPartSpec], rows: &[(usize, Row)]) -> Result<(), Problem> {
+    let mut lines = HashMap::new();
+    for (line, row) in rows {
+        let stored = |part: &KeyPartSpec| -> Result<Bytes, Problem> {
+            let empty = || format!("column '{}' is part of the key and empty: declare another key in the seed's YAML file", part.name);
+            let value = row.get(&part.name).ok_or_else(|| at_line(file, *line, empty()))?;
+            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            Ok(common::value::Value::parse(part.ty, &text).map_or_else(|_| Bytes::from(text.clone()), |typed| typed.to_cell()))
+        };
+        if let Some(other) = lines.insert(key.iter().map(stored).collect::<Result<Vec<_>, Problem>>()?, *line) {
+            let parts: Vec<_> = key.iter().map(|part| format!("{}: {}", part.name, part.ty)).collect();
+            let remedy = "remove one, or declare a longer key or another type in the seed's YAML file";
+            return Err(at_line(file, *line, format!("the key ({}) duplicates that of line {other}: {remedy}", parts.join(", "))));
         }
-        _ => format!("invalid CSV: {e}"),
     }
+    Ok(())
 }
 
-/// Numbers with leading zeros are codes.
-fn plain(cell: &str) -> bool {
-    let digits = cell.trim_start_matches(['-', '+']);
-    !(digits.len() > 1 && digits.starts_with('0') && digits.bytes().all(|b| b.is_ascii_digit()))
-}
-
-/// A cell as JSON of a type; `None` if it is not of that type.
-fn json(cell: &str, ty: ValueType) -> Option<Value> {
-    match ty {
-        ValueType::Int64 => cell.parse::<i64>().ok().map(Value::from),
-        ValueType::Float64 => cell.parse::<f64>().ok().filter(|f| f.is_finite()).map(Value::from),
-        ValueType::Bool => match cell.to_ascii_lowercase().as_str() {
-            "true" => Some(Value::Bool(true)),
-            "false" => Some(Value::Bool(false)),
-            _ => None,
-        },
-        ValueType::Date => (cell.len() == "2026-01-01".len() && Micros::parse(cell).is_ok()).then(|| cell.into()),
-        ValueType::Timestamp => Micros::parse(cell).is_ok().then(|| cell.into()),
-        ValueType::Json => serde_json::from_str(cell).ok(),
-        ValueType::String | ValueType::Bytes => Some(cell.into()),
-    }
+fn at_line(file: &str, line: usize, message: String) -> Problem {
+    Problem { file: file.into(), line, column: 0, message }
 }
 
 #[cfg(test)]
@@ -268,6 +272,29 @@ mod tests {
     }
 
     #[test]
+    fn a_plain_seed_keeps_its_types_and_is_warned_of_what_they_lose() {
+        for (cells, ty, says) in [
+            (["+4930123456", "+15551234567"], ValueType::Int64, Some("'+4930123456'")),
+            (["89490200001234567891", "1"], ValueType::Float64, Some("'89490200001234567891'")),
+            (["9.5", "NA"], ValueType::String, Some("'NA'")),
+            (["0.30000000000000004", "\" 1 \""], ValueType::Float64, None),
+            (["2026-01-15 09:00:00+00", "\"\""], ValueType::String, None),
+        ] {
+            let seed = Seed::parse("seeds/c.csv", &format!("id,v\n1,{}\n2,{}\n", cells[0], cells[1]), None).unwrap();
+            assert_eq!((seed.spec.columns[0].ty, seed.warnings.len()), (ty, usize::from(says.is_some())), "{cells:?}");
+            assert!(says.is_none_or(|says| seed.warnings[0].contains(says)), "{:?}", seed.warnings);
+        }
+    }
+
+    #[test]
+    fn read_options_and_declared_types_use_the_reader() {
+        let rows = |csv: &str, yaml: &str| serde_json::to_string(&Seed::parse("seeds/c.csv", csv, Some(("seeds/c.yaml", yaml))).unwrap().rows).unwrap();
+        assert_eq!(rows("id;n;t\n1;NA;\"\"\n2;7;x\n", "read: {nulls: [NA]}"), r#"[{"id":1,"t":""},{"id":2,"n":7,"t":"x"}]"#);
+        let exact = rows("id,n,p\n1,3.0,12345678901234567890.12\n", "columns: {n: int64, p: 'decimal(22,2)'}");
+        assert_eq!(exact, r#"[{"id":1,"n":3,"p":"12345678901234567890.12"}]"#);
+    }
+
+    #[test]
     fn what_is_wrong_with_a_seed_is_told_with_its_line() {
         let beside = |yaml: &'static str| Some(("seeds/c.yaml", yaml));
         for (csv, yaml, place, says) in [
@@ -276,6 +303,8 @@ mod tests {
             ("a,b\n1\n", None, "seeds/c.csv:2: ", "1 fields where the header has 2"),
             ("a,b\r\n1,2\r\n3\r\n", None, "seeds/c.csv:3: ", "invalid CSV"),
             ("a,b\r\n1,2\r\n1,3\r\n", None, "seeds/c.csv:3: ", "line 2"),
+            ("a,b\n1,\"x\n2,y\n", None, "seeds/c.csv:2: ", "quote"),
+            ("a,b\n1.1,x\n1.10,y\n", None, "seeds/c.csv:3: ", "(a: float64) duplicates"),
             ("a,a\n", None, "seeds/c.csv:1: ", "twice"),
             ("", None, "seeds/c.csv:1: ", "empty"),
             ("a,b\n1,x\n", beside("columns: {b: int64}"), "seeds/c.csv:2: ", "'x' is not a int64"),

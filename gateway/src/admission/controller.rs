@@ -9,6 +9,8 @@ use tokio::time::Instant;
 
 /// Requests that may convert their bodies to rows concurrently, per core. One computes while the other receives its body.
 const PARSE_SLOTS_PER_CORE: usize = 2;
+/// Ingests that may run the file reader concurrently, per core. Each has a thread, which also waits for the body and for writes.
+const READER_SLOTS_PER_CORE: usize = 4;
 /// The unit in which bytes are counted.
 const UNIT_BYTES: usize = 1 << 10;
 /// The lower bound of the adaptive limit, unless the whole budget is smaller.
@@ -20,6 +22,7 @@ const BURST_BYTES: usize = 96 << 20;
 #[derive(Debug)]
 pub struct Admission {
     parse_slots: Arc<Semaphore>,
+    reader_slots: Arc<Semaphore>,
     free: Arc<Semaphore>,
     units: usize,
     limiter: Arc<ConcurrencyLimiter>,
@@ -36,9 +39,10 @@ impl Admission {
         let units = (bytes / UNIT_BYTES).clamp(MIN_CONCURRENCY, Semaphore::MAX_PERMITS.min(u32::MAX as usize));
         let processors = std::thread::available_parallelism().map_or(2, std::num::NonZero::get);
         let parse_slots = Arc::new(Semaphore::new(PARSE_SLOTS_PER_CORE * processors));
+        let reader_slots = Arc::new(Semaphore::new(READER_SLOTS_PER_CORE * processors));
         let (free, least) = (Arc::new(Semaphore::new(units)), units.min(MIN_IN_FLIGHT_BYTES / UNIT_BYTES));
         let limiter = ConcurrencyLimiter::new(least, units).with_burst(((units - least) / 2).min(BURST_BYTES / UNIT_BYTES));
-        Self { parse_slots, free, units, limiter, uncounted_bytes: None, contention: Notify::new() }
+        Self { parse_slots, reader_slots, free, units, limiter, uncounted_bytes: None, contention: Notify::new() }
     }
 
     /// Always has room for messages of up to `bytes`.
@@ -68,6 +72,20 @@ impl Admission {
                 "the gateway is overloaded: requests queue for more than a second; retry later",
                 self.limiter.retry_delay(),
             )),
+        }
+    }
+
+    /// Acquires a slot for running the file reader on a body. While a request waits for one, slow holders are preempted.
+    ///
+    /// # Errors
+    /// `ResourceExhausted` if no slot is free within a second.
+    pub async fn reader_slot(&self) -> Result<OwnedSemaphorePermit> {
+        if self.reader_slots.available_permits() == 0 {
+            self.contention.notify_waiters();
+        }
+        match tokio::time::timeout(QUEUE_TIMEOUT, self.reader_slots.clone().acquire_owned()).await {
+            Ok(Ok(slot)) => Ok(slot),
+            _ => Err(Error::exhausted("the gateway is reading too many CSV, Arrow or compressed bodies; retry later", self.limiter.retry_delay())),
         }
     }
 

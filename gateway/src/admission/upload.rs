@@ -28,12 +28,16 @@ pub struct Upload {
     /// Survives a dropped [`Self::next`], so that a caller's `select!` does not restart the timeout.
     waiting_since: Option<Instant>,
     received: u64,
+    /// Bytes that [`Self::peek`] has taken from `body`.
+    peeked: Option<Bytes>,
+    has_ended: bool,
 }
 
 impl Upload {
     /// A body that the client has in full.
     pub fn new(body: Body) -> Self {
-        Self { body: body.into_data_stream(), required: BOUNDED, contended: CONTENDED, waiting_since: None, received: 0 }
+        let body = body.into_data_stream();
+        Self { body, required: BOUNDED, contended: CONTENDED, waiting_since: None, received: 0, peeked: None, has_ended: false }
     }
 
     /// A body that may follow a live source if it has no `Content-Length`.
@@ -53,6 +57,9 @@ impl Upload {
     /// `DeadlineExceeded` if the client is too slow, `ResourceExhausted` if it is slow while others need the memory, and
     /// `InvalidArgument` if the body breaks off.
     pub async fn next(&mut self, holding: Option<&Admission>) -> Result<Option<Bytes>> {
+        if self.peeked.is_some() || self.has_ended {
+            return Ok(self.peeked.take());
+        }
         let since = *self.waiting_since.get_or_insert_with(Instant::now);
         let chunk = tokio::select! {
             biased;
@@ -65,14 +72,31 @@ impl Upload {
         self.contended.record(waited, bytes);
         self.waiting_since = None;
         self.received += bytes as u64;
+        self.has_ended = chunk.is_none();
         Ok(chunk)
+    }
+
+    /// The start of the body, up to the chunk after which `is_enough` holds. [`Self::next`] returns these bytes again.
+    ///
+    /// # Errors
+    /// As [`Self::next`].
+    pub async fn peek(&mut self, is_enough: impl Fn(&[u8]) -> bool) -> Result<Bytes> {
+        let mut start = Bytes::new();
+        while !is_enough(&start)
+            && let Some(chunk) = self.next(None).await?
+        {
+            start = if start.is_empty() { chunk } else { [start, chunk].concat().into() };
+        }
+        self.peeked = (!start.is_empty()).then(|| start.clone());
+        Ok(start)
     }
 
     /// Reads and drops the rest of a rejected body, within limits. A longer rest ends the connection.
     pub async fn discard(&mut self) {
         let discarding = async {
             let mut discarded = 0;
-            while discarded < MAX_DISCARD_BYTES
+            while !self.has_ended
+                && discarded < MAX_DISCARD_BYTES
                 && let Ok(Some(chunk)) = self.body.try_next().await
             {
                 discarded += chunk.len();

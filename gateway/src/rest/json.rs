@@ -5,9 +5,9 @@ use super::problem::{ApiError, reject};
 use crate::admission::{Admission, offload, receive};
 use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequest, Request, State};
-use axum::http::StatusCode;
 use axum::http::header::CONTENT_ENCODING;
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
@@ -60,10 +60,16 @@ impl Reservation {
     }
 }
 
-/// Middleware that rejects compressed bodies and gives each request its share of the budget.
+/// Middleware that rejects compressed bodies, except those of an ingest, and gives each request its share of the budget.
 pub async fn prepare(State(budget): State<Arc<Admission>>, mut request: Request, next: Next) -> Response {
-    if request.headers().get_all(CONTENT_ENCODING).iter().any(|encoding| is_compression(encoding.as_bytes())) {
-        let detail = "compressed request bodies are not supported: send the body uncompressed, or use `stele ingest` for gzip files";
+    let is_ingest = request.method() == Method::POST && request.uri().path().ends_with("/ingest");
+    let is_accepted = match compressions(request.headers()).as_slice() {
+        [] => true,
+        ["gzip" | "x-gzip" | "zstd"] => is_ingest,
+        _ => false,
+    };
+    if !is_accepted {
+        let detail = "this Content-Encoding is not supported here: send the body uncompressed; only ingest takes gzip or zstd";
         return reject(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail);
     }
     let reservation = Reservation { budget, permit: Arc::default() };
@@ -73,11 +79,13 @@ pub async fn prepare(State(budget): State<Arc<Admission>>, mut request: Request,
     response
 }
 
-/// Some clients put a charset in `Content-Encoding`, which does no harm.
-fn is_compression(encodings: &[u8]) -> bool {
-    let known =
-        |name: &[u8]| ["gzip", "x-gzip", "deflate", "compress", "br", "zstd"].iter().any(|k| k.as_bytes().eq_ignore_ascii_case(name));
-    encodings.split(|b| *b == b',').any(|name| known(name.trim_ascii()))
+/// The compressions in `Content-Encoding`, in lower case. Some clients put a charset there, which is ignored.
+pub fn compressions(headers: &HeaderMap) -> Vec<&'static str> {
+    let known = |name: &[u8]| {
+        ["gzip", "x-gzip", "deflate", "compress", "br", "zstd"].into_iter().find(|known| known.as_bytes().eq_ignore_ascii_case(name))
+    };
+    let names = headers.get_all(CONTENT_ENCODING).iter().flat_map(|value| value.as_bytes().split(|b| *b == b','));
+    names.filter_map(|name| known(name.trim_ascii())).collect()
 }
 
 /// A JSON body, whatever its content type says.

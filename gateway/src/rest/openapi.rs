@@ -16,7 +16,8 @@ const COMMON: [(&str, &str); 7] = [
     ("default", "any other error; `kind` says what to do next"),
 ];
 const WITH_PATH_PARAMETER: [(&str, &str); 1] = [("404", "the path names something that does not exist")];
-const WITH_BODY: [(&str, &str); 2] = [("408", "the body arrived too slowly"), ("415", "the body is compressed")];
+const WITH_BODY: [(&str, &str); 2] =
+    [("408", "the body arrived too slowly"), ("415", "the body is compressed; only ingest takes gzip and zstd")];
 
 /// Describes all errors of every operation as problem documents.
 pub fn with_errors(mut api: Value) -> Value {

@@ -43,6 +43,10 @@ pub struct SeedFinding {
     pub written: u64,
     /// Rows that are gone.
     pub deleted: u64,
+    /// Readings of the file that its author may not expect. Absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub warnings: Vec<String>,
     /// One write takes all that differs.
     #[serde(skip)]
     pub is_small: bool,
@@ -151,7 +155,7 @@ pub async fn load(cluster: &Arc<Cluster>, seed: &Seed, environment: &str) -> Res
 
 fn finding(seed: &Seed, status: SeedStatus, written: usize, deleted: usize) -> SeedFinding {
     let (name, file) = (seed.spec.name.clone(), seed.file.clone());
-    SeedFinding { name, file, status, written: written as u64, deleted: deleted as u64, is_small: true }
+    SeedFinding { name, file, status, written: written as u64, deleted: deleted as u64, warnings: seed.warnings.clone(), is_small: true }
 }
 
 /// The table that holds a seed. One of another form counts as none: it makes way.

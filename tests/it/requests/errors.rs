@@ -51,7 +51,9 @@ fn malformed_requests_get_short_problem_documents() {
         call(&cluster, target, &[], "").is_problem(status, text);
     }
     assert_eq!(call(&cluster, "GET /v1/runs?status=failed&status=published", &[], "").status, 200);
-    call(&cluster, "POST /v1/tables/raw.t/ingest", &["content-encoding: gzip"], "").is_problem(415, "uncompressed");
+    call(&cluster, "POST /v1/tables/raw.t/rows", &["content-encoding: gzip"], "").is_problem(415, "uncompressed");
+    call(&cluster, "POST /v1/tables/raw.t/ingest", &["content-encoding: br"], "").is_problem(415, "uncompressed");
+    call(&cluster, "POST /v1/tables/raw.t/ingest", &["content-encoding: gzip"], "not gzip data").is_problem(400, "Content-Encoding");
     let long = "x".repeat(1 << 20);
     for target in ["PUT /v1/tables/raw.t/watermark", "POST /v1/tables/raw.t/ingest"] {
         let answer = call(&cluster, target, &[], &format!(r#"{{"{long}": 1}}"#));

@@ -1,6 +1,11 @@
-//! Streaming ingest: an NDJSON body goes in, and is written in pipelined batches with backpressure.
+//! Streaming ingest: a body of rows goes in, and is written in pipelined batches with backpressure.
 //!
 //! The response counts the stored rows and reports invalid lines. This module also opens and closes bulk ingests.
+//!
+//! Uncompressed NDJSON is parsed line by line on the request's task. `format` recognises other bodies, and `convert` reads them.
+
+mod convert;
+mod format;
 
 use crate::admission::{MinThroughput, Upload, WritePermit, offload, truncate_middle};
 use crate::rest::App;
@@ -9,13 +14,15 @@ use crate::rest::lines::{LONG_LINE_BYTES, Line, Lines};
 use crate::rest::problem::{ApiError, MAX_ROW_DETAIL_BYTES, Problem, no_content};
 use axum::body::Body;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use cluster_client::rows::json::JsonRows;
+use cluster_client::rows::json::{JsonRows, WriteMode};
 use common::row::{Committed, Mutation, RowMutation};
 use common::time::Micros;
 use common::{Error, ErrorKind, Result, limits};
+use convert::Conversion;
+use format::BodyFormat;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -66,6 +73,9 @@ pub struct Ingested {
     #[serde(default)]
     #[schema(required = true)]
     pub bytes: u64,
+    /// Readings of the body that the client may not expect, such as a detected unit of time. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The error of a line that was not stored.
@@ -77,7 +87,11 @@ pub struct LineError {
     pub error: String,
 }
 
-/// Ingest rows as NDJSON, one JSON object per line.
+/// Ingest rows as NDJSON, a JSON array, CSV, TSV or an Arrow stream.
+///
+/// `Content-Type` or `format` selects CSV, TSV and Arrow. The body may have `Content-Encoding: gzip` or `zstd`. Uncompressed NDJSON
+/// without read options must have values in their canonical form. Other bodies are read as `stele ingest` reads files. If the rest
+/// of a body is unreadable, as after an unclosed quote, the status is 400 and `detail` says how many rows are stored.
 ///
 /// The body is streamed, and is read as fast as rows are stored. Invalid lines are reported, and all other lines are stored. The
 /// status is 200 if all rows were stored, and 207 if some lines are invalid. If the cluster cannot accept rows, the response is a
@@ -87,15 +101,33 @@ pub struct LineError {
 /// that read this table wait while it is open. If `complete_until` is given and the table has no watermark yet, they wait until
 /// it has one.
 ///
-/// An existing row keeps the columns that a line omits or sets to null. To remove values, delete the row first.
+/// An existing row keeps the columns that a line omits or sets to null. With `mode=replace`, they become null.
 #[utoipa::path(post, path = "/v1/tables/{table}/ingest", tag = "rows",
     params(("table", Path, description = "the table name, as `dataset.name`"), ("ingest" = Option<String>, Query, description = "the name of a bulk ingest to keep open"),
-        ("complete_until" = Option<String>, Query, description = "if all rows are stored, set the table's watermark to this time")),
-    request_body(content = String, content_type = "application/x-ndjson"),
+        ("complete_until" = Option<String>, Query, description = "if all rows are stored, set the table's watermark to this time"),
+        ("mode" = Option<String>, Query, description = "`merge` (default), or `replace` to make each line the whole row"),
+        ("format" = Option<String>, Query, description = "`ndjson`, `json`, `csv`, `tsv`, `copy` or `arrow`; default: by `Content-Type`"),
+        ("encoding" = Option<String>, Query, description = "the text encoding, such as `windows-1252`"),
+        ("separator" = Option<String>, Query, description = "the CSV field separator: one character, or `tab`"),
+        ("escape" = Option<String>, Query, description = "how a quoted CSV field contains a quote: `double`, `backslash` or `none`"),
+        ("skip" = Option<u64>, Query, description = "the number of lines above the CSV header"),
+        ("header" = Option<String>, Query, description = "the column names of CSV without a header, separated by commas"),
+        ("null" = Option<Vec<String>>, Query, description = "an unquoted CSV value that means null; may be repeated"),
+        ("quoted_nulls" = Option<bool>, Query, description = "whether quoted values in text columns can mean null too"),
+        ("trim" = Option<bool>, Query, description = "remove the spaces around CSV text"),
+        ("decimal" = Option<String>, Query, description = "the decimal separator: `point` or `comma`"),
+        ("date_order" = Option<String>, Query, description = "the order in dates such as 01/02/2026: `dmy`, `mdy` or `ymd`"),
+        ("epoch_unit" = Option<String>, Query, description = "the unit of numeric times: `s`, `ms`, `us`, `ns` or `excel`"),
+        ("time_zone" = Option<String>, Query, description = "the time zone of times without an offset; default: UTC"),
+        ("round" = Option<bool>, Query, description = "round values to the scale of their decimal column")),
+    request_body(content((String = "application/x-ndjson"), (String = "text/csv"), (String = "text/tab-separated-values"),
+        (String = "application/vnd.apache.arrow.stream"))),
     responses((status = 200, body = Ingested), (status = 207, body = Ingested, description = "some lines are invalid"),
         (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem), (status = 429, body = Problem)))]
-pub async fn ingest(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, body: Body) -> Result<Response, ApiError> {
-    let rows = Arc::new(JsonRows::new(app.cluster.find_writable(&name).await?));
+pub async fn ingest(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, headers: HeaderMap, body: Body) -> Result<Response, ApiError> {
+    let mode = params.get("mode").map_or(Ok(WriteMode::Merge), WriteMode::parse)?;
+    let rows = Arc::new(JsonRows::new(app.cluster.find_writable(&name).await?).with_mode(mode)?);
+    let format = BodyFormat::of(&params, &headers)?;
     let until = params.get("complete_until").map(Micros::parse).transpose().map_err(|e| Error::invalid(format!("complete_until: {e}")))?;
     // Without a watermark a table counts as complete up to now: readers wait until it has this one.
     let first = until.is_some() && !app.cluster.catalog().watermarks.contains_key(&rows.table().id);
@@ -104,7 +136,7 @@ pub async fn ingest(State(app): State<Arc<App>>, Path(name): Path<String>, param
         Some(id) => Some(hold(app.clone(), name.clone(), id.to_owned()).await?),
         None => None,
     };
-    let done = Ingest::new(&app, &rows, body).run().await?;
+    let done = Ingest::new(&app, &rows, body).run(format).await?;
     if let Some(at) = until.filter(|_| done.failed == 0) {
         app.cluster.submit(Command::SetWatermark { name, at }).await?;
     }
@@ -218,24 +250,74 @@ impl<'a> Ingest<'a> {
         }
     }
 
-    async fn run(mut self) -> Result<Ingested> {
-        match self.app.admission.parse_slot().await {
-            Ok(parse_slot) => self.parse_slot = Some(parse_slot),
+    async fn run(mut self, format: BodyFormat) -> Result<Ingested> {
+        let format = format.for_reader(&mut self.upload).await?;
+        let app = self.app;
+        let admission = &app.admission;
+        let slot = match if format.is_some() { admission.reader_slot().await } else { admission.parse_slot().await } {
+            Ok(slot) => slot,
             Err(refused) => {
                 self.upload.discard().await;
                 return Err(refused);
             }
-        }
-        let mut number = 0;
-        while let Some(line) = self.next_line().await? {
-            number += 1;
-            self.take_line(number, line).await?;
+        };
+        let mut unreadable = None;
+        if let Some(format) = format {
+            unreadable = self.take_converted(Conversion::start(admission, slot, self.rows.clone(), format)).await?;
+        } else {
+            self.parse_slot = Some(slot);
+            let mut number = 0;
+            while let Some(line) = self.next_line().await? {
+                number += 1;
+                self.take_line(number, line).await?;
+            }
         }
         self.send().await?;
         self.settle_all().await?;
+        if let Some(error) = unreadable {
+            self.upload.discard().await;
+            let message = format!("{}; {} rows are stored, and {} failed", error.message, self.done.rows, self.done.failed);
+            return Err(Error { message, ..error });
+        }
         self.done.bytes = self.upload.received();
         self.done.errors.sort_by_key(|e| e.line);
         Ok(self.done)
+    }
+
+    /// Batches the reader's rows. Returns the error that ended the body early, if any. `Err` is a failed write.
+    async fn take_converted(&mut self, mut conversion: Conversion) -> Result<Option<Error>> {
+        loop {
+            let due = self.batch.due;
+            let chunk = tokio::select! {
+                biased;
+                Some(written) = self.writing.next() => {
+                    self.settle(written)?;
+                    continue;
+                }
+                chunk = conversion.next(&mut self.upload) => chunk,
+                () = tokio::time::sleep_until(due.unwrap_or(self.arrived_at)), if due.is_some() => {
+                    self.send().await?;
+                    continue;
+                }
+            };
+            let chunk = match chunk {
+                Ok(chunk) => chunk,
+                Err(error) => return Ok(Some(error)),
+            };
+            self.done.warnings.extend(chunk.warnings.iter().map(|warning| truncate_middle(warning, MAX_ROW_DETAIL_BYTES)));
+            for (line, row) in chunk.rows {
+                match row {
+                    Ok(row) => self.add(line, row),
+                    Err(e) => self.fail(line, &e.message),
+                }
+                if self.is_full() {
+                    self.send().await?;
+                }
+            }
+            if let Some(end) = chunk.end {
+                return Ok(end.err());
+            }
+        }
     }
 
     async fn next_line(&mut self) -> Result<Option<Line>> {

@@ -1,0 +1,160 @@
+//! The rows of several files, read one file at a time.
+
+use super::inputs::{self, InputFile};
+use super::source::{Next, Original, RowSource};
+use anyhow::Result;
+use common::schema::TableSpec;
+use std::path::PathBuf;
+use std::sync::Arc;
+use tabular::{Numbering, ReadOptions, Reader};
+
+/// The rows of files, in order.
+pub struct FileSource {
+    files: std::vec::IntoIter<InputFile>,
+    spec: TableSpec,
+    options: ReadOptions,
+    /// `first` is the number of the next file's first row.
+    numbering: Option<Numbering>,
+    current: Option<Reader>,
+    header: Option<Arc<[u8]>>,
+    warnings: Vec<String>,
+    total: Option<u64>,
+    /// Stored bytes of the files that are done.
+    before: u64,
+}
+
+impl FileSource {
+    /// Checks the format and header of every local file, so that a wrong one is named before anything is sent. It blocks.
+    pub fn open(mut files: Vec<InputFile>, spec: &TableSpec, options: ReadOptions, numbering: Option<Numbering>) -> Result<Self> {
+        for file in files.iter_mut().skip(1).filter(|file| file.is_local_file()) {
+            Reader::new(file.open(&options)?, spec, numbering.clone())?;
+        }
+        let total = files.iter().map(|file| file.size).sum();
+        let (files, spec) = (files.into_iter(), spec.clone());
+        let mut source = Self { files, spec, options, numbering, current: None, header: None, warnings: Vec::new(), total, before: 0 };
+        source.advance()?;
+        Ok(source)
+    }
+
+    /// Opens `paths` with the default options.
+    pub fn of_paths(paths: &[PathBuf], spec: &TableSpec) -> Result<Self> {
+        tokio::task::block_in_place(|| Self::open(inputs::resolve(paths)?, spec, ReadOptions::default(), None))
+    }
+
+    /// Stored bytes of all files, if known.
+    pub fn total(&self) -> Option<u64> {
+        self.total
+    }
+
+    /// Closes the current file and opens the next.
+    fn advance(&mut self) -> Result<()> {
+        self.collect_warnings();
+        if let Some(done) = self.current.take() {
+            self.before += done.bytes_read();
+            if let Some(numbering) = &mut self.numbering {
+                numbering.first = done.next_number();
+            }
+        }
+        if let Some(mut file) = self.files.next() {
+            let reader = Reader::new(file.open(&self.options)?, &self.spec, self.numbering.clone())?;
+            self.header = reader.header().map(Arc::from);
+            self.current = Some(reader);
+        }
+        Ok(())
+    }
+
+    fn collect_warnings(&mut self) {
+        if let Some(reader) = &mut self.current {
+            let warnings = reader.take_warnings();
+            self.warnings.extend(warnings.iter().map(|warning| format!("{}: {warning}", reader.name())));
+        }
+    }
+}
+
+impl RowSource for FileSource {
+    fn next(&mut self, row: &mut Vec<u8>) -> Result<Next> {
+        while let Some(reader) = &mut self.current {
+            match reader.read(row)? {
+                Next::End => self.advance()?,
+                next => return Ok(next),
+            }
+        }
+        Ok(Next::End)
+    }
+
+    fn name(&self) -> &str {
+        self.current.as_ref().map_or("", Reader::name)
+    }
+
+    fn position(&self) -> u64 {
+        self.before + self.current.as_ref().map_or(0, Reader::bytes_read)
+    }
+
+    fn original(&mut self) -> Original {
+        Original { header: self.header.clone(), text: self.current.as_mut().map(|reader| reader.original().to_vec()).unwrap_or_default() }
+    }
+
+    fn take_warnings(&mut self) -> Vec<String> {
+        self.collect_warnings();
+        std::mem::take(&mut self.warnings)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+    use std::io::Write;
+
+    fn spec(text: &str) -> TableSpec {
+        derived::definition::yaml::read("test.yaml", text).unwrap()
+    }
+
+    /// Each row with its line. A rejected one is null.
+    fn rows(source: &mut FileSource) -> Vec<(u64, Value)> {
+        let mut out = Vec::new();
+        loop {
+            let mut row = Vec::new();
+            match source.next(&mut row).unwrap() {
+                Next::Row(line) => out.push((line, serde_json::from_slice(&row).unwrap())),
+                Next::Bad(line, _) => out.push((line, Value::Null)),
+                Next::End => return out,
+            }
+        }
+    }
+
+    #[test]
+    fn files_of_different_formats_follow_each_other_and_numbers_continue() {
+        let dir = tempfile::tempdir().unwrap();
+        let (plain, packed) = (dir.path().join("a.jsonl"), dir.path().join("b.csv.gz"));
+        std::fs::write(&plain, "\u{feff}{\"a\":1}\n\n  {\"a\":2}").unwrap();
+        let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        gzip.write_all(b"a,b\r\n3,\"x\ny\"\r\n4\r\n5,z\r\n").unwrap();
+        std::fs::write(&packed, gzip.finish().unwrap()).unwrap();
+        let table = spec("{name: a.b, key: [n: int64], columns: {a: int64, b: string}}");
+        let (files, numbering) = (inputs::resolve(&[plain, packed]).unwrap(), Numbering { column: "n".into(), first: 1 });
+        let mut source = FileSource::open(files, &table, ReadOptions::default(), Some(numbering)).unwrap();
+        let expected = [
+            (1, json!({"n": 1, "a": 1})),
+            (3, json!({"n": 2, "a": 2})),
+            (2, json!({"n": 3, "a": 3, "b": "x\ny"})),
+            (4, Value::Null),
+            (5, json!({"n": 5, "a": 5, "b": "z"})),
+        ];
+        assert_eq!(rows(&mut source), expected);
+        assert_eq!(Some(source.position()), source.total());
+    }
+
+    #[test]
+    fn an_unusable_file_is_named_before_any_row_is_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let (good, table) = (dir.path().join("good.ndjson"), spec("{name: a.b, key: [user: string]}"));
+        std::fs::write(&good, "{\"user\":\"a\"}\n").unwrap();
+        std::fs::write(dir.path().join("sheet.xlsx"), b"PK\x03\x04").unwrap();
+        std::fs::write(dir.path().join("keyless.csv"), "usr,n\na,1\n").unwrap();
+        for (name, says) in [("absent.csv", "cannot open"), ("sheet.xlsx", "ZIP"), ("keyless.csv", "'user'")] {
+            let error = format!("{:#}", FileSource::of_paths(&[good.clone(), dir.path().join(name)], &table).err().unwrap());
+            assert!(error.contains(name) && error.contains(says), "{error}");
+        }
+    }
+}
