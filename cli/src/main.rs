@@ -72,14 +72,14 @@ enum Command {
     /// Show the available and the effective settings of a role.
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Create, change, list, show and delete tables.
+    /// Infer, create, change, list, show and delete tables.
     #[command(subcommand)]
     Table(table::TableCommand),
     /// Read rows by key.
     #[command(subcommand)]
     Rows(rows::RowsCommand),
-    /// Load NDJSON or CSV files, plain or gzip, into a table.
-    Ingest(ingest::IngestArgs),
+    /// Load CSV, JSON, Parquet or Arrow files into a table.
+    Ingest(Box<ingest::IngestArgs>),
     /// Run a SQL query.
     Sql(sql::SqlArgs),
     /// Verify a stored object, and show its contents.
@@ -174,7 +174,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Config(command) => config::run(command),
         Command::Table(command) => table::run(command).await,
         Command::Rows(command) => rows::run(command).await,
-        Command::Ingest(args) => ingest::run(args).await,
+        Command::Ingest(args) => ingest::run(*args).await,
         Command::Sql(args) => sql::run(args).await,
         Command::Inspect(command) => inspect::run(command).await,
         Command::Admin(command) => admin::run(command).await,

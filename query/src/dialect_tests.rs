@@ -80,8 +80,7 @@ async fn times_have_the_patterns_of_postgres() {
         ("select to_char(date '2026-03-05', 'FMDD Mon YYYY'), to_date('05.03.2026', 'DD.MM.YYYY')", "5 Mar 2026|2026-03-05"),
     ])
     .await;
-    let refused = answer(&session(), "select to_char(at, 'YYYY-Q') from raw.t").await.unwrap_err();
-    assert!(refused.message.contains("'Q' is no pattern"), "{refused}");
+    check(&[("select to_char(at, 'YYYY-Q') from raw.t where n = 3", "2026-1")]).await;
 }
 
 #[tokio::test]
@@ -143,9 +142,9 @@ async fn columns_are_left_out_and_replaced() {
 async fn what_would_not_mean_what_it_says_is_refused_with_what_to_write() {
     let session = session();
     for (sql, hint) in [
-        ("select n from raw.t fetch first 2 rows only", "write LIMIT"),
+        ("select n from raw.t order by n fetch first 2 rows with ties", "rank()"),
         ("select n from raw.t tablesample bernoulli (10)", "choose by a hash"),
-        ("select n from raw.t except all select n from raw.t", "row_number()"),
+        ("select * from raw.t a natural full join raw.t b", "join with ON"),
         ("select get_json_object(doc, '$.x') from raw.t", "doc->>'name'"),
         ("select datediff('fortnight', at, at) from raw.t", "write one of second"),
         ("select sum(n) over (w rows 1 preceding) from raw.t window w as (order by n)", "write all of it out"),

@@ -15,6 +15,7 @@ mod derived_tables;
 mod docs;
 mod engine_metrics;
 mod faulty_store;
+mod ingest;
 mod masters;
 mod observability;
 mod queries;

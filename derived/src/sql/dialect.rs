@@ -1,8 +1,10 @@
 //! The dialect in which all SQL is read: PostgreSQL's, with what the SQL of other warehouses has beside it.
 
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr};
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
+use datafusion::sql::sqlparser::tokenizer::Token;
 use std::any::TypeId;
 
 const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
@@ -15,6 +17,11 @@ pub(super) struct WarehouseDialect;
 
 macro_rules! has {
     ($($what:ident)*) => { $(fn $what(&self) -> bool { true })* };
+}
+
+/// Whether `?`, `?|` or `?&` follows. The tokenizer reads `?` as a placeholder unless it also reads the geometric operators.
+fn at_existence_operator(parser: &Parser) -> bool {
+    matches!(&parser.peek_token_ref().token, Token::Placeholder(text) if text == "?")
 }
 
 impl Dialect for WarehouseDialect {
@@ -36,7 +43,25 @@ impl Dialect for WarehouseDialect {
     }
 
     fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
+        if at_existence_operator(parser) {
+            return Some(Ok(self.prec_value(Precedence::PgOther)));
+        }
         POSTGRES.get_next_precedence(parser)
+    }
+
+    fn parse_infix(&self, parser: &mut Parser, left: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {
+        if !at_existence_operator(parser) {
+            return None;
+        }
+        parser.advance_token();
+        let op = if parser.consume_token(&Token::Pipe) {
+            BinaryOperator::QuestionPipe
+        } else if parser.consume_token(&Token::Ampersand) {
+            BinaryOperator::QuestionAnd
+        } else {
+            BinaryOperator::Question
+        };
+        Some(parser.parse_subexpr(precedence).map(|right| Expr::BinaryOp { left: Box::new(left.clone()), op, right: Box::new(right) }))
     }
 
     fn prec_value(&self, precedence: Precedence) -> u8 {
@@ -63,6 +88,7 @@ impl Dialect for WarehouseDialect {
 
     // Not of PostgreSQL: `* EXCEPT (a)`, `* EXCLUDE (a)`, `* REPLACE (a + 1 AS a)`, `last_value(a IGNORE NULLS)`.
     has! {
+        supports_named_fn_args_with_assignment_operator
         supports_select_wildcard_except
         supports_select_wildcard_exclude
         supports_select_wildcard_replace

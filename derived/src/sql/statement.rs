@@ -30,7 +30,7 @@ pub fn parse(state: &SessionState, sql: &str) -> Result<Statement> {
         if SqlVersion::of(state.config_options()) == SqlVersion::V2 {
             pgsql::rewrite(sql)?;
         }
-        if let ControlFlow::Break(wrong) = sql.visit(&mut StatementRewriter) {
+        if let ControlFlow::Break(wrong) = sql.visit(&mut StatementRewriter(state)) {
             return Err(wrong);
         }
     }
@@ -55,9 +55,9 @@ fn inner(statement: &mut Statement) -> Option<&mut SqlStatement> {
 }
 
 /// Rewrites or rejects the constructs that DataFusion's planner does not support.
-struct StatementRewriter;
+struct StatementRewriter<'a>(&'a SessionState);
 
-impl VisitorMut for StatementRewriter {
+impl VisitorMut for StatementRewriter<'_> {
     type Break = Error;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
@@ -76,7 +76,11 @@ impl VisitorMut for StatementRewriter {
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
-        refuse(unsupported::in_expr(expr))?;
+        let provided = macros::is_provided(self.0, expr);
+        refuse(unsupported::in_expr(expr, provided))?;
+        if provided {
+            return ControlFlow::Continue(());
+        }
         match macros::written(expr).transpose().or_else(|| times::written(expr).transpose()).transpose() {
             Ok(Some(written)) => *expr = written,
             Ok(None) => {}

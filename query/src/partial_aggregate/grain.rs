@@ -35,7 +35,7 @@ fn coarse(expr: &Expr) -> Option<(&Expr, i64)> {
             let ScalarValue::TimestampMicrosecond(Some(edge), None) = right.as_literal()? else { return None };
             Some((left, GRAINS.into_iter().find(|grain| edge % grain == 0)?))
         }
-        Expr::ScalarFunction(call) if matches!(call.name(), "date_trunc" | "date_part") => {
+        Expr::ScalarFunction(call) if matches!(call.name(), "date_trunc" | "date_part" | "extract") => {
             let [unit, time] = call.args.as_slice() else { return None };
             match unit.as_literal()?.try_as_str()??.to_lowercase().as_str() {
                 "minute" => Some((time, MINUTE)),

@@ -32,14 +32,14 @@ pub const TABLES: [Table; 20] = [
         "ts",
         ("user_id", "ts, event_id"),
         "select user_id, ts, event_id, item_id, country, amount from raw.events where kind = 'purchase'",
-        "user_id * 3 + date_part('minute', ts) * 5 + event_id * 7 + item_id * 11 + ascii(country) * 13 + amount * 17",
+        "user_id * 3 + minute(ts) * 5 + event_id * 7 + item_id * 11 + ascii(country) * 13 + amount * 17",
     ),
     table(
         "large_refunds",
         "ts",
         ("user_id", "ts, event_id"),
         "select user_id, ts, event_id, amount from raw.events where kind = 'refund' and amount > 9000",
-        "user_id * 3 + date_part('minute', ts) * 5 + event_id * 7 + amount * 11",
+        "user_id * 3 + minute(ts) * 5 + event_id * 7 + amount * 11",
     ),
     // Few groups.
     table(
@@ -47,7 +47,7 @@ pub const TABLES: [Table; 20] = [
         "day",
         ("kind", "day"),
         "select kind, ts::date as day, count(*) as events from raw.events group by 1, 2",
-        "ascii(kind) * 3 + date_part('day', day) * 5 + events * 7",
+        "ascii(kind) * 3 + day(day) * 5 + events * 7",
     ),
     table(
         "countries",
@@ -55,7 +55,7 @@ pub const TABLES: [Table; 20] = [
         ("country", "day"),
         "select country, ts::date as day, count(*) as events, count(*) filter (where kind = 'purchase') as purchases,\n  \
            sum(amount) filter (where kind = 'purchase') as amount\nfrom raw.events group by 1, 2",
-        "ascii(country) * 3 + date_part('day', day) * 5 + events * 7 + purchases * 11 + coalesce(amount, 0) * 13",
+        "ascii(country) * 3 + day(day) * 5 + events * 7 + purchases * 11 + coalesce(amount, 0) * 13",
     ),
     table(
         "devices_hourly",
@@ -63,7 +63,7 @@ pub const TABLES: [Table; 20] = [
         ("device", "hour"),
         "select device, date_trunc('hour', ts) as hour, count(*) as events, count(*) filter (where kind = 'view') as views\n\
          from raw.events group by 1, 2",
-        "ascii(device) * 3 + date_part('day', hour) * 5 + date_part('hour', hour) * 7 + events * 11 + views * 13",
+        "ascii(device) * 3 + day(hour) * 5 + hour(hour) * 7 + events * 11 + views * 13",
     ),
     // Many groups.
     table(
@@ -72,8 +72,8 @@ pub const TABLES: [Table; 20] = [
         ("user_id", "day"),
         "select user_id, ts::date as day, count(*) as events, count(*) filter (where kind = 'purchase') as purchases,\n  \
            min(ts) as first_at, max(ts) as last_at\nfrom raw.events group by 1, 2",
-        "user_id * 3 + date_part('day', day) * 5 + events * 7 + purchases * 11 + date_part('minute', first_at) * 13\n  \
-           + date_part('minute', last_at) * 17",
+        "user_id * 3 + day(day) * 5 + events * 7 + purchases * 11 + minute(first_at) * 13\n  \
+           + minute(last_at) * 17",
     ),
     table(
         "item_days",
@@ -81,14 +81,14 @@ pub const TABLES: [Table; 20] = [
         ("item_id", "day"),
         "select item_id, ts::date as day, count(*) filter (where kind = 'view') as views, count(amount) as paid, sum(amount) as amount\n\
          from raw.events group by 1, 2",
-        "item_id * 3 + date_part('day', day) * 5 + views * 7 + paid * 11 + coalesce(amount, 0) * 13",
+        "item_id * 3 + day(day) * 5 + views * 7 + paid * 11 + coalesce(amount, 0) * 13",
     ),
     table(
         "baskets",
         "day",
         ("user_id", "item_id, day"),
         "select user_id, item_id, ts::date as day, count(*) as times from raw.events where kind = 'basket' group by 1, 2, 3",
-        "user_id * 3 + item_id * 5 + date_part('day', day) * 7 + times * 11",
+        "user_id * 3 + item_id * 5 + day(day) * 7 + times * 11",
     ),
     table(
         "spenders",
@@ -96,7 +96,7 @@ pub const TABLES: [Table; 20] = [
         ("user_id", "day"),
         "select user_id, ts::date as day, sum(amount) as spent from raw.events where kind = 'purchase'\n\
          group by 1, 2 having sum(amount) > 20000",
-        "user_id * 3 + date_part('day', day) * 5 + spent * 7",
+        "user_id * 3 + day(day) * 5 + spent * 7",
     ),
     // Distinct ones.
     table(
@@ -104,21 +104,21 @@ pub const TABLES: [Table; 20] = [
         "day",
         ("day", ""),
         "select ts::date as day, count(distinct user_id) as users, count(*) as events from raw.events group by 1",
-        "date_part('day', day) * 3 + users * 5 + events * 7",
+        "day(day) * 3 + users * 5 + events * 7",
     ),
     table(
         "country_users",
         "day",
         ("country", "day"),
         "select country, ts::date as day, count(distinct user_id) as users from raw.events group by 1, 2",
-        "ascii(country) * 3 + date_part('day', day) * 5 + users * 7",
+        "ascii(country) * 3 + day(day) * 5 + users * 7",
     ),
     table(
         "item_buyers",
         "day",
         ("item_id", "day"),
         "select item_id, ts::date as day, count(distinct user_id) as buyers from raw.events where kind = 'purchase' group by 1, 2",
-        "item_id * 3 + date_part('day', day) * 5 + buyers * 7",
+        "item_id * 3 + day(day) * 5 + buyers * 7",
     ),
     // With the lookup.
     table(
@@ -127,7 +127,7 @@ pub const TABLES: [Table; 20] = [
         ("category", "day"),
         "select i.category, e.ts::date as day, count(*) as events, sum(e.amount) as amount\n\
          from raw.events e join raw.items i on i.item_id = e.item_id group by 1, 2",
-        "ascii(category) * 3 + date_part('day', day) * 5 + events * 7 + coalesce(amount, 0) * 11",
+        "ascii(category) * 3 + day(day) * 5 + events * 7 + coalesce(amount, 0) * 11",
     ),
     table(
         "category_countries",
@@ -135,7 +135,7 @@ pub const TABLES: [Table; 20] = [
         ("category", "country, day"),
         "select i.category, e.country, e.ts::date as day, count(*) as views\n\
          from raw.events e join raw.items i on i.item_id = e.item_id where e.kind = 'view' group by 1, 2, 3",
-        "ascii(category) * 3 + ascii(country) * 5 + date_part('day', day) * 7 + views * 11",
+        "ascii(category) * 3 + ascii(country) * 5 + day(day) * 7 + views * 11",
     ),
     // Of derived tables.
     table(
@@ -144,7 +144,7 @@ pub const TABLES: [Table; 20] = [
         ("country", "day"),
         "select country, ts::date as day, count(*) as purchases, count(distinct user_id) as buyers, sum(amount) as amount\n\
          from shop.purchases group by 1, 2",
-        "ascii(country) * 3 + date_part('day', day) * 5 + purchases * 7 + buyers * 11 + amount * 13",
+        "ascii(country) * 3 + day(day) * 5 + purchases * 7 + buyers * 11 + amount * 13",
     ),
     table(
         "category_revenue",
@@ -152,14 +152,14 @@ pub const TABLES: [Table; 20] = [
         ("category", "day"),
         "select i.category, p.ts::date as day, sum(p.amount) as amount\n\
          from shop.purchases p join raw.items i on i.item_id = p.item_id group by 1, 2",
-        "ascii(category) * 3 + date_part('day', day) * 5 + amount * 7",
+        "ascii(category) * 3 + day(day) * 5 + amount * 7",
     ),
     table(
         "activity",
         "day",
         ("day", "upto"),
         "select day, case when events > 100 then 100 else events end as upto, count(*) as users from shop.user_days group by 1, 2",
-        "date_part('day', day) * 3 + upto * 5 + users * 7",
+        "day(day) * 3 + upto * 5 + users * 7",
     ),
     table(
         "buyers",
@@ -167,7 +167,7 @@ pub const TABLES: [Table; 20] = [
         ("user_id", "day"),
         "select p.user_id, p.ts::date as day, d.events, count(*) as purchases, sum(p.amount) as amount\n\
          from shop.purchases p join shop.user_days d on d.user_id = p.user_id and d.day = p.ts::date group by 1, 2, 3",
-        "user_id * 3 + date_part('day', day) * 5 + events * 7 + purchases * 11 + amount * 13",
+        "user_id * 3 + day(day) * 5 + events * 7 + purchases * 11 + amount * 13",
     ),
     // Rolling windows.
     table(
@@ -176,7 +176,7 @@ pub const TABLES: [Table; 20] = [
         ("device", "hour"),
         "select device, hour, sum(events) over (partition by device order by hour\n  \
            range between interval '5 hours' preceding and current row) as events\nfrom shop.devices_hourly",
-        "ascii(device) * 3 + date_part('day', hour) * 5 + date_part('hour', hour) * 7 + events * 11",
+        "ascii(device) * 3 + day(hour) * 5 + hour(hour) * 7 + events * 11",
     ),
     table(
         "countries_weekly",
@@ -184,7 +184,7 @@ pub const TABLES: [Table; 20] = [
         ("country", "day"),
         "select country, day, sum(amount) over (partition by country order by day\n  \
            range between interval '6 days' preceding and current row) as amount\nfrom shop.countries",
-        "ascii(country) * 3 + date_part('day', day) * 5 + coalesce(amount, 0) * 7",
+        "ascii(country) * 3 + day(day) * 5 + coalesce(amount, 0) * 7",
     ),
 ];
 

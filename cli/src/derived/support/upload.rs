@@ -43,6 +43,8 @@ struct SeedFinding {
     status: String,
     written: u64,
     deleted: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 /// What the gateway found in one definition.
@@ -110,6 +112,9 @@ pub fn report(found: &Findings) {
     }
     for seed in &found.seeds {
         println!("{}: {}, {} rows written, {} deleted", seed.name, seed.status, seed.written, seed.deleted);
+        for warning in &seed.warnings {
+            println!("  warning: {warning}");
+        }
     }
     for table in &found.tables {
         println!("{}: {}", table.name, table.status);
