@@ -90,7 +90,7 @@ impl Columns {
             is_required: is_required && numbered != Some(name),
             path: spec.from.get(name).cloned(),
         };
-        let parts = spec.key.iter().filter(|part| !part.hidden).map(|part| column(&part.name, part.ty, true, !part.nullable));
+        let parts = spec.unsalted_key().filter(|part| !part.hidden).map(|part| column(&part.name, part.ty, true, !part.nullable));
         let mut list: Vec<Column> = parts.chain(spec.columns.iter().map(|c| column(&c.name, c.ty, false, false))).collect();
         if spec.key.is_empty() {
             list.push(column(Table::ROW_KEY, ValueType::String, true, false));

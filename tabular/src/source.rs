@@ -21,7 +21,7 @@ pub(crate) const LOOKAHEAD_BYTES: usize = 8 << 20;
 const DETECTION_LINES: usize = 20;
 
 enum Records {
-    Text(Text),
+    Text(Box<Text>),
     Batches(Box<Batches>),
 }
 
@@ -68,7 +68,7 @@ impl Source {
             None => {
                 let mut buffer = encoding::decode(buffer, options)?;
                 let format = options.format.map_or_else(|| text_format(&mut buffer, &input.name, options), Ok)?;
-                (format, Records::Text(Text::new(buffer, options.style)))
+                (format, Records::Text(Box::new(Text::new(buffer, options.style))))
             }
         };
         Ok(Self {

@@ -87,9 +87,9 @@ pub(crate) fn parse_array(bytes: &[u8], width: usize, record: &mut Record, style
 pub(crate) fn split(text: &str, is_object: bool, fields: &mut Vec<Field>) -> serde_json::Result<()> {
     let (mut parser, visitor) = (serde_json::Deserializer::from_str(text), Members { text, fields });
     if is_object {
-        (&mut parser).deserialize_map(visitor)?;
+        parser.deserialize_map(visitor)?;
     } else {
-        (&mut parser).deserialize_seq(visitor)?;
+        parser.deserialize_seq(visitor)?;
     }
     parser.end()
 }
