@@ -1,0 +1,46 @@
+// What a derived table is doing: its failures, its run, its backfill, and why it waits.
+
+import { h } from "../../lib/dom.js";
+import * as format from "../../lib/format.js";
+import { literal, meter, notice, timeAgo } from "../../ui/parts.js";
+
+/** The number of failures, and of reasons to wait, that are shown. */
+const MAX_ITEMS = 8;
+
+/** @type {(label: string, windows: Windows) => import("../../lib/dom.js").Child} */
+function heading(label, windows) {
+  const more = windows.length > 3 ? ` and ${windows.length - 3} more` : "";
+  return [h("strong", null, label), " ", h("span.muted", null, format.windows(windows.slice(0, 3)), more), "\n"];
+}
+
+/**
+ * @param {DerivedDetails} details
+ * @param {DerivedBackfill | null} [backfill] The progress from the catalog, which is current even if the status is old.
+ */
+export function activity({ status, settings }, backfill = status?.backfill ?? null) {
+  const { running, pod, broken, lag_ms: lag = null, failures = [], waits = [] } = status ?? {};
+  const hidden = Math.max(0, failures.length - MAX_ITEMS) + Math.max(0, waits.length - MAX_ITEMS);
+  const isStale = lag !== null && settings.freshness_ms !== null && lag > settings.freshness_ms;
+  const isPodWell = pod?.state === "running" || pod?.state === "gateway";
+  return [
+    broken && notice("critical", h("strong", null, "The definition cannot run"), "\n", literal(broken)),
+    failures.slice(0, MAX_ITEMS).map(({ windows, error, attempts, at }) => {
+      const when = h("span.muted", null, attempts > 0 && `${format.plural(attempts, "attempt")}, `, timeAgo(at));
+      return notice("critical", heading("Failed", windows), literal(error), "\n", when);
+    }),
+    isStale && notice("warning", h("strong", null, "Stale"), ` The lag exceeds the freshness of ${format.duration(settings.freshness_ms)}.`),
+    pod && notice(isPodWell ? "neutral" : "warning", h("strong", null, `Pod: ${pod.state}`), " ", pod.name, pod.message && ["\n", literal(pod.message)]),
+    running &&
+      notice("info", heading("Running", running.windows), [running.reason, running.runner].filter(Boolean).join(" on "), ", started ", timeAgo(running.since)),
+    backfill && progress(backfill),
+    waits.slice(0, MAX_ITEMS).map((wait) => notice("neutral", heading("Waiting", wait.windows), format.visible(wait.why))),
+    hidden > 0 && h("p.muted", null, `${hidden} more. `, h("code", null, "stele derived status"), " lists all."),
+  ];
+}
+
+/** @param {DerivedBackfill} backfill */
+function progress({ done, windows, since, holds_downstream: holds }) {
+  const text = `${format.count(done)} of ${format.plural(windows, "window")} published`;
+  const note = h("span.muted", null, "started ", timeAgo(since), holds && "; downstream tables wait");
+  return notice("info", h("strong", null, "Backfill"), " ", note, meter(text, Number(done) / Number(windows)));
+}

@@ -1,0 +1,96 @@
+// The graph in drawing coordinates, with the states of its tables.
+
+import { SOURCE, UNKNOWN } from "./states.js";
+
+export const NODE_WIDTH = 196;
+export const NODE_HEIGHT = 48;
+/** The distance between the left edges of two columns. */
+export const COLUMN = 252;
+const ROW = 72;
+
+/**
+ * `x` is the left edge, and `y` the middle. `text` is what a search matches.
+ * @typedef {{ node: DagNode, x: number, y: number, lane: number[], text: string, inputs: Vertex[], readers: Vertex[], state: string,
+ *   lag: number | null }} Vertex
+ * @typedef {{ from: Vertex, to: Vertex, top: number, bottom: number }} Edge
+ */
+
+export class Model {
+  /** @type {Edge[]} */
+  edges = [];
+  width = 0;
+  height = 0;
+  /** @type {DagStatus | null} */
+  #status = null;
+
+  /** @param {Dag} dag */
+  constructor(dag) {
+    const toPixels = (/** @type {number} */ y) => (y * ROW) / dag.row + NODE_HEIGHT / 2;
+    this.dag = dag;
+    /** @type {Vertex[]} */
+    this.vertices = dag.nodes.map((node) => ({
+      node,
+      x: node.x * COLUMN,
+      y: toPixels(node.y),
+      lane: (node.lane ?? []).map(toPixels),
+      text: [node.table, node.owner, node.description, ...(node.tags ?? [])].join("\n").toLowerCase(),
+      inputs: [],
+      readers: [],
+      state: node.derived ? UNKNOWN.id : SOURCE.id,
+      lag: null,
+    }));
+    this.byTable = new Map(this.vertices.map((vertex) => [vertex.node.table, vertex]));
+    for (const to of this.vertices) {
+      this.width = Math.max(this.width, to.x + NODE_WIDTH);
+      this.height = Math.max(this.height, to.y + NODE_HEIGHT / 2, ...to.lane);
+      for (const index of to.node.inputs) this.#link(this.vertices[index], to);
+    }
+  }
+
+  /**
+   * @param {Vertex | undefined} from
+   * @param {Vertex} to
+   */
+  #link(from, to) {
+    if (!from || from === to) return;
+    from.readers.push(to);
+    to.inputs.push(from);
+    this.edges.push({ from, to, top: Math.min(from.y, to.y, ...from.lane), bottom: Math.max(from.y, to.y, ...from.lane) });
+  }
+
+  /** @param {DagStatus | null} status */
+  setStatus(status) {
+    if (status === this.#status) return;
+    this.#status = status;
+    for (const { table, state, lag_ms: lag = null } of status?.tables ?? []) {
+      const vertex = this.byTable.get(table);
+      if (vertex) [vertex.state, vertex.lag] = [state, lag];
+    }
+  }
+}
+
+/**
+ * A vertex and all vertices upstream or downstream of it.
+ * @param {Vertex} start
+ * @param {"inputs" | "readers"} direction
+ */
+export function reached(start, direction) {
+  const found = new Set([start]);
+  for (const vertex of found) for (const next of vertex[direction]) found.add(next);
+  return found;
+}
+
+/**
+ * The vertex that an arrow key leads to: the nearest input or reader, or the next one in the column.
+ * @param {Model} model
+ * @param {Vertex} from
+ * @param {string} key
+ * @returns {Vertex | undefined}
+ */
+export function neighbour(model, from, key) {
+  const sign = key === "ArrowDown" ? 1 : -1;
+  const inColumn = () => model.vertices.filter((other) => other.x === from.x && (other.y - from.y) * sign > 0);
+  const candidates = key === "ArrowLeft" ? from.inputs : key === "ArrowRight" ? from.readers : inColumn();
+  const distance = (/** @type {Vertex} */ other) => Math.hypot(other.x - from.x, other.y - from.y);
+  return [...candidates].sort((a, b) => distance(a) - distance(b))[0];
+}
