@@ -1,16 +1,19 @@
 //! Admin routes: masters, tablet servers and procedures. Each request becomes a command to the master leader.
 
 use crate::rest::App;
-use crate::rest::extract::Json;
+use crate::rest::extract::{Json, Params};
 use crate::rest::problem::{ApiError, Problem, no_content};
+use crate::telemetry::ask;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use common::ids::{ProcedureId, ServerId, TabletId};
+use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Result};
-use protocol::rpc::master::{Command, Load, MasterNode, Procedure, ProcedureView, Reply, ServerView, TableSource};
+use protocol::rpc::master::telemetry::{ServerStats, TelemetryReply, TelemetryRequest};
+use protocol::rpc::master::{Command, Load, Maintenance, MasterNode, Procedure, ProcedureView, Reply, ServerView, TableSource};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
@@ -43,6 +46,33 @@ pub struct ServerStatus {
     /// The number of unassigned tablets whose WAL is on this server's volume. No other server can open them.
     #[serde(default)]
     waiting_tablets: u64,
+    /// The server's last reported statistics, which are kept after it has died. Null if it has reported none.
+    stats: Option<ServerStatistics>,
+}
+
+/// The statistics of a tablet server. Rates cover about five seconds.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct ServerStatistics {
+    /// The release.
+    version: String,
+    /// The start time of the incarnation.
+    started_at: String,
+    /// The size of all memtables, in bytes.
+    memtable_bytes: u64,
+    /// The limit of `memtable_bytes`.
+    memtable_limit_bytes: u64,
+    /// The size of the block cache, in bytes.
+    cache_bytes: u64,
+    /// The limit of `cache_bytes`.
+    cache_limit_bytes: u64,
+    /// The share of block cache lookups that were hits, from 0 to 1. Null without lookups.
+    cache_hit_ratio: Option<f64>,
+    /// The size of the WAL that has not been trimmed, in bytes.
+    wal_bytes: u64,
+    /// Bytes appended to the WAL per second.
+    wal_write_rate: f64,
+    /// Write stalls per second.
+    write_stall_rate: f64,
 }
 
 /// The status of a procedure: a long-running operation such as a split or a backup.
@@ -97,6 +127,24 @@ pub enum ProcedureRequest {
         lower: u64,
         /// The id of the tablet that starts where `lower` ends.
         upper: u64,
+    },
+    /// Write the memtables of a table or of one tablet to SSTables.
+    Flush {
+        /// The table name. It may be omitted with `tablet`.
+        #[serde(default)]
+        table: Option<String>,
+        /// The tablet id. Default: all tablets of `table`.
+        #[serde(default)]
+        tablet: Option<u64>,
+    },
+    /// Flush a table or one tablet, and then run a major compaction.
+    Compact {
+        /// The table name. It may be omitted with `tablet`.
+        #[serde(default)]
+        table: Option<String>,
+        /// The tablet id. Default: all tablets of `table`.
+        #[serde(default)]
+        tablet: Option<u64>,
     },
     /// Create a table that shares the SSTables of another, without copying data. The source may be dropped afterwards.
     Clone {
@@ -168,6 +216,12 @@ pub struct MasterStatus {
     leads: bool,
     /// The index of the newest Raft log entry that the node is known to have, or 0 if unknown.
     matched: u64,
+    /// The leader's Raft term.
+    term: u64,
+    /// The number of Raft log entries by which the node is behind the leader.
+    lag: u64,
+    /// Milliseconds since the leader last had an answer from the node. Null if it has had none.
+    silent_ms: Option<u64>,
 }
 
 /// A list of the master nodes.
@@ -188,8 +242,35 @@ impl From<ServerView> for ServerStatus {
     fn from(v: ServerView) -> Self {
         let Load { reads, writes } = v.load;
         let (id, incarnation) = (v.id.0, v.incarnation.0);
-        let ServerView { live, address, draining, tablets, bytes, requests, silent_ms, waiting_tablets, .. } = v;
-        Self { id, incarnation, live, address, draining, tablets, bytes, reads, writes, requests, silent_ms, waiting_tablets }
+        let ServerView { live, address, draining, tablets, bytes, requests, silent_ms, waiting_tablets, stats, .. } = v;
+        let stats = stats.map(Into::into);
+        Self { id, incarnation, live, address, draining, tablets, bytes, reads, writes, requests, silent_ms, waiting_tablets, stats }
+    }
+}
+
+impl From<ServerStats> for ServerStatistics {
+    fn from(stats: ServerStats) -> Self {
+        let seconds = stats.interval_ms.max(1) as f64 / 1000.0;
+        let lookups = stats.cache_hits.saturating_add(stats.cache_misses);
+        Self {
+            version: stats.version,
+            started_at: stats.started_at.to_rfc3339(),
+            memtable_bytes: stats.memtable_bytes,
+            memtable_limit_bytes: stats.memtable_limit_bytes,
+            cache_bytes: stats.cache_bytes,
+            cache_limit_bytes: stats.cache_limit_bytes,
+            cache_hit_ratio: (lookups > 0).then_some(stats.cache_hits as f64 / lookups as f64),
+            wal_bytes: stats.wal_bytes,
+            wal_write_rate: stats.wal_written_bytes as f64 / seconds,
+            write_stall_rate: stats.write_stalls as f64 / seconds,
+        }
+    }
+}
+
+impl From<MasterNode> for MasterStatus {
+    fn from(n: MasterNode) -> Self {
+        let MasterNode { node, address, votes, leads, matched, term, lag, silent_ms } = n;
+        Self { node, address, votes, leads, matched, term, lag, silent_ms }
     }
 }
 
@@ -215,23 +296,34 @@ pub(crate) fn unexpected(reply: &Reply) -> ApiError {
 }
 
 /// List tablet servers with their size and load.
-#[utoipa::path(get, path = "/v1/admin/servers", tag = "admin", responses((status = 200, body = Servers), (status = 503, body = Problem)))]
-pub async fn servers(State(app): State<Arc<App>>) -> Result<axum::Json<Servers>, ApiError> {
-    match app.cluster.submit(Command::ListServers).await? {
-        Reply::Servers { servers } => Ok(axum::Json(Servers { servers: servers.into_iter().map(Into::into).collect() })),
-        other => Err(unexpected(&other)),
+///
+/// By default, a dead server is listed only while tablets need it.
+#[utoipa::path(get, path = "/v1/admin/servers", tag = "admin",
+    params(("dead" = Option<bool>, Query, description = "also list servers that died in the last hour and hold nothing")),
+    responses((status = 200, body = Servers), (status = 503, body = Problem)))]
+pub async fn servers(State(app): State<Arc<App>>, params: Params) -> Result<axum::Json<Servers>, ApiError> {
+    let with_dead = params.flag("dead")?;
+    let mut views = match app.cluster.submit(Command::ListServers).await? {
+        Reply::Servers { servers } => servers,
+        other => return Err(unexpected(&other)),
+    };
+    if with_dead {
+        match ask(&app.cluster, TelemetryRequest::DeadServers).await? {
+            TelemetryReply::DeadServers { servers } => views.extend(servers),
+            other => return Err(unexpected(&Reply::Telemetry(other))),
+        }
+        // A server that dies between the two requests is in both replies.
+        views.sort_by_key(|view| view.id);
+        views.dedup_by_key(|view| view.id);
     }
+    Ok(axum::Json(Servers { servers: views.into_iter().map(Into::into).collect() }))
 }
 
 /// List the master nodes, as the leader sees them.
 #[utoipa::path(get, path = "/v1/admin/masters", tag = "admin", responses((status = 200, body = Masters), (status = 503, body = Problem)))]
 pub async fn masters(State(app): State<Arc<App>>) -> Result<axum::Json<Masters>, ApiError> {
     match app.cluster.submit(Command::ListMasters).await? {
-        Reply::Masters { nodes } => {
-            let status =
-                |n: MasterNode| MasterStatus { node: n.node, address: n.address, votes: n.votes, leads: n.leads, matched: n.matched };
-            Ok(axum::Json(Masters { masters: nodes.into_iter().map(status).collect() }))
-        }
+        Reply::Masters { nodes } => Ok(axum::Json(Masters { masters: nodes.into_iter().map(Into::into).collect() })),
         other => Err(unexpected(&other)),
     }
 }
@@ -253,7 +345,7 @@ pub async fn procedures(State(app): State<Arc<App>>) -> Result<axum::Json<Proced
     }
 }
 
-/// Start a procedure: move, split or merge tablets, or clone, back up or restore a table.
+/// Start a procedure: move, split, merge, flush or compact tablets, or clone, back up or restore a table.
 ///
 /// The response is sent as soon as the procedure has started. Look for its id in `GET /v1/admin/procedures` to follow it.
 #[utoipa::path(post, path = "/v1/admin/procedures", tag = "admin", request_body(content = ProcedureRequest, example = json!({"procedure": "split", "tablet": 7, "at": ["user500"]})),
@@ -267,6 +359,8 @@ pub async fn begin(State(app): State<Arc<App>>, Json(wanted): Json<ProcedureRequ
             begin(Procedure::Split { tablet: TabletId(tablet), at })
         }
         ProcedureRequest::Merge { lower, upper } => begin(Procedure::Merge { tablets: [TabletId(lower), TabletId(upper)] }),
+        ProcedureRequest::Flush { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Flush)?,
+        ProcedureRequest::Compact { table, tablet } => maintain(&app, table, tablet.map(TabletId), Maintenance::Compact)?,
         ProcedureRequest::Clone { table, snapshot, at, name } => Command::CloneTable { source: source(table, snapshot, at)?, name },
         ProcedureRequest::Backup { table, snapshot, at, location } => {
             Command::BackupTable { source: source(table, snapshot, at)?, location }
@@ -288,12 +382,28 @@ fn source(table: String, snapshot: Option<String>, at: Option<String>) -> Result
     }
 }
 
+/// The command for a flush or compaction of a table, or of one of its tablets.
+fn maintain(app: &App, table: Option<String>, tablet: Option<TabletId>, work: Maintenance) -> Result<Command> {
+    let Some(id) = tablet else {
+        let table = table.ok_or_else(|| Error::invalid("a flush or compaction needs a target: give 'table' or 'tablet'"))?;
+        return Ok(Command::Maintain { table, tablet, work });
+    };
+    let owner = table_of(app, id)?.name.clone();
+    match table {
+        Some(table) if table != owner => Err(Error::invalid(format!("tablet {id} belongs to table '{owner}', not to '{table}'"))),
+        _ => Ok(Command::Maintain { table: owner, tablet, work }),
+    }
+}
+
+fn table_of(app: &App, tablet: TabletId) -> Result<Arc<Table>> {
+    let catalog = app.cluster.catalog();
+    let found = catalog.tablets.get(tablet).and_then(|t| catalog.table_by_id(t.table));
+    found.cloned().ok_or_else(|| Error::not_found(format!("tablet {tablet} does not exist")))
+}
+
 /// A row key of the tablet's table, from its first key parts.
 fn key(app: &App, tablet: TabletId, values: &[serde_json::Value]) -> Result<Bytes> {
-    let catalog = app.cluster.catalog();
-    let found = catalog.tablets.iter().find(|t| t.id == tablet).and_then(|t| catalog.table_by_id(t.table));
-    let table = found.ok_or_else(|| Error::not_found(format!("tablet {tablet} does not exist")))?;
-    table.key_prefix(values).map(Bytes::from).map_err(|e| e.context("at"))
+    table_of(app, tablet)?.key_prefix(values).map(Bytes::from).map_err(|e| e.context("at"))
 }
 
 /// Cancel a procedure that has not closed its tablets yet.

@@ -1,14 +1,17 @@
 //! The tablet listing for operators: key range, owner, size and load of each tablet, with pagination.
 
 use super::admin::unexpected;
+use super::operations::{DecodedKey, json_off_thread};
 use crate::rest::App;
 use crate::rest::extract::Params;
 use crate::rest::problem::{ApiError, Problem};
 use axum::extract::State;
+use axum::response::Response;
 use bytes::Bytes;
 use common::ids::ServerId;
 use common::key::KeyRange;
 use common::{Error, Result};
+use protocol::catalog::Catalog;
 use protocol::rpc::master::{Command, Reply, TabletView};
 use serde::Serialize;
 use std::sync::Arc;
@@ -54,6 +57,25 @@ pub struct TabletStatus {
     procedure: Option<u64>,
     /// For a `waiting` tablet with a WAL on disk, the id of the server whose volume holds that WAL. Otherwise null.
     waits_for_server: Option<u64>,
+    /// The first row key, decoded. Null at the start of the table.
+    start_key: Option<DecodedKey>,
+    /// The exclusive end key, decoded. Null at the end of the table.
+    end_key: Option<DecodedKey>,
+    /// The tablet's LSM tree. Null unless its server has reported it.
+    storage: Option<TabletStorageStatus>,
+}
+
+/// The LSM tree of a tablet.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct TabletStorageStatus {
+    /// The number of SSTables.
+    sstables: u64,
+    /// The number of sorted runs that a read may have to merge.
+    sorted_runs: u64,
+    /// The size of the memtables, in bytes.
+    memtable_bytes: u64,
+    /// The number of bytes that are waiting for compaction.
+    compaction_debt_bytes: u64,
 }
 
 /// A page of tablets.
@@ -74,8 +96,11 @@ impl TabletLocation {
     }
 }
 
-impl From<TabletView> for TabletStatus {
-    fn from(v: TabletView) -> Self {
+impl TabletStatus {
+    fn new(catalog: &Catalog, v: TabletView) -> Self {
+        // The local catalog may lack a table that was just created or dropped.
+        let table = catalog.table_by_id(v.table);
+        let decoded = |key: &Bytes| table.map_or_else(|| DecodedKey::undecoded(key), |table| DecodedKey::new(table, key));
         Self {
             place: TabletLocation::new((v.id.0, v.epoch.0), &v.name, &v.range, v.server),
             state: v.state,
@@ -84,6 +109,14 @@ impl From<TabletView> for TabletStatus {
             writes: v.load.writes,
             procedure: v.procedure.map(|p| p.0),
             waits_for_server: v.waits_for_server.map(|s| s.0),
+            start_key: (!v.range.start.is_empty()).then(|| decoded(&v.range.start)),
+            end_key: v.range.end.as_ref().map(decoded),
+            storage: v.storage.map(|s| TabletStorageStatus {
+                sstables: s.sstables,
+                sorted_runs: s.sorted_runs,
+                memtable_bytes: s.memtable_bytes,
+                compaction_debt_bytes: s.compaction_debt_bytes,
+            }),
         }
     }
 }
@@ -93,7 +126,7 @@ impl From<TabletView> for TabletStatus {
         ("limit" = Option<u32>, Query, description = "maximum number of tablets; default 1,000, up to 10,000"),
         ("after" = Option<String>, Query, description = "`next` of the previous page")),
     responses((status = 200, body = Tablets), (status = 400, body = Problem), (status = 404, body = Problem), (status = 503, body = Problem)))]
-pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::Json<Tablets>, ApiError> {
+pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     params.only(&["table", "limit", "after"])?;
     let table = params.get("table").map(|name| app.cluster.table(name)).transpose()?.map(|table| table.id);
     let limit = params.get("limit").map_or(Ok(DEFAULT_PAGE), page_limit)?;
@@ -101,7 +134,8 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<axum::J
     match app.cluster.submit(Command::ListTablets { table, after, limit }).await? {
         Reply::Tablets { tablets, more } => {
             let next = tablets.last().filter(|_| more).map(|last| format!("{}/{}", last.name, hex::encode(&last.range.start)));
-            Ok(axum::Json(Tablets { tablets: tablets.into_iter().map(Into::into).collect(), next }))
+            let catalog = app.cluster.catalog();
+            json_off_thread(move || Tablets { tablets: tablets.into_iter().map(|v| TabletStatus::new(&catalog, v)).collect(), next }).await
         }
         other => Err(unexpected(&other)),
     }
