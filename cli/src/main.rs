@@ -85,7 +85,7 @@ enum Command {
     /// Verify a stored object, and show its contents.
     #[command(subcommand)]
     Inspect(inspect::InspectCommand),
-    /// Manage servers, tablets, snapshots, clones and backups.
+    /// Monitor the cluster, and manage servers, tablets, snapshots, clones and backups.
     #[command(subcommand)]
     Admin(admin::AdminCommand),
     /// Develop, deploy and operate derived tables.

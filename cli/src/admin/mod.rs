@@ -1,14 +1,19 @@
-//! `stele admin`: lists masters, servers and tablets, and starts procedures such as moves, splits and backups.
+//! `stele admin`: monitors the cluster, and starts procedures such as moves, splits and backups.
 //!
+//! - `address`: the options that select a server and give the reason for a change.
+//! - `monitor`: the cluster's status, gateways, hot keys, running queries and the change log.
 //! - `tables`: snapshots, clones, backups, restores and drop protection.
 //! - `watch`: prints lists, and waits for procedures.
 
+mod address;
+mod monitor;
 mod tables;
 mod watch;
 
-use crate::client::{Client, UrlArgs};
+use address::{AddressArgs, AuditArgs};
 use anyhow::{Context, Result, bail};
-use clap::Subcommand;
+use clap::{Args, Subcommand};
+use monitor::{ChangesArgs, HotKeysArgs};
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::process::ExitCode;
@@ -19,6 +24,8 @@ use watch::{ListArgs, POLL_INTERVAL, WaitArgs, begin, list};
 /// Subcommands of `stele admin`.
 #[derive(Debug, Subcommand)]
 pub enum AdminCommand {
+    /// Show the cluster's totals and the problems that need attention. Exit code 2: a problem is critical or a warning.
+    Status(ListArgs),
     /// List the masters.
     Masters(ListArgs),
     /// Remove a master from the Raft group permanently.
@@ -28,10 +35,12 @@ pub enum AdminCommand {
         /// The master's node id.
         node: u64,
         #[command(flatten)]
-        url: UrlArgs,
+        url: AuditArgs,
     },
     /// List tablet servers with their size and load.
     Servers(ListArgs),
+    /// List gateways with their load.
+    Gateways(ListArgs),
     /// List tablets with their size and load.
     Tablets {
         /// List only the tablets of this table, as dataset.name.
@@ -39,6 +48,19 @@ pub enum AdminCommand {
         #[command(flatten)]
         show: ListArgs,
     },
+    /// List the row keys and key prefixes with the most traffic.
+    HotKeys(HotKeysArgs),
+    /// List running SQL queries.
+    Queries(ListArgs),
+    /// Cancel a running SQL query.
+    CancelQuery {
+        /// The query's id, as `stele admin queries` lists it.
+        id: String,
+        #[command(flatten)]
+        url: AddressArgs,
+    },
+    /// List who changed what and why, newest first.
+    Changes(ChangesArgs),
     /// List running and recently finished procedures.
     Procedures(ListArgs),
     /// Move a tablet to another server.
@@ -70,6 +92,10 @@ pub enum AdminCommand {
         #[command(flatten)]
         wait: WaitArgs,
     },
+    /// Write the memtables of a table to SSTables.
+    Flush(MaintenanceArgs),
+    /// Flush a table, and then run a major compaction.
+    Compact(MaintenanceArgs),
     /// Move all tablets off a server, and stop assigning tablets to it.
     Drain {
         /// The server's id.
@@ -82,7 +108,7 @@ pub enum AdminCommand {
         /// The server's id.
         server: u64,
         #[command(flatten)]
-        url: UrlArgs,
+        url: AuditArgs,
     },
     /// Create, list, drop and schedule snapshots of raw tables.
     #[command(subcommand)]
@@ -120,35 +146,57 @@ pub enum AdminCommand {
         /// The table, as dataset.name.
         table: String,
         #[command(flatten)]
-        url: UrlArgs,
+        url: AuditArgs,
     },
     /// Allow a protected table to be dropped again.
     Unprotect {
         /// The table, as dataset.name.
         table: String,
         #[command(flatten)]
-        url: UrlArgs,
+        url: AuditArgs,
     },
     /// Cancel a procedure that copies a table, or one that has not closed its tablets yet.
     Cancel {
         /// The procedure's id.
         procedure: u64,
         #[command(flatten)]
-        url: UrlArgs,
+        url: AuditArgs,
     },
+}
+
+/// The target of a flush or compaction.
+#[derive(Debug, Args)]
+pub struct MaintenanceArgs {
+    /// The table, as dataset.name.
+    table: String,
+    /// The id of one of its tablets [default: all tablets].
+    #[arg(long)]
+    tablet: Option<u64>,
+    #[command(flatten)]
+    wait: WaitArgs,
 }
 
 /// Runs the command.
 pub async fn run(command: AdminCommand) -> Result<ExitCode> {
     match command {
+        AdminCommand::Status(show) => return monitor::status(&show).await,
         AdminCommand::Masters(show) => list(&show, &["admin", "masters"], None, "masters").await?,
         AdminCommand::RemoveMaster { node, url } => {
-            let client = Client::new(&url.url)?;
+            let client = url.client()?;
             client.done(client.request(Method::DELETE, &["admin", "masters", &node.to_string()])).await?;
             println!("master {node} is no longer part of the group");
         }
         AdminCommand::Servers(show) => list(&show, &["admin", "servers"], None, "servers").await?,
+        AdminCommand::Gateways(show) => monitor::gateways(&show).await?,
         AdminCommand::Tablets { table, show } => list(&show, &["admin", "tablets"], table.as_deref(), "tablets").await?,
+        AdminCommand::HotKeys(args) => monitor::hot_keys(&args).await?,
+        AdminCommand::Queries(show) => monitor::queries(&show).await?,
+        AdminCommand::CancelQuery { id, url } => {
+            let client = url.client()?;
+            client.done(client.request(Method::DELETE, &["admin", "queries", &id])).await?;
+            println!("query {id} is being cancelled");
+        }
+        AdminCommand::Changes(args) => monitor::changes(&args).await?,
         AdminCommand::Procedures(show) => list(&show, &["admin", "procedures"], None, "procedures").await?,
         AdminCommand::Move { tablet, to, wait } => begin(&wait, &json!({"procedure": "move", "tablet": tablet, "to": to})).await?,
         AdminCommand::Split { tablet, at, wait } => {
@@ -158,9 +206,11 @@ pub async fn run(command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::Merge { lower, upper, wait } => {
             begin(&wait, &json!({"procedure": "merge", "lower": lower, "upper": upper})).await?;
         }
+        AdminCommand::Flush(args) => maintain("flush", &args).await?,
+        AdminCommand::Compact(args) => maintain("compact", &args).await?,
         AdminCommand::Drain { server, wait } => drain(server, &wait).await?,
         AdminCommand::Undrain { server, url } => {
-            let client = Client::new(&url.url)?;
+            let client = url.client()?;
             client.done(client.request(Method::DELETE, &["admin", "servers", &server.to_string(), "drain"])).await?;
             println!("server {server} accepts tablets again");
         }
@@ -171,7 +221,7 @@ pub async fn run(command: AdminCommand) -> Result<ExitCode> {
         AdminCommand::Protect { table, url } => tables::protect(&table, true, &url).await?,
         AdminCommand::Unprotect { table, url } => tables::protect(&table, false, &url).await?,
         AdminCommand::Cancel { procedure, url } => {
-            let client = Client::new(&url.url)?;
+            let client = url.client()?;
             client.done(client.request(Method::DELETE, &["admin", "procedures", &procedure.to_string()])).await?;
             println!("procedure {procedure} is cancelled");
         }
@@ -183,8 +233,12 @@ fn parse_key(text: &str) -> Result<Vec<Value>> {
     serde_json::from_str(text).with_context(|| format!("--at '{text}': write a JSON array of key parts, such as '[\"user500\"]'"))
 }
 
+async fn maintain(procedure: &str, args: &MaintenanceArgs) -> Result<()> {
+    begin(&args.wait, &json!({"procedure": procedure, "table": args.table, "tablet": args.tablet})).await
+}
+
 async fn drain(server: u64, wait: &WaitArgs) -> Result<()> {
-    let client = Client::new(&wait.url.url)?;
+    let client = wait.url.client()?;
     client.done(client.request(Method::PUT, &["admin", "servers", &server.to_string(), "drain"])).await?;
     if wait.no_wait {
         println!("server {server} is draining");

@@ -1,7 +1,7 @@
 //! Admin commands for whole tables: snapshots, clones, backups, restores and drop protection.
 
+use super::address::AuditArgs;
 use super::watch::{ListArgs, WaitArgs, begin, list, wait_for};
-use crate::client::{Client, UrlArgs};
 use crate::print::Grid;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
@@ -36,7 +36,7 @@ pub enum SnapshotCommand {
         /// The snapshot, as dataset.name@snapshot.
         snapshot: String,
         #[command(flatten)]
-        url: UrlArgs,
+        url: AuditArgs,
     },
     /// Take snapshots of a raw table at a regular interval.
     Schedule {
@@ -52,7 +52,7 @@ pub enum SnapshotCommand {
         #[arg(long, conflicts_with_all = ["every", "keep"])]
         off: bool,
         #[command(flatten)]
-        url: UrlArgs,
+        url: AuditArgs,
     },
 }
 
@@ -93,14 +93,14 @@ fn parse_snapshot(text: &str) -> Result<(&str, &str)> {
 pub async fn snapshots(command: SnapshotCommand) -> Result<()> {
     match command {
         SnapshotCommand::Create { table, name, expires, wait } => {
-            let client = Client::new(&wait.url.url)?;
+            let client = wait.url.client()?;
             let wanted = json!({"table": table, "name": name, "expires_after": expires});
             let begun = client.put_json(Method::POST, &["admin", "snapshots"], &wanted).await?;
             wait_for(&client, &wait, begun).await
         }
         SnapshotCommand::List { table, show } if show.json => list(&show, &["admin", "snapshots"], table.as_deref(), "snapshots").await,
         SnapshotCommand::List { table, show } => {
-            let client = Client::new(&show.url.url)?;
+            let client = show.url.client()?;
             let request =
                 client.request(Method::GET, &["admin", "snapshots"]).query(&table.map(|t| ("table", t)).into_iter().collect::<Vec<_>>());
             print!("{}", grid(&client.json(request).await?).render("", usize::MAX));
@@ -108,13 +108,13 @@ pub async fn snapshots(command: SnapshotCommand) -> Result<()> {
         }
         SnapshotCommand::Drop { snapshot, url } => {
             let (table, name) = parse_snapshot(&snapshot)?;
-            let client = Client::new(&url.url)?;
+            let client = url.client()?;
             client.done(client.request(Method::DELETE, &["admin", "snapshots", table, name])).await?;
             println!("snapshot {snapshot} is dropped");
             Ok(())
         }
         SnapshotCommand::Schedule { table, every, keep, off, url } => {
-            let client = Client::new(&url.url)?;
+            let client = url.client()?;
             let path = ["admin", "tables", &table, "schedule"];
             if off {
                 client.done(client.request(Method::DELETE, &path)).await?;
@@ -167,8 +167,8 @@ pub async fn restore(source: &SourceArgs, name: &str, wait: &WaitArgs) -> Result
 }
 
 /// Refuses to drop a table from now on, or allows it again.
-pub async fn protect(table: &str, protected: bool, url: &UrlArgs) -> Result<()> {
-    let client = Client::new(&url.url)?;
+pub async fn protect(table: &str, protected: bool, url: &AuditArgs) -> Result<()> {
+    let client = url.client()?;
     let method = if protected { Method::PUT } else { Method::DELETE };
     client.done(client.request(method, &["admin", "tables", table, "protection"])).await?;
     println!("table {table} {}", if protected { "is protected from being dropped" } else { "can be dropped again" });

@@ -1,6 +1,7 @@
 //! Prints admin lists, and polls procedures until they finish.
 
-use crate::client::{Client, UrlArgs};
+use super::address::{AddressArgs, AuditArgs};
+use crate::client::Client;
 use crate::print::Grid;
 use anyhow::{Context, Result, bail};
 use clap::Args;
@@ -19,7 +20,7 @@ pub struct ListArgs {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub url: UrlArgs,
+    pub url: AddressArgs,
 }
 
 /// Options of commands that start a procedure.
@@ -35,12 +36,12 @@ pub struct WaitArgs {
     #[arg(long, default_value_t = 120)]
     pub timeout: u64,
     #[command(flatten)]
-    pub url: UrlArgs,
+    pub url: AuditArgs,
 }
 
 /// Shows one member of an answer, which is a list of objects.
 pub async fn list(show: &ListArgs, path: &[&str], table: Option<&str>, member: &str) -> Result<()> {
-    let client = Client::new(&show.url.url)?;
+    let client = show.url.client()?;
     let mut answer = page(&client, path, table, None).await?;
     // What a page leaves for the next one is asked for until there is no more.
     while let Some(next) = answer.remove("next") {
@@ -55,9 +56,22 @@ pub async fn list(show: &ListArgs, path: &[&str], table: Option<&str>, member: &
         return Ok(());
     }
     let rows = answer.remove(member).unwrap_or_default();
-    let rows: Vec<Map<String, Value>> = serde_json::from_value(rows).context("the response has an unexpected format")?;
+    let mut rows: Vec<Map<String, Value>> = serde_json::from_value(rows).context("the response has an unexpected format")?;
+    for row in &mut rows {
+        row.retain(|name, _| !json_only(member).contains(&name.as_str()));
+    }
     print!("{}", Grid::from_json(&rows).render("", usize::MAX));
     Ok(())
+}
+
+/// The fields of a list that only `--json` prints. Scripts rely on the columns of the text output.
+fn json_only(list: &str) -> &'static [&'static str] {
+    match list {
+        "masters" => &["term", "lag", "silent_ms"],
+        "servers" => &["stats"],
+        "tablets" => &["start_key", "end_key", "storage"],
+        _ => &[],
+    }
 }
 
 async fn page(client: &Client, path: &[&str], table: Option<&str>, after: Option<&str>) -> Result<Map<String, Value>> {
@@ -67,7 +81,7 @@ async fn page(client: &Client, path: &[&str], table: Option<&str>, after: Option
 
 /// Begins a procedure, and waits for it.
 pub async fn begin(wait: &WaitArgs, wanted: &Value) -> Result<()> {
-    let client = Client::new(&wait.url.url)?;
+    let client = wait.url.client()?;
     let begun = client.put_json(Method::POST, &["admin", "procedures"], wanted).await?;
     wait_for(&client, wait, begun).await
 }
@@ -96,7 +110,7 @@ pub async fn wait_for(client: &Client, wait: &WaitArgs, StartedProcedure { id }:
             }
             let made: Vec<_> = ended["made"].as_array().into_iter().flatten().map(ToString::to_string).collect();
             let made = if made.is_empty() { String::new() } else { format!("; new tablet ids: {}", made.join(", ")) };
-            println!("procedure {id} is done{made}");
+            println!("procedure {id} is done: {}{made}", ended["what"].as_str().unwrap_or_default());
             return Ok(());
         }
         if began.elapsed() > Duration::from_secs(wait.timeout) {

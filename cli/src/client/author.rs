@@ -28,13 +28,17 @@ pub struct ChangeArgs {
 impl ChangeArgs {
     /// A client whose changes are noted with the message.
     pub fn client(&self) -> Result<Client> {
-        let mut client = Client::new(&self.url.url)?;
-        put(&mut client.author, MESSAGE_HEADER, self.message.as_deref());
-        Ok(client)
+        Ok(Client::new(&self.url.url)?.with_message(self.message.as_deref()))
     }
 }
 
 impl Client {
+    /// Sends `message` as the reason for each change.
+    pub fn with_message(mut self, message: Option<&str>) -> Self {
+        put(&mut self.author, MESSAGE_HEADER, message);
+        self
+    }
+
     /// Has changes noted with the commit of the repository that `dir` lies in, if it does; `-dirty` follows where files differ from it.
     pub fn with_commit_of(mut self, dir: &Path) -> Self {
         let mut git = Command::new("git");
