@@ -15,8 +15,18 @@ const SECTIONS = [
   { section: "", title: "Overview", list: "overview.js", icon: "M2 10h3.5L8 4l4 12 2.5-6H18" },
   { section: "servers", title: "Servers", list: "servers.js", icon: "M3 3.5h14v5H3zM3 11.5h14v5H3zM6 6h.01M6 14h.01" },
   { section: "tables", title: "Tables", list: "tables/list.js", detail: "tables/table.js", icon: "M3 4h14v12H3zM3 8h14M3 12h14M8 8v8" },
-  { section: "heatmap", title: "Heat map", list: "heat/page.js", icon: "M10 2.5c1 3.5 5 5 5 9.5a5 5 0 0 1-10 0c0-2 1-3 2-4l1.5 2c1-2 1.5-4.5 1.5-7.5z" },
-  { section: "procedures", title: "Procedures", list: "procedures/page.js", icon: "M3 5l1.5 1.5L7 4M3 13l1.5 1.5L7 12M10.5 5.5H17M10.5 13.5H17" },
+  {
+    section: "heatmap",
+    title: "Heat map",
+    list: "heat/page.js",
+    icon: "M10 2.5c1 3.5 5 5 5 9.5a5 5 0 0 1-10 0c0-2 1-3 2-4l1.5 2c1-2 1.5-4.5 1.5-7.5z",
+  },
+  {
+    section: "procedures",
+    title: "Procedures",
+    list: "procedures/page.js",
+    icon: "M3 5l1.5 1.5L7 4M3 13l1.5 1.5L7 12M10.5 5.5H17M10.5 13.5H17",
+  },
   {
     section: "derived",
     title: "Derived tables",

@@ -40,7 +40,10 @@ function changeGrid(list) {
     [
       { title: "When", kind: "nowrap", cell: (c) => [format.time(c.at), h("small", null, format.ago(c.at))] },
       { title: "Who", kind: "text", cell: (c) => text(c.who) },
-      { title: "Kind", cell: (c) => [badge(c.kind, c.kind === "drop" ? "warning" : "neutral"), c.environment && h("small", null, `in ${c.environment}`)] },
+      {
+        title: "Kind",
+        cell: (c) => [badge(c.kind, c.kind === "drop" ? "warning" : "neutral"), c.environment && h("small", null, `in ${c.environment}`)],
+      },
       { title: "What", kind: "text", cell: what },
       { title: "Why", kind: "text", cell: (c) => [text(c.why), c.commit && h("small", null, `commit ${format.visible(c.commit)}`)] },
     ],
@@ -57,7 +60,8 @@ function text(value) {
 function what({ kind, environment, tables, windows, detail }) {
   const section = DERIVED_KINDS.includes(kind) ? "derived" : "tables";
   // The names are production's, so they lead nowhere for a change in an environment.
-  const name = (/** @type {string} */ table) => (kind === "drop" || (environment && kind !== "promote") ? table : h("a", { href: href(section, table) }, table));
+  const name = (/** @type {string} */ table) =>
+    kind === "drop" || (environment && kind !== "promote") ? table : h("a", { href: href(section, table) }, table);
   const names = (/** @type {string[]} */ some) => some.map((table, i) => [i > 0 && ", ", name(table)]);
   const rest = tables.slice(NAMED_TABLES);
   return [

@@ -20,12 +20,35 @@ import { badge, card, empty, loaded, pageHeader, stats } from "../ui/parts.js";
 const PANELS = [
   { title: "Rows per second", formatY: format.compact, series: { Read: (p) => p.reads, Written: (p) => p.writes } },
   { title: "Storage", formatY: format.bytes, binary: true, series: { "SSTables and memtables": (p) => p.storage_bytes } },
-  { title: "Read latency", formatY: format.duration, series: { p99: (p) => p.read_latency_ms?.p99, Median: (p) => p.read_latency_ms?.p50 } },
-  { title: "Write latency", formatY: format.duration, series: { p99: (p) => p.write_latency_ms?.p99, Median: (p) => p.write_latency_ms?.p50 } },
-  { title: "SQL latency", formatY: format.duration, series: { p99: (p) => p.query_latency_ms?.p99, Median: (p) => p.query_latency_ms?.p50 } },
-  { title: "Failed requests per second", formatY: format.compact, series: { "Server errors": (p) => p.errors, Throttled: (p) => p.throttled } },
+  {
+    title: "Read latency",
+    formatY: format.duration,
+    series: { p99: (p) => p.read_latency_ms?.p99, Median: (p) => p.read_latency_ms?.p50 },
+  },
+  {
+    title: "Write latency",
+    formatY: format.duration,
+    series: { p99: (p) => p.write_latency_ms?.p99, Median: (p) => p.write_latency_ms?.p50 },
+  },
+  {
+    title: "SQL latency",
+    formatY: format.duration,
+    series: { p99: (p) => p.query_latency_ms?.p99, Median: (p) => p.query_latency_ms?.p50 },
+  },
+  {
+    title: "Failed requests per second",
+    formatY: format.compact,
+    series: { "Server errors": (p) => p.errors, Throttled: (p) => p.throttled },
+  },
 ];
-const SECTION_OF = { masters: "servers", servers: "servers", gateways: "servers", tables: "tables", procedures: "procedures", derived: "derived" };
+const SECTION_OF = {
+  masters: "servers",
+  servers: "servers",
+  gateways: "servers",
+  tables: "tables",
+  procedures: "procedures",
+  derived: "derived",
+};
 
 /** @type {import("../lib/page.js").Mount} */
 export default function overview(page) {
@@ -36,7 +59,13 @@ export default function overview(page) {
   return () => [
     pageHeader("Overview", { actions: segmented("Time window", "window", page.param("window", "15m"), WINDOWS) }),
     loaded(state, (data) => [attention(data.attention, state.error !== null), figures(data)]),
-    loaded(history, (data) => h("div.columns", null, PANELS.map((panel) => plot(panel, data)))),
+    loaded(history, (data) =>
+      h(
+        "div.columns",
+        null,
+        PANELS.map((panel) => plot(panel, data)),
+      ),
+    ),
   ];
 }
 
@@ -112,7 +141,8 @@ function plot({ title, formatY, binary, series }, { from, to, step_seconds: step
     return { label, value: y === null ? format.NONE : formatY(y) };
   });
   if (!lines.some((line) => line.values.some((y) => y !== null))) {
-    const advice = points.length === 0 ? "The first measurement arrives within ten seconds." : "Gateways served no such requests in this time.";
+    const advice =
+      points.length === 0 ? "The first measurement arrives within ten seconds." : "Gateways served no such requests in this time.";
     return card(title, {}, empty("No data", advice));
   }
   const xs = points.map((point) => Date.parse(point.at));
@@ -120,6 +150,16 @@ function plot({ title, formatY, binary, series }, { from, to, step_seconds: step
   const end = Date.parse(to);
   const start = Math.max(Date.parse(from), Math.min(xs[0] ?? end, end - 12 * step * 1000));
   const domain = /** @type {[number, number]} */ ([Math.min(start, xs[0] ?? start), end]);
-  const spec = { label: title, xs, domain, series: lines, formatY, binary, formatX: format.time, ticks: timeTicks(...domain), gap: step * 1500 };
+  const spec = {
+    label: title,
+    xs,
+    domain,
+    series: lines,
+    formatY,
+    binary,
+    formatX: format.time,
+    ticks: timeTicks(...domain),
+    gap: step * 1500,
+  };
   return card(title, { actions: legend(latest), padded: true }, chart(spec));
 }

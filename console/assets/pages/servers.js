@@ -25,9 +25,21 @@ export default function servers(page) {
   const gateways = page.poll(() => "/v1/admin/gateways");
   return () => [
     pageHeader("Servers"),
-    card("Masters", {}, loaded(masters, (data) => masterGrid(page, data.masters))),
-    card("Tablet servers", {}, loaded(tabletServers, (data) => serverGrid(page, data.servers))),
-    card("Gateways", {}, loaded(gateways, (data) => gatewayGrid(data.gateways))),
+    card(
+      "Masters",
+      {},
+      loaded(masters, (data) => masterGrid(page, data.masters)),
+    ),
+    card(
+      "Tablet servers",
+      {},
+      loaded(tabletServers, (data) => serverGrid(page, data.servers)),
+    ),
+    card(
+      "Gateways",
+      {},
+      loaded(gateways, (data) => gatewayGrid(data.gateways)),
+    ),
   ];
 }
 
@@ -58,7 +70,11 @@ function masterGrid(page, masters) {
       { title: "Term", kind: "number", cell: (m) => format.count(m.term) },
       { title: "Log index", kind: "number", cell: (m) => format.count(m.matched) },
       { title: "Lag", kind: "number", cell: (m) => format.plural(m.lag, "entry", "entries") },
-      { title: "Actions", kind: "actions", cell: (m) => masters.length > 1 && actionButton(page, "Remove", removeMaster(m), { class: "small" }) },
+      {
+        title: "Actions",
+        kind: "actions",
+        cell: (m) => masters.length > 1 && actionButton(page, "Remove", removeMaster(m), { class: "small" }),
+      },
     ],
     { key: (m) => m.node, rowClass: (m) => !m.leads && isSilent(m) && "stale" },
   );
@@ -69,7 +85,8 @@ function masterGrid(page, masters) {
  * @param {ServerStatus[]} servers
  */
 function serverGrid(page, servers) {
-  if (servers.length === 0) return empty("No tablet server is running", "No table can be read or written until one starts.", "stele tabletserver --help");
+  if (servers.length === 0)
+    return empty("No tablet server is running", "No table can be read or written until one starts.", "stele tabletserver --help");
   const busiest = Math.max(...servers.map((s) => s.reads + s.writes));
   const load = (/** @type {ServerStatus} */ s) =>
     meter(`${format.compact(s.reads)} / ${format.compact(s.writes)}`, (s.reads + s.writes) / busiest);
@@ -82,16 +99,25 @@ function serverGrid(page, servers) {
       { title: "Reads / writes per s", kind: "number", cell: load },
       { title: "Memtables", kind: "number", cell: (s) => usage(s.stats?.memtable_bytes, s.stats?.memtable_limit_bytes) },
       { title: "Cache", kind: "number", cell: (s) => [format.bytes(s.stats?.cache_bytes), hitRatio(s.stats?.cache_hit_ratio ?? null)] },
-      { title: "WAL", kind: "number", cell: (s) => [format.bytes(s.stats?.wal_bytes), s.stats && h("small", null, `${format.bytes(s.stats.wal_write_rate)}/s`)] },
-      { title: "Actions", kind: "actions", cell: (s) => s.live && actionButton(page, s.draining ? "Undrain" : "Drain", toggleDrain(s), { class: "small" }) },
+      {
+        title: "WAL",
+        kind: "number",
+        cell: (s) => [format.bytes(s.stats?.wal_bytes), s.stats && h("small", null, `${format.bytes(s.stats.wal_write_rate)}/s`)],
+      },
+      {
+        title: "Actions",
+        kind: "actions",
+        cell: (s) => s.live && actionButton(page, s.draining ? "Undrain" : "Drain", toggleDrain(s), { class: "small" }),
+      },
     ],
-    { key: (s) => s.id, rowClass: (s) => (!s.live || isSilent(s)) && "stale" },
+    { key: (s) => `${s.id} ${s.incarnation}`, rowClass: (s) => (!s.live || isSilent(s)) && "stale" },
   );
 }
 
 /** @param {ServerStatus} server */
 function serverState(server) {
-  const waiting = server.waiting_tablets > 0 && h("small", null, `${format.plural(server.waiting_tablets, "tablet waits", "tablets wait")} for it`);
+  const waiting =
+    server.waiting_tablets > 0 && h("small", null, `${format.plural(server.waiting_tablets, "tablet waits", "tablets wait")} for it`);
   if (!server.live) return [badge("dead", "critical"), lastSeen(server), waiting];
   if (isSilent(server)) return [badge("silent", "warning"), lastSeen(server)];
   if (server.draining) return badge(server.tablets > 0 ? "draining" : "drained", "info");
@@ -115,13 +141,19 @@ function hitRatio(ratio) {
 /** @param {GatewayStatus[]} gateways */
 function gatewayGrid(gateways) {
   if (gateways.length === 0) return empty("No gateway is running", "Clients and derived tables need one.", "stele gateway --help");
-  const latency = (/** @type {Percentiles | null} */ ms) => [format.duration(ms?.p99), ms && h("small", null, `median ${format.duration(ms.p50)}`)];
+  const latency = (/** @type {Percentiles | null} */ ms) => [
+    format.duration(ms?.p99),
+    ms && h("small", null, `median ${format.duration(ms.p50)}`),
+  ];
   const about = (/** @type {GatewayStatus} */ g) => [g.name !== g.address && g.address, g.version, g.runs && "runs derived tables"];
   return grid(
     gateways,
     [
       { title: "Gateway", kind: "text", cell: (g) => [h("b", null, g.name), h("small", null, about(g).filter(Boolean).join(" · "))] },
-      { title: "State", cell: (g) => (g.live && !isSilent(g) ? badge("live", "ok") : [badge("silent", g.live ? "warning" : "critical"), lastSeen(g)]) },
+      {
+        title: "State",
+        cell: (g) => (g.live && !isSilent(g) ? badge("live", "ok") : [badge("silent", g.live ? "warning" : "critical"), lastSeen(g)]),
+      },
       { title: "Requests", kind: "number", cell: (g) => format.rate(g.requests) },
       { title: "Errors", kind: "number", cell: (g) => format.rate(g.errors) },
       { title: "Read p99", kind: "number", cell: (g) => latency(g.read_latency_ms) },

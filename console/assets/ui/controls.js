@@ -36,7 +36,9 @@ export function segmented(label, param, current, choices, also) {
   return h(
     "nav.segmented",
     { "aria-label": label },
-    choices.map(([value, text]) => h("a", { href: hrefWith({ ...also, [param]: value }), "aria-current": value === current && "true" }, text)),
+    choices.map(([value, text]) =>
+      h("a", { href: hrefWith({ ...also, [param]: value }), "aria-current": value === current && "true" }, text),
+    ),
   );
 }
 

@@ -36,5 +36,9 @@ export function grid(rows, columns, { key, rowClass, order } = {}) {
       { key: key?.(row), class: rowClass?.(row) },
       columns.map((column) => h("td", { class: column.kind }, column.cell(row))),
     );
-  return h("div.scroll", null, h("table.grid", null, h("thead", null, h("tr", null, columns.map(heading))), h("tbody", null, rows.map(line))));
+  return h(
+    "div.scroll",
+    null,
+    h("table.grid", null, h("thead", null, h("tr", null, columns.map(heading))), h("tbody", null, rows.map(line))),
+  );
 }

@@ -56,5 +56,9 @@ export function staleBanner(resources) {
   const [oldest] = resources.filter((resource) => resource.error && resource.data !== null).sort((a, b) => a.loadedAt - b.loadedAt);
   if (!oldest) return null;
   const age = format.duration(Math.ceil((Date.now() - oldest.loadedAt) / 1000) * 1000);
-  return h("div.stale-banner", null, notice("warning", h("strong", null, `Stale data, ${age} old: `), `${oldest.error?.message}. Retrying.`));
+  return h(
+    "div.stale-banner",
+    null,
+    notice("warning", h("strong", null, `Stale data, ${age} old: `), `${oldest.error?.message}. Retrying.`),
+  );
 }

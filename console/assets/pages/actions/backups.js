@@ -13,7 +13,13 @@ import { procedure } from "./tablets.js";
 /** @type {Field} */
 const NEW_NAME = { name: "name", label: "New table", placeholder: "dataset.name", required: true };
 /** @type {Field} */
-const LOCATION = { name: "location", label: "Location", placeholder: "s3://bucket/folder", hint: "The masters must be able to reach it.", required: true };
+const LOCATION = {
+  name: "location",
+  label: "Location",
+  placeholder: "s3://bucket/folder",
+  hint: "The masters must be able to reach it.",
+  required: true,
+};
 
 /**
  * @param {string | undefined} table
@@ -107,7 +113,14 @@ export function schedule(current) {
       { name: "every", label: "Every", value: current ? `${current.every_seconds}s` : "1h", required: true },
       { name: "keep", label: "Snapshots to keep", value: String(current?.keep ?? 24), required: true },
     ],
-    command: (value) => ["admin", "snapshot", "schedule", tableOf(value), ...option("--every", value("every")), ...option("--keep", value("keep"))],
+    command: (value) => [
+      "admin",
+      "snapshot",
+      "schedule",
+      tableOf(value),
+      ...option("--every", value("every")),
+      ...option("--keep", value("keep")),
+    ],
     request: (value) => {
       if (!/^\d+$/.test(value("keep"))) throw new Error(`Snapshots to keep: ${value("keep")} is not a whole number.`);
       const body = { every: value("every"), keep: BigInt(value("keep")) };

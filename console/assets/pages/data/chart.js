@@ -37,8 +37,14 @@ export function resultChart(page, { columns, rows }) {
       "div.row",
       null,
       select("X axis", names[x] ?? "", choices([...names.keys()], "x"), (name) => setParams({ x: name })),
-      select("Y axis", chosen.length > 0 ? page.param("y") : "", [["", "y: all numbers"], ...choices(candidates, "y")], (name) => setParams({ y: name })),
-      h("span.muted.grow", null, shown.length < rows.length && `Shows ${format.count(shown.length)} of ${format.plural(rows.length, "row")}`),
+      select("Y axis", chosen.length > 0 ? page.param("y") : "", [["", "y: all numbers"], ...choices(candidates, "y")], (name) =>
+        setParams({ y: name }),
+      ),
+      h(
+        "span.muted.grow",
+        null,
+        shown.length < rows.length && `Shows ${format.count(shown.length)} of ${format.plural(rows.length, "row")}`,
+      ),
       legend(series),
     ),
     series.length === 0 || shown.length === 0
@@ -55,7 +61,10 @@ export function resultChart(page, { columns, rows }) {
  */
 function continuous(all, column, isTime) {
   const xOf = (/** @type {Json[]} */ row) => (isTime ? Date.parse(String(row[column])) : Number(row[column] ?? NaN));
-  const rows = all.filter((row) => Number.isFinite(xOf(row))).slice(0, MAX_POINTS).sort((a, b) => xOf(a) - xOf(b));
+  const rows = all
+    .filter((row) => Number.isFinite(xOf(row)))
+    .slice(0, MAX_POINTS)
+    .sort((a, b) => xOf(a) - xOf(b));
   const xs = rows.map(xOf);
   const [first = 0, last = 0] = [xs[0], xs.at(-1)];
   const evenly = [0, 1, 2, 3, 4].map((i) => first + ((last - first) * i) / 4).map((x) => ({ x, label: format.compact(x) }));

@@ -20,7 +20,11 @@ export default function data(page) {
   const isGateway = page.process.role === "gateway";
   const tab = () => page.param("tab", isGateway ? "sql" : "queries");
   const views = new Map([["queries", queriesTab(page, () => tab() === "queries")]]);
-  if (isGateway) views.set("sql", sqlTab(page)).set("rows", rowsTab(page, () => tab() === "rows"));
+  if (isGateway)
+    views.set("sql", sqlTab(page)).set(
+      "rows",
+      rowsTab(page, () => tab() === "rows"),
+    );
   return () => [
     pageHeader("Data", { actions: segmented("View", "tab", tab(), TABS) }),
     h("div.stack", { key: tab() }, views.get(tab())?.() ?? gatewaysOnly()),

@@ -29,7 +29,12 @@ export function queriesTab(page, isShown) {
       { key: (q) => q.id },
     );
   const nothing = () => empty("No query is running", "Queries of all clients appear here while they run.");
-  return () => card("Running queries", { note: "On all gateways, oldest first" }, loaded(running, ({ queries }) => (queries.length > 0 ? list(queries) : nothing())));
+  return () =>
+    card(
+      "Running queries",
+      { note: "On all gateways, oldest first" },
+      loaded(running, ({ queries }) => (queries.length > 0 ? list(queries) : nothing())),
+    );
 }
 
 /**

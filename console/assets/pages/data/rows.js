@@ -43,7 +43,9 @@ export function rowsTab(page, isShown) {
   };
   const submit = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
-    const fields = Object.fromEntries([...new FormData(/** @type {HTMLFormElement} */ (event.currentTarget))].map(([name, value]) => [name, String(value)]));
+    const fields = Object.fromEntries(
+      [...new FormData(/** @type {HTMLFormElement} */ (event.currentTarget))].map(([name, value]) => [name, String(value)]),
+    );
     const target = href("data", null, fields.table === table() ? { tab: "rows", ...fields } : { tab: "rows", table: fields.table });
     if (target === location.hash) result.reload();
     else location.hash = target;
@@ -55,7 +57,11 @@ export function rowsTab(page, isShown) {
       "form.row-form",
       { onsubmit: submit },
       field(page, "table", "Table", { list: "table-names", placeholder: "dataset.name", required: true, oninput: type }),
-      h("datalist", { id: "table-names" }, suggested.data?.tables.map((t) => h("option", { key: t.name, value: t.name }))),
+      h(
+        "datalist",
+        { id: "table-names" },
+        suggested.data?.tables.map((t) => h("option", { key: t.name, value: t.name })),
+      ),
       known && keyFields(page, known),
       h("button.primary", { type: "submit" }, "Read"),
     );

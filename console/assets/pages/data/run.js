@@ -7,7 +7,8 @@ import { setting } from "../../lib/settings.js";
 
 const MAX_SHOWN_BYTES = 4 << 20;
 const MAX_DOWNLOAD_BYTES = 512 << 20;
-const CUT_OFF = "The result was cut off: the query failed or was cancelled after its first rows. Run it with `stele sql` to see the rows before that.";
+const CUT_OFF =
+  "The result was cut off: the query failed or was cancelled after its first rows. Run it with `stele sql` to see the rows before that.";
 
 /**
  * Returns the result, or its first rows if it is large.
@@ -30,7 +31,8 @@ export async function runQuery(query, signal) {
  */
 export async function downloadCsv(query, signal) {
   const { body, complete } = await receive(query, "text/csv; formulas=escape", MAX_DOWNLOAD_BYTES, signal);
-  if (!complete) throw new ApiError(0, `The result is larger than ${bytes(MAX_DOWNLOAD_BYTES)}. Export it with \`stele sql --format csv\`.`);
+  if (!complete)
+    throw new ApiError(0, `The result is larger than ${bytes(MAX_DOWNLOAD_BYTES)}. Export it with \`stele sql --format csv\`.`);
   const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(body), download: "result.csv" });
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
@@ -47,7 +49,7 @@ async function receive(query, accept, limit, signal) {
   const response = await request("POST", "/v1/sql", { body: { query }, headers: { accept, "stele-user": setting("user") }, signal });
   const reader = /** @type {NonNullable<typeof response.body>} */ (response.body).getReader();
   const chunks = [];
-  for (let size = 0; size <= limit; ) {
+  for (let size = 0; size <= limit;) {
     const { value } = await reader.read().catch((error) => {
       throw signal.aborted ? error : new ApiError(0, CUT_OFF);
     });

@@ -43,8 +43,9 @@ export function sqlTab(page) {
     if (running || draft.trim() === "") return;
     [running, problem] = [new AbortController(), ""];
     linked = draft.length <= MAX_LINKED_CHARS ? draft : "";
+    const finished = work(AbortSignal.any([running.signal, page.signal])).catch((error) => (problem = toApiError(error).message));
     setParams({ q: linked, offset: null });
-    await work(AbortSignal.any([running.signal, page.signal])).catch((error) => (problem = toApiError(error).message));
+    await finished;
     running = null;
     page.redraw();
   };
@@ -68,7 +69,9 @@ export function sqlTab(page) {
     return [
       card("SQL", { note: running ? "Running…" : "Ctrl+Enter runs the query", actions, padded: true }, editor(page, run)),
       problem && notice("critical", h("pre.literal", null, problem)),
-      result ? resultCard(page, result) : !running && !problem && empty("Run a query", "SHOW TABLES lists the tables, and DESCRIBE lists the columns of one."),
+      result
+        ? resultCard(page, result)
+        : !running && !problem && empty("Run a query", "SHOW TABLES lists the tables, and DESCRIBE lists the columns of one."),
     ];
   };
 }
@@ -86,8 +89,18 @@ function editor(page, run) {
   const onkeydown = (/** @type {KeyboardEvent} */ event) => {
     if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) run();
   };
-  const props = { "aria-label": "SQL query", placeholder: "select * from system.runs limit 20", spellcheck: "false", autocapitalize: "off" };
-  return h("div.editor", null, h("pre", { "aria-hidden": "true" }, highlight(draft), "\n"), h("textarea", { ...props, value: draft, oninput, onkeydown }));
+  const props = {
+    "aria-label": "SQL query",
+    placeholder: "select * from system.runs limit 20",
+    spellcheck: "false",
+    autocapitalize: "off",
+  };
+  return h(
+    "div.editor",
+    null,
+    h("pre", { "aria-hidden": "true" }, highlight(draft), "\n"),
+    h("textarea", { ...props, value: draft, oninput, onkeydown }),
+  );
 }
 
 /**

@@ -31,7 +31,10 @@ const POLL_MS = 3000;
 export default function heatMap(page) {
   const scope = () => ({ table: page.param("table"), metric: page.param("metric"), window: page.param("window", "5m") });
   /** @type {import("../../lib/page.js").Resource<HeatMap>} */
-  const map = page.poll(() => withQuery("/v1/admin/heatmap", { ...scope(), rows: ROWS, start: page.param("start"), end: page.param("end") }), POLL_MS);
+  const map = page.poll(
+    () => withQuery("/v1/admin/heatmap", { ...scope(), rows: ROWS, start: page.param("start"), end: page.param("end") }),
+    POLL_MS,
+  );
   /** @type {import("../../lib/page.js").Resource<{ keys: HotKey[] }>} */
   const hot = page.poll(() => withQuery("/v1/admin/hot-keys", { ...scope(), limit: 10 }), POLL_MS);
   /** @type {import("../../lib/page.js").Resource<{ tables: TableSummary[] }>} */
@@ -57,7 +60,11 @@ export default function heatMap(page) {
         { note, actions: [zoomOut, map.data && hasTraffic(map.data) && plot.scale(map.data)], padded: true },
         loaded(map, (data) => (hasTraffic(data) ? plot.view(data) : noTraffic())),
       ),
-      card("Hottest keys", { note: `Mean of the last ${scope().window}, estimated from a sample` }, loaded(hot, (data) => hotKeys(page, data.keys))),
+      card(
+        "Hottest keys",
+        { note: `Mean of the last ${scope().window}, estimated from a sample` },
+        loaded(hot, (data) => hotKeys(page, data.keys)),
+      ),
     ];
   };
 }
@@ -87,11 +94,15 @@ function zoom(page, first, last) {
  */
 function hotKeys(page, keys) {
   if (keys.length === 0) return empty("No key stands out", "Keys appear here when they take a large share of a tablet's traffic.");
-  const tablet = (/** @type {HotKey} */ k) => k.tablet !== null && h("a", { href: href("tables", k.table, { tablet: k.tablet }) }, k.tablet);
+  const tablet = (/** @type {HotKey} */ k) =>
+    k.tablet !== null && h("a", { href: href("tables", k.table, { tablet: k.tablet }) }, k.tablet);
   const action = (/** @type {HotKey} */ k) => {
     if (k.tablet === null) return null;
     const obstacle = k.starts_tablet ? "The tablet starts at this key already" : !k.key.values && "This key cannot be a split point";
-    return actionButton(page, "Split here", split(k.tablet, k.key.values), { class: "small", ...(obstacle && { disabled: true, title: obstacle }) });
+    return actionButton(page, "Split here", split(k.tablet, k.key.values), {
+      class: "small",
+      ...(obstacle && { disabled: true, title: obstacle }),
+    });
   };
   return grid(
     keys,
@@ -99,7 +110,11 @@ function hotKeys(page, keys) {
       { title: "Key", kind: "text", cell: (k) => keyLink(page.process, k.table, k.key) },
       { title: "Table", kind: "text", cell: (k) => tableLink(k.table) },
       { title: "Tablet", kind: "number", cell: tablet },
-      { title: "Share of table", kind: "number", cell: (k) => meter(format.percent(k.share), k.share, k.share >= 0.5 ? "warning" : "info") },
+      {
+        title: "Share of table",
+        kind: "number",
+        cell: (k) => meter(format.percent(k.share), k.share, k.share >= 0.5 ? "warning" : "info"),
+      },
       { title: "Reads", kind: "number", cell: (k) => format.rate(k.reads) },
       { title: "Writes", kind: "number", cell: (k) => format.rate(k.writes) },
       { title: "Bytes", kind: "number", cell: (k) => `${format.bytes(k.read_bytes + k.written_bytes)}/s` },

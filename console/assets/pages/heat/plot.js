@@ -75,7 +75,13 @@ export class HeatPlot {
       "div.heat",
       null,
       h("div.keys", null, keyLabels(map.rows)),
-      h("div.cells", props, this.#canvas, this.#marker, axis(timeTicks(from, from + length), (x) => ((x - from) / length) * 100)),
+      h(
+        "div.cells",
+        props,
+        this.#canvas,
+        this.#marker,
+        axis(timeTicks(from, from + length), (x) => ((x - from) / length) * 100),
+      ),
     );
   }
 
@@ -201,6 +207,10 @@ function keyLabels(rows) {
   }
   return labelled.map((i) => {
     const text = !isOneTable && starts.includes(i) ? rows[i]?.table : format.visible(rows[i]?.start?.text ?? "first key");
-    return h("span.one-line", { title: text, class: i === hottest && "hottest", style: { top: `${((i + 0.5) / rows.length) * 100}%` } }, text);
+    return h(
+      "span.one-line",
+      { title: text, class: i === hottest && "hottest", style: { top: `${((i + 0.5) / rows.length) * 100}%` } },
+      text,
+    );
   });
 }

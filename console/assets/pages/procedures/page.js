@@ -40,8 +40,16 @@ export default function procedures(page) {
           actionButton(page, "Restore", restore()),
         ],
       }),
-      card("Procedures", { actions: filter }, loaded(list, (data) => procedureList(page, data.procedures))),
-      card("Snapshots", {}, loaded(snapshots, (data) => snapshotGrid(page, data.snapshots))),
+      card(
+        "Procedures",
+        { actions: filter },
+        loaded(list, (data) => procedureList(page, data.procedures)),
+      ),
+      card(
+        "Snapshots",
+        {},
+        loaded(snapshots, (data) => snapshotGrid(page, data.snapshots)),
+      ),
       card(
         "Schedules",
         { actions: actionButton(page, "Add schedule", schedule(), { class: "small" }) },
@@ -58,10 +66,16 @@ export default function procedures(page) {
 function procedureList(page, all) {
   const [id, state] = [page.param("id"), page.param("state")];
   const matches = (/** @type {ProcedureStatus} */ p) => (id ? String(p.id) === id : !state || state === (p.ended_at ? p.step : "running"));
-  const list = all.filter(matches).reverse().sort((a, b) => Number(a.ended_at !== null) - Number(b.ended_at !== null));
+  const list = all
+    .filter(matches)
+    .reverse()
+    .sort((a, b) => Number(a.ended_at !== null) - Number(b.ended_at !== null));
   if (list.length === 0) {
     if (id) return empty(`Procedure ${id} is not listed`, "The masters keep only the most recent procedures.");
-    return empty(`No ${state} procedures`, "Splits, moves, compactions, snapshots and backups appear here, whether you or the masters start them.");
+    return empty(
+      `No ${state} procedures`,
+      "Splits, moves, compactions, snapshots and backups appear here, whether you or the masters start them.",
+    );
   }
   const offset = id ? 0 : offsetOf(page);
   const elapsed = (/** @type {ProcedureStatus} */ p) => (p.ended_at ? Date.parse(p.ended_at) : Date.now()) - Date.parse(p.begun_at);
@@ -76,7 +90,10 @@ function procedureList(page, all) {
       { title: "Id", cell: (p) => h("a", { href: hrefWith({ id: p.id }) }, p.id) },
       { title: "Procedure", kind: "text", cell: what },
       { title: "Trigger", cell: (p) => p.why },
-      { title: "State", cell: (p) => [badge(p.step, p.ended_at ? (p.error ? "critical" : "ok") : "info"), p.progress && h("small", null, p.progress)] },
+      {
+        title: "State",
+        cell: (p) => [badge(p.step, p.ended_at ? (p.error ? "critical" : "ok") : "info"), p.progress && h("small", null, p.progress)],
+      },
       { title: "Started", cell: (p) => timeAgo(p.begun_at) },
       { title: "Duration", kind: "number", cell: (p) => format.duration(elapsed(p)) },
       { title: "Actions", kind: "actions", cell: (p) => !p.ended_at && actionButton(page, "Cancel", cancel(p), { class: "small" }) },

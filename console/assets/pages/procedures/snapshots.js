@@ -52,7 +52,10 @@ export function snapshotGrid(page, all) {
 export function scheduleGrid(page, all) {
   if (all.length === 0) return empty("No schedules", "Add a schedule to take snapshots of a table at a regular interval.");
   const offset = offsetOf(page, "schedules");
-  const actions = (/** @type {ScheduleStatus} */ s) => [actionButton(page, "Change", schedule(s), SMALL), actionButton(page, "Remove", unschedule(s.table), SMALL)];
+  const actions = (/** @type {ScheduleStatus} */ s) => [
+    actionButton(page, "Change", schedule(s), SMALL),
+    actionButton(page, "Remove", unschedule(s.table), SMALL),
+  ];
   const rows = grid(
     all.slice(offset, offset + PAGE_SIZE),
     [

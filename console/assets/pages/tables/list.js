@@ -25,13 +25,17 @@ export default function tables(page) {
     const isNew = !page.param("search") && !page.param("kind") && total === rows.length && rows.every((t) => t.kind === "system");
     return [
       rows.length > 0 ? tableGrid(rows, page.param("order", "name")) : empty("No table matches", "Change the search or the kind."),
-      isNew && empty("You have no tables yet", "Create one from a YAML spec, and load rows with stele ingest.", "stele table create events.yaml"),
+      isNew &&
+        empty("You have no tables yet", "Create one from a YAML spec, and load rows with stele ingest.", "stele table create events.yaml"),
       pager(offsetOf(page), PAGE_SIZE, total),
     ];
   };
   return () => [
     pageHeader("Tables", {
-      actions: [searchBox(page, "Search tables", "search", { offset: null }), segmented("Kind", "kind", page.param("kind"), KINDS, { offset: null })],
+      actions: [
+        searchBox(page, "Search tables", "search", { offset: null }),
+        segmented("Kind", "kind", page.param("kind"), KINDS, { offset: null }),
+      ],
     }),
     card("Tables", { note: list.data && format.count(list.data.total) }, loaded(list, content)),
   ];

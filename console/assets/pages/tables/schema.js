@@ -22,7 +22,11 @@ export function schema({ spec, watermark }) {
     Object.entries(spec.families).filter(([, family]) => !family.hidden),
     [
       { title: "Family", kind: "text", cell: ([name]) => literal(name) },
-      { title: "GC rule", kind: "text", cell: ([, { gc }]) => (gc === "keep_all" ? "Keeps all cells" : `Drops cells ${describe(gc ?? { max_versions: 1 })}`) },
+      {
+        title: "GC rule",
+        kind: "text",
+        cell: ([, { gc }]) => (gc === "keep_all" ? "Keeps all cells" : `Drops cells ${describe(gc ?? { max_versions: 1 })}`),
+      },
     ],
   );
   const settings = facts([
@@ -34,7 +38,12 @@ export function schema({ spec, watermark }) {
     ["Append only", spec.append_only ? "yes" : "no"],
     ["Compaction", spec.compaction ?? "default"],
   ]);
-  return h("div.columns", null, card("Columns", {}, columns), h("div.stack", null, card("Families", {}, families), card("Settings", { padded: true }, settings)));
+  return h(
+    "div.columns",
+    null,
+    card("Columns", {}, columns),
+    h("div.stack", null, card("Families", {}, families), card("Settings", { padded: true }, settings)),
+  );
 }
 
 /**

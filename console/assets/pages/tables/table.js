@@ -39,7 +39,11 @@ export default function table(page) {
       card(
         "Tablets",
         { note: "In key order" },
-        loaded(tablets, (list) => [keyRange(page, list.tablets), tabletGrid(page, list.tablets, servers.data?.servers ?? []), tokenPager(page, list.next)]),
+        loaded(tablets, (list) => [
+          keyRange(page, list.tablets),
+          tabletGrid(page, list.tablets, servers.data?.servers ?? []),
+          tokenPager(page, list.next),
+        ]),
       ),
       loaded(info, schema),
     ];
@@ -72,7 +76,12 @@ function figures(table) {
   const unavailable = table.unavailable_tablets > 0;
   return stats([
     { label: "Size", value: format.bytes(table.bytes) },
-    { label: "Tablets", value: format.count(table.tablets), note: unavailable && `${table.unavailable_tablets} unavailable`, tone: unavailable && "critical" },
+    {
+      label: "Tablets",
+      value: format.count(table.tablets),
+      note: unavailable && `${table.unavailable_tablets} unavailable`,
+      tone: unavailable && "critical",
+    },
     { label: "Rows read", value: format.rate(table.reads) },
     { label: "Rows written", value: format.rate(table.writes) },
     { label: "SSTables", value: format.count(table.sstables) },

@@ -35,7 +35,8 @@ export function keyRange(page, tablets) {
       },
       tablets.length <= 24 && tablet.id,
     );
-  const bound = (/** @type {DecodedKey | null | undefined} */ key, /** @type {string} */ open) => h("span.one-line", null, key ? literal(key.text) : open);
+  const bound = (/** @type {DecodedKey | null | undefined} */ key, /** @type {string} */ open) =>
+    h("span.one-line", null, key ? literal(key.text) : open);
   return h(
     "div.key-range.padded",
     null,
@@ -44,7 +45,11 @@ export function keyRange(page, tablets) {
       "div.bounds",
       null,
       bound(tablets[0]?.start_key, "first key"),
-      h("div.legend", null, servers.length <= MAX_SERIES && servers.map((id) => h("span", { class: colour(id) }, h("i", null), `server ${id}`))),
+      h(
+        "div.legend",
+        null,
+        servers.length <= MAX_SERIES && servers.map((id) => h("span", { class: colour(id) }, h("i", null), `server ${id}`)),
+      ),
       bound(tablets.at(-1)?.end_key, "last key"),
     ),
   );
@@ -63,21 +68,36 @@ export function tabletGrid(page, tablets, servers) {
       "div.tablet-actions",
       null,
       actionButton(page, "Split", split(tablet.id), small),
-      actionButton(page, "Merge", merge(tablet.id, next?.id ?? tablet.id), next ? small : { ...small, disabled: true, title: "No next tablet on this page" }),
+      actionButton(
+        page,
+        "Merge",
+        merge(tablet.id, next?.id ?? tablet.id),
+        next ? small : { ...small, disabled: true, title: "No next tablet on this page" },
+      ),
       actionButton(page, "Move", move(tablet, servers), small),
       actionButton(page, "Flush", flush(tablet.table, tablet.id), small),
       actionButton(page, "Compact", compact(tablet.table, tablet.id), small),
     );
   };
-  const start = (/** @type {TabletStatus} */ t) => (t.start_key ? keyLink(page.process, t.table, t.start_key) : h("span.muted", null, "first key"));
+  const start = (/** @type {TabletStatus} */ t) =>
+    t.start_key ? keyLink(page.process, t.table, t.start_key) : h("span.muted", null, "first key");
   const sstables = (/** @type {TabletStatus} */ { storage }) => [
     format.count(storage?.sstables),
-    storage && h("small", null, storage.compaction_debt_bytes ? `${format.bytes(storage.compaction_debt_bytes)} debt` : format.plural(storage.sorted_runs, "run")),
+    storage &&
+      h(
+        "small",
+        null,
+        storage.compaction_debt_bytes ? `${format.bytes(storage.compaction_debt_bytes)} debt` : format.plural(storage.sorted_runs, "run"),
+      ),
   ];
   return grid(
     tablets,
     [
-      { title: "Tablet", kind: "nowrap", cell: (t) => [h("b", { id: `tablet-${t.id}` }, t.id), t.server !== null && h("small", null, `server ${t.server}`)] },
+      {
+        title: "Tablet",
+        kind: "nowrap",
+        cell: (t) => [h("b", { id: `tablet-${t.id}` }, t.id), t.server !== null && h("small", null, `server ${t.server}`)],
+      },
       { title: "Starts at", kind: "text", cell: start },
       { title: "State", cell: state },
       { title: "Size", kind: "number", cell: (t) => format.bytes(t.bytes) },
