@@ -59,21 +59,31 @@ const cancel = (table) => ({
  */
 export function backfill(table, hasWindows, range) {
   const times = [
-    { name: "from", label: "From", value: range?.start, placeholder: "2026-01-01", hint: "Inclusive. Leave it empty to start at the first window." },
+    {
+      name: "from",
+      label: "From",
+      value: range?.start,
+      placeholder: "2026-01-01",
+      hint: "Inclusive. Leave it empty to start at the first window.",
+    },
     { name: "to", label: "To", value: range?.end, placeholder: "2026-01-08", hint: "Exclusive. Leave it empty to end at the last window." },
   ];
   return {
     title: `Backfill ${table}`,
     text: `${hasWindows ? "The windows in the range are" : "The whole table is"} recomputed from the current inputs, regardless of the schedule.`,
     confirm: "Backfill",
-    fields: [...(hasWindows ? times : []), { name: "hold", label: "Make downstream tables wait until all of it is published", checkbox: true }],
+    fields: [
+      ...(hasWindows ? times : []),
+      { name: "hold", label: "Make downstream tables wait until all of it is published", checkbox: true },
+    ],
     command: (values) => [
       ...["derived", "backfill", table],
       ...option("--from", values("from")),
       ...option("--to", values("to")),
       values("hold") !== "" && "--hold-downstream",
     ],
-    request: (values) => post(table, "backfill", { from: values("from") || null, to: values("to") || null, hold_downstream: values("hold") !== "" }),
+    request: (values) =>
+      post(table, "backfill", { from: values("from") || null, to: values("to") || null, hold_downstream: values("hold") !== "" }),
     done: `The backfill of ${table} is requested.`,
   };
 }

@@ -28,10 +28,24 @@ export function activity({ status, settings }, backfill = status?.backfill ?? nu
       const when = h("span.muted", null, attempts > 0 && `${format.plural(attempts, "attempt")}, `, timeAgo(at));
       return notice("critical", heading("Failed", windows), literal(error), "\n", when);
     }),
-    isStale && notice("warning", h("strong", null, "Stale"), ` The lag exceeds the freshness of ${format.duration(settings.freshness_ms)}.`),
-    pod && notice(isPodWell ? "neutral" : "warning", h("strong", null, `Pod: ${pod.state}`), " ", pod.name, pod.message && ["\n", literal(pod.message)]),
+    isStale &&
+      notice("warning", h("strong", null, "Stale"), ` The lag exceeds the freshness of ${format.duration(settings.freshness_ms)}.`),
+    pod &&
+      notice(
+        isPodWell ? "neutral" : "warning",
+        h("strong", null, `Pod: ${pod.state}`),
+        " ",
+        pod.name,
+        pod.message && ["\n", literal(pod.message)],
+      ),
     running &&
-      notice("info", heading("Running", running.windows), [running.reason, running.runner].filter(Boolean).join(" on "), ", started ", timeAgo(running.since)),
+      notice(
+        "info",
+        heading("Running", running.windows),
+        [running.reason, running.runner].filter(Boolean).join(" on "),
+        ", started ",
+        timeAgo(running.since),
+      ),
     backfill && progress(backfill),
     waits.slice(0, MAX_ITEMS).map((wait) => notice("neutral", heading("Waiting", wait.windows), format.visible(wait.why))),
     hidden > 0 && h("p.muted", null, `${hidden} more. `, h("code", null, "stele derived status"), " lists all."),

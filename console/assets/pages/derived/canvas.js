@@ -94,7 +94,11 @@ export class GraphCanvas {
   #fitted() {
     const [width, height] = [this.#scene?.model.width || 1, this.#scene?.model.height || 1];
     const room = (/** @type {number} */ pixels) => Math.max(1, pixels - 2 * MARGIN);
-    return { x: width / 2, y: height / 2, scale: Math.min(1.1, room(this.#canvas.clientWidth) / width, room(this.#canvas.clientHeight) / height) };
+    return {
+      x: width / 2,
+      y: height / 2,
+      scale: Math.min(1.1, room(this.#canvas.clientWidth) / width, room(this.#canvas.clientHeight) / height),
+    };
   }
 
   #current() {
@@ -124,7 +128,8 @@ export class GraphCanvas {
   }
 
   #repaint() {
-    this.#frame ||= requestAnimationFrame(() => {
+    if (this.#frame !== 0) return;
+    this.#frame = requestAnimationFrame(() => {
       this.#frame = 0;
       if (!this.#page.signal.aborted) this.#paint();
     });

@@ -15,7 +15,11 @@ const MAX_EDGES = 50;
 
 /** @param {DerivedColumn["from"][number]} source */
 function sourceLink({ table, column, derived }) {
-  return h("div", null, h("a", { href: derived ? href("derived", table, { column }) : href("tables", table) }, literal(`${table}.${column}`)));
+  return h(
+    "div",
+    null,
+    h("a", { href: derived ? href("derived", table, { column }) : href("tables", table) }, literal(`${table}.${column}`)),
+  );
 }
 
 /** @type {import("../../ui/grid.js").Column<DerivedColumn>[]} */
@@ -38,7 +42,12 @@ const COLUMNS = [
 function edgeList({ edges }) {
   if (edges.length === 0) return h("p.muted", null, "No columns.");
   const items = edges.slice(0, MAX_EDGES).map(({ from, to }) => h("li", null, literal(from), " → ", literal(to)));
-  return h("ul.dag-links", null, items, edges.length > MAX_EDGES && h("li.muted", null, `and ${format.count(edges.length - MAX_EDGES)} more`));
+  return h(
+    "ul.dag-links",
+    null,
+    items,
+    edges.length > MAX_EDGES && h("li.muted", null, `and ${format.count(edges.length - MAX_EDGES)} more`),
+  );
 }
 
 /**

@@ -57,7 +57,11 @@ export default function graph(page) {
 
   const content = (/** @type {Model} */ shown) => {
     if (shown.dag.total === 0) {
-      return empty("There are no derived tables", "Write a definition in the folder derived/ of a project, and apply it.", "stele derived apply");
+      return empty(
+        "There are no derived tables",
+        "Write a definition in the folder derived/ of a project, and apply it.",
+        "stele derived apply",
+      );
     }
     shown.setStatus(status.data);
     const scene = sceneOf(page, shown);
@@ -87,7 +91,13 @@ export default function graph(page) {
       pageHeader("Derived tables", { actions }),
       status.data && status.data.tables.length > 0 && ageNotice(status.data.age_ms, status.data.error),
       !status.data && status.error && dag.data && notice("warning", `The states could not be loaded: ${status.error.message}`),
-      h("section.card.dag", { "aria-label": "Derived tables" }, toolbar(page), neighbourhood(page), shown ? content(shown) : loaded(dag, () => null)),
+      h(
+        "section.card.dag",
+        { "aria-label": "Derived tables" },
+        toolbar(page),
+        neighbourhood(page),
+        shown ? content(shown) : loaded(dag, () => null),
+      ),
     ];
   };
 }

@@ -38,7 +38,8 @@ const COLUMNS = [
   {
     title: "Actions",
     kind: "actions",
-    cell: ({ node }) => button("Inspect", () => setParams({ table: node.table }), { class: "small", "aria-label": `Inspect ${node.table}` }),
+    cell: ({ node }) =>
+      button("Inspect", () => setParams({ table: node.table }), { class: "small", "aria-label": `Inspect ${node.table}` }),
   },
 ];
 

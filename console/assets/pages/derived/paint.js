@@ -35,7 +35,8 @@ export function paint(context, scene, { x, y, scale }, size, theme) {
   const [reachX, reachY] = [size.width / 2 / scale, size.height / 2 / scale + HALF];
   const [left, right, top, bottom] = [x - reachX - NODE_WIDTH, x + reachX, y - reachY, y + reachY];
   const isVisible = (/** @type {Vertex} */ v) => v.x >= left && v.x <= right && v.y >= top && v.y <= bottom;
-  const inLineage = (/** @type {Edge} */ edge) => selection !== null && (selection.upstream.has(edge.to) || selection.downstream.has(edge.from));
+  const inLineage = (/** @type {Edge} */ edge) =>
+    selection !== null && (selection.upstream.has(edge.to) || selection.downstream.has(edge.from));
   const crossing = model.edges.filter((edge) => edge.to.x >= left && edge.from.x <= right && edge.bottom >= top && edge.top <= bottom);
   let omitted = false;
 

@@ -58,7 +58,14 @@ export function panel(page, { vertex, upstream, downstream }, details) {
     derived && (details.outdated ? h("div.loading", null, "Loading…") : loaded(details, status)),
     facts([
       ["Owner", owner],
-      ["Lineage", h("a", { href: focus, title: "Show only the neighbourhood" }, `${format.count(upstream.size - 1)} upstream, ${format.count(downstream.size - 1)} downstream`)],
+      [
+        "Lineage",
+        h(
+          "a",
+          { href: focus, title: "Show only the neighbourhood" },
+          `${format.count(upstream.size - 1)} upstream, ${format.count(downstream.size - 1)} downstream`,
+        ),
+      ],
     ]),
     neighbours("Inputs", vertex.inputs),
     neighbours("Readers", vertex.readers),

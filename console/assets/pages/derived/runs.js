@@ -75,19 +75,30 @@ export function runCards(page) {
   /** @type {import("../../lib/page.js").Resource<{ runs: DerivedRun[] }>} */
   const log = page.poll(() => withQuery(path`/v1/derived/${page.name}/runs`, { limit: MAX_RUNS }), POLL_MS);
   /** @type {import("../../lib/page.js").Resource<DerivedRunDetails>} */
-  const chosen = page.poll(() => (page.param("run") ? withQuery(path`/v1/runs/${page.param("run")}`, { table: page.name }) : null), Infinity);
+  const chosen = page.poll(
+    () => (page.param("run") ? withQuery(path`/v1/runs/${page.param("run")}`, { table: page.name }) : null),
+    Infinity,
+  );
   const table = (/** @type {{ runs: DerivedRun[] }} */ { runs }) => {
     if (runs.length === 0) return empty("There are no runs yet", "A run starts when an input has rows and the schedule allows it.");
     const offset = offsetOf(page);
     const rowClass = (/** @type {DerivedRun} */ { run }) => String(run) === page.param("run") && "selected";
-    return [grid(runs.slice(offset, offset + PAGE_ROWS), COLUMNS, { key: ({ run }) => run, rowClass }), pager(offset, PAGE_ROWS, runs.length)];
+    return [
+      grid(runs.slice(offset, offset + PAGE_ROWS), COLUMNS, { key: ({ run }) => run, rowClass }),
+      pager(offset, PAGE_ROWS, runs.length),
+    ];
   };
   return () => {
     const close = h("a.button.small", { href: hrefWith({ run: null }) }, "Close");
     const note = log.data?.runs.length === MAX_RUNS && `The newest ${MAX_RUNS}. Query system.runs for more.`;
     return [
       card("Runs", { note }, loaded(log, table)),
-      page.param("run") && card(`Run ${page.param("run")}`, { actions: close }, chosen.outdated ? h("div.loading", null, "Loading…") : loaded(chosen, runDetails)),
+      page.param("run") &&
+        card(
+          `Run ${page.param("run")}`,
+          { actions: close },
+          chosen.outdated ? h("div.loading", null, "Loading…") : loaded(chosen, runDetails),
+        ),
     ];
   };
 }

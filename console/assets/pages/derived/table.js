@@ -101,7 +101,9 @@ function definitionCard(page, definition) {
       "div.stack",
       null,
       warnings.map((warning) => notice("warning", format.visible(warning))),
-      shown === "yaml" ? h("pre.code", { tabindex: 0 }, format.visible(yaml.replaceAll("\r\n", "\n"))) : sqlBlock(format.visible(source.replaceAll("\r\n", "\n"))),
+      shown === "yaml"
+        ? h("pre.code", { tabindex: 0 }, format.visible(yaml.replaceAll("\r\n", "\n")))
+        : sqlBlock(format.visible(source.replaceAll("\r\n", "\n"))),
     );
   const options = { note: definition.data?.file, actions: segmented("Format", "definition", shown, choices), padded: true };
   return card("Definition", options, loaded(definition, text));
@@ -109,7 +111,8 @@ function definitionCard(page, definition) {
 
 /** @param {DerivedDetails} details */
 function testsCard({ tests }) {
-  if (tests.length === 0) return card("Tests", {}, empty("There are no tests", "Add tests such as not_null to the columns of the definition."));
+  if (tests.length === 0)
+    return card("Tests", {}, empty("There are no tests", "Add tests such as not_null to the columns of the definition."));
   const rows = grid(tests, [
     { title: "Test", kind: "text", cell: ({ test, error }) => [format.visible(test), error && h("div.dag-error", null, literal(error))] },
     { title: "Last result", cell: ({ result }) => resultBadge(result) },
@@ -127,7 +130,10 @@ function settingsCard({ settings }, definition) {
   const entries = facts([
     ["Owner", definition?.owner],
     ["Strategy", definition?.strategy],
-    ["Window", settings.window && [settings.window, definition?.time_column && ` by ${definition.time_column}`, settings.eager && ", eager"]],
+    [
+      "Window",
+      settings.window && [settings.window, definition?.time_column && ` by ${definition.time_column}`, settings.eager && ", eager"],
+    ],
     ["Unique key", definition?.unique.join(", ")],
     ["Schedule", settings.schedule ?? "on new data"],
     ["Next scheduled", settings.next_scheduled_at && `${format.time(settings.next_scheduled_at)} UTC`],
@@ -146,7 +152,11 @@ function settingsCard({ settings }, definition) {
 function inputsCard({ inputs }) {
   if (inputs.length === 0) return card("Inputs", {}, empty("This table reads no other table"));
   const rows = grid(inputs, [
-    { title: "Table", kind: "text", cell: (input) => h("a", { href: href(input.derived ? "derived" : "tables", input.table) }, input.table) },
+    {
+      title: "Table",
+      kind: "text",
+      cell: (input) => h("a", { href: href(input.derived ? "derived" : "tables", input.table) }, input.table),
+    },
     { title: "Rows that a run reads", kind: "text", cell: ({ why }) => format.visible(why) },
   ]);
   return card("Inputs", {}, rows);
