@@ -12,6 +12,7 @@
 //! - `bootstrap` creates a cluster, and `identity` ties data folders and object stores to it.
 //! - `checkpoint` writes the state to the object store, and `restore` rebuilds a master from it.
 //! - `runner_reports` relays the state of derived table runners and their pods.
+//! - `telemetry` keeps the heat map, the history and the status of gateways for the console.
 //! - `backup` defines the format of table backups.
 //! - `metrics` exports the Raft state and a summary of the cluster to Prometheus.
 //! - `json` measures JSON documents, and `offload` moves large encodings to blocking threads.
@@ -33,6 +34,7 @@ mod restore;
 mod runner_reports;
 mod server;
 pub mod state;
+mod telemetry;
 pub mod timing;
 
 pub use bootstrap::{bootstrap_cluster, check_bootstrapped};

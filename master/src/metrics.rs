@@ -1,9 +1,11 @@
 //! Prometheus metrics of a master: its Raft state and, on the leader, a summary of the cluster.
 //!
-//! A scrape reads two watch channels. It takes none of the leader's locks and does not keep the data folder open.
+//! A scrape reads two watch channels and the size of the telemetry. It never waits for the leader's soft state, and does not keep the
+//! data folder open.
 
 use crate::raft::{Applied, NodeId};
 use crate::state::{ClusterState, Step, Tablet};
+use crate::telemetry::Telemetry;
 use common::ids::ServerId;
 use common::metrics::{Collector, Samples, collect};
 use common::schema::TableKind;
@@ -29,6 +31,11 @@ pub(crate) fn export(raft: watch::Receiver<RaftState>, applied: watch::Receiver<
             ClusterSummary::of(&applied.state).export(samples);
         }
     })
+}
+
+/// Exports the size of a master's telemetry until the result is dropped.
+pub(crate) fn export_telemetry(telemetry: Arc<Telemetry>) -> Collector {
+    collect(move |samples| samples.gauge("stele_telemetry_bytes", "Memory of the console's telemetry", &[], telemetry.bytes() as f64))
 }
 
 fn export_raft(raft: &RaftState, samples: &mut Samples) {

@@ -55,6 +55,18 @@ pub(super) struct ReportTotals {
     pub(super) rows: u64,
     /// Tablets that it does not have open.
     pub(super) not_open: BTreeSet<TabletId>,
+    /// The number of open tablets, and their bytes. A tablet that moves is reported by two servers, but open on only one.
+    open: usize,
+    open_bytes: u64,
+}
+
+/// The size of all tables.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StorageTotal {
+    /// Bytes in the SSTables and memtables of open tablets.
+    pub bytes: u64,
+    /// Whether every tablet is open and has been reported.
+    pub complete: bool,
 }
 
 impl ReportTotals {
@@ -63,11 +75,16 @@ impl ReportTotals {
             self.bytes = self.bytes.saturating_sub(was.bytes);
             self.rows = self.rows.saturating_sub(was.load.rows());
             self.not_open.remove(&was.tablet);
+            if was.state == TabletState::Open {
+                (self.open, self.open_bytes) = (self.open.saturating_sub(1), self.open_bytes.saturating_sub(was.bytes));
+            }
         }
         if let Some(is) = is {
             self.bytes = self.bytes.saturating_add(is.bytes);
             self.rows = self.rows.saturating_add(is.load.rows());
-            if is.state != TabletState::Open {
+            if is.state == TabletState::Open {
+                (self.open, self.open_bytes) = (self.open + 1, self.open_bytes.saturating_add(is.bytes));
+            } else {
                 self.not_open.insert(is.tablet);
             }
         }
@@ -215,6 +232,18 @@ impl SoftState {
     /// The bytes of a tablet as anybody has last reported them; 0: unknown.
     pub(super) fn bytes_of(&self, id: TabletId) -> u64 {
         self.servers.values().filter_map(|seen| seen.tablet(id)).map(|t| t.bytes).max().unwrap_or(0)
+    }
+
+    /// The size of all tables, as the live servers report it.
+    #[must_use]
+    pub fn storage_total(&self, state: &ClusterState) -> StorageTotal {
+        let live = state.servers.iter().filter(|(_, server)| server.live).filter_map(|(id, server)| self.report_of(*id, server.incarnation));
+        let (mut open, mut bytes) = (0, 0_u64);
+        for seen in live {
+            open += seen.sums.open;
+            bytes = bytes.saturating_add(seen.sums.open_bytes);
+        }
+        StorageTotal { bytes, complete: open >= state.tablets.len() }
     }
 
     /// Whether this node has led long enough to have a report from every live server.

@@ -1,5 +1,6 @@
 //! Connections to the other masters, shared by replication, votes and leadership confirmation.
 
+use super::responses::PeerResponses;
 use common::Result;
 use common::limits::MAX_RPC_MESSAGE_BYTES;
 use parking_lot::{Mutex, MutexGuard};
@@ -41,11 +42,13 @@ pub(super) struct Connections {
     net: SharedNet,
     /// Never held across an await.
     open: Arc<Mutex<BTreeMap<(String, Lane), Connection>>>,
+    /// The last response of each peer on these connections.
+    pub(super) responses: PeerResponses,
 }
 
 impl Connections {
     pub(super) fn new(net: SharedNet) -> Self {
-        Self { net, open: Arc::default() }
+        Self { net, open: Arc::default(), responses: PeerResponses::default() }
     }
 
     /// A client for one request. The caller reports a response with [`Self::record_response`].

@@ -3,7 +3,7 @@
 //! - Storage: `disk` is the file, `log` the Raft log in it, `reader` reads batches for replication, `machine` is the state machine
 //!   and `snapshots` stores its snapshots.
 //! - Network: `network` implements openraft's interface, `transfer` runs long appends, `transport` sends one RPC and `connections`
-//!   is the connection pool.
+//!   is the connection pool. `responses` records when each peer last responded.
 //! - `control` transfers leadership, and tracks the log format of each member.
 //! - `node` starts all of it.
 
@@ -15,6 +15,7 @@ mod machine;
 mod network;
 mod node;
 mod reader;
+mod responses;
 mod snapshots;
 mod transfer;
 mod transport;
@@ -30,6 +31,7 @@ pub use log::LogStore;
 pub use machine::{Applied, Machine};
 pub use node::{NodeId, Started, start};
 pub(crate) use node::{begin_with, has_history};
+pub use responses::PeerResponses;
 pub(crate) use transport::{Addressed, frame, read};
 
 use crate::entry::{Entry, Outcome};

@@ -2,6 +2,7 @@
 
 use super::TypeConfig;
 use super::connections::Connections;
+use super::responses::PeerResponses;
 use super::transfer::{Append, Appended, Transfer};
 use super::transport::{Call, Failure, Transport};
 use openraft::error::{InstallSnapshotError, RaftError};
@@ -32,6 +33,10 @@ pub(super) struct Peer {
 impl Peers {
     pub(super) fn new(net: SharedNet) -> Self {
         Self { connections: Connections::new(net) }
+    }
+
+    pub(super) fn responses(&self) -> PeerResponses {
+        self.connections.responses.clone()
     }
 }
 

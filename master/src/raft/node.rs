@@ -1,5 +1,5 @@
 use super::network::Peers;
-use super::{Applied, Disk, LogStore, Machine, Raft, disk, log};
+use super::{Applied, Disk, LogStore, Machine, PeerResponses, Raft, disk, log};
 use common::{Error, Result};
 use openraft::{BasicNode, Config, SnapshotPolicy};
 use protocol::rpc::net::SharedNet;
@@ -32,6 +32,8 @@ pub struct Started {
     pub machine: Machine,
     /// Whether it is the group's only voter; then it leads and has applied all that was committed.
     pub alone: bool,
+    /// When each peer last responded to it.
+    pub responses: PeerResponses,
 }
 
 /// Whether this disk's node has ever taken part in a cluster.
@@ -73,7 +75,9 @@ pub async fn start(disk: &Disk, id: NodeId, bootstrap_address: Option<&str>, net
     };
     let config = Arc::new(config.validate().map_err(|e| failed(&e))?);
     let log = LogStore::new(disk.clone()).purging_behind(machine.durable_index());
-    let raft = Raft::new(id, config, Peers::new(net), log, machine.clone()).await.map_err(|e| failed(&e))?;
+    let peers = Peers::new(net);
+    let responses = peers.responses();
+    let raft = Raft::new(id, config, peers, log, machine.clone()).await.map_err(|e| failed(&e))?;
     if let Some(address) = bootstrap_address
         && !raft.is_initialized().await.map_err(|e| failed(&e))?
     {
@@ -87,5 +91,5 @@ pub async fn start(disk: &Disk, id: NodeId, bootstrap_address: Option<&str>, net
         // Everything committed before is applied before anyone is served.
         raft.ensure_linearizable().await.map_err(|e| failed(&e))?;
     }
-    Ok(Started { raft, machine, alone })
+    Ok(Started { raft, machine, alone, responses })
 }

@@ -87,6 +87,7 @@ impl Transport {
         };
         let response = response.map_err(lost)?;
         self.connections.record_response(&self.address, lane);
+        self.connections.responses.record(self.id);
         let answer: Result<A, E> = read(response.get_ref()).map_err(|e| NetworkError::new(&e))?;
         answer.map_err(|e| RemoteError::new(self.id, e).into())
     }

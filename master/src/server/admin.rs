@@ -1,5 +1,9 @@
 //! What operators see: the committed state together with what servers report.
 
+pub(super) mod telemetry;
+#[cfg(test)]
+mod tests;
+
 use super::node::Node;
 use crate::policy::SoftState;
 use crate::state::{ClusterState, Step, TableProcedure, TableStep, Tablet, TabletProcedure};
@@ -10,11 +14,32 @@ use std::collections::BTreeMap;
 
 /// See [`Command::ListServers`](protocol::rpc::master::Command::ListServers).
 pub(super) fn servers(node: &Node) -> Reply {
+    Reply::Servers { servers: all_servers(node).into_iter().filter(is_listed).collect() }
+}
+
+/// The servers that [`servers`] leaves out, and that died recently without a graceful stop.
+fn dead_servers(node: &Node) -> Vec<ServerView> {
+    let now = node.now();
+    let crashed = |view: ServerView| {
+        let contact = node.telemetry.last_contact(view.id, view.incarnation, now)?;
+        contact.is_recent_crash().then_some(ServerView { silent_ms: Some(contact.silent_ms), ..view })
+    };
+    all_servers(node).into_iter().filter(|view| !is_listed(view)).filter_map(crashed).collect()
+}
+
+/// A stopped server is listed only while tablets need it.
+fn is_listed(view: &ServerView) -> bool {
+    view.live || view.tablets > 0 || view.waiting_tablets > 0
+}
+
+/// Takes the soft state's lock for one server or tablet at a time, so that heartbeats never wait for the whole list.
+fn all_servers(node: &Node) -> Vec<ServerView> {
     let (applied, now) = (node.state(), node.now());
-    let soft_state = node.soft_state();
     let state = &applied.state;
     let mut views: BTreeMap<ServerId, ServerView> = BTreeMap::new();
     for (id, server) in &state.servers {
+        let contact = node.telemetry.last_contact(*id, server.incarnation, now);
+        let soft_state = node.soft_state();
         let seen = soft_state.report_of(*id, server.incarnation);
         let silent = seen.map(|seen| now.monotonic.saturating_sub(seen.at.monotonic).as_millis() as u64);
         let view = ServerView {
@@ -29,6 +54,7 @@ pub(super) fn servers(node: &Node) -> Reply {
             requests: seen.map_or(0, |seen| seen.report.requests),
             silent_ms: silent,
             waiting_tablets: 0,
+            stats: contact.and_then(|contact| contact.stats),
         };
         views.insert(*id, view);
     }
@@ -38,14 +64,14 @@ pub(super) fn servers(node: &Node) -> Reply {
         }
         let Some(view) = tablet.owner.and_then(|(server, _)| views.get_mut(&server)) else { continue };
         view.tablets += 1;
+        let soft_state = node.soft_state();
         if let Some(report) = soft_state.report_on(*id, tablet) {
             view.bytes += report.bytes;
             view.load.reads += report.load.reads;
             view.load.writes += report.load.writes;
         }
     }
-    // A stopped server is listed only while tablets need it.
-    Reply::Servers { servers: views.into_values().filter(|v| v.live || v.tablets > 0 || v.waiting_tablets > 0).collect() }
+    views.into_values().collect()
 }
 
 /// See [`Command::ListTablets`](protocol::rpc::master::Command::ListTablets).
@@ -60,8 +86,8 @@ pub(super) fn tablets(node: &Node, table: Option<TableId>, after: Option<&(Strin
     found.sort_unstable_by(|a, b| (a.0, a.1).cmp(&(b.0, b.1)));
     let more = found.len() > limit;
     found.truncate(limit);
-    let soft_state = node.soft_state();
-    Reply::Tablets { tablets: found.into_iter().map(|(_, _, id, tablet)| tablet_view(state, &soft_state, id, tablet)).collect(), more }
+    let tablets = found.into_iter().map(|(_, _, id, tablet)| tablet_view(state, &node.soft_state(), id, tablet)).collect();
+    Reply::Tablets { tablets, more }
 }
 
 fn tablet_view(state: &ClusterState, soft_state: &SoftState, id: TabletId, tablet: &Tablet) -> TabletView {
@@ -86,6 +112,7 @@ fn tablet_view(state: &ClusterState, soft_state: &SoftState, id: TabletId, table
         load: report.map(|r| r.load).unwrap_or_default(),
         procedure: tablet.procedure,
         waits_for_server: tablet.waits_for_server(),
+        storage: report.and_then(|r| r.storage),
     }
 }
 

@@ -81,7 +81,7 @@ fn next_message(node: &Node, stream: &mut AssignmentStream, applied: &Applied, t
 
 /// Records a report, and returns the newest one whose tablets are known. This must not wait for a leadership check: a slow disk
 /// on the leader must not make a server look dead.
-fn record_report(node: &Node, report: Report) -> Result<Option<u64>> {
+fn record_report(node: &Node, mut report: Report) -> Result<Option<u64>> {
     let (applied, now) = (node.state(), node.now());
     if !applied.state.servers.contains_key(&report.server) {
         return Err(Error::refused(format!(
@@ -90,6 +90,12 @@ fn record_report(node: &Node, report: Report) -> Result<Option<u64>> {
         )));
     }
     let Some(term) = node.leads_in() else { return Ok(None) };
+    let telemetry = report.telemetry.take();
+    let has_telemetry = telemetry.is_some();
+    node.telemetry.record_heartbeat(&report, telemetry, now);
+    if has_telemetry {
+        node.telemetry_arrived.notify_one();
+    }
     let mut soft_state = node.soft_state();
     soft_state.lead(term, &applied.state, now);
     let heard = soft_state.record_report(report, now);

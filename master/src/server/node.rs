@@ -4,8 +4,10 @@ use super::read_index::ReadIndex;
 use crate::checkpoint::Checkpointer;
 use crate::entry::{Change, Entry, Operation};
 use crate::policy::{Now, SoftState};
-use crate::raft::{Applied, NodeId, PeerControl, Raft};
+use crate::raft::{Applied, NodeId, PeerControl, PeerResponses, Raft};
+use crate::telemetry::Telemetry;
 use common::store::SharedStore;
+use common::threads::Threads;
 use common::time::SharedClock;
 use common::{Error, Result};
 use openraft::error::{ClientWriteError, RaftError};
@@ -14,14 +16,20 @@ use protocol::config::MasterConfig;
 use protocol::rpc::master::Reply;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use tokio::sync::{Notify, RwLock, watch};
+use tokio::sync::{Notify, RwLock, Semaphore, watch};
+
+/// The most heat maps, lists of hot keys and lists of tables that are computed at once.
+const MAX_TELEMETRY_QUERIES: usize = 2;
 
 /// What the parts of a running master share.
 pub(super) struct Node {
     pub(super) id: NodeId,
     pub(super) raft: Raft,
+    /// When each other master last responded to a Raft RPC.
+    pub(super) responses: PeerResponses,
     pub(super) applied: watch::Receiver<Arc<Applied>>,
     pub(super) clock: SharedClock,
+    threads: Threads,
     /// Validates commands before they are proposed.
     pub(super) admission: crate::admission::Admission,
     pub(super) read_index: ReadIndex,
@@ -50,6 +58,12 @@ pub(super) struct Node {
     soft_state: Mutex<SoftState>,
     /// The reports of runners and of the pod controller.
     pub(super) runner_reports: crate::runner_reports::RunnerReports,
+    /// The heat map, the history and the status of gateways.
+    pub(super) telemetry: Arc<Telemetry>,
+    /// Wakes the task that records telemetry.
+    pub(super) telemetry_arrived: Notify,
+    /// Limits the expensive telemetry queries that run at once.
+    pub(super) telemetry_queries: Arc<Semaphore>,
     /// Wakes the leader's loop.
     pub(super) wake: Notify,
     /// True once the master shuts down.
@@ -61,8 +75,10 @@ impl Node {
     pub(super) fn new(
         id: NodeId,
         raft: Raft,
+        responses: PeerResponses,
         applied: watch::Receiver<Arc<Applied>>,
         clock: SharedClock,
+        threads: Threads,
         checkpointer: Checkpointer,
         store: SharedStore,
         policy: MasterConfig,
@@ -75,8 +91,10 @@ impl Node {
         Self {
             id,
             raft,
+            responses,
             applied,
             clock,
+            threads,
             admission: crate::admission::Admission::default(),
             read_index,
             checkpointer,
@@ -92,6 +110,9 @@ impl Node {
             departed_removed: AtomicBool::new(false),
             soft_state: Mutex::default(),
             runner_reports: crate::runner_reports::RunnerReports::default(),
+            telemetry: Arc::default(),
+            telemetry_arrived: Notify::new(),
+            telemetry_queries: Arc::new(Semaphore::new(MAX_TELEMETRY_QUERIES)),
             wake: Notify::new(),
             stop,
         }
@@ -99,6 +120,11 @@ impl Node {
 
     pub(super) fn now(&self) -> Now {
         Now { monotonic: self.clock.monotonic(), wall: self.clock.now() }
+    }
+
+    /// False in a simulation, where all work must stay on one thread.
+    pub(super) fn has_own_threads(&self) -> bool {
+        self.threads == Threads::Own
     }
 
     pub(super) fn state(&self) -> Arc<Applied> {

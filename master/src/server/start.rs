@@ -3,7 +3,7 @@ use super::node::{Node, stopped};
 use super::peers::PeerService;
 use super::readiness::MasterReadiness;
 use super::service::Service;
-use super::{join, leader, members};
+use super::{admin, join, leader, members};
 use crate::identity::{self, Membership};
 use crate::raft::{self, Disk, Started};
 use crate::{bootstrap, checkpoint};
@@ -51,7 +51,7 @@ impl Running {
             identity::check_store_folder(&disk, &config).await?;
         }
         let store = around.open_store(&config.store)?;
-        let RuntimeEnv { clock, net, .. } = around;
+        let RuntimeEnv { clock, net, threads, .. } = around;
         store::prove_create_if_absent(&store).await?;
         let membership = identity::verify_or_create(&disk, &store, !config.masters.is_empty()).await?;
         let net = peer_check::bind(net, membership.cluster());
@@ -72,12 +72,13 @@ impl Running {
         let bound = listening.address;
         let address = advertised(&config, bound)?;
         let bootstrap_address = identity::is_bootstrap_node(id).then_some(address.as_str());
-        let Started { raft, machine, alone } = raft::start(&disk, id, bootstrap_address, net.clone()).await?;
+        let Started { raft, machine, alone, responses } = raft::start(&disk, id, bootstrap_address, net.clone()).await?;
         let (checkpointer, checkpoint_task) = checkpoint::open(store.clone(), raft.clone(), id, machine.watch(), alone).await?;
         let fenced = checkpoint_task.watch_fenced();
         let (stop, stopping) = watch::channel(false);
         let (watch, cluster) = (machine.watch(), identity.cluster.clone());
-        let node = Node::new(id, raft, watch, clock, checkpointer, store, config.clone(), cluster, clients, stopping.clone());
+        let policy = config.clone();
+        let node = Node::new(id, raft, responses, watch, clock, threads, checkpointer, store, policy, cluster, clients, stopping.clone());
         let node = Arc::new(node);
         // A former leader of a larger group resumes as leader. Its commits wait for a quorum, and its probes must not.
         if alone {
@@ -90,6 +91,7 @@ impl Running {
             tokio::spawn(serve(node.clone(), listening, net)),
             tokio::spawn(join::group(node.clone(), address, config.masters)),
             tokio::spawn(members::upkeep::run(node.clone())),
+            tokio::spawn(admin::telemetry::run(node.clone())),
         ];
         tracing::info!(address = %bound, cluster = %identity.cluster, node = id, "master started");
         Ok(Self { address: bound, cluster: identity.cluster, node, disk, fenced, stop, tasks })

@@ -7,13 +7,16 @@ use common::ids::{ClaimId, TableId};
 use common::schema::TableKind;
 use common::{Error, Result};
 use protocol::rpc::master::{Command, INGEST_TTL, Reply};
+use std::sync::Arc;
 
 /// Carries out one command.
 ///
 /// # Errors
 /// See [`Command`]; `Unavailable` if this node does not lead.
-pub(super) async fn submit(node: &Node, command: Command) -> Result<Reply> {
+pub(super) async fn submit(node: &Arc<Node>, command: Command) -> Result<Reply> {
+    let command = without_telemetry_author(command);
     match command {
+        Command::Telemetry(request) => admin::telemetry::answer(node, request).await,
         Command::GetCatalog => {
             node.read_index.confirm_leadership().await?;
             Ok(Reply::Catalog(Box::new(state::catalog(&node.state().state))))
@@ -39,7 +42,7 @@ pub(super) async fn submit(node: &Node, command: Command) -> Result<Reply> {
         Command::ListServers => seen(node, admin::servers).await,
         Command::ListTablets { table, after, limit } => {
             node.read_index.confirm_leadership().await?;
-            Ok(admin::tablets(node, table, after.as_ref(), limit as usize))
+            admin::telemetry::off_thread(node, move |node| Ok(admin::tablets(node, table, after.as_ref(), limit as usize))).await
         }
         Command::ListProcedures => seen(node, admin::procedures).await,
         Command::ListSnapshots => seen(node, admin::snapshots).await,
@@ -61,10 +64,21 @@ pub(super) async fn submit(node: &Node, command: Command) -> Result<Reply> {
     }
 }
 
+/// Takes a telemetry request out of [`Command::By`], which would be committed. Other commands are unchanged.
+fn without_telemetry_author(command: Command) -> Command {
+    match command {
+        Command::By { author, what } => match without_telemetry_author(*what) {
+            telemetry @ Command::Telemetry(_) => telemetry,
+            other => Command::By { author, what: Box::new(other) },
+        },
+        other => other,
+    }
+}
+
 /// What this node sees as the leader.
-async fn seen(node: &Node, look: fn(&Node) -> Reply) -> Result<Reply> {
+async fn seen(node: &Arc<Node>, look: fn(&Node) -> Reply) -> Result<Reply> {
     node.read_index.confirm_leadership().await?;
-    Ok(look(node))
+    admin::telemetry::off_thread(node, move |node| Ok(look(node))).await
 }
 
 /// Commits a command. One that creates, alters or drops a table, or gives a number that lives elsewhere, is answered only

@@ -2,6 +2,7 @@
 
 use super::measures::{HexKey, Metric};
 use super::reports::{DerivedEntry, GatewayOrders, GatewayReport, RunningQuery};
+use crate::rpc::master::ServerView;
 use common::ids::TableId;
 use common::schema::TableKind;
 use common::time::Micros;
@@ -41,6 +42,8 @@ pub enum TelemetryRequest {
         /// The follower's position, in a format that only masters know.
         position: serde_json::Value,
     },
+    /// Lists the tablet servers that died in the last hour without a graceful stop, and that `ListServers` leaves out.
+    DeadServers,
 }
 
 /// The reply to a [`TelemetryRequest`].
@@ -83,6 +86,11 @@ pub enum TelemetryReply {
     Exported {
         /// In a format that only masters know.
         history: serde_json::Value,
+    },
+    /// The tablet servers that died recently.
+    DeadServers {
+        /// Ordered by id.
+        servers: Vec<ServerView>,
     },
 }
 
