@@ -67,9 +67,9 @@ pub(super) async fn submit(node: &Arc<Node>, command: Command) -> Result<Reply> 
 /// Takes a telemetry request out of [`Command::By`], which would be committed. Other commands are unchanged.
 fn without_telemetry_author(command: Command) -> Command {
     match command {
-        Command::By { author, what } => match without_telemetry_author(*what) {
+        Command::By { author, what, audited } => match without_telemetry_author(*what) {
             telemetry @ Command::Telemetry(_) => telemetry,
-            other => Command::By { author, what: Box::new(other) },
+            other => Command::By { author, what: Box::new(other), audited },
         },
         other => other,
     }

@@ -34,7 +34,8 @@ async fn masters(master: &Master) -> Vec<MasterNode> {
 async fn telemetry_with_an_author_is_answered_from_memory() {
     let folder = tempfile::tempdir().unwrap();
     let master = start(folder.path(), "a", Vec::new()).await;
-    let command = Command::By { author: Author::default(), what: Box::new(Command::Telemetry(TelemetryRequest::DeadServers)) };
+    let what = Box::new(Command::Telemetry(TelemetryRequest::DeadServers));
+    let command = Command::By { author: Author::default(), what, audited: false };
     assert_eq!(submit(&master, &command).await, Some(Reply::Telemetry(TelemetryReply::DeadServers { servers: Vec::new() })));
     master.shutdown().await.unwrap();
 }
