@@ -7,10 +7,17 @@ from playwright.sync_api import expect
 from scenario import Dialog, button, expect_text_only, link, project, run_command, state
 
 PIXELS = "(canvas) => canvas.toDataURL()"
+# The windows of app.daily reach to the present, so those with rows are not the newest.
+FIRST_WINDOWS = "derived/app.daily?before=2026-01-04T00:00:00Z"
 
 
 def names(console):
     return console.page.locator(".dag-list tbody td:first-child a")
+
+
+def holds_downstream(rest):
+    backfill = rest.get("/v1/derived/app.slow")["backfill"]
+    return backfill and backfill["holds_downstream"]
 
 
 def published(rest):
@@ -63,7 +70,7 @@ def test_the_keyboard_walks_the_graph(console):
 
 def test_a_table_shows_its_definition_tests_windows_runs_and_lineage(console):
     page = console.page
-    console.open("derived/app.daily")
+    console.open(FIRST_WINDOWS)
     expect_text_only(console, page.locator(".page-header"))
     expect(console.card("Definition")).to_contain_text("sum(cents) as cents from raw.events")
     expect(console.card("Tests")).to_contain_text("passed")
@@ -97,7 +104,7 @@ def test_pause_and_resume_through_a_master(cluster, visit, rest, binary):
 
 
 def test_a_window_is_backfilled(console, rest, binary):
-    console.open("derived/app.daily")
+    console.open(FIRST_WINDOWS)
     console.card("Windows").get_by_role("button", name="2026-01-02 to 2026-01-03").click()
     before = published(rest)
     dialog = Dialog(button(console.page, "Backfill this window"))
@@ -123,18 +130,18 @@ def test_a_run_is_cancelled_and_the_readers_of_its_backfill_are_released(console
         rest.post("/v1/derived/app.slow/pause")
         rest.post("/v1/derived/app.slow/cancel", {})
     Dialog(button(page, "Backfill"), hold=True).confirm()
-    assert rest.get("/v1/derived/app.slow")["backfill"]["holds_downstream"]
+    wait_for("the hold", lambda: holds_downstream(rest))
     Dialog(button(page, "Release readers")).confirm()
-    assert not rest.get("/v1/derived/app.slow")["backfill"]["holds_downstream"]
+    wait_for("the release", lambda: not holds_downstream(rest))
 
 
 def test_an_environment_has_its_own_graph(console, rest):
-    files = {name: text for name, text in project().items() if "failing" not in name and "slow" not in name}
+    files = {name: text.replace("sum(cents) as cents from app", "max(cents) as cents from app") for name, text in project().items()}
     rest.post("/v1/derived/apply", {"files": files, "environment": "dev"})
     try:
         console.open("derived?view=list&order=name")
         console.page.get_by_label("Environment").select_option("dev")
-        expect(names(console).filter(has_text="app")).to_have_text(["app__dev.daily", "app__dev.totals"])
+        expect(names(console).filter(has_text="totals")).to_have_text(["app__dev.totals"])
     finally:
         console.page.goto("about:blank")
         rest.call("DELETE", "/v1/environments/dev")

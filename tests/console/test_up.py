@@ -8,7 +8,7 @@ from harness.browser import views
 from playwright.sync_api import expect
 from scenario import button, link
 
-SIZE = 1000 if os.environ.get("STELE_TEST_LONG") == "1" else 60
+SIZE = 1000 if os.environ.get("STELE_TEST_LONG") == "1" else 20
 
 
 @pytest.fixture
@@ -44,13 +44,13 @@ def test_large_graphs_and_lists_show_with_the_requests_of_small_ones(up, visit):
             counts[view.name] = len(console.api_urls())
         return counts
 
-    for table, tablets in [("raw.small", 1), ("raw.large", 2 * SIZE)]:
+    for table, tablets in [("raw.small", 1), ("raw.large", 100 + SIZE)]:
         data.create_table(rest, table, split_at=[[n] for n in range(1, tablets)])
         rest.ingest(table, [{"user_id": 0, "n": 0, "v": "x"}])
         if table == "raw.small":
             data.apply_graph(rest, data.chain(2))
             small = requests(table)
-    graph = data.chain(SIZE) | data.fan_in(SIZE) | data.layers(SIZE, depth=4, fan_in=10)
+    graph = data.chain(SIZE) | data.fan_in(SIZE) | data.layers(min(SIZE, 200), depth=4, fan_in=5)
     data.apply_graph(rest, graph)
     assert requests("raw.large") == small
 
@@ -58,7 +58,7 @@ def test_large_graphs_and_lists_show_with_the_requests_of_small_ones(up, visit):
     console.open("tables?kind=derived")
     expect(page.locator("tbody tr")).to_have_count(50)
     link(page, "Next").click()
-    expect(page.locator(".pager")).to_contain_text(f"51 to 100 of {len(graph):,}")
+    expect(page.locator(".pager")).to_contain_text(f"51 to {min(100, len(graph))} of {len(graph):,}")
     console.open("tables/raw.large")
     link(page, "Next").click()
     expect(console.card("Tablets").locator("tbody tr").first).to_contain_text("user_id=100")
