@@ -4,11 +4,13 @@
 Usage: monitoring_cost.py BASELINE CANDIDATE
 
 Both run `stele up` at the same time and get the same requests in short alternating rounds, so that noise affects both
-alike. `/metrics` is scraped every 50 rounds, which is every few seconds. At saturation, throughput is the inverse of this CPU time.
+alike. `/metrics` is scraped every 50 rounds, which is every few seconds. Reads come from 16 clients, which keep a server busy,
+so that its throughput is the inverse of this CPU time. They also come from one client, for which the server sleeps between requests.
 """
 
 import http.client
 import json
+import socket
 import statistics
 import subprocess
 import sys
@@ -16,9 +18,11 @@ import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
-ROUNDS, READS, WRITES, ROWS_PER_WRITE = 500, 100, 2, 100
+ROUNDS, READS, WRITES, ROWS_PER_WRITE = 500, 160, 2, 100
+CLIENTS = 16
 SCRAPE_EVERY = 50
 TABLE = "/v1/tables/raw.events"
 
@@ -27,6 +31,7 @@ TABLE = "/v1/tables/raw.events"
 class Server:
     pid: int
     connection: http.client.HTTPConnection
+    clients: list[socket.socket]
 
     def request(self, method: str, path: str, body: str | None = None) -> int:
         self.connection.request(method, path, body)
@@ -49,7 +54,7 @@ def start(binary: str) -> Iterator[Server]:
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
             try:
                 assert process.stdout
-                server = Server(process.pid, http.client.HTTPConnection(process.stdout.readline().split()[-1]))
+                server = Server(process.pid, http.client.HTTPConnection(process.stdout.readline().split()[-1]), [])
                 spec = {"name": "raw.events", "key": [{"id": "int64"}], "columns": {"text": "string"}}
                 server.expect(201, "POST", "/v1/tables", json.dumps(spec))
                 yield server
@@ -63,9 +68,19 @@ def ingest(server: Server, round_number: int) -> None:
         server.expect(200, "POST", f"{TABLE}/ingest", "\n".join(map(json.dumps, rows)))
 
 
-def read(server: Server, round_number: int) -> None:
-    for row in range(round_number * READS, (round_number + 1) * READS):
-        server.expect(200, "GET", f"{TABLE}/row?id={row}")
+def read(server: Server, round_number: int, clients: int) -> None:
+    """Uses plain sockets, because `http.client` is slower than the server."""
+    while len(server.clients) < clients:
+        server.clients.append(socket.create_connection((server.connection.host, server.connection.port)))
+    for first in range(round_number * READS, (round_number + 1) * READS, clients):
+        for row, client in enumerate(server.clients[:clients], first):
+            client.sendall(f"GET {TABLE}/row?id={row} HTTP/1.1\r\nhost: localhost\r\n\r\n".encode())
+        for client in server.clients[:clients]:
+            response = b""
+            while not response.rstrip().endswith(b"}") and (received := client.recv(4096)):
+                response += received
+            if not response.startswith(b"HTTP/1.1 200"):
+                sys.exit(f"a read failed: {response!r}")
 
 
 def cost(server: Server, workload: Callable[[Server, int], None], round_number: int) -> int:
@@ -80,11 +95,16 @@ def main() -> None:
     if len(sys.argv) != 3:
         sys.exit(__doc__)
     with start(sys.argv[1]) as baseline, start(sys.argv[2]) as candidate:
-        for workload in (ingest, read):
+        workloads: dict[str, Callable[[Server, int], None]] = {
+            "ingest": ingest,
+            f"reads, {CLIENTS} clients": partial(read, clients=CLIENTS),
+            "reads, 1 client": partial(read, clients=1),
+        }
+        for name, workload in workloads.items():
             costs = [(cost(baseline, workload, n), cost(candidate, workload, n)) for n in range(ROUNDS)]
             blocks = [costs[first : first + SCRAPE_EVERY] for first in range(0, ROUNDS, SCRAPE_EVERY)]
             ratios = [sum(new for _, new in block) / sum(old for old, _ in block) for block in blocks]
-            print(f"{workload.__name__}: CPU ratio {statistics.median(ratios):.3f} ({min(ratios):.3f} to {max(ratios):.3f})")
+            print(f"{name}: CPU ratio {statistics.median(ratios):.3f} ({min(ratios):.3f} to {max(ratios):.3f})")
 
 
 if __name__ == "__main__":

@@ -7,7 +7,6 @@ use super::channels::Channels;
 use common::backoff::Backoff;
 use common::grpc_status::was_not_executed;
 use common::{Error, ErrorKind, Result};
-use protocol::rpc::Json;
 use protocol::rpc::master::{Command, Reply};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -114,7 +113,7 @@ impl MasterClient {
 
     /// Sends a command, and retries it for up to `retry_for`.
     async fn send(&self, command: &Command, retry_for: Duration) -> Result<Reply> {
-        let request = Json::of(command)?;
+        let request = command.to_request()?;
         let mut backoff = Backoff::with_timeout(retry_for).with_max_delay(MASTER_MAX_DELAY);
         loop {
             let (at, address) = self.current();

@@ -91,6 +91,7 @@ impl Gateway {
         }
         let mut guards = vec![AbortOnDropHandle::new(tokio::spawn(repair_suspects(cluster.clone())))];
         guards.extend(config.runs.then(|| AbortOnDropHandle::new(tokio::spawn(verify_daily(cluster.clone())))));
+        guards.extend((!config.runs).then(|| AbortOnDropHandle::new(tokio::spawn(runner::drain_changes(cluster.clone())))));
         let admission = Arc::new(Admission::of(config.write_buffer_bytes));
         let grpc = bigtable::routes(cluster.clone(), admission.clone());
         let app = Arc::new(App { runner: runner.clone(), admission, ..App::new(Role::Gateway, cluster.clone(), requests_sql) });

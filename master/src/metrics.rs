@@ -88,7 +88,7 @@ impl ClusterSummary {
             open_tablets: state.tablets.len() - unavailable.len(),
             unavailable_tablets: unavailable.len(),
             tables: state.tables.values().filter(|table| table.kind != TableKind::System).count(),
-            procedures: state.procedures.len() + state.copies.values().filter(|copy| copy.is_under_way()).count(),
+            procedures: state.procedures.len() + state.maintenance.len() + state.copies.values().filter(|copy| copy.is_under_way()).count(),
         }
     }
 

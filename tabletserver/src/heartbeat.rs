@@ -233,6 +233,7 @@ impl Heartbeat {
     }
 
     /// The telemetry for the current report. A message is sent once per stream, until the leader answers the report that carried it.
+    /// The leader recognizes a repeated message by its sequence number.
     fn unsent_telemetry(&mut self) -> Option<Box<ServerTelemetry>> {
         if self.delivery != Delivery::Ready {
             return None;

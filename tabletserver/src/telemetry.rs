@@ -36,12 +36,12 @@ struct Interval {
 
 async fn run(host: &Host, constants: &ServerStats, mut current: Interval) {
     let (mut summarizer, mut due) = (Summarizer::default(), current.start + TELEMETRY_INTERVAL);
-    loop {
+    for sequence in 1.. {
         wait_until_due(host, due).await;
         let next = Interval { start: host.clock.monotonic(), usage: host.engine.usage() };
         let samples = host.heat.take();
         let (activity, tablets) = summarizer.summarize(samples).await;
-        let stats = ServerStats { activity, ..engine_stats(&current, &next, constants) };
+        let stats = ServerStats { sequence, activity, ..engine_stats(&current, &next, constants) };
         *host.telemetry.lock() = Some(Box::new(ServerTelemetry { stats, tablets }));
         host.registry.reportable.notify_one();
         // A short delay does not shift the schedule. A long one restarts it.

@@ -162,8 +162,19 @@ fn render_status(overview: &Value) -> String {
 }
 
 fn render_gateways(document: &Value) -> String {
-    let headings =
-        ["name", "address", "version", "live", "runs", ">requests/s", ">errors/s", ">throttled/s", ">read p99 ms", ">write p99 ms", ">queries"];
+    let headings = [
+        "name",
+        "address",
+        "version",
+        "live",
+        "runs",
+        ">requests/s",
+        ">errors/s",
+        ">throttled/s",
+        ">read p99 ms",
+        ">write p99 ms",
+        ">queries",
+    ];
     grid(&document["gateways"], "no gateway has reported to the master leader", &headings, |gateway| {
         let mut row: Vec<_> = ["name", "address", "version", "live", "runs"].map(|name| text(&gateway[name])).into();
         row.extend(["requests", "errors", "throttled"].map(|name| decimal(&gateway[name])));

@@ -85,7 +85,9 @@ impl Local<'_> {
         let mut lines = vec![format!("all processes are listed in {}", self.dir.join("cluster.json").display())];
         let Layout { gateways, masters, .. } = &self.layout;
         lines.extend(gateways.iter().map(|g| format!("  REST at http://{}, docs at http://{}/docs", g.address, g.address)));
-        lines.extend(gateways.iter().chain(masters).map(|entry| format!("  console of {} at http://{}/console/", entry.name, entry.address)));
+        lines.extend(
+            gateways.iter().chain(masters).map(|entry| format!("  console of {} at http://{}/console/", entry.name, entry.address)),
+        );
         print_status(&format!("{}\nready", lines.join("\n")));
         Ok(())
     }

@@ -106,15 +106,16 @@ export function pager(offset, size, total, param = "offset") {
  * Links to the pages of a list that the server continues by token.
  * @param {Page} page
  * @param {string | null | undefined} next
+ * @param {Query} [also] Further parameters that the links change.
  */
-export function tokenPager(page, next, param = "after") {
-  if (!next && !page.param(param)) return null;
+export function tokenPager(page, next, also, hasEarlier = page.param("after") !== "") {
+  if (!next && !hasEarlier) return null;
   return h(
     "nav.pager",
     { "aria-label": "Pages" },
     h("span.grow", null),
-    pageLink("First", page.param(param) !== "" && { [param]: null }),
-    pageLink("Next", Boolean(next) && { [param]: next }),
+    pageLink("First", hasEarlier && { ...also, after: null }),
+    pageLink("Next", Boolean(next) && { ...also, after: next }),
   );
 }
 

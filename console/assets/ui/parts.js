@@ -159,7 +159,8 @@ export function tableLink(name) {
  * @param {DecodedKey} key
  */
 export function keyLink(process, table, key) {
-  if (process.role !== "gateway" || key.parts.length === 0) return literal(key.text);
+  // The form of the data page takes an empty field for a key part that is not given.
+  if (process.role !== "gateway" || key.parts.length === 0 || key.parts.some((part) => part.text === "")) return literal(key.text);
   const parts = Object.fromEntries(key.parts.map((part) => [`key.${part.name}`, part.text]));
   return h("a", { href: href("data", null, { tab: "rows", table, ...parts }) }, literal(key.text));
 }

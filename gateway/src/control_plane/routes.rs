@@ -51,7 +51,8 @@ pub(super) async fn reject_gateway_routes(route: MatchedPath, request: Request, 
     if is_served(request.method().as_str(), route.as_str()) {
         return next.run(request).await;
     }
-    let detail = format!("this is a master, and only gateways serve {} {}: send the request to a gateway", request.method(), route.as_str());
+    let detail =
+        format!("this is a master, and only gateways serve {} {}: send the request to a gateway", request.method(), route.as_str());
     rest::reject(StatusCode::MISDIRECTED_REQUEST, &detail)
 }
 

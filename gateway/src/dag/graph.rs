@@ -77,7 +77,9 @@ impl Graph {
     /// `NotFound` for an environment without tables.
     pub fn new(catalog: &Catalog, summaries: &Summaries, environment: &str) -> Result<Self> {
         if !environment.is_empty() && !catalog.tables.iter().any(|table| protocol::environment::of(&table.name) == environment) {
-            return Err(Error::not_found(format!("environment '{environment}' has no tables: `stele derived env list` lists environments")));
+            return Err(Error::not_found(format!(
+                "environment '{environment}' has no tables: `stele derived env list` lists environments"
+            )));
         }
         let mut tables: BTreeMap<String, Option<&Arc<Summary>>> = BTreeMap::new();
         for (table, (_, summary)) in &summaries.0 {

@@ -100,7 +100,8 @@ fn a_timeline_is_paged_from_its_newest_window() {
         claimed: RangeSet::of(day(198), day(199)),
         ..RefreshState::default()
     };
-    let page = |before: Option<Micros>| timeline(&Windows::daily_utc(), &refresh, None, &RangeSet::of(Micros::MIN, day(1)), before, day(500));
+    let page =
+        |before: Option<Micros>| timeline(&Windows::daily_utc(), &refresh, None, &RangeSet::of(Micros::MIN, day(1)), before, day(500));
     let newest = page(None);
     assert_eq!(newest.windows.len(), MAX_WINDOWS);
     let states: Vec<_> = newest.windows.iter().rev().take(4).map(|window| window.state.as_str()).collect();

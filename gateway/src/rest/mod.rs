@@ -8,6 +8,7 @@
 //! - `extract`, `json`, `json_limits` and `lines` read requests.
 //! - `row_query` parses the parameters of row reads, and `page` encodes page tokens.
 //! - `encode` formats Arrow results as JSON and CSV.
+//! - `system_rows` reads system tables without SQL.
 //! - `problem` builds error responses, and `openapi` documents them.
 
 mod author;
@@ -27,6 +28,7 @@ pub(crate) mod routes;
 mod row_query;
 #[cfg(test)]
 mod row_query_tests;
+mod system_rows;
 
 pub use crate::app::{App, Role};
 use axum::Router;

@@ -36,7 +36,7 @@ mod tests;
 
 pub use handover::{can_hand_over, handover_pending};
 pub use index::Index;
-pub use soft_state::{LatestReport, SoftState};
+pub use soft_state::{LatestReport, SoftState, StorageTotal};
 
 use crate::entry::Change;
 use crate::state::{ClusterState, outdated_system_tables};

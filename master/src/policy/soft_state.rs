@@ -237,7 +237,8 @@ impl SoftState {
     /// The size of all tables, as the live servers report it.
     #[must_use]
     pub fn storage_total(&self, state: &ClusterState) -> StorageTotal {
-        let live = state.servers.iter().filter(|(_, server)| server.live).filter_map(|(id, server)| self.report_of(*id, server.incarnation));
+        let live =
+            state.servers.iter().filter(|(_, server)| server.live).filter_map(|(id, server)| self.report_of(*id, server.incarnation));
         let (mut open, mut bytes) = (0, 0_u64);
         for seen in live {
             open += seen.sums.open;

@@ -126,6 +126,7 @@ pub(super) fn procedures(node: &Node) -> Reply {
     });
     let copies = state.copies.iter().map(|(id, p)| table_view(node, *id, p));
     let mut all: Vec<_> = past.chain(state.procedures.iter().map(|(id, p)| view(*id, p))).chain(copies).collect();
+    all.extend(state.maintenance_views());
     all.sort_by_key(|p| p.id);
     Reply::Procedures { procedures: all }
 }

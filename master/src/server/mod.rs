@@ -5,7 +5,7 @@
 //! - `service` implements `stele.v1.Master` through `submit`, `heartbeat` and `watch`. On a follower, `forward` relays the calls
 //!   to the leader.
 //! - `assignment_stream` computes the replies of one heartbeat stream.
-//! - `admin` lists servers, tablets, procedures and snapshots for operators.
+//! - `admin` lists servers, tablets, procedures and snapshots for operators. `admin::telemetry` runs [`crate::telemetry`].
 //! - `leader` is the loop that commits the decisions of [`crate::policy::decide`]. It transfers leadership at shutdown.
 //!   `leader::wal_gc` deletes the WALs of servers that have stopped.
 //! - `fencing` fences the WALs of dead incarnations.

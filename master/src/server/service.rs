@@ -3,7 +3,7 @@
 mod operator;
 
 use super::node::Node;
-use super::{forward, heartbeat, watch};
+use super::{admin, forward, heartbeat, watch};
 use common::grpc_status::not_executed;
 use futures::stream::BoxStream;
 use protocol::rpc::Json;
@@ -38,7 +38,7 @@ impl Rpc for Service {
         }
         let command = Command::from_request(&request.into_inner())?;
         let reply = operator::execute(&self.node, command).await?;
-        Ok(Response::new(Json::of(&reply)?))
+        Ok(Response::new(admin::telemetry::encode(&self.node, reply).await?))
     }
 
     async fn heartbeat(&self, request: Request<Streaming<Json>>) -> Result<Response<Answers>, Status> {

@@ -11,6 +11,7 @@ use common::identity::ClusterId;
 use common::limits::MAX_RPC_MESSAGE_BYTES;
 use common::{Error, Result, store};
 use protocol::config::MasterConfig;
+use protocol::rpc::http_api::HttpApiSlot;
 use protocol::rpc::in_process::LocalService;
 use protocol::rpc::ingress::IngressLayer;
 use protocol::rpc::master_service::master_server::MasterServer;
@@ -32,7 +33,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Running {
     pub(super) address: SocketAddr,
     pub(super) cluster: String,
-    node: Arc<Node>,
+    pub(super) node: Arc<Node>,
+    pub(super) http: HttpApiSlot,
     disk: Disk,
     /// Receives an error once a restored group has replaced this one.
     fenced: watch::Receiver<Option<Error>>,
@@ -84,17 +86,18 @@ impl Running {
         if alone {
             leader::reconcile(&node).await;
         }
+        let http = HttpApiSlot::default();
         let tasks = vec![
             tokio::spawn(leader::run(node.clone())),
             tokio::spawn(leader::wal_gc::run(node.clone())),
             tokio::spawn(checkpoint_task.run(stopping)),
-            tokio::spawn(serve(node.clone(), listening, net)),
+            tokio::spawn(serve(node.clone(), listening, net, http.clone())),
             tokio::spawn(join::group(node.clone(), address, config.masters)),
             tokio::spawn(members::upkeep::run(node.clone())),
             tokio::spawn(admin::telemetry::run(node.clone())),
         ];
         tracing::info!(address = %bound, cluster = %identity.cluster, node = id, "master started");
-        Ok(Self { address: bound, cluster: identity.cluster, node, disk, fenced, stop, tasks })
+        Ok(Self { address: bound, cluster: identity.cluster, node, http, disk, fenced, stop, tasks })
     }
 
     /// See [`super::Master::failed`].
@@ -149,7 +152,7 @@ fn advertised(config: &MasterConfig, bound: SocketAddr) -> Result<String> {
     }
 }
 
-async fn serve(node: Arc<Node>, listening: Listening, net: SharedNet) {
+async fn serve(node: Arc<Node>, listening: Listening, net: SharedNet, http: HttpApiSlot) {
     let mut stop = node.stop.clone();
     let ingress =
         IngressLayer { cluster: ClusterId::from(node.cluster.as_str()), readiness: Arc::new(MasterReadiness(Arc::downgrade(&node))) };
@@ -166,7 +169,7 @@ async fn serve(node: Arc<Node>, listening: Listening, net: SharedNet) {
         stopped(&mut stop).await;
         drop(offer);
     };
-    let server = Server::builder().accept_http1(true).layer(ingress).add_service(service).add_service(peers);
+    let server = Server::builder().accept_http1(true).layer(ingress.with_http(http)).add_service(service).add_service(peers);
     if let Err(e) = server.serve_with_incoming_shutdown(listening.incoming, ended).await {
         tracing::error!(error = %e, "the master's RPC server failed");
     }

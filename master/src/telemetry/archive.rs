@@ -175,9 +175,11 @@ impl Archive {
 
     /// The columns that start at or after `next` in their tier, finest tier first.
     pub(super) fn since(&self, next: [i64; TIERS]) -> impl Iterator<Item = Placed> {
-        self.tiers.iter().zip(next).enumerate().flat_map(|(tier, (columns, next))| {
-            columns.range(next..).map(move |(start, column)| (tier, *start, Arc::clone(column)))
-        })
+        self.tiers
+            .iter()
+            .zip(next)
+            .enumerate()
+            .flat_map(|(tier, (columns, next))| columns.range(next..).map(move |(start, column)| (tier, *start, Arc::clone(column))))
     }
 
     /// The last `seconds` in the finest tier that covers them. `skew_micros` converts the archive's time to wall time.

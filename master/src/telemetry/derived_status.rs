@@ -73,8 +73,12 @@ impl DerivedStatus {
 
     /// One table with its whole status, or all tables without it.
     pub(super) fn snapshot(&self, table: Option<&str>, now: Duration) -> DerivedSnapshot {
-        let brief =
-            |entry: &DerivedEntry| DerivedEntry { table: entry.table.clone(), state: entry.state.clone(), lag_ms: entry.lag_ms, status: None };
+        let brief = |entry: &DerivedEntry| DerivedEntry {
+            table: entry.table.clone(),
+            state: entry.state.clone(),
+            lag_ms: entry.lag_ms,
+            status: None,
+        };
         let tables: Vec<DerivedEntry> = match table {
             Some(table) => self.tables.get(table).map(|stored| stored.entry.clone()).into_iter().collect(),
             None => self.tables.values().map(|stored| brief(&stored.entry)).collect(),

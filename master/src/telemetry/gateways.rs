@@ -160,7 +160,8 @@ impl Gateways {
         let used: usize = self.by_id.values().map(|other| other.query_bytes).sum();
         gateway.update(report, MAX_QUERY_BYTES.saturating_sub(used), now);
         // A gateway that has reported since this one started is a peer with the same name, not its predecessor.
-        self.by_id.retain(|_, other| other.is_live(now) || other.view.name != gateway.view.name || other.last_report > gateway.first_report);
+        self.by_id
+            .retain(|_, other| other.is_live(now) || other.view.name != gateway.view.name || other.last_report > gateway.first_report);
         let cancel: Vec<String> = gateway.cancel.iter().cloned().collect();
         gateway.cancel.retain(|id| gateway.view.queries.iter().any(|query| query.id == *id));
         self.by_id.insert(report.id.clone(), gateway);

@@ -90,6 +90,9 @@ pub(crate) struct Telemetry {
 impl Telemetry {
     /// Records a tablet server's heartbeat, and queues the telemetry that it carried for [`Self::advance`].
     pub(crate) fn record_heartbeat(&self, report: &Report, telemetry: Option<Box<ServerTelemetry>>, now: Now) {
+        // A server repeats an unacknowledged message on its next stream.
+        let recorded = || self.last_contact(report.server, report.incarnation, now).and_then(|contact| contact.stats);
+        let telemetry = telemetry.filter(|new| new.stats.sequence == 0 || recorded().is_none_or(|old| old.sequence < new.stats.sequence));
         let stats = telemetry.as_ref().map(|telemetry| &telemetry.stats);
         self.roster.lock().record(report.server, report.incarnation, report.leaving, stats, now.monotonic);
         if let Some(telemetry) = telemetry {

@@ -260,7 +260,7 @@ impl Engine {
             memtable_bytes: shared.memory.used() as u64,
             memtable_limit_bytes: shared.memory.limit() as u64,
             cache_bytes: shared.reader.cache.bytes(),
-            cache_limit_bytes: shared.config.cache_bytes as u64,
+            cache_limit_bytes: shared.config.cache_bytes,
             cache_hits: counts.cache_hits + counts.cache_index_hits + counts.cache_filter_hits,
             cache_misses: counts.cache_misses + counts.cache_index_misses + counts.cache_filter_misses,
             wal_bytes: shared.log.bytes(),

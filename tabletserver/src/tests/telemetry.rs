@@ -47,7 +47,7 @@ async fn an_interval_reports_its_traffic_once_and_names_hot_keys() {
 
     clock.advance(TELEMETRY_INTERVAL);
     let ServerTelemetry { stats, tablets } = world.until_telemetry(|all| all.len() == 2).await.remove(1);
-    assert_eq!((stats.activity.writes, stats.wal_written_bytes, tablets.len()), (0, 0, 0));
+    assert_eq!((stats.sequence, stats.activity.writes, stats.wal_written_bytes, tablets.len()), (2, 0, 0, 0));
     server.shutdown().await.unwrap();
 }
 

@@ -31,9 +31,11 @@ fn the_overview_names_a_killed_server_and_answers_without_masters() {
     let (http, url) = (cluster.http(), cluster.url());
     let status = wait_until_healthy(&url);
     assert!(status.contains("masters         1 of 1 live"), "{status}");
-    let server = |path: &str, address: &str| http.get(path)["servers"].as_array().unwrap().iter().find(|s| s["address"] == address).cloned();
+    let server =
+        |path: &str, address: &str| http.get(path)["servers"].as_array().unwrap().iter().find(|s| s["address"] == address).cloned();
     let address = cluster.servers[1].address.clone();
-    let stats = wait_for("the server's statistics", || Some(server("/v1/admin/servers", &address)?["stats"].clone()).filter(Value::is_object));
+    let stats =
+        wait_for("the server's statistics", || Some(server("/v1/admin/servers", &address)?["stats"].clone()).filter(Value::is_object));
     assert_eq!(stats["memtable_limit_bytes"], 100_000);
 
     cluster.servers[1].kill();

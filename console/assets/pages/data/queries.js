@@ -5,7 +5,7 @@ import { h } from "../../lib/dom.js";
 import * as format from "../../lib/format.js";
 import { actionButton } from "../../ui/action.js";
 import { grid } from "../../ui/grid.js";
-import { card, empty, loaded } from "../../ui/parts.js";
+import { card, empty, loaded, notice } from "../../ui/parts.js";
 import { sqlBlock } from "../../ui/sql.js";
 
 /**
@@ -14,7 +14,7 @@ import { sqlBlock } from "../../ui/sql.js";
  * @returns {() => import("../../lib/dom.js").Child}
  */
 export function queriesTab(page, isShown) {
-  /** @type {import("../../lib/page.js").Resource<{ queries: RunningQuery[] }>} */
+  /** @type {import("../../lib/page.js").Resource<{ queries: RunningQuery[], warning?: string }>} */
   const running = page.poll(() => (isShown() ? "/v1/admin/queries" : null), 1000);
   const list = (/** @type {RunningQuery[]} */ queries) =>
     grid(
@@ -33,6 +33,7 @@ export function queriesTab(page, isShown) {
     card(
       "Running queries",
       { note: "On all gateways, oldest first" },
+      running.data?.warning && h("div.padded", null, notice("warning", running.data.warning)),
       loaded(running, ({ queries }) => (queries.length > 0 ? list(queries) : nothing())),
     );
 }

@@ -21,11 +21,12 @@ export default function table(page) {
   const { name } = page;
   /** @type {import("../../lib/page.js").Resource<TableInfo>} */
   const info = page.poll(() => path`/v1/tables/${name}`, 10_000);
+  const place = () => (page.param("after") ? { after: page.param("after") } : { containing: page.param("tablet") });
   const ifFound = (/** @type {string} */ url) => (info.error?.status === 404 ? null : url);
   /** @type {import("../../lib/page.js").Resource<TableSummary>} */
   const summary = page.poll(() => ifFound(path`/v1/admin/tables/${name}`));
-  /** @type {import("../../lib/page.js").Resource<{ tablets: TabletStatus[], next?: string }>} */
-  const tablets = page.poll(() => ifFound(withQuery("/v1/admin/tablets", { table: name, limit: PAGE_SIZE, after: page.param("after") })));
+  /** @type {import("../../lib/page.js").Resource<{ tablets: TabletStatus[], next?: string, next_tablet?: Int }>} */
+  const tablets = page.poll(() => ifFound(withQuery("/v1/admin/tablets", { table: name, limit: PAGE_SIZE, ...place() })));
   /** @type {import("../../lib/page.js").Resource<{ servers: ServerStatus[] }>} */
   const servers = page.poll(() => "/v1/admin/servers", 10_000);
 
@@ -41,8 +42,8 @@ export default function table(page) {
         { note: "In key order" },
         loaded(tablets, (list) => [
           keyRange(page, list.tablets),
-          tabletGrid(page, list.tablets, servers.data?.servers ?? []),
-          tokenPager(page, list.next),
+          tabletGrid(page, list.tablets, list.next_tablet, servers.data?.servers ?? []),
+          tokenPager(page, list.next, { tablet: null }, Boolean(list.tablets[0]?.start_key)),
         ]),
       ),
       loaded(info, schema),

@@ -58,11 +58,12 @@ export function keyRange(page, tablets) {
 /**
  * @param {Page} page
  * @param {TabletStatus[]} tablets
+ * @param {Int | undefined} following The tablet after the last one.
  * @param {ServerStatus[]} servers
  */
-export function tabletGrid(page, tablets, servers) {
+export function tabletGrid(page, tablets, following, servers) {
   const actions = (/** @type {TabletStatus} */ tablet) => {
-    const next = tablets[tablets.indexOf(tablet) + 1];
+    const next = tablets[tablets.indexOf(tablet) + 1]?.id ?? following;
     const small = { class: "small" };
     return h(
       "div.tablet-actions",
@@ -71,8 +72,8 @@ export function tabletGrid(page, tablets, servers) {
       actionButton(
         page,
         "Merge",
-        merge(tablet.id, next?.id ?? tablet.id),
-        next ? small : { ...small, disabled: true, title: "No next tablet on this page" },
+        merge(tablet.id, next ?? tablet.id),
+        next ? small : { ...small, disabled: true, title: "The last tablet has no upper neighbour" },
       ),
       actionButton(page, "Move", move(tablet, servers), small),
       actionButton(page, "Flush", flush(tablet.table, tablet.id), small),

@@ -80,7 +80,11 @@ pub async fn status(State(app): State<Arc<App>>, params: Params) -> Result<Respo
     params(("table", Path, description = "the table name, as `dataset.name`"),
         ("before" = Option<String>, Query, description = "end the timeline at this time, in RFC 3339; default: at the newest window")),
     responses((status = 200, body = DerivedDetails), (status = 400, body = Problem), (status = 404, body = Problem)))]
-pub async fn details(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<axum::Json<DerivedDetails>, ApiError> {
+pub async fn details(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    params: Params,
+) -> Result<axum::Json<DerivedDetails>, ApiError> {
     params.only(&["before"])?;
     let before = params.get("before").map(Micros::parse).transpose().map_err(|e| Error::invalid(format!("before: {e}")))?;
     if app.cluster.catalog().definition(&name).is_none() {

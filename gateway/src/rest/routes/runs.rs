@@ -218,12 +218,15 @@ async fn search_run(app: &App, run: i64) -> Result<Logged> {
 async fn query_run(app: &App, run: i64) -> Result<Logged> {
     // The logs are ordered by table: once it is known, no rows of other tables are read.
     let place =
-        query_objects(app, &format!("select table_name from {} where run = $1 limit 1", all_runs(app)), vec![ScalarValue::from(run)]).await?;
+        query_objects(app, &format!("select table_name from {} where run = $1 limit 1", all_runs(app)), vec![ScalarValue::from(run)])
+            .await?;
     let Some(table) = place.first().and_then(|r| r["table_name"].as_str()) else { return Ok((None, Vec::new())) };
     let [runs, parts] = [RUNS_TABLE, STAGES_TABLE].map(|system| system_for(table, system));
     let of_run = || vec![ScalarValue::from(table), ScalarValue::from(run)];
-    let record = query_objects(app, &format!("select * from {runs} where table_name = $1 and run = $2"), of_run()).await?.into_iter().next();
-    let stages = query_objects(app, &format!("select * from {parts} where table_name = $1 and run = $2 order by position"), of_run()).await?;
+    let record =
+        query_objects(app, &format!("select * from {runs} where table_name = $1 and run = $2"), of_run()).await?.into_iter().next();
+    let stages =
+        query_objects(app, &format!("select * from {parts} where table_name = $1 and run = $2 order by position"), of_run()).await?;
     Ok((record, stages))
 }
 

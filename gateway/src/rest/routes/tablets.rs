@@ -8,7 +8,7 @@ use crate::rest::problem::{ApiError, Problem};
 use axum::extract::State;
 use axum::response::Response;
 use bytes::Bytes;
-use common::ids::ServerId;
+use common::ids::{ServerId, TableId};
 use common::key::KeyRange;
 use common::{Error, Result};
 use protocol::catalog::Catalog;
@@ -86,6 +86,9 @@ pub struct Tablets {
     /// The value of `after` for the next page. Absent on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
+    /// The id of the tablet that starts where the page's last tablet ends. Absent at the end of a table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_tablet: Option<u64>,
 }
 
 impl TabletLocation {
@@ -124,21 +127,42 @@ impl TabletStatus {
 /// List tablets with their size and load, one page at a time.
 #[utoipa::path(get, path = "/v1/admin/tablets", tag = "admin", params(("table" = Option<String>, Query, description = "filter by table"),
         ("limit" = Option<u32>, Query, description = "maximum number of tablets; default 1,000, up to 10,000"),
-        ("after" = Option<String>, Query, description = "`next` of the previous page")),
+        ("after" = Option<String>, Query, description = "`next` of the previous page"),
+        ("containing" = Option<u64>, Query, description = "with `table` and without `after`: get the page that has this tablet, or the first page if none has it")),
     responses((status = 200, body = Tablets), (status = 400, body = Problem), (status = 404, body = Problem), (status = 503, body = Problem)))]
 pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
-    params.only(&["table", "limit", "after"])?;
+    params.only(&["table", "limit", "after", "containing"])?;
     let table = params.get("table").map(|name| app.cluster.table(name)).transpose()?.map(|table| table.id);
     let limit = params.get("limit").map_or(Ok(DEFAULT_PAGE), page_limit)?;
-    let after = params.get("after").map(page_place).transpose()?;
+    let after = match (params.get("after"), params.get("containing"), table) {
+        (after, None, _) => after.map(page_place).transpose()?,
+        (None, Some(tablet), Some(table)) => page_containing(&app.cluster.catalog(), table, tablet, limit as usize)?,
+        _ => return Err(Error::invalid("'containing' needs 'table', and cannot be combined with 'after'").into()),
+    };
     match app.cluster.submit(Command::ListTablets { table, after, limit }).await? {
         Reply::Tablets { tablets, more } => {
             let next = tablets.last().filter(|_| more).map(|last| format!("{}/{}", last.name, hex::encode(&last.range.start)));
             let catalog = app.cluster.catalog();
-            json_off_thread(move || Tablets { tablets: tablets.into_iter().map(|v| TabletStatus::new(&catalog, v)).collect(), next }).await
+            let follows =
+                |last: &TabletView| catalog.tablets_of(last.table).iter().find(|t| Some(&t.range.start) == last.range.end.as_ref());
+            let next_tablet = tablets.last().and_then(follows).map(|tablet| tablet.id.0);
+            json_off_thread(move || Tablets {
+                tablets: tablets.into_iter().map(|v| TabletStatus::new(&catalog, v)).collect(),
+                next,
+                next_tablet,
+            })
+            .await
         }
         other => Err(unexpected(&other)),
     }
+}
+
+/// The place before the page that has a tablet. `None` is the first page.
+fn page_containing(catalog: &Catalog, table: TableId, tablet: &str, limit: usize) -> Result<Option<(String, Bytes)>> {
+    let id = tablet.parse::<u64>().map_err(|_| Error::invalid(format!("containing '{tablet}' is not a tablet id")))?;
+    let tablets = catalog.tablets_of(table);
+    let before = tablets.iter().position(|t| t.id.0 == id).and_then(|at| (at - at % limit).checked_sub(1));
+    Ok(before.zip(catalog.table_by_id(table)).map(|(at, table)| (table.name.clone(), tablets[at].range.start.clone())))
 }
 
 fn page_limit(text: &str) -> Result<u32> {

@@ -9,12 +9,13 @@ use crate::server::{members, submit};
 use common::{Error, Result};
 use protocol::catalog::Author;
 use protocol::rpc::master::{Command, Reply};
+use std::sync::Arc;
 
 /// Carries out a client's command.
 ///
 /// # Errors
 /// Those of the command; `FailedPrecondition` for a flush or compaction unless all masters are upgraded.
-pub(super) async fn execute(node: &Node, command: Command) -> Result<Reply> {
+pub(super) async fn execute(node: &Arc<Node>, command: Command) -> Result<Reply> {
     if matches!(command.plain(), Command::Maintain { .. }) && !all_upgraded(node).await {
         return Err(Error::refused(
             "cannot flush or compact: a master runs an older release, or has not answered since the leader started; upgrade, start or \
@@ -55,7 +56,7 @@ async fn can_audit(node: &Node, author: &Author) -> bool {
 }
 
 /// Removes a master and records that. A leader that removes itself cannot commit afterwards, so it makes the record first.
-async fn remove_master(node: &Node, id: u64, author: Author) -> Result<Reply> {
+async fn remove_master(node: &Arc<Node>, id: u64, author: Author) -> Result<Reply> {
     if id == node.id && node.control.has_other_voters() {
         record_removal(node, id, author).await;
         return members::remove(node, id).await;
@@ -65,7 +66,7 @@ async fn remove_master(node: &Node, id: u64, author: Author) -> Result<Reply> {
     Ok(reply)
 }
 
-async fn record_removal(node: &Node, id: u64, author: Author) {
+async fn record_removal(node: &Arc<Node>, id: u64, author: Author) {
     if !can_audit(node, &author).await {
         return;
     }

@@ -136,7 +136,8 @@ fn every_tier_has_the_same_rates_and_includes_the_newest_steps() {
 fn a_zoom_shows_only_its_keys_and_bad_queries_are_rejected() {
     let mut node = Node::new();
     node.run(5, &[even(0, 10)]);
-    let zoom = HeatQuery { table: Some(TABLE), start: Some(key(200)), end: Some(key(500)), window_seconds: 60, rows: 9, metric: Metric::Reads };
+    let zoom =
+        HeatQuery { table: Some(TABLE), start: Some(key(200)), end: Some(key(500)), window_seconds: 60, rows: 9, metric: Metric::Reads };
     let map = node.telemetry.heat_map(&zoom, node.context()).unwrap();
     assert_eq!((map.rows.len(), &map.rows[0].start, &map.rows[2].end), (3, &key(200), &Some(key(500))));
     assert_near(column_sums(&map)[0], 300.0, 1e-4);

@@ -30,7 +30,12 @@ fn listed(node: &Node) -> Vec<String> {
 fn update(base: u64, version: u64, tables: &[(&str, Option<&str>)], complete: bool) -> Option<DerivedUpdate> {
     let mut put = Vec::new();
     for (table, status) in tables {
-        put.push(DerivedEntry { table: (*table).to_owned(), state: "idle".into(), lag_ms: Some(version), status: status.map(str::to_owned) });
+        put.push(DerivedEntry {
+            table: (*table).to_owned(),
+            state: "idle".into(),
+            lag_ms: Some(version),
+            status: status.map(str::to_owned),
+        });
     }
     Some(DerivedUpdate { base, version, put, complete })
 }
@@ -136,7 +141,12 @@ fn the_copy_of_derived_tables_follows_versions_and_definitions() {
 fn a_full_copy_of_derived_tables_keeps_their_states() {
     let (mut copy, large) = (DerivedStatus::default(), "x".repeat(1 << 20));
     for version in 0..40 {
-        copy.apply("a", update(version, version + 1, &[(version.to_string().as_str(), Some(large.as_str()))], true), |_| true, Duration::ZERO);
+        copy.apply(
+            "a",
+            update(version, version + 1, &[(version.to_string().as_str(), Some(large.as_str()))], true),
+            |_| true,
+            Duration::ZERO,
+        );
     }
     assert!(copy.bytes() <= MAX_DERIVED_BYTES);
     assert_eq!(copy.snapshot(None, Duration::ZERO).tables.len(), 40);

@@ -1,9 +1,8 @@
-//! Administration messages: tablet moves, splits and merges, and the views of procedures, servers and tablets that operators see.
+//! Administration messages: tablet moves, splits and merges, and the views of procedures and tablets that operators see.
 
-use super::Load;
-use super::telemetry::{ServerStats, TabletStorage};
+use super::telemetry::{Load, TabletStorage};
 use bytes::Bytes;
-use common::ids::{Epoch, Incarnation, ProcedureId, ServerId, TableId, TabletId};
+use common::ids::{Epoch, ProcedureId, ServerId, TableId, TabletId};
 use common::key::KeyRange;
 use common::time::Micros;
 use serde::{Deserialize, Serialize};
@@ -67,38 +66,6 @@ pub struct ProcedureView {
     pub ended_at: Option<Micros>,
     /// Tablets that it has made.
     pub made: Vec<TabletId>,
-}
-
-/// A server as an operator sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ServerView {
-    /// Its id.
-    pub id: ServerId,
-    /// Its newest life.
-    pub incarnation: Incarnation,
-    /// Whether that goes on.
-    pub live: bool,
-    /// Where its RPC listens.
-    pub address: String,
-    /// Whether it is being emptied, or kept empty.
-    pub draining: bool,
-    /// Tablets that it owns.
-    pub tablets: u64,
-    /// Bytes in their SSTables and memtables.
-    pub bytes: u64,
-    /// What clients do to them.
-    pub load: Load,
-    /// Requests that this life has made to the object store.
-    #[serde(default)]
-    pub requests: u64,
-    /// Milliseconds since its last report came; `None`: the leader has heard none.
-    pub silent_ms: Option<u64>,
-    /// Unassigned tablets whose WAL is on its volume.
-    #[serde(default)]
-    pub waiting_tablets: u64,
-    /// Its last reported statistics, which are kept after it has died.
-    #[serde(default)]
-    pub stats: Option<ServerStats>,
 }
 
 /// A tablet as an operator sees it.

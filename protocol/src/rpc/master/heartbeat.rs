@@ -1,6 +1,6 @@
 //! Heartbeat messages. A tablet server sends a [`Report`], and the master leader sends [`Assignments`] with a lease.
 
-use super::telemetry::{ServerTelemetry, TabletStorage};
+use super::telemetry::{Load, ServerTelemetry, TabletStorage};
 use crate::config::LogKind;
 use bytes::Bytes;
 use common::delta_sync::{Changes, Keyed};
@@ -79,23 +79,6 @@ impl Keyed for TabletReport {
 
     fn key(&self) -> TabletId {
         self.tablet
-    }
-}
-
-/// What clients do to a tablet, a second.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Load {
-    /// Rows read.
-    pub reads: u64,
-    /// Rows written.
-    pub writes: u64,
-}
-
-impl Load {
-    /// Both together.
-    #[must_use]
-    pub const fn rows(self) -> u64 {
-        self.reads + self.writes
     }
 }
 

@@ -19,10 +19,11 @@ mod reports;
 mod runs;
 pub mod telemetry;
 
-pub use admin::{Procedure, ProcedureView, ServerView, TabletView};
+pub use admin::{Procedure, ProcedureView, TabletView};
 pub use command::{CLAIM_TTL, Command, INGEST_TTL, PutDefinition, UNDO_TTL, WatchRequest};
 pub use copies::{BackupContents, BackupPart, Schedule, SnapshotPartView, SnapshotStage, SnapshotView, TableSource};
-pub use heartbeat::{Assignments, DesiredTablet, Load, Maintained, Maintenance, Report, SplitBy, SplitPoint, TabletReport, TabletState};
+pub use heartbeat::{Assignments, DesiredTablet, Maintained, Maintenance, Report, SplitBy, SplitPoint, TabletReport, TabletState};
 pub use reply::{MasterNode, Reply};
 pub use reports::{FailureReport, PodReport, PodState, TableReport, report_message};
 pub use runs::{Cutover, InputProgress, Publish, RunCommand};
+pub use telemetry::{Load, ServerView};

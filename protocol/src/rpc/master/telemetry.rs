@@ -10,10 +10,10 @@ mod measures;
 mod queries;
 mod reports;
 
-pub use measures::{Activity, HexKey, Latency, Metric};
+pub use measures::{Activity, HexKey, Latency, Load, Metric};
 pub use queries::{
-    DerivedSnapshot, GatewayView, HeatMap, HeatQuery, HeatRow, HistoryPoint, HotKeyQuery, HotKeyView, Percentiles, TableOrder, TableQuery,
-    TableSummary, TelemetryReply, TelemetryRequest,
+    DerivedSnapshot, GatewayView, HeatMap, HeatQuery, HeatRow, HistoryPoint, HotKeyQuery, HotKeyView, Percentiles, ServerView, TableOrder,
+    TableQuery, TableSummary, TelemetryReply, TelemetryRequest,
 };
 pub use reports::{
     DerivedEntry, DerivedUpdate, GATEWAY_REPORT_INTERVAL, GatewayOrders, GatewayReport, HotKey, KeyBucket, MAX_BOUND_BYTES, RequestStats,

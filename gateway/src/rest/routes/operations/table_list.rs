@@ -100,7 +100,9 @@ impl TableSummary {
 pub async fn tables(State(app): State<Arc<App>>, query: Params) -> Result<Response, ApiError> {
     let search = query.get("search").unwrap_or_default().to_owned();
     if search.len() > MAX_TABLE_NAME_BYTES {
-        return Err(Error::invalid(format!("search has {} bytes, but a table name has at most {MAX_TABLE_NAME_BYTES}", search.len())).into());
+        return Err(
+            Error::invalid(format!("search has {} bytes, but a table name has at most {MAX_TABLE_NAME_BYTES}", search.len())).into()
+        );
     }
     let page = TableQuery {
         search,
@@ -112,7 +114,8 @@ pub async fn tables(State(app): State<Arc<App>>, query: Params) -> Result<Respon
     };
     let (total, found) = leader::tables(&app.cluster, page).await?;
     let catalog = app.cluster.catalog();
-    json_off_thread(move || TableSummaries { total, tables: found.into_iter().filter_map(|t| TableSummary::new(&catalog, t)).collect() }).await
+    json_off_thread(move || TableSummaries { total, tables: found.into_iter().filter_map(|t| TableSummary::new(&catalog, t)).collect() })
+        .await
 }
 
 /// Show the size and load of one table.

@@ -43,6 +43,23 @@ impl AddAssign for Activity {
     }
 }
 
+/// What clients do to a tablet, a second.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Load {
+    /// Rows read.
+    pub reads: u64,
+    /// Rows written.
+    pub writes: u64,
+}
+
+impl Load {
+    /// Both together.
+    #[must_use]
+    pub const fn rows(self) -> u64 {
+        self.reads + self.writes
+    }
+}
+
 /// A count of an [`Activity`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

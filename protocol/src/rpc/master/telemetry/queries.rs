@@ -1,9 +1,8 @@
 //! Telemetry requests to the leader, and its replies. Rates are per second.
 
-use super::measures::{HexKey, Metric};
-use super::reports::{DerivedEntry, GatewayOrders, GatewayReport, RunningQuery};
-use crate::rpc::master::ServerView;
-use common::ids::TableId;
+use super::measures::{HexKey, Load, Metric};
+use super::reports::{DerivedEntry, GatewayOrders, GatewayReport, RunningQuery, ServerStats};
+use common::ids::{Incarnation, ServerId, TableId};
 use common::schema::TableKind;
 use common::time::Micros;
 use serde::{Deserialize, Serialize};
@@ -101,6 +100,38 @@ pub struct Percentiles {
     pub p50: f64,
     /// The 99th percentile.
     pub p99: f64,
+}
+
+/// A server as an operator sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerView {
+    /// Its id.
+    pub id: ServerId,
+    /// Its newest life.
+    pub incarnation: Incarnation,
+    /// Whether that goes on.
+    pub live: bool,
+    /// Where its RPC listens.
+    pub address: String,
+    /// Whether it is being emptied, or kept empty.
+    pub draining: bool,
+    /// Tablets that it owns.
+    pub tablets: u64,
+    /// Bytes in their SSTables and memtables.
+    pub bytes: u64,
+    /// What clients do to them.
+    pub load: Load,
+    /// Requests that this life has made to the object store.
+    #[serde(default)]
+    pub requests: u64,
+    /// Milliseconds since its last report came; `None`: the leader has heard none.
+    pub silent_ms: Option<u64>,
+    /// Unassigned tablets whose WAL is on its volume.
+    #[serde(default)]
+    pub waiting_tablets: u64,
+    /// Its last reported statistics, which are kept after it has died.
+    #[serde(default)]
+    pub stats: Option<ServerStats>,
 }
 
 /// A gateway, as of its last report. Rates and latencies cover its last ten seconds.

@@ -33,6 +33,8 @@ pub struct ServerStats {
     pub started_at: Micros,
     /// The length of the interval, in milliseconds.
     pub interval_ms: u64,
+    /// The number of the interval, from 1 in each incarnation. A message that is sent again has the same number. 0: unknown.
+    pub sequence: u64,
     /// The traffic of all tablets in the interval.
     pub activity: Activity,
     /// Bytes in memtables.

@@ -38,7 +38,8 @@ pub fn check(facts: &Facts, found: &mut Vec<Attention>) {
 fn sources(facts: &Facts, found: &mut Vec<Attention>) {
     if let (Err(error), Err(_), Err(_)) = (&facts.masters, &facts.servers, &facts.procedures) {
         let message = format!("No master leader answers: {error}.");
-        let advice = "Check that a majority of the masters is running and can reach each other. Tablet servers stop serving without a leader.";
+        let advice =
+            "Check that a majority of the masters is running and can reach each other. Tablet servers stop serving without a leader.";
         found.push(Attention::new(Critical, Masters, "no_leader", &message, advice));
         return;
     }
@@ -188,7 +189,13 @@ fn versions(facts: &Facts, found: &mut Vec<Attention>) {
     let releases: BTreeSet<&str> = reported.chain([facts.version]).filter(|version| !version.is_empty()).collect();
     if releases.len() > 1 {
         let message = format!("The processes run different releases: {}.", releases.into_iter().collect::<Vec<_>>().join(", "));
-        found.push(Attention::new(Warning, Servers, "mixed_versions", &message, "Finish the upgrade, so that all processes run one release."));
+        found.push(Attention::new(
+            Warning,
+            Servers,
+            "mixed_versions",
+            &message,
+            "Finish the upgrade, so that all processes run one release.",
+        ));
     }
 }
 
