@@ -65,7 +65,9 @@ fn assert_graph_and_details(http: &Http) {
     assert_eq!(details["columns"][2]["from"], json!([{ "table": "raw.events", "column": "cents", "derived": false }]));
     assert_eq!(details["readers"], json!(["app.totals"]));
     assert_eq!(details["tests"][0]["result"], "passed");
-    assert_eq!(details["timeline"]["windows"][0]["start"], "2026-01-01T00:00:00Z", "{details}");
+    assert_eq!(details["timeline"]["windows"].as_array().unwrap().len(), 180);
+    let earliest = http.get("/v1/derived/app.daily/details?before=2026-01-03T00:00:00Z");
+    assert_eq!(field(&earliest["timeline"]["windows"], "start"), json!(["2026-01-01T00:00:00Z", "2026-01-02T00:00:00Z"]));
     let lineage = http.get("/v1/derived/raw.events/lineage?column=cents&down=true");
     assert_eq!(field(&lineage["edges"], "to"), json!(["app.totals.cents", "app.daily.cents"]));
 }
