@@ -159,7 +159,10 @@ async fn what_would_not_mean_what_it_says_is_refused_with_what_to_write() {
 #[tokio::test]
 async fn json_and_ordered_set_functions_replace_rejections() {
     check(&[
-        ("select json_extract_string(doc, '$.x[1]'), doc ? 'x', doc ?| array['x', 'y'], doc ?& '{x,y}' from raw.t where n = 1", "q|true|true|false"),
+        (
+            "select json_extract_string(doc, '$.x[1]'), doc ? 'x', doc ?| array['x', 'y'], doc ?& '{x,y}' from raw.t where n = 1",
+            "q|true|true|false",
+        ),
         ("select mode() within group (order by n desc), regexp_extract(min(s), '(a),', 1) from raw.t", "3|a"),
         ("select jsonb_agg(e order by e desc) from raw.t, jsonb_array_elements(doc->'x') as e", r#"["q", "p"]"#),
         ("select value from raw.t, jsonb_array_elements_text(doc->'x') order by 1", "p q"),

@@ -99,7 +99,9 @@ impl Columns {
             match list.iter().find(|column| column.name == name).map(|column| column.ty) {
                 Some(ValueType::Int64) => {}
                 Some(other) => return Err(format!("cannot number rows in '{name}': it is of type {other}, and numbers need an int64")),
-                None => return Err(format!("cannot number rows in '{name}': table '{}' has no key part or column of that name", spec.name)),
+                None => {
+                    return Err(format!("cannot number rows in '{name}': table '{}' has no key part or column of that name", spec.name));
+                }
             }
         }
         let names = list.iter().enumerate().map(|(at, column)| (column.name.clone(), at));
@@ -169,7 +171,9 @@ impl Columns {
         if let Some(column) = self.missing(&names).filter(|_| !names.is_empty()) {
             let alternative = column.path.as_ref().map_or_else(String::new, |path| format!(" or '{path}'"));
             let (name, found) = (&column.name, header.join(", "));
-            return Err(format!("the header has no '{name}'{alternative}, which is part of the key: it has {found:.QUOTED_CHARS$}{remedy}"));
+            return Err(format!(
+                "the header has no '{name}'{alternative}, which is part of the key: it has {found:.QUOTED_CHARS$}{remedy}"
+            ));
         }
         let taken: HashSet<usize> = names.iter().filter_map(|name| self.exact.get(name).copied()).collect();
         let (mut slots, mut renamed, mut claims) = (Vec::new(), Vec::new(), HashMap::new());

@@ -49,8 +49,11 @@ impl Converter {
             return Err(Fault::Invalid(problem.clone()));
         }
         let from = out.len();
-        let mut result =
-            if self.slots.is_some() { self.write_row(record, number, out, warnings) } else { self.rewrite_object(record, number, out, warnings) };
+        let mut result = if self.slots.is_some() {
+            self.write_row(record, number, out, warnings)
+        } else {
+            self.rewrite_object(record, number, out, warnings)
+        };
         if result.is_ok() && out.len() - from > MAX_INGEST_LINE_BYTES {
             result = Err(Fault::Invalid(format!("a row of more than {MAX_INGEST_LINE_BYTES} bytes as JSON")));
         }
@@ -95,7 +98,9 @@ impl Converter {
             let value = out.len();
             match target {
                 Target::Column(column) => self.write_value(column, record, field, out, warnings)?,
-                Target::Family if self.columns.has_raw_key && text.starts_with('{') && json::is_valid(text) => json::write_document(text, out),
+                Target::Family if self.columns.has_raw_key && text.starts_with('{') && json::is_valid(text) => {
+                    json::write_document(text, out)
+                }
                 _ => values::write_attribute(field.kind, text, &self.conventions, out),
             }
             if out[value..] == *b"null" {

@@ -14,7 +14,8 @@ const MAX_DEPTH: usize = 32;
 const MAX_SHOWN_SKIPPED: usize = 20;
 const COMPRESSED: [&str; 5] = ["gz", "gzip", "zst", "zstd", "bz2"];
 /// In a folder, a file is loaded if it has one of these extensions or none.
-const EXTENSIONS: [&str; 13] = ["csv", "tsv", "tab", "psv", "txt", "json", "jsonl", "ndjson", "parquet", "arrow", "arrows", "feather", "ipc"];
+const EXTENSIONS: [&str; 13] =
+    ["csv", "tsv", "tab", "psv", "txt", "json", "jsonl", "ndjson", "parquet", "arrow", "arrows", "feather", "ipc"];
 
 enum Location {
     Stdin,

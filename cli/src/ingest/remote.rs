@@ -41,7 +41,8 @@ pub fn list(url: &str, limit: usize) -> Result<Vec<Object>> {
         }
         store.list(Some(&prefix)).take(limit).try_collect::<Vec<_>>().await
     };
-    let found = runtime.block_on(listing).map_err(|e| store::failed("list", &prefix, &e)).with_context(|| format!("cannot open '{url}'"))?;
+    let found =
+        runtime.block_on(listing).map_err(|e| store::failed("list", &prefix, &e)).with_context(|| format!("cannot open '{url}'"))?;
     let base = url.split_once('?').map_or(url, |(base, _)| base).trim_end_matches('/');
     let object = |meta: ObjectMeta| {
         let path: &str = meta.location.as_ref();

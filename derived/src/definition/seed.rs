@@ -172,9 +172,8 @@ impl<'a> Cells<'a> {
     /// Each record's line and values. The reader converts the fields that the plain rules do not cover.
     fn typed(&self, types: &[ValueType], warnings: &mut Vec<String>) -> Result<Vec<(usize, Row)>, Problem> {
         let (file, columns) = (self.sheet.file, || self.sheet.columns.iter().zip(types.iter().copied()));
-        let is_covered = |record: &Row| {
-            columns().all(|(name, ty)| cell(record, name).is_empty() || plain::json(cell(record, name), ty).is_some())
-        };
+        let is_covered =
+            |record: &Row| columns().all(|(name, ty)| cell(record, name).is_empty() || plain::json(cell(record, name), ty).is_some());
         let mut converted: HashMap<usize, Result<Row, String>> = HashMap::new();
         if !self.is_plain || !self.records.iter().all(|(_, record)| is_covered(record)) {
             let (records, notes) = self.sheet.read(types)?;
@@ -288,7 +287,9 @@ mod tests {
 
     #[test]
     fn read_options_and_declared_types_use_the_reader() {
-        let rows = |csv: &str, yaml: &str| serde_json::to_string(&Seed::parse("seeds/c.csv", csv, Some(("seeds/c.yaml", yaml))).unwrap().rows).unwrap();
+        let rows = |csv: &str, yaml: &str| {
+            serde_json::to_string(&Seed::parse("seeds/c.csv", csv, Some(("seeds/c.yaml", yaml))).unwrap().rows).unwrap()
+        };
         assert_eq!(rows("id;n;t\n1;NA;\"\"\n2;7;x\n", "read: {nulls: [NA]}"), r#"[{"id":1,"t":""},{"id":2,"n":7,"t":"x"}]"#);
         let exact = rows("id,n,p\n1,3.0,12345678901234567890.12\n", "columns: {n: int64, p: 'decimal(22,2)'}");
         assert_eq!(exact, r#"[{"id":1,"n":3,"p":"12345678901234567890.12"}]"#);

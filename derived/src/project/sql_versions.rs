@@ -132,9 +132,9 @@ fn inherited(sql: &str, deployed: &[Counterpart], versions: &mut impl Versions) 
         return None;
     }
     // The fingerprint also ignores differences such as redundant parentheses.
-    let same = deployed.iter().find(|old| {
-        is_same_text(&old.sql, sql) || versions.compile(old.sql_version).is_ok_and(|new| old.is_compiled_as(&new.artifact))
-    });
+    let same = deployed
+        .iter()
+        .find(|old| is_same_text(&old.sql, sql) || versions.compile(old.sql_version).is_ok_and(|new| old.is_compiled_as(&new.artifact)));
     same.map(|old| old.sql_version)
 }
 

@@ -85,7 +85,10 @@ impl Admission {
         }
         match tokio::time::timeout(QUEUE_TIMEOUT, self.reader_slots.clone().acquire_owned()).await {
             Ok(Ok(slot)) => Ok(slot),
-            _ => Err(Error::exhausted("the gateway is reading too many CSV, Arrow or compressed bodies; retry later", self.limiter.retry_delay())),
+            _ => Err(Error::exhausted(
+                "the gateway is reading too many CSV, Arrow or compressed bodies; retry later",
+                self.limiter.retry_delay(),
+            )),
         }
     }
 

@@ -325,7 +325,9 @@ mod tests {
 
     #[test]
     fn decimals_are_valid_json_numbers_with_every_digit() {
-        for (units, scale, expected) in [(-5, 3, "-0.005"), (0, 2, "0.00"), (0, -2, "0"), (-12, -2, "-1200"), (7, 0, "7"), (1234, 2, "12.34")] {
+        for (units, scale, expected) in
+            [(-5, 3, "-0.005"), (0, 2, "0.00"), (0, -2, "0"), (-12, -2, "-1200"), (7, 0, "7"), (1234, 2, "12.34")]
+        {
             let mut out = String::new();
             write_decimal(units, scale, &mut out);
             assert_eq!(out, expected);

@@ -194,7 +194,9 @@ fn replacement(name: &str, function: &Function) -> Result<Option<Expr>> {
         ("group_concat", [_, _]) => return Ok(Some(with("string_agg", owned()))),
         // The result of `md5` is hexadecimal text already. In BigQuery it is bytes.
         ("to_hex", [Expr::Function(inner)]) if name_of(&inner.name) == "md5" => return Ok(Some(args[0].clone())),
-        ("to_hex", [Expr::Function(inner)]) if name_of(&inner.name).starts_with("sha") => return expand("encode($1, 'hex')", &args).map(Some),
+        ("to_hex", [Expr::Function(inner)]) if name_of(&inner.name).starts_with("sha") => {
+            return expand("encode($1, 'hex')", &args).map(Some);
+        }
         ("encode", [_, format]) if string_value(format) == Some("base64") => {
             let lines = string("\\1\n");
             return expand("regexp_replace(encode($1, 'base64pad'), '(.{76})', $2, 'g')", &[args[0], &lines]).map(Some);

@@ -214,7 +214,10 @@ impl fmt::Display for Jsonb {
             }
             Self::Object(object) => {
                 f.write_str("{")?;
-                object.iter().enumerate().try_for_each(|(at, ((_, name), value))| write!(f, "{}{}: {value}", separator(at), quote(name)))?;
+                object
+                    .iter()
+                    .enumerate()
+                    .try_for_each(|(at, ((_, name), value))| write!(f, "{}{}: {value}", separator(at), quote(name)))?;
                 f.write_str("}")
             }
         }

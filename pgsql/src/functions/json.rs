@@ -22,7 +22,8 @@ fn casts() -> Vec<RowFunction> {
             cast_result(row, checked.map(|()| Out::Text(text)))
         })
         .requiring(1),
-        function("jsonb_in", &[Document, Any], Returns::Json, |row| cast_result(row, jsonb(row, 0).map(|value| written(&value)))).requiring(1),
+        function("jsonb_in", &[Document, Any], Returns::Json, |row| cast_result(row, jsonb(row, 0).map(|value| written(&value))))
+            .requiring(1),
         function("as_json", &[Text], Returns::Json, |row| Ok(Out::text(row.text(0)))),
         function("json_valid", &[Document], Returns::Bool, |row| Ok(Out::Bool(validate(&document(row, 0)?).is_ok()))),
     ]
@@ -83,7 +84,9 @@ fn constructors() -> Vec<RowFunction> {
         })
         .variadic()
         .called_on_null(),
-        function("json_build_object", &[Any], Returns::Json, |row| Ok(Out::text(format!("{{{}}}", pairs(row)?)))).variadic().called_on_null(),
+        function("json_build_object", &[Any], Returns::Json, |row| Ok(Out::text(format!("{{{}}}", pairs(row)?))))
+            .variadic()
+            .called_on_null(),
         // The JSON aggregates are `array_agg` between these functions.
         function("json_member", &[Any, Any], Returns::Text, |row| Ok(Out::text(pairs(row)?))).called_on_null(),
         function("json_from_members", &[Texts], Returns::Json, |row| {

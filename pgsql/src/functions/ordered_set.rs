@@ -172,7 +172,9 @@ impl Accumulator for Values {
                 ScalarValue::try_from_array(&sorted, longest.map_or(0, |run| run.start))
             }
             (_, None) => ScalarValue::try_from(&self.ty),
-            (Kind::Discrete, Some(fraction)) => ScalarValue::try_from_array(&sorted, ((fraction * count).ceil() as usize).saturating_sub(1)),
+            (Kind::Discrete, Some(fraction)) => {
+                ScalarValue::try_from_array(&sorted, ((fraction * count).ceil() as usize).saturating_sub(1))
+            }
             (Kind::Continuous, Some(fraction)) => {
                 let (numbers, rank) = (sorted.as_primitive::<Float64Type>(), fraction * (count - 1.0));
                 let (low, high) = (numbers.value(rank.floor() as usize), numbers.value(rank.ceil() as usize));

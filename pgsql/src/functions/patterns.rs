@@ -33,8 +33,11 @@ pub(super) fn functions() -> Vec<RowFunction> {
     vec![
         function("regex_pattern", &[Text], Returns::Text, |row| Ok(Out::text(operator_pattern(row.text(0))?))),
         function("like_escape", &[Text, Text], Returns::Text, |row| Ok(Out::text(like_pattern(row.text(0), escape(row.text(1))?)?))),
-        function("similar_to_escape", &[Text, Text], Returns::Text, |row| Ok(Out::text(similar_pattern(row.text(0), escape(row.text(1))?)))),
-        function("regexp_like", &[Text, Text, Text], Returns::Bool, |row| Ok(Out::Bool(postgres(row, 2)?.is_match(row.text(0))))).requiring(2),
+        function("similar_to_escape", &[Text, Text], Returns::Text, |row| {
+            Ok(Out::text(similar_pattern(row.text(0), escape(row.text(1))?)))
+        }),
+        function("regexp_like", &[Text, Text, Text], Returns::Bool, |row| Ok(Out::Bool(postgres(row, 2)?.is_match(row.text(0)))))
+            .requiring(2),
         function("regexp_match", &[Text, Text, Text], Returns::Texts, |row| {
             if row.text(2).contains('g') {
                 return exec_err!("regexp_match does not take the flag g: write regexp_matches");
@@ -66,7 +69,8 @@ pub(super) fn functions() -> Vec<RowFunction> {
         .requiring(2),
         function("regexp_replace", &[Text, Text, Text, Key, Int, Text], Returns::Text, replace).requiring(3),
         function("regexp_split_to_array", &[Text, Text, Text], Returns::Texts, split).requiring(2),
-        function("regexp_matches", &[Text, Text, Text], Returns::Bool, |row| Ok(Out::Bool(re2(row, 2)?.is_match(row.text(0))))).requiring(2),
+        function("regexp_matches", &[Text, Text, Text], Returns::Bool, |row| Ok(Out::Bool(re2(row, 2)?.is_match(row.text(0)))))
+            .requiring(2),
         function("regexp_full_match", &[Text, Text, Text], Returns::Bool, |row| {
             Ok(Out::Bool(compile(&format!(r"\A(?:{})\z", row.text(1)), row.text(2), Syntax::Re2)?.is_match(row.text(0))))
         })
@@ -147,7 +151,9 @@ fn translate(pattern: &str, by_line: bool) -> Result<String> {
                 Some('m') => out.push_str(r"\b{start}"),
                 Some('M') => out.push_str(r"\b{end}"),
                 Some('Z') => out.push_str(r"\z"),
-                Some('b' | 'B') => return exec_err!(r"\b and \B are not word boundaries in PostgreSQL's pattern '{pattern}': write \y or \Y"),
+                Some('b' | 'B') => {
+                    return exec_err!(r"\b and \B are not word boundaries in PostgreSQL's pattern '{pattern}': write \y or \Y");
+                }
                 Some(other) if other.is_ascii_alphanumeric() => out.extend(['\\', other]),
                 Some(' ') => out.push_str(r"\x20"),
                 Some(other) => out.push_str(&regex::escape(&other.to_string())),
@@ -157,7 +163,13 @@ fn translate(pattern: &str, by_line: bool) -> Result<String> {
                 in_class = true;
                 out.push('[');
                 let negated = chars.next_if_eq(&'^').is_some();
-                out.push_str(if !negated { "" } else if by_line { r"^\n" } else { "^" });
+                out.push_str(if !negated {
+                    ""
+                } else if by_line {
+                    r"^\n"
+                } else {
+                    "^"
+                });
                 out.push_str(chars.next_if_eq(&']').map_or("", |_| r"\]"));
             }
             '[' if chars.peek() == Some(&':') => {

@@ -95,7 +95,8 @@ impl ExprPlanner for TypedRewrites {
             BinaryOperator::AtArrow | BinaryOperator::ArrowAt => {
                 let lists = has_list();
                 let (whole, part) = if op == BinaryOperator::AtArrow { (left, right) } else { (right, left) };
-                let contains = if lists { array_has_all(array_compact(whole), part) } else { self.call("jsonb_contains", vec![whole, part])? };
+                let contains =
+                    if lists { array_has_all(array_compact(whole), part) } else { self.call("jsonb_contains", vec![whole, part])? };
                 return Ok(PlannerResult::Planned(contains));
             }
             BinaryOperator::StringConcat if !has_list() => {
@@ -157,7 +158,9 @@ impl TypedRewrites {
     fn rewritten(&self, expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
         match expr {
             Expr::Cast(Cast { expr: value, field }) => self.conversion(value, field.data_type(), schema),
-            Expr::TryCast(TryCast { expr: value, field }) if is_text(field.data_type()) => self.conversion(value, field.data_type(), schema),
+            Expr::TryCast(TryCast { expr: value, field }) if is_text(field.data_type()) => {
+                self.conversion(value, field.data_type(), schema)
+            }
             Expr::BinaryExpr(binary) => self.operation(binary, schema),
             Expr::InList(InList { expr: value, list, negated }) if is_id(value, schema) => {
                 Ok(Some(value.as_ref().clone().in_list(list.iter().map(uuid_literal).collect::<Result<_>>()?, *negated)))

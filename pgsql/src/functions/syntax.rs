@@ -4,8 +4,9 @@ use super::calls::{self, arguments, call, expand, name_of, object_name, string, 
 use super::patterns::operator_pattern;
 use common::{Error, Result};
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, BinaryOperator, CastKind, CharacterLength, DataType, ExactNumberInfo, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
-    Ident, Query, Select, SelectItem, SetExpr, Subscript, TableAlias, TableAliasColumnDef, TableFactor, VisitorMut, visit_expressions_mut,
+    AccessExpr, BinaryOperator, CastKind, CharacterLength, DataType, ExactNumberInfo, Expr, FunctionArg, FunctionArgExpr,
+    FunctionArguments, Ident, Query, Select, SelectItem, SetExpr, Subscript, TableAlias, TableAliasColumnDef, TableFactor, VisitorMut,
+    visit_expressions_mut,
 };
 use std::ops::ControlFlow;
 
@@ -97,7 +98,11 @@ fn rewrite(expr: &mut Expr) -> Result<Option<Expr>> {
             }
         }
         Expr::BinaryOp {
-            op: BinaryOperator::PGRegexMatch | BinaryOperator::PGRegexIMatch | BinaryOperator::PGRegexNotMatch | BinaryOperator::PGRegexNotIMatch,
+            op:
+                BinaryOperator::PGRegexMatch
+                | BinaryOperator::PGRegexIMatch
+                | BinaryOperator::PGRegexNotMatch
+                | BinaryOperator::PGRegexNotIMatch,
             right,
             ..
         } => {
@@ -107,7 +112,9 @@ fn rewrite(expr: &mut Expr) -> Result<Option<Expr>> {
             };
             **right = translated;
         }
-        Expr::BinaryOp { left, op: BinaryOperator::PGStartsWith, right } => return expand("starts_with($1, $2)", &[&**left, &**right]).map(Some),
+        Expr::BinaryOp { left, op: BinaryOperator::PGStartsWith, right } => {
+            return expand("starts_with($1, $2)", &[&**left, &**right]).map(Some);
+        }
         Expr::CompoundFieldAccess { access_chain, .. } => {
             for access in access_chain {
                 if let AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, .. }) = access {

@@ -31,10 +31,7 @@ async fn json_operators_and_functions() {
             r#"select '{"a":1}'::jsonb || '{"b":2}', '{"a":1,"b":2}'::jsonb - 'a', '[1]'::jsonb::text || 'x'"#,
             r#"{"a": 1, "b": 2}|{"b": 2}|[1]x"#,
         ),
-        (
-            r#"select json_typeof('[1]'::json), jsonb_array_length('[1,[2]]'), json_extract_path_text('{"a":["x"]}', 'a', '0')"#,
-            "array|2|x",
-        ),
+        (r#"select json_typeof('[1]'::json), jsonb_array_length('[1,[2]]'), json_extract_path_text('{"a":["x"]}', 'a', '0')"#, "array|2|x"),
         ("select jsonb_array_length('{}')", "error: expected a JSON array"),
         (r#"select jsonb_object_keys('{"bb":1,"c":2}')"#, "c;bb"),
     ])

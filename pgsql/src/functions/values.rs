@@ -131,7 +131,8 @@ pub(super) fn text_list(row: &Row<'_>, arg: usize) -> Result<Vec<Option<String>>
         return texts_of(items.as_ref());
     }
     let text = row.text(arg);
-    parse_array(text).ok_or_else(|| exec_datafusion_err!("malformed array literal '{}': write one dimension, as in '{{a,b}}'", excerpt(text)))
+    parse_array(text)
+        .ok_or_else(|| exec_datafusion_err!("malformed array literal '{}': write one dimension, as in '{{a,b}}'", excerpt(text)))
 }
 
 fn parse_array(text: &str) -> Option<Vec<Option<String>>> {

@@ -192,7 +192,8 @@ fn truncated(args: &[ArrayRef], ty: &DataType) -> Result<ArrayRef> {
     let wide = |units: i128, shift: i32| i256::from_i128(units).wrapping_mul(i256::from_i128(decimal::power(shift)));
     let fits = decimal::within(ty);
     let divide = |a: i128, b: i128| wide(a, right_scale).checked_div(wide(b, left_scale))?.to_i128().filter(fits);
-    let fail = |a: i128, b: i128| failure(Operator::Divide, ty, [decimal::to_text(a, left_scale), decimal::to_text(b, right_scale)], b == 0);
+    let fail =
+        |a: i128, b: i128| failure(Operator::Divide, ty, [decimal::to_text(a, left_scale), decimal::to_text(b, right_scale)], b == 0);
     Ok(Arc::new(try_zip(&left, &right, divide, fail)?.with_data_type(ty.clone())))
 }
 
@@ -203,8 +204,7 @@ fn negate(args: &[ArrayRef], ty: &DataType) -> Result<ArrayRef> {
         Arc::new(negated)
     } else {
         let (values, range) = (strict_cast(&args[0], &DataType::Int64)?, integer_range(ty));
-        let negated =
-            |value: i64| value.checked_neg().filter(|n| range.contains(n)).ok_or_else(|| out_of_range(ty, format!("-({value})")));
+        let negated = |value: i64| value.checked_neg().filter(|n| range.contains(n)).ok_or_else(|| out_of_range(ty, format!("-({value})")));
         Arc::new(values.as_primitive::<Int64Type>().try_unary::<_, Int64Type, _>(negated)?)
     };
     strict_cast(&result, ty)

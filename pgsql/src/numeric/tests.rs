@@ -111,8 +111,14 @@ async fn aggregates() {
     check(&[
         ("select sum(x) from (values (9223372036854775807), (1), (-2)) t(x)", "9223372036854775806"),
         ("select avg(x)::bigint from (values (9223372036854775807), (9223372036854775805)) t(x)", "9223372036854775806"),
-        ("select avg(x), sum(distinct x), sum(x) filter (where x > 5) from (values (1), (1), (4), (null)) t(x)", "2.0000000000000000|5|NULL"),
-        ("select k, sum(x), avg(x)::float8 from (values (1, 0.10), (1, 0.20), (2, null)) t(k, x) group by k order by k", "1|0.30|0.15;2|NULL|NULL"),
+        (
+            "select avg(x), sum(distinct x), sum(x) filter (where x > 5) from (values (1), (1), (4), (null)) t(x)",
+            "2.0000000000000000|5|NULL",
+        ),
+        (
+            "select k, sum(x), avg(x)::float8 from (values (1, 0.10), (1, 0.20), (2, null)) t(k, x) group by k order by k",
+            "1|0.30|0.15;2|NULL|NULL",
+        ),
         ("select sum(x), count(distinct x) from (values (0.10), (0.10)) t(x)", "0.20|1"),
         ("select stddev(x), var_pop(x), variance(x) from (values (0.1::float8), (0.1), (0.1)) t(x)", "0.0|0.0|0.0"),
         ("select var_samp(x)::float8 from (values (9223372036854775807), (9223372036854775805)) t(x)", "2.0"),
@@ -149,7 +155,9 @@ async fn only_a_sum_of_bigints_divides_with_a_fraction() {
 #[tokio::test]
 async fn windows() {
     let sliding = |call: &str, values: &str| {
-        format!("select ({call} over (order by i rows between 1 preceding and current row))::text from (values {values}) t(i, x) order by i")
+        format!(
+            "select ({call} over (order by i rows between 1 preceding and current row))::text from (values {values}) t(i, x) order by i"
+        )
     };
     let ranks = "select rank() over (order by x) - row_number() over (order by x, y), -ntile(2) over (order by x, y) \
                  from (values (1, 1), (1, 2)) t(x, y) order by y";

@@ -73,7 +73,9 @@ struct Membership<'a> {
 
 fn membership(expr: &Expr) -> Option<Membership<'_>> {
     match expr {
-        Expr::InList(list) => Some(Membership { subject: &list.expr, negated: list.negated, is_constant: list.list.iter().all(is_constant) }),
+        Expr::InList(list) => {
+            Some(Membership { subject: &list.expr, negated: list.negated, is_constant: list.list.iter().all(is_constant) })
+        }
         Expr::Not(inner) => membership(inner).map(|test| Membership { negated: !test.negated, ..test }),
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::Or, right }) => {
             let (right, left) = (alternative(right)?, alternative(left)?);

@@ -6,8 +6,8 @@ use super::plans::{column, columns, number_rows, project, rejoin};
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Result, internal_err};
-use datafusion::logical_expr::logical_plan::{Distinct, Join};
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::logical_plan::{Distinct, Join};
 use datafusion::optimizer::AnalyzerRule;
 
 /// The alias of the left operand.

@@ -23,7 +23,7 @@ use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{Expr, LogicalPlan, check_subquery_expr};
 use datafusion::optimizer::{AnalyzerRule, OptimizerConfig, OptimizerRule};
 use domain::{Domain, Names};
-use scope::{free_columns, free_in_expr, has_subquery, is_lateral, subquery_of, subquery_exprs};
+use scope::{free_columns, free_in_expr, has_subquery, is_lateral, subquery_exprs, subquery_of};
 use shapes::{is_native_condition, is_plain_aggregate, is_plain_filter, needs_join};
 use values::Joiner;
 

@@ -23,7 +23,10 @@ async fn in_subqueries_follow_three_valued_logic() {
         ("select x > all (select y from b where y < 3) from a order by x", "false;false;true;true;NULL"),
         ("select x <= any (select y from b where b.k = a.k) from a order by x", "true;true;NULL;false;NULL"),
         ("select x <> all (select y from b) from a order by x", "false;false;NULL;NULL;NULL"),
-        ("select exists (select 1 from b where b.y = a.x), exists (select 1 from b where y > 9) from a order by x", "true|false;true|false;false|false;false|false;false|false"),
+        (
+            "select exists (select 1 from b where b.y = a.x), exists (select 1 from b where y > 9) from a order by x",
+            "true|false;true|false;false|false;false|false;false|false",
+        ),
         ("select sum(case when x in (select y from b) then 1 else 0 end) from a", "2"),
     ])
     .await;
@@ -41,13 +44,25 @@ async fn correlated_subqueries_of_any_shape_are_joined() {
         ("select (select k from b where b.y = a.x + 4) from a order by x", "2;NULL;7;NULL;NULL"),
         ("select (select count(*) from b where b.k = a.k having count(*) < 2) from a order by x", "NULL;NULL;1;0;1"),
         ("select x from a where exists (select count(*) from b where b.k = a.k + 10) order by x", "1;2;3;4;NULL"),
-        ("select x from a where exists (select 1 from b where exists (select 1 from b c where c.k = a.k and c.y = b.y)) order by x", "1;2;NULL"),
+        (
+            "select x from a where exists (select 1 from b where exists (select 1 from b c where c.k = a.k and c.y = b.y)) order by x",
+            "1;2;NULL",
+        ),
         ("select x from a where x in (select y from b where b.k = a.k union all select 4) order by x", "2;4"),
         ("select x from a order by (select max(y) from b where b.k = a.k), x", "1;2;NULL;3;4"),
         ("select sum((select max(y) from b where b.k = a.k)) from a", "9"),
-        ("select a.x, b.y from a join b on a.k = b.k and b.y = (select min(c.y) from b c where c.k = a.k) order by 1, 2", "1|2;1|2;2|2;2|2;NULL|5"),
-        ("select a.x, b.y from a left join b on b.y = (select max(c.y) from b c where c.k = a.k) order by 1, 2", "1|2;1|2;2|2;2|2;3|NULL;4|NULL;NULL|5"),
-        ("select x, y from a left join lateral (select y from b where b.y > a.x order by y limit 2) l on true order by 1, 2", "1|2;1|2;2|5;2|7;3|5;3|7;4|5;4|7;NULL|NULL"),
+        (
+            "select a.x, b.y from a join b on a.k = b.k and b.y = (select min(c.y) from b c where c.k = a.k) order by 1, 2",
+            "1|2;1|2;2|2;2|2;NULL|5",
+        ),
+        (
+            "select a.x, b.y from a left join b on b.y = (select max(c.y) from b c where c.k = a.k) order by 1, 2",
+            "1|2;1|2;2|2;2|2;3|NULL;4|NULL;NULL|5",
+        ),
+        (
+            "select x, y from a left join lateral (select y from b where b.y > a.x order by y limit 2) l on true order by 1, 2",
+            "1|2;1|2;2|5;2|7;3|5;3|7;4|5;4|7;NULL|NULL",
+        ),
         ("select (select y from b where b.k = a.k) from a", "error: more than one row"),
         ("select (select sum(a.x) from b) from a", "error: only columns of the outer query"),
         ("select 1 from a left join b on exists (select 1 from b c where c.k = a.k and c.y = b.y)", "error: both sides"),
@@ -58,8 +73,14 @@ async fn correlated_subqueries_of_any_shape_are_joined() {
 #[tokio::test]
 async fn rows_compare_field_by_field() {
     check_on_tables(&[
-        ("select (k, x) = (2, 2), (k, x) <> (1, 2), (k, x) < (2, 3), (k, x) >= (1, 2) from a order by x", "false|true|true|false;false|false|true|true;false|true|false|true;false|true|NULL|NULL;NULL|true|NULL|true"),
-        ("select (k, x) in ((1, 2), (2, 2)), (k, x) is not null, (k, x) is distinct from (2, null) from a order by x", "false|true|true;true|true|true;false|true|true;false|false|true;NULL|false|false"),
+        (
+            "select (k, x) = (2, 2), (k, x) <> (1, 2), (k, x) < (2, 3), (k, x) >= (1, 2) from a order by x",
+            "false|true|true|false;false|false|true|true;false|true|false|true;false|true|NULL|NULL;NULL|true|NULL|true",
+        ),
+        (
+            "select (k, x) in ((1, 2), (2, 2)), (k, x) is not null, (k, x) is distinct from (2, null) from a order by x",
+            "false|true|true;true|true|true;false|true|true;false|false|true;NULL|false|false",
+        ),
         ("select x from a where (k, x) in (select k, y from b) order by x", "2"),
         ("select (k, x) not in (select k, y from b) from a order by x", "NULL;false;NULL;NULL;NULL"),
         ("select (k, x) = (1, 2, 3) from a", "error: rows of 2 and 3 fields"),

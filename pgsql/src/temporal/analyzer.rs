@@ -31,7 +31,8 @@ impl AnalyzerRule for ResolveTemporal {
         // A changed type must reach the schema of every node above.
         let mut changed = false;
         let analyzed = plan.transform_up_with_subqueries(|node| {
-            let node = rewrite_expressions(node, |expr, schema| expr.transform_up(|part| resolve(part, schema)))?.transform_data(align_inputs)?;
+            let node =
+                rewrite_expressions(node, |expr, schema| expr.transform_up(|part| resolve(part, schema)))?.transform_data(align_inputs)?;
             changed |= node.transformed;
             if changed { node.data.recompute_schema().map(Transformed::yes) } else { Ok(node) }
         })?;
@@ -172,7 +173,8 @@ fn align_inputs(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 
 fn align_union(union: Union) -> Result<Transformed<LogicalPlan>> {
     let common = |at: usize| {
-        let types: Vec<_> = union.inputs.iter().filter_map(|input| input.schema().fields().get(at)).map(|field| field.data_type()).collect();
+        let types: Vec<_> =
+            union.inputs.iter().filter_map(|input| input.schema().fields().get(at)).map(|field| field.data_type()).collect();
         let common = Type::common(&types.iter().copied().map(Type::of).collect::<Vec<_>>())?;
         types.into_iter().chain([union.schema.field(at).data_type()]).any(|given| *given != common.data_type()).then_some(common)
     };

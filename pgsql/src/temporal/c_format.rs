@@ -31,7 +31,10 @@ fn for_chrono(format: &str, parsing: bool) -> Outcome<String> {
             rest = &rest[known.len()..];
         } else if rest.starts_with("%g") || (parsing && rest.starts_with("%Z")) {
             // `%g` differs between databases, and chrono would skip a zone name without applying it.
-            return Err(format!("'{}' in the format '{format}' is not supported: write %f for a fraction, or %z for an offset", &rest[..2]));
+            return Err(format!(
+                "'{}' in the format '{format}' is not supported: write %f for a fraction, or %z for an offset",
+                &rest[..2]
+            ));
         } else {
             translated.push(next);
             rest = &rest[next.len_utf8()..];

@@ -41,7 +41,9 @@ fn conversion(from: T, to: T, wall_clock: bool) -> Option<Function> {
     Some(match (from, to) {
         (T::Text, T::Date) => named("text_to_date").with(&[from], to, |a| input::date(a.text(0)).map(Out::Int)),
         (T::Text, T::Time) => named("text_to_time").with(&[from], to, |a| input::time(a.text(0)).map(Out::Int)),
-        (T::Text, T::Timestamp) if wall_clock => named("text_to_timestamp").with(&[from], to, |a| input::wall_clock(a.text(0)).map(Out::Int)),
+        (T::Text, T::Timestamp) if wall_clock => {
+            named("text_to_timestamp").with(&[from], to, |a| input::wall_clock(a.text(0)).map(Out::Int))
+        }
         (T::Text, T::Timestamp) => named("text_to_timestamptz").with(&[from], to, |a| input::instant(a.text(0)).map(Out::Int)),
         (T::Text, T::Interval) => named("text_to_interval").with(&[from], to, |a| interval_text::parse(a.text(0)).map(Out::Interval)),
         (T::Date, T::Text) => named("date_to_text").with(&[from], to, |a| Ok(Out::Text(output::date(a.int(0))))),

@@ -17,7 +17,10 @@ pub(super) struct Interval {
 
 /// The error for an interval that Arrow cannot hold.
 pub(super) fn out_of_range() -> String {
-    format!("interval out of range: months and days must fit 32 bits, and the time part {} hours; use a larger unit", i64::MAX / 1000 / HOUR)
+    format!(
+        "interval out of range: months and days must fit 32 bits, and the time part {} hours; use a larger unit",
+        i64::MAX / 1000 / HOUR
+    )
 }
 
 impl Interval {

@@ -134,7 +134,9 @@ fn differences() -> Vec<Function> {
         justify("justify_hours", |a| Ok(Out::Interval(a.interval(0).justify_hours()))),
         justify("justify_days", |a| Ok(Out::Interval(a.interval(0).justify_days()))),
         justify("justify_interval", |a| Ok(Out::Interval(a.interval(0).justify()))),
-        Function::new("isfinite").with(&[T::Timestamp], T::Bool, |_| Ok(Out::Bool(true))).with(&[T::Interval], T::Bool, |_| Ok(Out::Bool(true))),
+        Function::new("isfinite")
+            .with(&[T::Timestamp], T::Bool, |_| Ok(Out::Bool(true)))
+            .with(&[T::Interval], T::Bool, |_| Ok(Out::Bool(true))),
     ]
 }
 
@@ -206,19 +208,22 @@ fn from_seconds(a: Row<'_>) -> Outcome<Out> {
 
 fn conversions() -> Vec<Function> {
     let from_epoch = |name: &'static str, kernel: Kernel| {
-        Function::new(name)
-            .with(&[T::Int], T::Timestamp, kernel)
-            .with(&[T::Timestamp], T::Timestamp, |a| int(a.int(0)))
-            .with(&[T::Text, T::Text], T::Timestamp, parse_instant)
+        Function::new(name).with(&[T::Int], T::Timestamp, kernel).with(&[T::Timestamp], T::Timestamp, |a| int(a.int(0))).with(
+            &[T::Text, T::Text],
+            T::Timestamp,
+            parse_instant,
+        )
     };
     let to_epoch = |name: &'static str, kernel: Kernel| Function::new(name).with(&[T::Timestamp], T::Int, kernel);
     let seconds: Kernel = |a| int(a.int(0).saturating_mul(SECOND));
     let millis: Kernel = |a| int(a.int(0).saturating_mul(1000));
     vec![
         // The analyzer reverses the direction where the operand is a wall-clock time.
-        Function::new("timezone")
-            .with(&[T::Zone, T::Timestamp], T::Timestamp, |a| int(a.zone(0).wall_clock(a.int(1))))
-            .with(&[T::Interval, T::Timestamp], T::Timestamp, |a| int(Zone::of_interval(a.interval(0))?.wall_clock(a.int(1)))),
+        Function::new("timezone").with(&[T::Zone, T::Timestamp], T::Timestamp, |a| int(a.zone(0).wall_clock(a.int(1)))).with(
+            &[T::Interval, T::Timestamp],
+            T::Timestamp,
+            |a| int(Zone::of_interval(a.interval(0))?.wall_clock(a.int(1))),
+        ),
         from_epoch("to_timestamp", seconds).with(&[T::Float], T::Timestamp, from_seconds),
         from_epoch("from_unixtime", seconds).with(&[T::Float], T::Timestamp, from_seconds),
         from_epoch("to_timestamp_seconds", seconds),
@@ -252,9 +257,11 @@ fn formats() -> Vec<Function> {
             .with(&[T::Text, T::Text], T::Date, |a| int(parse(a.text(0), a.text(1))?.0.div_euclid(DAY)))
             .with(&[T::Date], T::Date, |a| int(a.int(0)))
             .with(&[T::Timestamp], T::Date, |a| int(a.int(0).div_euclid(DAY))),
-        Function::new("strftime")
-            .with(&[T::Timestamp, T::Text], T::Text, |a| c_format::format(a.int(0), a.text(1)).map(Out::Text))
-            .with(&[T::Text, T::Timestamp], T::Text, |a| c_format::format(a.int(1), a.text(0)).map(Out::Text)),
+        Function::new("strftime").with(&[T::Timestamp, T::Text], T::Text, |a| c_format::format(a.int(0), a.text(1)).map(Out::Text)).with(
+            &[T::Text, T::Timestamp],
+            T::Text,
+            |a| c_format::format(a.int(1), a.text(0)).map(Out::Text),
+        ),
         Function::new("parse_time_format").label(Label::Call("strptime")).with(&[T::Text, T::Text], T::Timestamp, strptime),
         Function::new("try_strptime").nulls(Nulls::OnError).with(&[T::Text, T::Text], T::Timestamp, strptime),
     ]

@@ -82,7 +82,9 @@ pub(super) fn arithmetic(left: &Expr, op: Operator, right: &Expr, schema: &DFSch
         (T::Interval, Divide, number) if number.is_number() => divide(),
         _ => {
             let operation = format!("{a:?} {op} {b:?}").to_lowercase();
-            return plan_err!("operator does not exist: {operation}; add an interval, as in t + n * interval '1 day', or use extract(epoch from x)");
+            return plan_err!(
+                "operator does not exist: {operation}; add an interval, as in t + n * interval '1 day', or use extract(epoch from x)"
+            );
         }
     };
     Ok(Some(function.call(vec![operand(left, given.0, a), operand(right, given.1, b)])))

@@ -100,7 +100,8 @@ impl Reader<'_> {
     /// Reads the longest of some words, and returns its position.
     fn word(&mut self, name: &str, words: &[&str]) -> Outcome<i64> {
         let rest = self.rest;
-        let found = words.iter().enumerate().filter(|(_, word)| rest.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word)));
+        let found =
+            words.iter().enumerate().filter(|(_, word)| rest.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word)));
         let (at, word) = found.max_by_key(|(_, word)| word.len()).ok_or_else(|| format!("expected {name} at '{rest}'"))?;
         self.rest = &rest[word.len()..];
         Ok(at as i64)

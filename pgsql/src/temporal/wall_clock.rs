@@ -32,7 +32,8 @@ enum Kind {
 pub(super) fn resolve(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let schema = input_schema(&plan)?;
     let is_relevant = |expr: &Expr| expr.exists(|part| Ok(operand(part, &schema).is_some()));
-    let found = plan.apply_expressions(|expr| Ok(if is_relevant(expr)? { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }))?;
+    let found =
+        plan.apply_expressions(|expr| Ok(if is_relevant(expr)? { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue }))?;
     if found != TreeNodeRecursion::Stop {
         return Ok(Transformed::no(plan));
     }
@@ -80,7 +81,9 @@ impl Tracer {
     fn step(&mut self) -> Result<()> {
         self.steps += 1;
         if self.steps > MAX_STEPS {
-            return plan_err!("a timestamp depends on more than {MAX_STEPS} expressions: cast it to timestamp or timestamptz before converting it");
+            return plan_err!(
+                "a timestamp depends on more than {MAX_STEPS} expressions: cast it to timestamp or timestamptz before converting it"
+            );
         }
         Ok(())
     }
@@ -118,7 +121,9 @@ impl Tracer {
             },
             Expr::Alias(alias) => (vec![alias.expr.as_ref()], None),
             Expr::BinaryExpr(binary) => (vec![binary.left.as_ref(), binary.right.as_ref()], None),
-            Expr::Case(case) => (case.when_then_expr.iter().map(|(_, then)| then.as_ref()).chain(case.else_expr.as_deref()).collect(), None),
+            Expr::Case(case) => {
+                (case.when_then_expr.iter().map(|(_, then)| then.as_ref()).chain(case.else_expr.as_deref()).collect(), None)
+            }
             Expr::AggregateFunction(call) => (call.params.args.iter().take(1).collect(), None),
             Expr::WindowFunction(call) => (call.params.args.iter().take(1).collect(), None),
             _ => return Ok(Some(Kind::Stored)),

@@ -30,6 +30,7 @@ fn duration(count: i64, unit: TimeUnit) -> Result<Value> {
         TimeUnit::Microsecond => Some(count),
         TimeUnit::Nanosecond => Some(count / 1_000),
     };
-    let interval = |micros: i64| Some(Value::Interval { months: 0, days: (micros / DAY_MICROS).try_into().ok()?, micros: micros % DAY_MICROS });
+    let interval =
+        |micros: i64| Some(Value::Interval { months: 0, days: (micros / DAY_MICROS).try_into().ok()?, micros: micros % DAY_MICROS });
     micros.and_then(interval).ok_or_else(|| Error::invalid(format!("a duration of {count} ({unit:?}) does not fit into interval")))
 }

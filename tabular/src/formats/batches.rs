@@ -115,7 +115,8 @@ impl Batches {
     /// Names the map column that holds undeclared attributes. Its values are JSON documents, as in a SQL result.
     pub(crate) fn set_attribute_map(&mut self, name: &str) {
         let fields = self.schema.fields().iter();
-        self.has_json = fields.map(|field| is_json(field) || (field.name() == name && matches!(field.data_type(), DataType::Map(..)))).collect();
+        self.has_json =
+            fields.map(|field| is_json(field) || (field.name() == name && matches!(field.data_type(), DataType::Map(..)))).collect();
     }
 
     pub(crate) fn header(&self) -> Header {

@@ -124,8 +124,12 @@ pub(crate) fn detect(window: &[u8], is_last: bool, format: Format, options: &Rea
         (None, Format::Tsv | Format::Copy) => vec![b'\t'],
         (None, _) => SEPARATORS.to_vec(),
     };
-    let syntax =
-        |separator| Syntax { separator, escape: options.escape.unwrap_or(Escape::Double), is_copy: format == Format::Copy, skips_space: false };
+    let syntax = |separator| Syntax {
+        separator,
+        escape: options.escape.unwrap_or(Escape::Double),
+        is_copy: format == Format::Copy,
+        skips_space: false,
+    };
     let mut trials: Vec<Trial> = separators.into_iter().map(|separator| Trial::new(syntax(separator), window, is_last)).collect();
     let has_title = options.skip.is_none() && options.header.is_empty();
     let (best, header) = choose(&trials, has_title, scorer.filter(|_| options.header.is_empty()));
@@ -159,7 +163,8 @@ fn choose(trials: &[Trial], has_title: bool, scorer: Option<Scorer<'_>>) -> (usi
 
 /// Detects padded separators, the `COPY` format and other quoting, once the separator is known.
 fn refine(mut trial: Trial, header: usize, window: &[u8], is_last: bool, options: &ReadOptions) -> Trial {
-    let is_padded = trial.rows.get(header).is_some_and(|row| row.cells.len() > 1 && row.cells[1..].iter().all(|cell| cell.starts_with(' ')));
+    let is_padded =
+        trial.rows.get(header).is_some_and(|row| row.cells.len() > 1 && row.cells[1..].iter().all(|cell| cell.starts_with(' ')));
     if is_padded && options.separator.is_none() {
         trial = Trial::new(Syntax { skips_space: true, ..trial.syntax }, window, is_last);
     }

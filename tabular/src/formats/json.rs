@@ -97,7 +97,11 @@ pub(crate) fn split(text: &str, is_object: bool, fields: &mut Vec<Field>) -> ser
 /// The content of a JSON string, given with its quotes.
 pub(crate) fn unquote(quoted: &str) -> Cow<'_, str> {
     let inner = &quoted[1..quoted.len() - 1];
-    if inner.contains('\\') { serde_json::from_str::<String>(quoted).map_or(Cow::Borrowed(inner), Cow::Owned) } else { Cow::Borrowed(inner) }
+    if inner.contains('\\') {
+        serde_json::from_str::<String>(quoted).map_or(Cow::Borrowed(inner), Cow::Owned)
+    } else {
+        Cow::Borrowed(inner)
+    }
 }
 
 /// Whether a text is one JSON value.

@@ -13,7 +13,12 @@ use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// Describes the rows that the key of `parts`, each a profile with its type, would collapse. `None` if there are none.
-pub(super) fn collapsed(sample: &Sample, sources: &mut [Source], parts: &[(usize, ValueType)], conventions: &Conventions) -> Result<Option<String>> {
+pub(super) fn collapsed(
+    sample: &Sample,
+    sources: &mut [Source],
+    parts: &[(usize, ValueType)],
+    conventions: &Conventions,
+) -> Result<Option<String>> {
     let wanted: Vec<usize> = parts.iter().map(|(profile, _)| *profile).collect();
     // The hash of each key, with the hash of its last record.
     let mut seen: HashMap<u64, u64> = HashMap::new();

@@ -158,7 +158,12 @@ fn add_number(columns: &mut Vec<Column>, sample: &Sample, options: &InferOptions
 }
 
 /// The key parts, each with the index of its column.
-fn key_parts(columns: &[Column], sample: &Sample, number: Option<&str>, options: &InferOptions) -> Result<Vec<(usize, KeyPartSpec)>, String> {
+fn key_parts(
+    columns: &[Column],
+    sample: &Sample,
+    number: Option<&str>,
+    options: &InferOptions,
+) -> Result<Vec<(usize, KeyPartSpec)>, String> {
     let default = number.or(columns.first().map(|column| column.name.as_str())).filter(|_| options.key.is_empty());
     let given = options.key.iter().map(|part| split_direction(part)).chain(default.map(|name| (name, false)));
     let part = |(name, descending): (&str, bool)| -> Result<(usize, KeyPartSpec), String> {
@@ -201,7 +206,8 @@ fn table_spec(columns: &[Column], key: Vec<(usize, KeyPartSpec)>, sample: &Sampl
 fn time_column(columns: &[Column], sample: &Sample) -> Option<String> {
     let times: Vec<&Column> = columns.iter().filter(|column| matches!(column.ty, ValueType::Timestamp | ValueType::Date)).collect();
     let named = EVENT_TIMES.iter().find_map(|usual| times.iter().find(|column| fold(&column.name) == *usual));
-    let only = times.first().filter(|column| times.len() == 1 && !["birth", "dob", "expir", "due"].iter().any(|word| column.name.contains(word)));
+    let only =
+        times.first().filter(|column| times.len() == 1 && !["birth", "dob", "expir", "due"].iter().any(|word| column.name.contains(word)));
     let is_filled = |column: &Column| column.profile.is_some_and(|profile| sample.profiles[profile].filled() == sample.rows);
     named.or(only).filter(|column| is_filled(column)).map(|column| column.name.clone())
 }

@@ -29,7 +29,14 @@ pub struct InferOptions {
 impl InferOptions {
     /// The defaults for the table `table`.
     pub fn new(table: impl Into<String>) -> Self {
-        Self { table: table.into(), key: Vec::new(), number: None, types: BTreeMap::new(), sample_bytes: LOOKAHEAD_BYTES, conservative: false }
+        Self {
+            table: table.into(),
+            key: Vec::new(),
+            number: None,
+            types: BTreeMap::new(),
+            sample_bytes: LOOKAHEAD_BYTES,
+            conservative: false,
+        }
     }
 }
 

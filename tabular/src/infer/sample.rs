@@ -37,7 +37,8 @@ impl Sample {
         let mut sample = Self { is_complete: count == sources.len(), source_bytes: bytes / count, sources: count, ..Self::default() };
         for source in sources.iter_mut().take(count) {
             source.prepare(None)?;
-            let header = source.header().map(|header| sample.add_header(header).map_err(|why| Fatal::at(header.line, why).of(source.name())));
+            let header =
+                source.header().map(|header| sample.add_header(header).map_err(|why| Fatal::at(header.line, why).of(source.name())));
             let positions = header.transpose()?;
             let conventions = source.conventions()?;
             let mut sampler = Sampler { conventions: &conventions, checks_times, scratch: String::new() };
@@ -57,7 +58,12 @@ impl Sample {
     }
 
     /// Shows the sampled records again. `visit` gets the name of the source, a record, and its field for each profile in `wanted`.
-    pub(super) fn replay(&self, sources: &mut [Source], wanted: &[usize], mut visit: impl FnMut(&str, &Record, &[Option<Field>])) -> Result<()> {
+    pub(super) fn replay(
+        &self,
+        sources: &mut [Source],
+        wanted: &[usize],
+        mut visit: impl FnMut(&str, &Record, &[Option<Field>]),
+    ) -> Result<()> {
         let mut found = Vec::new();
         for (source, positions) in sources.iter_mut().take(self.sources).zip(&self.positions) {
             let name = source.name().to_owned();
@@ -89,7 +95,9 @@ impl Sample {
             let key = if name.is_empty() { format!("\0{}", positional_name(at)) } else { name.clone() };
             let declared = header.types.get(at).copied().flatten();
             let known = self.by_name.get(&key).copied().or_else(|| similar.remove(&fold(name)));
-            positions.push(known.unwrap_or_else(|| self.push(key, Profile { name: name.clone(), position: Some(at), declared, ..Profile::default() })));
+            positions.push(
+                known.unwrap_or_else(|| self.push(key, Profile { name: name.clone(), position: Some(at), declared, ..Profile::default() })),
+            );
         }
         Ok(positions)
     }

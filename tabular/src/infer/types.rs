@@ -11,7 +11,8 @@ const ID_DIGITS: i64 = 16;
 /// The digits that a decimal keeps free on each side of the point, if the sample is not the whole input.
 const SPARE_DIGITS: i64 = 4;
 /// Words in the names of codes that only look like numbers.
-const CODE_WORDS: [&str; 11] = ["phone", "telephone", "tel", "fax", "mobile", "msisdn", "zip", "zipcode", "postal", "postalcode", "postcode"];
+const CODE_WORDS: [&str; 11] =
+    ["phone", "telephone", "tel", "fax", "mobile", "msisdn", "zip", "zipcode", "postal", "postalcode", "postcode"];
 /// Words in the names of quantities that often have a fraction only in some rows.
 const MEASURE_WORDS: [&str; 9] = ["price", "amount", "cost", "rate", "ratio", "weight", "balance", "revenue", "value"];
 const TIME_WORDS: [&str; 10] = ["at", "ts", "time", "timestamp", "tstamp", "epoch", "date", "datetime", "created", "updated"];
@@ -59,7 +60,8 @@ pub(super) struct Rules<'a> {
 impl<'a> Rules<'a> {
     /// Finds the conventions that the columns of one form agree on.
     pub(super) fn new(profiles: &[Profile], conventions: &'a Conventions, is_complete: bool, is_plain: bool) -> Self {
-        let of_form = |wanted: Form| profiles.iter().filter(move |profile| form(profile) == wanted && !(is_plain && profile.has_lenient_form));
+        let of_form =
+            |wanted: Form| profiles.iter().filter(move |profile| form(profile) == wanted && !(is_plain && profile.has_lenient_form));
         let consistent = |votes: &Votes| if votes.first > 0 && votes.second > 0 { (0, 0) } else { (votes.first, votes.second) };
         let add = |sum: (u64, u64), votes: (u64, u64)| (sum.0 + votes.0, sum.1 + votes.1);
         let (points, commas) = of_form(Form::Number).map(|profile| consistent(&profile.numbers.marks)).fold((0, 0), add);

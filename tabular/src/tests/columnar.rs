@@ -2,7 +2,9 @@
 
 use super::support::{drain, fits, load, options, table};
 use crate::{InferOptions, Input, Reader, Source, infer};
-use arrow::array::{ArrayRef, BinaryArray, Decimal128Array, Float32Array, Int32Array, ListArray, RecordBatch, StringArray, TimestampNanosecondArray};
+use arrow::array::{
+    ArrayRef, BinaryArray, Decimal128Array, Float32Array, Int32Array, ListArray, RecordBatch, StringArray, TimestampNanosecondArray,
+};
 use arrow::datatypes::Int64Type;
 use arrow::ipc::writer::{FileWriter, StreamWriter};
 use parquet::arrow::ArrowWriter;

@@ -37,7 +37,11 @@ fn csv_dialects_are_detected() {
             ("id,name,,\n1,Ann,,\n,,,\n\n  \n", "{}", &[ANN, "warning: line 3: …skipped"]),
             ("id,name\n1,Ann,\n", "{}", &[ANN]),
             ("1,Ann\n", r#"{"header": ["id", "name"]}"#, &[r#"1 {"id":1,"name":"Ann"}"#]),
-            ("id\tname\n1\ta\\tb\n2\t\\N\n3\t\n\\.\n", "{}", &[r#"2 {"id":1,"name":"a\tb"}"#, r#"3 {"id":2}"#, r#"4 {"id":3,"name":""}"#, "warning: …COPY"]),
+            (
+                "id\tname\n1\ta\\tb\n2\t\\N\n3\t\n\\.\n",
+                "{}",
+                &[r#"2 {"id":1,"name":"a\tb"}"#, r#"3 {"id":2}"#, r#"4 {"id":3,"name":""}"#, "warning: …COPY"],
+            ),
             ("id,x,y\n1,007,-1.5e3\n", "{}", &[r#"2 {"id":1,"x":"007","y":-1.5e3}"#]),
             ("id,name\n", "{}", &[]),
             ("", "{}", &[]),
@@ -53,7 +57,11 @@ fn malformed_csv_is_never_read_silently() {
             ("id,name\n1,Ann\n2,\"12 inch\n3,Cy\n", "{}", &[ANN, "fatal: 'f': line 3: …quote that is never closed"]),
             ("id,name\n1,Ann\n2,\"12 inch\n3,\"Cy\"\n", "{}", &[ANN, "fatal: 'f': line 3: …not closed before line 4"]),
             ("id,name\n1,\"12\n2,5\"\n", "{}", &["2 {…", "warning: line 2: …quote is left open"]),
-            ("id,name\n1,\"a\"b\n2,5\" x\n", "{}", &["2 bad: column 'name': text follows the closing quote…", r#"3 {"id":2,"name":"5\" x"}"#]),
+            (
+                "id,name\n1,\"a\"b\n2,5\" x\n",
+                "{}",
+                &["2 bad: column 'name': text follows the closing quote…", r#"3 {"id":2,"name":"5\" x"}"#],
+            ),
             ("id,name\n1,\"say \\\"hi\\\" now\"\n", "{}", &[r#"2 {"id":1,"name":"say \"hi\" now"}"#, "warning: …--escape"]),
             ("id,name\r\n3,\"x\r\ny\"\r\n4\r\n5,z\r\n", "{}", &["2 {…", "4 bad: 1 fields where the header has 2", "5 {…"]),
             ("id,name\n1,Ann\n2,a,\n3,b\n", "{}", &[ANN, "3 bad: 3 fields where the header has 2", "4 {…"]),
@@ -80,7 +88,8 @@ fn quoted_text_is_not_null_unless_every_field_is_quoted() {
 #[test]
 fn json_layouts_are_detected() {
     let (one, two) = (r#"1 {"id":1}"#, r#"2 {"id":2}"#);
-    let result = r#"{"columns":[{"name":"id","type":"int64"},{"name":"name","type":"string"}],"rows":[[1,"Ann"],[2,null]],"elapsed_ms":1.5}"#;
+    let result =
+        r#"{"columns":[{"name":"id","type":"int64"},{"name":"name","type":"string"}],"rows":[[1,"Ann"],[2,null]],"elapsed_ms":1.5}"#;
     check(
         &people(),
         &[

@@ -40,7 +40,10 @@ fn the_sample_is_read_again_and_rows_are_numbered() {
     let text = format!("At,attrs\n{}", "2026-01-15,x\n".repeat(3));
     let (inferred, source) = run(&text, &InferOptions { sample_bytes: 20, ..InferOptions::new("a.b") }).unwrap();
     let spec = &inferred.spec;
-    assert_eq!((spec.key[0].name.as_str(), spec.time_column.as_deref(), spec.undeclared.as_deref()), ("row_number", Some("at"), Some("extra")));
+    assert_eq!(
+        (spec.key[0].name.as_str(), spec.time_column.as_deref(), spec.undeclared.as_deref()),
+        ("row_number", Some("at"), Some("extra"))
+    );
     let rows = drain(Reader::new(source, spec, inferred.number.clone().map(|column| Numbering { column, first: 1 })));
     assert!(fits(&rows, &[r#"2 {"row_number":1,"At":"2026-01-15","attrs":"x"}"#, "3 {…", r#"4 {"row_number":3,…"#]), "{rows:?}");
 }

@@ -62,7 +62,9 @@ fn spell(rows: &[Row], rng: &mut StdRng) -> Vec<[Option<String>; 5]> {
 
 fn write(cells: &[[Option<String>; 5]], rng: &mut StdRng) -> String {
     if rng.random_bool(0.3) {
-        let object = |row: &[Option<String>; 5]| Value::Object(NAMES.iter().zip(row).map(|(name, cell)| ((*name).to_owned(), json!(cell))).collect());
+        let object = |row: &[Option<String>; 5]| {
+            Value::Object(NAMES.iter().zip(row).map(|(name, cell)| ((*name).to_owned(), json!(cell))).collect())
+        };
         let objects: Vec<Value> = cells.iter().map(object).collect();
         return match pick(rng, &[0, 1, 2]) {
             0 => objects.iter().map(|object| format!("{object}\n")).collect(),
@@ -72,7 +74,9 @@ fn write(cells: &[[Option<String>; 5]], rng: &mut StdRng) -> String {
     }
     let (separator, ending) = (pick(rng, &[",", ";", "\t", "|"]), pick(rng, &["\n", "\r\n", "\r"]));
     let field = |cell: &Option<String>| match cell {
-        Some(text) if text.is_empty() || text.contains(['"', '\n']) || text.contains(separator) => format!("\"{}\"", text.replace('"', "\"\"")),
+        Some(text) if text.is_empty() || text.contains(['"', '\n']) || text.contains(separator) => {
+            format!("\"{}\"", text.replace('"', "\"\""))
+        }
         _ => cell.clone().unwrap_or_default(),
     };
     let header = if rng.random() { NAMES.join(separator) } else { NAMES.join(separator).to_uppercase() };

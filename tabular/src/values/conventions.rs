@@ -80,7 +80,8 @@ pub(crate) struct Conventions {
 
 impl Conventions {
     pub(crate) fn new(options: &ReadOptions, prefers_point: bool) -> Result<Self, String> {
-        let zone = |name: &str| name.parse::<Tz>().map_err(|_| format!("the time zone '{name}' is unknown: write a name such as Europe/Berlin"));
+        let zone =
+            |name: &str| name.parse::<Tz>().map_err(|_| format!("the time zone '{name}' is unknown: write a name such as Europe/Berlin"));
         Ok(Self {
             style: options.style,
             decimal: Choice::new(options.decimal),

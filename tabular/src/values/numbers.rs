@@ -27,7 +27,9 @@ fn normalize(text: &str, context: &mut Context<'_>, number: &mut String) -> Resu
         (Reading::Neutral, _) => DecimalMark::Point,
         (Reading::Only(needed), Some(mark)) if needed != mark => {
             let (text, option) = (shown(text), context.conventions.style.spell("decimal", needed));
-            return Err(Fault::Invalid(format!("'{text}' does not fit the decimal {mark} that the input is read with: correct it, or set {option}")));
+            return Err(Fault::Invalid(format!(
+                "'{text}' does not fit the decimal {mark} that the input is read with: correct it, or set {option}"
+            )));
         }
         (_, Some(mark)) | (Reading::Only(mark @ DecimalMark::Point), None) => mark,
         (_, None) if !choice.is_surveyed => return Err(Fault::Undecided(Question::Decimal)),
@@ -51,7 +53,13 @@ fn normalize(text: &str, context: &mut Context<'_>, number: &mut String) -> Resu
 }
 
 /// Writes a JSON number. `is_native` says that the input has it as a number, and not as text.
-pub(super) fn write_number(ty: ValueType, number: &str, is_native: bool, context: &mut Context<'_>, out: &mut Vec<u8>) -> Result<(), Fault> {
+pub(super) fn write_number(
+    ty: ValueType,
+    number: &str,
+    is_native: bool,
+    context: &mut Context<'_>,
+    out: &mut Vec<u8>,
+) -> Result<(), Fault> {
     match ty {
         ValueType::Int64 => write_integer(number, is_native, out),
         ValueType::Decimal { precision, scale } => write_decimal(number, precision, scale, context, out),
@@ -94,7 +102,9 @@ fn write_decimal(number: &str, precision: u8, scale: u8, context: &mut Context<'
     };
     if !is_exact && !context.conventions.rounds {
         let (number, option) = (shown(number), context.conventions.style.spell("round", true));
-        return Err(Fault::Invalid(format!("{number} has more than {scale} digits after the point: use a larger scale than {ty}, or set {option}")));
+        return Err(Fault::Invalid(format!(
+            "{number} has more than {scale} digits after the point: use a larger scale than {ty}, or set {option}"
+        )));
     }
     if !is_exact {
         context.warn_of_loss("round", || format!("{} is rounded to {scale} digits after the point", shown(number)));

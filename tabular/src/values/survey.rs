@@ -35,7 +35,9 @@ impl Survey {
         let content = || if is_json_string { json::unquote(text) } else { Cow::Borrowed(text) };
         match (self.question, ty) {
             // A JSON number has a point in every locale.
-            (Question::Decimal, ValueType::Int64 | ValueType::Float64 | ValueType::Decimal { .. }) if kind != Kind::Json || is_json_string => {
+            (Question::Decimal, ValueType::Int64 | ValueType::Float64 | ValueType::Decimal { .. })
+                if kind != Kind::Json || is_json_string =>
+            {
                 match syntax::reading(content().trim(), &mut self.scratch) {
                     Some(Reading::Only(DecimalMark::Point)) => self.points += 1,
                     Some(Reading::Only(DecimalMark::Comma)) => self.commas += 1,

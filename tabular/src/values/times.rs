@@ -113,7 +113,8 @@ fn from_number(number: &str, context: &mut Context<'_>) -> Result<Local, Fault> 
         Epoch::Unit(EpochUnit::Excel) => from_serial(number).map(|time| (time, None)),
         Epoch::Unit(unit) => from_epoch(number, unit, context)?.map(|time| (time, Some(0))),
     };
-    let local = local.filter(|(time, _)| (1..=9999).contains(&time.year())).ok_or_else(|| invalid("is not a time in the unit of its column"))?;
+    let local =
+        local.filter(|(time, _)| (1..=9999).contains(&time.year())).ok_or_else(|| invalid("is not a time in the unit of its column"))?;
     if !is_given {
         context.warn("epoch", |style| {
             let form = if let Epoch::Unit(unit) = epoch { format!("{unit} since 1970") } else { "YYYYMMDD".to_owned() };
@@ -125,7 +126,10 @@ fn from_number(number: &str, context: &mut Context<'_>) -> Result<Local, Fault> 
 
 fn from_epoch(number: &str, unit: EpochUnit, context: &mut Context<'_>) -> Result<Option<NaiveDateTime>, Fault> {
     if number.contains('E') && syntax::is_rounded_integer(number) && Exact::new(number).digits <= 6 {
-        return Err(Fault::Invalid(format!("{} looks like a time that a spreadsheet has rounded: export all of its digits", shown(number))));
+        return Err(Fault::Invalid(format!(
+            "{} looks like a time that a spreadsheet has rounded: export all of its digits",
+            shown(number)
+        )));
     }
     let scale = match unit {
         EpochUnit::Seconds => 6,

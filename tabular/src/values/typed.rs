@@ -18,7 +18,8 @@ pub(crate) fn write(ty: ValueType, kind: Kind, text: &str, context: &mut Context
         (Kind::Binary, _) => return write_binary(ty, text, out),
         (_, ValueType::String) => {
             if kind == Kind::Bare && matches!(text, "NA" | "N/A" | "NULL" | "null" | "\\N") {
-                context.warn("null text", |style| format!("'{text}' is kept as text; if it means null, set {}", style.spell("nulls", text)));
+                context
+                    .warn("null text", |style| format!("'{text}' is kept as text; if it means null, set {}", style.spell("nulls", text)));
             }
             write_string(context.conventions.trimmed(kind, text), out);
         }
@@ -90,7 +91,9 @@ fn write_scalar(ty: ValueType, kind: Kind, text: &str, context: &mut Context<'_>
     }
     if is_marked || text.is_empty() || syntax::is_null_word(text) {
         if !is_marked {
-            context.warn("null word", |style| format!("'{text}' is read as null; {} confirms that", style.spell("nulls", format!("'{text}'"))));
+            context.warn("null word", |style| {
+                format!("'{text}' is read as null; {} confirms that", style.spell("nulls", format!("'{text}'")))
+            });
         }
         out.extend_from_slice(b"null");
         return Ok(());

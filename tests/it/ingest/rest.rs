@@ -9,7 +9,8 @@ fn post(loader: &Loader, path: &str, headers: &[(&str, &str)], body: Vec<u8>) ->
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let request = reqwest::Client::builder().no_proxy().build().unwrap().post(format!("{}{path}", loader.cluster.url()));
-        let response = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value)).body(body).send().await.unwrap();
+        let response =
+            headers.iter().fold(request, |request, (name, value)| request.header(*name, *value)).body(body).send().await.unwrap();
         (response.status().as_u16(), response.bytes().await.unwrap().to_vec())
     })
 }

@@ -94,7 +94,10 @@ fn derived_tables_equal_a_recomputation_after_late_rows_and_a_restart() {
     shop.derived(&["status", "--wait"]).ok();
     shop.assert_tables_equal_their_sql();
     assert_eq!(shop.sql("csv", &format!("select price from app.totals where customer = '{ANN}'")), "price\n12345678901234567890.31\n");
-    assert_eq!(shop.sql("csv", "select price, n from app.by_price where price > 0.005 and price < 1 order by 1"), "price,n\n0.01,1\n0.20,2\n");
+    assert_eq!(
+        shop.sql("csv", "select price, n from app.by_price where price > 0.005 and price < 1 order by 1"),
+        "price,n\n0.01,1\n0.20,2\n"
+    );
     shop.derived(&["verify"]).ok();
 }
 

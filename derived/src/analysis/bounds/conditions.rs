@@ -80,7 +80,9 @@ fn difference<'a>(left: &'a Expr, op: Operator, right: &'a Expr, schemas: &[&DFS
 /// The two times of a subtraction, and the µs of the literal that it is compared with.
 fn operands<'a>(subtraction: &'a Expr, limit: &Expr) -> Option<(&'a Expr, &'a Expr, i64)> {
     match uncast(subtraction) {
-        Expr::BinaryExpr(minus) if minus.op == Operator::Minus => Some((strip_alias(&minus.left), strip_alias(&minus.right), duration(limit)?)),
+        Expr::BinaryExpr(minus) if minus.op == Operator::Minus => {
+            Some((strip_alias(&minus.left), strip_alias(&minus.right), duration(limit)?))
+        }
         Expr::ScalarFunction(call) => match (call.name(), call.args.as_slice()) {
             ("time_difference", [a, b]) => Some((strip_alias(a), strip_alias(b), length(limit)?)),
             _ => None,

@@ -152,7 +152,9 @@ pub(super) fn grain(expr: &Expr, schema: &DFSchema) -> Option<i64> {
         Some((_, TimeTransform::Round(Step::Trunc(unit)))) if unit.is_of_days() => Some(DAY_MICROS),
         Some((of, TimeTransform::Shift(by))) if by.least == by.most => finer(of, by.least),
         // A date that was cast to a timestamp and moved by months is still a midnight.
-        Some((of @ Expr::Cast(_), TimeTransform::Shift(by))) if by.is_of_days() && grain(of, schema) == Some(DAY_MICROS) => Some(DAY_MICROS),
+        Some((of @ Expr::Cast(_), TimeTransform::Shift(by))) if by.is_of_days() && grain(of, schema) == Some(DAY_MICROS) => {
+            Some(DAY_MICROS)
+        }
         _ => match expr.get_type(schema) {
             Ok(DataType::Date32) => Some(DAY_MICROS),
             Ok(DataType::Timestamp(TimeUnit::Second | TimeUnit::Millisecond | TimeUnit::Microsecond, None)) => Some(1),

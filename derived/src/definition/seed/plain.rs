@@ -48,7 +48,8 @@ pub(super) fn warning(name: &str, ty: ValueType, cells: &[&str]) -> Option<Strin
             Some(format!("column '{name}' is read as {ty}, which does not keep '{altered}' as written: to keep it, {}", declare("string")))
         }
         ValueType::String => {
-            let (numbers, others): (Vec<&str>, Vec<&str>) = cells.iter().copied().partition(|cell| json(cell, ValueType::Float64).is_some());
+            let (numbers, others): (Vec<&str>, Vec<&str>) =
+                cells.iter().copied().partition(|cell| json(cell, ValueType::Float64).is_some());
             let other = others.first().filter(|_| !numbers.is_empty() && others.iter().copied().all(resembles_number))?;
             let remedy = format!("for numbers, {}, and list missing values as `read: {{nulls: [NA]}}`", declare("float64"));
             Some(format!("column '{name}' is read as text because of '{other}': {remedy}"))

@@ -31,11 +31,17 @@ pub(super) struct Sheet<'a> {
 impl<'a> Sheet<'a> {
     /// Reads the header. Without `options`, the text is RFC 4180 CSV and nothing is detected.
     pub(super) fn open(file: &'a str, text: &str, options: Option<&ReadOptions>) -> Result<Self, Problem> {
-        let empty = || Problem { file: file.into(), line: 1, column: 0, message: "the file is empty: write the column names on its first line".into() };
+        let empty = || Problem {
+            file: file.into(),
+            line: 1,
+            column: 0,
+            message: "the file is empty: write the column names on its first line".into(),
+        };
         if text.trim_start_matches('\u{feff}').trim().is_empty() {
             return Err(empty());
         }
-        let plain = || ReadOptions { separator: Some(','), escape: Some(Escape::Double), skip: Some(0), trim: true, ..ReadOptions::default() };
+        let plain =
+            || ReadOptions { separator: Some(','), escape: Some(Escape::Double), skip: Some(0), trim: true, ..ReadOptions::default() };
         let options = options.cloned().unwrap_or_else(plain);
         // A project's files are UTF-8 already.
         let options = ReadOptions { format: options.format.or(Some(Format::Csv)), encoding: None, style: OptionStyle::Yaml, ..options };
@@ -54,7 +60,8 @@ impl<'a> Sheet<'a> {
     /// All records with their columns converted to `types`, and the reader's warnings. Nulls are left out.
     pub(super) fn read(&self, types: &[ValueType]) -> Result<(Vec<Record>, Vec<String>), Problem> {
         let fatal = |e: common::Error| problem(self.file, &e);
-        let column = |(name, ty): (&String, &ValueType)| ColumnSpec { name: name.clone(), ty: *ty, family: DATA_FAMILY.into(), qualifier: None };
+        let column =
+            |(name, ty): (&String, &ValueType)| ColumnSpec { name: name.clone(), ty: *ty, family: DATA_FAMILY.into(), qualifier: None };
         let spec = TableSpec {
             key: vec![key_part(ROW_NUMBER, ValueType::Int64)],
             columns: self.columns.iter().zip(types).map(column).collect(),

@@ -145,10 +145,13 @@ fn a_local_time_is_followed_as_a_timestamp() {
 
 #[test]
 fn constant_intervals_and_differences_are_followed() {
-    for (day, dirty) in [("at + 3 * interval '1 day'", 13), ("dateadd(day, -2, at)", 8), ("at + make_interval(days => 1)", 11), ("1 + at::date", 11)] {
+    for (day, dirty) in
+        [("at + 3 * interval '1 day'", 13), ("dateadd(day, -2, at)", 8), ("at + make_interval(days => 1)", 11), ("1 + at::date", 11)]
+    {
         assert_eq!(dirty_days(&daily(&format!("select user_id, ({day})::date as day from raw.events"))), [dirty], "{day}");
     }
-    let near = "select a.user_id, a.at::date as day from raw.events a join raw.events b on b.at <= a.at and a.at - b.at <= interval '2 days'";
+    let near =
+        "select a.user_id, a.at::date as day from raw.events a join raw.events b on b.at <= a.at and a.at - b.at <= interval '2 days'";
     assert_eq!(dirty_days(&daily(near)), [10, 11, 12]);
     for day in ["at + cents * interval '1 day'", "at::date + cents", "at::timestamp at time zone 'Europe/Berlin'"] {
         assert!(is_all(&daily(&format!("select user_id, ({day})::date as day from raw.events")), "raw.events"), "{day}");

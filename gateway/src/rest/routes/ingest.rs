@@ -124,7 +124,13 @@ pub struct LineError {
         (String = "application/vnd.apache.arrow.stream"))),
     responses((status = 200, body = Ingested), (status = 207, body = Ingested, description = "some lines are invalid"),
         (status = 400, body = Problem), (status = 404, body = Problem), (status = 409, body = Problem), (status = 429, body = Problem)))]
-pub async fn ingest(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params, headers: HeaderMap, body: Body) -> Result<Response, ApiError> {
+pub async fn ingest(
+    State(app): State<Arc<App>>,
+    Path(name): Path<String>,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
     let mode = params.get("mode").map_or(Ok(WriteMode::Merge), WriteMode::parse)?;
     let rows = Arc::new(JsonRows::new(app.cluster.find_writable(&name).await?).with_mode(mode)?);
     let format = BodyFormat::of(&params, &headers)?;

@@ -24,7 +24,12 @@ const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 pub(super) fn functions() -> Vec<AggregateUDF> {
     let function = |name: &'static str, statistic: Statistic, aliases: &[&str]| {
         let aliases = aliases.iter().map(|alias| (*alias).to_owned()).collect();
-        AggregateUDF::new_from_impl(NumericAggregate { name, statistic, aliases, signature: Signature::user_defined(Volatility::Immutable) })
+        AggregateUDF::new_from_impl(NumericAggregate {
+            name,
+            statistic,
+            aliases,
+            signature: Signature::user_defined(Volatility::Immutable),
+        })
     };
     vec![
         function("sum", Statistic::Sum, &[]),
@@ -101,7 +106,9 @@ impl AggregateUDFImpl for NumericAggregate {
             (Statistic::Spread { .. }, _) => DataType::Float64,
             // The optimizer may split a sum into a sum of sums, which must have the same type.
             (Statistic::Sum, Some(Kind::Decimal)) => decimal_type(MAX_DIGITS, scale(&input)),
-            (Statistic::Mean, Some(Kind::Integer | Kind::Decimal)) => decimal_type(whole_digits(&input), scale(&input).max(MIN_INEXACT_SCALE)),
+            (Statistic::Mean, Some(Kind::Integer | Kind::Decimal)) => {
+                decimal_type(whole_digits(&input), scale(&input).max(MIN_INEXACT_SCALE))
+            }
             _ => input,
         })
     }

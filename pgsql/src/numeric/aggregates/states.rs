@@ -101,7 +101,8 @@ impl State for ExactSum {
             let factor = i256::from_i128(decimal::power(scale(&call.output) - scale(&call.input)));
             sum.checked_mul(factor).and_then(|sum| decimal::divide_wide(sum, i256::from_i128(i128::from(self.count))))
         };
-        let fits = |word: &i128| if call.output == DataType::Int64 { i64::try_from(*word).is_ok() } else { decimal::within(&call.output)(word) };
+        let fits =
+            |word: &i128| if call.output == DataType::Int64 { i64::try_from(*word).is_ok() } else { decimal::within(&call.output)(word) };
         result.filter(fits).map(Some).ok_or_else(|| call.overflow())
     }
 

@@ -52,9 +52,7 @@ pub(super) fn is_plain_aggregate(plan: &LogicalPlan) -> bool {
     let is_key = |inner: &Expr, outer: &Expr| {
         inner.try_as_col().is_some_and(|key| !projection.schema.has_column_with_unqualified_name(&key.name)) && !outer.any_column_refs()
     };
-    let is_equality = |e: &Expr| {
-        matches!(e, Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) if is_key(left, right) || is_key(right, left))
-    };
+    let is_equality = |e: &Expr| matches!(e, Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) if is_key(left, right) || is_key(right, left));
     aggregate.group_expr.is_empty()
         && is_local(plan)
         && is_local(&projection.input)

@@ -9,7 +9,10 @@ use std::collections::{HashMap, HashSet};
 enum Origin {
     Alias,
     /// The planner names a cast after its operand, but without a separate qualifier.
-    Column { table: Option<String>, is_cast: bool },
+    Column {
+        table: Option<String>,
+        is_cast: bool,
+    },
     Expression,
 }
 

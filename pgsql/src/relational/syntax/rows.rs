@@ -91,7 +91,10 @@ pub(super) fn expand(expr: &mut Expr) -> Result<()> {
             Some(row) => {
                 check_copies(&*expr, 2)?;
                 let cases = [any_row(&row, subquery, "$1")?, any_row(&row, subquery, "($1) IS NULL")?];
-                Some(negate_if(*negated, expression("CASE WHEN $1 THEN true WHEN $2 THEN CAST(NULL AS boolean) ELSE false END", &cases, None)?))
+                Some(negate_if(
+                    *negated,
+                    expression("CASE WHEN $1 THEN true WHEN $2 THEN CAST(NULL AS boolean) ELSE false END", &cases, None)?,
+                ))
             }
             None => None,
         },

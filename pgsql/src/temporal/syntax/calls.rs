@@ -105,7 +105,9 @@ fn with_unit(name: &str, args: &[&Expr]) -> Result<Option<Expr>> {
             expand(&format!("$1 + $2 * interval '{step}'"), &[&time, count])
         }
         ("timestamp_trunc" | "datetime_trunc", &[time, unit]) => expand("date_trunc($1, $2)", &[&bigquery_unit(name, unit)?, time]),
-        ("timestamp_trunc", &[time, unit, zone]) => expand("date_trunc($1, $2, $3)", &[&bigquery_unit(name, unit)?, time, &posix_zone(zone)]),
+        ("timestamp_trunc", &[time, unit, zone]) => {
+            expand("date_trunc($1, $2, $3)", &[&bigquery_unit(name, unit)?, time, &posix_zone(zone)])
+        }
         ("date", &[time, zone]) => expand("cast(timezone($2, cast($1 as timestamptz)) as date)", &[time, &posix_zone(zone)]),
         ("datetime", &[time, zone]) => expand("timezone($2, cast($1 as timestamptz))", &[time, &posix_zone(zone)]),
         ("format_timestamp", &[format, time, zone]) if string_of(format).is_some_and(|format| !has_zone(format)) => {
@@ -151,7 +153,10 @@ fn bare_unit(expr: &Expr) -> Option<&'static str> {
 
 fn leading_unit(function: &str, unit: &Expr) -> Result<&'static str> {
     string_of(unit).and_then(known_unit).or(bare_unit(unit)).ok_or_else(|| {
-        Error::invalid(format!("{function}: {unit} is not a unit of time: write one of {}, as in {function}('day', a, b)", UNITS.join(", ")))
+        Error::invalid(format!(
+            "{function}: {unit} is not a unit of time: write one of {}, as in {function}('day', a, b)",
+            UNITS.join(", ")
+        ))
     })
 }
 

@@ -123,7 +123,8 @@ fn literal(value: Interval, written: &str) -> Result<Expr> {
     let wanted = value.to_arrow().map_err(Error::invalid)?;
     let has_unit = written.ends_with(|c: char| c.is_ascii_alphabetic());
     let agrees = has_unit && interval_text::parse(written) == Ok(value) && parse_interval_month_day_nano(written).ok() == Some(wanted);
-    let text = if agrees { written.to_owned() } else { format!("{} months {} days {} microseconds", value.months, value.days, value.micros) };
+    let text =
+        if agrees { written.to_owned() } else { format!("{} months {} days {} microseconds", value.months, value.days, value.micros) };
     Ok(Expr::Interval(ast::Interval {
         value: Box::new(string(&text)),
         leading_field: None,
@@ -152,7 +153,10 @@ fn is_series(name: &ObjectName, args: &[FunctionArg]) -> bool {
 fn series(name: &ObjectName, args: &[FunctionArg]) -> Result<Expr> {
     let args = args.iter().map(calls::unnamed).collect::<Option<Vec<_>>>();
     let args = args.ok_or_else(|| Error::invalid(format!("{name} does not take named arguments: write {name}(start, end, step)")))?;
-    expand(if name.to_string().eq_ignore_ascii_case("range") { "timestamp_range($1, $2, $3)" } else { "timestamp_series($1, $2, $3)" }, &args)
+    expand(
+        if name.to_string().eq_ignore_ascii_case("range") { "timestamp_range($1, $2, $3)" } else { "timestamp_series($1, $2, $3)" },
+        &args,
+    )
 }
 
 /// Unnests a series of timestamps in `FROM`. DataFusion's table function computes in nanoseconds.

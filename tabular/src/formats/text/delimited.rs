@@ -98,7 +98,9 @@ impl Text {
                     self.fill()?;
                     continue;
                 }
-                Ok(_) | Err(Stop::Incomplete) => format!("has more than {MAX_INGEST_LINE_BYTES} bytes: look for a quote that is never closed"),
+                Ok(_) | Err(Stop::Incomplete) => {
+                    format!("has more than {MAX_INGEST_LINE_BYTES} bytes: look for a quote that is never closed")
+                }
                 Err(Stop::TooManyFields) => format!("has more than {MAX_FIELDS} fields: write one record per line"),
                 Err(Stop::UnclosedQuote) => format!("has a quote that is never closed: {}", self.quote_remedy()),
             };
@@ -123,7 +125,13 @@ impl Text {
         format!("close each quoted field, and write a quote inside it as \"\"; for other quoting, set {backslash} or {none}")
     }
 
-    pub(super) fn read_row(&mut self, table: Table, record: &mut Record, header: Option<&Header>, warnings: &mut Warnings) -> Result<bool, Fatal> {
+    pub(super) fn read_row(
+        &mut self,
+        table: Table,
+        record: &mut Record,
+        header: Option<&Header>,
+        warnings: &mut Warnings,
+    ) -> Result<bool, Fatal> {
         while !self.exceeds_sample() {
             let Some(extent) = self.split(table.syntax, record, header)? else { break };
             if record.problem.is_some() {

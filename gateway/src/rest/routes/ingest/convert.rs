@@ -31,7 +31,11 @@ const MAX_ZSTD_WINDOW_LOG: u32 = 23;
 fn is_packed(start: &[u8]) -> bool {
     matches!(
         start,
-        [0x1F, 0x8B, ..] | [0x28, 0xB5, 0x2F, 0xFD, ..] | [0x50..=0x5F, 0x2A, 0x4D, 0x18, ..] | [b'B', b'Z', b'h', b'1'..=b'9', ..] | [b'P', b'A', b'R', b'1', ..]
+        [0x1F, 0x8B, ..]
+            | [0x28, 0xB5, 0x2F, 0xFD, ..]
+            | [0x50..=0x5F, 0x2A, 0x4D, 0x18, ..]
+            | [b'B', b'Z', b'h', b'1'..=b'9', ..]
+            | [b'P', b'A', b'R', b'1', ..]
     )
 }
 
@@ -119,7 +123,9 @@ fn open(received: Received, admission: Arc<Admission>, rows: &JsonRows, format: 
     let (mut stream, mut start) = (Metered { stream, admission, room: None, meter }, Vec::new());
     stream.by_ref().take(4).read_to_end(&mut start).map_err(unreadable)?;
     if is_packed(&start) {
-        return Err(Error::invalid("the request body is compressed or Parquet: set Content-Encoding to gzip or zstd, or use `stele ingest`"));
+        return Err(Error::invalid(
+            "the request body is compressed or Parquet: set Content-Encoding to gzip or zstd, or use `stele ingest`",
+        ));
     }
     let input = Input::stream(NAME, Read::chain(Cursor::new(start), stream)).with_memory_limit(limits::MAX_INGEST_LINE_BYTES);
     Reader::new(Source::open(input, &format.options)?, &rows.table().spec, None)

@@ -67,7 +67,8 @@ impl BodyFormat {
 
     /// The reader's format and options, or `None` for the fast path. The bytes that it looks at stay in `upload`.
     pub async fn for_reader(mut self, upload: &mut Upload) -> Result<Option<Self>> {
-        let is_plain = self.compression == Compression::None && self.options == ReadOptions { style: OptionStyle::Query, ..Default::default() };
+        let is_plain =
+            self.compression == Compression::None && self.options == ReadOptions { style: OptionStyle::Query, ..Default::default() };
         if is_plain {
             let start = upload.peek(|start| start.len() > MAX_SNIFFED_BYTES || needs_reader(start, self.declared).is_some()).await?;
             if needs_reader(&start, self.declared) != Some(true) {

@@ -10,8 +10,8 @@ use serde::Serialize;
 use serde_json::Value as Json;
 use utoipa::ToSchema;
 
-/// The size of the longest part of fixed size: a null tag and eight bytes.
-const MAX_FIXED_PART_BYTES: usize = 9;
+/// The size of the longest part of fixed size: a null tag and the 24 bytes of an interval.
+const MAX_FIXED_PART_BYTES: usize = 25;
 
 /// A row key or key prefix, decoded with its table's schema.
 #[derive(Debug, PartialEq, Serialize, ToSchema)]
@@ -181,6 +181,7 @@ fn plain_text(value: &Value) -> String {
         Value::Timestamp(t) => t.to_rfc3339(),
         Value::Date(days) => day(*days),
         Value::Bytes(bytes) => BASE64.encode(bytes),
+        Value::Decimal { .. } | Value::Uuid(_) | Value::Interval { .. } | Value::List(..) | Value::Struct(..) => value.to_text(),
     }
 }
 
@@ -211,6 +212,7 @@ fn json_value(value: &Value) -> Option<Json> {
         Value::Bool(b) => Some(Json::Bool(*b)),
         Value::Json(text) => serde_json::from_str(text).ok(),
         Value::String(_) | Value::Timestamp(_) | Value::Date(_) | Value::Bytes(_) => Some(Json::String(plain_text(value))),
+        Value::Decimal { .. } | Value::Uuid(_) | Value::Interval { .. } | Value::List(..) | Value::Struct(..) => Some(Json::String(value.to_text())),
     }
 }
 

@@ -85,7 +85,8 @@ fn a_raw_key_has_values_if_it_is_text() {
 fn random_table(rng: &mut StdRng) -> Table {
     let mut key = Vec::new();
     for name in ["a", "limit", "c"].into_iter().take(rng.random_range(0..4)) {
-        let mut words = ValueType::ALL.choose(rng).unwrap().name().to_owned();
+        let types = [ValueType::ALL.as_slice(), &[ValueType::Decimal { precision: 38, scale: 2 }]].concat();
+        let mut words = types.choose(rng).unwrap().to_string();
         words.extend([(" desc", 0.3), (" nullable", 0.3), (" hidden", 0.1)].into_iter().filter(|(_, p)| rng.random_bool(*p)).map(|w| w.0));
         key.push(json!({ name: words }));
     }
@@ -109,6 +110,10 @@ fn random_value(rng: &mut StdRng, part: &KeyPart) -> Option<Value> {
         ValueType::Bool => Value::Bool(rng.random()),
         ValueType::Timestamp => Value::Timestamp(Micros(n)),
         ValueType::Date => Value::Date(n as i32),
+        ValueType::Decimal { precision, scale } => Value::Decimal { units: i128::from(n) << 40, precision, scale },
+        ValueType::Uuid => Value::Uuid(i128::from(n).to_be_bytes()),
+        ValueType::Interval => Value::Interval { months: n as i32, days: (n >> 32) as i32, micros: n / 1_000 },
+        ValueType::List(_) | ValueType::Struct(_) => unreachable!("not a key type"),
         ValueType::Bytes => Value::Bytes(random_bytes(rng).into()),
         ValueType::Json => Value::Json((*["{\"a\":1}", "[1, 2]", " 1", "null", "{", ""].choose(rng).unwrap()).to_owned()),
     })
