@@ -27,6 +27,6 @@ pub use key_role::{PartRole, Salt};
 pub use keyspec::{DATA_PREFIX, HIDDEN_PREFIX, KeyPart, KeySchema};
 pub use limits::{MAX_COLUMNS, MAX_FAMILIES, MAX_GC_RULE_DEPTH, MAX_GC_RULE_SIZE, MAX_SPLIT_VALUE_DEPTH};
 pub use names::check_table_name;
-pub use spec::{ColumnSpec, CompactionKind, DATA_FAMILY, FamilySpec, TableSpec, UNDECLARED_FAMILY};
+pub use spec::{ColumnSpec, CompactionKind, DATA_FAMILY, FamilySpec, TableSpec, UNDECLARED_FAMILY, VIEW_KEY_PART};
 pub use stored::{ROW_MARKER, StoredQualifier};
 pub use table::{Column, Family, Table, TableKind};

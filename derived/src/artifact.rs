@@ -6,6 +6,7 @@
 //! - [`ancestry`]: lineage across artifacts.
 //! - [`retained_history`]: windows kept from a previous definition.
 //! - `dev_state`: the state of an artifact in a development environment.
+//! - `strategy`: how rows get into the table.
 //! - `format`: the versions of the document.
 
 pub mod ancestry;
@@ -13,16 +14,18 @@ mod dev_state;
 pub mod explain;
 mod format;
 pub mod retained_history;
+mod strategy;
 
 pub use dev_state::DevState;
 pub use format::FORMAT;
 pub(crate) use format::{first_sql_version, format_of};
+pub use strategy::Strategy;
+pub(crate) use strategy::has_history;
 
 use crate::analysis::bounds::Reach;
 use crate::analysis::lineage::ColumnRef;
-use crate::definition::fold::MergeRules;
 use crate::definition::row_test::RowTest;
-use crate::definition::{Late, Need, OnChange};
+use crate::definition::{Need, OnChange};
 use crate::time::schedule::Schedule;
 use crate::time::window::Windows;
 use common::schema::TableSpec;
@@ -64,6 +67,9 @@ pub struct Artifact {
     pub columns: Vec<OutputColumn>,
     /// What it reads, by name.
     pub inputs: Vec<Input>,
+    /// The views that were inlined into its SQL. `inputs` has the tables behind them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub views: Vec<String>,
     /// How its rows get into the table.
     pub strategy: Strategy,
     /// How it is cut in time; `None`: it is computed whole.
@@ -160,21 +166,6 @@ pub struct InputTime {
     pub date: bool,
     /// The windows of a derived input.
     pub windows: Option<Windows>,
-}
-
-/// How rows get into the table.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Strategy {
-    /// Computed windows, or the whole table, are swapped.
-    Replace,
-    /// A window is first written when it is complete.
-    Append {
-        /// What happens with later changes.
-        late: Late,
-    },
-    /// Rows of one key are folded; the rows' column order is that of [`MergeRules`].
-    Merge(MergeRules),
 }
 
 /// How a table is cut in time.
@@ -313,6 +304,12 @@ impl Artifact {
     #[must_use]
     pub fn kept(&self, published: &RangeSet) -> RangeSet {
         self.earlier.as_ref().map_or_else(RangeSet::empty, |earlier| earlier.windows.intersect(published))
+    }
+
+    /// The names of its inputs, and of the views that it reads.
+    #[must_use]
+    pub fn dependencies(&self) -> Vec<String> {
+        self.inputs.iter().map(|input| &input.name).chain(&self.views).cloned().collect()
     }
 
     /// The input of this name.

@@ -5,6 +5,7 @@
 //! - `output`, `column_type`: the columns and the row key of the target table.
 //! - `inputs`, `columns`, `keys`: the time range and columns read of each input, and whether its changes can be traced.
 //! - `append`, `self_reference`: rules for append tables without windows, and for tables that read themselves.
+//! - `view`: rules for views.
 //! - `expectations`, `references`: data tests that are evaluated in SQL.
 //! - `privacy`: propagation of privacy tags.
 //! - `fingerprint`, `functions`, `additive`: detect whether a change alters the table's rows.
@@ -24,6 +25,7 @@ mod privacy;
 mod references;
 mod self_reference;
 mod session;
+mod view;
 
 pub use output::TIE_PART;
 pub use session::NewSession;
@@ -87,6 +89,8 @@ pub(crate) struct Draft {
     pub parsed: ParsedSql,
     /// The SQL without what is asked for tests, if the definition has `tests`.
     pub untested: Option<String>,
+    /// The views that have been inlined into the SQL.
+    pub views: Vec<String>,
 }
 
 /// The number of retries of a failed run, if the definition sets none.
@@ -126,6 +130,7 @@ impl Draft {
         let in_sql = |e: common::Error| ("sql", e.message);
         let plans = planner.plan(&self.parsed).map_err(in_sql)?;
         check::determinism(&plans.analyzed).map_err(in_sql)?;
+        let plans = if definition.is_view() { view::described(planner, &self.parsed.sql, plans).map_err(in_sql)? } else { plans };
         let columns = output::columns(definition, plans.analyzed.schema())?;
         let (spec, merge) = output::table(definition, &columns)?;
         let window = self.window(&columns)?;
@@ -141,12 +146,19 @@ impl Draft {
         if let Some(driver) = &driver {
             inputs::of_appended(driver, &mut inputs);
         }
+        if definition.is_view() {
+            view::ignore_changes(&mut inputs);
+        } else if definition.scd2().is_some() {
+            inputs::of_scd2(&mut inputs);
+        }
         columns::note(&plans.pruned, &mut inputs);
         self.check_start(window.as_ref(), &inputs)?;
         self_reference::check_reach(&definition.name, window.as_ref(), &inputs)?;
         let strategy = match (&definition.strategy, merge) {
             (_, Some(rules)) => Strategy::Merge(rules),
             (StrategySpec::Append, _) => Strategy::Append { late: definition.late.unwrap_or(Late::Repair) },
+            (StrategySpec::Scd2(spec), _) => Strategy::Scd2(spec.clone()),
+            _ if definition.is_view() => Strategy::View,
             _ => Strategy::Replace,
         };
         let keys: Vec<_> = reads.iter().map(|k| k.table.key.iter().filter(|p| !p.hidden).map(|p| p.name.clone()).collect()).collect();
@@ -164,7 +176,7 @@ impl Draft {
         let tags_of = |c: &Column| tags.get(&c.name).into_iter().flat_map(BTreeMap::keys).cloned().collect();
         let column_tags = columns.iter().map(tags_of).collect();
         let mut artifact = Artifact {
-            format: format_of(self.parsed.version),
+            format: format_of(self.parsed.version, &strategy),
             name: definition.name.clone(),
             renamed_from: definition.renamed_from.clone(),
             file: self.file.clone(),
@@ -183,7 +195,8 @@ impl Draft {
             },
             tests: output::tests(definition, &columns)?,
             timing,
-            uses_run_time: self.parsed.uses_run_time,
+            uses_run_time: self.parsed.uses_run_time && !definition.is_view(),
+            views: self.views.clone(),
             driver,
             owner: definition.owner.clone(),
             tags: definition.tags.clone(),
@@ -204,7 +217,8 @@ impl Draft {
     /// Window ends and their meaning go together.
     fn check_meaning(&self) -> Result<(), KeyError> {
         let per_window = self.definition.meaning == Meaning::PerWindow;
-        if self.parsed.uses_run_time && self.definition.schedule.as_deref().is_none_or(|s| s == "on_data") {
+        let needs_schedule = self.parsed.uses_run_time && !self.definition.is_view();
+        if needs_schedule && self.definition.schedule.as_deref().is_none_or(|s| s == "on_data") {
             return Err((
                 "sql",
                 "the SQL uses the time of its run (now(), current_date, run_time), which is the scheduled time: write a schedule, as in \
@@ -256,7 +270,7 @@ impl Draft {
         let optimized = || planner.optimized(plans).map_err(|e| ("sql", e.message));
         let Some(window) = window else {
             let mut found = BTreeMap::new();
-            if let Some(key) = self.key_positions(columns, spec) {
+            if let Some(key) = self.key_positions(columns, spec).filter(|_| self.definition.scd2().is_none()) {
                 keys::add(&mut found, &optimized()?, keys::TraceTarget::Keys(&key), tables);
             }
             return Ok(found);

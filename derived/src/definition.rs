@@ -9,6 +9,7 @@
 //! - [`yaml`], `positions`, [`problem`]: strict YAML reading, with errors at a line and column.
 //! - `template`: Jinja rendering of SQL.
 //! - [`fold`]: the merge strategy.
+//! - `scd2`: the SCD type 2 strategy.
 //! - [`row_test`]: data tests.
 //! - [`floats`]: approximate comparison of floats.
 //! - [`formatter`]: the canonical layout of YAML and SQL files.
@@ -25,6 +26,7 @@ mod placement;
 mod positions;
 pub mod problem;
 pub mod row_test;
+mod scd2;
 mod seed;
 mod serde_helpers;
 mod source;
@@ -36,6 +38,7 @@ pub mod yaml;
 pub use json_schema::{Format, json_schema};
 pub use parse::parse;
 pub use placement::{Resources, RunnerKind};
+pub use scd2::{CheckedColumns, Scd2Spec};
 pub use seed::{Seed, SeedFile};
 pub use source::{Source, SourceFile};
 
@@ -56,6 +59,9 @@ use std::collections::BTreeMap;
 pub struct Definition {
     /// The table's name, as `dataset.name`.
     pub name: String,
+    /// Whether the rows are stored. Default: `table`.
+    #[serde(default)]
+    pub kind: Kind,
     /// The table's previous name. The table is renamed and keeps its rows. The key has no effect after the rename.
     pub renamed_from: Option<String>,
     /// A description of the table, for documentation.
@@ -101,7 +107,7 @@ pub struct Definition {
     pub repair_interval: Option<String>,
     /// How an `append` table with windows handles late changes to its inputs. Default: `repair`.
     pub late: Option<Late>,
-    /// The table's row key. Required, except with `merge`, where it defaults to the merge key.
+    /// The table's row key. With `merge`, it defaults to the merge key. Otherwise, a table without a key keeps duplicate rows.
     #[serde(default)]
     pub key: KeySpec,
     /// Overrides how inputs are read and waited for, by table name. The inputs themselves are inferred from the SQL.
@@ -130,6 +136,34 @@ pub struct Definition {
     /// else the deployed version while the SQL is unchanged, or else `2`.
     #[schemars(with = "Option<u8>", range(min = 1, max = 2))]
     pub sql_version: Option<pgsql::SqlVersion>,
+}
+
+impl Definition {
+    /// Whether it defines a view.
+    #[must_use]
+    pub fn is_view(&self) -> bool {
+        self.kind == Kind::View
+    }
+
+    /// The settings of its strategy, if that is `scd2`.
+    #[must_use]
+    pub fn scd2(&self) -> Option<&Scd2Spec> {
+        match &self.strategy {
+            StrategySpec::Scd2(spec) => Some(spec),
+            _ => None,
+        }
+    }
+}
+
+/// What a definition creates.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    /// A table whose rows are stored and kept up to date.
+    #[default]
+    Table,
+    /// A named query that stores no rows. Its SQL is inlined into the definitions and queries that read it.
+    View,
 }
 
 /// A data test: a named SQL condition that every row must satisfy.
@@ -224,6 +258,8 @@ pub enum StrategySpec {
     Append,
     /// Rows with the same key are combined into one row, by a rule for each column.
     Merge(MergeSpec),
+    /// Each change of a row adds a version, and earlier versions are kept: a slowly changing dimension of type 2.
+    Scd2(Scd2Spec),
 }
 
 /// The settings of the `merge` strategy.

@@ -15,6 +15,7 @@
 //! - `draft`: parses one definition and renders its SQL.
 //! - `graph`: the dependency graph, with failed and blocked tables.
 //! - `compiler`: incremental compilation.
+//! - `views`: inlines views into their readers.
 //! - `sql_versions`: selects the SQL version of each definition.
 //! - `nodes`: the compiled project.
 //! - [`select`]: `--select` expressions.
@@ -28,6 +29,7 @@ pub mod lint;
 mod nodes;
 pub mod select;
 mod sql_versions;
+mod views;
 
 pub use compiler::Compiler;
 pub use files::{FOLDERS, Project, SETTINGS};

@@ -11,6 +11,7 @@
 //! - `laterals`, `predicates`: plan rules for lateral subqueries, and for `EXISTS` and `IN` as values.
 //! - `messages`: plain messages for DataFusion's errors.
 //! - `text`: placeholders, and wrappers around SQL text.
+//! - `views`: inlines views into SQL text.
 
 mod chains;
 mod dialect;
@@ -25,6 +26,7 @@ mod statement;
 mod text;
 mod times;
 mod unsupported;
+mod views;
 
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::optimizer::Optimizer;
@@ -37,6 +39,7 @@ pub use statement::parse;
 use std::sync::Arc;
 pub use text::{RUN_TIME, WINDOW_END, WINDOW_START, at_run_time, bind, only};
 pub(crate) use text::{placeholders, rename_tables, replace, within, without_clocks, without_semicolon};
+pub(crate) use views::{redirect_views, with_views};
 
 /// The rule before which [`predicates`] are looked at: it knows them in conditions alone.
 const DECORRELATION: &str = "decorrelate_predicate_subquery";

@@ -1,8 +1,9 @@
-//! The DataFusion catalog provider: resolves `dataset.name` to a stored table or a virtual system table.
+//! The DataFusion catalog provider: resolves `dataset.name` to a stored table, a view or a virtual system table.
 //!
 //! A session sees the catalog as of its start. An unknown name fails with suggestions of similar names.
 
 use super::error::into_datafusion;
+use super::stored_view::ViewPlanner;
 use super::system;
 use super::table::TabletTable;
 use super::versions::Versions;
@@ -26,11 +27,12 @@ pub(super) const NO_DATASET: &str = "public";
 pub(super) struct Datasets {
     catalog: Arc<Catalog>,
     versions: Arc<Versions>,
+    views: ViewPlanner,
 }
 
 impl Datasets {
-    pub(super) fn new(catalog: Arc<Catalog>, versions: Arc<Versions>) -> Self {
-        Self { catalog, versions }
+    pub(super) fn new(catalog: Arc<Catalog>, versions: Arc<Versions>, views: ViewPlanner) -> Self {
+        Self { catalog, versions, views }
     }
 }
 
@@ -43,7 +45,8 @@ impl CatalogProvider for Datasets {
 
     fn schema(&self, name: &str) -> Option<Arc<dyn SchemaProvider>> {
         // An unknown dataset is one without tables, so that a wrong name is met with near ones.
-        Some(Arc::new(Dataset { name: name.to_owned(), catalog: self.catalog.clone(), versions: self.versions.clone() }))
+        let (catalog, versions, views) = (self.catalog.clone(), self.versions.clone(), self.views.clone());
+        Some(Arc::new(Dataset { name: name.to_owned(), catalog, versions, views }))
     }
 }
 
@@ -52,6 +55,7 @@ struct Dataset {
     name: String,
     catalog: Arc<Catalog>,
     versions: Arc<Versions>,
+    views: ViewPlanner,
 }
 
 impl Dataset {
@@ -88,6 +92,10 @@ impl SchemaProvider for Dataset {
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, DataFusionError> {
         if let Some(table) = self.find(name) {
+            if table.spec.is_view() {
+                let tables = Arc::new(Datasets::new(self.catalog.clone(), self.versions.clone(), self.views.clone()));
+                return Ok(Some(Arc::new(self.views.plan(table, &self.catalog, tables).await.map_err(into_datafusion)?)));
+            }
             return Ok(Some(Arc::new(TabletTable::new(table.clone(), self.versions.clone()))));
         }
         if self.made().any(|made| made == name)

@@ -5,7 +5,7 @@
 //! - `session` sets up sessions and runs statements. `memory` is their memory pool, and `error` translates their errors.
 //! - `catalog` resolves table names, and `versions` fixes the version of each table that a session reads.
 //! - `table` is the table provider, and `exec` is its scan operator. `system` has the virtual system tables.
-//! - `bound_view` lets a query read a view of another SQL version.
+//! - `stored_view` plans deployed views. `bound_view` lets a query read a view of another SQL version.
 //! - `filter_pushdown`, `row_predicates` and `time_predicates` do predicate pushdown. `residual` restores inexact filters.
 //! - `planner` applies the final rewrites, including `partial_aggregate` and `day_truncation`.
 //! - `fast_path` and `wide` reduce planning time for small runs and for wide tables.
@@ -38,6 +38,7 @@ mod residual;
 mod row_predicates;
 mod session;
 pub mod spill;
+mod stored_view;
 mod system;
 mod table;
 mod time_predicates;

@@ -9,6 +9,7 @@ use crate::error::from_datafusion;
 use crate::isolation::{Limits, QueryWorkers};
 use crate::memory::AdjustablePool;
 use crate::process::threads_for;
+use crate::stored_view::ViewPlanner;
 use crate::versions::Versions;
 use crate::{exec, fast_path, functions, planner, spill, wide};
 use cluster_client::Cluster;
@@ -173,7 +174,9 @@ impl Sql {
     pub fn session(&self, version: SqlVersion, pins: HashMap<TableId, VersionMap>) -> Result<SessionState> {
         let versions = Arc::new(Versions::new(self.cluster.clone(), pins));
         let catalogs = MemoryCatalogProviderList::new();
-        catalogs.register_catalog(CATALOG.to_owned(), Arc::new(Datasets::new(self.cluster.catalog(), versions)));
+        let template = self.template.clone();
+        let views = ViewPlanner { new_session: Arc::new(move || template.state(version).cloned()), now: self.cluster.clock().now() };
+        catalogs.register_catalog(CATALOG.to_owned(), Arc::new(Datasets::new(self.cluster.catalog(), versions, views)));
         let mut session = self.template.state(version)?.clone();
         session.register_catalog_list(Arc::new(catalogs));
         session.mark_start_execution();
@@ -239,6 +242,9 @@ pub(super) async fn plan_bundled(session: &SessionState, statement: &Statement) 
     let name = wide::only_table(statement)?;
     let (dataset, table) = name.split_once('.')?;
     let table = session.catalog_list().catalog(CATALOG)?.schema(dataset)?.table(table).await.ok()??;
+    if table.get_logical_plan().is_some() {
+        return None;
+    }
     let (statement, layout) = wide::bundle(statement, &table.schema())?;
     let mut narrow = session.clone();
     narrow.register_catalog_list(Arc::new(MemoryCatalogProviderList::new()));

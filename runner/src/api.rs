@@ -21,7 +21,7 @@ use crate::ops::commands::find;
 use crate::runner::Runner;
 use cluster_client::Cluster;
 use common::{Error, Result};
-use derived::artifact::{Artifact, Strategy};
+use derived::artifact::Artifact;
 use derived::project::select::{Item, Selection};
 use protocol::catalog::Definition;
 use serde::{Deserialize, Serialize};
@@ -47,7 +47,7 @@ pub struct DefinitionView {
     pub yaml: String,
     /// Its SQL as written.
     pub source: String,
-    /// `replace`, `append` or `merge`.
+    /// `replace`, `append`, `merge`, `scd2` or `view`.
     pub strategy: String,
     /// The output column that assigns a row to a window. Null if the table has no windows.
     pub time_column: Option<String>,
@@ -108,11 +108,7 @@ pub fn get(cluster: &Cluster, name: &str) -> Result<DefinitionView> {
     Ok(DefinitionView {
         backfill: catalog.published(definition.table).and_then(|p| BackfillStatus::of(&artifact, p, &catalog, cluster.clock().now())),
         inputs: artifact.inputs.iter().map(input).collect(),
-        strategy: match artifact.strategy {
-            Strategy::Replace => "replace".into(),
-            Strategy::Append { .. } => "append".into(),
-            Strategy::Merge(_) => "merge".into(),
-        },
+        strategy: artifact.strategy.name().into(),
         name: artifact.name,
         description: artifact.spec.description,
         owner: artifact.owner,

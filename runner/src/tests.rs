@@ -13,6 +13,7 @@ mod harness;
 mod keys;
 mod lifecycle;
 mod merges;
+mod models;
 mod notices;
 mod partial_aggregates;
 mod random_projects;

@@ -17,6 +17,9 @@ pub const DATA_FAMILY: &str = "data";
 /// The family that takes undeclared attributes unless the spec names another.
 pub const UNDECLARED_FAMILY: &str = "attrs";
 
+/// The only key part of a view's empty table. It is hidden.
+pub const VIEW_KEY_PART: &str = "_view";
+
 /// A table as a user declares it, in YAML or JSON. Unknown keys are refused.
 ///
 /// ```yaml
@@ -189,6 +192,23 @@ impl TableSpec {
         self.key.first()?.raw_salt()
     }
 
+    /// Whether this is the empty table that represents a view in the catalog.
+    #[must_use]
+    pub fn is_view(&self) -> bool {
+        matches!(self.key.as_slice(), [part] if part.hidden && part.name == VIEW_KEY_PART)
+    }
+
+    /// Rejects a row read of a view.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a view.
+    pub fn check_stores_rows(&self) -> Result<()> {
+        if self.is_view() {
+            return Err(Error::invalid(format!("'{}' is a view and stores no rows: read it with SQL, or make it a table", self.name)));
+        }
+        Ok(())
+    }
+
     /// The number of tablets that a new table has. A salted raw table has one for each bucket, and `split_at` cuts every bucket.
     #[must_use]
     pub fn initial_tablets(&self) -> usize {
@@ -200,7 +220,7 @@ impl TableSpec {
     pub fn newer_feature(&self) -> Option<String> {
         let mut types = self.key.iter().map(|part| part.ty).chain(self.columns.iter().map(|column| column.ty));
         let of_type = types.find(|ty| !ty.is_basic()).map(|ty| format!("the type {}", ty.name()));
-        of_type.or_else(|| self.raw_salt().map(|_| "a salted key".to_owned()))
+        of_type.or_else(|| self.raw_salt().map(|_| "a salted key".to_owned())).or_else(|| self.is_view().then(|| "`kind: view`".to_owned()))
     }
 
     /// A spec with a name and nothing else.

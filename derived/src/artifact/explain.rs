@@ -27,8 +27,13 @@ pub fn explain(artifact: &Artifact) -> String {
             None => strategy(&artifact.strategy),
         },
     );
-    line("window", window(artifact));
-    line("key", key(artifact));
+    if artifact.strategy != Strategy::View {
+        line("window", window(artifact));
+        line("key", key(artifact));
+    }
+    if !artifact.views.is_empty() {
+        line("inlines", artifact.views.join(", "));
+    }
     if artifact.sql_version.is_v1() {
         line("sql", "version 1".to_owned());
     }
@@ -68,6 +73,8 @@ fn strategy(strategy: &Strategy) -> String {
             "append: a window is first written when it is complete, and swapped when late rows come".into()
         }
         Strategy::Append { late: Late::Ignore } => "append: a window is written once, when it is complete; late rows are left out".into(),
+        Strategy::Scd2(spec) => format!("scd2 by {}: a changed row adds a version, and earlier versions stay", spec.key.join(", ")),
+        Strategy::View => "view: it stores no rows, and its SQL is inlined into its readers".into(),
         Strategy::Merge(rules) => {
             let columns: Vec<_> = rules.columns.iter().map(|c| format!("{}: {:?}", c.name, c.rule).to_lowercase()).collect();
             format!("merge by {}: {}", rules.key.join(", "), columns.join(", "))

@@ -2,19 +2,20 @@
 //!
 //! Decoding ignores unknown fields. A field that changes how a table is computed therefore needs a new format.
 
+use super::strategy::Strategy;
 use common::{Error, Result};
 use pgsql::SqlVersion;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-/// The newest format. It adds `sql_version`.
+/// The newest format. It adds `sql_version`, views and the `scd2` strategy.
 pub const FORMAT: u32 = 5;
 /// The format of release 0.1.0, whose runners know only SQL version 1.
 const FIRST_FORMAT: u32 = 4;
 
-/// The oldest format whose runners compute a definition of this SQL version correctly.
-pub(crate) fn format_of(version: SqlVersion) -> u32 {
-    if version.is_v1() { FIRST_FORMAT } else { FORMAT }
+/// The oldest format whose runners compute a definition of this SQL version and strategy correctly.
+pub(crate) fn format_of(version: SqlVersion, strategy: &Strategy) -> u32 {
+    if version.is_v1() && !matches!(strategy, Strategy::Scd2(_) | Strategy::View) { FIRST_FORMAT } else { FORMAT }
 }
 
 /// The SQL version of a document that names none.

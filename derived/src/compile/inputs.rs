@@ -98,6 +98,13 @@ pub(super) fn of_appended(driver: &str, inputs: &mut [Input]) {
     }
 }
 
+/// Explains why an `scd2` table reads its inputs in full.
+pub(super) fn of_scd2(inputs: &mut [Input]) {
+    for input in inputs {
+        input.why = "each run compares the whole result with the current versions".to_owned();
+    }
+}
+
 /// What an author should know of how inputs are read.
 pub(super) fn warnings(window: Option<&OutputWindow>, inputs: &[Input]) -> Vec<String> {
     let Some(window) = window else { return Vec::new() };

@@ -8,7 +8,7 @@ use crate::definition::fold::{MergeColumn, MergeRules, Part};
 use crate::definition::problem::KeyError;
 use crate::definition::row_test::RowTest;
 use crate::definition::{ColumnTest, Definition, RangeSpec, StrategySpec};
-use common::schema::{ColumnSpec, DATA_FAMILY, FamilySpec, GcRule, KeyPartSpec, PartRole, TableSpec};
+use common::schema::{ColumnSpec, DATA_FAMILY, FamilySpec, GcRule, KeyPartSpec, PartRole, TableSpec, VIEW_KEY_PART};
 use common::time::parse_duration;
 use common::value::ValueType;
 use datafusion::arrow::datatypes::{DataType, Field};
@@ -80,6 +80,17 @@ pub(super) fn table(definition: &Definition, columns: &[Column]) -> Result<(Tabl
         StrategySpec::Merge(_) => Some(merge_rules(definition, columns)?),
         _ => None,
     };
+    if let Some(scd2) = definition.scd2() {
+        for name in scd2.key.iter().chain(scd2.listed()) {
+            find("strategy", "strategy.scd2", name, columns)?;
+        }
+        if let Some(name) = &scd2.updated_at {
+            let ty = find("strategy", "strategy.scd2.updated_at", name, columns)?.ty;
+            if !matches!(ty, ValueType::Timestamp | ValueType::Date) {
+                return Err(("strategy", format!("strategy.scd2.updated_at: '{name}' is of type {ty}: cast it to timestamp")));
+            }
+        }
+    }
     let mut spec = TableSpec {
         description: definition.description.clone(),
         key: key(definition, columns, merge.as_ref())?,
@@ -149,12 +160,19 @@ fn merge_rules(definition: &Definition, columns: &[Column]) -> Result<MergeRules
 }
 
 fn key(definition: &Definition, columns: &[Column], merge: Option<&MergeRules>) -> Result<Vec<KeyPartSpec>, KeyError> {
+    if definition.is_view() {
+        return Ok(vec![hidden(VIEW_KEY_PART, ValueType::Bytes, PartRole::Declared)]);
+    }
     let (salt, mut words) = definition.key.parts().map_err(|e| ("key", format!("key: {e}")))?;
     if let (Some(merge), true) = (merge, words.is_empty()) {
         words.clone_from(&merge.key);
     }
     if words.is_empty() {
-        return Err(("key", "key: name the columns of the row key, as in key: {partition: [user_id], cluster: [day]}".into()));
+        words.clone_from(&definition.key.unique);
+    }
+    // With the time in the key, a run reads only the stored rows of its windows.
+    if words.is_empty() && definition.window.is_some() {
+        words.extend(definition.time_column.clone());
     }
     let mut parts = Vec::from_iter(salt.map(|salt| hidden(SALT_PART, ValueType::Int64, PartRole::Salt(salt))));
     for words in &words {
@@ -187,14 +205,9 @@ fn part(definition: &Definition, words: &str, columns: &[Column]) -> Result<KeyP
     let column = find("key", "key", name, columns)?;
     // A row without a time fails the run, so the time column is never null.
     let is_time = definition.time_column.as_deref() == Some(name);
-    Ok(KeyPartSpec {
-        name: name.into(),
-        ty: column.ty,
-        descending,
-        nullable: column.nullable && !is_time,
-        hidden: false,
-        role: PartRole::Declared,
-    })
+    // The key of an scd2 table does not depend on inferred nullability, so that an edit of its SQL keeps the table.
+    let nullable = definition.scd2().map_or(column.nullable && !is_time, |scd2| name != scd2.valid_from());
+    Ok(KeyPartSpec { name: name.into(), ty: column.ty, descending, nullable, hidden: false, role: PartRole::Declared })
 }
 
 pub(super) fn tests(definition: &Definition, columns: &[Column]) -> Result<Vec<RowTest>, KeyError> {

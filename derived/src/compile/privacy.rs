@@ -38,7 +38,9 @@ pub(super) fn tags(
     for (name, from) in columns {
         let place = format!("{}.{name}", definition.name);
         let inherited = inherited(from, &reads);
-        let said: BTreeSet<&String> = definition.columns.get(*name).into_iter().flat_map(|c| &c.tags).collect();
+        let mut said: BTreeSet<&String> = definition.columns.get(*name).into_iter().flat_map(|c| &c.tags).collect();
+        // A view inherits tags without repeating them.
+        said.extend(inherited.keys().filter(|_| definition.is_view()));
         let untagged = definition.untag.iter().any(|u| u.column == *name);
         if untagged && inherited.keys().all(|tag| said.contains(tag)) {
             warnings.push(format!("untag: {name}: nothing that it is made of has a tag to drop: remove it"));

@@ -8,8 +8,9 @@ use super::yaml;
 use serde_yaml_ng::Value;
 
 /// The canonical order of a definition's keys.
-const KEY_ORDER: [&str; 28] = [
+const KEY_ORDER: [&str; 29] = [
     "name",
+    "kind",
     "renamed_from",
     "description",
     "owner",

@@ -12,6 +12,9 @@ use serde_yaml_ng::Value;
 /// The lowest `memory` limit. A run's process uses about 100 MB before it reads a row.
 const MIN_MEMORY_BYTES: u64 = 256 << 20;
 
+/// The keys that have an effect on a view.
+const VIEW_KEYS: [&str; 9] = ["name", "kind", "renamed_from", "description", "owner", "tags", "columns", "sql", "sql_version"];
+
 /// Reads one definition.
 ///
 /// # Errors
@@ -21,6 +24,9 @@ pub fn parse(file: &str, text: &str) -> Result<Definition, Problem> {
         Ok(definition) => definition,
         Err(problem) => return Err(refused(file, text).unwrap_or(problem)),
     };
+    if definition.is_view() {
+        check_view(&definition, file, text)?;
+    }
     check(&definition).map_err(|(key, message)| Problem::at_key(file, text, key, message))?;
     if let Some(resources) = &definition.resources {
         resources.check(file, text, &["resources"])?;
@@ -28,8 +34,30 @@ pub fn parse(file: &str, text: &str) -> Result<Definition, Problem> {
     Ok(definition)
 }
 
+/// Rejects the keys that concern stored rows or runs.
+fn check_view(view: &Definition, file: &str, text: &str) -> Result<(), Problem> {
+    let no_effect = |key: &str, what: &str| {
+        Problem::at_key(file, text, key, format!("{what}: a view stores no rows and is not run: remove it, or remove `kind: view`"))
+    };
+    let document = yaml::parse(file, text)?;
+    let mut keys = document.as_mapping().into_iter().flat_map(|map| map.keys()).filter_map(Value::as_str);
+    if let Some(key) = keys.find(|key| !VIEW_KEYS.contains(key)) {
+        return Err(no_effect(key, key));
+    }
+    for (column, rule) in &view.columns {
+        let properties = [("type", rule.ty.is_some()), ("tags", !rule.tags.is_empty()), ("tests", !rule.tests.is_empty())];
+        if let Some((property, _)) = properties.into_iter().find(|(_, is_set)| *is_set) {
+            return Err(no_effect("columns", &format!("columns: {column}: {property}")));
+        }
+    }
+    Ok(())
+}
+
 /// Fills in `runner` and `resources` from the project's defaults. Afterwards, `resources` is set exactly if the table has a pod.
 pub(crate) fn apply_defaults(definition: Definition, defaults: &Defaults, file: &str, text: &str) -> Result<Definition, Problem> {
+    if definition.is_view() {
+        return Ok(definition);
+    }
     let own = Placement { runner: definition.runner, resources: definition.resources.clone() };
     let Some(resources) = defaults.resolve(file, &own) else {
         return match own.resources {
@@ -126,6 +154,7 @@ fn check_strategy(d: &Definition) -> Result<(), KeyError> {
         return Err(("late", "late: it has an effect only with strategy append".into()));
     }
     match &d.strategy {
+        StrategySpec::Scd2(spec) => spec.validate(d),
         StrategySpec::Merge(_) if d.keep.is_some() => {
             Err(("keep", "keep: merged rows belong to no window, so they have no age: remove keep".into()))
         }

@@ -1,6 +1,6 @@
 //! Development environments: how they read production's tables, and the preconditions for promotion and rollback.
 
-use crate::artifact::Artifact;
+use crate::artifact::{Artifact, has_history};
 use crate::due::frozen;
 use common::time::Micros;
 use common::version::RangeSet;
@@ -25,7 +25,7 @@ pub enum Inputs {
 ///
 /// # Errors
 /// `FailedPrecondition`, with what to do: production has changed one of them since, or what they read; their inputs are clones; or
-/// windows would be lost.
+/// windows or an `scd2` history would be lost.
 pub fn check_promotion(catalog: &Catalog, members: &[&Definition], now: Micros) -> Result<()> {
     for member in members {
         let artifact = Artifact::from_document(&member.document)?;
@@ -37,6 +37,12 @@ pub fn check_promotion(catalog: &Catalog, members: &[&Definition], now: Micros) 
         if let Some(moved) = upstream(catalog, member).into_iter().find(|d| d.applied_at > trial.base) {
             let (name, at) = (&moved.name, moved.applied_at);
             return Err(Error::refused(format!("production has changed '{name}' at {at}: bring that into your files, and {again}")));
+        }
+        if !trial.drops_frozen && catalog.definition(&artifact.name).is_some_and(has_history) {
+            return Err(Error::refused(format!(
+                "promoting '{}' would replace the scd2 history of production: apply the change to production, or {again} with --drop-frozen",
+                member.name
+            )));
         }
         if let Some((from, _)) = lost(catalog, member, &artifact, now).ranges().first().filter(|_| !trial.drops_frozen) {
             return Err(Error::refused(format!(
@@ -75,11 +81,17 @@ fn lost(catalog: &Catalog, member: &Definition, artifact: &Artifact, now: Micros
 /// Whether definitions that a change has replaced may be put back.
 ///
 /// # Errors
-/// `FailedPrecondition`, with what to do: one counts on rows of a still earlier definition, which the change has overwritten.
+/// `FailedPrecondition`, with what to do: one counts on rows of a still earlier definition, which the change has overwritten,
+/// or an `scd2` history would be lost.
 pub fn check_rollback(catalog: &Catalog, members: &[&Definition]) -> Result<()> {
     let kept = |definition: &Definition| Ok::<_, Error>(Artifact::from_document(&definition.document)?.kept(&RangeSet::all()));
     for member in members {
         let name = split(&member.name).1;
+        if catalog.definition(&name).is_some_and(has_history) && !has_history(member) {
+            return Err(Error::refused(format!(
+                "a rollback would discard the scd2 history of '{name}': apply its old files with --drop-frozen instead"
+            )));
+        }
         let Some(serving) = catalog.definition(&name).filter(|serving| serving.table == member.table) else { continue };
         if let Some((_, until)) = kept(member)?.subtract(&kept(serving)?).ranges().last() {
             return Err(Error::refused(format!(

@@ -6,10 +6,12 @@
 //!
 //! - `sources`, `seeds`: changes to raw tables.
 //! - `frozen`: windows that are not recomputed.
+//! - `guards`: changes that are rejected.
 //! - `sample`: environments that compute only recent windows.
 //! - `widening`: added columns that need no full rebuild.
 
 mod frozen;
+mod guards;
 mod sample;
 mod seeds;
 mod sources;
@@ -105,6 +107,9 @@ pub struct Entry {
     /// What its SQL version means for its results. An unchanged table can have a note too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
+    /// Whether it is a view, for which nothing is computed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub view: bool,
 }
 
 /// What a plan is for.
@@ -226,6 +231,7 @@ impl Entry {
             inputs: Vec::new(),
             warnings: Vec::new(),
             note: None,
+            view: false,
         }
     }
 }
@@ -258,7 +264,7 @@ impl PlanBuilder<'_> {
         if entry.change == Change::Unchanged && serving.is_some_and(|serving| !has_same_document(serving, &document)) {
             entry.change = Change::Metadata;
         }
-        entry.inputs = artifact.inputs.iter().map(|i| i.name.clone()).collect();
+        (entry.inputs, entry.view) = (artifact.dependencies(), artifact.spec.is_view());
         entry.warnings = artifact.warnings.clone();
         entry.warnings.extend(serving.into_iter().flat_map(|serving| revised(serving, artifact)));
         if entry.change == Change::Added {
@@ -273,11 +279,13 @@ impl PlanBuilder<'_> {
             entry.warnings.extend(self.sample.why_whole(artifact));
             let artifact = Artifact { trial: self.trial(artifact), ..artifact.clone() };
             if built.map(|built| &built.document) != Some(&artifact.to_document()?) {
+                plan.problems.extend(serving.and_then(|serving| self.guard(&artifact, serving, entry, true)));
                 let cloned = artifact.trial.is_some();
                 plan.put.push(Put { environment: aside.to_owned(), cloned, widens, artifact, renamed_from: None });
             }
             return Ok(());
         }
+        plan.problems.extend(serving.and_then(|serving| self.guard(artifact, serving, entry, false)));
         // What was to take its place is not wanted any more.
         plan.remove.extend(built.map(|_| name_aside));
         if entry.change != Change::Unchanged {
@@ -331,7 +339,7 @@ impl PlanBuilder<'_> {
             () if serving.fingerprint != artifact.fingerprint => Change::Changed,
             () => Change::Unchanged,
         };
-        if matches!(entry.change, Change::Breaking | Change::Additive | Change::Changed) {
+        if matches!(entry.change, Change::Breaking | Change::Additive | Change::Changed) && !artifact.spec.is_view() {
             entry.windows = self.windows(artifact, serving);
         }
     }

@@ -5,7 +5,7 @@ use crate::artifact::Artifact;
 use crate::definition::problem::Problem;
 use crate::project::Compiled;
 use crate::project::select::Selection;
-use common::schema::TableSpec;
+use common::schema::{TableSpec, VIEW_KEY_PART};
 use common::{Error, Result};
 use protocol::catalog::Catalog;
 use std::collections::BTreeSet;
@@ -43,7 +43,7 @@ fn lacks(artifact: &Artifact, entries: &[Entry], chosen: &BTreeSet<String>) -> O
     let others = artifact.inputs.iter().filter(|i| !chosen.contains(&i.name));
     let needs = |entry: &&Entry| match entry.change {
         Change::Added | Change::Failed | Change::Blocked => true,
-        Change::Breaking | Change::Additive => uses(artifact, entry),
+        Change::Breaking | Change::Additive => uses(artifact, entry) || entry.columns_lost.iter().any(|name| name == VIEW_KEY_PART),
         _ => false,
     };
     let other = others.filter_map(|i| entries.iter().find(|e| e.name == i.name)).find(needs)?;

@@ -9,6 +9,7 @@ use super::files::Project;
 use super::graph::Graph;
 use super::nodes::{Compiled, Node, NodeState, Outline};
 use super::sql_versions::{self, Deployed, Resolved, Versions};
+use super::views;
 use crate::artifact::Artifact;
 use crate::compile::{Draft, InputTable, NewSession, Planner, keeps_rows};
 use crate::definition::Defaults;
@@ -50,6 +51,8 @@ struct CachedDraft {
 #[derive(Debug)]
 struct CachedArtifact {
     draft: Arc<Draft>,
+    /// The views that were inlined.
+    views: Vec<Arc<Draft>>,
     inputs: Vec<Arc<InputTable>>,
     result: Result<Resolved, Problem>,
 }
@@ -234,25 +237,31 @@ impl Compiler {
 
     /// One definition whose inputs are all known: as it was compiled before, if it would be compiled the same.
     fn one(&mut self, draft: Arc<Draft>, graph: &Graph, before: Option<CachedArtifact>) -> CachedArtifact {
-        let inputs: Vec<_> = draft.parsed.reads.iter().filter_map(|r| graph.known.get(r).cloned()).collect();
-        let same =
-            |b: &CachedArtifact| Arc::ptr_eq(&b.draft, &draft) && b.inputs.len() == inputs.len() && b.inputs.iter().zip(&inputs).all(alike);
+        let views = views::read_by(&draft, graph);
+        let reads: BTreeSet<&String> = views.iter().chain([&draft]).flat_map(|reader| &reader.parsed.reads).collect();
+        let inputs: Vec<_> = reads.into_iter().filter_map(|r| graph.known.get(r).cloned()).collect();
+        let same = |b: &CachedArtifact| {
+            let same_views = b.views.iter().map(Arc::as_ptr).eq(views.iter().map(Arc::as_ptr));
+            Arc::ptr_eq(&b.draft, &draft) && same_views && b.inputs.len() == inputs.len() && b.inputs.iter().zip(&inputs).all(alike)
+        };
         if let Some(before) = before.as_ref().is_some_and(same).then_some(before).flatten() {
             return before;
         }
         self.resolved += 1;
         let registered = inputs.iter().try_for_each(|k| self.register(k));
-        let result = registered.and_then(|()| self.resolve(&draft, graph)).and_then(|(artifact, table)| {
+        let result = registered.and_then(|()| self.resolve(&draft, &views, graph)).and_then(|(artifact, table)| {
             let corrections = match artifact.sql_version {
                 SqlVersion::V1 => self.planner.corrections(&artifact.sql, artifact.window.is_some()),
                 SqlVersion::V2 => Ok(BTreeSet::new()),
             };
             Ok(Resolved { artifact, table, corrections: corrections.map_err(|e| Problem::in_file(&draft.file, e.message))? })
         });
-        CachedArtifact { draft, inputs, result }
+        CachedArtifact { draft, views, inputs, result }
     }
 
-    fn resolve(&mut self, draft: &Draft, graph: &Graph) -> Result<(Arc<Artifact>, Arc<InputTable>), Problem> {
+    fn resolve(&mut self, draft: &Draft, views: &[Arc<Draft>], graph: &Graph) -> Result<(Arc<Artifact>, Arc<InputTable>), Problem> {
+        let inlined = (!views.is_empty()).then(|| views::inline(draft, views, &self.planner)).transpose()?;
+        let draft = inlined.as_ref().unwrap_or(draft);
         let (artifact, tags) = match draft.parsed.reads.contains(&draft.definition.name) {
             true => draft.compile_self_referencing(&mut self.planner, &graph.known)?,
             false => draft.compile(&self.planner, &graph.known)?,

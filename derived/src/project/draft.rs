@@ -16,7 +16,7 @@ impl Project {
         renderer: &Renderer,
         planner: &Planner,
     ) -> Result<Draft, Problem> {
-        let definition = definition::apply_defaults(definition::parse(file, yaml)?, defaults, file, yaml)?;
+        let mut definition = definition::apply_defaults(definition::parse(file, yaml)?, defaults, file, yaml)?;
         let (sql_file, lines_before, source) = match sql_file(file, &definition.sql) {
             Some(path) => {
                 let text = self.file(&path).ok_or_else(|| Problem::at_key(file, yaml, "sql", format!("sql: there is no file '{path}'")))?;
@@ -27,6 +27,13 @@ impl Project {
         let rendered = renderer.render(Origin { file: &sql_file, lines_before }, &source)?;
         let wrong = |e: common::Error| sql_problem(&sql_file, yaml, file, lines_before, &e.message);
         let mut parsed = planner.read(&rendered, definition.window.is_some()).map_err(wrong)?;
+        if let Some(scd2) = definition.scd2().cloned() {
+            parsed = planner.read(&scd2.with_validity_columns(&parsed.sql), false).map_err(wrong)?;
+            definition.key = scd2.row_key();
+        }
+        if definition.is_view() && parsed.reads.contains(&definition.name) {
+            return Err(Problem::at_key(file, yaml, "sql", "sql: the view reads itself, which is a cycle: read another table"));
+        }
         for at in 0..definition.tests.len() {
             check_text(&definition, at, planner).map_err(|e| test_problem(file, yaml, &definition, at, &e.message))?;
         }
@@ -39,7 +46,8 @@ impl Project {
         if let Some(sql) = with_reference_columns(&definition, &parsed.sql) {
             parsed = planner.read(&sql, definition.window.is_some()).map_err(wrong)?;
         }
-        Ok(Draft { file: file.into(), yaml: yaml.into(), sql_file: sql_file.clone(), lines_before, source, parsed, untested, definition })
+        let views = Vec::new();
+        Ok(Draft { file: file.into(), yaml: yaml.into(), sql_file, lines_before, source, parsed, untested, definition, views })
     }
 }
 

@@ -72,11 +72,12 @@ fn table(artifact: &Artifact, tested: bool) -> Vec<(&'static str, String)> {
     if !bare.is_empty() {
         found.push(("no-column-description", format!("columns without a description: {}", bare.join(", "))));
     }
-    if !tested && artifact.tests.is_empty() && artifact.unique.is_empty() {
+    if !tested && !artifact.spec.is_view() && artifact.tests.is_empty() && artifact.unique.is_empty() {
         found.push(("no-tests", "it has no tests: add a file to tests/, tests to columns, or a unique key".to_owned()));
     }
     // What the compiler puts around SQL to ask for tests is not its author's.
-    if has_star(&artifact.sql.replace("SELECT _q.*,", "SELECT")) {
+    let own_sql = if artifact.views.is_empty() { &artifact.sql } else { &artifact.source };
+    if has_star(&own_sql.replace("SELECT _q.*,", "SELECT")) {
         found.push(("select-star", "its SQL selects *: name the columns, or new upstream columns are added implicitly".to_owned()));
     }
     found.extend(artifact.warnings.iter().map(|w| ("stale-warning", w.clone())));

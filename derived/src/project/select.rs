@@ -178,7 +178,7 @@ impl Compiled {
                 NodeState::Compiled(a) => Item {
                     owner: a.owner.clone(),
                     tags: a.tags.clone(),
-                    inputs: a.inputs.iter().map(|i| i.name.clone()).collect(),
+                    inputs: a.dependencies(),
                     ..plain
                 },
                 NodeState::Blocked(_) | NodeState::Failed(_) => match self.outlines.get(&n.file).cloned() {

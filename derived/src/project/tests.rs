@@ -1,3 +1,4 @@
+mod models;
 mod placement;
 mod plans;
 mod reach;

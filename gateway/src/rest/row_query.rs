@@ -68,6 +68,9 @@ impl RowQuery {
         if let Some(part) = missing {
             return Err(Error::invalid(format!("key part '{}' is missing: one row needs all of them", part.name)));
         }
+        if !rows.table().key.is_empty() && rows.table().key.iter().all(|part| part.hidden) {
+            return Err(Error::invalid(format!("table '{}' has no key: read it with SQL, or scan …/rows", rows.table().name)));
+        }
         if rows.table().key.is_empty() && params.part(Table::ROW_KEY).is_none() {
             return Err(Error::invalid("'row_key' is missing"));
         }

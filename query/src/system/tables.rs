@@ -5,7 +5,6 @@ use common::Result;
 use common::schema::{Table, TableKind};
 use datafusion::arrow::array::RecordBatch;
 use derived::Artifact;
-use derived::artifact::Strategy;
 use protocol::catalog::{Catalog, Definition, RefreshState};
 use protocol::environment;
 use std::collections::HashMap;
@@ -46,7 +45,7 @@ pub(super) fn batch(rows: &[Row<'_>]) -> Result<RecordBatch> {
         ("description", texts(rows, |r| r.table.spec.description.clone())),
         ("owner", texts(rows, |r| r.artifact()?.owner.clone())),
         ("tags", texts(rows, |r| list(&r.artifact()?.tags))),
-        ("strategy", texts(rows, |r| Some(strategy(&r.artifact()?.strategy).to_owned()))),
+        ("strategy", texts(rows, |r| Some(r.artifact()?.strategy.name().to_owned()))),
         ("window", texts(rows, |r| serde_json::to_string(&r.artifact()?.window.as_ref()?.windows).ok())),
         ("time_column", texts(rows, |r| r.table.time_column.clone())),
         ("unique", texts(rows, |r| list(&r.artifact()?.unique))),
@@ -65,13 +64,5 @@ fn kind(kind: TableKind) -> &'static str {
         TableKind::Raw => "raw",
         TableKind::Derived => "derived",
         TableKind::System => "system",
-    }
-}
-
-fn strategy(strategy: &Strategy) -> &'static str {
-    match strategy {
-        Strategy::Replace => "replace",
-        Strategy::Append { .. } => "append",
-        Strategy::Merge(_) => "merge",
     }
 }

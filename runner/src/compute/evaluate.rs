@@ -96,6 +96,10 @@ pub async fn compute(
 
 /// The queries of a work.
 fn queries(work: &RunSpec, lookback: &RangeSet) -> Vec<Query> {
+    // A view publishes one empty version, so that status and promotion treat it like any table.
+    if work.artifact.strategy == Strategy::View {
+        return Vec::new();
+    }
     let Some(windows) = &work.ranges else {
         let bound = |q: Query| Query { sql: at_run_time(&q.sql, work.run_time.unwrap_or_default()), ..q };
         return work.artifact.queries(None).into_iter().map(bound).collect();

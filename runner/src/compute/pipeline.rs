@@ -12,6 +12,7 @@ use crate::target::delta::{Delta, DeltaBuilder, Scope};
 use crate::target::merge_delta::MergeDeltaBuilder;
 use crate::target::merge_parts::Fold;
 use crate::target::row_checks;
+use crate::target::scd2_delta::Scd2DeltaBuilder;
 use crate::target::snapshot::{MAX_KEYS, TargetSnapshot};
 use crate::target::unique_check;
 use crate::target::window_records::{self, WindowRecord};
@@ -55,6 +56,10 @@ impl RunPipeline {
     }
 
     async fn in_stages(&self, work: &RunSpec, base: Seq, record: &mut RunRecord, stages: &mut Stages) -> Result<bool> {
+        if let Some(view) = work.inputs.iter().find(|input| input.table.spec.is_view()) {
+            let (name, view) = (&work.table.name, &view.table.name);
+            return Err(Error::invalid(format!("table '{name}': its input '{view}' has become a view: apply the project again")));
+        }
         let lookback = record.windows.subtract(&work.windows());
         record.windows = record.windows.subtract(&lookback);
         let pins = work.inputs.iter().map(|i| (i.table.id, i.version.clone())).collect();
@@ -88,7 +93,8 @@ impl RunPipeline {
         let changed = found.changed > 0 || base.version == Seq::ZERO;
         if changed {
             stages.next(record.rows_changed, "stage");
-            stage(&base, work, found, path.is_some_and(RefreshPath::is_partial), record).await?;
+            let is_partial = path.is_some_and(RefreshPath::is_partial) || matches!(work.artifact.strategy, Strategy::Scd2(_));
+            stage(&base, work, found, is_partial, record).await?;
         }
         Ok(changed)
     }
@@ -134,6 +140,11 @@ async fn difference(
     let window = work.artifact.window.as_ref();
     match computed.rows {
         Rows::Plain(rows) => {
+            if let Strategy::Scd2(spec) = &work.artifact.strategy {
+                let mut versions = Scd2DeltaBuilder::new(&work.table, spec, &rows, at)?;
+                each(base.rows(None), |row| versions.stored(row)).await?;
+                return versions.finish();
+            }
             let given = || rows.rows().map(|row| row.key.to_vec().into()).collect();
             let scope = window.map_or(Scope::Whole, |w| Scope::Windows(&windows, w));
             let mut comparison = DeltaBuilder::new(&work.table, scope, &rows, at);

@@ -176,6 +176,7 @@ async fn add_inputs(
 async fn as_view(session: &SessionContext, artifact: &Artifact, now: Micros) -> Result<ViewTable> {
     let no_query = match &artifact.strategy {
         Strategy::Merge(_) => Some("it is merged by key"),
+        Strategy::Scd2(_) => Some("it keeps earlier versions of its rows"),
         _ if artifact.reads_itself() => Some("it reads itself"),
         _ if artifact.window.as_ref().is_some_and(|w| w.per_window) => Some("it is the union of its windows"),
         _ => None,

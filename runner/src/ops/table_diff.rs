@@ -107,6 +107,9 @@ pub async fn diff(
             return Ok(Differences { table: name.to_owned(), differs: true, missing_in, ..Differences::default() });
         }
     };
+    if first.spec.is_view() && second.spec.is_view() {
+        return Err(Error::refused(format!("'{name}' is a view and stores no rows: compare the tables that read it")));
+    }
     if first.spec.key != second.spec.key {
         return Err(Error::refused(format!("the keys of '{}' and '{}' differ: their rows cannot be matched", first.name, second.name)));
     }
@@ -321,7 +324,8 @@ pub fn tables_apart(catalog: &Catalog, environments: [&str; 2]) -> Result<Vec<St
     let members = catalog.definitions.values().filter(|d| environments.contains(&d.environment())).map(|d| split(&d.name).1);
     let seeds = environments.iter().flat_map(|e| catalog.seeds_of(e)).map(|(table, _)| split(&table.name).1);
     let names: BTreeSet<String> = members.chain(seeds).collect();
-    Ok(names.into_iter().filter(|name| id(environments[0], name) != id(environments[1], name)).collect())
+    let is_view = |name: &str| environments.iter().all(|e| catalog.resolve(e, name).is_some_and(|table| table.spec.is_view()));
+    Ok(names.into_iter().filter(|name| id(environments[0], name) != id(environments[1], name) && !is_view(name)).collect())
 }
 
 #[cfg(test)]

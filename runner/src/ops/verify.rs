@@ -86,8 +86,14 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Rep
             let kept = artifact.window.as_ref().and_then(|w| w.kept_from(now));
             let folded = matches!(artifact.strategy, Strategy::Merge(_)).then(|| frozen_until(&artifact, &catalog, now));
             // Without windows all is computed anew or nothing, so consent decides.
-            let frozen = if repair == Repair::DropFrozen && artifact.window.is_none() { RangeSet::empty() } else { frozen };
-            found.altered(cluster, &sums.altered(kept.max(folded).unwrap_or(Micros::MIN)), &frozen, repair).await?;
+            let is_scd2 = matches!(artifact.strategy, Strategy::Scd2(_));
+            let frozen = if repair == Repair::DropFrozen && artifact.window.is_none() && !is_scd2 { RangeSet::empty() } else { frozen };
+            let altered = sums.altered(kept.max(folded).unwrap_or(Micros::MIN));
+            found.altered(cluster, &altered, &frozen, repair).await?;
+            // A run keeps the stored versions, so only a new table repairs them.
+            if is_scd2 && repair == Repair::DropFrozen && !altered.is_empty() {
+                found.repair = Some(rebuild(cluster, definition, repair).await?.into());
+            }
         }
         Err(e) if is_corruption(&e) => {
             (found.state, found.error, found.lost) = (VerifyState::Unreadable, Some(e.message), windows_json(&frozen));
@@ -103,10 +109,10 @@ pub async fn verify(cluster: &Arc<Cluster>, definition: &Definition, repair: Rep
 }
 
 /// Windows with rows that no run would give again: frozen ones, and those of an earlier definition. A table without windows that follows
-/// the rows of an input has kept what came of those that have gone by their age.
+/// the rows of an input has kept what came of those that have gone by their age. No run can recompute an `scd2` history.
 fn irreplaceable(artifact: &Artifact, catalog: &Catalog, now: Micros) -> RangeSet {
     let ages = |input: &Input| catalog.table(&input.name).is_some_and(|table| table.max_age().is_some());
-    if artifact.follows_rows() && artifact.inputs.iter().any(ages) {
+    if matches!(artifact.strategy, Strategy::Scd2(_)) || (artifact.follows_rows() && artifact.inputs.iter().any(ages)) {
         return RangeSet::all();
     }
     frozen(artifact, catalog, now).union(&artifact.kept(&RangeSet::all()))

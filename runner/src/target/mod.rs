@@ -4,6 +4,7 @@
 //! - `stored_row` decodes a stored row and computes its checksum.
 //! - `delta` compares a run's output with the stored rows.
 //! - `merge_parts` and `merge_delta` encode, fold and compare the parts of the `merge` strategy.
+//! - `scd2_delta` closes and adds the versions of the `scd2` strategy.
 //! - `added_columns` computes the delta for newly added columns.
 //! - `window_records` stores which run produced which windows.
 //! - `row_checks` and `unique_check` enforce the definition's tests and unique key.
@@ -14,6 +15,7 @@ pub(crate) mod delta;
 pub(crate) mod merge_delta;
 pub(crate) mod merge_parts;
 pub(crate) mod row_checks;
+pub(crate) mod scd2_delta;
 pub(crate) mod snapshot;
 pub(crate) mod stored_row;
 pub(crate) mod test_failures;

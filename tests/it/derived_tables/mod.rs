@@ -3,6 +3,7 @@
 mod changes;
 mod damage;
 mod faults;
+mod models;
 mod pods;
 mod project_commands;
 mod salt;

@@ -11,7 +11,6 @@ use clap::{Args, Subcommand, ValueEnum};
 use common::schema::{ColumnNote, TableSpec};
 use common::time::Micros;
 use derived::Artifact;
-use derived::artifact::Strategy;
 use derived::definition::{Format, json_schema};
 use derived::project::NodeState;
 use derived::time::window::WindowSpec;
@@ -186,7 +185,7 @@ fn describe(a: &Artifact) -> Value {
     };
     json!({
         "name": a.name, "kind": "derived", "file": a.file, "description": a.spec.description, "owner": a.owner, "tags": a.tags,
-        "strategy": match &a.strategy { Strategy::Replace => "replace", Strategy::Append { .. } => "append", Strategy::Merge(_) => "merge" },
+        "strategy": a.strategy.name(),
         "window": a.window.as_ref().map(|w| WindowSpec::from(w.windows.clone()).every), "time_column": a.window.as_ref().map(|w| &w.time_column),
         "unique": a.unique, "inputs": a.inputs.iter().map(|i| &i.name).collect::<Vec<_>>(), "columns": a.columns.iter().map(column).collect::<Vec<_>>(),
         "tests": a.tests.iter().map(ToString::to_string).collect::<Vec<_>>(), "warnings": a.warnings, "fingerprint": a.fingerprint,

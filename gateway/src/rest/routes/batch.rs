@@ -112,6 +112,7 @@ struct TableResult<'r> {
 
 /// `fetched` counts the bytes of all reads of the call.
 async fn read<'r>(cluster: &Arc<Cluster>, rows: &'r JsonRows, reads: &TableKeys, fetched: &AtomicUsize) -> Result<TableResult<'r>> {
+    rows.table().spec.check_stores_rows()?;
     let (table, keys) = (rows.table(), key_ranges(rows, reads)?);
     let (spec, projection) = spec(rows, &keys, &reads.columns)?;
     let version = cluster.snapshot_in(table, &spec.ranges).await?;

@@ -42,6 +42,7 @@ const MAX_PAGE_BYTES: usize = 32 << 20;
         (status = 404, body = Problem), (status = 400, body = Problem)))]
 pub async fn one(State(app): State<Arc<App>>, Path(name): Path<String>, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
     let rows = JsonRows::new(app.cluster.find_table(&name).await?);
+    rows.table().spec.check_stores_rows()?;
     let query = RowQuery::one(&rows, &RowParams::parse(rows.table(), &query.unwrap_or_default())?)?;
     let spec = ReadSpec { row_limit: 1, ..query.spec.clone() };
     let found: Vec<Vec<Row>> = app.cluster.read(rows.table(), spec, None).try_collect().await?;
@@ -84,6 +85,7 @@ pub async fn range(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let rows = JsonRows::new(app.cluster.find_table(&name).await?);
+    rows.table().spec.check_stores_rows()?;
     let params = RowParams::parse(rows.table(), &query.unwrap_or_default())?;
     let query = RowQuery::parse(&rows, &params)?;
     let reading = RangeRead::begin(app, rows, query, &params).await?;

@@ -1,0 +1,43 @@
+//! Plan guards: reject changes that would discard the history of an `scd2` table, or leave a deployed table reading a view.
+
+use super::{Change, Entry, PlanBuilder};
+use crate::artifact::retained_history::Frozen;
+use crate::artifact::{Artifact, Strategy, has_history};
+use crate::definition::problem::Problem;
+use protocol::catalog::Definition;
+
+impl PlanBuilder<'_> {
+    /// The reason why `artifact` must not replace `serving`. `is_rebuilt`: it would get a new table.
+    pub(super) fn guard(&self, artifact: &Artifact, serving: &Definition, entry: &Entry, is_rebuilt: bool) -> Option<Problem> {
+        // An environment leaves production's tables alone until it is promoted.
+        if !self.options.environment.is_empty() || entry.change == Change::Unchanged {
+            return None;
+        }
+        let why = self.lost_history(artifact, serving, entry, is_rebuilt).or_else(|| self.stranded_reader(artifact, serving))?;
+        Some(Problem::in_file(&artifact.file, format!("{}: {why}", artifact.name)))
+    }
+
+    fn lost_history(&self, artifact: &Artifact, serving: &Definition, entry: &Entry, is_rebuilt: bool) -> Option<String> {
+        let is_scd2 = matches!(artifact.strategy, Strategy::Scd2(_));
+        if (is_scd2 && !is_rebuilt) || self.options.frozen == Some(Frozen::Drop) || !has_history(serving) {
+            return None;
+        }
+        let remedy = match entry.change {
+            Change::Changed | Change::Metadata if is_scd2 => "apply the change of its inputs first and wait until it serves",
+            _ => "keep its columns, key and strategy, or define the new table under another name",
+        };
+        Some(format!("this change would discard its scd2 history, which cannot be recomputed: {remedy}; --drop-frozen discards it"))
+    }
+
+    /// A table that becomes a view must have all its deployed readers recompiled along with it.
+    fn stranded_reader(&self, artifact: &Artifact, serving: &Definition) -> Option<String> {
+        let was_view = self.catalog.table_by_id(serving.table).is_some_and(|table| table.spec.is_view());
+        if artifact.strategy != Strategy::View || was_view || self.options.prune {
+            return None;
+        }
+        let reads_it = |reader: &Definition| Artifact::from_document(&reader.document).is_ok_and(|a| a.input(&serving.name).is_some());
+        let mut others = self.catalog.definitions.values().filter(|d| d.environment().is_empty() && !self.defined.contains(d.name.as_str()));
+        let reader = others.find(|reader| reads_it(reader))?;
+        Some(format!("it cannot become a view while the deployed '{}' reads its rows: apply that definition too, or remove it", reader.name))
+    }
+}

@@ -1,0 +1,45 @@
+//! Deployed views: plans the stored SQL of a view, so that DataFusion inlines it into the query that reads it.
+
+use crate::error::from_datafusion;
+use common::schema::Table;
+use common::time::Micros;
+use common::{Error, Result};
+use datafusion::catalog::{CatalogProvider, CatalogProviderList, MemoryCatalogProviderList};
+use datafusion::datasource::ViewTable;
+use datafusion::execution::session_state::SessionState;
+use derived::Artifact;
+use derived::sql::at_run_time;
+use protocol::catalog::Catalog;
+use std::sync::Arc;
+
+/// Plans the views of one session.
+#[derive(Clone)]
+pub(super) struct ViewPlanner {
+    /// Returns a session without tables, of the reading session's SQL version.
+    pub new_session: Arc<dyn Fn() -> Result<SessionState> + Send + Sync>,
+    /// The value of `now()` in views.
+    pub now: Micros,
+}
+
+impl std::fmt::Debug for ViewPlanner {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ViewPlanner").field("now", &self.now).finish_non_exhaustive()
+    }
+}
+
+impl ViewPlanner {
+    /// Plans `view` over `tables`. A view of an environment reads that environment's tables, or else production's.
+    pub(super) async fn plan(&self, view: &Table, catalog: &Catalog, tables: Arc<dyn CatalogProvider>) -> Result<ViewTable> {
+        let definition = catalog.definition(&view.name).ok_or_else(|| Error::not_found(format!("view '{}' is retired", view.name)))?;
+        let resolve = |input: &str| catalog.resolve(definition.environment(), input).map_or_else(|| input.to_owned(), |t| t.name.clone());
+        let artifact = Artifact::from_document(&definition.document)?.placed(&definition.name, resolve)?;
+        let mut session = (self.new_session)()?;
+        let catalogs = MemoryCatalogProviderList::new();
+        catalogs.register_catalog(session.config_options().catalog.default_catalog.clone(), tables);
+        session.register_catalog_list(Arc::new(catalogs));
+        let in_view = |e: Error| e.context(format!("view '{}'", view.name));
+        let statement = derived::sql::parse(&session, &at_run_time(&artifact.sql, self.now)).map_err(in_view)?;
+        let plan = session.statement_to_plan(statement).await.map_err(|e| in_view(from_datafusion(&e)))?;
+        Ok(ViewTable::new(plan, Some(artifact.source)))
+    }
+}
