@@ -40,6 +40,13 @@ step() {
 # Always selects the whole workspace: `-p` would change the features of dependencies and rebuild DataFusion.
 cargo_test() { cargo test --locked --workspace "$@" 2>&1 | tee -a "$test_log"; }
 
+# test_console BINARY [PYTEST_OPTION...]: drives the console in Chromium. Without it, pytest names each test that it skips.
+test_console() {
+  python_packages
+  if ! command -v chromium >/dev/null && [ "$(id -u)" -eq 0 ]; then debian_packages chromium; fi
+  STELE_TEST_BINARY="$1" PYTHONDONTWRITEBYTECODE=1 pytest -p no:cacheprovider --verbose --no-header "${@:2}" tests/console
+}
+
 summary() {
   echo
   printf '%s\n' "${timings[@]}" "$(timing "$SECONDS" total)"

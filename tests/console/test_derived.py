@@ -20,8 +20,8 @@ def holds_downstream(rest):
     return backfill and backfill["holds_downstream"]
 
 
-def published(rest):
-    return sum(run["status"] == "published" for run in rest.get("/v1/derived/app.daily/runs")["runs"])
+def backfills(rest):
+    return sum(run["reason"] == "backfill" for run in rest.get("/v1/derived/app.daily/runs")["runs"])
 
 
 def test_the_graph_is_searched_selected_and_filtered(console):
@@ -106,15 +106,15 @@ def test_pause_and_resume_through_a_master(cluster, visit, rest, binary):
 def test_a_window_is_backfilled(console, rest, binary):
     console.open(FIRST_WINDOWS)
     console.card("Windows").get_by_role("button", name="2026-01-02 to 2026-01-03").click()
-    before = published(rest)
+    before = backfills(rest)
     dialog = Dialog(button(console.page, "Backfill this window"))
     command = dialog.command()
     dialog.confirm()
-    wait_for("the backfill", lambda: published(rest) > before)
+    wait_for("the backfill", lambda: backfills(rest) > before)
     expect(console.card("Runs").locator("tbody tr").first).to_contain_text(re.compile("backfill.*2026-01-02 to 2026-01-03"))
-    before = published(rest)
+    before = backfills(rest)
     run_command(binary, command)
-    wait_for("the command's backfill", lambda: published(rest) > before)
+    wait_for("the command's backfill", lambda: backfills(rest) > before)
 
 
 def test_a_run_is_cancelled_and_the_readers_of_its_backfill_are_released(console, rest):

@@ -9,6 +9,7 @@ from scenario import (
     HOT,
     HOT_DROPPED,
     HOT_MARKUP,
+    MARKUP,
     Dialog,
     button,
     expect_text_only,
@@ -72,7 +73,9 @@ def test_markup_in_a_hot_key_stays_text(console):
     console.open(f"heatmap?table={HOT_MARKUP}&window=15m")
     expect_text_only(console, console.card("Hottest keys"))
     expect_text_only(console, console.page.locator(".heat .hottest"))
-    expect_text_only(console, Dialog(button(console.card("Hottest keys"), "Split here").first).element)
+    dialog = Dialog(button(console.card("Hottest keys"), "Split here").first).element
+    expect(dialog.get_by_label("Split key")).to_have_value(f'["{MARKUP}"]')
+    expect(dialog.locator("img, b")).to_have_count(0)
 
 
 def test_a_dropped_hot_table_leaves_the_map(console, rest):
