@@ -47,6 +47,13 @@ test_sql() {
   STELE="$1" STELE_SQL_REPORT="$CARGO_TARGET_DIR/sql-report.txt" PYTHONDONTWRITEBYTECODE=1 pytest -p no:cacheprovider --quiet -rs tests/sql
 }
 
+# test_console BINARY [PYTEST_OPTION...]: drives the console in Chromium. Without it, pytest names each test that it skips.
+test_console() {
+  python_packages
+  if ! command -v chromium >/dev/null && [ "$(id -u)" -eq 0 ]; then debian_packages chromium; fi
+  STELE_TEST_BINARY="$1" PYTHONDONTWRITEBYTECODE=1 pytest -p no:cacheprovider --verbose --no-header "${@:2}" tests/console
+}
+
 summary() {
   echo
   printf '%s\n' "${timings[@]}" "$(timing "$SECONDS" total)"

@@ -6,6 +6,7 @@
 //! - `table`, `rows`, `ingest`, `sql`: manage, read and load tables.
 //! - `derived`: develops, deploys and operates derived tables.
 //! - `admin`, `inspect`: manage the cluster, and examine stored objects.
+//! - `import`: converts a dbt project.
 //! - `demo`: runs an example project.
 //! - `client`, `project`: the REST client, and the loader of project files.
 //! - `print`, `terminal`, `logging`, `exit`: output, logs and exit codes.
@@ -20,6 +21,7 @@ mod config;
 mod demo;
 mod derived;
 mod exit;
+mod import;
 mod ingest;
 mod inspect;
 mod logging;
@@ -91,6 +93,9 @@ enum Command {
     /// Develop, deploy and operate derived tables.
     #[command(subcommand)]
     Derived(derived::DerivedCommand),
+    /// Convert a project of another tool into a Stele project.
+    #[command(subcommand)]
+    Import(import::ImportCommand),
 }
 
 /// Planning and running small queries is a good deal of `malloc`: with glibc's it was 15 % of what it took to build 1,000 derived tables.
@@ -175,6 +180,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Table(command) => table::run(command).await,
         Command::Rows(command) => rows::run(command).await,
         Command::Ingest(args) => ingest::run(*args).await,
+        Command::Import(command) => import::run(command),
         Command::Sql(args) => sql::run(args).await,
         Command::Inspect(command) => inspect::run(command).await,
         Command::Admin(command) => admin::run(command).await,

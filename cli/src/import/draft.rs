@@ -96,7 +96,8 @@ impl Draft {
         for (id, mut definition) in std::mem::take(&mut self.definitions) {
             if clock_readers.contains(&id) && !definition.is_view() {
                 definition.yaml["schedule"] = CLOCK_SCHEDULE.into();
-                let note = format!("The SQL reads the current time, which is the scheduled time in Stele. The schedule is `{CLOCK_SCHEDULE}`.");
+                let note =
+                    format!("The SQL reads the current time, which is the scheduled time in Stele. The schedule is `{CLOCK_SCHEDULE}`.");
                 self.report.warn(&note, &definition.name);
             }
             self.report_findings(&definition);

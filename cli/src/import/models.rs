@@ -132,7 +132,8 @@ fn describe_columns(dbt: &Dbt, id: &str, node: &Node, definition: &mut Definitio
     for (column, description) in column_descriptions(dbt, node) {
         // The catalog of a snapshot also lists the columns that dbt adds.
         let is_added = node.resource_type == "snapshot" && column.starts_with("dbt_");
-        let exists = if built.is_empty() { definition.query.words.contains(&column) } else { built.iter().any(|(name, _)| *name == column) };
+        let exists =
+            if built.is_empty() { definition.query.words.contains(&column) } else { built.iter().any(|(name, _)| *name == column) };
         if exists && !is_added {
             definition.yaml["columns"][column.as_str()]["description"] = description.into();
         } else {

@@ -27,7 +27,8 @@ pub fn convert(dbt: &Dbt, draft: &mut Draft) -> Result<()> {
         let types: Vec<ValueType> = columns.iter().map(|(name, ty)| draft.column_type(&table, name, ty)).collect();
         let names: Vec<String> = columns.into_iter().map(|(name, _)| name).collect();
         let is_tested = |name: &String, test: &str| key_tests.contains(&(id.as_str(), name.clone(), test));
-        let key = names.iter().zip(&types).position(|(name, ty)| ty.can_be_key() && is_tested(name, "unique") && is_tested(name, "not_null"));
+        let key =
+            names.iter().zip(&types).position(|(name, ty)| ty.can_be_key() && is_tested(name, "unique") && is_tested(name, "not_null"));
         let (key_name, key_type) = key.map_or_else(|| (row_number_column(&names), ValueType::Int64), |at| (names[at].clone(), types[at]));
         if key.is_none() {
             let note = format!("The source has no unique, non-null column. Load it with `--number {key_name}`, or declare its real key.");
@@ -53,6 +54,7 @@ fn known_columns<'a>(dbt: &'a Dbt, id: &str, node: &'a Node) -> Vec<(String, &'a
     if !columns.is_empty() {
         return columns;
     }
-    let typed = node.columns.iter().map(|(name, column)| Some((dbt.warehouse.fold(name, column["quote"] == true), column["data_type"].as_str()?)));
+    let typed =
+        node.columns.iter().map(|(name, column)| Some((dbt.warehouse.fold(name, column["quote"] == true), column["data_type"].as_str()?)));
     typed.collect::<Option<Vec<_>>>().unwrap_or_default()
 }

@@ -61,15 +61,31 @@ fn only_real_references_are_rewritten() {
     let cases = [
         ("duckdb", r#"select * from "db"."main"."t""#, "select * from main.t"),
         ("duckdb", r#"select * from"db"."main"."t"where true"#, "select * from main.t where true"),
-        ("duckdb", "select 'db.main.t', $$db.main.t$$ /* db.main.t */ from DB.Main.T;", "select 'db.main.t', 'db.main.t' /* db.main.t */ from main.t"),
+        (
+            "duckdb",
+            "select 'db.main.t', $$db.main.t$$ /* db.main.t */ from DB.Main.T;",
+            "select 'db.main.t', 'db.main.t' /* db.main.t */ from main.t",
+        ),
         ("duckdb", "select db.main.t.a from db.main.t", r#"select "t".a from main.t"#),
-        ("duckdb", r#"select 1 from db.main."My-T" join main."my-t" x on true"#, r#"select 1 from main.my_t as "my-t" join main.my_t x on true"#),
+        (
+            "duckdb",
+            r#"select 1 from db.main."My-T" join main."my-t" x on true"#,
+            r#"select 1 from main.my_t as "my-t" join main.my_t x on true"#,
+        ),
         ("duckdb", r#"select main."my-t" from x, main."my-t" main"#, r#"select main."my-t" from x, main.my_t main"#),
         ("duckdb", r#"select 1 from x where a is distinct from main."my-t""#, r#"select 1 from x where a is distinct from main."my-t""#),
-        ("duckdb", r#"select "Id" from x order by a desc, b desc nulls first"#, r#"select "id" from x order by a desc nulls last, b desc nulls first"#),
+        (
+            "duckdb",
+            r#"select "Id" from x order by a desc, b desc nulls first"#,
+            r#"select "id" from x order by a desc nulls last, b desc nulls first"#,
+        ),
         ("duckdb", "select '{{a}}', '{#'", "select '{{ '{' }}{a}}', '{{ '{' }}#'"),
         ("postgres", r#"select "Id", e'a\'b' from x order by a desc"#, r#"select "Id", 'a''b' from x order by a desc"#),
-        ("bigquery", "select \"it's\", r'\\d' # c\nfrom `db.main.t`, `db`.`main`.`t` u", "select 'it''s', '\\d' -- c\nfrom main.t, main.t u"),
+        (
+            "bigquery",
+            "select \"it's\", r'\\d' # c\nfrom `db.main.t`, `db`.`main`.`t` u",
+            "select 'it''s', '\\d' -- c\nfrom main.t, main.t u",
+        ),
         ("snowflake", r#"select "ID", getdate() from DB.MAIN.T"#, r#"select "id", current_timestamp from main.t"#),
     ];
     for (adapter, compiled, expected) in cases {

@@ -175,12 +175,7 @@ impl Compiled {
         let node = self.nodes.iter().map(|n| {
             let plain = Item { name: n.name.clone(), file: n.file.clone(), ..Item::default() };
             match &n.state {
-                NodeState::Compiled(a) => Item {
-                    owner: a.owner.clone(),
-                    tags: a.tags.clone(),
-                    inputs: a.dependencies(),
-                    ..plain
-                },
+                NodeState::Compiled(a) => Item { owner: a.owner.clone(), tags: a.tags.clone(), inputs: a.dependencies(), ..plain },
                 NodeState::Blocked(_) | NodeState::Failed(_) => match self.outlines.get(&n.file).cloned() {
                     Some(Outline { owner, tags, inputs }) => Item { owner, tags, inputs, ..plain },
                     None => Item { unread: true, ..plain },

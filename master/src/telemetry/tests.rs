@@ -60,6 +60,7 @@ impl Node {
             server: ServerId(server),
             incarnation: Incarnation(1),
             address: String::new(),
+            rpc_version: 2,
             log: LogKind::Disk,
             sequence: 1,
             order_version: 0,

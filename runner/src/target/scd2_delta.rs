@@ -146,7 +146,11 @@ impl<'a> Scd2DeltaBuilder<'a> {
     fn close(&mut self, row: Row, stored: StoredRow, until: Micros) {
         let mut cells = stored.shown;
         cells.retain(|cell| cell.qualifier.as_ref() != ROW_MARKER);
-        cells.push(OutputCell { family: self.valid_to.family, qualifier: self.valid_to.stored(), value: Value::Timestamp(until).to_cell() });
+        cells.push(OutputCell {
+            family: self.valid_to.family,
+            qualifier: self.valid_to.stored(),
+            value: Value::Timestamp(until).to_cell(),
+        });
         cells.sort();
         self.written.push(OutputRow { key: &stored.key, cells: &OutputCell::pack(&cells), time: Micros::default() });
         self.closed.push(row);

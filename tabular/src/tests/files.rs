@@ -132,7 +132,8 @@ fn compressed_members_are_concatenated_and_truncation_is_fatal() {
         encoder.finish().unwrap()
     };
     let zstd = |text: &[u8]| zstd::encode_all(text, 1).unwrap();
-    let codecs: [(&str, fn(&[u8]) -> Vec<u8>); 3] = [("gzip", gzip), ("bzip2", bzip2), ("zstd", zstd)];
+    type Compress = fn(&[u8]) -> Vec<u8>;
+    let codecs: [(&str, Compress); 3] = [("gzip", gzip), ("bzip2", bzip2), ("zstd", zstd)];
     for (name, compress) in codecs {
         let bytes = [compress(b"id,name\n1,"), compress(b"Ann\n")].concat();
         assert_eq!(load("f", &bytes, &people(), &options("{}")), [ANN], "{name}");

@@ -36,8 +36,12 @@ impl PlanBuilder<'_> {
             return None;
         }
         let reads_it = |reader: &Definition| Artifact::from_document(&reader.document).is_ok_and(|a| a.input(&serving.name).is_some());
-        let mut others = self.catalog.definitions.values().filter(|d| d.environment().is_empty() && !self.defined.contains(d.name.as_str()));
+        let mut others =
+            self.catalog.definitions.values().filter(|d| d.environment().is_empty() && !self.defined.contains(d.name.as_str()));
         let reader = others.find(|reader| reads_it(reader))?;
-        Some(format!("it cannot become a view while the deployed '{}' reads its rows: apply that definition too, or remove it", reader.name))
+        Some(format!(
+            "it cannot become a view while the deployed '{}' reads its rows: apply that definition too, or remove it",
+            reader.name
+        ))
     }
 }

@@ -41,11 +41,9 @@ fn planned(before: &[&str], after: &[&str], frozen: Option<Frozen>) -> Plan {
 
 #[test]
 fn the_key_is_optional() {
-    for (more, want) in [
-        ("", vec!["_tie"]),
-        ("key: {unique: [event_id]}", vec!["event_id"]),
-        ("window: {every: day}\ntime_column: at", vec!["at", "_tie"]),
-    ] {
+    for (more, want) in
+        [("", vec!["_tie"]), ("key: {unique: [event_id]}", vec!["event_id"]), ("window: {every: day}\ntime_column: at", vec!["at", "_tie"])]
+    {
         let yaml = format!("name: a.x\n{more}\nsql: select event_id, at from raw.events\n");
         assert_eq!(key(&artifact(&[&yaml], "a.x")), want);
     }

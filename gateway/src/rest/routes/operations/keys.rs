@@ -212,7 +212,9 @@ fn json_value(value: &Value) -> Option<Json> {
         Value::Bool(b) => Some(Json::Bool(*b)),
         Value::Json(text) => serde_json::from_str(text).ok(),
         Value::String(_) | Value::Timestamp(_) | Value::Date(_) | Value::Bytes(_) => Some(Json::String(plain_text(value))),
-        Value::Decimal { .. } | Value::Uuid(_) | Value::Interval { .. } | Value::List(..) | Value::Struct(..) => Some(Json::String(value.to_text())),
+        Value::Decimal { .. } | Value::Uuid(_) | Value::Interval { .. } | Value::List(..) | Value::Struct(..) => {
+            Some(Json::String(value.to_text()))
+        }
     }
 }
 
