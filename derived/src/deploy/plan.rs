@@ -249,7 +249,7 @@ struct PlanBuilder<'a> {
     sample: Sample,
 }
 
-impl PlanBuilder<'_> {
+impl<'a> PlanBuilder<'a> {
     fn place(&mut self, artifact: &Artifact, entry: &mut Entry, plan: &mut Plan) -> Result<()> {
         let renamed = self.renamed(artifact);
         entry.renamed_from = renamed.map(|old| old.name.clone());
@@ -319,7 +319,7 @@ impl PlanBuilder<'_> {
 
     /// The definition whose table this one takes over. One that gets another form, or another environment, is built anew, and so is
     /// one whose old name has a definition still, or again: that one goes on with the table.
-    fn renamed(&self, artifact: &Artifact) -> Option<&Definition> {
+    fn renamed(&self, artifact: &Artifact) -> Option<&'a Definition> {
         let old = artifact.renamed_from.as_ref().filter(|old| !self.defined.contains(old.as_str()))?;
         let may = self.options.environment.is_empty() && self.catalog.definition(&artifact.name).is_none();
         let old = self.catalog.definition(old).filter(|_| may)?;
