@@ -6,16 +6,17 @@ use crate::metrics::{Endpoint, IN_FLIGHT};
 use axum::body::Body;
 use axum::extract::{MatchedPath, Request};
 use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use protocol::rpc::trace_context;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 use tonic::Code;
+use tracing::Span;
 use tracing::field::Empty;
-use tracing::{Instrument, Span};
 
 /// Probes and scrapes are frequent and fast, so they would distort latencies and error rates.
 const UNOBSERVED: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
@@ -25,10 +26,10 @@ const CLIENT_CLOSED_REQUEST: u16 = 499;
 /// Has `handler` serve `request`. It must run inside the router, which names the matched route.
 pub async fn observe<F: Future<Output = Response>>(request: Request, handler: impl FnOnce(Request) -> F) -> Response {
     let Some(mut exchange) = Exchange::begin(&request) else { return handler(request).await };
-    let response = handler(request).instrument(exchange.span.clone()).await;
+    let response = trace_context::in_span(&exchange.span, pin!(handler(request))).await;
     // The Bigtable API has its result before it responds, and a failure is in the headers.
-    let is_grpc = response.headers().get("content-type").is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
-    let grpc_code = response.headers().get("grpc-status").map(|code| Code::from_bytes(code.as_bytes()));
+    let is_grpc = response.headers().get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
+    let grpc_code = is_grpc.then(|| response.headers().get("grpc-status")).flatten().map(|code| Code::from_bytes(code.as_bytes()));
     exchange.status = grpc_code.map_or(response.status().as_u16(), http_equivalent);
     if is_grpc || response.body().size_hint().exact().is_some() {
         return response;
@@ -90,6 +91,9 @@ impl Drop for Exchange {
         IN_FLIGHT.dec();
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         self.endpoint.record(status, self.began.elapsed());
+        if self.span.is_disabled() {
+            return;
+        }
         // An exported span ends when it was last exited.
         let _entered = self.span.enter();
         self.span.record("http.response.status_code", i64::from(self.status));

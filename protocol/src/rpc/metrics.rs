@@ -6,15 +6,15 @@ use super::trace_context;
 use bytes::Bytes;
 use common::metrics::{Counter, Counters, Histogram, LATENCY_BUCKETS, counters, histograms};
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::LazyLock;
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 use tonic::body::Body;
-use tonic::codegen::http::{HeaderMap, Request, Response};
+use tonic::codegen::http::{HeaderMap, HeaderName, Request, Response};
 use tonic::{Code, Status};
+use tracing::Span;
 use tracing::field::Empty;
-use tracing::{Instrument, Span};
 
 /// When a call ends for the metrics.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -129,7 +129,7 @@ impl Call {
 
     /// Runs the handler in the call's span, and follows its response to the end.
     pub(super) async fn observe<E>(self, handler: impl Future<Output = Result<Response<Body>, E>>) -> Result<Response<Body>, E> {
-        let response = match handler.instrument(self.span.clone()).await {
+        let response = match trace_context::in_span(&self.span, pin!(handler)).await {
             Ok(response) => response,
             Err(e) => {
                 self.end(Code::Internal);
@@ -162,6 +162,9 @@ impl Drop for Call {
         }
         if let Some(duration) = &self.method.duration {
             duration.observe(self.began.elapsed().as_secs_f64());
+        }
+        if self.span.is_disabled() {
+            return;
         }
         // An exported span ends when it was last exited.
         let _entered = self.span.enter();
@@ -196,7 +199,7 @@ fn span(method: &Method, headers: &HeaderMap) -> Span {
 }
 
 fn code_in(headers: &HeaderMap) -> Option<Code> {
-    headers.get("grpc-status").map(|code| Code::from_bytes(code.as_bytes()))
+    headers.get(const { HeaderName::from_static("grpc-status") }).map(|code| Code::from_bytes(code.as_bytes()))
 }
 
 /// A response stream that is polled in its call's span, and that ends the call with its trailers.

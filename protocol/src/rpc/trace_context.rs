@@ -5,6 +5,8 @@
 use opentelemetry::trace::{SpanContext, TraceContextExt, TraceState};
 use opentelemetry::{Context, SpanId, TraceFlags, TraceId};
 use parking_lot::RwLock;
+use std::future::poll_fn;
+use std::pin::Pin;
 use tonic::codegen::http::{HeaderMap, HeaderValue};
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
@@ -36,6 +38,11 @@ pub fn set_parent(span: &Span, headers: &HeaderMap) {
         // This fails only if no layer exports the span.
         let _ = span.set_parent(Context::new().with_remote_span_context(parent));
     }
+}
+
+/// Polls `future` in `span`. Unlike `Instrument`, it does not move the future or clone the span, and it skips a disabled span.
+pub fn in_span<F: Future>(span: &Span, mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
+    poll_fn(move |cx| if span.is_disabled() { future.as_mut().poll(cx) } else { span.in_scope(|| future.as_mut().poll(cx)) })
 }
 
 /// Makes the span that `headers` name the parent of all calls of this process, until the next call of this function.
