@@ -25,7 +25,7 @@ from harness.proxy import proxy
 from harness.rest import Rest
 
 TABLE = "raw.game_events"
-QUERY = f"select at::date as day, count(*) as events, count(distinct user_id) as players\nfrom {TABLE}\ngroup by 1\norder by 1"
+QUERY = f"select at::date as day, count(*) as events, count(distinct user_id) as players\nfrom {TABLE}\nwhere event_type <> 'ping'\ngroup by 1\norder by 1"
 DEMO_READY = r"console\s+http://([^/\s]+)/console/"
 DEMO_SECONDS = 900
 WIDTHS = (1440, 1024)

@@ -22,6 +22,8 @@ import { hideTooltip, showTooltip } from "./tooltip.js";
  */
 
 export const MAX_SERIES = 6;
+/** A label further right would stick out of its card. */
+const LAST_TICK_PERCENT = 96;
 const TIME_STEPS = [1, 5, 15, 30, 60, 120, 300, 900, 1800, 3600, 7200, 21_600, 43_200, 86_400, 172_800, 604_800];
 
 /** @param {Chart} spec */
@@ -55,7 +57,9 @@ export function chart(spec) {
  * @param {(x: number) => number} percentOf
  */
 export function axis(ticks, percentOf) {
-  return ticks.map((tick) => h("span.tick", { style: { left: `${percentOf(tick.x)}%` } }, tick.label));
+  return ticks
+    .filter((tick) => percentOf(tick.x) <= LAST_TICK_PERCENT)
+    .map((tick) => h("span.tick", { style: { left: `${percentOf(tick.x)}%` } }, tick.label));
 }
 
 /** @param {{ label: string, value?: string }[]} entries */

@@ -43,7 +43,8 @@ export function sidebar(entries, current, process, redraw) {
         chooseTheme,
       ),
       process && h("span", null, `Served by a ${process.role}`),
-      process && h("span", null, `Version ${process.version} · times in UTC`),
+      process && h("span", null, `Version ${process.version}`),
+      h("span", null, "Times are in UTC"),
     ),
   );
 }

@@ -61,7 +61,7 @@ export function paint(context, scene, { x, y, scale }, size, theme) {
     if (!isVisible(vertex)) continue;
     const isRelated = !selection || selection.upstream.has(vertex) || selection.downstream.has(vertex);
     const shown = scene.categoryOf(vertex);
-    context.globalAlpha = vertex === selection?.vertex || (matches ? matches.has(vertex) : isRelated) ? 1 : 0.28;
+    context.globalAlpha = vertex === selection?.vertex || (matches ? matches.has(vertex) : isRelated) ? 1 : 0.45;
     if (scale >= LABEL_SCALE) card(context, vertex, shown, theme);
     else block(context, vertex, shown, theme, scale >= SYMBOL_SCALE);
   }

@@ -17,8 +17,8 @@ const RAMP = [
   [248, 142, 62],
   [253, 240, 170],
 ];
-/** The colour scale is logarithmic, and spans this factor. */
-const CONTRAST = 100;
+/** The colour scale is logarithmic from about the median cell to the hottest, and spans a factor between these. */
+const [MIN_CONTRAST, MAX_CONTRAST] = [30, 10_000];
 /** The least distance between two labels of the key axis, as a share of its length. */
 const LABEL_SPACING = 0.06;
 /** A young cluster's map starts at its first column, but has at least this many. */
@@ -91,10 +91,12 @@ export class HeatPlot {
     [this.#source, this.#map] = [source, map];
     const image = new ImageData(map.recorded.length, map.rows.length);
     const peak = peakOf(map);
+    const busy = Float64Array.from(map.rows.flatMap((row) => row.values.filter((value) => value > 0))).sort();
+    const contrast = Math.min(MAX_CONTRAST, Math.max(MIN_CONTRAST, (2 * peak) / (busy[busy.length >> 1] ?? peak)));
     map.rows.forEach((row, y) => {
       row.values.forEach((value, x) => {
         if (!map.recorded[x]) return;
-        const heat = Math.log1p((value / peak) * CONTRAST) / Math.log1p(CONTRAST);
+        const heat = Math.log1p((value / peak) * contrast) / Math.log1p(contrast);
         image.data.set([...colourOf(value > 0 ? Math.max(heat, 0.08) : 0), 255], (y * image.width + x) * 4);
       });
     });
@@ -192,7 +194,7 @@ function colourOf(heat) {
 }
 
 /**
- * Labels the hottest row and the start of each table first, and then other rows where there is room.
+ * Labels the hottest row and the start of each table, largest first. In one table, it labels other rows where there is room.
  * @param {HeatRow[]} rows
  */
 function keyLabels(rows) {
@@ -200,13 +202,21 @@ function keyLabels(rows) {
   const hottest = totals.indexOf(Math.max(...totals));
   const isOneTable = rows[0]?.table === rows.at(-1)?.table;
   const starts = [...rows.keys()].filter((i) => rows[i]?.table !== rows[i - 1]?.table);
+  const height = (/** @type {number} */ start) => rows.filter((row) => row.table === rows[start]?.table).length;
+  starts.sort((a, b) => height(b) - height(a));
   /** @type {number[]} */
   const labelled = [];
-  for (const i of isOneTable ? [hottest, ...rows.keys()] : [...starts, hottest]) {
+  for (const i of isOneTable ? [hottest, ...rows.keys()] : [...starts.slice(0, 1), hottest, ...starts]) {
     if (labelled.every((other) => other !== i && Math.abs(other - i) >= LABEL_SPACING * rows.length)) labelled.push(i);
   }
+  // The leading key part is enough, unless another label has the same.
+  const leading = (/** @type {number} */ i) => rows[i]?.start?.parts.slice(0, 1).map((part) => `${part.name}=${part.text}`)[0];
+  const shortKey = (/** @type {number} */ i) => {
+    const isEnough = i !== hottest && !labelled.some((other) => other !== i && leading(other) === leading(i));
+    return (isEnough && leading(i)) || (rows[i]?.start?.text ?? "first key");
+  };
   return labelled.map((i) => {
-    const text = !isOneTable && starts.includes(i) ? rows[i]?.table : format.visible(rows[i]?.start?.text ?? "first key");
+    const text = !isOneTable && starts.includes(i) ? rows[i]?.table : format.visible(shortKey(i));
     return h(
       "span.one-line",
       { title: text, class: i === hottest && "hottest", style: { top: `${((i + 0.5) / rows.length) * 100}%` } },

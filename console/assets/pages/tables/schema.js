@@ -18,8 +18,12 @@ export function schema({ spec, watermark }) {
       { title: "Family", cell: (c) => c.family ?? badge("key", "info") },
     ],
   );
+  // A spec lists only the families that it configures.
+  const implied = [...spec.columns.map((column) => column.family), spec.undeclared ?? "attrs"].filter((name) => name !== "none");
+  /** @type {TableSpec["families"]} */
+  const all = { ...Object.fromEntries(implied.map((name) => [name, { gc: null, hidden: false }])), ...spec.families };
   const families = grid(
-    Object.entries(spec.families).filter(([, family]) => !family.hidden),
+    Object.entries(all).filter(([, family]) => !family.hidden),
     [
       { title: "Family", kind: "text", cell: ([name]) => literal(name) },
       {
