@@ -227,6 +227,8 @@ interface ProcedureStatus {
   begun_at: string;
   ended_at: string | null;
   made: Int[];
+  /** The decoded key of a finished split, while one of its new tablets exists. */
+  split_key: string | null;
 }
 
 /** GET /v1/changes?table=&kind=&who=&limit=&after= gives `{changes, next}`, newest first. */

@@ -144,13 +144,16 @@ fn a_backup_is_restored_in_another_cluster_and_a_damaged_one_is_not() {
     bytes[middle] ^= 4;
     std::fs::write(&damaged, &bytes).unwrap();
     let name = damaged.file_name().unwrap().to_str().unwrap();
-    let before = sstables(&other.bucket()).len();
+    // Restores are recorded in the change log, which may be flushed at any time.
+    let change_log = other.bucket().join("tablets").join(&tablets(&there, "system.changes")[0]);
+    let stored = || sstables(&other.bucket()).iter().filter(|path| !path.starts_with(&change_log)).count();
+    let before = stored();
     admin(&there_url, &["restore", &location, "raw.damaged"]).fails_with(&[name, "is damaged"]);
     std::fs::remove_file(&damaged).unwrap();
     admin(&there_url, &["restore", &location, "raw.damaged"]).fails_with(&[name, "does not exist"]);
     let (status, _) = there.try_get("/v1/tables/raw.damaged").unwrap();
     assert_eq!(status, 404);
-    wait_for("what was copied for it to be deleted", || (sstables(&other.bucket()).len() <= before).then_some(()));
+    wait_for("what was copied for it to be deleted", || (stored() <= before).then_some(()));
     // Without its document it was never finished.
     std::fs::remove_file(place.path().join("b/backup.json")).unwrap();
     admin(&there_url, &["restore", &location, "raw.damaged"]).fails_with(&["no finished backup", &location]);

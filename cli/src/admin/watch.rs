@@ -68,6 +68,7 @@ pub async fn list(show: &ListArgs, path: &[&str], table: Option<&str>, member: &
 fn json_only(list: &str) -> &'static [&'static str] {
     match list {
         "masters" => &["term", "lag", "silent_ms"],
+        "procedures" => &["split_key"],
         "servers" => &["stats"],
         "tablets" => &["start_key", "end_key", "storage"],
         _ => &[],
@@ -110,7 +111,7 @@ pub async fn wait_for(client: &Client, wait: &WaitArgs, StartedProcedure { id }:
             }
             let made: Vec<_> = ended["made"].as_array().into_iter().flatten().map(ToString::to_string).collect();
             let made = if made.is_empty() { String::new() } else { format!("; new tablet ids: {}", made.join(", ")) };
-            println!("procedure {id} is done: {}{made}", ended["what"].as_str().unwrap_or_default());
+            println!("procedure {id} is done{made}");
             return Ok(());
         }
         if began.elapsed() > Duration::from_secs(wait.timeout) {

@@ -121,7 +121,7 @@ fn admin_commands_maintain_tables_and_record_their_reasons() {
     let id = tablet()["id"].to_string();
 
     let flushed = admin(&url, &["flush", "shop.a", "-m", "before the \u{202e}upgrade"]).ok();
-    assert!(flushed.contains("is done: flush"), "{flushed}");
+    assert!(flushed.ends_with(" is done\n"), "{flushed}");
     wait_for("an SSTable", || (tablet()["storage"]["sstables"].as_u64()? > 0).then_some(()));
     let compacted: Value = serde_json::from_str(&admin(&url, &["compact", "shop.a", "--tablet", &id, "--json"]).ok()).unwrap();
     assert_eq!(compacted["step"], "done");
@@ -143,4 +143,58 @@ fn admin_commands_maintain_tables_and_record_their_reasons() {
         let listed = admin(&url, &[list]).ok();
         assert!(listed.lines().next().unwrap().ends_with(last_column), "{listed}");
     }
+}
+
+#[test]
+fn a_page_of_tablets_is_found_by_a_tablet_and_names_the_next_one() {
+    let cluster = Cluster::up();
+    let http = cluster.http();
+    create(&http, "shop.a", json!([[1], [2], [3], [4]]));
+    create(&http, "shop.b", json!([]));
+    let page = |query: &str| {
+        let page = http.get(&format!("/v1/admin/tablets?{query}"));
+        let ids: Vec<u64> = page["tablets"].as_array().unwrap().iter().map(|tablet| tablet["id"].as_u64().unwrap()).collect();
+        (ids, page["next_tablet"].as_u64())
+    };
+    let (ids, next) = page("table=shop.a");
+    assert_eq!((ids.len(), next), (5, None), "the tablet of the next table is not a neighbour");
+
+    let containing = |id: u64| page(&format!("table=shop.a&limit=2&containing={id}"));
+    for (index, start, end) in [(0, 0, 2), (1, 0, 2), (2, 2, 4), (3, 2, 4), (4, 4, 5)] {
+        assert_eq!(containing(ids[index]), (ids[start..end].to_vec(), ids.get(end).copied()), "tablet {index}");
+    }
+    for stranger in [4711, page("table=shop.b").0[0]] {
+        assert_eq!(containing(stranger), containing(ids[0]));
+    }
+
+    for (query, words) in [
+        ("containing=1", "needs 'table'"),
+        ("table=shop.a&containing=1&after=shop.a/00", "cannot be combined with 'after'"),
+        ("table=shop.a&containing=x", "not a tablet id"),
+    ] {
+        let (status, problem) = http.try_get(&format!("/v1/admin/tablets?{query}")).unwrap();
+        assert!(status == 400 && problem["detail"].as_str().unwrap().contains(words), "{query}: {status} {problem}");
+    }
+}
+
+#[test]
+fn a_finished_split_is_listed_with_its_decoded_key() {
+    let cluster = Cluster::up();
+    let (http, url) = (cluster.http(), cluster.url());
+    create(&http, "shop.a", json!([]));
+    // The second split replaces the upper tablet of the first.
+    for (index, at) in [(0, "[5]"), (1, "[9]")] {
+        let tablet = wait_for("an open tablet", || {
+            let tablet = http.get("/v1/admin/tablets?table=shop.a")["tablets"][index].clone();
+            (tablet["state"] == "open").then_some(tablet)
+        });
+        admin(&url, &["split", &tablet["id"].to_string(), "--at", at]).ok();
+    }
+    wait_for("both keys", || {
+        let listed = http.get("/v1/admin/procedures");
+        let keys: Vec<&str> = listed["procedures"].as_array().unwrap().iter().filter_map(|p| p["split_key"].as_str()).collect();
+        (keys == ["k=5", "k=9"]).then_some(())
+    });
+    let listed = admin(&url, &["procedures"]).ok();
+    assert!(listed.lines().next().unwrap().ends_with("made"), "{listed}");
 }

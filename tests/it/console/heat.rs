@@ -52,7 +52,7 @@ fn a_hot_user_is_named_and_split_at_and_its_table_can_be_dropped() {
 
     let (tablet, at) = (hot["tablet"].to_string(), hot["key"]["values"].to_string());
     let split = Finished::of(&mut cluster.stele(&["admin", "split", &tablet, "--at", &at])).ok();
-    assert!(split.contains(&format!("is done: split tablet {tablet}")), "{split}");
+    assert!(split.contains(" is done; new tablet ids: "), "{split}");
     let tablets = http.get("/v1/admin/tablets?table=raw.events")["tablets"].clone();
     assert_eq!([&tablets[0]["end_key"], &tablets[1]["start_key"]], [&hot["key"], &hot["key"]]);
     assert!(tablets[0]["start_key"].is_null() && tablets[1]["end_key"].is_null(), "{tablets}");

@@ -80,7 +80,7 @@ function procedureList(page, all) {
   const offset = id ? 0 : offsetOf(page);
   const elapsed = (/** @type {ProcedureStatus} */ p) => (p.ended_at ? Date.parse(p.ended_at) : Date.now()) - Date.parse(p.begun_at);
   const what = (/** @type {ProcedureStatus} */ p) => [
-    format.visible(p.what),
+    format.visible(p.split_key ? `${p.what.split(" at ")[0]} at ${p.split_key}` : p.what),
     p.error && h("small", null, literal(p.error)),
     !p.error && p.made.length > 0 && p.made.length <= 2 && h("small", null, `creates tablet ${p.made.join(" and ")}`),
   ];

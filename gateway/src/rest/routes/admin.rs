@@ -1,5 +1,6 @@
 //! Admin routes: masters, tablet servers and procedures. Each request becomes a command to the master leader.
 
+use super::operations::DecodedKey;
 use crate::rest::App;
 use crate::rest::extract::{Json, Params};
 use crate::rest::problem::{ApiError, Problem, no_content};
@@ -12,6 +13,7 @@ use common::ids::{ProcedureId, ServerId, TabletId};
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Result};
+use protocol::catalog::Catalog;
 use protocol::rpc::master::telemetry::{ServerStats, TelemetryReply, TelemetryRequest};
 use protocol::rpc::master::{Command, Load, Maintenance, MasterNode, Procedure, ProcedureView, Reply, ServerView, TableSource};
 use serde::{Deserialize, Serialize};
@@ -96,6 +98,8 @@ pub struct ProcedureStatus {
     ended_at: Option<String>,
     /// The ids of the tablets that the procedure creates.
     made: Vec<u64>,
+    /// The decoded key of a finished split, while one of its new tablets exists. Otherwise null.
+    split_key: Option<String>,
 }
 
 /// A request to start a procedure.
@@ -274,8 +278,9 @@ impl From<MasterNode> for MasterStatus {
     }
 }
 
-impl From<ProcedureView> for ProcedureStatus {
-    fn from(v: ProcedureView) -> Self {
+impl ProcedureStatus {
+    fn new(catalog: &Catalog, v: ProcedureView) -> Self {
+        let split_key = split_key(catalog, &v);
         Self {
             id: v.id.0,
             what: v.what,
@@ -286,8 +291,25 @@ impl From<ProcedureView> for ProcedureStatus {
             begun_at: v.begun_at.to_rfc3339(),
             ended_at: v.ended_at.map(Micros::to_rfc3339),
             made: v.made.into_iter().map(|t| t.0).collect(),
+            split_key,
         }
     }
+}
+
+/// The key between the new tablets of a split. A procedure does not record its table, so only those tablets lead to the schema.
+fn split_key(catalog: &Catalog, procedure: &ProcedureView) -> Option<String> {
+    let [lower, upper] = procedure.made.as_slice() else { return None };
+    // A clone or a restore can create two tablets too.
+    if !procedure.what.starts_with("split ") {
+        return None;
+    }
+    let (table, key) = if let Some(tablet) = catalog.tablets.get(*upper) {
+        (tablet.table, &tablet.range.start)
+    } else {
+        let tablet = catalog.tablets.get(*lower)?;
+        (tablet.table, tablet.range.end.as_ref()?)
+    };
+    Some(DecodedKey::new(catalog.table_by_id(table)?, key).text)
 }
 
 /// An answer of another kind than asked for.
@@ -340,7 +362,10 @@ pub async fn remove_master(State(app): State<Arc<App>>, Path(node): Path<u64>) -
 #[utoipa::path(get, path = "/v1/admin/procedures", tag = "admin", responses((status = 200, body = Procedures), (status = 503, body = Problem)))]
 pub async fn procedures(State(app): State<Arc<App>>) -> Result<axum::Json<Procedures>, ApiError> {
     match app.cluster.submit(Command::ListProcedures).await? {
-        Reply::Procedures { procedures } => Ok(axum::Json(Procedures { procedures: procedures.into_iter().map(Into::into).collect() })),
+        Reply::Procedures { procedures } => {
+            let catalog = app.cluster.catalog();
+            Ok(axum::Json(Procedures { procedures: procedures.into_iter().map(|v| ProcedureStatus::new(&catalog, v)).collect() }))
+        }
         other => Err(unexpected(&other)),
     }
 }
