@@ -231,7 +231,7 @@ fn announce(address: SocketAddr) {
 
 /// Prints the URLs of the console and of the API.
 pub fn print_urls(address: SocketAddr) {
-    let urls = [("console", "/console/"), ("REST", "/v1/tables"), ("docs", "/docs"), ("OpenAPI", "/openapi.json")];
+    let urls = [("REST", "/v1/tables"), ("docs", "/docs"), ("OpenAPI", "/openapi.json"), ("console", "/console/")];
     print_status(&urls.map(|(what, path)| format!("  {what:<8} http://{address}{path}")).join("\n"));
 }
 

@@ -262,9 +262,9 @@ fn up(dir: &Path, listen: &str, stdout: Stdio) -> Killed {
 fn up_prints_the_console_url_and_survives_a_closed_stdout() {
     let dir = tempfile::tempdir().unwrap();
     let mut first = up(&dir.path().join("first"), ANY, Stdio::piped());
-    let lines: Vec<String> = BufReader::new(first.0.stdout.take().unwrap()).lines().take(2).map(Result::unwrap).collect();
+    let lines: Vec<String> = BufReader::new(first.0.stdout.take().unwrap()).lines().take(5).map(Result::unwrap).collect();
     let address = lines[0].strip_prefix("listening on ").unwrap();
-    assert_eq!(lines[1], format!("  console  http://{address}/console/"));
+    assert_eq!(lines[4], format!("  console  http://{address}/console/"));
     drop(first);
 
     let (reader, writer) = std::io::pipe().unwrap();

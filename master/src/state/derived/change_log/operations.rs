@@ -114,6 +114,9 @@ fn table_of(source: &TableSource) -> String {
 fn without_credentials(location: &str) -> String {
     let Some((scheme, rest)) = location.split_once("://").filter(|(scheme, _)| *scheme != "file") else { return location.to_owned() };
     let rest = rest.split(['?', '#']).next().unwrap_or_default();
+    // A password may contain an unescaped slash.
+    let has_password = |user: &str| user.split('/').next().is_some_and(|start| start.contains(':'));
+    let rest = rest.split_once('@').filter(|(user, _)| has_password(user)).map_or(rest, |(_, after)| after);
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     format!("{scheme}://{}{path}", authority.rsplit('@').next().unwrap_or_default())
 }
@@ -126,6 +129,7 @@ mod tests {
     fn urls_lose_their_credentials() {
         for (location, shown) in [
             ("s3://key:secret@bucket/a@b?token=x@y", "s3://bucket/a@b"),
+            ("s3://key:se/cret@bucket/a", "s3://bucket/a"),
             ("az://container?sig=a/b#c", "az://container"),
             ("gs://bucket/folder", "gs://bucket/folder"),
             ("file:///backups/a?b", "file:///backups/a?b"),
