@@ -17,7 +17,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests" / "console"
 from harness import data, processes
 from harness.browser import Console, View, chromium, views
 from harness.processes import Cluster, Process
-from harness.rest import wait_for
+from harness.rest import RestError, wait_for
 from playwright.sync_api import Browser, expect
 
 REPEATS = 3
@@ -45,7 +45,13 @@ def parse_arguments() -> argparse.Namespace:
 def grow(cluster: Cluster, table: str, tablets: int, graph: dict[str, list[str]]) -> None:
     started, rest = time.monotonic(), cluster.rest
     data.create_table(rest, table, split_at=[[n] for n in range(1, tablets)])
-    data.apply_graph(rest, graph)
+    try:
+        data.apply_graph(rest, graph)
+    except RestError as error:
+        # On a small machine, the gateway may need more than its 10 s to receive the new catalog.
+        if "was carried out" not in str(error):
+            raise
+    wait_for("the definitions", lambda: len(rest.get("/v1/dag/status")["tables"]) >= len(graph), SETUP_SECONDS)
     rest.wait_for_tablets(SETUP_SECONDS)
     rest.ingest(table, [{"user_id": 0, "n": 0, "v": "x"}])
 
@@ -97,7 +103,12 @@ def load_all_tablets(cluster: Cluster, tablets: int, seconds: int) -> None:
     started, before, rounds = time.monotonic(), cpu_seconds(leader), 0
     while time.monotonic() - started < seconds:
         rounds += 1
-        cluster.rest.ingest("raw.large", ({"user_id": user, "n": rounds, "v": "x"} for user in range(tablets)))
+        try:
+            cluster.rest.ingest("raw.large", ({"user_id": user, "n": rounds, "v": "x"} for user in range(tablets)))
+        except RestError as error:
+            if "resource_exhausted" not in str(error):
+                raise
+            print(f"round {rounds} was throttled before it reached every tablet")
         time.sleep(max(0.0, started + rounds - time.monotonic()))
     print(f"leader, during {rounds} writes to each tablet: {(cpu_seconds(leader) - before) / (time.monotonic() - started):.1%} of a core")
     print_memory("after the writes", leader)

@@ -45,6 +45,25 @@ async fn a_cold_tablet_is_copied_to_the_end_and_no_sstable_is_made() {
 }
 
 #[tokio::test]
+async fn cold_tablets_that_fill_the_wal_with_their_copies_are_flushed_instead() {
+    let mut world = World::new();
+    world.tune = |config| {
+        object_log(config);
+        config.log_segments = 8;
+    };
+    let engine = world.engine().await;
+    let mut tablets = Vec::new();
+    for id in 1..=3 {
+        let tablet = engine.open_tablet(opening_of(&world, id)).await.unwrap();
+        write(&tablet, set("a", "1")).await;
+        tablets.push(tablet);
+    }
+    for (at, is_copied) in [(0, true), (0, true), (1, true), (0, true), (1, true), (2, true), (0, false)] {
+        assert_eq!(tablets[at].inner_for_tests().copy_to_tail().await.unwrap(), is_copied, "tablet {at}");
+    }
+}
+
+#[tokio::test]
 async fn a_copy_counts_once_whether_or_not_what_it_copies_was_trimmed() {
     for tune in BOTH {
         let mut world = World::new();

@@ -287,6 +287,7 @@ fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, repla
         compacted: Mutex::default(),
         compactors: AtomicUsize::new(0),
         at_rest: AtomicU64::new(u64::MAX),
+        rewritten_at: AtomicU64::new(u64::MAX),
         level0: AtomicUsize::new(0),
         kept: AtomicU64::new(0),
         sorted_runs: Default::default(),

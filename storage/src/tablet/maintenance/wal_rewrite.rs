@@ -32,8 +32,8 @@ impl Inner {
         });
     }
 
-    /// Copies what is not flushed to the log's end, and moves the manifest's position there. False: it is too much, or
-    /// the tablet is being written.
+    /// Copies what is not flushed to the log's end, and moves the manifest's position there. False: it is too much,
+    /// the tablet is being written, or too many tablets are being rewritten.
     ///
     /// # Errors
     /// `Fenced`, `NotMine`, `Unavailable`, `Corrupt` if the log is damaged: nothing has changed then.
@@ -50,6 +50,10 @@ impl Inner {
             self.note_position().await?;
             return Ok(true);
         }
+        if self.is_displaced_by_rewrites() {
+            self.rewritten_at.store(u64::MAX, Ordering::Relaxed);
+            return Ok(false);
+        }
         fail::fail_point!("log-copy", |_| Err(Error::unavailable("failpoint: log-copy")));
         let (from, durable) = {
             let _numbering = self.begin_numbering()?;
@@ -60,6 +64,7 @@ impl Inner {
         };
         durable.await.map_err(|_| Error::unavailable("the log has ended"))??;
         self.shared.metrics.log_copies.add(1);
+        self.rewritten_at.store(self.shared.metrics.log_copies.get(), Ordering::Relaxed);
         fail::fail_point!("log-copy-done", |_| Err(Error::unavailable("failpoint: log-copy-done")));
         {
             // What was written meanwhile lies behind the copy.
@@ -72,6 +77,13 @@ impl Inner {
         }
         self.note_position().await?;
         Ok(true)
+    }
+
+    /// Whether the rewrites of other tablets may have filled the WAL since this tablet's last one. Each can add a log object, so
+    /// hundreds of cold tablets would make each other due forever, even on an idle server.
+    fn is_displaced_by_rewrites(&self) -> bool {
+        let since = self.shared.metrics.log_copies.get().saturating_sub(self.rewritten_at.load(Ordering::Relaxed));
+        since >= self.shared.config.log_segments.div_ceil(4) as u64
     }
 
     /// The last ticket, if all that was numbered has taken effect and little of it is not flushed.

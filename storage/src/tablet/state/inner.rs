@@ -75,6 +75,8 @@ pub(crate) struct Inner {
     pub(crate) compactors: AtomicUsize,
     /// The SSTables ([`Inner::shape`]) that there was nothing to compact of when that was last looked at; `u64::MAX`: none.
     pub(crate) at_rest: AtomicU64,
+    /// The engine's number of WAL rewrites after this tablet's last one. `u64::MAX` if it has had none since its last flush for the WAL.
+    pub(crate) rewritten_at: AtomicU64,
     /// SSTables of level 0 in the slice that has the most.
     pub(crate) level0: AtomicUsize,
     /// Bytes of SSTables that a full compaction would keep, about.
