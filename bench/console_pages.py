@@ -34,6 +34,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--chain", type=int, default=1000, help="length of the chain")
     parser.add_argument("--fan-in", type=int, default=1000, help="inputs of the widest table, up to 2,000")
     parser.add_argument("--load-seconds", type=int, default=60, help="duration of the writes to all tablets")
+    parser.add_argument("--log", choices=["object", "disk"], default="object", help="where the tablet servers keep their WAL")
     arguments = parser.parse_args()
     if min(arguments.tablets, arguments.chain, arguments.fan_in, arguments.load_seconds) < 1:
         parser.error("sizes and durations must be at least 1")
@@ -131,7 +132,11 @@ def main() -> None:
     arguments = parse_arguments()
     layered = arguments.derived - arguments.chain - arguments.fan_in - 1
     graph = data.layers(layered) | data.chain(arguments.chain) | data.fan_in(arguments.fan_in)
-    with tempfile.TemporaryDirectory() as folder, processes.cluster(arguments.binary, Path(folder), 3) as cluster, chromium() as browser:
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        processes.cluster(arguments.binary, Path(folder), 3, arguments.log) as cluster,
+        chromium() as browser,
+    ):
         grow(cluster, "raw.small", 1, data.chain(1) | data.fan_in(1))
         small = {view.name: measure(browser, cluster.gateway, view, 0)[1] for view in all_views("raw.small")}
         grow(cluster, "raw.large", arguments.tablets, graph)

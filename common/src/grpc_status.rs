@@ -12,6 +12,10 @@ use tonic::{Code, ConnectError, Status};
 
 /// Marks the failure of a call that no server has executed.
 const NOT_EXECUTED: &str = "stele-not-executed";
+/// A status travels in HTTP/2 headers, of which a peer accepts 16 KiB. Percent-encoding can triple the message.
+const MAX_MESSAGE_BYTES: usize = 2000;
+/// Base64 adds a third to the details.
+const MAX_DETAILS_BYTES: usize = 6000;
 
 /// The status of a call that failed before it was executed, so that even a non-idempotent call may be retried.
 #[must_use]
@@ -29,10 +33,22 @@ pub fn was_not_executed(status: &Status) -> bool {
 }
 
 impl From<Error> for Status {
-    fn from(e: Error) -> Self {
-        let details = serde_json::to_vec(&e).unwrap_or_default();
-        Status::with_details(Code::from(e.kind.row().grpc), e.message, details.into())
+    fn from(mut e: Error) -> Self {
+        let mut details = serde_json::to_vec(&e).unwrap_or_default();
+        while details.len() > MAX_DETAILS_BYTES {
+            e.message = shortened(&e.message, (e.message.len() * 3 / 4).min(MAX_DETAILS_BYTES));
+            details = serde_json::to_vec(&e).unwrap_or_default();
+        }
+        Status::with_details(Code::from(e.kind.row().grpc), shortened(&e.message, MAX_MESSAGE_BYTES), details.into())
     }
+}
+
+/// Cuts out the middle of a text of more than `bytes`. The end of a message often says what to do.
+fn shortened(text: &str, bytes: usize) -> String {
+    if text.len() <= bytes {
+        return text.to_owned();
+    }
+    format!("{}…{}", &text[..text.floor_char_boundary(bytes / 2)], &text[text.ceil_char_boundary(text.len() - bytes / 2)..])
 }
 
 impl From<Status> for Error {
@@ -59,6 +75,16 @@ impl From<Status> for Error {
 mod tests {
     use super::*;
     use std::time::Duration;
+
+    #[test]
+    fn a_long_error_fits_into_headers_and_keeps_its_kind_and_ends() {
+        for filler in ["a", "é", "\u{1}"] {
+            let status = Status::from(Error::not_found(format!("table '{}' does not exist", filler.repeat(30_000))));
+            assert!(status.message().len() * 3 + status.details().len() * 4 / 3 < 15_000);
+            let e = Error::from(status);
+            assert!(e.kind == ErrorKind::NotFound && e.message.starts_with("table '") && e.message.ends_with("' does not exist"), "{e}");
+        }
+    }
 
     #[test]
     fn an_error_crosses_the_wire_whole() {

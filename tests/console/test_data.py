@@ -65,7 +65,7 @@ def test_explain_shows_the_plan(console):
 
 def test_a_large_result_is_cut_and_paged(console):
     run(console, "select value, repeat('x', 1000) as padding from range(1000000000)")
-    expect(console.card("Result")).to_contain_text("Only the first")
+    expect(console.card("Result")).to_contain_text("cut off at the size limit")
     link(console.page, "Next").click()
     expect(console.card("Result").locator(".pager")).to_contain_text("101 to 200")
 

@@ -141,7 +141,11 @@ fn render_status(overview: &Value) -> String {
         ("tablet servers", live(&overview["servers"])),
         ("gateways", live(&overview["gateways"])),
         ("tables", Some(text(&overview["tables"]))),
-        ("tablets", Some(format!("{} of {} open", overview["tablets"]["open"], overview["tablets"]["total"]))),
+        // Without the masters, the catalog's count may be outdated.
+        (
+            "tablets",
+            overview["servers"].as_object().map(|_| format!("{} of {} open", overview["tablets"]["open"], overview["tablets"]["total"])),
+        ),
         ("storage", overview["bytes"].as_u64().map(|bytes| indicatif::HumanBytes(bytes).to_string())),
         ("reads", rate(&overview["reads"])),
         ("writes", rate(&overview["writes"])),

@@ -65,8 +65,8 @@ function what({ kind, environment, tables, windows, detail }) {
   const names = (/** @type {string[]} */ some) => some.map((table, i) => [i > 0 && ", ", name(table)]);
   const rest = tables.slice(NAMED_TABLES);
   return [
-    detail && h("div", null, format.visible(detail)),
-    h(detail ? "small" : "div", null, names(tables.slice(0, NAMED_TABLES))),
+    detail && kind !== "create" && h("div", null, format.visible(detail)),
+    h(detail && kind !== "create" ? "small" : "div", null, names(tables.slice(0, NAMED_TABLES))),
     rest.length > 0 && h("details", null, h("summary.muted", null, `${format.count(rest.length)} more`), rest.join(", ")),
     windows.length > 0 && h("small", null, format.windows(windows)),
   ];

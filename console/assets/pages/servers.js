@@ -107,7 +107,7 @@ function serverGrid(page, servers) {
       {
         title: "Actions",
         kind: "actions",
-        cell: (s) => s.live && actionButton(page, s.draining ? "Undrain" : "Drain", toggleDrain(s), { class: "small" }),
+        cell: (s) => s.live && actionButton(page, s.draining ? "Undrain" : "Drain", toggleDrain(s, servers), { class: "small" }),
       },
     ],
     { key: (s) => `${s.id} ${s.incarnation}`, rowClass: (s) => (!s.live || isSilent(s)) && "stale" },
@@ -171,7 +171,7 @@ function gatewayGrid(gateways) {
 function removeMaster({ node, address }) {
   return {
     title: `Remove master ${address}`,
-    text: "The master leaves the Raft group permanently. It can come back only with an empty data folder, as a new node.",
+    text: "The master leaves the Raft group permanently, unless the others would have no quorum. It can come back only with an empty data folder, as a new node.",
     confirm: "Remove",
     destructive: true,
     command: () => ["admin", "remove-master", node],
@@ -183,13 +183,16 @@ function removeMaster({ node, address }) {
 /**
  * @param {ServerStatus} server
  * @returns {Action}
+ * @param {ServerStatus[]} all
  */
-function toggleDrain({ id, draining, tablets }) {
+function toggleDrain({ id, draining, tablets }, all) {
+  const isLast = !all.some((other) => other.id !== id && other.live && !other.draining);
+  const stuck = "No other server can take its tablets. They stay here until one starts, and new tables get no server meanwhile.";
   const verb = draining ? "Undrain" : "Drain";
   const moved = `Its ${format.plural(tablets, "tablet moves", "tablets move")} to other servers, and it gets no new ones.`;
   return {
     title: `${verb} server ${id}`,
-    text: draining ? "The server gets tablets again." : moved,
+    text: draining ? "The server gets tablets again." : isLast ? stuck : moved,
     confirm: verb,
     destructive: !draining,
     command: () => ["admin", verb.toLowerCase(), id],

@@ -78,13 +78,14 @@ export function openAction(page, action) {
   };
   const draw = () => {
     const words = ["stele", ...action.command(values), ...option("--message", values("reason")), "--url", SERVER_URL];
+    const user = values("user") && `STELE_USER=${shell([values("user")])} `;
     const form = h(
       "form",
       { onsubmit: submit },
       h("h2", { id: "dialog-title" }, action.title),
       h("p", null, action.text),
       fields.map((field) => input(field, inputs.get(field.name) ?? "", change)),
-      h("div.field", null, h("span", null, "Equivalent command"), commandLine(shell(words))),
+      h("div.field", null, h("span", null, "Equivalent command"), commandLine(user + shell(words))),
       problem && notice("critical", problem),
       h(
         "footer.row",

@@ -115,7 +115,7 @@ impl Term {
         let is = |item: &&Item| match &self.what {
             Selector::Name(pattern) => fits(pattern, &item.name),
             Selector::Tag(tag) => item.unread || item.tags.contains(tag),
-            Selector::Owner(owner) => item.unread || item.owner.as_ref() == Some(owner),
+            Selector::Owner(owner) => item.unread || item.owner.as_ref().is_some_and(|name| fits(owner, name)),
             Selector::Path(path) => {
                 fits(path, &item.file) || item.file.strip_prefix(path.as_str()).is_some_and(|rest| rest.starts_with('/'))
             }
@@ -229,6 +229,7 @@ mod tests {
             ("tag:finance", vec!["a.y"]),
             ("tag:finance+", vec!["a.y", "b.z"]),
             ("owner:ann", vec!["b.z"]),
+            ("owner:a*", vec!["b.z"]),
             ("path:derived/daily", vec!["a.y", "b.z"]),
             ("path:derived/*z.yaml", vec!["b.z"]),
             ("+path:derived/x.yaml", vec!["a.x", "raw.e"]),

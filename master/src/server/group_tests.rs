@@ -141,6 +141,26 @@ async fn the_group_goes_on_without_its_leader_and_takes_it_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_master_is_not_removed_if_the_others_would_have_no_quorum() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut group = group(folder.path()).await;
+    let (first, second, lost) = (group[0].local_addr(), group[1].local_addr(), group[2].local_addr());
+    let nodes = until_voters(first, 3).await;
+    let node_at = |address: SocketAddr| nodes.iter().find(|n| n.address == address.to_string()).unwrap().node;
+    drop(group.pop());
+    let is_silent = |n: &MasterNode| n.node == node_at(lost) && n.silent_ms.is_none_or(|ms| ms > 2100);
+    let silence = async {
+        while !masters(first).await.iter().any(is_silent) {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(SOON, silence).await.unwrap();
+    let e = insist(first, Command::RemoveMaster { node: node_at(second) }).await.unwrap_err();
+    assert!(e.message.contains(&format!("node {} does not answer", node_at(lost))), "{e}");
+    create(first, "raw.a").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_node_comes_back_as_another_one() {
     let folder = tempfile::tempdir().unwrap();
     let mut group = group(folder.path()).await;

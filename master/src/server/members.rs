@@ -13,6 +13,8 @@ use std::time::Duration;
 
 /// How long a new node may take to receive the log or a snapshot.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
+/// A voter that has not answered the leader for longer does not count towards a quorum.
+const MAX_VOTER_SILENCE: Duration = Duration::from_secs(2);
 
 type Failure = RaftError<NodeId, ClientWriteError<NodeId, BasicNode>>;
 
@@ -67,23 +69,39 @@ pub(super) async fn join(node: &Node, id: NodeId, address: String) -> Result<Rep
 /// Takes a node out.
 ///
 /// # Errors
-/// `NotFound`; `FailedPrecondition` for the last voter; `Unavailable`.
+/// `NotFound`; `FailedPrecondition` if the other voters would have no quorum; `Unavailable`.
 pub(super) async fn remove(node: &Node, id: NodeId) -> Result<Reply> {
     let (known, votes) = address_and_vote(node, id);
     if known.is_none() {
         return Err(Error::not_found(format!("the group has no master node {id}")));
     }
     if votes {
-        let voters = node.raft.metrics().borrow().membership_config.membership().voter_ids().count();
-        if voters == 1 {
-            return Err(Error::refused(format!("master node {id} is the only voter: add another master first")));
-        }
+        check_remaining_voters(node, id)?;
         node.raft.change_membership(ChangeMembers::RemoveVoters(BTreeSet::from([id])), false).await.map_err(|e| failed(id, &e))?;
     } else {
         node.raft.change_membership(ChangeMembers::RemoveNodes(BTreeSet::from([id])), false).await.map_err(|e| failed(id, &e))?;
     }
     tracing::info!(node = id, "a master was removed");
     Ok(Reply::Done { catalog: node.state().state.version })
+}
+
+/// Refuses to remove a voter unless a majority of the others is answering. Raft would otherwise commit nothing more.
+pub(super) fn check_remaining_voters(node: &Node, id: NodeId) -> Result<()> {
+    let others: Vec<NodeId> =
+        node.raft.metrics().borrow().membership_config.membership().voter_ids().filter(|voter| *voter != id).collect();
+    if others.is_empty() {
+        return Err(Error::refused(format!("master node {id} is the only voter: add another master first")));
+    }
+    let is_silent =
+        |voter: &&NodeId| **voter != node.id && node.responses.silence(**voter).is_none_or(|silence| silence > MAX_VOTER_SILENCE);
+    let silent: Vec<String> = others.iter().filter(is_silent).map(ToString::to_string).collect();
+    if (others.len() - silent.len()) * 2 > others.len() {
+        return Ok(());
+    }
+    Err(Error::refused(format!(
+        "without master node {id} the masters would have no quorum, because node {} does not answer: start or remove that one first",
+        silent.join(" and node ")
+    )))
 }
 
 /// The nodes as this one, which should lead, knows them.

@@ -51,12 +51,21 @@ async fn serve(raft: Raft, mut asked: mpsc::UnboundedReceiver<Waiter>) {
     }
 }
 
+fn no_quorum(raft: &Raft) -> Error {
+    let metrics = raft.metrics();
+    let metrics = metrics.borrow();
+    let others = metrics.membership_config.membership().nodes().filter(|(id, _)| **id != metrics.id);
+    let addresses: Vec<&str> = others.map(|(_, node)| node.addr.as_str()).collect();
+    Error::unavailable(format!("this master reaches no quorum: check the other masters, at {}", addresses.join(", ")))
+}
+
 async fn confirm(raft: &Raft) -> Result<()> {
     let mut attempt = 1;
     loop {
         match raft.ensure_linearizable().await {
             Ok(_) => return Ok(()),
             Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) if attempt < MAX_ATTEMPTS => attempt += 1,
+            Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => return Err(no_quorum(raft)),
             Err(e) => return Err(Error::unavailable(format!("this master cannot confirm that it leads: {e}"))),
         }
     }

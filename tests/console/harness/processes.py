@@ -120,7 +120,7 @@ def wait_for_leader(master: Process) -> None:
 
 
 @contextmanager
-def cluster(binary: str, folder: Path, servers: int = 2) -> Iterator[Cluster]:
+def cluster(binary: str, folder: Path, servers: int = 2, log: str = "object") -> Iterator[Cluster]:
     def storage(name: str) -> list[str]:
         return ["--data-dir", str(folder / name), "--store", str(folder / "bucket")]
 
@@ -136,7 +136,7 @@ def cluster(binary: str, folder: Path, servers: int = 2) -> Iterator[Cluster]:
         subprocess.run([binary, "master", "init", *storage("master0")], env=environment(), check=True, stdout=subprocess.DEVNULL)
         for name in ("master0", "master1", "master2"):
             masters.append(start(name, "master", "--automatic", "false", *storage(name)))
-        tablet_servers = [start(f"server{n}", "tabletserver", "--log", "object", *storage(f"server{n}")) for n in range(servers)]
+        tablet_servers = [start(f"server{n}", "tabletserver", "--log", log, *storage(f"server{n}")) for n in range(servers)]
         started = Cluster(masters, tablet_servers, start("gateway", "gateway", "--workers", "2"))
         started.recover()
         yield started

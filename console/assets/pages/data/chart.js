@@ -13,6 +13,8 @@ import { isNumber, textOf } from "./values.js";
 const MAX_POINTS = 5000;
 const MAX_BARS = 100;
 const MAX_TICKS = 8;
+/** Larger values leave a gap, because the span of the axis would overflow. */
+const MAX_VALUE = 1e300;
 
 /**
  * @param {import("../../lib/page.js").Page} page
@@ -27,7 +29,10 @@ export function resultChart(page, { columns, rows }) {
   const ys = chosen.length > 0 ? chosen : candidates.slice(0, MAX_SERIES);
   const isTime = /^(timestamp|date)/.test(columns[x]?.type ?? "");
   const { rows: shown, ...axis } = isTime || numeric.includes(x) ? continuous(rows, x, isTime) : categories(rows, x);
-  const series = ys.map((i) => ({ label: names[i] ?? "", values: shown.map((row) => (isNumber(row[i]) ? Number(row[i]) : null)) }));
+  const series = ys.map((i) => ({
+    label: names[i] ?? "",
+    values: shown.map((row) => (isNumber(row[i]) && Math.abs(Number(row[i])) < MAX_VALUE ? Number(row[i]) : null)),
+  }));
   const choices = (/** @type {number[]} */ indexes, /** @type {string} */ axisName) =>
     /** @type {[string, string][]} */ (indexes.map((i) => [names[i], `${axisName}: ${names[i]}`]));
   return h(

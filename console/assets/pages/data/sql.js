@@ -37,7 +37,7 @@ export function sqlTab(page) {
   let running = null;
   /** @type {Result | null} */
   let result = null;
-  let [problem, linked] = ["", ""];
+  let [problem, linked, resultOf] = ["", "", ""];
 
   const start = async (/** @type {(signal: AbortSignal) => Promise<unknown>} */ work) => {
     if (running || draft.trim() === "") return;
@@ -51,7 +51,7 @@ export function sqlTab(page) {
   };
   const show = (/** @type {string} */ query) =>
     start(async (signal) => {
-      result = null;
+      [result, resultOf] = [null, draft];
       result = await runQuery(query, signal);
     });
   const run = () => void show(draft);
@@ -69,6 +69,7 @@ export function sqlTab(page) {
     return [
       card("SQL", { note: running ? "Running…" : "Ctrl+Enter runs the query", actions, padded: true }, editor(page, run)),
       problem && notice("critical", h("pre.literal", null, problem)),
+      result && resultOf !== draft && notice("neutral", "The query has changed. The result below is that of its previous text."),
       result
         ? resultCard(page, result)
         : !running && !problem && empty("Run a query", "SHOW TABLES lists the tables, and DESCRIBE lists the columns of one."),
@@ -114,7 +115,9 @@ function resultCard(page, result) {
     return card("Plan", { padded: true }, h("div.stack", null, plans));
   }
   const size = format.plural(rows.length, "row");
-  const note = truncated ? `Only the first ${size}. Download the CSV for all.` : `${size} in ${format.duration(result.elapsed_ms)}`;
+  const note = truncated
+    ? `${size}, cut off at the size limit. Download the CSV for the whole result.`
+    : `${size} in ${format.duration(result.elapsed_ms)}`;
   const offset = offsetOf(page);
   const content =
     page.param("view") === "chart"

@@ -64,7 +64,7 @@ export function backfill(table, hasWindows, range) {
       label: "From",
       value: range?.start,
       placeholder: "2026-01-01",
-      hint: "Inclusive. Leave it empty to start at the first window.",
+      hint: "Inclusive, and in UTC unless it has an offset. Leave it empty to start at the first window.",
     },
     { name: "to", label: "To", value: range?.end, placeholder: "2026-01-08", hint: "Exclusive. Leave it empty to end at the last window." },
   ];

@@ -18,7 +18,9 @@ function heading(label, windows) {
  * @param {DerivedBackfill | null} [backfill] The progress from the catalog, which is current even if the status is old.
  */
 export function activity({ status, settings }, backfill = status?.backfill ?? null) {
-  const { running, pod, broken, lag_ms: lag = null, failures = [], waits = [] } = status ?? {};
+  const { running, pod, broken, lag_ms: lag = null, failures = [] } = status ?? {};
+  // The runner also lists failed windows as waiting.
+  const waits = (status?.waits ?? []).filter((wait) => !failures.some((failure) => String(failure.windows) === String(wait.windows)));
   const hidden = Math.max(0, failures.length - MAX_ITEMS) + Math.max(0, waits.length - MAX_ITEMS);
   const isStale = lag !== null && settings.freshness_ms !== null && lag > settings.freshness_ms;
   const isPodWell = pod?.state === "running" || pod?.state === "gateway";

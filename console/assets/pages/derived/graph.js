@@ -138,13 +138,18 @@ function toolbar(page) {
   const onsubmit = (/** @type {Event} */ event) => {
     event.preventDefault();
     const terms = new FormData(/** @type {HTMLFormElement} */ (event.currentTarget)).get("select");
-    setParams({ ...NEW_SCOPE, select: String(terms).trim() });
+    setParams({
+      ...NEW_SCOPE,
+      select: String(terms)
+        .trim()
+        .replace(/^--select[\s=]+/, ""),
+    });
   };
   const input = h("input.grow", {
     name: "select",
     value: page.param("select"),
     "aria-label": "Selection",
-    placeholder: "--select  +app.users+  tag:finance  owner:ann",
+    placeholder: "A selection, such as +app.users+ or tag:finance",
     autocomplete: "off",
     spellcheck: "false",
   });

@@ -53,10 +53,13 @@ export function list(page, vertices) {
   const keyOf = ORDERS.get(order) ?? (() => 0);
   const sorted = vertices.map((vertex) => ({ vertex, key: keyOf(vertex) })).sort((a, b) => a.key - b.key);
   const rows = sorted.slice(offset, offset + PAGE_ROWS).map(({ vertex }) => vertex);
+  // A part of the graph has only its own edges, so the counts would be too low.
+  const isPart = page.param("select") !== "" || page.param("around") !== "";
+  const columns = COLUMNS.filter(({ title }) => !isPart || (title !== "Inputs" && title !== "Readers"));
   return h(
     "div.dag-list",
     null,
-    grid(rows, COLUMNS, { key: ({ node }) => node.table, rowClass: ({ node }) => node.table === selected && "selected", order }),
+    grid(rows, columns, { key: ({ node }) => node.table, rowClass: ({ node }) => node.table === selected && "selected", order }),
     pager(offset, PAGE_ROWS, vertices.length),
   );
 }

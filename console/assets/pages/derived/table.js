@@ -132,7 +132,11 @@ function settingsCard({ settings }, definition) {
     ["Strategy", definition?.strategy],
     [
       "Window",
-      settings.window && [settings.window, definition?.time_column && ` by ${definition.time_column}`, settings.eager && ", eager"],
+      settings.window && [
+        settings.window,
+        definition?.time_column && `, on the column ${definition.time_column}`,
+        settings.eager && ", eager",
+      ],
     ],
     ["Unique key", definition?.unique.join(", ")],
     ["Schedule", settings.schedule ?? "on new data"],

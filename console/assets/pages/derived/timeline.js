@@ -49,7 +49,7 @@ export function timelineCard(page, { timeline, settings }) {
     earlier && h("a.button.small", { href: hrefWith({ before: earlier, window: null }) }, "Earlier"),
     page.param("before") && h("a.button.small", { href: hrefWith({ before: null, window: null }) }, "Newest"),
   ];
-  const options = { note: settings.window, actions, padded: true };
+  const options = { note: `Every ${settings.window}. Times are in UTC.`, actions, padded: true };
   if (windows.length === 0) return card("Windows", options, empty("There are no windows yet", "They appear when an input has rows."));
   const chosen = windows.find(({ start }) => start === page.param("window"));
   const cells = windows.map((cell) => {

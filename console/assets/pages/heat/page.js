@@ -98,7 +98,9 @@ function hotKeys(page, keys) {
     k.tablet !== null && h("a", { href: href("tables", k.table, { tablet: k.tablet }) }, k.tablet);
   const action = (/** @type {HotKey} */ k) => {
     if (k.tablet === null) return null;
-    const obstacle = k.starts_tablet ? "The tablet starts at this key already" : !k.key.values && "This key cannot be a split point";
+    const obstacle = k.starts_tablet
+      ? "The tablet starts at this key already"
+      : !k.key.values && "A split point is given as JSON, which cannot express this key";
     return actionButton(page, "Split here", split(k.tablet, k.key.values), {
       class: "small",
       ...(obstacle && { disabled: true, title: obstacle }),

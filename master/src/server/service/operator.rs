@@ -58,6 +58,7 @@ async fn can_audit(node: &Node, author: &Author) -> bool {
 /// Removes a master and records that. A leader that removes itself cannot commit afterwards, so it makes the record first.
 async fn remove_master(node: &Arc<Node>, id: u64, author: Author) -> Result<Reply> {
     if id == node.id && node.control.has_other_voters() {
+        members::check_remaining_voters(node, id)?;
         record_removal(node, id, author).await;
         return members::remove(node, id).await;
     }
