@@ -118,7 +118,7 @@ def main() -> None:
         demo = Process([arguments.binary, "demo", "--dir", str(scratch / "data"), *count], scratch / "demo.log", DEMO_READY, DEMO_SECONDS)
         stack.callback(demo.kill)
         users = [user for (user,) in demo.rest.sql(f"select distinct user_id from {TABLE} order by 1")]
-        derived = next(table["name"] for table in demo.rest.get("/v1/tables")["tables"] if table["name"].endswith(".revenue_daily"))
+        derived = next(table["name"] for table in demo.rest.get("/v1/tables")["tables"] if table["name"].endswith(".user_features"))
         administer(demo.rest, users)
         base = stack.enter_context(proxy(demo.address, ASSETS)) if arguments.source_assets else f"http://{demo.address}"
         stack.enter_context(load(demo.rest, users))
