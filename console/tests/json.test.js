@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parse, parseWholeRows, stringify } from "../assets/lib/json.js";
+import { Numeral, parse, parseValues, parseWholeRows, stringify } from "../assets/lib/json.js";
 
 const SEEDS = 300;
 const INTEGERS = [2n ** 53n, 2n ** 53n + 1n, -(2n ** 53n) - 1n, 2n ** 63n - 1n, -(2n ** 63n), 2n ** 64n - 1n];
@@ -71,6 +71,7 @@ test("a field named __proto__ stays a field", () => {
 test("invalid text is rejected, also if it has a large integer", () => {
   for (const text of ["", "[9007199254740993", "[9007199254740993,]", "{9007199254740993: 1}", "<html>"]) {
     assert.throws(() => parse(text), SyntaxError, text);
+    assert.throws(() => parseValues(text), SyntaxError, text);
   }
 });
 
@@ -90,4 +91,28 @@ test("a result that is cut anywhere gives exactly its whole rows", () => {
       assert.deepEqual(parseWholeRows(text.slice(0, cut)), whole.length > 0 ? { columns, rows: whole } : null, `seed ${seed}, cut ${cut}`);
     }
   }
+});
+
+test("the values of rows keep every digit, also in lists and structs", () => {
+  const numbers = [
+    "12345678901234567890.123456789012345678",
+    "0.10000000000000000001",
+    "1.50",
+    "-0.00",
+    "0.0000001",
+    "1e300",
+    "9".repeat(38),
+    "7",
+  ];
+  for (const number of numbers) {
+    const text = `{"rows":[[${number},[${number},null],{"a":${number}},"${number}"]]}`;
+    assert.equal(stringify(parseValues(text)), text);
+    assert.equal(stringify(parseWholeRows(text.slice(0, -1))), text);
+    assert.equal(Number(parseValues(number)), Number(number));
+  }
+});
+
+test("only the values of rows become numerals", () => {
+  assert.deepEqual(parseValues("[1.5, 1.50]"), [1.5, new Numeral("1.50")]);
+  assert.deepEqual(parse("[1.50, 9007199254740993]"), [1.5, 9007199254740993n]);
 });

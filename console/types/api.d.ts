@@ -3,7 +3,7 @@
 
 /** An integer that may exceed 2^53. `lib/json.js` parses such numbers as bigint. */
 type Int = number | bigint;
-type Json = null | boolean | Int | string | Json[] | { [name: string]: Json };
+type Json = null | boolean | Int | import("../assets/lib/json.js").Numeral | string | Json[] | { [name: string]: Json };
 /** Pairs of times. An open end is null. */
 type Windows = [string | null, string | null][];
 type Metric = "rows" | "reads" | "writes" | "bytes" | "read_bytes" | "written_bytes";
@@ -154,6 +154,7 @@ interface RunningQuery {
 interface TableSummary {
   name: string;
   kind: "raw" | "derived" | "system";
+  view: boolean;
   description: string | null;
   protected: boolean;
   tablets: number;

@@ -15,6 +15,7 @@ interface DagNode {
   table: string;
   /** False for a source or a seed. */
   derived: boolean;
+  view: boolean;
   x: number;
   y: number;
   /** Indexes into `nodes`. */
@@ -76,12 +77,16 @@ interface DerivedDefinition {
 /** GET /v1/derived/{table}/details?before= */
 interface DerivedDetails {
   state: string;
+  view: boolean;
+  sql_version: number;
   status: DerivedStatus | null;
   status_age_ms: number | null;
   published_at: string | null;
   columns: DerivedColumn[];
   tests: { test: string; result: "passed" | "failed" | "unknown"; error: string | null }[];
   inputs: { table: string; derived: boolean; why: string }[];
+  /** The views that are inlined into its SQL. */
+  views: string[];
   readers: string[];
   reader_count: number;
   settings: {
@@ -94,9 +99,17 @@ interface DerivedDetails {
     timeout_ms: number | null;
     retries: number;
     eager: boolean;
+    scd2: Scd2Settings | null;
   };
   /** Null for a table without windows. `earlier` is the `before` of the preceding page. */
   timeline: { windows: DerivedWindow[]; earlier: string | null } | null;
+}
+
+interface Scd2Settings {
+  key: string[];
+  updated_at: string | null;
+  check: string[] | "all" | null;
+  invalidate_deletes: boolean;
 }
 
 interface DerivedColumn {

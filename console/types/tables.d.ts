@@ -59,5 +59,5 @@ interface RowPage {
 interface SqlResult {
   columns: { name: string; type: string }[];
   rows: Json[][];
-  elapsed_ms?: number;
+  elapsed_ms?: number | import("../assets/lib/json.js").Numeral;
 }

@@ -67,11 +67,12 @@ export async function request(method, url, { body, headers, signal } = {}) {
  * @param {string} method
  * @param {string} url
  * @param {Options} [options]
+ * @param {typeof parse} [parser]
  * @returns {Promise<unknown>}
  */
-export async function call(method, url, options) {
+export async function call(method, url, options, parser = parse) {
   const text = await (await request(method, url, options)).text();
-  return text === "" ? null : parse(text);
+  return text === "" ? null : parser(text);
 }
 
 /** @param {unknown} error */

@@ -32,13 +32,16 @@ export class Resource {
   #source;
   #everyMs;
   #changed;
+  #parser;
 
   /**
    * @param {() => string | null} source
    * @param {number} everyMs
    * @param {() => void} changed
+   * @param {(text: string) => unknown} [parser]
    */
-  constructor(source, everyMs, changed) {
+  constructor(source, everyMs, changed, parser) {
+    this.#parser = parser;
     this.#source = source;
     this.#everyMs = everyMs;
     this.#changed = changed;
@@ -72,7 +75,7 @@ export class Resource {
   async #load(url) {
     const loading = (this.#loading = new AbortController());
     try {
-      const data = await call("GET", url, { signal: AbortSignal.any([loading.signal, AbortSignal.timeout(TIMEOUT_MS)]) });
+      const data = await call("GET", url, { signal: AbortSignal.any([loading.signal, AbortSignal.timeout(TIMEOUT_MS)]) }, this.#parser);
       if (loading.signal.aborted) return;
       [this.data, this.error, this.loadedAt] = [/** @type {T} */ (data), null, Date.now()];
     } catch (error) {
@@ -122,11 +125,12 @@ export class Page {
    * @template T
    * @param {() => string | null} source Null suspends the polling.
    * @param {number} [everyMs] `Infinity` loads each URL once.
+   * @param {(text: string) => unknown} [parser] Replaces `parse` of json.js.
    * @returns {Resource<T>}
    */
-  poll(source, everyMs = POLL_MS) {
+  poll(source, everyMs = POLL_MS, parser) {
     /** @type {Resource<T>} */
-    const resource = new Resource(source, everyMs, () => this.redraw());
+    const resource = new Resource(source, everyMs, () => this.redraw(), parser);
     this.resources.push(resource);
     return resource;
   }

@@ -5,14 +5,17 @@ import * as format from "../lib/format.js";
 import { hideTooltip, showTooltip } from "./tooltip.js";
 
 /**
- * @typedef {{ label: string, values: (number | null)[] }} Series One value for each x. Null leaves a gap.
+ * @typedef {object} Series
+ * @property {string} label
+ * @property {(number | null)[]} values One for each x. Null leaves a gap.
+ * @property {(index: number) => string} [textAt] The exact value, for the tooltip.
  * @typedef {object} Chart
  * @property {string} label
  * @property {number[]} xs Ascending.
  * @property {[number, number]} domain The range of the x axis.
  * @property {Series[]} series
  * @property {(y: number) => string} formatY
- * @property {(x: number) => string} formatX For the tooltip.
+ * @property {(x: number, index: number) => string} formatX For the tooltip.
  * @property {Tick[]} ticks
  * @property {number} [gap] Points that are further apart than this are not connected.
  * @property {boolean} [bars] Draws bars, one unit of x wide.
@@ -151,9 +154,9 @@ function inspect({ xs, series, formatX, formatY }, scale, event) {
   const x = xs[nearest];
   if (x === undefined) return;
   plot.style.setProperty("--cursor", `${scale.x(x)}%`);
-  const entries = series.map(({ label, values }) => {
+  const entries = series.map(({ label, values, textAt }) => {
     const y = values[nearest] ?? null;
-    return { label, value: y === null ? format.NONE : formatY(y) };
+    return { label, value: y === null ? format.NONE : (textAt?.(nearest) ?? formatY(y)) };
   });
-  showTooltip(event.clientX, event.clientY, h("div.muted", null, formatX(x)), legend(entries));
+  showTooltip(event.clientX, event.clientY, h("div.muted", null, formatX(x, nearest)), legend(entries));
 }

@@ -3,6 +3,7 @@
 import { h } from "../lib/dom.js";
 import * as format from "../lib/format.js";
 import { href } from "../lib/route.js";
+import { sampleQuery } from "../lib/spec.js";
 
 /**
  * @typedef {import("../lib/dom.js").Child} Child
@@ -150,6 +151,15 @@ export function literal(text) {
 /** @param {string} name */
 export function tableLink(name) {
   return h("a", { href: href("tables", name) }, name);
+}
+
+/**
+ * A button that opens the SQL editor on a view. Only a gateway runs SQL.
+ * @param {ProcessInfo} process
+ * @param {string} view
+ */
+export function queryButton(process, view) {
+  return process.role === "gateway" && h("a.button", { href: href("data", null, { q: sampleQuery(view) }) }, "Query");
 }
 
 /**

@@ -7,6 +7,8 @@ use common::Result;
 use common::schema::Table;
 use common::time::Micros;
 use derived::Artifact;
+use derived::artifact::Strategy;
+use derived::definition::Scd2Spec;
 use derived::time::window::WindowSpec;
 use protocol::catalog::{Catalog, Definition, RefreshState};
 use runner::api::TableStatus;
@@ -22,6 +24,10 @@ const MAX_READERS: usize = 200;
 pub struct DerivedDetails {
     /// A state of `GET /v1/derived`, or `unknown`.
     state: String,
+    /// Whether it is a view, which stores no rows.
+    view: bool,
+    /// The SQL version of its definition: 1 or 2.
+    sql_version: u64,
     /// The status that a runner last reported. Null if none has.
     status: Option<TableStatus>,
     /// The age of `status` in milliseconds.
@@ -34,7 +40,9 @@ pub struct DerivedDetails {
     tests: Vec<DerivedTest>,
     /// The tables that it reads.
     inputs: Vec<DerivedInput>,
-    /// The first 200 tables of its environment that read it, by name.
+    /// The views that are inlined into its SQL. `inputs` has the tables behind them.
+    views: Vec<String>,
+    /// The first 200 tables of its environment that read it, by name. Those that reach it through a view are left out.
     readers: Vec<String>,
     /// The number of tables that read it.
     reader_count: usize,
@@ -117,6 +125,9 @@ pub struct DerivedSettings {
     retries: u32,
     /// Whether windows run before their inputs are complete.
     eager: bool,
+    /// The settings of the `scd2` strategy, with the keys of the definition.
+    #[schema(value_type = Option<serde_json::Value>)]
+    scd2: Option<Scd2Spec>,
 }
 
 /// Describes a table. `reported` is its status with the age in milliseconds, and `before` selects a page of the timeline.
@@ -147,10 +158,13 @@ pub fn describe(
     };
     Ok(DerivedDetails {
         state: state(catalog, definition, status.as_ref().map(|status| status.state.as_str())).to_owned(),
+        view: artifact.spec.is_view(),
+        sql_version: u64::from(artifact.sql_version),
         published_at: published_at.map(Micros::to_rfc3339),
         columns: catalog.table_by_id(definition.table).map(|table| columns(catalog, table, &artifact, resolve)).unwrap_or_default(),
         tests: artifact.tests.iter().map(|test| test_result(test.to_string(), status.as_ref(), tested)).collect(),
         inputs: artifact.inputs.iter().map(input).collect(),
+        views: artifact.views.iter().map(|view| resolve(view.as_str())).collect(),
         readers: readers.iter().take(MAX_READERS).map(|reader| graph.nodes[*reader].table.clone()).collect(),
         reader_count: readers.len(),
         settings: settings(&artifact, now),
@@ -207,5 +221,6 @@ fn settings(artifact: &Artifact, now: Micros) -> DerivedSettings {
         timeout_ms: millis(timing.timeout),
         retries: timing.retries,
         eager: timing.eager,
+        scd2: if let Strategy::Scd2(spec) = &artifact.strategy { Some(spec.clone()) } else { None },
     }
 }

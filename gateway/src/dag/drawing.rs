@@ -39,11 +39,13 @@ pub struct DagNode {
     pub table: String,
     /// Whether a definition makes the table. Otherwise it is a source or a seed.
     pub derived: bool,
+    /// Whether it is a view, which stores no rows.
+    pub view: bool,
     /// The column, from 0.
     pub x: u32,
     /// The vertical position, from 0.
     pub y: u32,
-    /// The selected tables that it reads, as indexes into `nodes`.
+    /// The selected tables that it reads, as indexes into `nodes`. Those that it reaches through a view are left out.
     pub inputs: Vec<usize>,
     /// The `y` at which its outgoing edges cross the columns after `x`. Longer edges continue directly.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -79,6 +81,7 @@ pub fn draw(graph: &Graph, scope: &Scope) -> Result<DagDrawing> {
         nodes.push(DagNode {
             table: node.table.clone(),
             derived: node.summary.is_some(),
+            view: node.view,
             x: placed.x,
             y: placed.y,
             inputs,

@@ -4,7 +4,7 @@ use common::{Error, Result};
 use protocol::catalog::{Catalog, Definition};
 use protocol::environment::{name_in, split};
 use serde::Deserialize;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
@@ -18,7 +18,16 @@ pub struct Summary {
     pub owner: Option<String>,
     /// Labels.
     pub tags: Vec<String>,
+    /// Includes the tables behind its views.
     inputs: Vec<Named>,
+    /// Includes the views behind its views.
+    views: Vec<String>,
+}
+
+impl Summary {
+    fn dependencies(&self) -> impl Iterator<Item = &str> {
+        self.inputs.iter().map(|input| input.name.as_str()).chain(self.views.iter().map(String::as_str))
+    }
 }
 
 #[derive(Debug, Deserialize, Hash)]
@@ -55,7 +64,9 @@ pub struct Node {
     pub description: Option<String>,
     /// `None` for a source or a seed.
     pub summary: Option<Arc<Summary>>,
-    /// The nodes that it reads.
+    /// Whether it is a view.
+    pub view: bool,
+    /// The nodes that it reads, except those that it reaches through a view.
     pub inputs: Vec<usize>,
     /// The nodes that read it.
     pub readers: Vec<usize>,
@@ -86,8 +97,8 @@ impl Graph {
             let (own, name) = split(table);
             if own == environment || (own.is_empty() && catalog.table(&name_in(environment, &name)).is_none()) {
                 tables.insert(name, Some(summary));
-                for input in &summary.inputs {
-                    tables.entry(input.name.clone()).or_insert(None);
+                for input in summary.dependencies() {
+                    tables.entry(input.to_owned()).or_insert(None);
                 }
             }
         }
@@ -95,13 +106,14 @@ impl Graph {
         let mut nodes = Vec::with_capacity(tables.len());
         for (name, summary) in &tables {
             let table = catalog.resolve(environment, name);
-            let inputs = summary.iter().flat_map(|summary| summary.inputs.iter());
+            let inputs = summary.map(|summary| direct_inputs(summary, &tables)).unwrap_or_default();
             nodes.push(Node {
                 name: name.clone(),
                 table: table.map_or_else(|| name.clone(), |table| table.name.clone()),
                 description: table.and_then(|table| table.spec.description.clone()),
                 summary: summary.map(Arc::clone),
-                inputs: inputs.filter_map(|input| positions.get(input.name.as_str()).copied()).collect(),
+                view: table.is_some_and(|table| table.spec.is_view()),
+                inputs: inputs.into_iter().filter_map(|input| positions.get(input).copied()).collect(),
                 readers: Vec::new(),
             });
         }
@@ -123,7 +135,7 @@ impl Graph {
 
     /// A node and the nodes up to `depth` edges downstream of it, or upstream (breadth-first search).
     pub fn reached(&self, start: usize, downstream: bool, depth: usize) -> Vec<usize> {
-        let mut seen = std::collections::HashSet::from([start]);
+        let mut seen = HashSet::from([start]);
         let mut found = vec![(start, 0_usize)];
         let mut next = 0_usize;
         while let Some(&(at, distance)) = found.get(next).filter(|(_, distance)| *distance < depth) {
@@ -133,4 +145,15 @@ impl Graph {
         }
         found.into_iter().map(|(at, _)| at).collect()
     }
+}
+
+/// The dependencies of a definition that none of its views has too.
+fn direct_inputs<'s>(summary: &'s Summary, tables: &BTreeMap<String, Option<&Arc<Summary>>>) -> Vec<&'s str> {
+    let mut behind_views: HashSet<&str> = HashSet::new();
+    for name in &summary.views {
+        if let Some(Some(view)) = tables.get(name) {
+            behind_views.extend(view.dependencies());
+        }
+    }
+    summary.dependencies().filter(|name| !behind_views.contains(*name)).collect()
 }

@@ -64,6 +64,26 @@ fn a_scope_selects_by_terms_and_by_distance() {
 }
 
 #[test]
+fn edges_lead_through_views() {
+    let mut catalog = Catalog::default();
+    let definitions: [(&str, &[&str], &[&str]); 3] = [
+        ("app.inner", &["raw.events"], &[]),
+        ("app.outer", &["raw.events"], &["app.inner"]),
+        ("app.reader", &["raw.events", "raw.users"], &["app.inner", "app.outer"]),
+    ];
+    for (name, inputs, views) in definitions {
+        define(&mut catalog, name, &[], false);
+        let inputs: Vec<_> = inputs.iter().map(|name| json!({ "name": name })).collect();
+        let document = json!({ "inputs": inputs, "views": views }).to_string();
+        let definition = Definition { document, ..Definition::clone(catalog.definition(name).unwrap()) };
+        catalog.definitions.insert(name.to_owned(), Arc::new(definition));
+    }
+    let graph = graph(&mut Index::default(), &catalog, "");
+    let inputs = |at: usize| graph.nodes[at].inputs.iter().map(|input| graph.nodes[*input].name.as_str()).collect::<Vec<_>>().join(" ");
+    assert_eq!([inputs(0), inputs(1), inputs(2)], ["raw.events", "app.inner", "raw.users app.outer"]);
+}
+
+#[test]
 fn only_changed_documents_are_parsed_again() {
     let (mut index, mut catalog) = (Index::default(), chain());
     let first = graph(&mut index, &catalog, "");

@@ -1,7 +1,7 @@
 // Actions on tablets: split, merge, move, flush and compact.
 
 import { option } from "../../lib/format.js";
-import { parse, stringify } from "../../lib/json.js";
+import { parseValues, stringify } from "../../lib/json.js";
 
 /** @typedef {import("../../ui/action.js").Action} Action */
 
@@ -16,7 +16,8 @@ export function procedure(body) {
  * @returns {Action}
  */
 export function split(tablet, at) {
-  const hint = 'The leading key parts of the upper tablet as a JSON array, such as ["user500"] or [42].';
+  const hint =
+    'The leading key parts of the upper tablet as a JSON array, such as ["user500"] or [42]. A salted key starts with its bucket.';
   return {
     title: `Split tablet ${tablet}`,
     text: "The two halves share the tablet's SSTables, so no data is copied. Requests to the tablet wait while it reopens.",
@@ -32,7 +33,7 @@ function keyParts(text) {
   const invalid = new Error(`The split key ${text} is not a JSON array. Write it like ["user500"] or [42].`);
   let parts;
   try {
-    parts = parse(text);
+    parts = parseValues(text);
   } catch {
     throw invalid;
   }

@@ -32,6 +32,7 @@ export function resultChart(page, { columns, rows }) {
   const series = ys.map((i) => ({
     label: names[i] ?? "",
     values: shown.map((row) => (isNumber(row[i]) && Math.abs(Number(row[i])) < MAX_VALUE ? Number(row[i]) : null)),
+    textAt: (/** @type {number} */ index) => textOf(shown[index]?.[i]),
   }));
   const choices = (/** @type {number[]} */ indexes, /** @type {string} */ axisName) =>
     /** @type {[string, string][]} */ (indexes.map((i) => [names[i], `${axisName}: ${names[i]}`]));
@@ -73,7 +74,9 @@ function continuous(all, column, isTime) {
   const xs = rows.map(xOf);
   const [first = 0, last = 0] = [xs[0], xs.at(-1)];
   const evenly = [0, 1, 2, 3, 4].map((i) => first + ((last - first) * i) / 4).map((x) => ({ x, label: format.compact(x) }));
-  return { rows, xs, domain: [first, last], formatX: isTime ? format.time : String, ticks: isTime ? timeTicks(first, last) : evenly };
+  /** @type {Axis["formatX"]} */
+  const formatX = (x, index) => (isTime ? format.time(x) : textOf(rows[index]?.[column]));
+  return { rows, xs, domain: [first, last], formatX, ticks: isTime ? timeTicks(first, last) : evenly };
 }
 
 /**

@@ -3,9 +3,11 @@
 import { SERVER_URL, path, withQuery } from "../../lib/api.js";
 import { h, valueOf } from "../../lib/dom.js";
 import * as format from "../../lib/format.js";
+import { parseValues } from "../../lib/json.js";
 import { currentRoute, href } from "../../lib/route.js";
+import { isView, visibleKeyParts } from "../../lib/spec.js";
 import { tokenPager } from "../../ui/controls.js";
-import { card, commandLine, empty, loaded, notice } from "../../ui/parts.js";
+import { card, commandLine, empty, loaded, notice, queryButton } from "../../ui/parts.js";
 import { valueGrid } from "./values.js";
 
 /** @typedef {import("../../lib/page.js").Page} Page */
@@ -27,14 +29,16 @@ export function rowsTab(page, isShown) {
   const suggested = page.poll(() => (isShown() ? withQuery("/v1/admin/tables", { search: typed, limit: SUGGESTIONS }) : null), Infinity);
   /** @type {import("../../lib/page.js").Resource<TableInfo>} */
   const info = page.poll(() => table() && tablePath(), Infinity);
-  const spec = () => (info.data?.name === table() ? info.data.spec : null);
+  const current = () => (info.data?.name === table() ? info.data.spec : null);
+  const isOfView = () => isView(current() ?? { key: [] });
+  const spec = () => (isOfView() ? null : current());
   const parameters = () => [...readParameters(), ["option.limit", String(PAGE_SIZE)]];
   const url = () => {
     const token = page.param("after");
     return `${tablePath()}/rows?${new URLSearchParams([...parameters(), ...(token ? [["option.page_token", token]] : [])])}`;
   };
   /** @type {import("../../lib/page.js").Resource<RowPage>} */
-  const result = page.poll(() => (spec() ? url() : null), Infinity);
+  const result = page.poll(() => (spec() ? url() : null), Infinity, parseValues);
 
   const type = (/** @type {Event} */ event) => {
     typed = valueOf(event);
@@ -68,6 +72,7 @@ export function rowsTab(page, isShown) {
     return [
       card("Read rows", { note: "Give the leading key parts, and optionally a range", padded: true }, form),
       info.error && notice("critical", info.error.message),
+      isOfView() && notice("neutral", "A view stores no rows. Read it with SQL. ", queryButton(page.process, table() ?? "")),
       !table() && empty("Choose a table", "Then read its rows by key, key prefix and time range."),
       known &&
         card(
@@ -100,17 +105,13 @@ function field(page, name, label, props) {
   return h("label.field", { key: name }, h("span", null, label), input);
 }
 
-/** @param {TableSpec} spec */
-function keyParts(spec) {
-  return spec.key.flatMap((part) => Object.entries(part)).filter(([, type]) => !/ (hidden|salt)/.test(type));
-}
-
 /**
  * @param {Page} page
  * @param {TableSpec} spec
  */
 function keyFields(page, spec) {
-  const parts = spec.key.length > 0 ? keyParts(spec) : [["row_key", "bytes"]];
+  const parts = spec.key.length > 0 ? visibleKeyParts(spec) : [["row_key", "bytes"]];
+  if (parts.length === 0) return h("span.muted", null, "This table has no key. Filter it with SQL.");
   const bounded = spec.time_column ? `${spec.time_column}, such as 2026-01-31` : "next key part";
   return [
     parts.map(([name = "", type = ""]) => field(page, `key.${name}`, name, { placeholder: type.split(" ")[0] })),
@@ -126,7 +127,7 @@ function keyFields(page, spec) {
 function rowGrid(spec, rows) {
   if (rows.length === 0) return empty("No rows", "Give fewer key parts, or a wider range.");
   const present = new Set(rows.flatMap((row) => Object.keys(row)));
-  const declared = [...keyParts(spec).map(([name]) => name), ...spec.columns.map((column) => column.name)];
+  const declared = [...visibleKeyParts(spec).map(([name]) => name), ...spec.columns.map((column) => column.name)];
   const names = [...new Set([...declared.filter((name) => present.has(name)), ...present])];
   return valueGrid(
     names.map((name) => ({ name })),

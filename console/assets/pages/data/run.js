@@ -2,7 +2,7 @@
 
 import { ApiError, request } from "../../lib/api.js";
 import { bytes } from "../../lib/format.js";
-import { parse, parseWholeRows } from "../../lib/json.js";
+import { parseValues, parseWholeRows } from "../../lib/json.js";
 import { setting } from "../../lib/settings.js";
 
 const MAX_SHOWN_BYTES = 4 << 20;
@@ -19,7 +19,7 @@ const CUT_OFF =
 export async function runQuery(query, signal) {
   const { body, complete } = await receive(query, "application/json", MAX_SHOWN_BYTES, signal);
   const text = await body.text();
-  const result = /** @type {SqlResult | null} */ (complete ? parse(text) : parseWholeRows(text));
+  const result = /** @type {SqlResult | null} */ (complete ? parseValues(text) : parseWholeRows(text));
   if (!result) throw new ApiError(0, `The first row is larger than ${bytes(MAX_SHOWN_BYTES)}. Download the result as CSV.`);
   return { ...result, truncated: !complete };
 }

@@ -117,7 +117,7 @@ function resultCard(page, result) {
   const size = format.plural(rows.length, "row");
   const note = truncated
     ? `${size}, cut off at the size limit. Download the CSV for the whole result.`
-    : `${size} in ${format.duration(result.elapsed_ms)}`;
+    : `${size} in ${format.duration(Number(result.elapsed_ms ?? 0))}`;
   const offset = offsetOf(page);
   const content =
     page.param("view") === "chart"

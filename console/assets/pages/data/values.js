@@ -1,7 +1,7 @@
 // A grid of row values, for the results of SQL queries and of row reads.
 
 import { h } from "../../lib/dom.js";
-import { stringify } from "../../lib/json.js";
+import { Numeral, stringify } from "../../lib/json.js";
 import { grid } from "../../ui/grid.js";
 import { literal } from "../../ui/parts.js";
 
@@ -24,7 +24,7 @@ export function valueGrid(columns, rows) {
 
 /** @param {Json | undefined} value */
 export function isNumber(value) {
-  return typeof value === "number" || typeof value === "bigint";
+  return typeof value === "number" || typeof value === "bigint" || value instanceof Numeral;
 }
 
 /** @param {Json | undefined} value */

@@ -88,17 +88,23 @@ export function backfill(table, hasWindows, range) {
   };
 }
 
+/** @type {(table: string) => Action} */
+const compareVersions = (table) => ({
+  ...backfill(table, false),
+  text: "The current inputs are compared with the history, regardless of the schedule. All stored versions are kept.",
+});
+
 /**
  * The buttons for a table in its current state.
  * @param {import("../../lib/page.js").Page} page
  * @param {string} table
  * @param {DerivedDetails} details
  */
-export function actionButtons(page, table, { state, status, timeline }) {
+export function actionButtons(page, table, { state, status, timeline, settings }) {
   return [
     state === "paused" ? actionButton(page, "Resume", resume(table, "Resume")) : actionButton(page, "Pause", pause(table)),
     state === "failed" && actionButton(page, "Retry", resume(table, "Retry")),
-    actionButton(page, "Backfill", backfill(table, timeline !== null)),
+    actionButton(page, "Backfill", settings.scd2 ? compareVersions(table) : backfill(table, timeline !== null)),
     status?.backfill?.holds_downstream && actionButton(page, "Release readers", release(table)),
     actionButton(page, "Cancel runs", cancel(table), { disabled: state !== "running" && !status?.running }),
   ];

@@ -3,6 +3,7 @@
 import { h } from "../../lib/dom.js";
 import * as format from "../../lib/format.js";
 import { literal, meter, notice, timeAgo } from "../../ui/parts.js";
+import { shownState } from "./states.js";
 
 /** The number of failures, and of reasons to wait, that are shown. */
 const MAX_ITEMS = 8;
@@ -59,4 +60,12 @@ function progress({ done, windows, since, holds_downstream: holds }) {
   const text = `${format.count(done)} of ${format.plural(windows, "window")} published`;
   const note = h("span.muted", null, "started ", timeAgo(since), holds && "; downstream tables wait");
   return notice("info", h("strong", null, "Backfill"), " ", note, meter(text, Number(done) / Number(windows)));
+}
+
+/**
+ * The errors of a view, which has no other activity.
+ * @param {DerivedDetails} details
+ */
+export function viewErrors(details) {
+  return shownState(details.state, true) === details.state && activity(details);
 }

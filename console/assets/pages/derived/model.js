@@ -1,6 +1,6 @@
 // The graph in drawing coordinates, with the states of its tables.
 
-import { SOURCE, UNKNOWN } from "./states.js";
+import { SOURCE, UNKNOWN, shownState } from "./states.js";
 
 export const NODE_WIDTH = 196;
 export const NODE_HEIGHT = 48;
@@ -36,7 +36,7 @@ export class Model {
       text: [node.table, node.owner, node.description, ...(node.tags ?? [])].join("\n").toLowerCase(),
       inputs: [],
       readers: [],
-      state: node.derived ? UNKNOWN.id : SOURCE.id,
+      state: node.derived ? shownState(UNKNOWN.id, node.view) : SOURCE.id,
       lag: null,
     }));
     this.byTable = new Map(this.vertices.map((vertex) => [vertex.node.table, vertex]));
@@ -64,7 +64,7 @@ export class Model {
     this.#status = status;
     for (const { table, state, lag_ms: lag = null } of status?.tables ?? []) {
       const vertex = this.byTable.get(table);
-      if (vertex) [vertex.state, vertex.lag] = [state, lag];
+      if (vertex) [vertex.state, vertex.lag] = [shownState(state, vertex.node.view), vertex.node.view ? null : lag];
     }
   }
 }

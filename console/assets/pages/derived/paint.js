@@ -136,7 +136,7 @@ function card(context, { x, y, node, state, lag }, shown, theme) {
   context.fillStyle = theme.color("surface");
   context.fill();
   context.fillStyle = context.strokeStyle = tone;
-  context.globalAlpha = alpha * (node.derived ? 0.08 : 0);
+  context.globalAlpha = alpha * (node.derived && !node.view ? 0.08 : 0);
   context.fill();
   context.globalAlpha = alpha * 0.7;
   context.lineWidth = 1.2;

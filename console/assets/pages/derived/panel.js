@@ -6,7 +6,7 @@ import { href, hrefWith, setParams } from "../../lib/route.js";
 import { button } from "../../ui/controls.js";
 import { badge, facts, loaded, timeAgo } from "../../ui/parts.js";
 import { actionButtons } from "./actions.js";
-import { activity } from "./activity.js";
+import { activity, viewErrors } from "./activity.js";
 import { byState, stateBadge, symbol } from "./states.js";
 
 const MAX_NEIGHBOURS = 12;
@@ -30,16 +30,19 @@ function neighbours(title, vertices) {
  */
 export function panel(page, { vertex, upstream, downstream }, details) {
   const { table, derived, description, owner, tags = [] } = vertex.node;
-  const status = (/** @type {DerivedDetails} */ data) => [
-    h("div.row", null, actionButtons(page, table, data)),
-    activity(data),
-    facts([
-      ["Published", data.published_at ? timeAgo(data.published_at) : "never"],
-      ["Complete until", data.status?.watermark && format.time(data.status.watermark)],
-      ["Window", data.settings.window],
-      ["Schedule", data.settings.schedule],
-    ]),
-  ];
+  const status = (/** @type {DerivedDetails} */ data) =>
+    data.view
+      ? viewErrors(data)
+      : [
+          h("div.row", null, actionButtons(page, table, data)),
+          activity(data),
+          facts([
+            ["Published", data.published_at ? timeAgo(data.published_at) : "never"],
+            ["Complete until", data.status?.watermark && format.time(data.status.watermark)],
+            ["Window", data.settings.window],
+            ["Schedule", data.settings.schedule],
+          ]),
+        ];
   const title = h("h2.grow", { "aria-live": "polite" }, h("a", { href: href(derived ? "derived" : "tables", table) }, table));
   const close = button("✕", () => setParams({ table: null }), { class: "small", "aria-label": "Close the panel" });
   const focus = hrefWith({ around: table, select: null, camera: null, offset: null });

@@ -14,6 +14,7 @@ export const category = (id, tone, symbol, label = id) => ({ id, label, tone, sy
 
 export const UNKNOWN = category("unknown", "neutral", "?");
 export const SOURCE = category("source", "neutral", "▤");
+const VIEW = category("view", "neutral", "◇");
 /** The most urgent first. */
 export const STATES = [
   category("broken", "critical", "!"),
@@ -24,6 +25,7 @@ export const STATES = [
   category("running", "info", "▸"),
   category("fresh", "ok", "✓"),
   UNKNOWN,
+  VIEW,
   SOURCE,
 ];
 
@@ -34,7 +36,16 @@ const LAG_STEPS = [
   [60_000, category("minutes", "warning", "▅", "1 min to 1 h")],
   [0, category("seconds", "info", "▂", "under 1 min")],
 ];
-export const LAGS = [...LAG_STEPS.map(([, step]) => step), NO_LAG, UNKNOWN, SOURCE];
+export const LAGS = [...LAG_STEPS.map(([, step]) => step), NO_LAG, UNKNOWN, VIEW, SOURCE];
+
+/**
+ * The state to show. A view is never refreshed, so its reported state matters only if it is an error.
+ * @param {string} state
+ * @param {boolean} isView
+ */
+export function shownState(state, isView) {
+  return isView && state !== "broken" && state !== "failed" ? VIEW.id : state;
+}
 
 /** @param {string} state */
 export function byState(state) {
@@ -47,7 +58,7 @@ export function byState(state) {
  * @param {number | null} lagMs
  */
 export function byLag(state, lagMs) {
-  if (state === SOURCE.id) return SOURCE;
+  if (state === SOURCE.id || state === VIEW.id) return byState(state);
   if (lagMs === null) return state === "fresh" ? NO_LAG : UNKNOWN;
   return LAG_STEPS.find(([minimum]) => lagMs >= minimum)?.[1] ?? UNKNOWN;
 }

@@ -6,13 +6,13 @@ import * as format from "../../lib/format.js";
 import { href } from "../../lib/route.js";
 import { segmented } from "../../ui/controls.js";
 import { grid } from "../../ui/grid.js";
-import { badge, card, empty, facts, literal, loaded, notice, pageHeader, stats, timeAgo } from "../../ui/parts.js";
+import { badge, card, empty, facts, literal, loaded, notice, pageHeader, queryButton, stats, timeAgo } from "../../ui/parts.js";
 import { sqlBlock } from "../../ui/sql.js";
 import { actionButtons } from "./actions.js";
-import { activity } from "./activity.js";
+import { activity, viewErrors } from "./activity.js";
 import { columnCards } from "./columns.js";
 import { runCards } from "./runs.js";
-import { ageNotice, environmentOf, resultBadge, stateBadge } from "./states.js";
+import { ageNotice, environmentOf, resultBadge, shownState, stateBadge } from "./states.js";
 import { timelineCard } from "./timeline.js";
 
 /** @typedef {import("../../lib/page.js").Page} Page */
@@ -27,7 +27,15 @@ export default function table(page) {
   const definition = page.poll(() => path`/v1/derived/${page.name}`, DEFINITION_POLL_MS);
   const runs = runCards(page);
   const columns = columnCards(page);
-  const content = (/** @type {DerivedDetails} */ data) => [
+  const ofView = (/** @type {DerivedDetails} */ data) => [
+    notice("neutral", "A view stores no rows. Each query and each derived table that reads it evaluates its SQL."),
+    viewErrors(data),
+    columns(data.columns),
+    definitionCard(page, definition),
+    settingsCard(data, definition.data),
+    h("div.columns", { key: "neighbours" }, inputsCard(data), readersCard(data)),
+  ];
+  const ofTable = (/** @type {DerivedDetails} */ data) => [
     ageNotice(data.status_age_ms),
     figures(data),
     activity(data, definition.data?.backfill),
@@ -38,7 +46,7 @@ export default function table(page) {
     h("div.columns", { key: "checks" }, testsCard(data), settingsCard(data, definition.data)),
     h("div.columns", { key: "neighbours" }, inputsCard(data), readersCard(data)),
   ];
-  return () => [header(page, details.data, definition.data), loaded(details, content)];
+  return () => [header(page, details.data, definition.data), loaded(details, (data) => (data.view ? ofView(data) : ofTable(data)))];
 }
 
 /**
@@ -50,13 +58,17 @@ function header(page, details, definition) {
   const [name, environment] = [page.name, environmentOf(page.name)];
   return pageHeader(name, {
     parent: ["Derived tables", href("derived", null, { environment })],
-    badges: [details && stateBadge(details.state), definition?.tags.map((tag) => badge(tag))],
+    badges: [details && stateBadge(shownState(details.state, details.view)), definition?.tags.map((tag) => badge(tag))],
     text: format.visible(definition?.description ?? ""),
     actions: details && [
       h("a.button", { href: href("derived", null, { environment, around: name, table: name }) }, "Graph"),
-      h("a.button", { href: href("tables", name) }, "Storage"),
-      page.process.role === "gateway" && h("a.button", { href: href("data", null, { tab: "rows", table: name }) }, "Data"),
-      actionButtons(page, name, details),
+      details.view
+        ? queryButton(page.process, name)
+        : [
+            h("a.button", { href: href("tables", name) }, "Storage"),
+            page.process.role === "gateway" && h("a.button", { href: href("data", null, { tab: "rows", table: name }) }, "Data"),
+            actionButtons(page, name, details),
+          ],
     ],
   });
 }
@@ -124,12 +136,34 @@ function testsCard({ tests }) {
  * @param {DerivedDetails} details
  * @param {DerivedDefinition | null} definition
  */
-function settingsCard({ settings }, definition) {
-  const optional = (/** @type {number | null} */ ms) => ms !== null && format.duration(ms);
+function settingsCard(details, definition) {
   const author = definition?.applied_by;
   const entries = facts([
     ["Owner", definition?.owner],
+    ["SQL version", details.sql_version],
+    ...(details.view ? [] : runSettings(details, definition)),
+    ["Applied", definition && [timeAgo(definition.applied_at), author?.who && ` by ${format.visible(author.who)}`]],
+    ["Reason", author?.why && format.visible(author.why)],
+    ["Commit", author?.commit && literal(author.commit)],
+  ]);
+  return card("Settings", { padded: true }, entries);
+}
+
+/**
+ * @param {DerivedDetails} details
+ * @param {DerivedDefinition | null} definition
+ * @returns {Parameters<typeof facts>[0]}
+ */
+function runSettings({ settings, columns }, definition) {
+  const optional = (/** @type {number | null} */ ms) => ms !== null && format.duration(ms);
+  const { scd2 } = settings;
+  return [
     ["Strategy", definition?.strategy],
+    ["Versions by", scd2?.key.join(", ")],
+    ["Version time", scd2 && (scd2.updated_at ?? "the time of the run")],
+    ["Compared columns", scd2?.check && [scd2.check].flat().join(", ")],
+    ["Deleted rows", scd2 && (scd2.invalidate_deletes ? "their version ends" : "their version stays current")],
+    ["Row key", !columns.some((column) => column.key) && "none"],
     [
       "Window",
       settings.window && [
@@ -145,15 +179,12 @@ function settingsCard({ settings }, definition) {
     ["Retention", optional(settings.keep_ms)],
     ["Timeout", optional(settings.timeout_ms)],
     ["Retries", settings.retries],
-    ["Applied", definition && [timeAgo(definition.applied_at), author?.who && ` by ${format.visible(author.who)}`]],
-    ["Reason", author?.why && format.visible(author.why)],
-    ["Commit", author?.commit && literal(author.commit)],
-  ]);
-  return card("Settings", { padded: true }, entries);
+  ];
 }
 
 /** @param {DerivedDetails} details */
-function inputsCard({ inputs }) {
+function inputsCard({ inputs: tables, views }) {
+  const inputs = [...views.map((table) => ({ table, derived: true, why: "a view: its SQL is inlined" })), ...tables];
   if (inputs.length === 0) return card("Inputs", {}, empty("This table reads no other table"));
   const rows = grid(inputs, [
     {

@@ -209,10 +209,13 @@ function keyLabels(rows) {
   for (const i of isOneTable ? [hottest, ...rows.keys()] : [...starts.slice(0, 1), hottest, ...starts]) {
     if (labelled.every((other) => other !== i && Math.abs(other - i) >= LABEL_SPACING * rows.length)) labelled.push(i);
   }
-  // The leading key part is enough, unless another label has the same.
+  // The leading key part is enough, unless another label has the same, or a salt precedes it.
   const leading = (/** @type {number} */ i) => rows[i]?.start?.parts.slice(0, 1).map((part) => `${part.name}=${part.text}`)[0];
   const shortKey = (/** @type {number} */ i) => {
-    const isEnough = i !== hottest && !labelled.some((other) => other !== i && leading(other) === leading(i));
+    const isEnough =
+      i !== hottest &&
+      rows[i]?.start?.text.startsWith(`${rows[i].start.parts[0]?.name}=`) &&
+      !labelled.some((other) => other !== i && leading(other) === leading(i));
     return (isEnough && leading(i)) || (rows[i]?.start?.text ?? "first key");
   };
   return labelled.map((i) => {

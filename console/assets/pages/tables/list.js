@@ -56,7 +56,7 @@ function tableGrid(rows, order) {
     rows,
     [
       { title: "Name", kind: "text", order: "name", cell: name },
-      { title: "Kind", cell: (t) => badge(t.kind) },
+      { title: "Kind", cell: (t) => badge(t.view ? "view" : t.kind) },
       { title: "Size", kind: "number", order: "bytes", cell: (t) => format.bytes(t.bytes) },
       { title: "Tablets", kind: "number", order: "tablets", cell: (t) => format.count(t.tablets) },
       { title: "Reads", kind: "number", order: "reads", cell: (t) => format.rate(t.reads) },

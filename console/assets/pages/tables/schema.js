@@ -2,12 +2,13 @@
 
 import { h } from "../../lib/dom.js";
 import * as format from "../../lib/format.js";
+import { isView, keyNote, visibleKeyParts } from "../../lib/spec.js";
 import { grid } from "../../ui/grid.js";
 import { badge, card, facts, literal } from "../../ui/parts.js";
 
 /** @param {TableInfo} table */
 export function schema({ spec, watermark }) {
-  const parts = spec.key.flatMap((part) => Object.entries(part)).map(([name, type]) => ({ name, type, family: null }));
+  const parts = visibleKeyParts(spec).map(([name, type]) => ({ name, type, family: null }));
   const notes = new Map(Object.entries(spec.notes ?? {}));
   const about = (/** @type {string} */ name) => [notes.get(name)?.description, notes.get(name)?.tags?.map((tag) => badge(tag, "warning"))];
   const columns = grid(
@@ -18,6 +19,7 @@ export function schema({ spec, watermark }) {
       { title: "Family", cell: (c) => c.family ?? badge("key", "info") },
     ],
   );
+  if (isView(spec)) return card("Columns", {}, columns);
   // A spec lists only the families that it configures.
   const implied = [...spec.columns.map((column) => column.family), spec.undeclared ?? "attrs"].filter((name) => name !== "none");
   /** @type {TableSpec["families"]} */
@@ -34,7 +36,7 @@ export function schema({ spec, watermark }) {
     ],
   );
   const settings = facts([
-    ["Row key", parts.length === 0 && "raw bytes"],
+    ["Row key", keyNote(spec)],
     ["Time column", spec.time_column],
     ["Lateness", spec.lateness],
     ["Watermark", watermark && format.time(watermark)],

@@ -4,9 +4,10 @@ import { path, withQuery } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import * as format from "../../lib/format.js";
 import { href } from "../../lib/route.js";
+import { isView } from "../../lib/spec.js";
 import { actionButton } from "../../ui/action.js";
 import { tokenPager } from "../../ui/controls.js";
-import { badge, card, empty, loaded, pageHeader, stats } from "../../ui/parts.js";
+import { badge, card, empty, loaded, notice, pageHeader, queryButton, stats } from "../../ui/parts.js";
 import { takeSnapshot, toggleProtection } from "../actions/backups.js";
 import { compact, flush } from "../actions/tablets.js";
 import { schema } from "./schema.js";
@@ -34,8 +35,15 @@ export default function table(page) {
     const parent = /** @type {[string, string]} */ (["Tables", href("tables")]);
     if (info.error?.status === 404) return [pageHeader(name, { parent }), empty("There is no such table", info.error.message)];
     const { data } = info;
+    const header = pageHeader(name, {
+      parent,
+      badges: data && badges(data),
+      text: data?.spec.description,
+      actions: data && actions(page, data),
+    });
+    if (data && isView(data.spec)) return [header, notice("neutral", "A view stores no rows."), loaded(info, schema)];
     return [
-      pageHeader(name, { parent, badges: data && badges(data), text: data?.spec.description, actions: data && actions(page, data) }),
+      header,
       summary.data && figures(summary.data),
       card(
         "Tablets",
@@ -53,16 +61,22 @@ export default function table(page) {
 
 /** @param {TableInfo} table */
 function badges(table) {
-  return [badge(table.kind), table.protected && badge("protected", "info"), table.ingesting && badge("ingesting", "info")];
+  return [
+    badge(isView(table.spec) ? "view" : table.kind),
+    table.protected && badge("protected", "info"),
+    table.ingesting && badge("ingesting", "info"),
+  ];
 }
 
 /**
  * @param {Page} page
  * @param {TableInfo} table
  */
-function actions(page, { name, kind, protected: isProtected }) {
+function actions(page, { name, kind, spec, protected: isProtected }) {
+  const definition = kind === "derived" && h("a.button", { href: href("derived", name) }, "Definition");
+  if (isView(spec)) return [definition, queryButton(page.process, name)];
   return [
-    kind === "derived" && h("a.button", { href: href("derived", name) }, "Definition"),
+    definition,
     page.process.role === "gateway" && h("a.button", { href: href("data", null, { tab: "rows", table: name }) }, "Rows"),
     h("a.button", { href: href("heatmap", null, { table: name }) }, "Heat map"),
     actionButton(page, "Flush", flush(name)),

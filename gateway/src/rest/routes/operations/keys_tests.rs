@@ -65,6 +65,17 @@ fn hidden_parts_are_split_values_but_not_parameters() {
 }
 
 #[test]
+fn a_salted_raw_key_shows_its_bucket_and_exact_values() {
+    let table = table(TableKind::Raw, json!(["salt(id, 8)", {"id": "uuid"}, {"price": "decimal(22,2)"}]));
+    let (id, price) = ("dabd6c07-cc0e-4d82-936f-dda65652ca83", "12345678901234567890.10");
+    let key = DecodedKey::new(&table, &prefix(&table, json!([3, id, price])));
+    assert_eq!(key.text, format!("_bucket=3, id={id}, price={price}"));
+    assert_eq!(parts(&key), [("id", id), ("price", price)]);
+    assert_eq!(json!(key.values), json!([3, id, price]));
+    assert_eq!(DecodedKey::new(&table, &prefix(&table, json!([3]))).text, "_bucket=3");
+}
+
+#[test]
 fn parameters_end_at_a_null_that_they_cannot_express() {
     let table = table(TableKind::Derived, json!([{"a": "int64 nullable"}, {"b": "string nullable"}, {"c": "bool"}]));
     let key = DecodedKey::new(&table, &prefix(&table, json!([null, null, true])));

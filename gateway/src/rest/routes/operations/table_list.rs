@@ -39,6 +39,8 @@ pub struct TableSummary {
     /// `raw`, `derived` or `system`.
     #[schema(value_type = String)]
     kind: TableKind,
+    /// Whether it is a view. A view has the kind `derived`, and stores no rows.
+    view: bool,
     /// The description from the table's spec.
     description: Option<String>,
     /// Whether the table is protected from being dropped.
@@ -75,6 +77,7 @@ impl TableSummary {
         Some(Self {
             name: totals.name,
             kind: found.kind,
+            view: found.spec.is_view(),
             description: found.spec.description.clone(),
             protected: catalog.protected.contains(&found.id),
             tablets: totals.tablets,
