@@ -13,6 +13,7 @@ use requests::RequestClass;
 use std::collections::BTreeMap;
 use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
+use tabular::Format;
 
 /// The label of unknown routes and methods.
 const OTHER: &str = "other";
@@ -44,6 +45,8 @@ pub static QUERIES_RUNNING: LazyLock<Gauge> = LazyLock::new(|| gauge("stele_quer
 /// SQL queries that were cancelled by id.
 pub static QUERY_CANCELLATIONS: LazyLock<Counter> =
     LazyLock::new(|| counter("stele_query_cancellations", "SQL queries that an operator has cancelled"));
+static INGEST_ROWS: LazyLock<Counters<2>> =
+    LazyLock::new(|| counters("stele_ingest_rows", "Rows of ingest requests, by body format and outcome"));
 
 /// The routes that have been used, by template. An entry is never freed. The lock is held for one lookup or insertion.
 static ROUTES: RwLock<BTreeMap<&'static str, &'static Route>> = RwLock::new(BTreeMap::new());
@@ -98,6 +101,31 @@ impl Endpoint {
     }
 }
 
+/// The row counters of one ingest format.
+pub struct IngestCounters {
+    /// Rows that are stored durably.
+    pub stored: Counter,
+    /// Rows that are invalid.
+    pub rejected: Counter,
+}
+
+impl IngestCounters {
+    /// The counters of `format`.
+    pub fn of(format: Format) -> Self {
+        let name = match format {
+            Format::Ndjson => "ndjson",
+            Format::Json => "json",
+            Format::Csv => "csv",
+            Format::Tsv => "tsv",
+            Format::Copy => "copy",
+            Format::Parquet => "parquet",
+            Format::Arrow => "arrow",
+        };
+        let series = |outcome: &'static str| INGEST_ROWS.get_or_create_owned(&[("format", name), ("outcome", outcome)]);
+        Self { stored: series("stored"), rejected: series("rejected") }
+    }
+}
+
 fn route(template: &str) -> &'static Route {
     let known = ROUTES.read().get(template).copied();
     known.unwrap_or_else(|| {
@@ -122,6 +150,9 @@ pub fn register() {
     LazyLock::force(&IN_FLIGHT);
     LazyLock::force(&QUERIES_RUNNING);
     LazyLock::force(&QUERY_CANCELLATIONS);
+    for format in [Format::Ndjson, Format::Json, Format::Csv, Format::Tsv, Format::Copy, Format::Arrow] {
+        IngestCounters::of(format);
+    }
     Endpoint::of(None, &Method::GET).counter(StatusCode::NOT_FOUND);
     for (template, method) in MAIN_ROUTES {
         for status in [StatusCode::TOO_MANY_REQUESTS, StatusCode::INTERNAL_SERVER_ERROR, StatusCode::SERVICE_UNAVAILABLE] {

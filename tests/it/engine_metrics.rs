@@ -106,6 +106,7 @@ fn metrics_follow_writes_reads_and_derived_tables_and_are_documented() {
     let after = Scrape::when(&http, &[&healthy[..], &derived[..]].concat());
     for (series, growth) in [
         ("stele_rows_written_total", ROWS),
+        ("stele_ingest_rows_total{format=\"ndjson\",outcome=\"stored\"}", ROWS),
         ("stele_rows_read_total", ROWS),
         ("stele_tablets_open", 3),
         ("stele_cluster_tablets{state=\"open\"}", 3),

@@ -56,6 +56,10 @@ fn errors_name_their_lines() {
     let many: String = (10..1_510).map(|id| format!("{id},x,1\n")).collect();
     let (status, answer) = ingest(&loader, "", csv, format!("id,name,n\n1,\"a\nb\",1\n2,c,many\n{many}"));
     assert_eq!((status, &answer["rows"], &answer["errors"][0]["line"]), (207, &json!(1_501), &json!(4)), "{answer}");
+    let (_, metrics) = loader.cluster.http().request(reqwest::Method::GET, "/metrics", "*/*", None).unwrap();
+    for series in [r#"{format="csv",outcome="stored"} 1501"#, r#"{format="csv",outcome="rejected"} 1"#] {
+        assert!(metrics.contains(&format!("stele_ingest_rows_total{series}\n")), "{series} is missing from:\n{metrics}");
+    }
 
     let mut cut = gzip(&format!("id,name,n\n{many}"));
     cut.truncate(cut.len() - 20);

@@ -8,6 +8,7 @@ mod convert;
 mod format;
 
 use crate::admission::{MinThroughput, Upload, WritePermit, offload, truncate_middle};
+use crate::metrics::IngestCounters;
 use crate::rest::App;
 use crate::rest::extract::Params;
 use crate::rest::lines::{LONG_LINE_BYTES, Line, Lines};
@@ -235,6 +236,7 @@ struct Ingest<'a> {
     /// Event times from here on are [`MAX_CLOCK_SKEW`].
     ahead_from: Micros,
     done: Ingested,
+    counters: IngestCounters,
 }
 
 impl<'a> Ingest<'a> {
@@ -253,6 +255,7 @@ impl<'a> Ingest<'a> {
             keys: HashSet::new(),
             ahead_from: app.cluster.clock().now().after(MAX_CLOCK_SKEW),
             done: Ingested::default(),
+            counters: IngestCounters::of(tabular::Format::Ndjson),
         }
     }
 
@@ -310,6 +313,9 @@ impl<'a> Ingest<'a> {
                 Ok(chunk) => chunk,
                 Err(error) => return Ok(Some(error)),
             };
+            if let Some(format) = chunk.format {
+                self.counters = IngestCounters::of(format);
+            }
             self.done.warnings.extend(chunk.warnings.iter().map(|warning| truncate_middle(warning, MAX_ROW_DETAIL_BYTES)));
             for (line, row) in chunk.rows {
                 match row {
@@ -393,6 +399,7 @@ impl<'a> Ingest<'a> {
 
     fn fail(&mut self, line: u64, error: &str) {
         self.done.failed += 1;
+        self.counters.rejected.inc();
         if self.done.errors.len() < MAX_REPORTED_ERRORS {
             self.done.errors.push(LineError { line, error: truncate_middle(error, MAX_ROW_DETAIL_BYTES) });
         }
@@ -467,7 +474,10 @@ impl<'a> Ingest<'a> {
         }
         for (line, result) in written.lines.into_iter().zip(written.results?) {
             match result {
-                Ok(_) => self.done.rows += 1,
+                Ok(_) => {
+                    self.done.rows += 1;
+                    self.counters.stored.inc();
+                }
                 Err(e) if is_the_rows_fault(e.kind) => self.fail(line, &e.message),
                 Err(e) => return Err(e.context(format!("{} rows are stored, line {line} may not be", self.done.rows))),
             }

@@ -45,6 +45,8 @@ pub struct Chunk {
     /// Each record's line, and its row or the reason why it is rejected.
     pub rows: Vec<(u64, Result<RowMutation>)>,
     pub warnings: Vec<String>,
+    /// Set in the first chunk: the format that the reader has chosen.
+    pub format: Option<tabular::Format>,
     /// Set in the last chunk: whether the body was read to its end.
     pub end: Option<Result<()>>,
 }
@@ -134,6 +136,7 @@ fn open(received: Received, admission: Arc<Admission>, rows: &JsonRows, format: 
 /// Sends full chunks. The last records stay in `chunk`.
 fn read(mut reader: Reader, rows: &JsonRows, meter: &Mutex<Meter>, chunk: &mut Chunk, sender: &mpsc::Sender<Chunk>) -> Result<()> {
     let (mut line, mut bytes) = (Vec::new(), 0);
+    chunk.format = Some(reader.format());
     loop {
         line.clear();
         let next = reader.read(&mut line);
