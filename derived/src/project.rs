@@ -20,8 +20,10 @@
 //! - `nodes`: the compiled project.
 //! - [`select`]: `--select` expressions.
 //! - [`lint`]: lint rules.
+//! - `deviations`: lint warnings for SQL whose values can differ from PostgreSQL's.
 
 mod compiler;
+mod deviations;
 mod draft;
 mod files;
 mod graph;
@@ -32,6 +34,7 @@ mod sql_versions;
 mod views;
 
 pub use compiler::Compiler;
+pub use deviations::deviations;
 pub use files::{FOLDERS, Project, SETTINGS};
 pub use nodes::{Compiled, Node, NodeState, Outline};
 pub use sql_versions::Deployed;

@@ -36,6 +36,7 @@ pub use limits::STACK_BYTES;
 pub use messages::refusal;
 pub use pgsql::SqlVersion;
 pub use statement::parse;
+pub(crate) use statement::parse_as_written;
 use std::sync::Arc;
 pub use text::{RUN_TIME, WINDOW_END, WINDOW_START, at_run_time, bind, only};
 pub(crate) use text::{placeholders, rename_tables, replace, within, without_clocks, without_semicolon};

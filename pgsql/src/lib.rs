@@ -5,7 +5,9 @@
 //! - `temporal`: timestamps, dates, intervals and time zones.
 //! - `relational`: subqueries, joins, grouping sets, and three-valued logic.
 //! - `functions`: text, JSON, list and aggregate functions, and the function names of other databases.
+//! - `deviations`: finds the constructs whose values can still differ from PostgreSQL's, for the linter.
 
+mod deviations;
 mod functions;
 mod numeric;
 mod parts;
@@ -18,6 +20,7 @@ mod version;
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Statement;
+pub use deviations::{DEVIATIONS, Deviation, deviations};
 use parts::Parts;
 use std::collections::BTreeSet;
 pub use version::SqlVersion;

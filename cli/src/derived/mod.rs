@@ -34,7 +34,7 @@ pub enum DerivedCommand {
     Lineage(lineage::LineageArgs),
     /// Format definitions and SQL files, and keep their comments. Exit code 2: files changed.
     Fmt(fmt::FmtArgs),
-    /// Report likely mistakes in valid definitions. Exit code 2: there are findings.
+    /// Report likely mistakes in valid definitions. Exit code 2: there are findings other than warnings.
     Lint(offline::ProjectArgs),
     /// Manage the project's `sources/` folder.
     #[command(subcommand)]

@@ -2,8 +2,8 @@
 
 use crate::analysis::bounds::{END_FUNCTION, START_FUNCTION};
 use crate::sql::{
-    RUN_TIME, SessionFactory, SqlVersion, WINDOW_END, WINDOW_START, parse, placeholders, refusal, replace, without_clocks,
-    without_semicolon,
+    RUN_TIME, SessionFactory, SqlVersion, WINDOW_END, WINDOW_START, parse, parse_as_written, placeholders, refusal, replace,
+    without_clocks, without_semicolon,
 };
 use common::schema::Table;
 use common::{Error, Result};
@@ -172,10 +172,7 @@ impl Planner {
     /// # Errors
     /// What does not resolve, as DataFusion says it.
     pub fn plan(&self, parsed: &ParsedSql) -> Result<Plans> {
-        let planned = self.state.statement_to_plan(parsed.statement.clone()).now_or_never();
-        let plan = planned.ok_or_else(|| Error::internal("planning against schemas alone waited for something"))?;
-        let plan = plan.map_err(|e| refusal(&e))?;
-        let analyzed = self.state.analyzer().execute_and_check(plan, self.state.config_options(), |_, _| {}).map_err(|e| refusal(&e))?;
+        let analyzed = self.analyzed(self.planned(parsed)?)?;
         let pruned = self.pruning.optimize(analyzed.clone(), &self.state, |_, _| {}).map_err(|e| refusal(&e))?;
         let plans = Plans { analyzed, pruned };
         if needs_decorrelation(&plans.analyzed)? && needs_decorrelation(&self.optimized(&plans)?)? {
@@ -185,6 +182,26 @@ impl Planner {
             ));
         }
         Ok(plans)
+    }
+
+    fn planned(&self, parsed: &ParsedSql) -> Result<LogicalPlan> {
+        let planned = self.state.statement_to_plan(parsed.statement.clone()).now_or_never();
+        let plan = planned.ok_or_else(|| Error::internal("planning against schemas alone waited for something"))?;
+        plan.map_err(|e| refusal(&e))
+    }
+
+    fn analyzed(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        self.state.analyzer().execute_and_check(plan, self.state.config_options(), |_, _| {}).map_err(|e| refusal(&e))
+    }
+
+    /// The constructs of a version 2 query whose values can differ from PostgreSQL's.
+    ///
+    /// # Errors
+    /// As [`Self::plan`].
+    pub fn deviations(&self, parsed: &ParsedSql) -> Result<Vec<pgsql::Deviation>> {
+        let Statement::Statement(written) = parse_as_written(&self.state, &parsed.sql)? else { return Err(one_select("DDL")) };
+        let planned = self.planned(parsed)?;
+        Ok(pgsql::deviations(&written, &planned, &self.analyzed(planned.clone())?))
     }
 
     /// A plan as it would run. It takes longer than all else here, so it is made only for who asks.

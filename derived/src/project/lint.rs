@@ -19,9 +19,27 @@ pub struct Finding {
     pub rule: &'static str,
     /// What was found and what to do.
     pub message: String,
+    /// Whether it fails the lint.
+    pub level: Level,
 }
 
-/// All rules, with what they ask for.
+/// The severity of a [`Finding`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Level {
+    /// It fails the lint.
+    Finding,
+    /// It is only reported.
+    Warning,
+}
+
+impl Finding {
+    fn new(file: &str, table: Option<&str>, rule: &'static str, message: String) -> Self {
+        Self { file: file.to_owned(), table: table.map(str::to_owned), rule, message, level: Level::Finding }
+    }
+}
+
+/// The rules that fail the lint, with what they ask for. [`pgsql::DEVIATIONS`] has those that only warn.
 pub const RULES: [(&str, &str); 9] = [
     ("no-description", "each table has a description"),
     ("no-owner", "each table has an owner"),
@@ -39,7 +57,7 @@ pub const RULES: [(&str, &str); 9] = [
 /// # Errors
 /// What is wrong with `stele.yaml`, or the first rule that there is not.
 pub fn check_off(project: &Project) -> Result<(), Problem> {
-    let names: Vec<&str> = RULES.iter().map(|(name, _)| *name).collect();
+    let names: Vec<&str> = RULES.iter().map(|(name, _)| *name).chain(pgsql::DEVIATIONS.map(|deviation| deviation.rule)).collect();
     let Some(unknown) = project.lint_off()?.into_iter().find(|rule| !names.contains(&rule.as_str())) else { return Ok(()) };
     Err(Problem::in_file(crate::project::SETTINGS, format!("lint: there is no rule '{unknown}': there are {}", names.join(", "))))
 }
@@ -50,7 +68,7 @@ pub fn lint(project: &Project, compiled: &Compiled) -> Vec<Finding> {
     let mut found = BTreeSet::new();
     let tested: BTreeSet<String> = project.tests().filter_map(Result::ok).map(|t| t.contents.table).collect();
     for artifact in compiled.artifacts() {
-        let of = |rule, message: String| Finding { file: artifact.file.clone(), table: Some(artifact.name.clone()), rule, message };
+        let of = |rule, message: String| Finding::new(&artifact.file, Some(artifact.name.as_str()), rule, message);
         found.extend(table(artifact, tested.contains(&artifact.name)).into_iter().map(|(rule, message)| of(rule, message)));
     }
     found.extend(unused_tables(compiled));
@@ -102,13 +120,7 @@ fn unused_tables(compiled: &Compiled) -> Vec<Finding> {
     let read: BTreeSet<&str> = compiled.artifacts().flat_map(|a| a.inputs.iter().map(|i| i.name.as_str())).collect();
     let tables = compiled.sources.iter().map(|s| (&s.file, &s.spec.name)).chain(compiled.seeds.iter().map(|s| (&s.file, &s.spec.name)));
     let unread = tables.filter(|(_, name)| !read.contains(name.as_str()));
-    let of = |(file, name): (&String, &String)| Finding {
-        file: file.clone(),
-        table: Some(name.clone()),
-        rule: "unused-source",
-        message: "no definition reads it".to_owned(),
-    };
-    unread.map(of).collect()
+    unread.map(|(file, name)| Finding::new(file, Some(name.as_str()), "unused-source", "no definition reads it".to_owned())).collect()
 }
 
 fn unused_texts(project: &Project, compiled: &Compiled) -> Vec<Finding> {
@@ -118,7 +130,7 @@ fn unused_texts(project: &Project, compiled: &Compiled) -> Vec<Finding> {
         .chain(project.files().filter(|(path, _)| path.starts_with("macros/")).map(|(_, text)| text))
         .collect();
     let used = |word: &str| texts.iter().any(|text| text.contains(word));
-    let finding = |file: &str, rule, message: String| Finding { file: file.to_owned(), table: None, rule, message };
+    let finding = |file: &str, rule, message: String| Finding::new(file, None, rule, message);
     let macros = project.files().filter_map(|(path, _)| Some((path, path.strip_prefix("macros/")?)));
     let unused = macros.filter(|(_, name)| !used(&format!("\"{name}\"")) && !used(&format!("'{name}'")));
     let mut found: Vec<_> = unused.map(|(path, _)| finding(path, "unused-macro", "no SQL imports it".to_owned())).collect();

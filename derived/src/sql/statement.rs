@@ -17,6 +17,20 @@ use std::ops::ControlFlow;
 /// # Errors
 /// `InvalidArgument`: it does not parse, is not one, or has something that cannot be computed, with what to write instead.
 pub fn parse(state: &SessionState, sql: &str) -> Result<Statement> {
+    let mut statement = parse_as_written(state, sql)?;
+    if let Some(sql) = inner(&mut statement) {
+        if SqlVersion::of(state.config_options()) == SqlVersion::V2 {
+            pgsql::rewrite(sql)?;
+        }
+        if let ControlFlow::Break(wrong) = sql.visit(&mut StatementRewriter(state)) {
+            return Err(wrong);
+        }
+    }
+    Ok(statement)
+}
+
+/// Reads one statement of bounded depth, without the rewrites of [`parse`].
+pub(crate) fn parse_as_written(state: &SessionState, sql: &str) -> Result<Statement> {
     limits::check_text(sql)?;
     let limit = state.config_options().sql_parser.recursion_limit.get();
     let parser = DFParserBuilder::new(sql).with_dialect(&WarehouseDialect).with_recursion_limit(limit).build();
@@ -27,12 +41,6 @@ pub fn parse(state: &SessionState, sql: &str) -> Result<Statement> {
     if let Some(sql) = inner(&mut statement) {
         chains::balance(sql);
         limits::check_depth(sql)?;
-        if SqlVersion::of(state.config_options()) == SqlVersion::V2 {
-            pgsql::rewrite(sql)?;
-        }
-        if let ControlFlow::Break(wrong) = sql.visit(&mut StatementRewriter(state)) {
-            return Err(wrong);
-        }
     }
     Ok(statement)
 }

@@ -4,8 +4,9 @@ use super::apply::{compile, project, raw_tables};
 use super::preview::find;
 use super::unit_tests::faults;
 use cluster_client::Cluster;
-use common::Result;
+use common::{Error, Result};
 use derived::definition::unit_test::UnitTest;
+use derived::project::deviations;
 use derived::project::lint::{Finding, check_off};
 use query::Sql;
 use serde::Serialize;
@@ -16,9 +17,12 @@ use utoipa::ToSchema;
 /// The lint findings of a project.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct Linted {
-    /// Each with `file`, `table`, `rule` and `message`, in order of files.
+    /// Each with `file`, `table`, `rule`, `message` and `level`, in order of files.
     #[schema(value_type = Vec<Object>)]
     pub findings: Vec<Finding>,
+    /// SQL whose values can differ from PostgreSQL's, in the form of `findings`.
+    #[schema(value_type = Vec<Object>)]
+    pub warnings: Vec<Finding>,
     /// Errors, by file and line. Definitions with errors are not linted.
     pub problems: Vec<String>,
 }
@@ -54,7 +58,10 @@ pub async fn lint(cluster: &Arc<Cluster>, sql: &Arc<Sql>, files: &BTreeMap<Strin
     check_off(&project).map_err(|problem| problem.to_error())?;
     let compiled = compile(cluster, sql, project.clone(), environment).await?;
     let problems = compiled.problems().map(ToString::to_string).collect();
-    Ok(Linted { findings: derived::project::lint::lint(&project, &compiled), problems })
+    let (findings, tables) = (derived::project::lint::lint(&project, &compiled), raw_tables(cluster));
+    let warnings = tokio::task::spawn_blocking(move || deviations(&project, &compiled, &tables, &query::session_without_tables));
+    let warnings = warnings.await.map_err(|e| Error::internal(format!("the lint task failed: {e}")))??;
+    Ok(Linted { findings, warnings, problems })
 }
 
 /// Runs the unit tests among the files, with the variables of an environment.

@@ -211,6 +211,17 @@ fn layout_is_one_and_meaning_stays() {
 }
 
 #[test]
+fn a_deviation_from_postgresql_warns_and_keeps_the_exit_code() {
+    let project = Project::new();
+    let definition = "name: app.a\nkey: {partition: [user_id]}\nsql: select user_id, user_id::char(3) as code from raw.events\n";
+    project.write("derived/a.yaml", definition);
+    project.write("stele.yaml", "lint: {off: [no-description, no-owner, no-column-description, no-tests]}\n");
+    let found = project.run("lint", &["--select", "app.a"]);
+    assert_eq!(found.code, Some(0), "{}", found.out);
+    assert!(found.out.contains("derived/a.yaml: warning: a cast to char(n)") && found.out.contains("(char-padding)"), "{}", found.out);
+}
+
+#[test]
 fn the_site_holds_all_tables_and_needs_nothing_else() {
     let project = Project::new();
     let site = project.path("site").display().to_string();

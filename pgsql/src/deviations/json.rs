@@ -1,0 +1,84 @@
+//! Deviations of JSON values and UUIDs, which are text with field metadata.
+
+use super::trace::{Scope, Source, Step, call, is_text, json_operands, literal_text};
+use common::value::{is_json, is_uuid};
+use datafusion::logical_expr::utils::grouping_set_to_exprlist;
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Operator};
+
+/// The functions that return their argument, or a list of it, without its metadata.
+const LOSING_FUNCTIONS: [&str; 5] = ["array_agg", "min", "max", "make_array", "array_element"];
+
+pub(super) fn node_rule(scope: &Scope<'_>) -> Option<&'static str> {
+    let keys: Vec<&Expr> = match scope.node {
+        LogicalPlan::Aggregate(aggregate) => grouping_set_to_exprlist(&aggregate.group_expr).ok()?,
+        LogicalPlan::Sort(sort) => sort.expr.iter().map(|key| &key.expr).collect(),
+        LogicalPlan::Join(join) => join.on.iter().map(|(left, _)| left).collect(),
+        LogicalPlan::Distinct(Distinct::On(distinct)) => distinct.on_expr.iter().collect(),
+        LogicalPlan::Distinct(Distinct::All(input)) => {
+            return input.schema().fields().iter().any(|field| is_json(field) && is_text(field.data_type())).then_some("json-comparison");
+        }
+        _ => return None,
+    };
+    keys.into_iter().any(|key| is_document(key, scope)).then_some("json-comparison")
+}
+
+pub(super) fn rule(expr: &Expr, scope: &Scope<'_>) -> Option<&'static str> {
+    if compared(expr).into_iter().any(|key| is_document(key, scope)) {
+        return Some("json-comparison");
+    }
+    let is_quoted = json_operands(expr).iter().any(|value| !is_document(value, scope) && scope.traces(value, document));
+    let is_compared_as_text = compared_with_literal(expr).is_some_and(|value| !is_typed(value, scope) && scope.traces(value, typed));
+    (is_quoted || is_compared_as_text).then_some("lost-type")
+}
+
+/// The operands that an expression compares by their text.
+fn compared(expr: &Expr) -> Vec<&Expr> {
+    match expr {
+        Expr::InList(list) => vec![&*list.expr],
+        Expr::InSubquery(search) => vec![&*search.expr],
+        Expr::AggregateFunction(call) => {
+            call.params.args.iter().filter(|_| call.params.distinct).chain(call.params.order_by.iter().map(|key| &key.expr)).collect()
+        }
+        Expr::WindowFunction(call) => call.params.partition_by.iter().chain(call.params.order_by.iter().map(|key| &key.expr)).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// The other operand of `=` or `<>` with a string literal.
+fn compared_with_literal(expr: &Expr) -> Option<&Expr> {
+    let Expr::BinaryExpr(binary) = expr else { return None };
+    match (literal_text(&binary.left), binary.op, literal_text(&binary.right)) {
+        (None, Operator::Eq | Operator::NotEq, Some(_)) => Some(&*binary.left),
+        (Some(_), Operator::Eq | Operator::NotEq, None) => Some(&*binary.right),
+        _ => None,
+    }
+}
+
+fn is_document(expr: &Expr, scope: &Scope<'_>) -> bool {
+    scope.field_of(expr).is_some_and(|field| is_json(&field) && is_text(field.data_type()))
+}
+
+/// Whether an expression is JSON or a UUID.
+fn is_typed(expr: &Expr, scope: &Scope<'_>) -> bool {
+    scope.field_of(expr).is_some_and(|field| (is_json(&field) || is_uuid(&field)) && is_text(field.data_type()))
+}
+
+fn document(source: Source<'_>) -> Step {
+    unconverted(source, is_document)
+}
+
+fn typed(source: Source<'_>) -> Step {
+    unconverted(source, is_typed)
+}
+
+/// Finds a value that `is_wanted`, if no conversion lies between it and the traced expression.
+fn unconverted(source: Source<'_>, is_wanted: fn(&Expr, &Scope<'_>) -> bool) -> Step {
+    match source {
+        Source::Computed(expr, scope) if is_wanted(expr, scope) => Step::Found,
+        Source::Computed(expr, _) if call(expr).is_some_and(|(name, _)| LOSING_FUNCTIONS.contains(&name)) => Step::Follow,
+        Source::Computed(Expr::Column(_) | Expr::Alias(_) | Expr::ScalarSubquery(_), _) | Source::Branches | Source::Unnested => {
+            Step::Follow
+        }
+        _ => Step::Stop,
+    }
+}

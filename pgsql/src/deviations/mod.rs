@@ -1,0 +1,66 @@
+//! Deviation detection: a [`crate::SqlVersion::V2`] query goes in, and the constructs whose values can differ from PostgreSQL's come out.
+//!
+//! - `rules` names and describes each deviation.
+//! - `syntax` reads the statement as written.
+//! - `numbers`, `times`, `json` and `patterns` read plans, and follow values to their sources with `trace`.
+
+mod json;
+mod numbers;
+mod patterns;
+mod rules;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod times;
+mod trace;
+
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::sql::sqlparser::ast::Statement;
+pub use rules::{DEVIATIONS, Deviation};
+use std::collections::{BTreeSet, HashSet};
+use trace::Scope;
+
+/// The deviations of a query, in the order of [`DEVIATIONS`].
+///
+/// `written` is the statement before [`crate::rewrite`]. `planned` is its plan before analysis, and `analyzed` is the plan after it.
+#[must_use]
+pub fn deviations(written: &Statement, planned: &LogicalPlan, analyzed: &LogicalPlan) -> Vec<Deviation> {
+    let mut found: BTreeSet<&'static str> = syntax::rules(written);
+    for_each_node(planned, |scope| {
+        found.extend(json::node_rule(scope));
+        found.extend(numbers::node_rule(scope));
+        for_each_expr(scope, |expr, is_rounded| {
+            found.extend(numbers::rule(expr, scope));
+            found.extend(numbers::precision_rule(expr, scope).filter(|_| !is_rounded));
+            found.extend(numbers::text_rule(expr, scope));
+            found.extend(times::rules(expr, scope));
+            found.extend(json::rule(expr, scope));
+            found.extend(patterns::rule(expr));
+        });
+    });
+    // A quotient of integers, such as `sum(x) / 3`, becomes a decimal only during analysis.
+    for_each_node(analyzed, |scope| for_each_expr(scope, |expr, _| found.extend(numbers::text_rule(expr, scope))));
+    DEVIATIONS.into_iter().filter(|deviation| found.contains(deviation.rule)).collect()
+}
+
+fn for_each_node(plan: &LogicalPlan, mut visit: impl FnMut(&Scope<'_>)) {
+    // The closure returns no errors.
+    let _ = plan.apply_with_subqueries(|node| {
+        visit(&Scope::new(node));
+        Ok(TreeNodeRecursion::Continue)
+    });
+}
+
+/// Visits the expressions of a node and their parts. The flag says that the query rounds the expression directly.
+fn for_each_expr(scope: &Scope<'_>, mut visit: impl FnMut(&Expr, bool)) {
+    // The closures return no errors.
+    let _ = scope.node.apply_expressions(|expr| {
+        let mut rounded: HashSet<*const Expr> = HashSet::new();
+        expr.apply(|part| {
+            visit(part, rounded.contains(&std::ptr::from_ref(part)));
+            rounded.extend(numbers::rounded_operand(part).map(std::ptr::from_ref));
+            Ok(TreeNodeRecursion::Continue)
+        })
+    });
+}

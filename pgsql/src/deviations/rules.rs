@@ -1,0 +1,98 @@
+//! The lint rules for deviations. `docs/reference/sql-deviations.md` names each of them.
+
+/// A construct that succeeds with another value than in PostgreSQL, or than in the database that it comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Deviation {
+    /// The stable name of its lint rule.
+    pub rule: &'static str,
+    /// The construct, its behaviour, and an alternative.
+    pub message: &'static str,
+}
+
+/// All deviations that [`crate::deviations()`] detects.
+pub const DEVIATIONS: [Deviation; 21] = [
+    Deviation {
+        rule: "integer-shift",
+        message: "a shift of an int or of an integer literal has 64 bits, and 32 in PostgreSQL: cast the operand to bigint",
+    },
+    Deviation {
+        rule: "integer-hex",
+        message: "to_hex of a negative int has 16 digits, and 8 in PostgreSQL: cast the argument to bigint",
+    },
+    Deviation {
+        rule: "decimal-text",
+        message: "a computed decimal prints with one scale for all rows, unlike in PostgreSQL: write round(x, n) first",
+    },
+    Deviation {
+        rule: "small-quotient",
+        message: "a decimal quotient has a fixed scale, so a very small one loses digits: cast to double precision",
+    },
+    Deviation {
+        rule: "rounded-product",
+        message: "a product whose type would exceed 38 digits is rounded: round it, or cast the operands to fewer digits",
+    },
+    Deviation {
+        rule: "numeric-cast",
+        message: "a cast of a float or of text to numeric keeps 18 fractional digits: write numeric(p, s)",
+    },
+    Deviation {
+        rule: "recursive-decimal",
+        message: "a decimal column of a recursive query is rounded to the scale of its first term: use an integer or a double",
+    },
+    Deviation {
+        rule: "double-result",
+        message: "power, sqrt, exp, logarithms and variances of exact numbers are doubles: cast the argument to double precision",
+    },
+    Deviation {
+        rule: "real-sum",
+        message: "sum of a real is a double, and a real in PostgreSQL: cast the argument to double precision",
+    },
+    Deviation {
+        rule: "timestamp-text",
+        message: "a timestamp prints without the +00 of a timestamptz: write to_char, or cast it to timestamp first",
+    },
+    Deviation {
+        rule: "time-zone-direction",
+        message: "AT TIME ZONE reads a series, or a column after AT TIME ZONE 'UTC', as an instant: cast it to timestamptz",
+    },
+    Deviation {
+        rule: "time-zone-pattern",
+        message: "TZ in to_char of a timestamp is UTC, and empty in PostgreSQL: cast the value to timestamptz",
+    },
+    Deviation {
+        rule: "c-format",
+        message: "a to_char, to_date or to_timestamp pattern with % is a C format: write YYYY-MM-DD, or call strftime or strptime",
+    },
+    Deviation {
+        rule: "interval-sum",
+        message: "a sum of intervals moves hours to days above 292 years: write justify_hours, or extract the epoch",
+    },
+    Deviation {
+        rule: "char-padding",
+        message: "a cast to char(n) does not pad with spaces: write rpad, or cast to varchar(n)",
+    },
+    Deviation {
+        rule: "regex-alternation",
+        message: "the first alternative that matches wins, and the longest in PostgreSQL: write ab? for a|ab",
+    },
+    Deviation {
+        rule: "regexp-extract",
+        message: "regexp_extract without a match is '' as in DuckDB, and null in BigQuery: write regexp_substr for null",
+    },
+    Deviation {
+        rule: "json-comparison",
+        message: "grouping, DISTINCT, ORDER BY and IN compare JSON by its text: extract a value with ->>, and cast it",
+    },
+    Deviation {
+        rule: "lost-type",
+        message: "JSON or a UUID becomes text in array_agg, unnest, min and max: cast it again, or write jsonb_agg",
+    },
+    Deviation {
+        rule: "lenient-json",
+        message: "json_array_length, json_array_elements and json_object_keys accept any document: write the jsonb_ function",
+    },
+    Deviation {
+        rule: "json-value",
+        message: "json_value is unquoted text as in BigQuery, and JSON in DuckDB: write json_extract_scalar or json_extract",
+    },
+];
