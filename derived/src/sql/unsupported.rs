@@ -36,7 +36,7 @@ const UNSUPPORTED_FUNCTIONS: [(&str, &str); 25] = [
     ("strptime", "to_timestamp(text, '%Y-%m-%d %H:%M')"),
     ("timestamp_diff", "trunc(extract(epoch from later - earlier) / 3600) for whole hours"),
     ("timestamp_trunc", "date_trunc('hour', at)"),
-    ("to_number", "cast(text as decimal(38, 2)) with the scale that you need, after removing separators and symbols"),
+    ("to_number", "to_number under SQL version 2, or cast(text as decimal(38, 2)) after removing separators and symbols"),
     ("to_varchar", "cast(x as text), or to_char(at, 'YYYY-MM-DD')"),
     ("try_to_number", "try_cast(text as decimal(38, 2)) with the scale that you need"),
 ];

@@ -55,8 +55,10 @@ const TEMPLATES: &[(&str, usize, &str)] = &[
     ("byte_length", 1, "octet_length($1)"),
     ("from_base64", 1, "decode($1, 'base64')"),
     ("from_hex", 1, "decode($1, 'hex')"),
+    ("row_to_json", 1, "to_json($1)"),
     ("split", 1, "string_split($1, ',')"),
     ("strlen", 1, "octet_length($1)"),
+    ("subscript_list", 2, "generate_series(1, cast(array_length($1, $2) as bigint))"),
     ("to_base64", 1, "encode($1, 'base64pad')"),
     ("to_json_string", 1, "text_out(to_json($1))"),
     ("to_jsonb", 1, "jsonb_in(to_json($1))"),
@@ -87,7 +89,7 @@ fn placeholder(expr: &Expr) -> Option<usize> {
     name.strip_prefix('$')?.parse().ok()
 }
 
-fn check_repeatable(arg: &Expr) -> Result<()> {
+pub(super) fn check_repeatable(arg: &Expr) -> Result<()> {
     let mut nodes = 0;
     let _ = visit_expressions(arg, |_| {
         nodes += 1;

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// The deepest nesting of a `jsonb` value.
-const MAX_DEPTH: usize = 128;
+pub(super) const MAX_DEPTH: usize = 128;
 /// The largest exponent of a `jsonb` number, which is written without one.
 const MAX_EXPONENT: u64 = 1000;
 

@@ -1,6 +1,6 @@
 //! JSON functions, and the functions behind the JSON operators. A document is JSON text or a map of undeclared attributes.
 
-use super::document::{Jsonb, element, elements, excerpt, key, member, position, quote, unquote, validate};
+use super::document::{Jsonb, element, elements, excerpt, key, member, members, position, quote, unquote, validate};
 use super::row_function::Param::{Any, Document, Key, Text, Texts};
 use super::row_function::{Out, Returns, Row, RowFunction, function};
 use super::values::{json_of, jsons_of, list_at, text_list, text_of};
@@ -58,6 +58,10 @@ fn accessors() -> Vec<RowFunction> {
             Jsonb::Object(object) => Ok(Out::Texts(object.into_keys().map(|(_, name)| Some(name)).collect())),
             _ => exec_err!("jsonb_object_keys takes an object: check jsonb_typeof first"),
         }),
+        // The columns of `json_each` and `json_each_text`.
+        function("json_each_keys", &[Document], Returns::Texts, |row| each(row, |name, _| Some(name.to_owned()))),
+        function("json_each_values", &[Document], Returns::Texts, |row| each(row, |_, value| Some(value.to_owned()))),
+        function("json_each_texts", &[Document], Returns::Texts, |row| each(row, |_, value| unquote(value).map(Cow::into_owned))),
     ]
 }
 
@@ -87,6 +91,7 @@ fn constructors() -> Vec<RowFunction> {
         function("json_build_object", &[Any], Returns::Json, |row| Ok(Out::text(format!("{{{}}}", pairs(row)?))))
             .variadic()
             .called_on_null(),
+        function("json_row", &[Any], Returns::Json, record).variadic().called_on_null(),
         // The JSON aggregates are `array_agg` between these functions.
         function("json_member", &[Any, Any], Returns::Text, |row| Ok(Out::text(pairs(row)?))).called_on_null(),
         function("json_from_members", &[Texts], Returns::Json, |row| {
@@ -101,18 +106,18 @@ pub(super) fn cast_result<'a>(row: &Row<'_>, result: Result<Out<'a>>) -> Result<
     if row.count() > 1 { Ok(result.unwrap_or(Out::Null)) } else { result }
 }
 
-fn document<'a>(row: &Row<'a>, arg: usize) -> Result<Cow<'a, str>> {
+pub(super) fn document<'a>(row: &Row<'a>, arg: usize) -> Result<Cow<'a, str>> {
     match row.optional_text(arg) {
         Some(text) => Ok(Cow::Borrowed(text)),
         None => json_arg(row, arg).map(Cow::Owned),
     }
 }
 
-fn jsonb(row: &Row<'_>, arg: usize) -> Result<Jsonb> {
+pub(super) fn jsonb(row: &Row<'_>, arg: usize) -> Result<Jsonb> {
     Jsonb::parse(&document(row, arg)?)
 }
 
-fn written<'a>(value: &Jsonb) -> Out<'a> {
+pub(super) fn written<'a>(value: &Jsonb) -> Out<'a> {
     Out::text(value.to_string())
 }
 
@@ -134,6 +139,24 @@ fn type_name(valid: &str) -> &'static str {
 
 fn array(text: &str) -> Result<Vec<&str>> {
     elements(text).ok_or_else(|| exec_datafusion_err!("expected a JSON array, found '{}': check jsonb_typeof first", excerpt(text)))
+}
+
+/// One text for each member of an object, from its name and its value.
+fn each<'a>(row: &Row<'a>, column: fn(&str, &str) -> Option<String>) -> Result<Out<'a>> {
+    let text = document(row, 0)?;
+    let Some(found) = members(validate(&text)?) else {
+        return exec_err!("json_each takes an object, found '{}': check jsonb_typeof first", excerpt(&text));
+    };
+    Ok(Out::Texts(found.into_iter().map(|(name, value)| column(&name, value)).collect()))
+}
+
+/// A row as an object, from alternating names and values.
+fn record<'a>(row: &Row<'a>) -> Result<Out<'a>> {
+    let mut fields = Vec::new();
+    for arg in (1..row.count()).step_by(2) {
+        fields.push(format!("{}:{}", quote(row.text(arg - 1)), json_arg(row, arg)?));
+    }
+    Ok(Out::text(format!("{{{}}}", fields.join(","))))
 }
 
 /// The operator `->`. A map is searched without being converted to text.

@@ -1,16 +1,20 @@
 //! Text, JSON, UUIDs, lists, booleans, and the aggregates that do no arithmetic.
 //!
 //! - `syntax` and `calls` rewrite the syntax tree, and `planning` makes the rewrites that depend on types.
-//! - `json`, `patterns` and `text` define scalar functions with the scaffold in `row_function`.
+//! - `json`, `editing`, `patterns` and `text` define scalar functions with the scaffold in `row_function`.
 //! - `document` reads JSON, and `values` writes values as text and as JSON.
-//! - `ordered_set` defines the percentiles and `mode`.
+//! - `ordered_set` defines the percentiles and `mode`, and `booleans` lets `bool_and` and `bool_or` slide.
+//! - `records` puts whole rows into JSON.
 
+mod booleans;
 mod calls;
 mod document;
+mod editing;
 mod json;
 mod ordered_set;
 mod patterns;
 mod planning;
+mod records;
 mod row_function;
 mod syntax;
 #[cfg(test)]
@@ -31,9 +35,10 @@ use std::sync::Arc;
 
 pub(crate) fn install(parts: &mut Parts) {
     let functions: Vec<ScalarUDF> =
-        [json::functions(), patterns::functions(), text::functions()].into_iter().flatten().map(RowFunction::udf).collect();
+        [json::functions, editing::functions, patterns::functions, text::functions].iter().flat_map(|of| of()).map(RowFunction::udf).collect();
     parts.scalar_functions.extend(functions.iter().cloned());
     parts.aggregate_functions.extend(ordered_set::functions());
+    parts.aggregate_functions.extend(booleans::functions());
     let rewrites = Arc::new(planning::TypedRewrites(functions));
     parts.expr_planners.push(rewrites.clone());
     // First, so that the rules of the other modules see the casts to text that this one adds.

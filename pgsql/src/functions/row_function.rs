@@ -17,6 +17,7 @@ pub(super) const MAX_RESULT_BYTES: usize = 1 << 30;
 pub(super) enum Param {
     Text,
     Int,
+    Bool,
     /// JSON text, or a map of undeclared attributes.
     Document,
     /// Text or an integer.
@@ -35,6 +36,7 @@ impl Param {
         }
         match self {
             Self::Int => (ty.is_integer() || ty.is_null()).then_some(DataType::Int64),
+            Self::Bool => (*ty == DataType::Boolean || ty.is_null()).then_some(DataType::Boolean),
             Self::AsText => Some(DataType::Utf8),
             _ if is_text(ty) || ty.is_null() => Some(DataType::Utf8),
             Self::Document if matches!(ty, DataType::Map(..)) => Some(ty.clone()),
@@ -49,6 +51,7 @@ impl Param {
         match self {
             Self::Text | Self::AsText | Self::Any => "text",
             Self::Int => "an integer",
+            Self::Bool => "a boolean",
             Self::Document => "JSON text or a map of undeclared attributes",
             Self::Key => "a name or an index",
             Self::Texts => "a list of text",
@@ -155,6 +158,12 @@ impl<'a> Row<'a> {
     pub(super) fn int(&self, arg: usize) -> Option<i64> {
         let (array, at) = (arg < self.count()).then(|| self.cell(arg))?;
         array.as_primitive_opt::<Int64Type>().filter(|numbers| numbers.is_valid(at)).map(|numbers| numbers.value(at))
+    }
+
+    /// `None` if the argument is absent, null or not a boolean.
+    pub(super) fn bool(&self, arg: usize) -> Option<bool> {
+        let (array, at) = (arg < self.count()).then(|| self.cell(arg))?;
+        array.as_boolean_opt().filter(|flags| flags.is_valid(at)).map(|flags| flags.value(at))
     }
 }
 

@@ -1,17 +1,19 @@
 //! Rewrites of the syntax tree: casts, pattern operators, slices and set-returning functions. `calls` rewrites the other calls.
 
-use super::calls::{self, arguments, call, expand, name_of, object_name, string, string_value, unnamed};
+use super::calls::{self, arguments, call, check_repeatable, expand, name_of, object_name, string, string_value, unnamed};
 use super::patterns::operator_pattern;
+use super::records;
 use common::{Error, Result};
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, CastKind, CharacterLength, DataType, ExactNumberInfo, Expr, FunctionArg, FunctionArgExpr,
-    FunctionArguments, Ident, Query, Select, SelectItem, SetExpr, Subscript, TableAlias, TableAliasColumnDef, TableFactor, VisitorMut,
+    Ident, Query, Select, SelectItem, SetExpr, Subscript, TableAlias, TableAliasColumnDef, TableFactor, VisitorMut,
     visit_expressions_mut,
 };
 use std::ops::ControlFlow;
 
 /// Functions that return rows, each with the function that returns those rows as a list.
-const SET_RETURNING: [(&str, &str); 9] = [
+const SET_RETURNING: [(&str, &str); 10] = [
+    ("generate_subscripts", "subscript_list"),
     ("json_array_elements", "json_array_elements"),
     ("json_array_elements_text", "json_array_elements_text"),
     ("json_object_keys", "json_object_keys"),
@@ -23,20 +25,8 @@ const SET_RETURNING: [(&str, &str); 9] = [
     ("string_to_table", "string_to_array"),
 ];
 
-/// Functions that treat a JSON argument differently from text.
-const JSON_CONSTRUCTORS: [&str; 11] = [
-    "json_agg",
-    "json_build_array",
-    "json_build_object",
-    "json_object_agg",
-    "jsonb_agg",
-    "jsonb_build_array",
-    "jsonb_build_object",
-    "jsonb_object_agg",
-    "to_json",
-    "to_json_string",
-    "to_jsonb",
-];
+/// Functions that return the members of an object as rows of `key` and `value`.
+const EACH: [&str; 4] = ["json_each", "json_each_text", "jsonb_each", "jsonb_each_text"];
 
 pub(super) struct Rewriter;
 
@@ -54,6 +44,7 @@ impl VisitorMut for Rewriter {
 
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
         mark_elements(select);
+        records::mark_tables(select);
         flow(select.projection.iter_mut().try_for_each(|item| match item {
             SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => unnest_item(expr),
             _ => Ok(()),
@@ -62,7 +53,7 @@ impl VisitorMut for Rewriter {
 
     fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Error> {
         unnest_table(table);
-        ControlFlow::Continue(())
+        flow(unnest_members(table))
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
@@ -77,7 +68,10 @@ impl VisitorMut for Rewriter {
 /// Changes an expression in place, and returns its replacement if it has one.
 fn rewrite(expr: &mut Expr) -> Result<Option<Expr>> {
     match expr {
-        Expr::Function(function) => return calls::rewrite(function),
+        Expr::Function(function) => {
+            records::name_fields(function);
+            return calls::rewrite(function);
+        }
         Expr::Cast { kind, expr: value, data_type, format: None, .. } => {
             return cast(value, data_type, matches!(kind, CastKind::TryCast | CastKind::SafeCast));
         }
@@ -244,10 +238,42 @@ fn unnest_table(table: &mut TableFactor) {
     });
 }
 
-/// The table name and the column name of `json_array_elements` in `FROM`.
+/// Turns `json_each` in `FROM` into `unnest` of the list of names and the list of values.
+fn unnest_members(table: &mut TableFactor) -> Result<()> {
+    let (name, args, alias, with_ordinality) = match &*table {
+        TableFactor::Table { name, args: Some(args), alias, with_ordinality, .. } => (name_of(name), &args.args, alias, *with_ordinality),
+        TableFactor::Function { name, args, alias, with_ordinality, .. } => (name_of(name), args, alias, *with_ordinality),
+        _ => return Ok(()),
+    };
+    if !EACH.contains(&name.as_str()) {
+        return Ok(());
+    }
+    let [FunctionArg::Unnamed(FunctionArgExpr::Expr(document))] = args.as_slice() else {
+        return Err(Error::invalid(format!("{name} takes one argument: write {name}(doc)")));
+    };
+    check_repeatable(document)?;
+    let source = if name.starts_with("jsonb") { "jsonb_in($1)" } else { "$1" };
+    let values = if name.ends_with("_text") { "json_each_texts" } else { "json_each_values" };
+    let mut lists = vec![format!("json_each_keys({source})"), format!("{values}({source})")];
+    if with_ordinality {
+        lists.push(format!("generate_series(1, value_length(json_each_keys({source})))"));
+    }
+    let array_exprs = lists.iter().map(|list| expand(list, &[document])).collect::<Result<Vec<_>>>()?;
+    let mut alias = alias.clone().unwrap_or_else(|| TableAlias { explicit: true, name: Ident::new(name), columns: Vec::new(), at: None });
+    let defaults = ["key", "value", "ordinality"].into_iter().take(lists.len()).skip(alias.columns.len());
+    alias.columns.extend(defaults.map(TableAliasColumnDef::from_name));
+    *table = TableFactor::UNNEST { alias: Some(alias), array_exprs, with_offset: false, with_offset_alias: None, with_ordinality: false };
+    Ok(())
+}
+
+/// The table name and the JSON column of `json_array_elements` or `json_each` in `FROM`.
 fn element_column(table: &TableFactor) -> Option<(String, String)> {
     let (TableFactor::Table { name, args: Some(_), alias, .. } | TableFactor::Function { name, alias, .. }) = table else { return None };
     let function = name_of(name);
+    if function == "json_each" || function == "jsonb_each" {
+        let column = alias.as_ref().and_then(|alias| alias.columns.get(1)).map_or("value", |column| column.name.value.as_str());
+        return Some((alias.as_ref().map_or(function, |alias| alias.name.value.clone()), column.to_owned()));
+    }
     if function != "json_array_elements" && function != "jsonb_array_elements" {
         return None;
     }
@@ -259,8 +285,7 @@ fn element_column(table: &TableFactor) -> Option<(String, String)> {
 
 /// Marks unnested JSON elements as JSON where they are selected or put into a document. `unnest` does not keep field metadata.
 fn mark_elements(select: &mut Select) {
-    let tables = select.from.iter().flat_map(|from| std::iter::once(&from.relation).chain(from.joins.iter().map(|join| &join.relation)));
-    let columns: Vec<(String, String)> = tables.filter_map(element_column).collect();
+    let columns: Vec<(String, String)> = records::tables(select).filter_map(element_column).collect();
     if columns.is_empty() {
         return;
     }
@@ -293,11 +318,8 @@ fn mark_elements(select: &mut Select) {
         }
     }
     let _ = visit_expressions_mut(&mut select.projection, |expr| {
-        if let Expr::Function(function) = expr
-            && JSON_CONSTRUCTORS.contains(&name_of(&function.name).as_str())
-            && let FunctionArguments::List(list) = &mut function.args
-        {
-            for arg in &mut list.args {
+        if let Expr::Function(function) = expr {
+            for arg in records::json_arguments(function) {
                 if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = arg {
                     mark(value);
                 }

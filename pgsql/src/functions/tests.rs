@@ -65,6 +65,96 @@ async fn json_is_built_from_values() {
 }
 
 #[tokio::test]
+async fn json_members_are_rows() {
+    check(&[
+        (r#"select * from json_each('{"bb":"x","c":null,"c":[1, 2]}')"#, r#"bb|"x";c|null;c|[1, 2]"#),
+        (r#"select e.key, e.value from jsonb_each_text('{"bb":"x","c":1,"c":null}') e"#, "c|NULL;bb|x"),
+        (r#"select k, value, ordinality from json_each_text('{"a":1,"b":2}') with ordinality e(k)"#, "a|1|1;b|2|2"),
+        (r#"select jsonb_object_agg(key, value) from jsonb_each('{"a":[1],"b":"x"}')"#, r#"{"a": [1], "b": "x"}"#),
+        ("select count(*) from json_each(null)", "0"),
+        ("select * from jsonb_each('[1]')", "error: takes an object"),
+        ("select * from json_each('{}', 1)", "error: takes one argument"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn json_is_edited_at_a_path() {
+    check(&[
+        (
+            r#"select jsonb_set('{"a":[1,2]}', '{a,-1}', '"x"'), jsonb_set('{"a":1}', array['b'], to_jsonb(2))"#,
+            r#"{"a": [1, "x"]}|{"a": 1, "b": 2}"#,
+        ),
+        (
+            r#"select jsonb_set('{"a":1}', '{b}', '2', false), jsonb_set('{"a":1}', '{b,c}', '2'), jsonb_set('{}', '{a}', null)"#,
+            r#"{"a": 1}|{"a": 1}|NULL"#,
+        ),
+        ("select jsonb_set('[1]', '{9}', '2'), jsonb_set('[1]', '{-9}', '2'), jsonb_set('[1]', '{}', '2')", "[1, 2]|[2, 1]|[1]"),
+        (
+            "select jsonb_insert('[1,2]', '{1}', '9'), jsonb_insert('[1,2]', '{1}', '9', true), jsonb_insert('{}', '{a}', '9')",
+            r#"[1, 9, 2]|[1, 2, 9]|{"a": 9}"#,
+        ),
+        (r#"select '{"a":[1,2]}'::jsonb #- '{a,0}', '{"a":1,"b":2,"c":3}'::jsonb - array['a','c']"#, r#"{"a": [2]}|{"b": 2}"#),
+        (
+            r#"select json_strip_nulls('{"b": null, "z": [null, {"c": null}], "a": 1}'), jsonb_strip_nulls('{"a":null,"b":1}')"#,
+            r#"{"z":[null,{}],"a":1}|{"b": 1}"#,
+        ),
+        (
+            r#"select jsonb_pretty('{"a":[1,{}],"b":"x"}')"#,
+            "{\n    \"a\": [\n        1,\n        {\n        }\n    ],\n    \"b\": \"x\"\n}",
+        ),
+        ("select jsonb_set('1', '{a}', '2')", "error: JSON scalar"),
+        ("select jsonb_set('[1]', '{a}', '2')", "error: not an integer"),
+        ("select jsonb_set('{}', '{null}', '2')", "error: path is null"),
+        (r#"select jsonb_insert('{"a":1}', '{a}', '2')"#, "error: cannot replace"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn whole_rows_become_json() {
+    check(&[
+        (
+            "select row_to_json(t) from (values (1, 'x', '[1]'::json), (2, null, '{}'::json)) t(a, b, c)",
+            r#"{"a":1,"b":"x","c":[1]};{"a":2,"b":null,"c":{}}"#,
+        ),
+        (
+            "select jsonb_agg(t order by a) from (values (1, 'x', '[1]'::json), (2, null, '{}'::json)) t(a, b, c)",
+            r#"[{"a": 1, "b": "x", "c": [1]}, {"a": 2, "b": null, "c": {}}]"#,
+        ),
+        ("select to_jsonb(s.*) from (select 1 as bb, 2 as c) s, (select 3 as d) u", r#"{"c": 2, "bb": 1}"#),
+        ("select to_json(t) from (values (1, 2)) t(t, u)", "1"),
+        ("select row_to_json(row(1, 'a'))", r#"{"f1":1,"f2":"a"}"#),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn bool_and_and_bool_or_slide() {
+    check(&[
+        (
+            "select bool_and(b) over w, bool_or(b) over w from (values (1, true), (2, false), (3, null), (4, null), (5, true)) t(i, b) window w as (order by i rows 1 preceding) order by i",
+            "true|true;false|true;false|false;NULL|NULL;true|true",
+        ),
+        (
+            "select bool_and(b), bool_or(b) from (values (1, true), (1, false), (2, true)) t(i, b) group by i order by i",
+            "false|true;true|true",
+        ),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn nulls_bytes_and_subscripts() {
+    check(&[
+        ("select num_nulls(1, null, 'a'), num_nonnulls(1, null, 'a'), get_byte('ab'::bytea, 1)", "1|2|98"),
+        ("select get_byte('ab'::bytea, 2)", "error: outside the 2 bytes"),
+        ("select generate_subscripts(array['a', 'b'], 1)", "1;2"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn uuids_are_validated_and_normalised() {
     check(&[
         ("select '{A0EEBC999C0B4EF8BB6D6BB9BD380A11}'::uuid", "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"),

@@ -45,6 +45,18 @@ pub(super) fn functions() -> Vec<RowFunction> {
             Ok(Out::text(text))
         }),
         function("value_length", &[Any], Returns::Int, length),
+        function("num_nulls", &[Any], Returns::Int, |row| Ok(Out::count(nulls(row)))).variadic().requiring(1).called_on_null(),
+        function("num_nonnulls", &[Any], Returns::Int, |row| Ok(Out::count(row.count() - nulls(row))))
+            .variadic()
+            .requiring(1)
+            .called_on_null(),
+        function("get_byte", &[Any, Int], Returns::Int, |row| {
+            let (bytes, index) = (bytes(row)?, row.int(1).unwrap_or_default());
+            match usize::try_from(index).ok().and_then(|at| bytes.get(at)) {
+                Some(byte) => Ok(Out::Int(i64::from(*byte))),
+                None => exec_err!("get_byte: index {index} is outside the {} bytes: count from 0", bytes.len()),
+            }
+        }),
         function("at_least", &[Int, Int], Returns::Int, |row| Ok(row.int(0).max(row.int(1)).map_or(Out::Null, Out::Int))),
         function("format", &[Text, AsText], Returns::Text, format_row).variadic().requiring(1).called_on_null(),
         function("quote_ident", &[Text], Returns::Text, |row| Ok(Out::text(identifier(row.text(0))))),
@@ -73,6 +85,10 @@ pub(super) fn functions() -> Vec<RowFunction> {
         .requiring(2)
         .called_on_null(),
     ]
+}
+
+fn nulls(row: &Row<'_>) -> usize {
+    (0..row.count()).filter(|arg| row.is_null(*arg)).count()
 }
 
 /// A UUID in its canonical form. The input may have braces, capitals, and a hyphen after any group of four digits.

@@ -8,6 +8,7 @@
 //!
 //! The functions are in `arithmetic`, `casts`, `rounding`, `math` and `aggregates`. They build on `function`, `types`, `decimal`,
 //! `float` and `plans`. `corrections` finds the constructs of older plans whose values these modules change.
+//! `formatting` has `to_char` and `to_number`, with the number templates of `template`.
 
 mod aggregates;
 mod arithmetic;
@@ -16,6 +17,7 @@ mod coercion;
 mod corrections;
 mod decimal;
 mod float;
+mod formatting;
 mod function;
 mod guards;
 mod integer_type;
@@ -25,6 +27,7 @@ mod planner;
 mod plans;
 mod rounding;
 mod syntax;
+mod template;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -40,6 +43,7 @@ pub(crate) fn install(parts: &mut Parts) {
     parts.scalar_functions.extend(rounding::functions());
     parts.scalar_functions.extend(math::functions());
     parts.scalar_functions.push(casts::to_numeric());
+    formatting::install(&mut parts.scalar_functions);
     parts.aggregate_functions.extend(aggregates::functions());
     parts.type_planners.push(Arc::new(syntax::NumericTypePlanner));
     parts.expr_planners.push(Arc::new(planner::NumericPlanner));
