@@ -66,15 +66,15 @@ impl TypedRewrites {
     }
 
     /// The row of a table as a JSON object. A bare name means a column if there is one.
-    fn whole_row(&self, table: &str, is_bare: bool, schema: &DFSchema) -> Result<Expr> {
-        if is_bare && schema.has_column_with_unqualified_name(table) {
+    fn whole_row(&self, table: &str, form: &str, schema: &DFSchema) -> Result<Expr> {
+        if form.starts_with("name") && schema.has_column_with_unqualified_name(table) {
             return Ok(Expr::Column(Column::from(schema.qualified_field_with_unqualified_name(table)?)));
         }
         let members = members(table, schema);
         if members.is_empty() {
             return plan_err!("the whole row of '{table}' is not available in a subquery: write json_build_object with its columns");
         }
-        self.call("json_row", members)
+        self.call(if form.ends_with(" outer") { "json_outer_row" } else { "json_row" }, members)
     }
 
     /// DataFusion counts a negative subscript from the end of the list. In PostgreSQL it lies before the start.
@@ -104,8 +104,8 @@ impl ExprPlanner for TypedRewrites {
             BinaryOperator::QuestionAnd => "jsonb_exists_all",
             BinaryOperator::HashMinus => "jsonb_delete_path",
             BinaryOperator::Custom(ref name) if name == WHOLE_ROW => {
-                let (table, is_bare) = (untyped(&left).unwrap_or_default(), untyped(&right) == Some("name"));
-                return self.whole_row(table, is_bare, schema).map(PlannerResult::Planned);
+                let (table, form) = (untyped(&left).unwrap_or_default(), untyped(&right).unwrap_or_default());
+                return self.whole_row(table, form, schema).map(PlannerResult::Planned);
             }
             BinaryOperator::Minus if is_document(&left, schema) && has_list() => "jsonb_delete_all",
             BinaryOperator::Minus if is_document(&left, schema) => "jsonb_delete",

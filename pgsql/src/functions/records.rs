@@ -6,12 +6,13 @@ use super::calls::{call, name_of, string, unnamed};
 use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::{Expr as Planned, lit};
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, Select, TableFactor,
-    visit_expressions_mut,
+    BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, JoinOperator, ObjectName, Select,
+    TableFactor, visit_expressions_mut,
 };
 use std::ops::ControlFlow;
 
 /// The operator between the name of a table and its form: `name` for `t`, and `all` for `t.*`.
+/// The form ends in ` outer` if an outer join can pad the table with nulls.
 pub(super) const WHOLE_ROW: &str = "whole_row";
 
 /// Functions that treat a JSON argument differently from text.
@@ -60,9 +61,28 @@ fn table_name(table: &TableFactor) -> Option<String> {
     }
 }
 
+/// The tables on the nullable side of an outer join.
+fn padded_tables(select: &Select) -> Vec<String> {
+    let mut padded = Vec::new();
+    for from in &select.from {
+        let mut earlier: Vec<String> = table_name(&from.relation).into_iter().collect();
+        for join in &from.joins {
+            if matches!(join.join_operator, JoinOperator::Right(_) | JoinOperator::RightOuter(_) | JoinOperator::FullOuter(_)) {
+                padded.append(&mut earlier);
+            }
+            if matches!(join.join_operator, JoinOperator::Left(_) | JoinOperator::LeftOuter(_) | JoinOperator::FullOuter(_)) {
+                padded.extend(table_name(&join.relation));
+            }
+            earlier.extend(table_name(&join.relation));
+        }
+    }
+    padded
+}
+
 /// Marks the tables that a select list puts into JSON documents.
 pub(super) fn mark_tables(select: &mut Select) {
     let names: Vec<String> = tables(select).filter_map(table_name).collect();
+    let padded = padded_tables(select);
     let _ = visit_expressions_mut(&mut select.projection, |expr| {
         let Expr::Function(function) = expr else { return ControlFlow::<()>::Continue(()) };
         for arg in json_arguments(function) {
@@ -72,8 +92,9 @@ pub(super) fn mark_tables(select: &mut Select) {
                 _ => continue,
             };
             if let Some(name) = name.filter(|name| names.contains(name)) {
+                let form = format!("{form}{}", if padded.contains(&name) { " outer" } else { "" });
                 let op = BinaryOperator::Custom(WHOLE_ROW.to_owned());
-                *arg = unnamed(Expr::BinaryOp { left: Box::new(string(&name)), op, right: Box::new(string(form)) });
+                *arg = unnamed(Expr::BinaryOp { left: Box::new(string(&name)), op, right: Box::new(string(&form)) });
             }
         }
         ControlFlow::Continue(())

@@ -123,6 +123,7 @@ async fn whole_rows_become_json() {
             r#"[{"a": 1, "b": "x", "c": [1]}, {"a": 2, "b": null, "c": {}}]"#,
         ),
         ("select to_jsonb(s.*) from (select 1 as bb, 2 as c) s, (select 3 as d) u", r#"{"c": 2, "bb": 1}"#),
+        ("select to_json(u) from (values (1), (2)) t(a) left join (values (1)) u(b) on a = b order by a", r#"{"b":1};NULL"#),
         ("select to_json(t) from (values (1, 2)) t(t, u)", "1"),
         ("select row_to_json(row(1, 'a'))", r#"{"f1":1,"f2":"a"}"#),
     ])
