@@ -26,7 +26,8 @@ pub struct SqlArgs {
     /// With --format csv: put `'` before text that a spreadsheet would run as a formula.
     #[arg(long)]
     escape_formulas: bool,
-    /// The SQL semantics: 2 for PostgreSQL's, or 1 for the results and result types of release 0.1.0 [default: 2].
+    /// The SQL semantics: 2 for PostgreSQL's, or 1 for the results and result types of release 0.1.0. The default is as 2, except
+    /// that a decimal which release 0.1.0 printed as a JSON string stays a string.
     #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u8).range(1..=2))]
     sql_version: Option<u8>,
     #[command(flatten)]
@@ -71,7 +72,8 @@ pub async fn run(args: SqlArgs) -> Result<ExitCode> {
         pipe(response).await?;
         return Ok(ExitCode::SUCCESS);
     }
-    let grid = Grid::from_ipc(&response.bytes().await.context("the response was interrupted")?)?;
+    let ipc = response.bytes().await.context("the response was interrupted")?;
+    let grid = if args.sql_version == Some(1) { Grid::from_v1_ipc(&ipc)? } else { Grid::from_ipc(&ipc)? };
     let mut out = std::io::stdout().lock();
     out.write_all(grid.render("", usize::MAX).as_bytes())?;
     writeln!(out, "({}, {})", count(grid.rows.len() as u64, "row"), time(began.elapsed()))?;

@@ -9,6 +9,7 @@
 //! - `filter_pushdown`, `row_predicates` and `time_predicates` do predicate pushdown. `residual` restores inexact filters.
 //! - `planner` applies the final rewrites, including `partial_aggregate` and `day_truncation`.
 //! - `fast_path` and `wide` reduce planning time for small runs and for wide tables.
+//! - `result_forms` decides how decimals and intervals of a result are written.
 //! - [`spill`] holds the files of operators that exceed their memory.
 //! - [`metrics`] counts queries and busy workers.
 //! - [`functions`] adds JSON and time functions.
@@ -35,6 +36,7 @@ mod partial_aggregate;
 mod planner;
 pub mod process;
 mod residual;
+mod result_forms;
 mod row_predicates;
 mod session;
 pub mod spill;
@@ -53,4 +55,5 @@ pub use exec::ROWS_SCANNED;
 pub use fast_path::enable_fast_path;
 pub use pgsql::SqlVersion;
 pub use planner::plan_for_run;
+pub use result_forms::{ResultForms, ValueForm};
 pub use session::{SessionTemplate, Sql, plan, session_with, session_without_tables, versioned_session_with};

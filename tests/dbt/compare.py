@@ -223,6 +223,8 @@ def compare(
 ) -> Failure | None:
     done = stele.run(
         "sql",
+        "--sql-version",
+        "2",
         "--format",
         "json",
         "select * from " + ".".join(map(quote, table.split("."))),

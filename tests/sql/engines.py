@@ -126,7 +126,7 @@ class Stele:
             return Failure(400, "the response was cut off")
 
     def run(self, sql: str) -> Answer:
-        answer = self.post("/v1/sql", json.dumps({"sql": sql}))
+        answer = self.post("/v1/sql", json.dumps({"sql": sql, "sql_version": 2}))
         return answer if isinstance(answer, Failure) else list(answer["rows"])
 
     def load(self) -> None:

@@ -1,7 +1,7 @@
 //! Arrow values as JSON and CSV.
 //!
-//! Times are RFC 3339, bytes base64, JSON columns and undeclared attributes the JSON that they are. Decimals are numbers with all
-//! their digits, and intervals are ISO 8601.
+//! Times are RFC 3339, bytes base64, JSON columns and undeclared attributes the JSON that they are. [`ResultForms`] decides how
+//! decimals, intervals and type names are written.
 
 use super::extract::accept_parameter;
 use axum::http::HeaderMap;
@@ -17,12 +17,14 @@ use datafusion::arrow::datatypes::{DataType, Date32Type, Field, Float32Type, Flo
 use datafusion::arrow::datatypes::{Decimal32Type, Decimal64Type, Decimal128Type, Decimal256Type, DurationMicrosecondType};
 use datafusion::arrow::datatypes::{IntervalMonthDayNanoType, IntervalUnit, TimestampNanosecondType, TimestampSecondType};
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
+use query::{ResultForms, ValueForm};
 use std::sync::Arc;
 
 /// What a column is to clients: a type of table schemas, where there is one.
-pub fn type_name(field: &Field) -> String {
+pub fn type_name(field: &Field, forms: &ResultForms) -> String {
     match field.data_type() {
         _ if schema::is_json(field) => "json".into(),
+        ty if *forms == ResultForms::V1 && has_arrow_name_in_v1(ty) => ty.to_string().to_lowercase(),
         DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View if is_uuid(field) => "uuid".into(),
         DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View => "string".into(),
         DataType::Decimal32(precision, scale)
@@ -36,29 +38,42 @@ pub fn type_name(field: &Field) -> String {
         DataType::Timestamp(..) => "timestamp".into(),
         DataType::Date32 => "date".into(),
         DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_) => "bytes".into(),
-        DataType::List(inner) | DataType::LargeList(inner) | DataType::FixedSizeList(inner, _) => format!("list of {}", type_name(inner)),
-        DataType::ListView(inner) | DataType::LargeListView(inner) => format!("list of {}", type_name(inner)),
+        DataType::List(inner) | DataType::LargeList(inner) | DataType::FixedSizeList(inner, _) => {
+            format!("list of {}", type_name(inner, forms))
+        }
+        DataType::ListView(inner) | DataType::LargeListView(inner) => format!("list of {}", type_name(inner, forms)),
         DataType::Struct(fields) => {
-            let members: Vec<_> = fields.iter().map(|field| format!("{}: {}", field.name(), type_name(field))).collect();
+            let members: Vec<_> = fields.iter().map(|field| format!("{}: {}", field.name(), type_name(field, forms))).collect();
             format!("struct<{}>", members.join(", "))
         }
-        DataType::Dictionary(_, values) => type_name(&field.clone().with_data_type(values.as_ref().clone())),
+        DataType::Dictionary(_, values) => type_name(&field.clone().with_data_type(values.as_ref().clone()), forms),
         DataType::Map(..) => "map".into(),
         other => other.to_string().to_lowercase(),
     }
 }
 
+fn has_arrow_name_in_v1(ty: &DataType) -> bool {
+    matches!(ty, DataType::Decimal32(..) | DataType::Decimal64(..) | DataType::Decimal128(..) | DataType::Decimal256(..))
+        || matches!(ty, DataType::Struct(_) | DataType::Dictionary(..))
+        || is_arrow_text_in_v1(ty)
+}
+
+/// Whether [`ResultForms::V1`] has the values of this type as Arrow displays them.
+fn is_arrow_text_in_v1(ty: &DataType) -> bool {
+    matches!(ty, DataType::Interval(_) | DataType::Duration(_) | DataType::ListView(_) | DataType::LargeListView(_))
+}
+
 /// Appends one row a line, as objects.
-pub fn ndjson(batch: &RecordBatch, out: &mut String) -> Result<()> {
+pub fn ndjson(batch: &RecordBatch, forms: &ResultForms, out: &mut String) -> Result<()> {
     let schema = batch.schema();
-    let columns = columns(batch)?;
+    let columns = columns(batch, forms)?;
     for row in 0..batch.num_rows() {
         out.push('{');
         for (i, column) in columns.iter().enumerate() {
             out.push_str(if i > 0 { "," } else { "" });
             write_string(schema.field(i).name(), out);
             out.push(':');
-            write_json(column, schema.field(i), row, out)?;
+            write_json(column, schema.field(i), forms.column(i), row, out)?;
         }
         out.push_str("}\n");
     }
@@ -66,14 +81,14 @@ pub fn ndjson(batch: &RecordBatch, out: &mut String) -> Result<()> {
 }
 
 /// Appends rows as arrays, each with a comma in front unless it is the `first`.
-pub fn json_rows(batch: &RecordBatch, mut first: bool, out: &mut String) -> Result<()> {
+pub fn json_rows(batch: &RecordBatch, forms: &ResultForms, mut first: bool, out: &mut String) -> Result<()> {
     let schema = batch.schema();
-    let columns = columns(batch)?;
+    let columns = columns(batch, forms)?;
     for row in 0..batch.num_rows() {
         out.push_str(if std::mem::take(&mut first) { "[" } else { ",[" });
         for (i, column) in columns.iter().enumerate() {
             out.push_str(if i > 0 { "," } else { "" });
-            write_json(column, schema.field(i), row, out)?;
+            write_json(column, schema.field(i), forms.column(i), row, out)?;
         }
         out.push(']');
     }
@@ -107,16 +122,16 @@ impl Csv {
     }
 
     /// Appends one row a line; null is nothing, an empty text `""`.
-    pub fn rows(self, batch: &RecordBatch, out: &mut String) -> Result<()> {
+    pub fn rows(self, batch: &RecordBatch, forms: &ResultForms, out: &mut String) -> Result<()> {
         let schema = batch.schema();
-        let columns = columns(batch)?;
+        let columns = columns(batch, forms)?;
         let mut json = String::new();
         for row in 0..batch.num_rows() {
             for (i, column) in columns.iter().enumerate() {
                 out.push_str(if i > 0 { "," } else { "" });
                 if !is_null(column, row) {
                     json.clear();
-                    write_json(column, schema.field(i), row, &mut json)?;
+                    write_json(column, schema.field(i), forms.column(i), row, &mut json)?;
                     self.value(&json, schema.field(i), out);
                 }
             }
@@ -153,12 +168,13 @@ fn is_formula(text: &str) -> bool {
 }
 
 /// The columns, in types that are written directly.
-fn columns(batch: &RecordBatch) -> Result<Vec<ArrayRef>> {
-    batch.columns().iter().map(plain).collect()
+fn columns(batch: &RecordBatch, forms: &ResultForms) -> Result<Vec<ArrayRef>> {
+    batch.columns().iter().enumerate().map(|(i, column)| plain(column, forms.column(i))).collect()
 }
 
-fn plain(array: &ArrayRef) -> Result<ArrayRef> {
+fn plain(array: &ArrayRef, form: ValueForm<'_>) -> Result<ArrayRef> {
     let to = match array.data_type() {
+        ty if form.is_v1() && is_arrow_text_in_v1(ty) => return Ok(array.clone()),
         DataType::Utf8View | DataType::LargeUtf8 => DataType::Utf8,
         DataType::BinaryView | DataType::LargeBinary | DataType::FixedSizeBinary(_) => DataType::Binary,
         DataType::Dictionary(_, value) => value.as_ref().clone(),
@@ -169,22 +185,23 @@ fn plain(array: &ArrayRef) -> Result<ArrayRef> {
         _ => return Ok(array.clone()),
     };
     let cast = cast(array, &to).map_err(|e| Error::internal(format!("a result column does not convert: {e}")))?;
-    if cast.data_type() == array.data_type() { Ok(cast) } else { plain(&cast) }
+    if cast.data_type() == array.data_type() { Ok(cast) } else { plain(&cast, form) }
 }
 
-fn write_json(array: &ArrayRef, field: &Field, row: usize, out: &mut String) -> Result<()> {
+fn write_json(array: &ArrayRef, field: &Field, form: ValueForm<'_>, row: usize, out: &mut String) -> Result<()> {
     if is_null(array, row) {
         out.push_str("null");
         return Ok(());
     }
     match array.data_type() {
+        ty if form.is_v1() && is_arrow_text_in_v1(ty) => write_string(&formatted(array, row)?, out),
         DataType::Utf8 => write_text(array.as_string::<i32>().value(row), schema::is_json(field), out),
         DataType::Float64 => write_float(array.as_primitive::<Float64Type>().value(row), out),
         DataType::Float32 => write_float(array.as_primitive::<Float32Type>().value(row).into(), out),
-        DataType::Decimal32(_, scale) => write_decimal(array.as_primitive::<Decimal32Type>().value(row), *scale, out),
-        DataType::Decimal64(_, scale) => write_decimal(array.as_primitive::<Decimal64Type>().value(row), *scale, out),
-        DataType::Decimal128(_, scale) => write_decimal(array.as_primitive::<Decimal128Type>().value(row), *scale, out),
-        DataType::Decimal256(_, scale) => write_decimal(array.as_primitive::<Decimal256Type>().value(row), *scale, out),
+        DataType::Decimal32(_, scale) => write_decimal(array.as_primitive::<Decimal32Type>().value(row), *scale, form, out),
+        DataType::Decimal64(_, scale) => write_decimal(array.as_primitive::<Decimal64Type>().value(row), *scale, form, out),
+        DataType::Decimal128(_, scale) => write_decimal(array.as_primitive::<Decimal128Type>().value(row), *scale, form, out),
+        DataType::Decimal256(_, scale) => write_decimal(array.as_primitive::<Decimal256Type>().value(row), *scale, form, out),
         DataType::Interval(IntervalUnit::MonthDayNano) => {
             let parts = array.as_primitive::<IntervalMonthDayNanoType>().value(row);
             Value::Interval { months: parts.months, days: parts.days, micros: parts.nanoseconds / 1_000 }.write_json(out);
@@ -197,11 +214,11 @@ fn write_json(array: &ArrayRef, field: &Field, row: usize, out: &mut String) -> 
         DataType::Date32 => write_string(&day(array.as_primitive::<Date32Type>().value(row)), out),
         DataType::Timestamp(unit, _) => write_string(&time(array, *unit, row)?, out),
         DataType::Binary => write_string(&BASE64.encode(array.as_binary::<i32>().value(row)), out),
-        DataType::List(inner) => write_list(&array.as_list::<i32>().value(row), inner, out)?,
-        DataType::LargeList(inner) => write_list(&array.as_list::<i64>().value(row), inner, out)?,
-        DataType::FixedSizeList(inner, _) => write_list(&array.as_fixed_size_list().value(row), inner, out)?,
-        DataType::ListView(inner) => write_list(&array.as_list_view::<i32>().value(row), inner, out)?,
-        DataType::LargeListView(inner) => write_list(&array.as_list_view::<i64>().value(row), inner, out)?,
+        DataType::List(inner) => write_list(&array.as_list::<i32>().value(row), inner, form.child(0), out)?,
+        DataType::LargeList(inner) => write_list(&array.as_list::<i64>().value(row), inner, form.child(0), out)?,
+        DataType::FixedSizeList(inner, _) => write_list(&array.as_fixed_size_list().value(row), inner, form.child(0), out)?,
+        DataType::ListView(inner) => write_list(&array.as_list_view::<i32>().value(row), inner, form.child(0), out)?,
+        DataType::LargeListView(inner) => write_list(&array.as_list_view::<i64>().value(row), inner, form.child(0), out)?,
         DataType::Struct(fields) => {
             let columns = array.as_struct().columns();
             out.push('{');
@@ -209,11 +226,11 @@ fn write_json(array: &ArrayRef, field: &Field, row: usize, out: &mut String) -> 
                 out.push_str(if i > 0 { "," } else { "" });
                 write_string(field.name(), out);
                 out.push(':');
-                write_json(&plain(column)?, field, row, out)?;
+                write_json(&plain(column, form.child(i))?, field, form.child(i), row, out)?;
             }
             out.push('}');
         }
-        DataType::Map(..) => write_map(array, row, out)?,
+        DataType::Map(..) => write_map(array, form.child(0), row, out)?,
         ty => {
             let text = formatted(array, row)?;
             // Numbers and booleans read the same in JSON.
@@ -223,8 +240,15 @@ fn write_json(array: &ArrayRef, field: &Field, row: usize, out: &mut String) -> 
     Ok(())
 }
 
+fn write_decimal(units: impl ToString, scale: i8, form: ValueForm<'_>, out: &mut String) {
+    let quote = if form.quotes_decimals() { "\"" } else { "" };
+    out.push_str(quote);
+    write_digits(units, scale, out);
+    out.push_str(quote);
+}
+
 /// Appends `units / 10^scale` as a JSON number. Arrow's formatter drops the digits that exceed the precision of the type.
-fn write_decimal(units: impl ToString, scale: i8, out: &mut String) {
+fn write_digits(units: impl ToString, scale: i8, out: &mut String) {
     let (units, places) = (units.to_string(), usize::from(scale.unsigned_abs()));
     if scale <= 0 {
         out.push_str(&units);
@@ -251,21 +275,21 @@ fn write_text(text: &str, json: bool, out: &mut String) {
     if json && is_json(text) { write_document(text, out) } else { write_string(text, out) }
 }
 
-fn write_list(values: &ArrayRef, field: &Arc<Field>, out: &mut String) -> Result<()> {
-    let values = plain(values)?;
+fn write_list(values: &ArrayRef, field: &Arc<Field>, form: ValueForm<'_>, out: &mut String) -> Result<()> {
+    let values = plain(values, form)?;
     out.push('[');
     for i in 0..values.len() {
         out.push_str(if i > 0 { "," } else { "" });
-        write_json(&values, field, i, out)?;
+        write_json(&values, field, form, i, out)?;
     }
     out.push(']');
     Ok(())
 }
 
 /// A map as an object. Values of a map of text are undeclared attributes: JSON.
-fn write_map(array: &ArrayRef, row: usize, out: &mut String) -> Result<()> {
+fn write_map(array: &ArrayRef, entry: ValueForm<'_>, row: usize, out: &mut String) -> Result<()> {
     let entries = array.as_map().value(row);
-    let (keys, values) = (plain(entries.column(0))?, plain(entries.column(1))?);
+    let (keys, values) = (plain(entries.column(0), entry.child(0))?, plain(entries.column(1), entry.child(1))?);
     out.push('{');
     for i in 0..entries.len() {
         out.push_str(if i > 0 { "," } else { "" });
@@ -278,7 +302,7 @@ fn write_map(array: &ArrayRef, row: usize, out: &mut String) -> Result<()> {
         match (keys.data_type(), values.data_type()) {
             _ if values.is_null(i) => out.push_str("null"),
             (DataType::Utf8, DataType::Utf8) => write_text(values.as_string::<i32>().value(i), true, out),
-            _ => write_json(&values, &Field::new("value", values.data_type().clone(), true), i, out)?,
+            _ => write_json(&values, &Field::new("value", values.data_type().clone(), true), entry.child(1), i, out)?,
         }
     }
     out.push('}');
@@ -316,7 +340,7 @@ mod tests {
             timestamp '2016-02-29T12:00:00.5' as t, x'00ff' as x, [1, null] as l, {'k': 'v'} as o, map {'a': 2} as m,
             map {'a': '{"x": 1.50}'} as j, cast(1.10 as decimal(5, 2)) as c, arrow_cast('v', 'Utf8View') as v"#;
         let mut out = String::new();
-        ndjson(&batches(sql).await[0], &mut out).unwrap();
+        ndjson(&batches(sql).await[0], &ResultForms::V2, &mut out).unwrap();
         assert_eq!(
             out,
             "{\"i\":1,\"f\":1.5,\"s\":\"a\\\"b\",\"b\":true,\"n\":null,\"d\":\"2016-02-29\",\"t\":\"2016-02-29T12:00:00.500Z\",\"x\":\"AP8=\",\"l\":[1,null],\"o\":{\"k\":\"v\"},\"m\":{\"a\":2},\"j\":{\"a\":{\"x\": 1.50}},\"c\":1.10,\"v\":\"v\"}\n"
@@ -329,7 +353,7 @@ mod tests {
             [(-5, 3, "-0.005"), (0, 2, "0.00"), (0, -2, "0"), (-12, -2, "-1200"), (7, 0, "7"), (1234, 2, "12.34")]
         {
             let mut out = String::new();
-            write_decimal(units, scale, &mut out);
+            write_digits(units, scale, &mut out);
             assert_eq!(out, expected);
         }
     }
@@ -339,11 +363,42 @@ mod tests {
         let sql = "select '12345678901234567890.10'::decimal(30, 2), interval '1 day 2 hours', arrow_cast(93600, 'Duration(Second)'),
             named_struct('a', '0.5'::decimal(2, 1)), [1]";
         let batch = &batches(sql).await[0];
-        let names: Vec<_> = batch.schema().fields().iter().map(|field| type_name(field)).collect();
+        let names: Vec<_> = batch.schema().fields().iter().map(|field| type_name(field, &ResultForms::V2)).collect();
         assert_eq!(names, ["decimal(30,2)", "interval", "interval", "struct<a: decimal(2,1)>", "list of int64"]);
         let mut out = String::new();
-        json_rows(batch, true, &mut out).unwrap();
+        json_rows(batch, &ResultForms::V2, true, &mut out).unwrap();
         assert_eq!(out, r#"[12345678901234567890.10,"P1DT2H","P1DT2H",{"a":0.5},[1]]"#);
+    }
+
+    #[tokio::test]
+    async fn version_1_has_the_released_forms_and_type_names() {
+        let sql = "select '1.10'::decimal(5, 2), interval '1 day 2 hours', arrow_cast(93600, 'Duration(Second)'),
+            named_struct('a', 1), ['0.5'::decimal(2, 1)]";
+        let batch = &batches(sql).await[0];
+        let names: Vec<_> = batch.schema().fields().iter().map(|field| type_name(field, &ResultForms::V1)).collect();
+        assert_eq!(
+            names,
+            ["decimal128(5, 2)", "interval(monthdaynano)", "duration(s)", "struct(\"a\": int64)", "list of decimal128(2, 1)"]
+        );
+        let mut out = String::new();
+        json_rows(batch, &ResultForms::V1, true, &mut out).unwrap();
+        assert_eq!(out, r#"["1.10","1 days 2 hours","PT93600S",{"a":1},["0.5"]]"#);
+    }
+
+    #[tokio::test]
+    async fn without_a_version_a_decimal_is_a_string_where_version_1_has_a_decimal() {
+        let select = |other: &str| {
+            format!("select d, {other} as n, named_struct('a', d, 'b', [{other}]) as s from (values ('-1.5'::decimal(2, 1))) v(d)")
+        };
+        let v1 = batches(&select("0.5")).await[0].schema();
+        let forms = ResultForms::Unversioned(v1.fields().iter().map(|field| field.data_type().clone()).collect());
+        let batch = &batches(&select("'0.5'::decimal(2, 1)")).await[0];
+        let mut out = String::new();
+        json_rows(batch, &forms, true, &mut out).unwrap();
+        assert_eq!(out, r#"["-1.5",0.5,{"a":"-1.5","b":[0.5]}]"#);
+        out.clear();
+        Csv { escape_formulas: true }.rows(batch, &forms, &mut out).unwrap();
+        assert!(out.starts_with("-1.5,0.5,"), "{out}");
     }
 
     #[tokio::test]
@@ -351,7 +406,7 @@ mod tests {
         let batch = &batches(r#"select 'a,"b"' as "x,y", '' as e, null as n, 1.5 as f, [1, 2] as l"#).await[0];
         let mut out = String::new();
         Csv::default().header(&batch.schema(), &mut out);
-        Csv::default().rows(batch, &mut out).unwrap();
+        Csv::default().rows(batch, &ResultForms::V2, &mut out).unwrap();
         assert_eq!(out, "\"x,y\",e,n,f,l\n\"a,\"\"b\"\"\",\"\",,1.5,\"[1,2]\"\n");
     }
 }

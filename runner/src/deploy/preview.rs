@@ -14,7 +14,7 @@ use derived::artifact::{Artifact, Query, Strategy};
 use derived::project::{Compiled, NodeState};
 use derived::sql::at_run_time;
 use protocol::catalog::Catalog;
-use query::{BoundView, Sql, from_datafusion};
+use query::{BoundView, Sql, SqlVersion, from_datafusion};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -37,12 +37,12 @@ pub struct PreviewOptions {
 }
 
 /// Rows that a definition's SQL gives now, of a merge before they are folded. Tables that it reads are those of the cluster; where the project's definitions of them are
-/// others, they are computed along.
+/// others, they are computed along. The rows come with the SQL version of the definition.
 ///
 /// # Errors
 /// `NotFound` if the project has no such definition, `InvalidArgument` if it is wrong, or for a window that it does not have,
 /// `FailedPrecondition` if it reads a changed table that one query cannot compute.
-pub async fn preview(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &PreviewOptions) -> Result<SendableRecordBatchStream> {
+pub async fn preview(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &PreviewOptions) -> Result<(SendableRecordBatchStream, SqlVersion)> {
     let compiled = compile(cluster, sql, project(&order.files, &order.variables_of), &order.variables_of).await?;
     let artifact = find(&compiled, &order.table)?;
     let session = session(cluster, sql, &compiled, artifact).await?.state();
@@ -60,7 +60,8 @@ pub async fn preview(cluster: &Arc<Cluster>, sql: &Arc<Sql>, order: &PreviewOpti
     // Tests may ask for more of the SQL than these.
     let columns: Vec<_> = artifact.columns.iter().map(|c| c.name.as_str()).collect();
     let some = all.select_columns(&columns).and_then(|all| all.limit(0, Some(order.limit))).map_err(|e| from_datafusion(&e))?;
-    some.execute_stream().await.map_err(|e| from_datafusion(&e))
+    let batches = some.execute_stream().await.map_err(|e| from_datafusion(&e))?;
+    Ok((batches, artifact.sql_version))
 }
 
 pub(crate) fn find<'a>(compiled: &'a Compiled, name: &str) -> Result<&'a Artifact> {

@@ -6,6 +6,7 @@ mod faults;
 mod models;
 mod pods;
 mod project_commands;
+mod result_forms;
 mod salt;
 mod sql_versions;
 mod stream;

@@ -46,7 +46,8 @@ export async function downloadCsv(query, signal) {
  * @param {AbortSignal} signal
  */
 async function receive(query, accept, limit, signal) {
-  const response = await request("POST", "/v1/sql", { body: { query }, headers: { accept, "stele-user": setting("user") }, signal });
+  const body = { query, sql_version: 2 };
+  const response = await request("POST", "/v1/sql", { body, headers: { accept, "stele-user": setting("user") }, signal });
   const reader = /** @type {NonNullable<typeof response.body>} */ (response.body).getReader();
   const chunks = [];
   for (let size = 0; size <= limit;) {

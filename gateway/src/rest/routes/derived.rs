@@ -234,7 +234,8 @@ pub async fn preview(State(app): State<Arc<App>>, headers: HeaderMap, Json(body)
     let began = app.cluster.clock().monotonic();
     let order =
         PreviewOptions { files: body.files, variables_of: body.variables_of, table: body.table, window: body.window, limit: body.limit };
-    answer(&app, &headers, api::preview(&app.cluster, &app.sql, &order).await?, began).await
+    let (batches, version) = api::preview(&app.cluster, &app.sql, &order).await?;
+    answer(&app, &headers, batches, version.into(), began).await
 }
 
 /// Apply definitions.

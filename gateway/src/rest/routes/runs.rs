@@ -248,7 +248,7 @@ pub async fn query_objects(app: &App, query: &str, params: Vec<ScalarValue>) -> 
     let batches = app.sql.query(query::SqlVersion::V1, query, params).await?;
     let batches: Vec<_> = batches.try_collect().await.map_err(|e| from_datafusion(&e))?;
     let mut text = String::new();
-    batches.iter().try_for_each(|batch| encode::ndjson(batch, &mut text))?;
+    batches.iter().try_for_each(|batch| encode::ndjson(batch, &query::ResultForms::V1, &mut text))?;
     let row = |line| serde_json::from_str(line).map_err(|e| Error::internal(format!("a result row is not valid JSON: {e}")));
     text.lines().map(row).collect()
 }

@@ -16,10 +16,11 @@ use datafusion::arrow::ipc::writer::StreamWriter;
 use datafusion::common::ScalarValue;
 use datafusion::physical_plan::SendableRecordBatchStream;
 use futures::stream::{self, Stream, StreamExt};
-use query::{SqlVersion, from_datafusion};
+use query::{ResultForms, SqlVersion, from_datafusion};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use utoipa::ToSchema;
@@ -41,10 +42,17 @@ pub struct Query {
     #[serde(default)]
     #[schema(value_type = Vec<serde_json::Value>)]
     params: Vec<Box<RawValue>>,
-    /// `2` (the default) for PostgreSQL's semantics, or `1` for the results and result types of release 0.1.0.
+    /// `2` for PostgreSQL's semantics, or `1` for the results and result types of release 0.1.0. The default is as `2`, except
+    /// that a decimal which release 0.1.0 returned as a JSON string stays a string.
     #[serde(default)]
     #[schema(value_type = Option<u8>)]
     sql_version: Option<SqlVersion>,
+}
+
+impl Query {
+    fn values(&self) -> Result<Vec<ScalarValue>> {
+        self.params.iter().enumerate().map(|(i, raw)| param(i, raw)).collect()
+    }
 }
 
 /// A [`Query`] without its parameters, which are skipped and not allocated.
@@ -75,25 +83,39 @@ pub(crate) fn statement_of(body: &[u8]) -> SqlPrefix {
         (status = 429, body = Problem, description = "the query needs more memory than is free")))]
 pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): Json<Query>) -> Result<Response, ApiError> {
     let began = app.cluster.clock().monotonic();
-    let params = query.params.iter().enumerate().map(|(i, p)| param(i, p)).collect::<Result<_>>()?;
-    let batches = app.sql.query(query.sql_version.unwrap_or_default(), &query.query, params).await?;
-    answer(&app, &headers, batches, began).await
+    let batches = app.sql.query(query.sql_version.unwrap_or_default(), &query.query, query.values()?).await?;
+    let schema = batches.schema();
+    let forms = match query.sql_version {
+        Some(version) => ResultForms::from(version),
+        None if ResultForms::needs_v1_plan(&query.query, &schema) => {
+            let v1 = app.sql.session(SqlVersion::V1, HashMap::new())?;
+            ResultForms::unversioned(&v1, &query.query, query.values()?, &schema).await
+        }
+        None => ResultForms::V2,
+    };
+    answer(&app, &headers, batches, forms, began).await
 }
 
 /// Rows in the form that the client accepts; `began`: by the monotonic clock.
-pub async fn answer(app: &App, headers: &HeaderMap, batches: SendableRecordBatchStream, began: Duration) -> Result<Response, ApiError> {
+pub async fn answer(
+    app: &App,
+    headers: &HeaderMap,
+    batches: SendableRecordBatchStream,
+    forms: ResultForms,
+    began: Duration,
+) -> Result<Response, ApiError> {
     let kind = accepted(headers, &[JSON, NDJSON, CSV, ARROW])?;
     let clock = app.cluster.clock().clone();
     let elapsed = move || clock.monotonic().saturating_sub(began);
     match kind {
-        NDJSON => streamed(NDJSON, text(batches, String::new(), encode::ndjson, String::new)).await,
+        NDJSON => streamed(NDJSON, text(batches, String::new(), move |batch, out| encode::ndjson(batch, &forms, out), String::new)).await,
         CSV => {
             let (csv, mut header) = (encode::Csv::accepted(headers)?, String::new());
             csv.header(&batches.schema(), &mut header);
-            streamed(CSV, text(batches, header, move |batch, out| csv.rows(batch, out), String::new)).await
+            streamed(CSV, text(batches, header, move |batch, out| csv.rows(batch, &forms, out), String::new)).await
         }
         ARROW => streamed(ARROW, arrow(batches)?).await,
-        _ => streamed(JSON, json(batches, elapsed)).await,
+        _ => streamed(JSON, json(batches, forms, elapsed)).await,
     }
 }
 
@@ -140,16 +162,17 @@ fn text(
 
 fn json(
     batches: SendableRecordBatchStream,
+    forms: ResultForms,
     elapsed: impl FnOnce() -> Duration + Send + 'static,
 ) -> impl Stream<Item = Result<Bytes>> + Send {
-    let column = |f: &Arc<Field>| serde_json::json!({ "name": f.name(), "type": encode::type_name(f) });
+    let column = |f: &Arc<Field>| serde_json::json!({ "name": f.name(), "type": encode::type_name(f, &forms) });
     let columns: Vec<_> = batches.schema().fields().iter().map(column).collect();
     let head = format!("{{\"columns\":{},\"rows\":[", serde_json::Value::from(columns));
     let mut first = true;
     let write = move |batch: &RecordBatch, out: &mut String| {
         let was_first = first;
         first &= batch.num_rows() == 0;
-        encode::json_rows(batch, was_first, out)
+        encode::json_rows(batch, &forms, was_first, out)
     };
     text(batches, head, write, move || format!("],\"elapsed_ms\":{:.3}}}", elapsed().as_secs_f64() * 1e3))
 }
