@@ -157,6 +157,18 @@ async fn what_would_not_mean_what_it_says_is_refused_with_what_to_write() {
 }
 
 #[tokio::test]
+async fn trim_number_templates_and_json_members() {
+    check(&[
+        ("select trim(both from ' a '), trim(leading from ' a '), trim(trailing from ' a '), trim(from ' a ')", "a|a | a|a"),
+        ("select to_char(n * 1000, 'FM9,999'), to_number('1.5', '9.9') from raw.t where n = 1", "1,000|1.5"),
+        ("select n, key, value from raw.t, jsonb_each_text(doc::jsonb) order by n", r#"1|x|["p", "q"] 3|x|[]"#),
+        ("select n, e.key from raw.t left join lateral json_each(doc) e on true order by n", "1|x 2|NULL 3|x"),
+        (r#"select '{"a":1}'::jsonb #- '{a}', row_to_json(s) from (select n from raw.t where n = 1) s"#, r#"{}|{"n":1}"#),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn json_and_ordered_set_functions_replace_rejections() {
     check(&[
         (

@@ -1,6 +1,6 @@
 //! The dialect in which all SQL is read: PostgreSQL's, with what the SQL of other warehouses has beside it.
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, TrimWhereField};
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
@@ -22,6 +22,28 @@ macro_rules! has {
 /// Whether `?`, `?|` or `?&` follows. The tokenizer reads `?` as a placeholder unless it also reads the geometric operators.
 fn at_existence_operator(parser: &Parser) -> bool {
     matches!(&parser.peek_token_ref().token, Token::Placeholder(text) if text == "?")
+}
+
+/// Reads `trim([both | leading | trailing] from x)`, if that follows. The parser requires characters before `from`.
+fn trim_of_spaces(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    let keyword = |at: usize| if let Token::Word(word) = &parser.peek_nth_token_ref(at).token { word.keyword } else { Keyword::NoKeyword };
+    if keyword(0) != Keyword::TRIM || parser.peek_nth_token_ref(1).token != Token::LParen {
+        return None;
+    }
+    let (side, tokens) = match (keyword(2), keyword(3)) {
+        (Keyword::FROM, _) => (TrimWhereField::Both, 3),
+        (Keyword::BOTH, Keyword::FROM) => (TrimWhereField::Both, 4),
+        (Keyword::LEADING, Keyword::FROM) => (TrimWhereField::Leading, 4),
+        (Keyword::TRAILING, Keyword::FROM) => (TrimWhereField::Trailing, 4),
+        _ => return None,
+    };
+    for _ in 0..tokens {
+        parser.advance_token();
+    }
+    Some(parser.parse_expr().and_then(|text| {
+        parser.expect_token(&Token::RParen)?;
+        Ok(Expr::Trim { expr: Box::new(text), trim_where: Some(side), trim_what: None, trim_characters: None })
+    }))
 }
 
 impl Dialect for WarehouseDialect {
@@ -47,6 +69,10 @@ impl Dialect for WarehouseDialect {
             return Some(Ok(self.prec_value(Precedence::PgOther)));
         }
         POSTGRES.get_next_precedence(parser)
+    }
+
+    fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+        trim_of_spaces(parser)
     }
 
     fn parse_infix(&self, parser: &mut Parser, left: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {
