@@ -15,10 +15,7 @@ pub const DEVIATIONS: [Deviation; 21] = [
         rule: "integer-shift",
         message: "a shift of an int or of an integer literal has 64 bits, and 32 in PostgreSQL: cast the operand to bigint",
     },
-    Deviation {
-        rule: "integer-hex",
-        message: "to_hex of a negative int has 16 digits, and 8 in PostgreSQL: cast the argument to bigint",
-    },
+    Deviation { rule: "integer-hex", message: "to_hex of a negative int has 16 digits, and 8 in PostgreSQL: cast the argument to bigint" },
     Deviation {
         rule: "decimal-text",
         message: "a computed decimal prints with one scale for all rows, unlike in PostgreSQL: write round(x, n) first",
@@ -31,10 +28,7 @@ pub const DEVIATIONS: [Deviation; 21] = [
         rule: "rounded-product",
         message: "a product whose type would exceed 38 digits is rounded: round it, or cast the operands to fewer digits",
     },
-    Deviation {
-        rule: "numeric-cast",
-        message: "a cast of a float or of text to numeric keeps 18 fractional digits: write numeric(p, s)",
-    },
+    Deviation { rule: "numeric-cast", message: "a cast of a float or of text to numeric keeps 18 fractional digits: write numeric(p, s)" },
     Deviation {
         rule: "recursive-decimal",
         message: "a decimal column of a recursive query is rounded to the scale of its first term: use an integer or a double",
@@ -43,10 +37,7 @@ pub const DEVIATIONS: [Deviation; 21] = [
         rule: "double-result",
         message: "power, sqrt, exp, logarithms and variances of exact numbers are doubles: cast the argument to double precision",
     },
-    Deviation {
-        rule: "real-sum",
-        message: "sum of a real is a double, and a real in PostgreSQL: cast the argument to double precision",
-    },
+    Deviation { rule: "real-sum", message: "sum of a real is a double, and a real in PostgreSQL: cast the argument to double precision" },
     Deviation {
         rule: "timestamp-text",
         message: "a timestamp prints without the +00 of a timestamptz: write to_char, or cast it to timestamp first",
@@ -67,10 +58,7 @@ pub const DEVIATIONS: [Deviation; 21] = [
         rule: "interval-sum",
         message: "a sum of intervals moves hours to days above 292 years: write justify_hours, or extract the epoch",
     },
-    Deviation {
-        rule: "char-padding",
-        message: "a cast to char(n) does not pad with spaces: write rpad, or cast to varchar(n)",
-    },
+    Deviation { rule: "char-padding", message: "a cast to char(n) does not pad with spaces: write rpad, or cast to varchar(n)" },
     Deviation {
         rule: "regex-alternation",
         message: "the first alternative that matches wins, and the longest in PostgreSQL: write ab? for a|ab",

@@ -34,8 +34,11 @@ use row_function::{RowFunction, is_binary, is_list, is_text};
 use std::sync::Arc;
 
 pub(crate) fn install(parts: &mut Parts) {
-    let functions: Vec<ScalarUDF> =
-        [json::functions, editing::functions, patterns::functions, text::functions].iter().flat_map(|of| of()).map(RowFunction::udf).collect();
+    let functions: Vec<ScalarUDF> = [json::functions, editing::functions, patterns::functions, text::functions]
+        .iter()
+        .flat_map(|of| of())
+        .map(RowFunction::udf)
+        .collect();
     parts.scalar_functions.extend(functions.iter().cloned());
     parts.aggregate_functions.extend(ordered_set::functions());
     parts.aggregate_functions.extend(booleans::functions());

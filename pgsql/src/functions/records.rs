@@ -6,8 +6,8 @@ use super::calls::{call, name_of, string, unnamed};
 use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::{Expr as Planned, lit};
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, JoinOperator, ObjectName, Select,
-    TableFactor, visit_expressions_mut,
+    BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, JoinOperator, ObjectName, Select, TableFactor,
+    visit_expressions_mut,
 };
 use std::ops::ControlFlow;
 
@@ -118,5 +118,7 @@ pub(super) fn name_fields(function: &mut Function) {
 /// The names and the columns of a table, alternating.
 pub(super) fn members(table: &str, schema: &DFSchema) -> Vec<Planned> {
     let columns = schema.iter().filter(|(qualifier, _)| qualifier.is_some_and(|qualifier| qualifier.table() == table));
-    columns.flat_map(|(qualifier, field)| [lit(field.name().as_str()), Planned::Column(Column::new(qualifier.cloned(), field.name()))]).collect()
+    columns
+        .flat_map(|(qualifier, field)| [lit(field.name().as_str()), Planned::Column(Column::new(qualifier.cloned(), field.name()))])
+        .collect()
 }

@@ -171,7 +171,8 @@ impl ScalarUDFImpl for ToNumber {
                 let shown: String = texts.value(row).chars().take(SHOWN_CHARS).collect();
                 exec_datafusion_err!("to_number: '{shown}' {reason}")
             };
-            let number = template.read(texts.value(row)).ok_or_else(|| failure("has no digit where the template has one: filter it out"))?;
+            let number =
+                template.read(texts.value(row)).ok_or_else(|| failure("has no digit where the template has one: filter it out"))?;
             let units = Digits::parse(&number).and_then(|digits| digits.units(scale(ty))).filter(fits);
             units.ok_or_else(|| failure("has more whole digits than the template: add a 9 for each"))
         })?;
