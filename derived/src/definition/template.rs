@@ -6,6 +6,7 @@
 //! The window bounds and the run time are unknown at compile time. They are opaque values that render to SQL placeholders, so
 //! arithmetic on them must be written in SQL.
 
+mod hints;
 mod limits;
 
 use super::problem::Problem;
@@ -70,7 +71,7 @@ impl Renderer {
         for (name, source) in &templates.macros {
             let origin = Origin { file: &format!("macros/{name}"), lines_before: 0 };
             let added = check_tags(origin, source)
-                .and_then(|()| env.add_template_owned(name.clone(), source.clone()).map_err(|e| problem(origin, &e)));
+                .and_then(|()| env.add_template_owned(name.clone(), source.clone()).map_err(|e| problem(origin, source, &e)));
             if let Err(problem) = added {
                 broken.insert(name.clone(), problem);
             }
@@ -101,22 +102,25 @@ impl Renderer {
         }
         check_tags(origin, text)?;
         let mut output = limits::Output::default();
-        let template = self.env.template_from_named_str(MAIN_TEMPLATE, text).map_err(|e| self.fault(origin, &e))?;
-        template.render_captured_to(&self.context, &mut output).map_err(|e| self.fault(origin, &e))?;
+        let template = self.env.template_from_named_str(MAIN_TEMPLATE, text).map_err(|e| self.fault(origin, text, &e))?;
+        template.render_captured_to(&self.context, &mut output).map_err(|e| self.fault(origin, text, &e))?;
         let rendered = output.into_string();
         check_placeholders(origin, &rendered)?;
         Ok(rendered)
     }
 
-    fn fault(&self, origin: Origin<'_>, error: &minijinja::Error) -> Problem {
+    fn fault(&self, origin: Origin<'_>, text: &str, error: &minijinja::Error) -> Problem {
         if error.kind() == ErrorKind::TemplateNotFound
             && let Some((_, problem)) = self.broken.iter().find(|(name, _)| error.to_string().contains(name.as_str()))
         {
             return problem.clone();
         }
         match error.name() {
-            Some(name) if name != MAIN_TEMPLATE => problem(Origin { file: &format!("macros/{name}"), lines_before: 0 }, error),
-            _ => problem(origin, error),
+            Some(name) if name != MAIN_TEMPLATE => {
+                let source = self.templates.macros.get(name).map_or("", String::as_str);
+                problem(Origin { file: &format!("macros/{name}"), lines_before: 0 }, source, error)
+            }
+            _ => problem(origin, text, error),
         }
     }
 }
@@ -124,7 +128,7 @@ impl Renderer {
 /// The template name of the SQL being rendered. It is not a file name, so it cannot collide with a macro file.
 const MAIN_TEMPLATE: &str = "<sql>";
 
-fn problem(origin: Origin<'_>, error: &minijinja::Error) -> Problem {
+fn problem(origin: Origin<'_>, text: &str, error: &minijinja::Error) -> Problem {
     let mut message = error.detail().map_or_else(|| error.kind().to_string(), str::to_owned);
     match error.kind() {
         ErrorKind::InvalidOperation => message.push_str(
@@ -135,7 +139,15 @@ fn problem(origin: Origin<'_>, error: &minijinja::Error) -> Problem {
         ErrorKind::WriteFailure => message = limits::too_much_output(),
         _ => {}
     }
-    let line = error.line().map_or(0, |l| origin.lines_before + l);
+    if let Some(hint) = hints::dbt_function(error) {
+        message = format!("{message}: {hint}");
+    }
+    let is_limit = matches!(error.kind(), ErrorKind::OutOfFuel | ErrorKind::WriteFailure);
+    let mut line = error.line();
+    if !is_limit && let Some((tag_line, hint)) = hints::misplaced_tag(text, error) {
+        (line, message) = (Some(tag_line), format!("{message}; {hint}"));
+    }
+    let line = line.map_or(0, |l| origin.lines_before + l);
     Problem { file: origin.file.into(), line, column: 0, message: format!("template: {message}") }
 }
 
@@ -218,6 +230,43 @@ mod tests {
         assert_eq!(render(&list).unwrap(), "20000");
         let columns = render("{% for i in range(10000) %}sum(c{{ i }}){% if not loop.last %},{% endif %}{% endfor %}").unwrap();
         assert_eq!(columns.split(',').count(), 10_000);
+    }
+
+    #[test]
+    fn an_error_in_a_comment_or_a_string_literal_names_the_remedy() {
+        let (comment, literal) = (["SQL comment", "{# … #}"], ["string literal", "{% raw %}"]);
+        for (text, line, said) in [
+            ("select 1\n-- once: {{ pick(\n--   days = 7) }}\n", 6, comment),
+            ("select 'é' /* a /* b */\n{{ gone }} */", 6, comment),
+            ("select {{ var.gap }} -- it's {% if %}", 5, comment),
+            ("select '{{'\nfrom raw.events\n", 5, literal),
+            ("select 1, -- it's\n'it''s {{1,2},{3,4}}'", 6, literal),
+            ("select '{% raw %}{{{% endraw %}',\n'{#'\nfrom raw.events", 6, literal),
+        ] {
+            let e = render(text).unwrap_err();
+            assert!(said.iter().all(|part| e.message.contains(part)) && e.line == line, "{text}: {e}");
+        }
+        assert_eq!(render("select '{% raw %}{{{% endraw %}'{# {{ pick( #}").unwrap(), "select '{{'");
+    }
+
+    #[test]
+    fn an_error_outside_of_comments_and_string_literals_has_no_such_hint() {
+        for text in ["-- a\n{{ f() }}", "/* a */ '--' {{ f() }}", "'{{ var.gap }}' {{ f() }}", "{# ' #}{{ \"'\" }} {{ f() }}"] {
+            assert_eq!(render(text).unwrap_err().message, "template: f is unknown", "{text}");
+        }
+    }
+
+    #[test]
+    fn a_dbt_function_is_refused_with_its_replacement() {
+        for (text, said) in [
+            ("select * from {{ ref('x') }}", "dataset.name"),
+            ("select * from {{ source('raw', 'x') }}", "dataset.name"),
+            ("{{ config(materialized='table') }}", "YAML"),
+            ("-- from {{ ref('x') }}", "{# … #}"),
+        ] {
+            let e = render(text).unwrap_err();
+            assert!(e.message.contains(said) && e.message.contains("stele import dbt"), "{text}: {e}");
+        }
     }
 
     #[test]

@@ -60,7 +60,7 @@ pub fn check_tags(text: &str) -> Result<(), (usize, String)> {
 }
 
 /// Bytes up to the `end` of a tag; `None` if one of its expressions has too many operators. Items of a list count separately.
-fn tag_length(tag: &str, end: &str) -> Option<usize> {
+pub fn tag_length(tag: &str, end: &str) -> Option<usize> {
     // The operators of the enclosing expressions, at each open bracket.
     let (mut enclosing, mut operators) = (Vec::new(), 0);
     let (mut quote, mut escaped) = (None, false);
