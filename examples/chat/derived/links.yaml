@@ -6,7 +6,7 @@ window: {every: day}
 time_column: sent_at
 key: {partition: [domain], cluster: [sent_at desc, message_id]}
 sql: |
-  select unnest(json_array_elements_text(attrs->'link_domains')) as domain,
+  select unnest(jsonb_array_elements_text(attrs->'link_domains')) as domain,
          sent_at,
          message_id,
          user_id,

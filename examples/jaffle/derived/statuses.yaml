@@ -2,6 +2,6 @@ name: jaffle.statuses
 description: orders of each month by status
 key: {partition: [month, status], unique: [month, status]}
 sql: |
-  select to_char(order_date, '%Y-%m') as month, status, count(*) as orders
+  select to_char(order_date, 'YYYY-MM') as month, status, count(*) as orders
   from jaffle.orders
   group by 1, 2
