@@ -79,14 +79,19 @@ fn only_one_select_is_a_definition() {
 
 #[test]
 fn subqueries_that_cannot_be_computed_are_refused_before_they_run() {
-    let with = |operator: &str| {
-        let latest = format!("(select max(o.at) from raw.events o where o.user_id {operator} e.user_id)");
+    let with = |rest: &str| {
+        let latest = format!("(select max(o.at) from raw.events o {rest})");
         one(&format!("select user_id, at::date as day, {latest} as latest from raw.events e"), "")
     };
-    assert!(with("=").is_ok());
-    assert!(with("<").unwrap_err().message.contains("using only ="));
+    with("where o.user_id = e.user_id").unwrap();
+    with("where o.user_id < e.user_id").unwrap();
+    let e = with("full join raw.events p on p.cents < e.cents and p.at = o.at").unwrap_err();
+    assert!(e.message.contains("RIGHT or FULL join"), "{e}");
     let listed = "select user_id, at::date as day, device in (select country from raw.users) as x from raw.events";
-    assert!(one(listed, "").unwrap_err().message.contains("write EXISTS"));
+    one(listed, "").unwrap();
+    assert!(one(listed, "sql_version: 1").unwrap_err().message.contains("write EXISTS"));
+    let below = "select user_id, at::date as day, (select max(o.at) from raw.events o where o.user_id < e.user_id) as x from raw.events e";
+    assert!(one(below, "sql_version: 1").unwrap_err().message.contains("using only ="));
 }
 
 #[test]

@@ -183,8 +183,9 @@ async fn split_move_and_merge_carry_a_staged_run_and_a_clone_leaves_it_behind() 
     let parts = tablets(&world).await;
     carry_out(&world, Procedure::Move { tablet: parts[2], to: None }).await;
     carry_out(&world, Procedure::Merge { tablets: [parts[0], parts[1]] }).await;
-    // Its own run fails, so that it goes on to show what it was cloned with.
-    let files = [("totals.yaml".to_owned(), TOTALS.replace("count(*) as", "count(*) / (count(*) - sum(n)) as") + "retries: 0\n")].into();
+    // Its own run fails, so that it goes on to show what it was cloned with. The cast keeps the column's type, as a clone requires.
+    let failing = TOTALS.replace("count(*) as", "count(*) / (count(*) - sum(n)::bigint) as") + "retries: 0\n";
+    let files = [("totals.yaml".to_owned(), failing)].into();
     api::apply(&world.cluster, &world.sql, &api::ApplyOptions { files, environment: "dev".into(), ..api::ApplyOptions::default() })
         .await
         .unwrap();

@@ -61,7 +61,7 @@ async fn now_means_the_scheduled_time() {
     let hour = 3_600_000_000;
     let scheduled = [before, world.cluster.clock().now()].map(|t| Micros(t.0 - t.0.rem_euclid(hour)).to_rfc3339());
     let at = world.rows("select cast(at as text) from test.age").await.remove(0);
-    assert!(scheduled.iter().any(|t| t.trim_end_matches('Z') == at), "{at}: {scheduled:?}");
+    assert!(scheduled.iter().any(|t| t.trim_end_matches('Z').replace('T', " ") == at), "{at}: {scheduled:?}");
     // A change waits for the next scheduled time, so nothing happens by itself now.
     world.put(&[("u0".into(), 2, 2, 1)]).await;
     let status = world.settled().await;

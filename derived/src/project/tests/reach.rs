@@ -153,8 +153,9 @@ fn constant_intervals_and_differences_are_followed() {
     let near =
         "select a.user_id, a.at::date as day from raw.events a join raw.events b on b.at <= a.at and a.at - b.at <= interval '2 days'";
     assert_eq!(dirty_days(&daily(near)), [10, 11, 12]);
+    // These get no time bound. A query evaluates them on the changed rows to find the windows.
     for day in ["at + cents * interval '1 day'", "at::date + cents", "at::timestamp at time zone 'Europe/Berlin'"] {
-        assert!(is_all(&daily(&format!("select user_id, ({day})::date as day from raw.events")), "raw.events"), "{day}");
+        assert!(is_keys(&daily(&format!("select user_id, ({day})::date as day from raw.events")), "raw.events"), "{day}");
     }
 }
 
