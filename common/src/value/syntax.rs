@@ -288,12 +288,15 @@ impl JsonSchema for ValueType {
     }
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        let mut examples: Vec<_> = Self::ALL.iter().map(|t| t.name()).collect();
+        let names: Vec<_> = Self::ALL.iter().map(|t| t.name()).collect();
+        let mut examples = names.clone();
         examples.extend(["decimal(12,2)", "list<string>", "struct<a: int64, b: string>"]);
         let description = format!("The type of a key part or a declared column: `{}`, or an SQL name.", examples.join("`, `"));
         json_schema!({
             "description": description,
             "type": "string",
+            // Editors complete the values of an enum. Types with parameters and SQL names match the second choice.
+            "anyOf": [{"enum": names}, {"type": "string"}],
             "examples": examples
         })
     }

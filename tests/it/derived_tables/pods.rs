@@ -117,7 +117,7 @@ fn a_run_that_fails_in_its_pod_shows_at_the_gateway_until_it_is_fixed() {
     pods.apply("bad", bad);
     let _updater = pods.updater("app.bad");
     let status = pods.wait_status("app.bad", "the failure", |status| status["state"] == "failed");
-    assert!(status["failures"][0]["error"].as_str().unwrap().contains("ivide"), "{status}");
+    assert!(status["failures"][0]["error"].as_str().unwrap().contains("division by zero"), "{status}");
     // The new definition also has another input, which the updater's catalog did not contain.
     pods.apply("bad", &bad.replace("1 / (count(*) - 300) as n from raw.events", "1 / (count(*) - 9) as n from app.totals"));
     pods.wait_status("app.bad", "the recovery", |status| status["state"] == "fresh" && status["version"] == 1);

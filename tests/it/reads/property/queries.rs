@@ -135,6 +135,8 @@ impl Queries<'_> {
             (0, _) => format!("{column} is {}null", self.random.pick(&["", "not "])),
             (1, _) => self.equality(column),
             (2, _) => format!("{column} {not}in ({})", self.literals(column)),
+            // JSON has no order.
+            (_, ValueType::Json) => format!("{column}::text {comparison} {}", self.literal(column)),
             (3, _) => format!("{column} {not}between {} and {}", self.literal(column), self.literal(column)),
             (4, _) => format!("{} {comparison} {column}", self.literal(column)),
             (5, ValueType::Timestamp) => format!("{column}::date {comparison} {}", self.literal("day")),
