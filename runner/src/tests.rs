@@ -5,6 +5,7 @@
 mod added_columns;
 mod append;
 mod atomic_publish;
+mod backfills;
 mod environments;
 mod equivalence;
 pub(super) mod gates;

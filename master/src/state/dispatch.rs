@@ -32,6 +32,10 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
                 plain => run_command(&mut next, plain, entry.at)?,
             };
             change_log::note(state, &mut next, command.0.plain(), author, audited, entry.at);
+            // Release 0.1.0 does not do this, and never applies an audited entry. It follows the audit record, which omits repeats.
+            if audited {
+                commands::supersede_planned_runs(state, &mut next, command.0.plain());
+            }
             reply
         }
         Operation::Change(change) => {

@@ -179,10 +179,10 @@ impl InputTracker {
         self.scans.get(&(table, input)).map_or(0, |scan| scan.late_rows)
     }
 
-    /// See [`InputVersions::rows`].
+    /// The results of the last poll of each input.
     #[must_use]
-    pub fn rows(&self, table: TableId) -> Option<u64> {
-        self.versions.rows(table)
+    pub fn versions(&self) -> &InputVersions {
+        &self.versions
     }
 
     /// Monotonic: every change that was visible by then is taken into account.
@@ -204,7 +204,8 @@ impl InputTracker {
         let mut follow = if renewed { self.definitions.compiled.keys().cloned().collect() } else { self.moved(&before) };
         // What a loader calls complete is so only at a version that is fixed afterwards.
         let marks = before.watermarks == catalog.watermarks && before.ingesting == catalog.ingesting;
-        if inputs || renewed || !marks {
+        let has_expired = self.versions.expire(&self.definitions, &follow, &before, &catalog);
+        if inputs || renewed || !marks || has_expired {
             follow.extend(self.poll(as_of).await);
         }
         follow.extend(self.again.iter().filter(|name| !self.is_busy(name, busy)).cloned());

@@ -1,5 +1,6 @@
 //! Input version cache: the last polled version, watermark and earliest event time of each input without windows, raw or derived.
 
+use super::definition_cache::DefinitionCache;
 use super::min_event_time;
 use cluster_client::{Cluster, TabletScan};
 use common::Result;
@@ -12,7 +13,7 @@ use common::version::VersionMap;
 use futures::{StreamExt, TryStreamExt, stream};
 use protocol::catalog::{Catalog, Tablet};
 use protocol::rpc::tablet::StatusResponse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -28,6 +29,8 @@ struct PolledInput {
     earliest: Option<Option<Micros>>,
     /// Rows changed at unknown times since `earliest` was found, so an earlier row may exist.
     stale: bool,
+    /// See [`InputVersions::is_expired`].
+    expired: bool,
     /// At most at `pin`; `Some` if somebody had yet to learn where to begin then.
     rows: Option<u64>,
     /// Monotonic.
@@ -92,6 +95,30 @@ impl InputVersions {
         self.seen.get(&table).is_some_and(|l| l.stale)
     }
 
+    /// Whether the cached version of a table predates a request to compute one of its readers. No run may read it until the next poll.
+    #[must_use]
+    pub fn is_expired(&self, table: TableId) -> bool {
+        self.seen.get(&table).is_some_and(|l| l.expired)
+    }
+
+    /// Expires the raw inputs of those `readers` that were backfilled, invalidated, resumed or redefined between two catalogs.
+    /// Returns whether any expired.
+    ///
+    /// The requested run must read every write that was acknowledged before the request. With `on_change: ignore` or `late: ignore`,
+    /// no later run would add a missed write.
+    pub fn expire(&mut self, definitions: &DefinitionCache, readers: &BTreeSet<String>, before: &Catalog, after: &Catalog) -> bool {
+        let requested = readers.iter().filter(|name| request_state(before, name) != request_state(after, name));
+        let inputs = requested.filter_map(|name| definitions.compiled.get(name)).flat_map(|compiled| &compiled.artifact.inputs);
+        let mut has_expired = false;
+        for table in inputs.filter_map(|input| after.table(&input.name)).filter(|table| table.kind != TableKind::Derived) {
+            if let Some(polled) = self.seen.get_mut(&table.id) {
+                polled.expired = true;
+                has_expired = true;
+            }
+        }
+        has_expired
+    }
+
     /// Polls a table and returns whether it changed. `first` means that a reader still needs the table's earliest event time.
     ///
     /// # Errors
@@ -105,6 +132,7 @@ impl InputVersions {
         let is_raw = table.kind != TableKind::Derived;
         if is_raw
             && first
+            && !self.is_expired(table.id)
             && known.is_some_and(|l| l.earliest.is_some() && l.load_state == load_state && at < l.at + FIRST_BUILD_POLL_INTERVAL)
         {
             return Ok(false);
@@ -126,7 +154,7 @@ impl InputVersions {
         }
         let is_same = known.is_some_and(|l| l.pin == pin && l.earliest == earliest);
         let stale = known.is_some_and(|l| l.stale);
-        self.seen.insert(table.id, PolledInput { pin, earliest, stale, rows, at, load_state });
+        self.seen.insert(table.id, PolledInput { pin, earliest, stale, expired: false, rows, at, load_state });
         self.watermarks.extend(is_raw.then_some((table.id, watermark)));
         Ok(!is_same)
     }
@@ -158,6 +186,12 @@ impl InputVersions {
         self.seen.retain(|id, _| catalog.table_by_id(*id).is_some());
         self.watermarks.retain(|id, _| self.seen.contains_key(id));
     }
+}
+
+/// The values that change with each request to compute a derived table: its ID, its fingerprint and its request counter.
+fn request_state<'a>(catalog: &'a Catalog, name: &str) -> Option<(TableId, &'a str, u64)> {
+    let definition = catalog.definition(name)?;
+    Some((definition.table, definition.fingerprint.as_str(), catalog.published(definition.table).map_or(0, |p| p.resumed)))
 }
 
 /// The earliest event time of a table at `pin`; `None` if it is empty. If no row has a time it is the present, so that readers

@@ -45,7 +45,7 @@ impl RunSpecBuilder<'_> {
         let room = |window| next_run::room(window, self.last.get(&decision.table));
         let ranges = window.map(|w| next_run::coalesce(decision, planned, &w.windows, room(w), artifact.rows_move()));
         let ranges = ranges.map(|ranges| self.shared.failures(|f| f.narrow(table.id, &ranges)));
-        let rows = |input: &str| self.tracker.rows(self.catalog.table(input)?.id);
+        let rows = |input: &str| self.tracker.versions().rows(self.catalog.table(input)?.id);
         let small = is_small(artifact, ranges.as_ref(), self.last, rows);
         if !small && !may_be_large {
             return None;
@@ -91,6 +91,9 @@ impl RunSpecBuilder<'_> {
     }
 
     fn input(&self, decision: &Decision, compiled: &CompiledDefinition, own: &Table, input: &Arc<Table>) -> Option<PinnedInput> {
+        if self.tracker.versions().is_expired(input.id) {
+            return None;
+        }
         Some(PinnedInput {
             version: self.tracker.pin(own.id, input.id)?.clone(),
             pending: self.tracker.pending().get(&(own.id, input.id)).cloned().unwrap_or_default(),

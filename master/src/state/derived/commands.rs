@@ -9,7 +9,7 @@ use common::time::Micros;
 use common::version::RangeSet;
 use common::{Error, Result};
 use protocol::catalog::Backfill;
-use protocol::rpc::master::RunCommand;
+use protocol::rpc::master::{Command, RunCommand};
 
 /// Cancelled runs that are remembered per table.
 const MAX_CANCELLED_RUNS: usize = 20;
@@ -41,6 +41,17 @@ pub(crate) fn order(state: &mut ClusterState, name: &str, order: &RunCommand, at
         RunCommand::Cancel { .. } => {}
     }
     Ok(())
+}
+
+/// Keeps runs that are already planned from completing a backfill or invalidation whose windows were all due before it.
+///
+/// Such runs may have pinned their inputs before writes that the command must cover. They still publish, but their windows stay due.
+pub(crate) fn supersede_planned_runs(before: &ClusterState, after: &mut ClusterState, command: &Command) {
+    let Command::OrderRuns { name, order: RunCommand::Backfill { .. } | RunCommand::Invalidate { .. } } = command else { return };
+    let Some(table) = after.definitions.get(name).map(|definition| definition.table) else { return };
+    if let (Some(old), Some(new)) = (before.derived.get(&table), after.derived.get_mut(&table)) {
+        new.resumed = old.resumed + 1;
+    }
 }
 
 /// Makes windows due by force. Runs that are planned by now do not count for that; the same order again changes nothing.

@@ -254,6 +254,27 @@ fn a_run_that_was_planned_before_an_order_does_not_carry_it_out() {
 }
 
 #[test]
+fn a_run_that_was_planned_before_a_repeated_order_does_not_complete_it() {
+    let all = RangeSet::all;
+    for order in [RunCommand::Backfill { windows: all(), hold: false }, RunCommand::Invalidate { windows: all() }] {
+        // An unmarked entry must give the same state as in release 0.1.0.
+        for audited in [true, false] {
+            let (mut c, id) = one();
+            let what = Box::new(Command::OrderRuns { name: "core.b".into(), order: order.clone() });
+            let command = Command::By { author: Default::default(), what, audited };
+            c.command(command.clone()).unwrap();
+            let (planned, records) = (c.state.derived[&id].resumed, c.state.changes.len());
+            let (claim, _, _) = c.claim(id, all()).unwrap();
+            c.command(command).unwrap();
+            assert_eq!(c.state.changes.len(), records);
+            c.publish(Publish { resumed: Some(planned), windows: all(), inputs: progress(&c, 1, &[]), ..publish(claim, &[]) }).unwrap();
+            let derived = &c.state.derived[&id];
+            assert_eq!(derived.forced.union(&derived.inputs[0].dirty) == all(), audited);
+        }
+    }
+}
+
+#[test]
 fn what_another_runner_has_published_from_other_versions_is_looked_at_again() {
     let (mut c, id) = one();
     let ((slow, _, _), (quick, _, _)) = (c.claim(id, windows(&[(0, 10)])).unwrap(), c.claim(id, windows(&[(10, 20)])).unwrap());
