@@ -17,7 +17,7 @@ ABSOLUTE_TOLERANCE = 1e-9
 # The reasons for which Stele may reject a query that PostgreSQL answers. Each is a heading or a phrase of sql-deviations.md.
 REFUSALS = {
     "38 digits": r"(?i)38 digits|(numeric|decimal).*(overflow|out of range)|overflow.*(numeric|decimal)",
-    "years 1 to 9999": r"(?i)9999|(timestamp|date).* out of range",
+    "years 1 to 9999": r"between 1 and 9999",
     "292 years": r"(?i)292 years|interval.* out of range",
 }
 
@@ -36,6 +36,11 @@ def interval(text: str) -> tuple[Decimal, ...]:
     return tuple(sum((Decimal(n) * UNITS[unit][at] for n, unit in parts), Decimal(0)) for at in range(3))
 
 
+def iso_year(text: str) -> str:
+    """A date or a timestamp with its year as a plain integer, in which 1 BC is 0."""
+    return re.sub(r"^[-+]?\d+", lambda year: str(1 - int(year[0]) if text.endswith(" BC") else int(year[0])), text.removesuffix(" BC"))
+
+
 def canonical(value: Any, kind: str, is_text: bool) -> Any:
     """A value in a form that does not depend on the database. PostgreSQL's values are text, and Stele's are JSON."""
     if value is None:
@@ -48,8 +53,10 @@ def canonical(value: Any, kind: str, is_text: bool) -> Any:
         return float(value)
     if kind == "bool":
         return value == "t" if is_text else value
+    if kind == "date":
+        return iso_year(value)
     if kind == "ts":
-        seconds, _, fraction = value.replace("T", " ").removesuffix("Z").partition(".")
+        seconds, _, fraction = iso_year(value).replace("T", " ").removesuffix("Z").partition(".")
         return seconds, fraction.rstrip("0")
     return interval(value) if kind == "span" else value
 

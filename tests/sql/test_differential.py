@@ -67,6 +67,10 @@ def test_a_seed_determines_the_queries():
         (Failure(400, "overflow"), Failure(500, "panic"), "int", "server error"),
         ([["1", "1"]], Failure(400, "no such function"), "int", "only Stele fails"),
         ([["1", "1"]], Failure(400, "more than 38 digits"), "dec", "refused"),
+        ([["1", "10000-01-01"]], Failure(400, "date out of range: the year must be between 1 and 9999"), "date", "refused"),
+        ([["1", "0001-12-30 00:00:00 BC"]], [[1, "0000-12-30T00:00:00Z"]], "ts", "equal"),
+        ([["1", "0001-12-30 BC"]], [[1, "0001-12-30"]], "date", "different answer"),
+        ([["1", "10000-01-02"]], [[1, "+10000-01-02"]], "date", "equal"),
     ],
 )
 def test_outcomes(expected, found, kind, outcome):

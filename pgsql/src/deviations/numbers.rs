@@ -129,7 +129,7 @@ fn common_scale(source: Source<'_>) -> Step {
     };
     let is_choice = matches!(expr, Expr::Case(_)) || matches!(call(expr), Some(("coalesce" | "nvl" | "greatest" | "least", _)));
     match rounded_value(source) {
-        Step::Follow if is_choice => Step::Found,
+        Step::Follow if is_choice || matches!(call(expr), Some(("to_number", _))) => Step::Found,
         step => step,
     }
 }

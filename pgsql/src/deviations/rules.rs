@@ -10,7 +10,7 @@ pub struct Deviation {
 }
 
 /// All deviations that [`crate::deviations()`] detects.
-pub const DEVIATIONS: [Deviation; 21] = [
+pub const DEVIATIONS: [Deviation; 22] = [
     Deviation {
         rule: "integer-shift",
         message: "a shift of an int or of an integer literal has 64 bits, and 32 in PostgreSQL: cast the operand to bigint",
@@ -74,6 +74,10 @@ pub const DEVIATIONS: [Deviation; 21] = [
     Deviation {
         rule: "lost-type",
         message: "JSON or a UUID becomes text in array_agg, unnest, min and max: cast it again, or write jsonb_agg",
+    },
+    Deviation {
+        rule: "outer-row",
+        message: "on the nullable side of an outer join, a whole row of nulls is null as JSON: include a column that is never null",
     },
     Deviation {
         rule: "lenient-json",

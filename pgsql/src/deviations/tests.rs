@@ -23,6 +23,8 @@ const CASES: &[(&str, &str, &str)] = &[
     ("decimal-text", "select coalesce(price, 1.5)::text from t", "select price::text, round(price / 3, 2)::text as q from t"),
     ("decimal-text", "select 'x' || q from (select avg(price) as q from t) a", "select 'x' || q from (select sum(price) as q from t) a"),
     ("decimal-text", "select (sum(n) / 3)::text from t", "select (max(n) / 3)::text from t"),
+    ("decimal-text", "select to_number(s, '9.99')::text from t", "select to_number(s, '9.99'), round(to_number(s, '9.9'), 1)::text from t"),
+    ("decimal-text", "select row_to_json(a) from (select avg(price) from t) a", "select row_to_json(a) from (select sum(price) from t) a"),
     ("small-quotient", "select price / 1e30 from t", "select price / 100.0, price / n from t"),
     ("rounded-product", "select fine * fine from t", "select price * price, round(fine * fine, 2), price / n * 100.0 from t"),
     ("numeric-cast", "select f::numeric from t", "select round(f::numeric, 2), n::numeric, s::numeric(12, 2) from t"),
@@ -50,6 +52,11 @@ const CASES: &[(&str, &str, &str)] = &[
     ("json-comparison", "select count(*) from t group by j", "select count(*) from t group by j ->> 'a'"),
     ("json-comparison", "select distinct j from t", "select n from t where j = '{}'"),
     ("lost-type", "select to_json(array_agg(j)) from t", "select jsonb_agg(j), to_json(array_agg(s)) from t"),
+    (
+        "outer-row",
+        "select row_to_json(b) from t left join (select n from t) b on b.n = t.n",
+        "select json_agg(b) from t left join (select n, 1 as present from t) b on b.n = t.n",
+    ),
     ("lenient-json", "select json_array_length(s) from t", "select jsonb_array_length(j) from t"),
     ("json-value", "select json_value(j, '$.a') from t", "select json_extract_scalar(j, '$.a') from t"),
 ];

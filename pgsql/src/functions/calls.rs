@@ -203,6 +203,10 @@ fn replacement(name: &str, function: &Function) -> Result<Option<Expr>> {
             let lines = string("\\1\n");
             return expand("regexp_replace(encode($1, 'base64pad'), '(.{76})', $2, 'g')", &[args[0], &lines]).map(Some);
         }
+        ("array_fill", [value, Expr::Array(lengths)]) if lengths.elem.len() == 1 => {
+            return expand("array_repeat($1, fill_length($2))", &[*value, &lengths.elem[0]]).map(Some);
+        }
+        ("array_fill", _) => return Err(Error::invalid("array_fill supports one dimension: write array_fill(value, array[length])")),
         ("jsonb_build_object", _) => with("json_build_object", owned()),
         ("jsonb_build_array", _) => with("json_build_array", owned()),
         // `DISTINCT` must see the values themselves. `any_value` tells whether they are JSON, which a list does not record.

@@ -170,6 +170,7 @@ fn get<'a>(row: &Row<'a>) -> Option<&'a str> {
     let (array, at) = row.cell(0);
     let Some(maps) = array.as_map_opt() else {
         return match row.int(1) {
+            Some(index @ (0 | -1)) => element(row.text(0), index).or_else(|| scalar(row.text(0))),
             Some(index) => element(row.text(0), index),
             None => member(row.text(0), row.text(1)),
         };
@@ -178,6 +179,11 @@ fn get<'a>(row: &Row<'a>) -> Option<&'a str> {
     let (names, values) = (maps.keys().as_string_opt::<i32>()?, maps.values().as_string_opt::<i32>()?);
     let found = (offsets[at] as usize..offsets[at + 1] as usize).find(|entry| names.value(*entry) == name)?;
     values.is_valid(found).then(|| values.value(found))
+}
+
+/// The document, if it is neither an object nor an array. To `->`, such a `jsonb` value is an array of one element.
+fn scalar(text: &str) -> Option<&str> {
+    if text.trim_ascii_start().starts_with(['{', '[']) { None } else { validate(text).ok() }
 }
 
 /// How a part of a document is returned.

@@ -1,21 +1,26 @@
 //! Text, JSON, UUIDs, lists, booleans, and the aggregates that do no arithmetic.
 //!
 //! - `syntax` and `calls` rewrite the syntax tree, and `planning` makes the rewrites that depend on types.
-//! - `json`, `editing`, `patterns` and `text` define scalar functions with the scaffold in `row_function`.
+//! - `json`, `editing`, `padding`, `patterns` and `text` define scalar functions with the scaffold in `row_function`.
 //! - `document` reads JSON, and `values` writes values as text and as JSON.
 //! - `ordered_set` defines the percentiles and `mode`, and `booleans` lets `bool_and` and `bool_or` slide.
 //! - `records` puts whole rows into JSON.
+//! - `overrides`, `distinct_order` and `sketch_size` correct or limit functions of DataFusion.
 
 mod booleans;
 mod calls;
+mod distinct_order;
 mod document;
 mod editing;
 mod json;
 mod ordered_set;
+mod overrides;
+mod padding;
 mod patterns;
 mod planning;
 mod records;
 mod row_function;
+mod sketch_size;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -34,12 +39,15 @@ use row_function::{RowFunction, is_binary, is_list, is_text};
 use std::sync::Arc;
 
 pub(crate) fn install(parts: &mut Parts) {
-    let functions: Vec<ScalarUDF> = [json::functions, editing::functions, patterns::functions, text::functions]
+    let functions: Vec<ScalarUDF> = [json::functions, editing::functions, padding::functions, patterns::functions, text::functions]
         .iter()
         .flat_map(|of| of())
         .map(RowFunction::udf)
         .collect();
     parts.scalar_functions.extend(functions.iter().cloned());
+    parts.scalar_functions.extend(overrides::functions());
+    parts.lowering_rules.push(Arc::new(distinct_order::DistinctOrder));
+    parts.lowering_rules.push(Arc::new(sketch_size::SketchSize));
     parts.aggregate_functions.extend(ordered_set::functions());
     parts.aggregate_functions.extend(booleans::functions());
     let rewrites = Arc::new(planning::TypedRewrites(functions));

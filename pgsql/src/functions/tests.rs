@@ -266,3 +266,66 @@ async fn corrected_constructs_are_reported() {
     assert_eq!(super::corrections(&analyzed("select 'a' similar to 'b'", SqlVersion::V1).await), ["SIMILAR TO"]);
     assert!(super::corrections(&analyzed("select 'a' ~ '^[0-9]{5}', upper('a')", SqlVersion::V1).await).is_empty());
 }
+
+#[tokio::test]
+async fn a_json_scalar_is_its_own_first_and_last_element() {
+    check(&[
+        (r#"select '1'::jsonb -> 0, '"a"'::jsonb ->> -1, 'null'::jsonb -> 0, '1'::jsonb -> 1"#, "1|a|null|NULL"),
+        ("select '{}'::jsonb -> 0, '[]'::jsonb -> 0, '1'::jsonb #> '{0}'", "NULL|NULL|NULL"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn distinct_values_keep_their_order_beside_an_opposite_sort() {
+    let from = "from (values ('b'), ('a'), ('c'), ('a')) t(x)";
+    check(&[
+        (format!("select array_agg(x order by x desc), array_agg(distinct x) {from}"), "[c, b, a, a]|[a, b, c]"),
+        (format!("select string_agg(x, '' order by x desc), string_agg(distinct x, '') {from}"), "cbaa|abc"),
+        (format!("select array_agg(distinct x order by x desc), array_agg(distinct x) {from} group by length(x)"), "[c, b, a]|[a, b, c]"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn lengths_can_be_negative() {
+    let rows = "from (values ('éb', -1), ('éb', 1), ('éb', 5), ('', 2), (null, 2), ('a', null)) t(s, n)";
+    check(&[
+        (format!("select lpad(s, n, s), rpad(s, n, 'xy') {rows}"), "|;é|é;ébééb|ébxyx;|xy;NULL|NULL;NULL|NULL"),
+        (format!("select lpad(s, -1, s), repeat(s, n) {rows} where n < 2"), "|;|éb"),
+        ("select lpad('a', 3), rpad('a', 2), lpad('a', 3, null), lpad(7, 3, '0')".to_owned(), "  a|a |NULL|007"),
+        ("select array_repeat(1, -1), array_fill(7, array[2]), generate_series(5, 1, -2)".to_owned(), "[]|[7, 7]|[5, 3, 1]"),
+        ("select array_resize(array[1], -1)".to_owned(), "error: is negative"),
+        ("select array_fill(1, array[-1])".to_owned(), "error: null or negative"),
+        ("select array_fill(1, array[2, 2])".to_owned(), "error: one dimension"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn huge_results_fail_before_they_are_allocated() {
+    let calls = [
+        "lpad('a', n)",
+        "rpad('a', n, 'xy')",
+        "repeat('a', n)",
+        "array_repeat(1, n)",
+        "list_repeat(repeat('a', 100000), n / 10000)",
+        "array_resize(array[1], n)",
+        "range(n)",
+        "generate_series(1, n)",
+        "generate_series(n, -n, -2)",
+    ];
+    let sql = |call: &str, n: i64| (format!("select {call} from (values ({n})) t(n)"), "error: more than 1 GiB");
+    check(&calls.iter().flat_map(|call| [sql(call, 2_000_000_000), sql(call, i64::MAX)]).collect::<Vec<_>>()).await;
+}
+
+#[tokio::test]
+async fn a_sketch_has_a_limited_size() {
+    let cases = [
+        ("approx_percentile_cont(0.5, 100000)", "1.0"),
+        ("approx_percentile_cont(0.5, 9223372036854775807)", "error: at most 100000 centroids"),
+        ("approx_percentile_cont(0.5, abs(-100001))", "error: at most 100000 centroids"),
+        ("approx_percentile_cont_with_weight(x, 0.5, 100001)", "error: at most 100000 centroids"),
+    ];
+    check(&cases.map(|(call, rows)| (format!("select {call} within group (order by x) from (values (1::float8)) t(x)"), rows))).await;
+}

@@ -58,6 +58,11 @@ pub(super) fn functions() -> Vec<RowFunction> {
             }
         }),
         function("at_least", &[Int, Int], Returns::Int, |row| Ok(row.int(0).max(row.int(1)).map_or(Out::Null, Out::Int))),
+        function("fill_length", &[Int], Returns::Int, |row| match row.int(0) {
+            Some(length @ 0..) => Ok(Out::Int(length)),
+            _ => exec_err!("the length in array_fill is null or negative: write greatest(length, 0)"),
+        })
+        .called_on_null(),
         function("format", &[Text, AsText], Returns::Text, format_row).variadic().requiring(1).called_on_null(),
         function("quote_ident", &[Text], Returns::Text, |row| Ok(Out::text(identifier(row.text(0))))),
         function("quote_literal", &[AsText], Returns::Text, |row| Ok(Out::text(literal(row.optional_text(0))))),

@@ -5,7 +5,7 @@
 use super::function::{Function, type_of};
 use super::plans::{input_schema, rewrite_expressions};
 use super::types::{Kind, greatest_kind, kind};
-use super::{arithmetic, casts, guards};
+use super::{arithmetic, casts, guards, zeros};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::binary::BinaryTypeCoercer;
@@ -29,8 +29,8 @@ impl OptimizerRule for CheckedNumbers {
         let is_condition = matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::Join(_));
         rewrite_expressions(plan, |expr| match replacement(&expr, &schema) {
             Some(function) => Ok(Transformed::yes(function.fold(operands(expr)))),
-            None if is_condition => guards::guard(expr),
-            None => Ok(Transformed::no(expr)),
+            None if is_condition => guards::guard(expr)?.transform_data(|expr| Ok(zeros::lower(expr, &schema))),
+            None => Ok(zeros::lower(expr, &schema)),
         })
     }
 }

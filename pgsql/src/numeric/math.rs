@@ -18,7 +18,7 @@ const OVERFLOW: &str = "value out of range: overflow";
 const UNDERFLOW: &str = "value out of range: underflow";
 const EQUAL_BOUNDS: &str = "lower bound cannot equal upper bound";
 
-const UNARY: [(&str, Unary); 14] = [
+const UNARY: [(&str, Unary); 17] = [
     ("sqrt", |x| if x < 0.0 { Err("cannot take square root of a negative number") } else { Ok(x.sqrt()) }),
     ("exp", |x| in_range(x.exp(), x.is_finite())),
     ("ln", |x| positive(x).map(f64::ln)),
@@ -27,6 +27,9 @@ const UNARY: [(&str, Unary); 14] = [
     ("sin", |x| defined(x, x.sin())),
     ("cos", |x| defined(x, x.cos())),
     ("tan", |x| defined(x, x.tan())),
+    ("sind", |x| defined(x, sine_and_cosine(x).0)),
+    ("cosd", |x| defined(x, sine_and_cosine(x).1)),
+    ("tand", |x| defined(x, tangent(x))),
     ("asin", |x| defined(x, x.asin())),
     ("acos", |x| defined(x, x.acos())),
     ("acosh", |x| defined(x, x.acosh())),
@@ -71,6 +74,31 @@ fn binary(name: &str, op: fn(f64, f64) -> Checked<f64>, args: &[ArrayRef]) -> Re
     let checked = |a: f64, b: f64| op(a, b).ok().map(float::canonical);
     let fail = |a: f64, b: f64| failure(name, &[a, b], op(a, b).err().unwrap_or_default());
     Ok(Arc::new(try_zip(left.as_primitive::<Float64Type>(), right.as_primitive::<Float64Type>(), checked, fail)?))
+}
+
+/// The sine and the cosine of an angle in degrees. They are exact where they are 0, 0.5 or 1.
+fn sine_and_cosine(degrees: f64) -> (f64, f64) {
+    let (mut angle, mut sine_sign, mut cosine_sign) = (degrees % 360.0, 1.0, 1.0);
+    if angle < 0.0 {
+        (angle, sine_sign) = (-angle, -1.0);
+    }
+    if angle > 180.0 {
+        (angle, sine_sign) = (360.0 - angle, -sine_sign);
+    }
+    if angle > 90.0 {
+        (angle, cosine_sign) = (180.0 - angle, -1.0);
+    }
+    let sine_to_30 = |x: f64| (x * RADIANS_PER_DEGREE).sin() / (30.0 * RADIANS_PER_DEGREE).sin() / 2.0;
+    let cosine_to_60 = |x: f64| 1.0 - (1.0 - (x * RADIANS_PER_DEGREE).cos()) / (1.0 - (60.0 * RADIANS_PER_DEGREE).cos()) / 2.0;
+    let sine = if angle <= 30.0 { sine_to_30(angle) } else { cosine_to_60(90.0 - angle) };
+    let cosine = if angle <= 60.0 { cosine_to_60(angle) } else { sine_to_30(90.0 - angle) };
+    (sine_sign * sine, cosine_sign * cosine)
+}
+
+fn tangent(degrees: f64) -> f64 {
+    let (sine, cosine) = sine_and_cosine(degrees);
+    // The sum turns -0 into 0.
+    sine / cosine + 0.0
 }
 
 fn positive(x: f64) -> Checked<f64> {

@@ -5,6 +5,7 @@
 //! - `syntax` normalizes literals and type names, and `planner` types decimal operators and ranks.
 //! - `coercion` resolves mixed operand types before DataFusion does. `integer_type` tells it which integer divisions are fractional.
 //! - `lowering` replaces operators and casts by checked functions, and `guards` keeps those from failing on rows that a condition excludes.
+//! - `zeros` makes `-0` equal to `0`, as a part of the lowering.
 //!
 //! The functions are in `arithmetic`, `casts`, `rounding`, `math` and `aggregates`. They build on `function`, `types`, `decimal`,
 //! `float` and `plans`. `corrections` finds the constructs of older plans whose values these modules change.
@@ -31,6 +32,7 @@ mod template;
 #[cfg(test)]
 mod tests;
 mod types;
+mod zeros;
 
 use crate::parts::Parts;
 pub(crate) use corrections::corrections;

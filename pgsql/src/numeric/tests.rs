@@ -203,3 +203,30 @@ async fn old_plans_report_corrected_constructs() {
         assert_eq!(corrections(&plan), expected, "{select}");
     }
 }
+
+#[tokio::test]
+async fn negative_zero_equals_zero() {
+    let cases = [
+        ("nullif(z, 0), nullif(0, z), nullif(z, 1)", "NULL|NULL|0.0;NULL|NULL|-0.0"),
+        ("z in (0, 1, 2, 3, 4), z not in (-(0::float8), 1, 2, 3, 4), 0 in (z, z + 1, z + 2, z + 3)", "true|false|true;true|false|true"),
+        ("case z when 0 then 1 when 5 then 3 else 2 end", "1;1"),
+        ("count(distinct z)", "1"),
+        ("sum(z) over (order by z) = 0, rank() over (order by z), rank() over (order by z desc)", "true|1|1;true|1|1"),
+        ("count(distinct z), count(*), array_agg(distinct z), mode() within group (order by z)", "1|2|[0.0]|0.0"),
+        ("rank() over (order by z), count(*) over (partition by z)", "1|2;1|2"),
+        ("array_position(array[0::float8], z), array_remove(array[0::float8], z)", "1|[];1|[]"),
+        ("array[z] = array[0::float8], array[z] @> array[0::float8], array[z] && array[0::float8]", "true|true|true;true|true|true"),
+    ];
+    check(&cases.map(|(select, rows)| (format!("select {select} from (values (0::float8), (-(0::float8))) t(z)"), rows))).await;
+    check(&[("select nullif(-(0::float8), 0), nullif(-(0::real), 0::real), nullif(1::float8, null)", "NULL|NULL|1.0")]).await;
+}
+
+#[tokio::test]
+async fn angles_in_degrees_are_exact() {
+    check(&[
+        ("select sind(30), sind(-90), sind(180), cosd(60), cosd(90), cosd(540)", "0.5|-1.0|0.0|0.5|0.0|-1.0"),
+        ("select tand(45), tand(135), tand(180), tand(90), tand(270)", "1.0|-1.0|0.0|inf|-inf"),
+        ("select sind('inf'::float8)", "error: input is out of range"),
+    ])
+    .await;
+}

@@ -1,6 +1,6 @@
 //! The types and values of temporal functions, and their conversion from and to Arrow arrays.
 
-use super::calendar::{checked_date, checked_timestamp};
+use super::calendar::{checked_timestamp, result_date};
 use super::interval::Interval;
 use super::unit::{DAY, Outcome, Unit};
 use super::zone::Zone;
@@ -215,7 +215,7 @@ pub(super) fn build(data_type: &DataType, rows: impl Iterator<Item = Outcome<Out
         DataType::Int64 => Arc::new(collect!(Int64Array, Out::Int(value) => value)),
         DataType::Float64 => Arc::new(collect!(Float64Array, Out::Ratio(ratio) => float(ratio))),
         DataType::Utf8 => Arc::new(collect!(StringArray, Out::Text(text) => text)),
-        DataType::Date32 => Arc::new(collect!(Date32Array, Out::Int(days) => checked_date(days)? as i32)),
+        DataType::Date32 => Arc::new(collect!(Date32Array, Out::Int(days) => result_date(days)?)),
         DataType::Time64(_) => Arc::new(collect!(Time64NanosecondArray, Out::Int(micros) => checked_time(micros)? * 1000)),
         DataType::Timestamp(..) => Arc::new(collect!(TimestampMicrosecondArray, Out::Int(at) => checked_timestamp(at)?)),
         DataType::Interval(_) => Arc::new(collect!(IntervalMonthDayNanoArray, Out::Interval(value) => value.to_arrow()?)),
