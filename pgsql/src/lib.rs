@@ -46,7 +46,8 @@ fn parts(version: SqlVersion) -> Parts {
 /// # Errors
 /// `InvalidArgument` for an unsupported construct. The message names an alternative.
 pub fn rewrite(statement: &mut Statement) -> common::Result<()> {
-    [relational::rewrite, functions::rewrite, temporal::rewrite, numeric::rewrite].iter().try_for_each(|rewrite| rewrite(statement))
+    let rewrites = [relational::rewrite, functions::rewrite, temporal::rewrite, numeric::rewrite, relational::finish];
+    rewrites.iter().try_for_each(|rewrite| rewrite(statement))
 }
 
 /// The constructs of an analyzed [`SqlVersion::V1`] plan whose values can differ under [`SqlVersion::V2`], as short phrases.

@@ -388,6 +388,12 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_long_chain_on_the_right_of_a_union_is_rejected() {
+        let sql = format!("select 1 union {}", vec!["select 1"; 2001].join(" intersect "));
+        assert!(value(SqlVersion::V2, &sql).await.unwrap_err().message.contains("more than 2000 queries"));
+    }
+
+    #[tokio::test]
     async fn queries_of_hundreds_of_parts_fit_on_a_thread() {
         let session = session_without_tables().unwrap();
         let union = vec!["select 1 as n"; 500].join(" union all ");

@@ -114,11 +114,17 @@ impl Visitor for Depth {
     type Break = Error;
 
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<Error> {
-        let mut chain = std::iter::successors(Some(query.body.as_ref()), |set| match set {
-            SetExpr::SetOperation { left, .. } => Some(left),
-            _ => None,
-        });
-        chain.nth(MAX_DEPTH).map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(too_many_set_operations()))
+        // A chain of `INTERSECT` can be the right side of a `UNION`.
+        let mut pending = vec![(query.body.as_ref(), 0)];
+        while let Some((set, depth)) = pending.pop() {
+            if depth >= MAX_DEPTH {
+                return ControlFlow::Break(too_many_set_operations());
+            }
+            if let SetExpr::SetOperation { left, right, .. } = set {
+                pending.extend([(left.as_ref(), depth + 1), (right.as_ref(), depth + 1)]);
+            }
+        }
+        ControlFlow::Continue(())
     }
 
     fn pre_visit_table_factor(&mut self, _: &TableFactor) -> ControlFlow<Error> {

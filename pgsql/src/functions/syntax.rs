@@ -6,7 +6,7 @@ use super::records;
 use common::{Error, Result};
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, CastKind, CharacterLength, DataType, ExactNumberInfo, Expr, FunctionArg, FunctionArgExpr, Ident, Query,
-    Select, SelectItem, SetExpr, Subscript, TableAlias, TableAliasColumnDef, TableFactor, VisitorMut, visit_expressions_mut,
+    Select, SelectItem, SetExpr, Subscript, TableAlias, TableAliasColumnDef, TableFactor, Values, VisitorMut, visit_expressions_mut,
 };
 use std::ops::ControlFlow;
 
@@ -153,30 +153,32 @@ fn cast(value: &Expr, data_type: &mut DataType, lenient: bool) -> Result<Option<
 
 /// Gives the literals of a `VALUES` column the JSON or UUID type of another row. The planner requires equal metadata in all rows.
 fn type_values(body: &mut SetExpr) {
-    match body {
-        SetExpr::Values(values) => {
-            let mut casts: Vec<(usize, String)> = Vec::new();
-            for (column, value) in values.rows.iter().flat_map(|row| row.iter().enumerate()) {
-                if let Expr::Function(function) = value
-                    && let name @ ("json_in" | "jsonb_in" | "uuid_in") = name_of(&function.name).as_str()
-                    && casts.iter().all(|(known, _)| *known != column)
-                {
-                    casts.push((column, name.to_owned()));
-                }
-            }
-            for (column, value) in values.rows.iter_mut().flat_map(|row| row.iter_mut().enumerate()) {
-                if let Some((_, name)) = casts.iter().find(|(known, _)| *known == column)
-                    && matches!(value, Expr::Value(_))
-                {
-                    *value = call(name, vec![unnamed(value.clone())]);
-                }
-            }
+    let mut pending = vec![body];
+    while let Some(body) = pending.pop() {
+        match body {
+            SetExpr::Values(values) => type_rows(values),
+            SetExpr::SetOperation { left, right, .. } => pending.extend([left.as_mut(), right.as_mut()]),
+            _ => {}
         }
-        SetExpr::SetOperation { left, right, .. } => {
-            type_values(left);
-            type_values(right);
+    }
+}
+
+fn type_rows(values: &mut Values) {
+    let mut casts: Vec<(usize, String)> = Vec::new();
+    for (column, value) in values.rows.iter().flat_map(|row| row.iter().enumerate()) {
+        if let Expr::Function(function) = value
+            && let name @ ("json_in" | "jsonb_in" | "uuid_in") = name_of(&function.name).as_str()
+            && casts.iter().all(|(known, _)| *known != column)
+        {
+            casts.push((column, name.to_owned()));
         }
-        _ => {}
+    }
+    for (column, value) in values.rows.iter_mut().flat_map(|row| row.iter_mut().enumerate()) {
+        if let Some((_, name)) = casts.iter().find(|(known, _)| *known == column)
+            && matches!(value, Expr::Value(_))
+        {
+            *value = call(name, vec![unnamed(value.clone())]);
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// The function that `::numeric` without a precision is rewritten to.
 pub(super) const TO_NUMERIC: &str = "numeric";
-/// The function that casts text to a number.
+/// The start of the name of the functions that cast text to a number.
 pub(super) const PARSE_NUMBER: &str = "parse_number";
 
 /// The replacement of a cast, or `None` if Arrow's cast is right. With `is_try`, a value that fails becomes null.

@@ -36,9 +36,11 @@ pub(super) enum Notation {
     TryCast,
 }
 
-/// An immutable function that returns null for a null argument. The name and the fixed result type identify it.
+/// An immutable function that returns null for a null argument. Its name and its arguments identify it.
+///
+/// DataFusion's common subexpression elimination compares functions only by name. So the name of a cast includes its target type.
 pub(super) struct Function {
-    name: &'static str,
+    name: String,
     notation: Notation,
     typing: Typing,
     kernel: Kernel,
@@ -52,6 +54,10 @@ impl Function {
         typing: Typing,
         kernel: impl Fn(&[ArrayRef], &DataType) -> Result<ArrayRef> + Send + Sync + 'static,
     ) -> Self {
+        let name = match (&typing, notation) {
+            (Typing::Fixed(ty), Notation::Cast | Notation::TryCast) => format!("{name}<{ty}>"),
+            _ => name.to_owned(),
+        };
         Self { name, notation, typing, kernel: Arc::new(kernel), signature: Signature::user_defined(Volatility::Immutable) }
     }
 
@@ -93,14 +99,14 @@ impl Function {
     fn resolve(&self, types: &[DataType], literal: Option<i64>) -> Result<(Vec<DataType>, DataType)> {
         match &self.typing {
             Typing::Fixed(ty) => Ok((types.to_vec(), ty.clone())),
-            Typing::Resolved(resolver) => resolver(types, literal).ok_or_else(|| no_such_function(self.name, types)),
+            Typing::Resolved(resolver) => resolver(types, literal).ok_or_else(|| no_such_function(&self.name, types)),
         }
     }
 }
 
 impl Debug for Function {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name)
+        f.write_str(&self.name)
     }
 }
 
@@ -120,7 +126,7 @@ impl Hash for Function {
 
 impl ScalarUDFImpl for Function {
     fn name(&self) -> &str {
-        self.name
+        &self.name
     }
 
     fn schema_name(&self, args: &[Expr]) -> Result<String> {
@@ -152,7 +158,7 @@ impl ScalarUDFImpl for Function {
             _ => None,
         };
         let nullable = self.notation == Notation::TryCast || args.arg_fields.iter().any(|field| field.is_nullable());
-        let field = Field::new(self.name, self.resolve(&types, literal)?.1, nullable);
+        let field = Field::new(&self.name, self.resolve(&types, literal)?.1, nullable);
         // DataFusion passes metadata through this syntax, and the schemas of the plan already say so.
         Ok(Arc::new(match (self.notation, args.arg_fields) {
             (Notation::Negation | Notation::Cast | Notation::TryCast, [operand]) => field.with_metadata(operand.metadata().clone()),

@@ -30,7 +30,7 @@ pub(super) fn guard(expr: Expr) -> Result<Transformed<Expr>> {
 /// The argument whose value can make a call fail, unless it is guarded already.
 fn risky_operand(expr: &mut Expr) -> Option<&mut Expr> {
     let Expr::ScalarFunction(call) = expr else { return None };
-    let can_fail = DIVISIONS.contains(&call.name()) || PARTIAL_FUNCTIONS.contains(&call.name()) || call.name() == PARSE_NUMBER;
+    let can_fail = DIVISIONS.contains(&call.name()) || PARTIAL_FUNCTIONS.contains(&call.name()) || call.name().starts_with(PARSE_NUMBER);
     call.args.last_mut().filter(|operand| can_fail && !matches!(**operand, Expr::Case(_) | Expr::Literal(..)))
 }
 

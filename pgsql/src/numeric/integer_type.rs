@@ -5,6 +5,7 @@
 
 use super::arithmetic::is_arithmetic;
 use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, ScalarValue};
 use datafusion::logical_expr::{Distinct, Expr, ExprSchemable, LogicalPlan};
 use std::collections::HashMap;
@@ -40,7 +41,18 @@ struct Tracer {
 }
 
 impl Tracer {
+    /// A trace is as deep as all expressions along a column's lineage together. `apply` grows the stack when little of it is left.
     fn expr(&mut self, expr: &Expr, inputs: &[&LogicalPlan]) -> IntegerType {
+        let mut ty = IntegerType::Bigint;
+        // The closure never fails.
+        let _ = expr.apply(|root| {
+            ty = self.root(root, inputs);
+            Ok(TreeNodeRecursion::Stop)
+        });
+        ty
+    }
+
+    fn root(&mut self, expr: &Expr, inputs: &[&LogicalPlan]) -> IntegerType {
         match expr {
             Expr::Alias(alias) => self.expr(&alias.expr, inputs),
             Expr::Negative(operand) => self.expr(operand, inputs),

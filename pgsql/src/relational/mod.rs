@@ -5,9 +5,11 @@
 //! - `multisets` computes `EXCEPT ALL` and `INTERSECT ALL`.
 //! - `in_lists` keeps the simplifier from merging `IN` lists where that loses nulls.
 //! - `null_safe_joins` keeps `=` and `IS NOT DISTINCT FROM` apart when joins are reordered.
+//! - `exact_names` tells apart the expressions to which DataFusion gives the same name.
 //! - `corrections` finds the affected constructs in plans of version 1.
 
 mod corrections;
+mod exact_names;
 mod in_lists;
 mod multisets;
 mod null_safe_joins;
@@ -30,10 +32,16 @@ pub(crate) fn install(parts: &mut Parts) {
     parts.rules_before.push(("extract_equijoin_predicate", Arc::new(null_safe_joins::KeysToFilter)));
     parts.rules_before.push(("eliminate_cross_join", Arc::new(null_safe_joins::KeysToFilter)));
     parts.rules_before.push(("eliminate_group_by_constant", Arc::new(null_safe_joins::FilterToKeys)));
+    parts.rules_before.push(("optimize_projections", Arc::new(exact_names::NameJoinKeys)));
+    parts.scalar_functions.push(exact_names::function());
 }
 
 pub(crate) fn rewrite(statement: &mut Statement) -> common::Result<()> {
     syntax::rewrite(statement)
+}
+
+pub(crate) fn finish(statement: &mut Statement) -> common::Result<()> {
+    syntax::finish(statement)
 }
 
 pub(crate) fn corrections(plan: &LogicalPlan) -> Vec<&'static str> {

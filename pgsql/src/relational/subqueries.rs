@@ -6,11 +6,13 @@
 //! - `scope` finds and renames outer references, and `shapes` recognizes the common forms.
 //! - `domain` evaluates a subquery once for each distinct value of its outer references.
 //! - `values` replaces subquery expressions by joined columns, and `single_row` checks their row counts.
+//! - `sort_keys` gives the subqueries of `ORDER BY` their outer columns.
 
 mod domain;
 mod scope;
 mod shapes;
 mod single_row;
+mod sort_keys;
 mod values;
 
 use super::plans::{columns, filter, project, rejoin};
@@ -57,6 +59,10 @@ fn decorrelate(plan: LogicalPlan, optimizer: Option<&dyn OptimizerConfig>) -> Re
         return Ok(Transformed::no(plan));
     }
     let names = Names::new(optimizer);
+    let plan = match optimizer {
+        None => plan.transform_up_with_subqueries(|node| sort_keys::add_outer_columns(node, &names))?.data,
+        Some(_) => plan,
+    };
     let rewritten = plan.transform_down_with_subqueries(|node| {
         if optimizer.is_some()
             && let LogicalPlan::Join(join) = &node

@@ -1,11 +1,13 @@
 //! Syntax rewrites for the relational constructs that DataFusion's planner rejects or misreads.
 //!
 //! - `clauses`: `FETCH`, `DISTINCT ON`, grouping sets, `EXCEPT ALL` and `INTERSECT ALL`.
-//! - `output_names`: duplicate column names. `rows`: row comparisons. `using`: `USING` joins.
+//! - `output_names`: duplicate column names. `inner_names`: aggregates and group keys of the same name.
+//! - `rows`: row comparisons. `using`: `USING` joins.
 //! - `build` constructs the syntax nodes.
 
 mod build;
 mod clauses;
+mod inner_names;
 mod output_names;
 mod rows;
 mod using;
@@ -15,13 +17,31 @@ use datafusion::sql::sqlparser::ast::{Expr, OrderBy, Query, Select, SetExpr, Sta
 use std::ops::ControlFlow;
 
 pub(super) fn rewrite(statement: &mut Statement) -> Result<()> {
-    match statement.visit(&mut Rewriter) {
-        ControlFlow::Break(error) => Err(error),
-        ControlFlow::Continue(()) => Ok(()),
+    statement.visit(&mut Rewriter { subqueries: Vec::new() }).break_value().map_or(Ok(()), Err)
+}
+
+/// Makes the names inside the plan unique. It runs after all other rewrites, which match on the expressions as they were written.
+pub(super) fn finish(statement: &mut Statement) -> Result<()> {
+    statement.visit(&mut Namer).break_value().map_or(Ok(()), Err)
+}
+
+struct Namer;
+
+impl VisitorMut for Namer {
+    type Break = Error;
+
+    fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
+        flow(selects(&mut query.body, query.order_by.as_mut(), inner_names::make_unique))
     }
 }
 
-struct Rewriter;
+/// Each level of subqueries in expressions doubles the time of DataFusion's planning.
+const MAX_SUBQUERY_DEPTH: usize = 12;
+
+struct Rewriter {
+    /// For each enclosing expression, the number of subqueries from the top down to it.
+    subqueries: Vec<usize>,
+}
 
 fn flow(result: Result<()>) -> ControlFlow<Error> {
     result.err().map_or(ControlFlow::Continue(()), ControlFlow::Break)
@@ -32,7 +52,7 @@ impl VisitorMut for Rewriter {
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
         flow(clauses::fetch_to_limit(query))?;
-        flow(selects(&mut query.body, query.order_by.as_mut()))
+        flow(selects(&mut query.body, query.order_by.as_mut(), select))
     }
 
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
@@ -43,17 +63,30 @@ impl VisitorMut for Rewriter {
         flow(using::check_nested(table))
     }
 
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
+        let is_subquery = matches!(expr, Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. });
+        let depth = self.subqueries.last().copied().unwrap_or_default() + usize::from(is_subquery);
+        if depth > MAX_SUBQUERY_DEPTH {
+            return ControlFlow::Break(Error::invalid(format!(
+                "subqueries in expressions are nested more than {MAX_SUBQUERY_DEPTH} levels deep: join the inner ones instead"
+            )));
+        }
+        self.subqueries.push(depth);
+        ControlFlow::Continue(())
+    }
+
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
+        self.subqueries.pop();
         flow(rows::expand(expr))
     }
 }
 
 /// Rewrites the `SELECT`s of one query. Those in parentheses are queries of their own.
-fn selects(body: &mut SetExpr, mut order_by: Option<&mut OrderBy>) -> Result<()> {
+fn selects(body: &mut SetExpr, mut order_by: Option<&mut OrderBy>, rewrite: fn(&mut Select, Option<&mut OrderBy>) -> Result<()>) -> Result<()> {
     let mut pending = vec![body];
     while let Some(body) = pending.pop() {
         match body {
-            SetExpr::Select(node) => select(node, order_by.take())?,
+            SetExpr::Select(node) => rewrite(node, order_by.take())?,
             SetExpr::SetOperation { left, right, .. } => {
                 order_by = None;
                 pending.extend([left.as_mut(), right.as_mut()]);
@@ -64,11 +97,12 @@ fn selects(body: &mut SetExpr, mut order_by: Option<&mut OrderBy>) -> Result<()>
     Ok(())
 }
 
-fn select(select: &mut Select, order_by: Option<&mut OrderBy>) -> Result<()> {
+fn select(select: &mut Select, mut order_by: Option<&mut OrderBy>) -> Result<()> {
     using::check_table_names(select)?;
-    using::merge_columns(select, order_by)?;
+    using::merge_columns(select, order_by.as_deref_mut())?;
     clauses::distinct_on_positions(select)?;
     clauses::grouping_sets(select)?;
     output_names::make_unique(select);
+    output_names::name_sorted_casts(select, order_by.as_deref());
     select.selection.as_mut().map_or(Ok(()), rows::semi_joins)
 }

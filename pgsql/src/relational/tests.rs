@@ -136,6 +136,78 @@ async fn clauses_of_postgresql_are_accepted() {
 }
 
 #[tokio::test]
+async fn casts_of_one_value_are_not_merged() {
+    check_on_tables(&[
+        ("select x::int, x::float8, x::numeric(4,1), x::real from (values (1.55)) t(x)", "2|1.55|1.6|1.55"),
+        ("select x::numeric(4,1) * 2, x::numeric(4,0) * 2 from (values (1.55)) t(x)", "3.2|4"),
+        ("select s::int + 1, s::numeric(4,1) + 1 from (values ('2')) t(s)", "3|3.0"),
+        ("select try_cast(s as timestamp) as p, s::timestamp as q from (values ('soon')) t(s)", "error: soon"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn expressions_that_differ_only_in_casts_have_their_own_columns() {
+    check_on_tables(&[
+        ("select round(2.5), round(2.5::float8)::int, (k + 1) * 2, k + 1 * 2 from a where k = 3", "3|2|8|5"),
+        ("select date '2024-01-01' < '2024-01-01 12:00'::timestamp, timestamp '2024-01-01' < '2024-01-01 12:00'::timestamp", "true|true"),
+        ("select sum(x::int), sum(x), sum(x::numeric(4,1)) from (values (1.55), (1.55)) t(x)", "4|3.10|3.2"),
+        ("select sum((k + 1) * 2) as p, sum(k + 1 * 2) as q from a", "22|15"),
+        ("select sum(x) from (values (1.55), (1.55)) t(x) having sum(t.x::int) = 4", "3.10"),
+        ("select sum(x::int) over () + sum(x) over () from (values (1.55)) t(x)", "3.55"),
+        (
+            "select x::int as p, x::numeric(4,1) as q, count(*) from (values (1.55), (1.56), (1.7)) t(x) group by 1, 2 order by 2",
+            "2|1.6|2;2|1.7|1",
+        ),
+        ("select x::int as p, x from (values (1.55), (1.55)) t(x) group by p, x", "2|1.55"),
+        ("select x::int, k from (values (1.55, 1), (2.4, 0)) t(x, k) order by x, k", "2|0;2|1"),
+        ("select x::int, k from (values (1.55, 1), (2.4, 0)) t(x, k) order by t.x, k", "2|1;2|0"),
+        ("select count(*) from (values (1.55), (3.0)) t(x) join a on t.x::int = a.k", "2"),
+        ("select count(*) from (values (1.55), (3.0)) t(x) join a on t.x::int + 0 = a.k and t.x + 0 = a.x", "1"),
+        ("select v = any (select interval '24 hours') from (values (interval '1 day')) t(v)", "true"),
+        (
+            "select (k, v) not in (select b.k, interval '24 hours' from b where b.k = t.k) from (values (1, interval '1 day')) t(k, v)",
+            "false",
+        ),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn sort_keys_may_have_correlated_subqueries() {
+    check_on_tables(&[
+        ("select x as k from a order by (select max(y) from b where b.k = a.k) desc, x limit 3", "3;4;NULL"),
+        ("select x from a order by exists (select 1 from b where b.y = a.k), x", "3;4;1;2;NULL"),
+        ("select count(*) from a group by k order by (select max(y) from b where b.k = a.k), 1", "2;1;1;1"),
+        (
+            "select (select y from b where b.y > a.x order by (select count(*) from a c where c.k = b.k), y limit 1) from a order by x",
+            "7;7;7;7;NULL",
+        ),
+        ("select distinct x from a order by (select max(y) from b where b.k = a.k)", "error: must appear in the select list"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn long_chains_of_set_operations_run_or_are_rejected() {
+    let chain = |operator: &str, length: usize| format!("select count(*) from ({}) t", vec!["select 1"; length].join(operator));
+    check(&[(chain(" union all ", 500), "500"), (chain(" intersect all ", 4), "1"), (chain(" except all ", 60), "error: more than 50")])
+        .await;
+}
+
+#[tokio::test]
+async fn deep_nesting_does_not_take_exponential_time() {
+    let nest = |outer: &str, depth: usize| (0..depth).fold("x".to_owned(), |inner, _| outer.replace('@', &inner));
+    check_on_tables(&[
+        (&format!("select {} from a order by x", nest("coalesce(@ + 1, k)", 11)), "12;13;14;15;12"),
+        (&format!("select {} from a order by x", nest("ifnull(@, k)", 11)), "1;2;3;4;2"),
+        (&format!("select {} from a where x = 1", nest("@ + 1", 200)), "201"),
+        (&format!("select {} from a", nest("(select @)", 13)), "error: more than 12 levels"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn common_subqueries_keep_their_plan_and_are_not_reported() {
     for query in [
         "select x from a where exists (select 1 from b where b.k = a.k and b.y <> a.x)",

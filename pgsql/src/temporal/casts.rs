@@ -1,6 +1,6 @@
 //! Temporal type names, and the casts in which PostgreSQL differs from Arrow: from and to text, and between times and intervals.
 
-use super::function::{Function, Label, Nulls};
+use super::function::{Function, Label};
 use super::interval::Interval;
 use super::unit::DAY;
 use super::value::{Out, Type as T};
@@ -73,7 +73,7 @@ fn parts(expr: &Expr) -> Option<(&Expr, &FieldRef, bool)> {
 
 /// A conversion of an operand. Literal text becomes a literal timestamp or interval, which incremental analysis can read.
 fn apply(function: Function, operand: Expr, lenient: bool) -> Expr {
-    let function = function.nulls(if lenient { Nulls::OnError } else { Nulls::Strict });
+    let function = function.lenient(lenient);
     match text_of(&operand).and_then(|text| function.fold(vec![ScalarValue::from(text)])) {
         Some(value) => Expr::Literal(value, None),
         None => function.call(vec![operand]),
@@ -122,7 +122,7 @@ pub(super) fn lower(expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
             return None;
         }
         let function = conversion(type_of(operand, schema), to, false)?;
-        let call = function.nulls(if lenient { Nulls::OnError } else { Nulls::Strict }).call(vec![operand.clone()]);
+        let call = function.lenient(lenient).call(vec![operand.clone()]);
         Some(if *field.data_type() == to.data_type() { call } else { Expr::Cast(Cast::new(Box::new(call), field.data_type().clone())) })
     });
     lowered.map_or(Transformed::no(expr), Transformed::yes)

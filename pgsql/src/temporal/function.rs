@@ -46,10 +46,10 @@ struct Overload {
     kernel: Kernel,
 }
 
-/// An immutable function. Its name and its [`Nulls`] identify it.
+/// An immutable function. Its name identifies it, since common subexpression elimination compares nothing else.
 #[derive(Debug)]
 pub(super) struct Function {
-    name: &'static str,
+    name: String,
     label: Label,
     nulls: Nulls,
     overloads: Vec<Overload>,
@@ -63,7 +63,7 @@ impl Function {
     /// A strict function without overloads.
     pub fn new(name: &'static str) -> Self {
         Self {
-            name,
+            name: name.to_owned(),
             label: Label::Call(name),
             nulls: Nulls::Strict,
             overloads: Vec::new(),
@@ -88,6 +88,11 @@ impl Function {
     /// Sets the handling of nulls.
     pub fn nulls(self, nulls: Nulls) -> Self {
         Self { nulls, ..self }
+    }
+
+    /// With `is_try`, the variant of a conversion that gives null for a value that fails.
+    pub fn lenient(self, is_try: bool) -> Self {
+        if is_try { Self { name: format!("try_{}", self.name), nulls: Nulls::OnError, ..self } } else { self }
     }
 
     /// Sets a vectorized implementation.
@@ -166,7 +171,7 @@ impl Function {
 
 impl PartialEq for Function {
     fn eq(&self, other: &Self) -> bool {
-        (self.name, self.nulls) == (other.name, other.nulls)
+        self.name == other.name
     }
 }
 
@@ -180,7 +185,7 @@ impl Hash for Function {
 
 impl ScalarUDFImpl for Function {
     fn name(&self) -> &str {
-        self.name
+        &self.name
     }
 
     fn schema_name(&self, args: &[Expr]) -> Result<String> {
@@ -216,7 +221,7 @@ impl ScalarUDFImpl for Function {
             None => self.return_type(&args.arg_fields.iter().map(|field| field.data_type().clone()).collect::<Vec<_>>())?,
         };
         let nullable = self.nulls != Nulls::Strict || args.arg_fields.iter().any(|field| field.is_nullable());
-        Ok(Arc::new(Field::new(self.name, data_type, nullable)))
+        Ok(Arc::new(Field::new(&self.name, data_type, nullable)))
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {

@@ -1,15 +1,19 @@
 //! Variants of DataFusion's `now` and `coalesce` that give microsecond timestamps.
 
 use super::value::Type;
+use datafusion::arrow::compute::is_not_null;
+use datafusion::arrow::compute::kernels::zip::zip;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Result, ScalarValue, exec_err};
+use datafusion::functions::core::{coalesce, nvl};
 use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
 use datafusion::logical_expr::{ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility};
 use std::sync::Arc;
 
 /// The functions.
 pub(super) fn all() -> Vec<ScalarUDF> {
-    vec![Now(Signature::nullary(Volatility::Stable)).into(), Coalesce(datafusion::functions::core::coalesce()).into()]
+    vec![Now(Signature::nullary(Volatility::Stable)).into(), Coalesce(coalesce()).into(), Coalesce(nvl()).into()]
 }
 
 /// The start of the query.
@@ -44,12 +48,27 @@ impl ScalarUDFImpl for Now {
 }
 
 /// `coalesce` that also accepts text beside a temporal value, as in `coalesce(valid_to, '9999-12-31')`.
+///
+/// DataFusion rewrites a call to a `CASE` that has each argument but the last twice, so nested calls grow exponentially.
+/// A call around deeply nested ones therefore stays a call, and evaluates all of its arguments.
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Coalesce(Arc<ScalarUDF>);
 
+/// The most `IS NOT NULL` tests in an argument that is repeated. Four nested calls have 15.
+const MAX_REPEATED_TESTS: usize = 14;
+
+fn null_tests(expr: &Expr) -> Result<usize> {
+    let mut count = 0;
+    expr.apply(|part| {
+        count += usize::from(matches!(part, Expr::IsNotNull(_)));
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(count)
+}
+
 impl ScalarUDFImpl for Coalesce {
     fn name(&self) -> &str {
-        "coalesce"
+        self.0.name()
     }
 
     fn signature(&self) -> &Signature {
@@ -72,10 +91,23 @@ impl ScalarUDFImpl for Coalesce {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        self.0.inner().invoke_with_args(args)
+        let mut arrays = ColumnarValue::values_to_arrays(&args.args)?;
+        let Some(mut result) = arrays.pop() else { return exec_err!("coalesce needs at least one argument") };
+        for array in arrays.iter().rev() {
+            result = zip(&is_not_null(array)?, array, &result)?;
+        }
+        if args.args.iter().all(|arg| matches!(arg, ColumnarValue::Scalar(_))) {
+            return ScalarValue::try_from_array(&result, 0).map(ColumnarValue::Scalar);
+        }
+        Ok(ColumnarValue::Array(result))
     }
 
     fn simplify(&self, args: Vec<Expr>, context: &SimplifyContext) -> Result<ExprSimplifyResult> {
+        for repeated in args.iter().rev().skip(1) {
+            if null_tests(repeated)? > MAX_REPEATED_TESTS {
+                return Ok(ExprSimplifyResult::Original(args));
+            }
+        }
         self.0.inner().simplify(args, context)
     }
 

@@ -1,7 +1,7 @@
 //! Constructors for syntax nodes.
 
 use common::{Error, Result};
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, Query, SetExpr, Value, VisitMut, VisitorMut};
+use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, Ident, Query, SetExpr, TableFactor, Value, VisitMut, VisitorMut, visit_expressions_mut};
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use std::ops::ControlFlow;
@@ -16,6 +16,25 @@ pub(super) fn unnested(mut expr: &Expr) -> &Expr {
         expr = inner.as_ref();
     }
     expr
+}
+
+/// The text of an expression without its casts and parentheses, which the planner's names omit. `qualified` keeps table names.
+pub(super) fn outline(expr: &Expr, qualified: bool) -> String {
+    let mut expr = expr.clone();
+    let _ = visit_expressions_mut(&mut expr, |part| {
+        match part {
+            Expr::Cast { expr: inner, .. } | Expr::Nested(inner) => *part = std::mem::replace(inner.as_mut(), Expr::value(Value::Null)),
+            Expr::TypedString(literal) => *part = Expr::Value(literal.value.clone()),
+            Expr::Identifier(name) => *name = Ident::new(normalized(name)),
+            Expr::CompoundIdentifier(parts) if !qualified => {
+                *part = Expr::Identifier(Ident::new(parts.last().map(normalized).unwrap_or_default()));
+            }
+            Expr::Function(call) => call.name = vec![Ident::new(call.name.to_string().to_ascii_lowercase())].into(),
+            _ => {}
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    expr.to_string()
 }
 
 /// `(left op right)`.
@@ -39,12 +58,18 @@ pub(super) fn expression(template: &str, args: &[Expr], rows: Option<&SetExpr>) 
     Ok(expr)
 }
 
-/// `SELECT * FROM (rows) AS alias`.
-pub(super) fn aliased(rows: &SetExpr, alias: &str) -> Result<SetExpr> {
+/// Replaces `rows` by `SELECT * FROM (rows) AS alias`, and returns the rows inside it.
+pub(super) fn add_alias<'a>(rows: &'a mut SetExpr, alias: &str) -> Result<&'a mut SetExpr> {
     let template = format!("SELECT * FROM (VALUES (0)) AS {alias}");
-    let mut query = parser(&template)?.parse_query().map_err(|e| broken(&e))?;
-    let _ = query.visit(&mut Filler { args: &[], rows: Some(rows) });
-    Ok(*query.body)
+    let query = parser(&template)?.parse_query().map_err(|e| broken(&e))?;
+    let original = std::mem::replace(rows, *query.body);
+    if let SetExpr::Select(select) = rows
+        && let Some(TableFactor::Derived { subquery, .. }) = select.from.first_mut().map(|from| &mut from.relation)
+    {
+        *subquery.body = original;
+        return Ok(subquery.body.as_mut());
+    }
+    Err(Error::internal("a SQL template has no subquery"))
 }
 
 fn parser(template: &str) -> Result<Parser<'static>> {

@@ -1,6 +1,6 @@
 //! Rewrites of `FETCH`, `DISTINCT ON`, `GROUP BY`, `EXCEPT ALL` and `INTERSECT ALL`.
 
-use super::build::aliased;
+use super::build::add_alias;
 use crate::relational::multisets::{LEFT, RIGHT};
 use common::{Error, Result};
 use datafusion::sql::sqlparser::ast::{
@@ -100,13 +100,25 @@ fn distinct<'a>(elements: impl Iterator<Item = &'a Vec<Expr>>) -> Vec<Expr> {
 
 /// Marks the operands of `EXCEPT ALL` and `INTERSECT ALL` for [`crate::relational::multisets`].
 pub(super) fn mark_multisets(body: &mut SetExpr) -> Result<()> {
-    let SetExpr::SetOperation { op, set_quantifier, left, right } = body else { return Ok(()) };
-    mark_multisets(left)?;
-    mark_multisets(right)?;
-    if matches!(op, SetOperator::Except | SetOperator::Intersect) && *set_quantifier == SetQuantifier::All {
-        *set_quantifier = SetQuantifier::None;
-        **left = aliased(left, LEFT)?;
-        **right = aliased(right, RIGHT)?;
+    let mut marked = 0;
+    let mut pending = vec![body];
+    while let Some(body) = pending.pop() {
+        let SetExpr::SetOperation { op, set_quantifier, left, right } = body else { continue };
+        if matches!(op, SetOperator::Except | SetOperator::Intersect) && *set_quantifier == SetQuantifier::All {
+            marked += 1;
+            if marked > MAX_MULTISETS {
+                return Err(Error::invalid(format!(
+                    "a query has more than {MAX_MULTISETS} EXCEPT ALL or INTERSECT ALL operators: subtract one UNION ALL of the inputs"
+                )));
+            }
+            *set_quantifier = SetQuantifier::None;
+            pending.extend([add_alias(left, LEFT)?, add_alias(right, RIGHT)?]);
+        } else {
+            pending.extend([left.as_mut(), right.as_mut()]);
+        }
     }
     Ok(())
 }
+
+/// Each of these operators nests its inputs one level deeper, so the limit is that of nested subqueries.
+const MAX_MULTISETS: usize = 50;

@@ -1,8 +1,11 @@
 //! Duplicate names in a select list. The planner rejects them, so a repeated column gets a suffix: `a`, `a_2`, `a_3`.
 
-use super::build::{normalized, unnested};
-use datafusion::sql::sqlparser::ast::{Expr, Ident, Select, SelectItem, SetExpr};
+use super::build::{normalized, outline, unnested};
+use datafusion::sql::sqlparser::ast::{
+    Expr, GroupByExpr, Ident, OrderBy, OrderByKind, Select, SelectItem, SetExpr, visit_expressions,
+};
 use std::collections::{HashMap, HashSet};
+use std::ops::ControlFlow;
 
 /// What decides whether the planner gives two items the same name.
 #[derive(Clone, PartialEq)]
@@ -57,6 +60,36 @@ pub(super) fn make_unique(select: &mut Select) {
     }
 }
 
+/// The planner adds the columns of `ORDER BY` to the select list, where `x` would collide with an unnamed `x::int`.
+///
+/// As in PostgreSQL, a bare `x` then means the cast, so the cast gets that name. In any other key, `x` is the input column.
+pub(super) fn name_sorted_casts(select: &mut Select, order_by: Option<&OrderBy>) {
+    let Some(OrderBy { kind: OrderByKind::Expressions(keys), .. }) = order_by else { return };
+    let is_grouped = !matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
+    let origins: Vec<_> = select.projection.iter().map(origin).collect();
+    for (item, found) in select.projection.iter_mut().zip(&origins) {
+        let (SelectItem::UnnamedExpr(cast), Some((name, Origin::Column { is_cast: true, .. }))) = (&*item, found) else { continue };
+        if origins.iter().flatten().filter(|(other, _)| other == name).count() > 1 {
+            continue;
+        }
+        let is_bare = |key: &Expr| matches!(key, Expr::Identifier(column) if normalized(column) == *name);
+        let is_column = |part: &Expr| match part {
+            Expr::CompoundIdentifier(parts) => parts.last().is_some_and(|column| normalized(column) == *name),
+            _ => is_bare(part),
+        };
+        let reads_column = |key: &Expr| {
+            key != cast && visit_expressions(key, |e| if is_column(e) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
+        };
+        let has_other_use = !is_grouped && keys.iter().any(|key| !is_bare(&key.expr) && reads_column(&key.expr));
+        let alias = match (keys.iter().any(|key| is_bare(&key.expr)), has_other_use) {
+            (true, false) => name.clone(),
+            (false, true) => format!("{name}_2"),
+            _ => continue,
+        };
+        *item = SelectItem::ExprWithAlias { expr: cast.clone(), alias: Ident::with_quote('"', alias) };
+    }
+}
+
 fn origin(item: &SelectItem) -> Option<(String, Origin)> {
     let mut expr = match item {
         SelectItem::ExprWithAlias { alias, .. } => return Some((normalized(alias), Origin::Alias)),
@@ -83,7 +116,7 @@ fn origin(item: &SelectItem) -> Option<(String, Origin)> {
             },
             _ => return None,
         },
-        other => other.to_string(),
+        other => outline(other, true),
     };
     Some((name, Origin::Expression))
 }
