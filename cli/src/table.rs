@@ -62,7 +62,7 @@ pub async fn run(command: TableCommand) -> Result<ExitCode> {
             let client = Client::new(&url.url)?;
             for spec in specs {
                 create(&client, &spec).await?;
-                println!("table {} exists", spec.name);
+                println!("table {} is created", spec.name);
             }
         }
         TableCommand::Infer(args) => print_inferred(&args)?,

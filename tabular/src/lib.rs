@@ -22,6 +22,7 @@
 //! ```
 //!
 //! [`Reader`] also has `name()`, `format()`, `header()` (the CSV header as written), `bytes_read()` and `next_number()`.
+//! `reload_options()` says how to read a rejects file.
 //! [`LineConverter`] converts single NDJSON lines for a caller that splits lines itself.
 //!
 //! Fatal errors are `InvalidArgument` and begin with the input's name in quotes. [`error_position`] returns their line.
@@ -31,6 +32,7 @@
 //! - `formats`: splits an input into untyped records.
 //! - `values`: converts one field to the JSON form of a column type.
 //! - `columns`: matches field names to the columns of a table.
+//! - `partition`: adds the `name=value` folders of a path as fields.
 //! - `source`: format detection, and lookahead.
 //! - `convert`: converts a record to a row.
 //! - `reader`: the row iterator.
@@ -43,6 +45,7 @@ mod infer;
 mod input;
 mod messages;
 mod options;
+mod partition;
 mod reader;
 mod source;
 #[cfg(test)]
@@ -53,5 +56,6 @@ pub use infer::{InferOptions, Inferred, infer};
 pub use input::Input;
 pub use messages::{Warning, error_position};
 pub use options::{DateOrder, DecimalMark, EpochUnit, Escape, Format, OptionStyle, ReadOptions, parse_separator};
+pub use partition::Partition;
 pub use reader::{LineConverter, Next, Numbering, Reader};
 pub use source::Source;

@@ -10,6 +10,7 @@ use crate::input::buffer::Buffer;
 use crate::input::{self, Input, MAGIC_BYTES, encoding};
 use crate::messages::{Fatal, Warnings};
 use crate::options::{DateOrder, DecimalMark, Format, ReadOptions, parse_separator};
+use crate::partition::Partition;
 use crate::values::Conventions;
 use common::Result;
 use std::sync::Arc;
@@ -33,6 +34,7 @@ pub struct Source {
     records: Records,
     /// `None` for JSON objects, and before the header is read.
     header: Option<Header>,
+    partition: Partition,
     is_prepared: bool,
     /// What inference found out about ambiguous forms.
     inferred: (Option<DecimalMark>, Option<DateOrder>),
@@ -77,12 +79,19 @@ impl Source {
             options: options.clone(),
             records,
             header: None,
+            partition: Partition::default(),
             is_prepared: false,
             inferred: (None, None),
             stored_bytes,
             file_bytes,
             warnings: Warnings::default(),
         })
+    }
+
+    /// Adds the columns of `partition` to every record. Call it before the source is sampled or read.
+    #[must_use]
+    pub fn with_partition(self, partition: Partition) -> Self {
+        Self { partition, ..self }
     }
 
     /// The name of the input.
@@ -102,7 +111,15 @@ impl Source {
         if std::mem::replace(&mut self.is_prepared, true) {
             return Ok(());
         }
-        let score = |names: &[String]| columns.map_or(0, |columns| columns.score(names));
+        if let Some(columns) = columns {
+            self.partition.select(columns);
+        }
+        let partition = &self.partition;
+        // Partition columns can complete a key, but they alone do not make a line a header.
+        let score = |names: &[String]| {
+            let of = |names: &[String]| columns.map_or(0, |columns| columns.score(&partition.complete(names)));
+            of(names).saturating_sub(of(&[]))
+        };
         let scorer: Option<Scorer<'_>> = if columns.is_some() { Some(&score) } else { None };
         let header = match &mut self.records {
             Records::Batches(batches) => Ok(Some(batches.header())),
@@ -110,6 +127,9 @@ impl Source {
             Records::Text(text) => text.start_delimited(self.format, &self.options, scorer, &mut self.warnings).map(Some),
         };
         self.header = header.map_err(|fatal| fatal.of(&self.name))?;
+        if let Some(header) = &mut self.header {
+            self.partition.extend_header(header);
+        }
         Ok(())
     }
 
@@ -146,6 +166,15 @@ impl Source {
         self.header.as_ref()?.text.as_deref()
     }
 
+    /// The options with which the records of [`Self::original`] read as they do here.
+    pub(crate) fn reload_options(&self) -> ReadOptions {
+        let mut options = ReadOptions { format: Some(Format::Ndjson), encoding: None, ..self.options.clone() };
+        if let Records::Text(text) = &self.records {
+            text.state_dialect(&mut options);
+        }
+        options
+    }
+
     pub(crate) fn is_comma_separated(&self) -> bool {
         matches!(&self.records, Records::Text(text) if text.separator() == Some(b','))
     }
@@ -156,6 +185,9 @@ impl Source {
             Records::Text(text) => text.read(record, self.header.as_ref(), &mut self.warnings),
             Records::Batches(batches) => batches.read(record),
         };
+        if matches!(read, Ok(true)) && record.problem.is_none() {
+            self.partition.extend_record(record, self.header.is_some(), &mut self.warnings);
+        }
         read.map_err(|fatal| fatal.of(&self.name))
     }
 

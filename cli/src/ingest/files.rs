@@ -1,7 +1,7 @@
 //! The rows of several files, read one file at a time.
 
 use super::inputs::{self, InputFile};
-use super::source::{Next, Original, RowSource};
+use super::source::{Form, Next, Original, RowSource};
 use anyhow::Result;
 use common::schema::TableSpec;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ pub struct FileSource {
     /// `first` is the number of the next file's first row.
     numbering: Option<Numbering>,
     current: Option<Reader>,
-    header: Option<Arc<[u8]>>,
+    form: Arc<Form>,
     warnings: Vec<String>,
     total: Option<u64>,
     /// Stored bytes of the files that are done.
@@ -31,7 +31,8 @@ impl FileSource {
         }
         let total = files.iter().map(|file| file.size).sum();
         let (files, spec) = (files.into_iter(), spec.clone());
-        let mut source = Self { files, spec, options, numbering, current: None, header: None, warnings: Vec::new(), total, before: 0 };
+        let form = Arc::default();
+        let mut source = Self { files, spec, options, numbering, current: None, form, warnings: Vec::new(), total, before: 0 };
         source.advance()?;
         Ok(source)
     }
@@ -48,7 +49,7 @@ impl FileSource {
 
     /// Closes the current file and opens the next.
     fn advance(&mut self) -> Result<()> {
-        self.collect_warnings();
+        self.collect_findings();
         if let Some(done) = self.current.take() {
             self.before += done.bytes_read();
             if let Some(numbering) = &mut self.numbering {
@@ -57,14 +58,16 @@ impl FileSource {
         }
         if let Some(mut file) = self.files.next() {
             let reader = Reader::new(file.open(&self.options)?, &self.spec, self.numbering.clone())?;
-            self.header = reader.header().map(Arc::from);
+            self.form = Arc::new(Form { header: reader.header().map(<[u8]>::to_vec), options: reader.reload_options().into() });
             self.current = Some(reader);
         }
         Ok(())
     }
 
-    fn collect_warnings(&mut self) {
+    /// Takes the current reader's warnings, and what it has detected.
+    fn collect_findings(&mut self) {
         if let Some(reader) = &mut self.current {
+            *self.form.options.lock() = reader.reload_options();
             let warnings = reader.take_warnings();
             self.warnings.extend(warnings.iter().map(|warning| format!("{}: {warning}", reader.name())));
         }
@@ -91,11 +94,11 @@ impl RowSource for FileSource {
     }
 
     fn original(&mut self) -> Original {
-        Original { header: self.header.clone(), text: self.current.as_mut().map(|reader| reader.original().to_vec()).unwrap_or_default() }
+        Original { form: self.form.clone(), text: self.current.as_mut().map(|reader| reader.original().to_vec()).unwrap_or_default() }
     }
 
     fn take_warnings(&mut self) -> Vec<String> {
-        self.collect_warnings();
+        self.collect_findings();
         std::mem::take(&mut self.warnings)
     }
 }
@@ -143,6 +146,21 @@ mod tests {
         ];
         assert_eq!(rows(&mut source), expected);
         assert_eq!(Some(source.position()), source.total());
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn partition_folders_of_a_path_or_a_url_become_columns() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = dir.path().join("y=2026/c=a%2Fb");
+        std::fs::create_dir_all(&folder).unwrap();
+        for (name, text) in [("part-0.csv", "id\n1\n"), (".part-0.csv.crc", "x"), ("_SUCCESS", "{}")] {
+            std::fs::write(folder.join(name), text).unwrap();
+        }
+        let table = spec("{name: a.b, key: [y: int64, id: int64], columns: {c: string}}");
+        for path in [dir.path().to_owned(), folder.join("part-0.csv"), format!("file://{}", dir.path().display()).into()] {
+            let mut source = FileSource::of_paths(&[path], &table).unwrap();
+            assert_eq!(tokio::task::block_in_place(|| rows(&mut source)), [(2, json!({"id": 1, "y": 2026, "c": "a/b"}))]);
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::remote::{self, Object};
 use anyhow::{Context, Result, ensure};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use tabular::{Input, ReadOptions, Source};
+use tabular::{Input, Partition, ReadOptions, Source};
 
 /// Files of one folder or prefix, including skipped ones.
 const MAX_FILES: usize = 100_000;
@@ -30,11 +30,17 @@ pub struct InputFile {
     pub size: Option<u64>,
     /// A pipe that is open already, with its buffered start.
     opened: Option<Source>,
+    /// The columns that its `name=value` folders add.
+    pub partition: Partition,
 }
 
 impl InputFile {
+    fn new(location: Location, size: Option<u64>) -> Self {
+        Self { location, size, opened: None, partition: Partition::default() }
+    }
+
     fn local(path: PathBuf, meta: &fs::Metadata) -> Self {
-        Self { location: Location::Path(path), size: meta.is_file().then_some(meta.len()), opened: None }
+        Self::new(Location::Path(path), meta.is_file().then_some(meta.len()))
     }
 
     /// Opens the file at its first record.
@@ -47,7 +53,7 @@ impl InputFile {
             Location::Path(path) => Input::file(path.display().to_string(), File::open(path).with_context(|| cannot_open(path))?),
             Location::Object(object) => object.open()?,
         };
-        Ok(Source::open(input, options)?)
+        Ok(Source::open(input, options)?.with_partition(self.partition.clone()))
     }
 
     /// Takes back a source that was only sampled. A file is closed, and a pipe is kept for the next [`Self::open`].
@@ -78,11 +84,11 @@ pub fn resolve(arguments: &[PathBuf]) -> Result<Vec<InputFile>> {
     for argument in if arguments.is_empty() { &stdin[..] } else { arguments } {
         let name = argument.display().to_string();
         if name == "-" {
-            files.push(InputFile { location: Location::Stdin, size: None, opened: None });
+            files.push(InputFile::new(Location::Stdin, None));
         } else if name.contains("://") && !argument.exists() {
             let listed = remote::list(&name, MAX_FILES + 1)?.into_iter().map(|object| {
                 let (relative, size) = (object.relative.clone(), Some(object.size()));
-                (relative, InputFile { location: Location::Object(Box::new(object)), size, opened: None })
+                (relative, InputFile::new(Location::Object(Box::new(object)), size))
             });
             files.extend(select(&name, listed.collect())?);
         } else {
@@ -131,18 +137,20 @@ fn select(folder: &str, mut found: Vec<(String, InputFile)>) -> Result<Vec<Input
         eprintln!("warning: {folder}: skipped as empty or not data: {}{more}. To load such a file, name it.", names.join(", "));
     }
     ensure!(!loaded.is_empty(), "'{folder}' has no files to load: check the path, or name the files");
-    Ok(loaded.into_iter().map(|(_, file)| file).collect())
+    let given = folder.split_once('?').filter(|_| folder.contains("://")).map_or(folder, |(url, _)| url);
+    loaded.into_iter().map(|(relative, file)| Ok(InputFile { partition: Partition::of_path(given, &relative)?, ..file })).collect()
 }
 
 fn is_hidden(relative: &str) -> bool {
     relative.split('/').any(|name| name.starts_with('.') || name == "_SUCCESS")
 }
 
-/// Spark and Hive keep metadata and unfinished output under names that begin with `_`.
+/// Spark and Hive keep metadata and unfinished output under names that begin with `_`. A partition column may begin with it too.
 fn is_data(relative: &str) -> bool {
     let name = relative.rsplit('/').next().unwrap_or(relative).to_lowercase();
     let extension = name.split('.').skip(1).filter(|extension| !COMPRESSED.contains(extension)).last();
-    let is_metadata = relative.split('/').any(|name| name.starts_with('_')) || name.starts_with("readme") || name.starts_with("license");
+    let is_internal = |name: &str| name.starts_with('_') && !name.contains('=');
+    let is_metadata = relative.split('/').any(is_internal) || name.starts_with("readme") || name.starts_with("license");
     !is_metadata && extension.is_none_or(|extension| EXTENSIONS.contains(&extension))
 }
 
@@ -156,7 +164,7 @@ mod tests {
 
     #[test]
     fn data_files_are_told_by_their_names() {
-        for name in ["a.CSV.gz", "day=1/part-0.snappy.parquet", "000000_0", "part.gz"] {
+        for name in ["a.CSV.gz", "day=1/part-0.snappy.parquet", "_day=1/000000_0", "part.gz"] {
             assert!(is_data(name), "{name}");
         }
         for name in ["notes.md", "README.txt", "_temporary/a.csv", "a.csv.crc"] {

@@ -107,7 +107,9 @@ enum Mode {
 }
 
 /// Loads the files. The exit code is 1 if any row was lost.
-pub async fn run(args: IngestArgs) -> Result<ExitCode> {
+pub async fn run(mut args: IngestArgs) -> Result<ExitCode> {
+    // A row of nulls needs a row number as its key.
+    args.read.keeps_empty_lines = args.create && args.schema.key.is_empty();
     let SchemaArgs { key, types, sample, .. } = &args.schema;
     let infers = !key.is_empty() || !types.is_empty() || sample.is_some();
     ensure!(args.create || !infers, "--key, --type and --sample describe a new table: add --create");
@@ -115,13 +117,14 @@ pub async fn run(args: IngestArgs) -> Result<ExitCode> {
     // An unknown table is reported before the first byte is read.
     let existing = find_table(&client, &args).await?;
     let mut files = block_in_place(|| inputs::resolve(&args.files))?;
-    let rejects = args.rejects.as_deref().map(|path| Rejects::create(path, &files)).transpose()?;
+    let rejects = args.rejects.as_deref().map(|path| Rejects::create(path, &files, &args.read.options())).transpose()?;
     let (spec, number) = match existing {
         Some(spec) => use_table(&args, spec, &mut files)?,
         None => create_table(&client, &args, &mut files).await?,
     };
     let numbering = numbering(&args, &spec, number)?;
     let numbered_part = numbering.as_ref().map(|n| n.column.clone()).filter(|column| spec.key.iter().any(|part| part.name == *column));
+    let is_partitioned = files.iter().any(|file| !file.partition.is_empty());
     let source = block_in_place(|| FileSource::open(files, &spec, args.read.options(), numbering))?;
 
     let replaces = args.mode == Mode::Replace;
@@ -150,7 +153,14 @@ pub async fn run(args: IngestArgs) -> Result<ExitCode> {
     // Only the gateway knows which rows an append-only table rejects.
     let rows = if keeps_originals && spec.append_only { LISTED_ERRORS.min(args.batch as usize) } else { args.batch as usize };
     let limits = Limits { rows, keeps_originals, ..Limits::default() };
-    let summary = upload(&client, &job, Batches::start(source, limits), |_| Ok(())).await?;
+    let summary = upload(&client, &job, Batches::start(source, limits), |_| Ok(())).await;
+    if let Some(advice) = job.rejects.as_ref().and_then(Rejects::advice) {
+        eprintln!("{advice}");
+    }
+    let summary = summary?;
+    if is_partitioned && keeps_originals && summary.failed > 0 {
+        eprintln!("warning: the rejects file may lack the columns of name=value folders: correct the input files, and load them again");
+    }
     Ok(conclude(&args, &summary))
 }
 
@@ -185,7 +195,7 @@ fn use_table(args: &IngestArgs, spec: TableSpec, files: &mut [InputFile]) -> Res
 /// Infers, prints and creates the table. Returns its spec, and the column that receives row numbers.
 async fn create_table(client: &Client, args: &IngestArgs, files: &mut [InputFile]) -> Result<(TableSpec, Option<String>)> {
     let inferred = block_in_place(|| schema::infer(files, &args.read.options(), &args.schema.options(&args.table)))?;
-    schema::show(&inferred)?;
+    schema::show(&inferred, true)?;
     client.done(client.request(Method::POST, &["tables"]).json(&inferred.spec)).await?;
     println!("table {} is created", args.table);
     Ok((inferred.spec, inferred.number))
@@ -208,9 +218,6 @@ fn numbering(args: &IngestArgs, spec: &TableSpec, column: Option<String>) -> Res
 fn conclude(args: &IngestArgs, summary: &Summary) -> ExitCode {
     println!("{}", summary.sentence());
     if summary.failed > 0 {
-        if let Some(path) = &args.rejects {
-            eprintln!("the rejected records are in '{}'", path.display());
-        }
         if args.complete_until.is_some() {
             eprintln!("the watermark is not set, because rows failed");
         }

@@ -32,7 +32,7 @@ pub struct InferArgs {
 pub fn print_inferred(args: &InferArgs) -> Result<()> {
     let table = args.name.clone().unwrap_or_else(|| default_name(args.files.first().map_or(Path::new(""), PathBuf::as_path)));
     let options = args.schema.options(&table);
-    show(&tokio::task::block_in_place(|| infer(&mut inputs::resolve(&args.files)?, &args.read.options(), &options))?)
+    show(&tokio::task::block_in_place(|| infer(&mut inputs::resolve(&args.files)?, &args.read.options(), &options))?, false)
 }
 
 /// Infers a schema from the first records of `files`, which can still be read in full afterwards. It blocks.
@@ -44,16 +44,25 @@ pub fn infer(files: &mut [InputFile], read: &ReadOptions, options: &InferOptions
     Ok(inferred?)
 }
 
-/// Prints the spec on stdout, and the warnings on stderr.
-pub fn show(inferred: &Inferred) -> Result<()> {
+/// Prints the spec on stdout, and the warnings on stderr. `is_loading` says that this command loads the input too.
+pub fn show(inferred: &Inferred, is_loading: bool) -> Result<()> {
     for warning in &inferred.warnings {
         eprintln!("warning: {warning}");
     }
     if let Some(number) = &inferred.number {
-        println!("# The input has no column {number:?}. Load it with --create, or with --number {number:?}.");
+        println!("{}", number_note(number, is_loading));
     }
     print!("{}", yaml(&inferred.spec)?);
     Ok(())
+}
+
+/// The YAML comment that explains the row number column.
+fn number_note(number: &str, is_loading: bool) -> String {
+    if is_loading {
+        format!("# The column {number:?} is added, and numbers the rows of the input.")
+    } else {
+        format!("# The input has no column {number:?}. Load it with --create, or with --number {number:?}.")
+    }
 }
 
 /// An inferred spec as YAML, without the settings that have their defaults.
@@ -117,6 +126,11 @@ mod tests {
         let fits = |key: &[&str]| check_key(&spec, &key.iter().map(|part| (*part).to_owned()).collect::<Vec<_>>()).is_ok();
         assert!(fits(&[]) && fits(&["User ID", "at desc"]) && fits(&["Who", "at desc"]));
         assert!(!fits(&["user_id"]) && !fits(&["user_id", "at"]));
+    }
+
+    #[test]
+    fn create_is_not_suggested_while_it_runs() {
+        assert!(number_note("n", false).contains("--create") && !number_note("n", true).contains("--create"));
     }
 
     #[test]

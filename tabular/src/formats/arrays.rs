@@ -2,36 +2,29 @@
 
 use super::Kind;
 use super::json::{is_valid, write_document, write_string};
-use arrow::array::{Array, AsArray};
+use super::logical::Logical;
+use arrow::array::{Array, AsArray, downcast_run_array};
 use arrow::datatypes::{
-    DataType, Date32Type, Date64Type, DurationMicrosecondType, DurationMillisecondType, DurationNanosecondType, DurationSecondType, Field,
-    Float16Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type, IntervalDayTimeType, IntervalMonthDayNanoType,
-    IntervalUnit, IntervalYearMonthType, TimeUnit, TimestampMicrosecondType, TimestampMillisecondType, TimestampNanosecondType,
-    TimestampSecondType, UInt8Type, UInt16Type, UInt32Type, UInt64Type,
+    DataType, Date32Type, Date64Type, Decimal32Type, Decimal64Type, Decimal128Type, Decimal256Type, DurationMicrosecondType,
+    DurationMillisecondType, DurationNanosecondType, DurationSecondType, Field, Float16Type, Float32Type, Float64Type, Int8Type, Int16Type,
+    Int32Type, Int64Type, IntervalDayTimeType, IntervalMonthDayNanoType, IntervalUnit, IntervalYearMonthType, TimeUnit,
+    TimestampMicrosecondType, TimestampMillisecondType, TimestampNanosecondType, TimestampSecondType, UInt8Type, UInt16Type, UInt32Type,
+    UInt64Type,
 };
 use arrow::util::display::{ArrayFormatter, FormatOptions};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chrono::{DateTime, NaiveDateTime};
 use common::limits::MAX_INGEST_LINE_BYTES;
-use common::value::ValueType;
 use std::fmt;
 use std::io::Write;
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
+/// The Julian day of 1970-01-01.
+const EPOCH_JULIAN_DAY: i128 = 2_440_588;
 
-/// The column type for an Arrow field.
-pub(super) fn column_type(field: &Field) -> ValueType {
-    ValueType::of_field(field).unwrap_or(if field.data_type().is_nested() { ValueType::Json } else { ValueType::String })
-}
-
-/// Whether the strings of a field are JSON documents.
-pub(super) fn is_json(field: &Field) -> bool {
-    common::schema::is_json(field) || field.metadata().get("ARROW:extension:name").is_some_and(|name| name == "arrow.json")
-}
-
-/// Appends a value in the form of the returned kind. `has_json` says that its strings are JSON documents.
-pub(super) fn write_field(array: &dyn Array, row: usize, has_json: bool, out: &mut Vec<u8>) -> Result<Kind, String> {
+/// Appends a value in the form of the returned kind.
+pub(super) fn write_field(array: &dyn Array, row: usize, logical: Logical, out: &mut Vec<u8>) -> Result<Kind, String> {
     if out.len() > MAX_INGEST_LINE_BYTES {
         return Err(format!("a row of more than {MAX_INGEST_LINE_BYTES} bytes"));
     }
@@ -39,13 +32,17 @@ pub(super) fn write_field(array: &dyn Array, row: usize, has_json: bool, out: &m
         return Ok(Kind::Null);
     }
     Ok(match array.data_type() {
-        DataType::Utf8 => text(array.as_string::<i32>().value(row), has_json, out),
-        DataType::LargeUtf8 => text(array.as_string::<i64>().value(row), has_json, out),
-        DataType::Utf8View => text(array.as_string_view().value(row), has_json, out),
+        DataType::Utf8 => text(array.as_string::<i32>().value(row), logical == Logical::Json, out),
+        DataType::LargeUtf8 => text(array.as_string::<i64>().value(row), logical == Logical::Json, out),
+        DataType::Utf8View => text(array.as_string_view().value(row), logical == Logical::Json, out),
         DataType::Binary => binary(array.as_binary::<i32>().value(row), out),
         DataType::LargeBinary => binary(array.as_binary::<i64>().value(row), out),
         DataType::BinaryView => binary(array.as_binary_view().value(row), out),
-        DataType::FixedSizeBinary(_) => binary(array.as_fixed_size_binary().value(row), out),
+        DataType::FixedSizeBinary(_) => fixed(array.as_fixed_size_binary().value(row), logical, out)?,
+        DataType::Decimal32(_, scale) => decimal(&array.as_primitive::<Decimal32Type>().value(row).to_string(), *scale, out),
+        DataType::Decimal64(_, scale) => decimal(&array.as_primitive::<Decimal64Type>().value(row).to_string(), *scale, out),
+        DataType::Decimal128(_, scale) => decimal(&array.as_primitive::<Decimal128Type>().value(row).to_string(), *scale, out),
+        DataType::Decimal256(_, scale) => decimal(&array.as_primitive::<Decimal256Type>().value(row).to_string(), *scale, out),
         DataType::Boolean => put(Kind::Json, format_args!("{}", array.as_boolean().value(row)), out),
         DataType::Float16 => float(array.as_primitive::<Float16Type>().value(row).to_f32(), out),
         DataType::Float32 => float(array.as_primitive::<Float32Type>().value(row), out),
@@ -67,7 +64,17 @@ pub(super) fn write_field(array: &dyn Array, row: usize, has_json: bool, out: &m
         DataType::Dictionary(..) => {
             let dictionary = array.as_any_dictionary();
             let key = integer(dictionary.keys(), row).and_then(|key| usize::try_from(key).ok()).ok_or("an invalid dictionary key")?;
-            write_field(dictionary.values().as_ref(), key, has_json, out)?
+            write_field(dictionary.values().as_ref(), key, logical, out)?
+        }
+        DataType::RunEndEncoded(_, values) => downcast_run_array! {
+            array => write_field(array.values().as_ref(), array.get_physical_index(row), Logical::of(values), out)?,
+            _ => return Err("invalid run ends".into())
+        },
+        DataType::Union(fields, _) => {
+            let union = array.as_union();
+            let (id, field) = fields.iter().find(|(id, _)| *id == union.type_id(row)).ok_or("an invalid union type")?;
+            write_json(union.child(id).as_ref(), union.value_offset(row), Logical::of(field), out)?;
+            Kind::Json
         }
         DataType::List(item) => list(array.as_list::<i32>().value(row).as_ref(), item, out)?,
         DataType::LargeList(item) => list(array.as_list::<i64>().value(row).as_ref(), item, out)?,
@@ -75,23 +82,23 @@ pub(super) fn write_field(array: &dyn Array, row: usize, has_json: bool, out: &m
         DataType::LargeListView(item) => list(array.as_list_view::<i64>().value(row).as_ref(), item, out)?,
         DataType::FixedSizeList(item, _) => list(array.as_fixed_size_list().value(row).as_ref(), item, out)?,
         DataType::Struct(_) => structure(array, row, out)?,
-        DataType::Map(..) => map(array, row, has_json, out)?,
-        other => match integer(array, row) {
+        DataType::Map(..) => map(array, row, logical, out)?,
+        _ => match integer(array, row) {
             Some(number) => put(Kind::Json, format_args!("{number}"), out),
             None => {
                 let options = FormatOptions::default();
                 let formatter = ArrayFormatter::try_new(array, &options).map_err(|e| e.to_string())?;
                 out.extend_from_slice(formatter.value(row).try_to_string().map_err(|e| e.to_string())?.as_bytes());
-                if other.is_numeric() { Kind::Json } else { Kind::Text }
+                Kind::Text
             }
         },
     })
 }
 
 /// Appends a value as JSON.
-pub(super) fn write_json(array: &dyn Array, row: usize, has_json: bool, out: &mut Vec<u8>) -> Result<(), String> {
+pub(super) fn write_json(array: &dyn Array, row: usize, logical: Logical, out: &mut Vec<u8>) -> Result<(), String> {
     let from = out.len();
-    match write_field(array, row, has_json, out)? {
+    match write_field(array, row, logical, out)? {
         Kind::Json => {}
         Kind::Null => out.extend_from_slice(b"null"),
         _ => quote_from(from, out),
@@ -127,6 +134,41 @@ fn text(text: &str, is_document: bool, out: &mut Vec<u8>) -> Kind {
 fn binary(bytes: &[u8], out: &mut Vec<u8>) -> Kind {
     out.extend_from_slice(STANDARD.encode(bytes).as_bytes());
     Kind::Binary
+}
+
+/// Fixed-size bytes, as their logical type says.
+fn fixed(bytes: &[u8], logical: Logical, out: &mut Vec<u8>) -> Result<Kind, String> {
+    let word = |at: usize| [bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]];
+    let (signed, unsigned) = (|at: usize| i32::from_le_bytes(word(at)), |at: usize| u32::from_le_bytes(word(at)));
+    Ok(match (logical, bytes.len()) {
+        (Logical::Uuid, 16) => {
+            for (at, byte) in bytes.iter().enumerate() {
+                _ = write!(out, "{}{byte:02x}", if matches!(at, 4 | 6 | 8 | 10) { "-" } else { "" });
+            }
+            Kind::Text
+        }
+        (Logical::Interval { is_signed }, 12) => {
+            let millis = if is_signed { i128::from(signed(8)) } else { i128::from(unsigned(8)) };
+            interval((signed(0), signed(4), millis * 1_000_000), out)
+        }
+        (Logical::Int96 { is_utc }, 12) => {
+            let nanos = (i128::from(signed(4)) << 32) + i128::from(unsigned(0));
+            let time = calendar((i128::from(signed(8)) - EPOCH_JULIAN_DAY) * 86_400 * NANOS_PER_SECOND + nanos)?;
+            put(Kind::Text, format_args!("{time:?}{}", if is_utc { "Z" } else { "" }), out)
+        }
+        _ => binary(bytes, out),
+    })
+}
+
+/// A decimal with all digits of `units`, even if they exceed the declared precision.
+fn decimal(units: &str, scale: i8, out: &mut Vec<u8>) -> Kind {
+    let (sign, digits) = units.strip_prefix('-').map_or(("", units), |digits| ("-", digits));
+    let places = usize::from(scale.unsigned_abs());
+    if scale <= 0 {
+        return put(Kind::Json, format_args!("{units}{}", "0".repeat(if digits == "0" { 0 } else { places })), out);
+    }
+    let (whole, fraction) = digits.split_at(digits.len().saturating_sub(places));
+    put(Kind::Json, format_args!("{sign}{whole:0>1}.{fraction:0>places$}"), out)
 }
 
 /// A float in the shortest form that identifies it in its own width.
@@ -200,11 +242,11 @@ fn interval((months, days, nanos): (i32, i32, i128), out: &mut Vec<u8>) -> Kind 
 }
 
 fn list(items: &dyn Array, item: &Field, out: &mut Vec<u8>) -> Result<Kind, String> {
-    let has_json = is_json(item);
+    let logical = Logical::of(item);
     out.push(b'[');
     for at in 0..items.len() {
         out.extend((at > 0).then_some(b','));
-        write_json(items, at, has_json, out)?;
+        write_json(items, at, logical, out)?;
     }
     out.push(b']');
     Ok(Kind::Json)
@@ -217,22 +259,24 @@ fn structure(array: &dyn Array, row: usize, out: &mut Vec<u8>) -> Result<Kind, S
         out.extend((at > 0).then_some(b','));
         write_string(field.name(), out);
         out.push(b':');
-        write_json(column.as_ref(), row, is_json(field), out)?;
+        write_json(column.as_ref(), row, Logical::of(field), out)?;
     }
     out.push(b'}');
     Ok(Kind::Json)
 }
 
-fn map(array: &dyn Array, row: usize, has_json: bool, out: &mut Vec<u8>) -> Result<Kind, String> {
+fn map(array: &dyn Array, row: usize, logical: Logical, out: &mut Vec<u8>) -> Result<Kind, String> {
     let entries = array.as_map().value(row);
+    let (key, value) = (Logical::of(&entries.fields()[0]), Logical::of(&entries.fields()[1]));
+    let value = if value == Logical::Plain { logical } else { value };
     out.push(b'{');
     for at in 0..entries.len() {
         out.extend((at > 0).then_some(b','));
         let from = out.len();
-        write_field(entries.column(0).as_ref(), at, false, out)?;
+        write_field(entries.column(0).as_ref(), at, key, out)?;
         quote_from(from, out);
         out.push(b':');
-        write_json(entries.column(1).as_ref(), at, has_json, out)?;
+        write_json(entries.column(1).as_ref(), at, value, out)?;
     }
     out.push(b'}');
     Ok(Kind::Json)

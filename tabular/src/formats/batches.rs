@@ -1,9 +1,10 @@
 //! Record reader of Parquet and Arrow IPC: record batches go in, and one record per row comes out.
 
-use super::arrays::{column_type, is_json, write_field, write_json};
+use super::arrays::{write_field, write_json};
 use super::ipc::CheckedStream;
 use super::json::write_string;
-use super::{Field, Header, Record};
+use super::logical::{Logical, column_type};
+use super::{Field, Header, Record, parquet_file};
 use crate::input::buffer::Buffer;
 use crate::messages::{Fatal, shown};
 use arrow::array::{RecordBatch, RecordBatchReader};
@@ -11,7 +12,6 @@ use arrow::datatypes::{DataType, SchemaRef};
 use arrow::ipc::reader::{FileReader, StreamReader};
 use bytes::Bytes;
 use common::schema::UNDECLARED_FAMILY;
-use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use parquet::file::reader::ChunkReader;
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -19,8 +19,6 @@ use std::fs::File;
 use std::io::Read;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Rows that are decoded from Parquet at a time.
-const PARQUET_BATCH_ROWS: usize = 1_024;
 /// The memory of the batches that a sample keeps. It matters if they are much larger than their text.
 const MAX_PINNED_BYTES: usize = 256 << 20;
 
@@ -41,8 +39,8 @@ pub(crate) struct Batches {
     decoder: Option<Decoder>,
     failure: Option<Fatal>,
     schema: SchemaRef,
-    /// For each column, whether its strings are JSON documents.
-    has_json: Vec<bool>,
+    /// The logical type of each column.
+    logical: Vec<Logical>,
     /// The current batch, and those since the pin.
     batches: VecDeque<RecordBatch>,
     cursor: Cursor,
@@ -76,10 +74,8 @@ impl Batches {
     }
 
     fn parquet_from(source: impl ChunkReader + 'static) -> Result<Self, Fatal> {
-        let builder = guarded("Parquet", || ParquetRecordBatchReaderBuilder::try_new(source))?;
-        let total_rows = u64::try_from(builder.metadata().file_metadata().num_rows()).ok();
-        let decoder = guarded("Parquet", || builder.with_batch_size(PARQUET_BATCH_ROWS).build())?;
-        Ok(Self { total_rows, ..Self::new("Parquet", Box::new(decoder)) })
+        let (decoder, total_rows) = guarded("Parquet", || parquet_file::open(source))?;
+        Ok(Self { total_rows, ..Self::new("Parquet", decoder) })
     }
 
     /// Reads an IPC file in place, or else `buffer` as a stream whose messages have at most `limit` bytes.
@@ -100,7 +96,7 @@ impl Batches {
             schema: decoder.schema(),
             decoder: Some(decoder),
             failure: None,
-            has_json: Vec::new(),
+            logical: Vec::new(),
             batches: VecDeque::new(),
             cursor: Cursor::default(),
             pin: None,
@@ -114,9 +110,13 @@ impl Batches {
 
     /// Names the map column that holds undeclared attributes. Its values are JSON documents, as in a SQL result.
     pub(crate) fn set_attribute_map(&mut self, name: &str) {
-        let fields = self.schema.fields().iter();
-        self.has_json =
-            fields.map(|field| is_json(field) || (field.name() == name && matches!(field.data_type(), DataType::Map(..)))).collect();
+        // SQL results are never Parquet, so the strings of a Parquet map are plain text.
+        let is_result = self.format == "Arrow";
+        let logical = self.schema.fields().iter().map(|field| match field.data_type() {
+            DataType::Map(..) if is_result && field.name() == name => Logical::Json,
+            _ => Logical::of(field),
+        });
+        self.logical = logical.collect();
     }
 
     pub(crate) fn header(&self) -> Header {
@@ -140,7 +140,7 @@ impl Batches {
         let mut text = std::mem::take(&mut record.text).into_bytes();
         for (at, column) in self.batches[self.cursor.batch].columns().iter().enumerate() {
             let from = text.len();
-            match write_field(column.as_ref(), self.cursor.row, self.has_json[at], &mut text) {
+            match write_field(column.as_ref(), self.cursor.row, self.logical[at], &mut text) {
                 Ok(kind) => record.fields.push(Field { name: 0..0, value: from..text.len(), kind }),
                 Err(why) => {
                     record.problem = Some(format!("column '{}': {why}", shown(self.schema.field(at).name())));
@@ -198,7 +198,7 @@ impl Batches {
                 write_string(self.schema.field(at).name(), out);
                 out.push(b':');
                 let from = out.len();
-                if write_json(column.as_ref(), row, self.has_json[at], out).is_err() {
+                if write_json(column.as_ref(), row, self.logical[at], out).is_err() {
                     out.truncate(from);
                     out.extend_from_slice(b"null");
                 }

@@ -5,7 +5,6 @@ use crate::input::encoding;
 use crate::messages::Warnings;
 use crate::options::OptionStyle;
 use common::limits::MAX_MUTATIONS_PER_REQUEST;
-use common::value::ValueType;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
@@ -62,7 +61,7 @@ pub(crate) fn result_header(bytes: &[u8]) -> Option<(Header, usize)> {
     let End::At(end) = value_end(list) else { return None };
     let columns: Vec<Column> = serde_json::from_slice(&list[..end]).ok()?;
     let rest = after(&list[end..], &[",", "\"rows\"", ":", "["])?;
-    let types = columns.iter().map(|column| ValueType::parse(&column.ty).ok()).collect();
+    let types = columns.iter().map(|column| super::type_names::parse(&column.ty)).collect();
     let header = Header { names: columns.into_iter().map(|column| column.name).collect(), types, ..Header::default() };
     (!header.names.is_empty()).then_some((header, bytes.len() - rest.len()))
 }
@@ -114,9 +113,23 @@ pub(crate) fn write_string(text: &str, out: &mut Vec<u8>) {
     serde_json::to_writer(out, text).expect("writing a string to memory cannot fail");
 }
 
-/// Appends a valid JSON value on one line. A line break in it can only be white space.
+/// Appends valid JSON on one line. JSON of several lines loses the white space between its tokens.
 pub(crate) fn write_document(json: &str, out: &mut Vec<u8>) {
-    json.split(['\n', '\r']).for_each(|part| out.extend_from_slice(part.as_bytes()));
+    if json.contains(['\n', '\r']) {
+        out.extend_from_slice(compact(json).collect::<String>().as_bytes());
+    } else {
+        out.extend_from_slice(json.as_bytes());
+    }
+}
+
+/// The characters of valid JSON without the white space between its tokens.
+fn compact(json: &str) -> impl Iterator<Item = char> {
+    let (mut in_string, mut is_escaped) = (false, false);
+    json.chars().filter(move |c| {
+        in_string ^= *c == '"' && !is_escaped;
+        is_escaped = *c == '\\' && !is_escaped;
+        in_string || !c.is_ascii_whitespace()
+    })
 }
 
 /// Copies the text of a record onto one line.
@@ -130,7 +143,9 @@ fn load(bytes: &[u8], record: &mut Record, style: OptionStyle, warnings: &mut Wa
             return;
         }
     };
-    if text.contains('\n') {
+    if text.contains('\n') && is_valid(text) {
+        record.text.extend(compact(text));
+    } else if text.contains('\n') {
         record.text.extend(text.chars().map(|c| if matches!(c, '\n' | '\r') { ' ' } else { c }));
     } else {
         record.text.push_str(text);

@@ -6,6 +6,9 @@
 //! - `json`: finds the bounds and the members of JSON values.
 //! - `text`: reads the records of the text formats from a buffer.
 //! - `ipc`: checks the sizes of Arrow IPC messages.
+//! - `type_names`: parses the column types of a SQL result.
+//! - `logical`: the logical types of Arrow fields.
+//! - `parquet_file`: decodes Parquet without loss.
 //! - `arrays`: writes an Arrow value as JSON.
 //! - `batches`: reads the records of Parquet and Arrow inputs.
 
@@ -15,7 +18,10 @@ pub(crate) mod csv;
 pub(crate) mod dialect;
 mod ipc;
 pub(crate) mod json;
+mod logical;
+mod parquet_file;
 mod record;
 pub(crate) mod text;
+mod type_names;
 
 pub(crate) use record::{Field, Header, Kind, Record};

@@ -18,6 +18,7 @@ pub use options::{InferOptions, Inferred};
 
 use crate::columns::{fold, positional_name};
 use crate::messages::Fatal;
+use crate::options::Format;
 use crate::source::Source;
 use common::schema::{ColumnSpec, DATA_FAMILY, KeyPartSpec, PartRole, TableSpec, UNDECLARED_FAMILY};
 use common::value::ValueType;
@@ -55,6 +56,11 @@ pub fn infer(sources: &mut [Source], options: &InferOptions) -> Result<Inferred>
     let first = sources.first().ok_or_else(|| Error::invalid("there is no input to infer a schema from"))?;
     let (name, conventions) = (first.name().to_owned(), first.conventions()?);
     let fail = |why: String| Fatal::new(why).of(&name);
+    if sample.rows == 0 && sample.profiles.is_empty() {
+        let has_header = matches!(first.format(), Format::Csv | Format::Tsv | Format::Copy);
+        let remedy = if has_header { "write the column names on its first line" } else { "a schema needs at least one row" };
+        return Err(fail(format!("the input is empty or has no valid record: {remedy}")));
+    }
     let rules = Rules::new(&sample.profiles, &conventions, sample.is_complete, options.conservative && first.is_comma_separated());
     let mut warnings = std::mem::take(&mut sample.notes);
     let mut columns = select_columns(&sample, &rules, options, &mut warnings).map_err(fail)?;
@@ -95,9 +101,14 @@ fn select_columns(sample: &Sample, rules: &Rules<'_>, options: &InferOptions, wa
         let is_wanted = wanted.any(|given| is_named(given, &profile.name));
         let is_kept = match profile.position {
             _ if is_wanted => true,
+            Some(_) if at > 0 && at + 1 == sample.profiles.len() && !options.conservative && is_attribute_map(profile) => false,
             Some(_) => !profile.name.is_empty() || profile.values > 0,
             None => profile.values > 0 && profile.present * SPARSE_RATIO >= sample.rows && columns.len() < MAX_JSON_COLUMNS,
         };
+        if let Some(root) = enclosing_field(sample, profile).filter(|_| is_kept && !options.conservative) {
+            warnings.push(format!("'{}' stays an undeclared attribute, because its name is also a path into '{root}'", profile.name));
+            continue;
+        }
         let Some(name) = is_kept.then(|| column_name(profile, at, options, &mut taken)).flatten() else { continue };
         let exact = options.types.get_key_value(&profile.name).or_else(|| options.types.get_key_value(&name));
         let ty = match exact.or_else(|| options.types.iter().find(|(given, _)| !options.conservative && is_named(given, &name))) {
@@ -109,13 +120,24 @@ fn select_columns(sample: &Sample, rules: &Rules<'_>, options: &InferOptions, wa
         };
         columns.push(Column { name, ty, profile: Some(at) });
     }
-    if columns.is_empty() && sample.rows == 0 {
-        return Err("the input is empty or has no valid record: write the column names on its first line".into());
-    }
     match options.types.keys().find(|given| !used.contains(given)) {
         Some(unknown) => Err(unknown_column(unknown, &columns)),
         None => Ok(columns),
     }
+}
+
+/// Whether a field looks like the undeclared attributes in a result of `select *`. The reader stores its members as such.
+fn is_attribute_map(profile: &Profile) -> bool {
+    let has_documents = profile.containers + profile.documents == profile.values;
+    profile.name == UNDECLARED_FAMILY && profile.declared.map_or(has_documents, |ty| ty == ValueType::Json)
+}
+
+/// The field with objects that the name of `profile` points into, if it is read as a `from` path.
+fn enclosing_field<'a>(sample: &'a Sample, profile: &Profile) -> Option<&'a str> {
+    let (root, _) = profile.name.split_once('.')?;
+    let other = sample.profile(root)?;
+    let has_objects = other.containers + other.documents > 0 || matches!(other.declared, Some(ValueType::Json | ValueType::Struct(_)));
+    has_objects.then_some(other.name.as_str())
 }
 
 /// The name of the column for a field, or `None` if no column can be mapped to it.

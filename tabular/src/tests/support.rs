@@ -55,6 +55,16 @@ pub(super) fn load(name: &str, bytes: impl AsRef<[u8]>, spec: &TableSpec, option
     drain(Source::open(input, options).and_then(|source| Reader::new(source, spec, None)))
 }
 
+/// The inferred columns as one entry, and then the outcome of loading `source` into that table, whose key is `id`.
+pub(super) fn create(source: Source) -> Vec<String> {
+    let mut sources = [source];
+    let options = crate::InferOptions { key: vec!["id".into()], ..crate::InferOptions::new("a.b") };
+    let spec = crate::infer(&mut sources, &options).unwrap().spec;
+    let columns: Vec<String> = spec.columns.iter().map(|column| format!("{} {}", column.name, column.ty)).collect();
+    let [source] = sources;
+    [vec![columns.join(", ")], drain(Reader::new(source, &spec, None))].concat()
+}
+
 /// Whether each entry is as expected. In an expected entry, `…` stands for any text.
 pub(super) fn fits(found: &[String], expected: &[&str]) -> bool {
     let is_like = |found: &str, pattern: &str| {
