@@ -71,13 +71,24 @@ pub(crate) fn positional_name(at: usize) -> String {
     format!("column_{}", at + 1)
 }
 
-/// Checks that no name of a header is repeated.
-pub(crate) fn check_distinct(names: &[String]) -> Result<(), String> {
-    let mut seen = HashSet::new();
-    match names.iter().find(|name| !name.is_empty() && !seen.insert(name.as_str())) {
-        Some(name) => Err(format!("the header has '{}' twice: rename one of the columns", shown(name))),
-        None => Ok(()),
+/// The names of a header, with a suffix from `_2` on for each repeated one.
+pub(crate) fn distinct_names(names: &[String]) -> Vec<String> {
+    let mut taken: HashSet<String> = names.iter().cloned().collect();
+    let mut suffixes: HashMap<&str, usize> = HashMap::new();
+    let mut distinct = Vec::with_capacity(names.len());
+    for name in names {
+        let (suffix, mut candidate) = (suffixes.entry(name.as_str()).or_default(), name.clone());
+        *suffix += 1;
+        while *suffix > 1 && !name.is_empty() {
+            candidate = format!("{name}_{suffix}");
+            if taken.insert(candidate.clone()) {
+                break;
+            }
+            *suffix += 1;
+        }
+        distinct.push(candidate);
     }
+    distinct
 }
 
 impl Columns {
@@ -160,7 +171,15 @@ impl Columns {
 
     /// Matches a header. An exact name has priority over a similar one. `remedy` is added if a key part is missing.
     pub(crate) fn bind(&self, header: &[String], remedy: &str, warnings: &mut Warnings) -> Result<Vec<Slot>, String> {
-        check_distinct(header)?;
+        let distinct = distinct_names(header);
+        for (at, (name, new)) in header.iter().zip(&distinct).enumerate().filter(|(_, (name, new))| name != new) {
+            let (is_column, name, new) = (self.find(new).is_some(), shown(name), shown(new));
+            if !is_column {
+                return Err(format!("the header has '{name}' twice: rename one of the columns, or add a column '{new}' to the table"));
+            }
+            warnings.once_per_column("twice", at, 0, || format!("the header has '{name}' twice, so field {} is read as '{new}'", at + 1));
+        }
+        let header = distinct.as_slice();
         let first_unnamed = header.iter().position(String::is_empty);
         let named = |(at, name): (usize, &String)| {
             let keeps_name = !name.is_empty() || (Some(at) == first_unnamed && !self.exact.contains_key(&positional_name(at)));

@@ -140,6 +140,9 @@ pub struct ReadOptions {
     pub time_zone: Option<String>,
     /// Whether to round a value that has more fractional digits than its decimal column. By default its row is rejected.
     pub round: bool,
+    /// Whether an empty line of a one-column file is a row. An empty text in `nulls` implies this.
+    #[serde(skip)]
+    pub keeps_empty_lines: bool,
     /// How messages spell these options.
     #[serde(skip)]
     pub style: OptionStyle,
@@ -164,6 +167,7 @@ impl OptionStyle {
             (Self::Flag, "nulls") => format!("--null {value}"),
             (Self::Flag, "trim" | "round") => format!("--{name}"),
             (Self::Flag, _) => format!("--{} {value}", name.replace('_', "-")),
+            (Self::Query, "nulls") if value.to_string() == "''" => "null=".to_owned(),
             (Self::Query, "nulls") => format!("null={value}"),
             (Self::Query, _) => format!("{name}={value}"),
             (Self::Yaml, "nulls" | "header") => format!("`{name}: [{value}]`"),

@@ -1,6 +1,6 @@
 //! The row iterator: records of a source go in, and NDJSON lines for a table come out.
 
-use crate::columns::Columns;
+use crate::columns::{Columns, member};
 use crate::convert::Converter;
 use crate::formats::{Record, json};
 use crate::messages::{Warning, Warnings};
@@ -38,6 +38,8 @@ pub struct Reader {
     converter: Converter,
     record: Record,
     next_number: u64,
+    /// The last row of a SQL result as an object.
+    object: Vec<u8>,
 }
 
 impl Reader {
@@ -50,7 +52,7 @@ impl Reader {
         source.prepare(Some(&columns))?;
         let mut converter = Converter::new(columns, source.conventions()?);
         source.bind(&mut converter)?;
-        Ok(Self { source, converter, record: Record::default(), next_number: numbering.map_or(1, |n| n.first) })
+        Ok(Self { source, converter, record: Record::default(), next_number: numbering.map_or(1, |n| n.first), object: Vec::new() })
     }
 
     /// Reads the next record. A row is appended to `out` as a JSON object without a newline. Otherwise `out` is unchanged.
@@ -91,7 +93,30 @@ impl Reader {
     /// The last record as written, decoded to UTF-8 and without its line ending. For Parquet, Arrow and JSON that is not one object
     /// per line, it is the record as one line of JSON. It is empty for a line above the size limit.
     pub fn original(&mut self) -> &[u8] {
+        // A row of a SQL result is an array, which means nothing without the column names.
+        if matches!(self.source.format(), Format::Json | Format::Ndjson)
+            && self.record.problem.is_none()
+            && let Some(header) = self.source.header()
+        {
+            self.object.clear();
+            for (at, (name, field)) in header.names.iter().zip(&self.record.fields).enumerate() {
+                self.object.push(if at == 0 { b'{' } else { b',' });
+                self.object.extend(member(name));
+                self.object.extend_from_slice(self.record.value(field).as_bytes());
+            }
+            self.object.push(b'}');
+            return &self.object;
+        }
         self.source.original(&self.record)
+    }
+
+    /// The options with which [`Self::header`] and some records of [`Self::original`] read as they do in this input.
+    ///
+    /// They state what was detected so far, because a few records may not show it. `skip` is the given number of lines, or 0.
+    #[must_use]
+    pub fn reload_options(&self) -> ReadOptions {
+        let conventions = &self.converter.conventions;
+        ReadOptions { decimal: conventions.decimal.value, date_order: conventions.date_order.value, ..self.source.reload_options() }
     }
 
     /// The header of a CSV, TSV or `COPY` input as written, without its line ending.

@@ -52,6 +52,9 @@ pub struct ReadArgs {
     /// Round a value that has more fractional digits than its decimal column, instead of rejecting its row.
     #[arg(long)]
     round: bool,
+    /// Whether an empty line of a one-column file is a row.
+    #[arg(skip)]
+    pub keeps_empty_lines: bool,
 }
 
 impl ReadArgs {
@@ -72,9 +75,37 @@ impl ReadArgs {
             epoch_unit: self.epoch_unit,
             time_zone: self.time_zone.clone(),
             round: self.round,
+            keeps_empty_lines: self.keeps_empty_lines,
             style: OptionStyle::Flag,
         }
     }
+}
+
+/// The flags that give `options`, quoted for a shell.
+pub fn flags(options: &ReadOptions) -> String {
+    fn flag(name: &str, value: Option<impl ToString>) -> Option<String> {
+        let value = value?.to_string();
+        let is_plain = !value.is_empty() && value.chars().all(|c| c.is_ascii_alphanumeric() || "_-/,".contains(c));
+        let joint = if value.starts_with('-') { '=' } else { ' ' };
+        Some(format!("--{name}{joint}{}", if is_plain { value } else { format!("'{}'", value.replace('\'', "'\\''")) }))
+    }
+    let mut flags = vec![
+        flag("format", options.format),
+        flag("encoding", options.encoding.as_ref()),
+        flag("separator", options.separator.map(|c| if c == '\t' { "tab".to_owned() } else { c.to_string() })),
+        flag("escape", options.escape),
+        flag("skip", options.skip),
+        flag("header", (!options.header.is_empty()).then(|| options.header.join(","))),
+        flag("quoted-nulls", options.quoted_nulls),
+        flag("decimal", options.decimal),
+        flag("date-order", options.date_order),
+        flag("epoch-unit", options.epoch_unit),
+        flag("time-zone", options.time_zone.as_ref()),
+        options.trim.then(|| "--trim".to_owned()),
+        options.round.then(|| "--round".to_owned()),
+    ];
+    flags.extend(options.nulls.iter().map(|null| flag("null", Some(null))));
+    flags.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 
 /// How a table's schema is inferred.

@@ -1,13 +1,25 @@
 //! The row source trait.
 
 use anyhow::Result;
+use parking_lot::Mutex;
+use std::sync::Arc;
 pub use tabular::Next;
+use tabular::ReadOptions;
+
+/// What the records of one input need to be read again.
+#[derive(Debug, Default)]
+pub struct Form {
+    /// The header of the input, if its format has one.
+    pub header: Option<Vec<u8>>,
+    /// The reader's reload options. They are final once the input is read to its end.
+    pub options: Mutex<ReadOptions>,
+}
 
 /// A record as it is written in its input.
 #[derive(Debug, Default)]
 pub struct Original {
-    /// The header of the input, if its format has one.
-    pub header: Option<std::sync::Arc<[u8]>>,
+    /// The form of its input.
+    pub form: Arc<Form>,
     /// The record, without its line ending.
     pub text: Vec<u8>,
 }

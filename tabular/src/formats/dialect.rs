@@ -106,7 +106,21 @@ impl Trial {
         let width = self.rows.iter().filter(|row| row.cells.len() == usual).map(Row::extent).max().unwrap_or(0);
         let is_title = |row: &Row| (row.extent() < width && row.extent() <= 2) || (row.filled() * 2 < width);
         let found = self.rows.iter().take(MAX_TITLE_RECORDS).position(|row| !is_title(row));
-        found.filter(|at| !self.rows[*at].has_number() && self.rows[*at].filled() + 1 >= width).unwrap_or(0)
+        let is_header = |at: &usize| !self.rows[*at].has_number() && self.rows[*at].filled() + 1 >= width;
+        found.filter(|at| is_header(at) && !self.is_below_short_header(*at)).unwrap_or(0)
+    }
+
+    /// Whether row `at` is a row of text directly below a header that has too few names.
+    fn is_below_short_header(&self, at: usize) -> bool {
+        let [first, second, rest @ ..] = self.rows.as_slice() else { return false };
+        let has_names = match first.cells.as_slice() {
+            // The values of a one-column CSV file may contain the other separators without quotes.
+            [name] => self.syntax.separator != b',' && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_'),
+            names => !first.has_number() && names.iter().all(|name| !name.is_empty() && !name.starts_with(' ') && !name.ends_with(':')),
+        };
+        // A row of text above rows with numbers is their header.
+        let is_above_numbers = 2 * rest.iter().filter(|row| row.has_number()).count() > rest.len();
+        at == 1 && second.lines_above == first.lines_above + 1 && has_names && !is_above_numbers
     }
 
     /// How well the rows from `header` on form a table.

@@ -29,6 +29,11 @@ struct Table {
     named_width: usize,
     /// The fields of most records. Those beyond the header must be empty.
     usual_width: usize,
+    /// Whether an empty line of a one-column file is a row, and whether a line of only separators is one.
+    keeps_empty_lines: bool,
+    keeps_empty_rows: bool,
+    /// Whether the format was detected, and the file could be `COPY` text.
+    may_be_copy: bool,
 }
 
 /// The JSON container in which the next value lies.

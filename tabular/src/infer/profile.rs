@@ -8,11 +8,14 @@ use crate::values::dates::{self, Day, Moment};
 use crate::values::syntax::{self, Exact, Reading};
 use common::time::Micros;
 use common::value::ValueType;
+use std::collections::HashMap;
 
 /// After this many values of plain text, a column is text and its further values are not classified.
 const ENOUGH_TEXT: u64 = 100;
 /// The significant digits that identify any float. A number with more was not written from one.
 const FLOAT_DIGITS: u32 = 17;
+/// The fractions of a column whose spelling is remembered.
+const MAX_SPELLINGS: usize = 1_000;
 
 /// Values that depend on a convention with two alternatives.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +39,14 @@ pub(super) struct Numbers {
     pub(super) has_float_form: bool,
     pub(super) has_fraction: bool,
     pub(super) has_leading_zero: bool,
+    /// The first one of the form `12E3`, and whether another has a point, a comma or a signed exponent.
+    pub(super) exponent_code: Option<String>,
+    pub(super) has_float_mark: bool,
+    /// Those of the form `(1)` or `1-`.
+    pub(super) accounting: u64,
+    /// Two spellings of one fraction, such as `1.1` and `1.10`.
+    pub(super) respelled: Option<(String, String)>,
+    spellings: HashMap<Exact, String>,
     pub(super) has_plus: bool,
     pub(super) has_minus: bool,
     pub(super) exceeds_int64: bool,
@@ -166,8 +177,13 @@ impl Profile {
             }
             Reading::Neutral => {}
         }
-        let digits = text.trim_start_matches(['-', '+']);
-        numbers.has_leading_zero |= digits.len() > 1 && digits.starts_with('0') && syntax::is_digits(digits);
+        numbers.has_leading_zero |= syntax::has_leading_zero(text);
+        numbers.accounting += u64::from(syntax::has_accounting_sign(text));
+        numbers.has_float_mark |= reading != Reading::Neutral || ["e-", "e+", "E-", "E+"].iter().any(|sign| text.contains(sign));
+        if syntax::is_exponent_code(text) {
+            numbers.exponent_code.get_or_insert_with(|| shown(text));
+        }
+        numbers.compare_spelling(text);
         numbers.has_plus |= text.starts_with('+') && !text.contains(['.', ',']);
         self.has_lenient_form |= text.parse::<f64>().is_err();
         if reading != Reading::Either {
@@ -208,6 +224,19 @@ impl Profile {
 }
 
 impl Numbers {
+    /// Notes if an earlier fraction has the value of `text` and other digits.
+    fn compare_spelling(&mut self, text: &str) {
+        if self.respelled.is_some() || !text.contains('.') || !syntax::is_json_number(text) {
+            return;
+        }
+        let exact = Exact::new(text);
+        match self.spellings.get(&exact) {
+            Some(earlier) if earlier != text => self.respelled = Some((shown(earlier), shown(text))),
+            None if exact.exponent < 0 && self.spellings.len() < MAX_SPELLINGS => _ = self.spellings.insert(exact, text.to_owned()),
+            _ => {}
+        }
+    }
+
     /// Records the size and the form of a JSON number.
     fn measure(&mut self, number: &str) {
         let (exact, is_float_form) = (Exact::new(number), number.contains(['.', 'e', 'E']));

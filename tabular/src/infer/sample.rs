@@ -1,10 +1,10 @@
 //! Sampling: the first records of some sources go in, and one profile for each field comes out.
 
 use super::profile::{Profile, Sampler};
-use crate::columns::{check_distinct, fold, positional_name};
+use crate::columns::{distinct_names, fold, positional_name};
 use crate::formats::dialect::is_numeric;
 use crate::formats::{Field, Header, Record, json};
-use crate::messages::Fatal;
+use crate::messages::{Fatal, shown};
 use crate::source::Source;
 use common::Result;
 use std::collections::{HashMap, HashSet};
@@ -32,16 +32,17 @@ pub(super) struct Sample {
 
 impl Sample {
     /// Samples about `bytes` of `sources`, and rewinds them. Of very many sources, only the first ones are read.
-    pub(super) fn take(sources: &mut [Source], bytes: usize, checks_times: bool) -> Result<Self> {
+    pub(super) fn take(sources: &mut [Source], bytes: usize, is_conservative: bool) -> Result<Self> {
         let count = sources.len().min(bytes / MIN_SOURCE_BYTES).max(1);
         let mut sample = Self { is_complete: count == sources.len(), source_bytes: bytes / count, sources: count, ..Self::default() };
         for source in sources.iter_mut().take(count) {
             source.prepare(None)?;
-            let header =
-                source.header().map(|header| sample.add_header(header).map_err(|why| Fatal::at(header.line, why).of(source.name())));
+            let header = source
+                .header()
+                .map(|header| sample.add_header(header, is_conservative).map_err(|why| Fatal::at(header.line, why).of(source.name())));
             let positions = header.transpose()?;
             let conventions = source.conventions()?;
-            let mut sampler = Sampler { conventions: &conventions, checks_times, scratch: String::new() };
+            let mut sampler = Sampler { conventions: &conventions, checks_times: is_conservative, scratch: String::new() };
             let is_complete = source.sample(sample.source_bytes, |record| {
                 sample.add_record(record, positions.as_deref(), &mut sampler);
                 true
@@ -50,6 +51,11 @@ impl Sample {
             sample.positions.push(positions);
         }
         Ok(sample)
+    }
+
+    /// The profile of the field `name`.
+    pub(super) fn profile(&self, name: &str) -> Option<&Profile> {
+        self.by_name.get(name).map(|at| &self.profiles[*at])
     }
 
     /// The number of sources that are sampled.
@@ -82,16 +88,19 @@ impl Sample {
     }
 
     /// Finds or adds the profile of each field. Names that differ from those of an earlier source in case or spaces are merged.
-    fn add_header(&mut self, header: &Header) -> Result<Vec<usize>, String> {
-        check_distinct(&header.names)?;
+    fn add_header(&mut self, header: &Header, is_conservative: bool) -> Result<Vec<usize>, String> {
+        let distinct = distinct_names(&header.names);
+        if let Some((name, _)) = header.names.iter().zip(&distinct).find(|(name, new)| is_conservative && name != new) {
+            return Err(format!("the header has '{}' twice: rename one of the columns", shown(name)));
+        }
         if header.text.is_some() && 2 * header.names.iter().filter(|name| is_numeric(name)).count() >= header.names.len().max(1) {
             self.notes.push(format!("line {} is read as the header, but it looks like a row of values", header.line));
         }
-        let names: HashSet<&String> = header.names.iter().collect();
+        let names: HashSet<&String> = distinct.iter().collect();
         let others = self.profiles.iter().enumerate().filter(|(_, profile)| !profile.name.is_empty() && !names.contains(&profile.name));
         let mut similar: HashMap<String, usize> = others.map(|(at, profile)| (fold(&profile.name), at)).collect();
         let mut positions = Vec::new();
-        for (at, name) in header.names.iter().enumerate() {
+        for (at, name) in distinct.iter().enumerate() {
             let key = if name.is_empty() { format!("\0{}", positional_name(at)) } else { name.clone() };
             let declared = header.types.get(at).copied().flatten();
             let known = self.by_name.get(&key).copied().or_else(|| similar.remove(&fold(name)));

@@ -94,6 +94,12 @@ impl<'a> Rules<'a> {
             Form::Time => self.time_type(profile)?,
             Form::Number => self.number_type(profile)?,
         };
+        if let (Ok(ValueType::Float64 | ValueType::Decimal { .. }), Some((first, second))) = (&chosen, &profile.numbers.respelled)
+            && !self.is_plain
+        {
+            let (name, remedy) = (&profile.name, self.conventions.text_remedy(&profile.name));
+            notes.push(format!("column '{name}': '{first}' and '{second}' become the same number; {remedy}"));
+        }
         Ok(chosen.unwrap_or_else(|why| {
             notes.extend(why.map(|why| format!("column '{}' is text, because {why}", profile.name)));
             ValueType::String
@@ -117,6 +123,15 @@ impl<'a> Rules<'a> {
         let has_word = |any: &[&str]| words.iter().any(|word| any.contains(&word.as_str()));
         let is_written = profile.natives == 0;
         if numbers.has_leading_zero || (numbers.has_plus && !numbers.has_minus && !numbers.has_fraction) {
+            return Ok(Err(None));
+        }
+        if let Some(code) = numbers.exponent_code.as_ref().filter(|_| !numbers.has_float_mark && !self.is_plain) {
+            return Ok(Err(Some(format!("'{code}' may be a code: declare a numeric type if it has an exponent"))));
+        }
+        if numbers.accounting == numbers.count && !numbers.has_float_mark {
+            return Ok(Err(Some("all its values have the form (1) or 1-: declare a numeric type if they are negative numbers".into())));
+        }
+        if is_written && words.last().is_some_and(|last| last == "version") && numbers.has_float_mark {
             return Ok(Err(None));
         }
         let (misfits, has_ambiguous_fraction) = match self.decimal {

@@ -97,7 +97,7 @@ fn json_layouts_are_detected() {
             ("{\"id\":\n{\"id\":2}\n[1]\n", "{}", &["1 bad: not a JSON object…", two, "3 bad: not a JSON object…"]),
             ("[{\"id\":1},\n{\"id\":2}]", "{}", &[one, two]),
             ("{\"id\":1}\r{\"id\":2}\r", "{}", &[one, two]),
-            ("{\n\"id\":1\n}\n{\n\"id\":2}", "{}", &[r#"1 { "id":1 }"#, r#"4 { "id":2}"#]),
+            ("{\n\"id\":1\n}\n{\n\"id\":2}", "{}", &[one, r#"4 {"id":2}"#]),
             ("[{\"id\":1},\n{\"id\":2}", "{}", &[one, two, "fatal: …truncated"]),
             ("[{\"id\":1},{\"id\"", "{}", &[one, "fatal: …truncated"]),
             (result, "{}", &[r#"1 {"id":1,"name":"Ann"}"#, r#"1 {"id":2}"#]),

@@ -54,7 +54,8 @@ fn a_given_key_is_checked() {
     let (inferred, _) = run("K,v\n1.1,a\n1.10,b\n,c\n", &keyed("K desc")).unwrap();
     let part = &inferred.spec.key[0];
     assert_eq!((part.name.as_str(), part.descending, part.nullable, &inferred.number), ("k", true, true, &None));
-    assert!(fits(&inferred.warnings, &["the key is not unique: 1 of 3…f:3", "key column 'k' is null…"]), "{:?}", inferred.warnings);
+    let expected = ["column 'K': '1.1' and '1.10' become…--type K=string", "the key is not unique: 1 of 3…f:3", "key column 'k' is null…"];
+    assert!(fits(&inferred.warnings, &expected), "{:?}", inferred.warnings);
     assert!(run("k,v\n1,a\n2,a\n", &keyed("k")).unwrap().0.warnings.is_empty());
     assert!(columns("k,v\n1,a\n", &keyed("x")).contains("no column 'x'"));
 }

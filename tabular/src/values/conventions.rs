@@ -124,6 +124,14 @@ impl Conventions {
         if self.trims && matches!(kind, Kind::Bare | Kind::Quoted) { text.trim() } else { text }
     }
 
+    /// How to keep the values of a column as they are written.
+    pub(crate) fn text_remedy(&self, column: &str) -> String {
+        match self.style {
+            OptionStyle::Flag => format!("to keep the text, create the table with --type {column}=string"),
+            OptionStyle::Query | OptionStyle::Yaml => "to keep the text, declare the column as a string".to_owned(),
+        }
+    }
+
     /// The error of a number such as `1,234`.
     pub(crate) fn ambiguous_number(&self, text: &str) -> String {
         let (point, comma) = (self.style.spell("decimal", "point"), self.style.spell("decimal", "comma"));

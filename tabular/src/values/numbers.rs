@@ -13,12 +13,36 @@ const MAX_EXACT_FLOAT: u128 = 1 << 53;
 /// Writes a number that is given as text, in the conventions of its input.
 pub(super) fn write_text(ty: ValueType, text: &str, context: &mut Context<'_>, out: &mut Vec<u8>) -> Result<(), Fault> {
     if syntax::is_json_number(text) && (context.conventions.decimal.value == Some(DecimalMark::Point) || !text.contains('.')) {
-        return write_number(ty, text, false, context, out);
+        write_number(ty, text, false, context, out)?;
+        warn_of_form(ty, text, text, context);
+        return Ok(());
     }
     let mut number = std::mem::take(&mut context.conventions.scratch);
     let result = normalize(text, context, &mut number).and_then(|()| write_number(ty, &number, false, context, out));
+    if result.is_ok() {
+        warn_of_form(ty, text, &number, context);
+    }
     context.conventions.scratch = number;
     result
+}
+
+/// Warns of a text that is read as `number`, but may be a code or a label.
+fn warn_of_form(ty: ValueType, text: &str, number: &str, context: &mut Context<'_>) {
+    let (topic, reading) = if syntax::has_accounting_sign(text) {
+        ("sign", "is read as the negative number")
+    } else if syntax::has_leading_zero(text) {
+        ("zeros", "loses its leading zeros, and is read as")
+    } else if ty == ValueType::Int64 && syntax::is_exponent_code(text) {
+        ("exponent", "is read as a number with an exponent,")
+    } else {
+        return;
+    };
+    let (conventions, column) = (&*context.conventions, context.column);
+    context.warnings.once_per_column(topic, context.index, context.position, || {
+        let (name, text, number) = (&column.name, shown(text), shown(number));
+        let consequence = if column.is_key { "; rows whose keys are the same number replace each other" } else { "" };
+        format!("column '{name}': '{text}' {reading} {number}{consequence}; {}", conventions.text_remedy(name))
+    });
 }
 
 fn normalize(text: &str, context: &mut Context<'_>, number: &mut String) -> Result<(), Fault> {
@@ -41,7 +65,8 @@ fn normalize(text: &str, context: &mut Context<'_>, number: &mut String) -> Resu
     if reading != Reading::Neutral {
         context.conventions.decimal.value = Some(mark);
     }
-    let is_unusual = text.parse::<f64>().is_err() || (mark == DecimalMark::Comma && text.contains('.'));
+    let unsigned = text.trim_matches(['(', ')', '-']);
+    let is_unusual = unsigned.parse::<f64>().is_err() || (mark == DecimalMark::Comma && text.contains('.'));
     if is_unusual && !choice.is_given {
         let (style, name) = (context.conventions.style, &context.column.name);
         context.warnings.once("number", context.position, || {

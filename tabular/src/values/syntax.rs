@@ -54,6 +54,24 @@ pub(crate) fn is_json_number(text: &str) -> bool {
     }
 }
 
+/// Whether a text is a negative number as accountants write it: `(1)` or `1-`.
+pub(crate) fn has_accounting_sign(text: &str) -> bool {
+    text.starts_with('(') || text.ends_with('-')
+}
+
+/// Whether a text is digits around an `E`, as a code such as `2310009E13` is. Programs write only large floats that way, as in `1e21`.
+pub(crate) fn is_exponent_code(text: &str) -> bool {
+    let Some((mantissa, exponent)) = text.split_once(['e', 'E']) else { return false };
+    let is_large_float = mantissa.len() == 1 && text.contains('e') && exponent.parse::<u32>().is_ok_and(|exponent| exponent >= 16);
+    is_digits(mantissa) && is_digits(exponent) && !is_large_float
+}
+
+/// Whether a text is an integer with a leading zero, as in `007`.
+pub(crate) fn has_leading_zero(text: &str) -> bool {
+    let digits = text.trim_start_matches(['-', '+']);
+    digits.len() > 1 && digits.starts_with('0') && is_digits(digits)
+}
+
 /// The decimal separators under which a text is a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reading {

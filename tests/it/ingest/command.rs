@@ -81,6 +81,32 @@ fn all_rejected_records_go_to_the_rejects_file() {
 }
 
 #[test]
+fn a_rejects_file_loads_with_the_same_or_the_printed_options() {
+    let loader = Loader::new();
+    loader.write("a.csv", b"title\nid;name\r\n1;caf\xE9\r\nx;th\xE9\r\n");
+    let done = loader.run("ingest raw.t a.csv --encoding windows-1252 --skip 1 --rejects bad.csv");
+    done.fails_with(&["--format csv --separator ';' --escape double --skip 1"]);
+    loader.write("fixed.csv", fs::read_to_string(loader.dir.path().join("bad.csv")).unwrap().replace('x', "2"));
+    loader.run("ingest raw.t fixed.csv --encoding windows-1252 --skip 1").ok();
+    assert_eq!(loader.rows("select name from raw.t order by id"), "café;thé");
+
+    loader.write("b.csv", "name,id\nann,x\n");
+    loader.write("c.txt", "id\tname\n3\t\\N\nx\ta\\tb\n");
+    let done = loader.run("ingest raw.t b.csv b.csv c.txt --rejects bad.csv");
+    done.fails_with(&["from line 1: --format csv", "from line 4: --format copy"]);
+}
+
+#[test]
+fn null_rows_of_one_column_load_into_a_new_table() {
+    let loader = Loader::new();
+    loader.write("a.csv", "n\n1\n\n2\n\n");
+    for _ in 0..2 {
+        loader.run("ingest raw.one a.csv --create").ok();
+    }
+    assert_eq!(loader.rows("select count(*), count(n) from raw.one"), "4,2");
+}
+
+#[test]
 fn replace_clears_what_the_new_row_omits() {
     let loader = Loader::new();
     loader.write("a.csv", "id,name,n\n1,ann,5\n");

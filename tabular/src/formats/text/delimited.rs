@@ -37,7 +37,11 @@ impl Text {
         } else {
             Header { names: options.header.clone(), ..Header::default() }
         };
+        let (syntax, keeps_empty_rows) = (dialect.syntax, options.nulls.iter().any(String::is_empty));
         self.layout = Layout::Delimited(Table {
+            keeps_empty_lines: keeps_empty_rows || options.keeps_empty_lines || syntax.is_copy,
+            keeps_empty_rows,
+            may_be_copy: options.format.is_none() && !syntax.is_copy && (syntax.separator == b'\t' || header.names.len() == 1),
             syntax: dialect.syntax,
             quoted_nulls: dialect.quoted_nulls,
             width: header.names.len(),
@@ -55,6 +59,17 @@ impl Text {
     /// The separator, if the text is delimited.
     pub(crate) fn separator(&self) -> Option<u8> {
         if let Layout::Delimited(table) = self.layout { Some(table.syntax.separator) } else { None }
+    }
+
+    /// Replaces what was detected by options that state it. The records then read the same without the rest of their file.
+    pub(crate) fn state_dialect(&self, options: &mut ReadOptions) {
+        let Layout::Delimited(Table { syntax, quoted_nulls, .. }) = self.layout else { return };
+        options.format = Some(if syntax.is_copy { Format::Copy } else { Format::Csv });
+        // A given separator turns off the detection of spaces after it.
+        options.separator = (!syntax.skips_space).then_some(char::from(syntax.separator));
+        options.escape = (!syntax.is_copy).then_some(syntax.escape);
+        options.quoted_nulls = Some(quoted_nulls);
+        options.skip.get_or_insert(0);
     }
 
     fn skip_lines(&mut self, lines: u64, record: &mut Record) -> Result<(), Fatal> {
@@ -99,7 +114,9 @@ impl Text {
                     continue;
                 }
                 Ok(_) | Err(Stop::Incomplete) => {
-                    format!("has more than {MAX_INGEST_LINE_BYTES} bytes: look for a quote that is never closed")
+                    let is_quoted = syntax.split(pending, true, &mut text, &mut record.fields).err() == Some(Stop::UnclosedQuote);
+                    let quote = if is_quoted { ", or look for a quote that is never closed" } else { "" };
+                    format!("has more than {MAX_INGEST_LINE_BYTES} bytes, which is the limit: shorten its values{quote}")
                 }
                 Err(Stop::TooManyFields) => format!("has more than {MAX_FIELDS} fields: write one record per line"),
                 Err(Stop::UnclosedQuote) => format!("has a quote that is never closed: {}", self.quote_remedy()),
@@ -141,12 +158,30 @@ impl Text {
                 record.fields.iter_mut().filter(|field| field.kind == Kind::Quoted).for_each(|field| field.kind = Kind::Bare);
             }
             let written = &self.buffer.consumed(extent.consumed)[..extent.content];
+            let style = self.style;
+            let keep = || format!("to load them as rows of nulls, set {}", style.spell("nulls", "''"));
+            if written.is_empty() && table.width == 1 && table.keeps_empty_lines {
+                if !table.keeps_empty_rows && !table.syntax.is_copy {
+                    warnings.once("empty", record.position, || "the input has one column, so each empty line is a row with null".into());
+                }
+                return Ok(true);
+            }
+            if written.is_empty() && table.width == 1 {
+                warnings.once("empty", record.position, || format!("empty lines are skipped; {}", keep()));
+            }
             if written.is_empty() || (table.syntax.is_copy && written == b"\\.") {
                 continue;
             }
+            if table.may_be_copy && has_copy_escape(written) {
+                warnings.once("backslash", record.position, || {
+                    let (copy, plain) = (style.spell("format", "copy"), style.spell("format", if table.width == 1 { "csv" } else { "tsv" }));
+                    format!("backslashes are kept as text; if they are escapes of PostgreSQL's COPY, set {copy}, and otherwise {plain}")
+                });
+            }
             // In a file of one column, spaces are a value.
-            if table.width > 1 && record.fields.iter().all(|field| field.kind == Kind::Bare && is_blank(record, field)) {
-                warnings.once("empty", record.position, || "rows in which every field is empty are skipped".into());
+            let is_kept = table.width <= 1 || (table.keeps_empty_rows && record.fields.len() > 1);
+            if !is_kept && record.fields.iter().all(|field| field.kind == Kind::Bare && is_blank(record, field)) {
+                warnings.once("empty", record.position, || format!("rows in which every field is empty are skipped; {}", keep()));
                 continue;
             }
             if extent.breaks > 0 && table.width > 1 && resembles_rows(written, table) {
@@ -169,6 +204,11 @@ fn separator_line(start: &[u8]) -> Option<u8> {
         }
         _ => None,
     }
+}
+
+/// Whether a record has one of the escapes that `COPY` writes.
+fn has_copy_escape(written: &[u8]) -> bool {
+    written.contains(&b'\\') && written.windows(2).any(|pair| pair[0] == b'\\' && b"\\bfnrtvN".contains(&pair[1]))
 }
 
 fn field_name(header: Option<&Header>, at: usize) -> String {

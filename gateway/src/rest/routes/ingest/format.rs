@@ -48,6 +48,7 @@ impl BodyFormat {
             epoch_unit: value(params, "epoch_unit")?,
             time_zone: value(params, "time_zone")?,
             round: params.flag("round")?,
+            keeps_empty_lines: false,
             style: OptionStyle::Query,
         };
         let compression = match compressions(headers).first() {
