@@ -325,7 +325,7 @@ impl Artifact {
     pub fn placed(mut self, name: &str, found: impl Fn(&str) -> String) -> Result<Self> {
         let other = |input: &str| Some(found(input)).filter(|found| found != input && self.inputs.iter().any(|i| i.name == input));
         if self.inputs.iter().any(|i| other(&i.name).is_some()) {
-            let sql = crate::sql::rename_tables(&self.sql, other)?;
+            let sql = crate::sql::rename_tables(&self.sql, self.sql_version, other)?;
             self.sql = sql;
         }
         for input in &mut self.inputs {

@@ -4,17 +4,16 @@
 //! rejected with a suggested alternative.
 //!
 //! - `statement`: the entry point, [`parse`].
-//! - `dialect`: the parser dialect.
 //! - `limits`, `chains`: bound a statement's size and depth, and rebalance long `AND` and `OR` chains.
 //! - `macros`, `patterns`, `lists`, `times`: rewrite functions, date patterns, table functions and time expressions.
 //! - `unsupported`: rejected constructs.
 //! - `laterals`, `predicates`: plan rules for lateral subqueries, and for `EXISTS` and `IN` as values.
-//! - `messages`: plain messages for DataFusion's errors.
+//! - `messages`, `dumps`: plain messages for DataFusion's errors.
 //! - `text`: placeholders, and wrappers around SQL text.
 //! - `views`: inlines views into SQL text.
 
 mod chains;
-mod dialect;
+mod dumps;
 mod laterals;
 mod limits;
 mod lists;

@@ -1,6 +1,7 @@
 //! PostgreSQL's SQL semantics on DataFusion. A session of [`SqlVersion::V2`] gives PostgreSQL's answer to a query, or an error.
 //!
 //! - `version` names the semantics of a session, and `parts` collects what the other modules add to it.
+//! - `grammar`: the parser dialect, operator precedence, and syntax that the planner lacks.
 //! - `numeric`: overflow checks, decimals, casts between numbers, and numeric aggregates.
 //! - `temporal`: timestamps, dates, intervals and time zones.
 //! - `relational`: subqueries, joins, grouping sets, and three-valued logic.
@@ -9,6 +10,7 @@
 
 mod deviations;
 mod functions;
+mod grammar;
 mod numeric;
 mod parts;
 mod relational;
@@ -21,6 +23,7 @@ use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Statement;
 pub use deviations::{DEVIATIONS, Deviation, deviations};
+pub use grammar::{WarehouseDialect, syntax_corrections};
 use parts::Parts;
 use std::collections::BTreeSet;
 pub use version::SqlVersion;
@@ -46,6 +49,7 @@ fn parts(version: SqlVersion) -> Parts {
 /// # Errors
 /// `InvalidArgument` for an unsupported construct. The message names an alternative.
 pub fn rewrite(statement: &mut Statement) -> common::Result<()> {
+    grammar::rewrite(statement)?;
     let rewrites = [relational::rewrite, functions::rewrite, temporal::rewrite, numeric::rewrite, relational::finish];
     rewrites.iter().try_for_each(|rewrite| rewrite(statement))
 }
@@ -56,4 +60,12 @@ pub fn rewrite(statement: &mut Statement) -> common::Result<()> {
 #[must_use]
 pub fn corrections(plan: &LogicalPlan) -> BTreeSet<&'static str> {
     [relational::corrections, temporal::corrections, functions::corrections, numeric::corrections].iter().flat_map(|of| of(plan)).collect()
+}
+
+/// The correction of a [`SqlVersion::V1`] `plan` that ignores the `ORDER BY` of a subquery, which [`corrections`] cannot see.
+///
+/// `with_sorts` is the same query, planned without `enable_subquery_sort_elimination`.
+#[must_use]
+pub fn order_correction(plan: &LogicalPlan, with_sorts: &LogicalPlan) -> Option<&'static str> {
+    relational::order_correction(plan, with_sorts)
 }

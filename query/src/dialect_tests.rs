@@ -183,6 +183,18 @@ async fn json_and_ordered_set_functions_replace_rejections() {
     .await;
 }
 
+#[tokio::test]
+async fn operators_have_the_precedence_of_postgresql() {
+    check(&[
+        ("select n from raw.t where s is distinct from 'c' and n > 1", "3"),
+        ("select count(*) from raw.t a join raw.t b on a.s is not distinct from b.s and a.n = b.n", "3"),
+        ("select n from raw.t where n between symmetric 3 and 2 and s isnull", "3"),
+    ])
+    .await;
+    let frame = answer(&session(), "select sum(n) over (order by n rows 1 preceding exclude current row) from raw.t").await;
+    assert!(frame.unwrap_err().message.contains("subtract the row"));
+}
+
 /// Under SQL version 1, macros and rejections take precedence, so they must not have the name of a function.
 #[tokio::test]
 async fn no_function_is_hidden() {

@@ -11,7 +11,7 @@ use crate::memory::AdjustablePool;
 use crate::process::threads_for;
 use crate::stored_view::ViewPlanner;
 use crate::versions::Versions;
-use crate::{exec, fast_path, functions, planner, spill, wide};
+use crate::{describe, exec, fast_path, functions, planner, spill, wide};
 use cluster_client::Cluster;
 use common::ids::TableId;
 use common::schema::Table;
@@ -233,6 +233,7 @@ pub(super) async fn run(session: SessionState, sql: &str, params: Vec<ScalarValu
     let planned = session.statement_to_plan(statement).await.map_err(|e| from_datafusion(&e))?;
     let reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     reads.verify_plan(&planned).map_err(|e| only_reads(from_datafusion(&e)))?;
+    let planned = describe::with_table_types(planned, SqlVersion::of(session.config_options())).map_err(|e| from_datafusion(&e))?;
     execute(DataFrame::new(session, planned), params).await
 }
 

@@ -11,6 +11,11 @@ pub(super) fn stored_type(field: &Field) -> Result<ValueType, String> {
     of_values(field, field.data_type())
 }
 
+/// The name of a column's Arrow type without its parameters, such as `map`.
+pub(super) fn type_family(field: &Field) -> String {
+    field.data_type().to_string().chars().take_while(char::is_ascii_alphanumeric).collect::<String>().to_lowercase()
+}
+
 fn of_values(field: &Field, ty: &DataType) -> Result<ValueType, String> {
     Ok(match ty {
         ty if ty.is_integer() => ValueType::Int64,
@@ -39,7 +44,10 @@ fn of_values(field: &Field, ty: &DataType) -> Result<ValueType, String> {
         }
         DataType::Dictionary(_, values) => of_values(field, values)?,
         DataType::Time32(_) | DataType::Time64(_) => return Err("a table cannot store a time of day: cast it to text".into()),
-        DataType::Map(..) => return Err("select single attributes, as in attrs->>'price'".into()),
+        DataType::Map(..) => {
+            let name = field.name();
+            return Err(format!("leave it out with select * exclude ({name}), and select single attributes, as in {name}->>'price'"));
+        }
         DataType::Union(..) => return Err("read it as text with ->> or cast it".into()),
         _ => return Err("cast it to text".into()),
     })

@@ -1,6 +1,6 @@
 //! The table that a definition makes: columns, types and row key.
 
-use super::column_type::{accepts, stored_type};
+use super::column_type::{accepts, stored_type, type_family};
 use super::{expectations, references};
 use crate::analysis::lineage::ColumnRef;
 use crate::artifact::OutputColumn;
@@ -33,7 +33,7 @@ pub(super) struct Column {
 pub(super) fn columns(definition: &Definition, schema: &DFSchema) -> Result<Vec<Column>, KeyError> {
     let mut names = BTreeSet::new();
     let columns = schema.fields().iter().filter(|field| !is_test_column(field.name())).map(|field| {
-        let refused = |hint| ("sql", format!("output column '{}' is of type {}: {hint}", field.name(), field.data_type()));
+        let refused = |hint| ("sql", format!("output column '{}' is of type {}: {hint}", field.name(), type_family(field)));
         let ty = stored_type(field).map_err(refused)?;
         if !names.insert(field.name().as_str()) {
             return Err(("sql", format!("two output columns are called '{}': name one with AS", field.name())));

@@ -107,7 +107,10 @@ impl Planner {
     /// As [`Self::read`] and [`Self::plan`], under version 1.
     pub fn corrections(&mut self, sql: &str, windowed: bool) -> Result<BTreeSet<&'static str>> {
         self.select(SqlVersion::V1)?;
-        Ok(pgsql::corrections(&self.plan(&self.read(sql, windowed)?)?.analyzed))
+        let parsed = self.read(sql, windowed)?;
+        let mut found = pgsql::corrections(&self.plan(&parsed)?.analyzed);
+        found.extend(pgsql::syntax_corrections(&parsed.sql, self.state.config_options().sql_parser.recursion_limit.get()));
+        Ok(found)
     }
 
     /// Lets SQL read a table, or read it as it is now.

@@ -188,10 +188,12 @@ fn differences<'a>(corrections: &BTreeSet<&str>, before: impl Iterator<Item = (&
         let (_, is) = types(after).find(|(other, is)| *other == name && *is != was)?;
         Some(format!("column '{name}' from {was} to {is}"))
     });
-    let lists = [("corrects", corrections.iter().map(|phrase| (*phrase).to_owned()).collect::<Vec<_>>()), ("changes", retyped.collect())];
-    let parts: Vec<_> =
-        lists.iter().filter(|(_, list)| !list.is_empty()).map(|(verb, list)| format!("{verb} {}", list.join(", "))).collect();
-    (!parts.is_empty()).then(|| parts.join(", and "))
+    let (corrected, retyped) = (corrections.iter().copied().collect::<Vec<_>>(), retyped.collect::<Vec<_>>());
+    let parts = [
+        (!corrected.is_empty()).then(|| format!("corrects its results ({})", corrected.join("; "))),
+        (!retyped.is_empty()).then(|| format!("changes {}", retyped.join(", "))),
+    ];
+    parts.into_iter().flatten().reduce(|first, second| format!("{first} and {second}"))
 }
 
 /// Whether two queries differ only in layout, comments, the case of unquoted words, and the columns added for data tests.

@@ -3,7 +3,6 @@
 //! Calls are expanded during parsing. Type checking, lineage and time-bound inference therefore see only functions that they
 //! know.
 
-use super::dialect::WarehouseDialect;
 use super::patterns;
 use common::{Error, Result};
 use datafusion::execution::session_state::SessionState;
@@ -12,7 +11,7 @@ use datafusion::sql::sqlparser::ast::{
     Value, ValueWithSpan, visit_expressions_mut,
 };
 use datafusion::sql::sqlparser::parser::Parser;
-use pgsql::SqlVersion;
+use pgsql::{SqlVersion, WarehouseDialect};
 use std::ops::ControlFlow;
 
 /// The name, the number of arguments and the expansion of each macro.
@@ -94,7 +93,7 @@ pub(super) fn written(expr: &Expr) -> Result<Option<Expr>> {
 
 /// An expression with arguments in place of `$1`, `$2`, ….
 pub(super) fn expand(meaning: &str, args: &[&Expr]) -> Result<Expr> {
-    let parsed = Parser::new(&WarehouseDialect).try_with_sql(meaning).and_then(|mut parser| parser.parse_expr());
+    let parsed = Parser::new(&WarehouseDialect(SqlVersion::V1)).try_with_sql(meaning).and_then(|mut parser| parser.parse_expr());
     let mut expr = parsed.map_err(|e| Error::internal(format!("'{meaning}' does not parse: {e}")))?;
     let _ = visit_expressions_mut(&mut expr, |part| {
         if let Some(arg) = placed(part, args) {

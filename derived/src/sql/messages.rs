@@ -1,5 +1,6 @@
 //! Error messages: a DataFusion error goes in, and its cause comes out without the labels of the libraries that it passed through.
 
+use super::dumps::{argument_error, without_dump};
 use common::Error;
 use datafusion::error::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
@@ -45,7 +46,8 @@ pub fn refusal(error: &DataFusionError) -> Error {
         _ => root.strip_backtrace(),
     };
     let text = PHRASES.iter().fold(text, |text, (phrase, replacement)| text.replace(phrase, replacement));
-    Error::invalid(unknown_function(&text).unwrap_or(text))
+    let text = argument_error(&text).unwrap_or(text);
+    Error::invalid(unknown_function(&text).or_else(|| without_dump(&text)).unwrap_or(text))
 }
 
 /// Rewords the error for an unknown function. DataFusion suggests the nearest name, however far it is and whatever it computes.

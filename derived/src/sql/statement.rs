@@ -1,7 +1,6 @@
 //! From text to a statement. Wherever SQL runs it is read here: in one dialect, and with what the planner lacks written in what
 //! it has.
 
-use super::dialect::WarehouseDialect;
 use super::messages::refusal;
 use super::{chains, limits, lists, macros, times, unsupported};
 use common::{Error, Result};
@@ -9,7 +8,7 @@ use datafusion::error::DataFusionError;
 use datafusion::execution::session_state::SessionState;
 use datafusion::sql::parser::{DFParserBuilder, Statement};
 use datafusion::sql::sqlparser::ast::{Expr, Query, Select, Statement as SqlStatement, TableFactor, VisitMut, VisitorMut};
-use pgsql::SqlVersion;
+use pgsql::{SqlVersion, WarehouseDialect};
 use std::ops::ControlFlow;
 
 /// Reads one statement for a session's planner, under the session's [`SqlVersion`].
@@ -33,7 +32,8 @@ pub fn parse(state: &SessionState, sql: &str) -> Result<Statement> {
 pub(crate) fn parse_as_written(state: &SessionState, sql: &str) -> Result<Statement> {
     limits::check_text(sql)?;
     let limit = state.config_options().sql_parser.recursion_limit.get();
-    let parser = DFParserBuilder::new(sql).with_dialect(&WarehouseDialect).with_recursion_limit(limit).build();
+    let dialect = WarehouseDialect(SqlVersion::of(state.config_options()));
+    let parser = DFParserBuilder::new(sql).with_dialect(&dialect).with_recursion_limit(limit).build();
     let mut statements = parser.and_then(|mut parser| parser.parse_statements()).map_err(|e| unread(&e))?;
     let (Some(mut statement), None) = (statements.pop_front(), statements.pop_front()) else {
         return Err(Error::invalid("expected exactly one statement: write one SELECT"));
@@ -49,6 +49,9 @@ fn unread(error: &DataFusionError) -> Error {
     let refusal = refusal(error);
     if refusal.message.contains("RecursionLimitExceeded") {
         return limits::too_nested();
+    }
+    if refusal.message.to_ascii_lowercase().contains("expected: ), found: exclude") {
+        return refusal.context(unsupported::FRAME_EXCLUSION);
     }
     // Other databases have this join without the words that the parser waits for.
     if refusal.message.contains("MATCH_CONDITION") { refusal.context(unsupported::ASOF) } else { refusal }

@@ -2,12 +2,12 @@
 //!
 //! Each view becomes one top-level `WITH` entry outside the reading query, so the names inside the two cannot collide.
 
-use super::dialect::WarehouseDialect;
 use super::text::offset_of;
 use common::{Error, Result};
 use datafusion::sql::sqlparser::ast::{Expr, Ident, ObjectNamePart, TableFactor, Visit, Visitor};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Span;
+use pgsql::{SqlVersion, WarehouseDialect};
 use std::ops::ControlFlow;
 
 /// A query whose references to views name their `WITH` entries.
@@ -22,7 +22,10 @@ pub(crate) struct Redirected {
 /// # Errors
 /// `InvalidArgument` if the SQL does not parse.
 pub(crate) fn redirect_views(sql: &str, is_view: &dyn Fn(&str) -> bool) -> Result<Redirected> {
-    let statements = Parser::parse_sql(&WarehouseDialect, sql).map_err(|e| Error::invalid(format!("SQL does not parse: {e}")))?;
+    // Both versions find the same references.
+    let parse = |version| Parser::parse_sql(&WarehouseDialect(version), sql);
+    let statements = parse(SqlVersion::V1).or_else(|_| parse(SqlVersion::V2));
+    let statements = statements.map_err(|e| Error::invalid(format!("SQL does not parse: {e}")))?;
     let mut finder = ReferenceFinder { is_view, edits: Vec::new(), references: Vec::new() };
     let _ = Visit::visit(&statements, &mut finder);
     finder.edits.sort_by_key(|(span, _)| (span.start.line, span.start.column));

@@ -1,5 +1,7 @@
 //! The dialect in which all SQL is read: PostgreSQL's, with what the SQL of other warehouses has beside it.
 
+use super::operators;
+use crate::version::SqlVersion;
 use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, TrimWhereField};
 use datafusion::sql::sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -12,8 +14,10 @@ const POSTGRES: PostgreSqlDialect = PostgreSqlDialect {};
 /// PostgreSQL's operators bind as JSON needs it: `->` and `->>` tighter than comparisons. Left out of that dialect are names of
 /// arguments that are expressions (each level of nested calls would be read twice as often as the one around it), and operators of
 /// any characters, for which `a>=-1` is one.
+///
+/// Both versions have the same tokens. Version 2 has PostgreSQL's precedence for all operators.
 #[derive(Debug)]
-pub(super) struct WarehouseDialect;
+pub struct WarehouseDialect(pub SqlVersion);
 
 macro_rules! has {
     ($($what:ident)*) => { $(fn $what(&self) -> bool { true })* };
@@ -68,16 +72,21 @@ impl Dialect for WarehouseDialect {
         if at_existence_operator(parser) {
             return Some(Ok(self.prec_value(Precedence::PgOther)));
         }
+        if !self.0.is_v1()
+            && let Some(precedence) = operators::next_precedence(parser)
+        {
+            return Some(Ok(self.prec_value(precedence)));
+        }
         POSTGRES.get_next_precedence(parser)
     }
 
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
-        trim_of_spaces(parser)
+        trim_of_spaces(parser).or_else(|| if self.0.is_v1() { None } else { operators::prefix(parser) })
     }
 
     fn parse_infix(&self, parser: &mut Parser, left: &Expr, precedence: u8) -> Option<Result<Expr, ParserError>> {
         if !at_existence_operator(parser) {
-            return None;
+            return if self.0.is_v1() { None } else { operators::infix(parser, left, precedence).transpose() };
         }
         parser.advance_token();
         let op = if parser.consume_token(&Token::Pipe) {

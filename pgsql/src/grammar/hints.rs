@@ -1,0 +1,79 @@
+//! Unsupported functions and types of PostgreSQL and other databases. Each is rejected with an alternative.
+
+use super::template::name_of;
+use common::{Error, Result};
+use datafusion::sql::sqlparser::ast::{DataType, Expr, Function, FunctionArgumentClause, FunctionArguments, TableFactor};
+
+const RANGE: &str = "keep the bounds in two columns, and write x >= low AND x < high, or (a, b) OVERLAPS (c, d)";
+
+/// Names of functions, with their alternative.
+const FUNCTIONS: &[(&[&str], &str)] = &[
+    (&["approx_quantile", "approx_quantiles"], "write approx_percentile_cont(0.5) WITHIN GROUP (ORDER BY x) for each fraction"),
+    (&["first", "last"], "write first_value(x ORDER BY y) or last_value(x ORDER BY y)"),
+    (&["printf", "sprintf"], "write format('%s of %s', a, b), with to_char(x, 'FM990.00') for a number"),
+    (
+        &["list_transform", "list_apply", "array_transform", "list_filter", "array_filter", "list_reduce"],
+        "lambdas are not supported; write FROM t, unnest(t.list) AS u(x), and collect the results with array_agg",
+    ),
+    (
+        &["jsonb_path_query", "jsonb_path_query_first", "jsonb_path_query_array", "jsonb_path_exists", "jsonb_path_match"],
+        "write json_extract(doc, '$.a[0]') for one value, or filter the rows of jsonb_array_elements",
+    ),
+    (
+        &["json_to_recordset", "jsonb_to_recordset", "json_populate_recordset", "jsonb_populate_recordset"],
+        "write FROM jsonb_array_elements(doc) AS e, and (e->>'a')::int for each column",
+    ),
+    (&["json_to_record", "jsonb_to_record", "json_populate_record", "jsonb_populate_record"], "write (doc->>'a')::int for each column"),
+    (&["crosstab"], "write an aggregate for each value, as in sum(x) FILTER (WHERE kind = 'a') AS a"),
+    (&RANGES, RANGE),
+];
+
+/// Range types and their constructors.
+const RANGES: [&str; 6] = ["daterange", "int4range", "int8range", "numrange", "tsrange", "tstzrange"];
+
+pub(super) fn check_table(table: &TableFactor) -> Result<()> {
+    match table {
+        TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } => check_name(&name_of(name)),
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn check_expr(expr: &Expr) -> Result<()> {
+    match expr {
+        Expr::Function(call) => check_call(call),
+        Expr::Cast { data_type, .. } => check_type(data_type),
+        _ => Ok(()),
+    }
+}
+
+fn check_name(name: &str) -> Result<()> {
+    let found = FUNCTIONS.iter().find(|(names, _)| names.contains(&name));
+    found.map_or(Ok(()), |(_, hint)| Err(Error::invalid(format!("there is no function {name}: {hint}"))))
+}
+
+fn check_call(call: &Function) -> Result<()> {
+    let name = name_of(&call.name);
+    if !call.within_group.is_empty() && matches!(name.as_str(), "rank" | "dense_rank" | "percent_rank" | "cume_dist") {
+        return Err(Error::invalid(format!(
+            "{name} does not support WITHIN GROUP: count the rows before the value, as in 1 + count(*) FILTER (WHERE x < 5) for rank(5)"
+        )));
+    }
+    if let FunctionArguments::List(list) = &call.args
+        && list.clauses.iter().any(|clause| matches!(clause, FunctionArgumentClause::Limit(_)))
+    {
+        return Err(Error::invalid(format!("{name} does not support LIMIT: take a slice, as in (array_agg(x ORDER BY y))[1:2]")));
+    }
+    check_name(&name)
+}
+
+fn check_type(data_type: &DataType) -> Result<()> {
+    let hint = match data_type {
+        DataType::Bit(_) | DataType::BitVarying(_) | DataType::VarBit(_) => {
+            "use an integer with & | # << >>; for a number from a hash, write get_byte(decode(md5(x), 'hex'), 0)"
+        }
+        DataType::Custom(name, _) if name_of(name) == "money" => "cast to numeric(19, 2), and format it with to_char(x, 'FM$999,990.00')",
+        DataType::Custom(name, _) if RANGES.contains(&name_of(name).as_str()) => RANGE,
+        _ => return Ok(()),
+    };
+    Err(Error::invalid(format!("there is no type {data_type}: {hint}")))
+}

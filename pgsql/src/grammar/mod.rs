@@ -1,0 +1,43 @@
+//! The SQL grammar: the parser dialect, and the syntax that DataFusion's planner does not know.
+//!
+//! - `dialect` is the dialect of both versions, and `operators` has the operator precedence of version 2.
+//! - `forms` rewrites syntax such as `COLLATE` and `ORDER BY ALL`, and `quantifiers` rewrites `ANY(list)`.
+//! - `hints` rejects unsupported functions and types with an alternative.
+//! - `template` constructs syntax nodes.
+
+mod dialect;
+mod forms;
+mod hints;
+mod operators;
+mod quantifiers;
+mod template;
+#[cfg(test)]
+mod tests;
+
+use crate::version::SqlVersion;
+use datafusion::sql::sqlparser::ast::{Statement, VisitMut};
+use datafusion::sql::sqlparser::parser::Parser;
+pub use dialect::WarehouseDialect;
+
+pub(crate) fn rewrite(statement: &mut Statement) -> common::Result<()> {
+    quantifiers::rewrite(statement);
+    statement.visit(&mut forms::Rewriter).break_value().map_or(Ok(()), Err)
+}
+
+/// The [`corrections`](crate::corrections) of a valid [`SqlVersion::V1`] query that only its text shows.
+#[must_use]
+pub fn syntax_corrections(sql: &str, recursion_limit: usize) -> Vec<&'static str> {
+    let parse = |version| {
+        let dialect = WarehouseDialect(version);
+        Parser::new(&dialect).with_recursion_limit(recursion_limit).try_with_sql(sql).and_then(|mut parser| parser.parse_statement()).ok()
+    };
+    let (before, after) = (parse(SqlVersion::V1), parse(SqlVersion::V2));
+    let mut found = Vec::new();
+    if before != after {
+        found.push("operator precedence");
+    }
+    if after.is_some_and(|mut statement| quantifiers::rewrite(&mut statement)) {
+        found.push("ANY over a list with nulls");
+    }
+    found
+}
