@@ -18,7 +18,6 @@
 mod bound_view;
 mod catalog;
 mod day_truncation;
-mod describe;
 #[cfg(test)]
 mod dialect_tests;
 mod error;

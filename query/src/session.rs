@@ -4,6 +4,8 @@
 //!
 //! A session has one [`SqlVersion`]. SQL of a definition must run in a session of its artifact's version.
 
+mod describe;
+
 use crate::catalog::{Datasets, NO_DATASET};
 use crate::error::from_datafusion;
 use crate::isolation::{Limits, QueryWorkers};
@@ -11,7 +13,7 @@ use crate::memory::AdjustablePool;
 use crate::process::threads_for;
 use crate::stored_view::ViewPlanner;
 use crate::versions::Versions;
-use crate::{describe, exec, fast_path, functions, planner, spill, wide};
+use crate::{exec, fast_path, functions, planner, spill, wide};
 use cluster_client::Cluster;
 use common::ids::TableId;
 use common::schema::Table;

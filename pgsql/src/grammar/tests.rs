@@ -95,7 +95,7 @@ async fn collations_fields_and_forms_of_other_databases() {
         ("select 'a' collate pg_catalog.\"POSIX\" < 'B'", "false"),
         ("select 'a' collate \"en_US\"", "error: the collation \"en_US\" is not supported"),
         (&format!("select (addr).City a, (t.addr).city b, l[1].n c, t.l[offset(0)].n d from {structs}"), "Oslo|Oslo|7|7"),
-        ("select l[offset(1)] a, l[ordinal(1)] b, l[safe_offset(2)] c, l[safe_offset(-2)] d from (select array[5, 6] l) t", "6|5|NULL|NULL"),
+        ("select l[offset(1)] a, l[ordinal(1)] b, l[safe_offset(2)] c, l[offset(-2)] d from (select array[5, 6] l) t", "6|5|NULL|NULL"),
         ("select generate_date_array('2021-01-01', '2021-01-02')", "[2021-01-01, 2021-01-02]"),
         ("select * from unnest(generate_date_array('2021-01-01', '2021-01-09', interval 1 week))", "2021-01-01;2021-01-08"),
         ("select div0(a, b)::float from (values (1, 2), (1, 0), (null, 0), (1, null)) t(a, b)", "0.5;0.0;NULL;NULL"),
