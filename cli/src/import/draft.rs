@@ -5,7 +5,7 @@ use super::names::Names;
 use super::report::Report;
 use super::sql::{self, Dialect, Query};
 use super::tokens::quote;
-use super::warehouse::Warehouse;
+use super::warehouse::{Warehouse, is_time_of_day};
 use anyhow::Result;
 use common::limits::MAX_TABLE_NAME_BYTES;
 use common::value::ValueType;
@@ -40,6 +40,8 @@ pub struct Draft {
     pub files: BTreeMap<String, String>,
     /// By the id of the dbt node.
     pub definitions: BTreeMap<String, Definition>,
+    /// The time of day columns of each table, by the table's name. They are stored as text.
+    time_columns: BTreeMap<String, Vec<String>>,
     dialect: Dialect,
 }
 
@@ -57,7 +59,7 @@ impl Draft {
             report.warn("The adapter is unknown: check integer division, null ordering and the case of identifiers.", "all models");
         }
         let dialect = Dialect { warehouse: dbt.warehouse, float_division };
-        Self { names, report, files: BTreeMap::new(), definitions: BTreeMap::new(), dialect }
+        Self { names, report, files: BTreeMap::new(), definitions: BTreeMap::new(), time_columns: BTreeMap::new(), dialect }
     }
 
     /// Rewrites the SQL of a node. If that fails, the node is reported as left out.
@@ -74,16 +76,38 @@ impl Draft {
 
     /// Makes models read `table` through a view of these columns. A table lists its key first, which would change `select *`.
     pub fn add_column_view(&mut self, id: &str, table: &str, columns: &[String]) {
+        let times = self.time_columns(table);
+        let list: Vec<String> = columns.iter().map(|name| if times.contains(name) { cast(name, "time") } else { quote(name) }).collect();
+        self.add_view(id, table, &list.join(", "));
+    }
+
+    /// Makes models read `table` through a view with this select list. `id` is the view's key in `definitions`.
+    pub fn add_view(&mut self, id: &str, table: &str, select_list: &str) {
         let name = self.names.allocate_view(table);
-        let list: Vec<String> = columns.iter().map(|column| quote(column)).collect();
-        let query = Query { sql: format!("select {}\nfrom {}", list.join(", "), sql::table_sql(table)), ..Query::default() };
+        let query = Query { sql: format!("select {select_list}\nfrom {}", sql::table_sql(table)), ..Query::default() };
         let yaml = json!({"name": name, "kind": "view", "description": format!("The columns of {table}, as dbt has them.")});
         self.report.change("Models read these tables through a view that keeps dbt's columns and their order.", table);
         self.definitions.insert(id.into(), Definition { name, yaml, query });
     }
 
+    /// Notes that `table` stores a time of day as text.
+    pub fn add_time_column(&mut self, table: &str, column: &str) {
+        let note = "A time of day is stored as text. Models read it as a time, through the view NAME_columns.";
+        self.report.change(note, &format!("{table}.{column}"));
+        self.time_columns.entry(table.into()).or_default().push(column.into());
+    }
+
+    /// The columns in which `table` stores a time of day as text.
+    pub fn time_columns(&self, table: &str) -> &[String] {
+        self.time_columns.get(table).map(Vec::as_slice).unwrap_or_default()
+    }
+
     /// The Stele type of a column. An unknown type becomes `string`, with a warning.
     pub fn column_type(&mut self, table: &str, column: &str, warehouse_type: &str) -> ValueType {
+        if is_time_of_day(warehouse_type) {
+            self.add_time_column(table, column);
+            return ValueType::String;
+        }
         self.dialect.warehouse.value_type(warehouse_type).unwrap_or_else(|| {
             self.report.warn("Declared as string, because Stele lacks the type.", &format!("{table}.{column} ({warehouse_type})"));
             ValueType::String
@@ -155,6 +179,11 @@ impl Draft {
             self.report.omit("Stele rejects this name for an output column. Rename it in the SQL.", &format!("{name}: {column}"));
         }
     }
+}
+
+/// A select item that casts a column and keeps its name.
+pub fn cast(column: &str, ty: &str) -> String {
+    format!("cast({0} as {ty}) as {0}", quote(column))
 }
 
 /// Whether a table can have a column of this name.

@@ -1,9 +1,10 @@
 //! Converts dbt models and snapshots into definitions.
 
-use super::draft::{Definition, Draft, column_descriptions, properties};
+use super::draft::{Definition, Draft, cast, column_descriptions, properties};
 use super::incremental::{self, Branches};
 use super::manifest::{Dbt, Node};
 use super::tokens::column_name;
+use super::warehouse::is_time_of_day;
 use serde_json::{Value, json};
 
 const INCREMENTAL_BRANCH: &str = "The SQL reads the model itself or has its is_incremental() branch, so it returns only new rows. \
@@ -13,6 +14,7 @@ const KEY_COLUMN: &str = "dbt_unique_key";
 
 /// Converts each model and snapshot. One that cannot be converted is reported and left out.
 pub fn convert(dbt: &Dbt, draft: &mut Draft) {
+    add_time_views(dbt, draft);
     for (id, node) in dbt.nodes.iter().filter(|(_, node)| node.is_model()) {
         if let Some(definition) = define(dbt, id, node, draft) {
             draft.report.count(if node.resource_type == "snapshot" { "snapshots" } else { "models" });
@@ -29,6 +31,26 @@ pub fn convert(dbt: &Dbt, draft: &mut Draft) {
     }
 }
 
+/// Adds a view for each table with a time of day. This precedes all rewrites, because it changes the name that models read.
+fn add_time_views(dbt: &Dbt, draft: &mut Draft) {
+    let is_view = |node: &Node| node.resource_type == "model" && matches!(node.setting("materialized"), None | Some("view" | "ephemeral"));
+    for (id, _) in dbt.nodes.iter().filter(|(_, node)| node.is_model() && !is_view(node)) {
+        let Some(table) = draft.names.table(id).map(str::to_owned) else { continue };
+        for (column, _) in dbt.catalog_columns(id).into_iter().filter(|(_, ty)| is_time_of_day(ty)) {
+            draft.add_time_column(&table, &column);
+        }
+        if let Some(list) = cast_times(draft, &table, "time") {
+            draft.add_view(&format!("{id} view"), &table, &list);
+        }
+    }
+}
+
+/// A select list of all columns that casts the table's times of day to `ty`. `None` if it has none.
+fn cast_times(draft: &Draft, table: &str, ty: &str) -> Option<String> {
+    let casts: Vec<String> = draft.time_columns(table).iter().map(|column| cast(column, ty)).collect();
+    (!casts.is_empty()).then(|| format!("* replace ({})", casts.join(", ")))
+}
+
 fn define(dbt: &Dbt, id: &str, node: &Node, draft: &mut Draft) -> Option<Definition> {
     let name = draft.names.table(id)?.to_owned();
     let mut yaml = properties(dbt, node, &name);
@@ -43,7 +65,7 @@ fn define(dbt: &Dbt, id: &str, node: &Node, draft: &mut Draft) -> Option<Definit
             draft.report.omit("The snapshot settings `hard_deletes: new_record` and `dbt_valid_to_current` are ignored.", &name);
         }
     }
-    let query = draft.rewrite(&name, node, &code)?;
+    let mut query = draft.rewrite(&name, node, &code)?;
     if query.reads.contains(id) {
         draft.report.omit(INCREMENTAL_BRANCH, &name);
         return None;
@@ -59,6 +81,9 @@ fn define(dbt: &Dbt, id: &str, node: &Node, draft: &mut Draft) -> Option<Definit
     }
     if node.setting("sql_header").is_some() {
         draft.report.omit("The sql_header is not run.", &name);
+    }
+    if let Some(list) = cast_times(draft, &name, "text") {
+        query.sql = format!("select {list} from (\n{}\n) as dbt_model", query.sql);
     }
     let mut definition = Definition { name, yaml, query };
     describe_columns(dbt, id, node, &mut definition, draft);

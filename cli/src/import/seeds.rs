@@ -86,14 +86,18 @@ fn add(dbt: &Dbt, (id, node): (&str, &Node), table: &str, mut sheet: Sheet, draf
             Some(declared) => draft.column_type(table, column, declared),
             None => infer(&sheet.rows.iter().map(|row| row[at].trim()).filter(|cell| !is_null(cell)).collect::<Vec<_>>()),
         };
+        let is_time = draft.time_columns(table).contains(column);
         for row in &mut sheet.rows {
-            row[at] = normalize(&row[at], ty, dbt.warehouse);
+            row[at] = if is_time && is_null(row[at].trim()) { String::new() } else { normalize(&row[at], ty, dbt.warehouse) };
         }
         types.push(ty);
     }
     // dbt allows duplicates and nulls in any column, but a Stele seed needs a key.
-    if !is_first_column_a_key(&sheet.rows, types[0]) {
+    let has_key = is_first_column_a_key(&sheet.rows, types[0]);
+    if !has_key || !draft.time_columns(table).is_empty() {
         draft.add_column_view(id, table, &columns);
+    }
+    if !has_key {
         columns.insert(0, row_number_column(&columns));
         types.insert(0, ValueType::Int64);
         for (index, row) in sheet.rows.iter_mut().enumerate() {

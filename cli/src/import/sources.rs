@@ -40,7 +40,7 @@ pub fn convert(dbt: &Dbt, draft: &mut Draft) -> Result<()> {
         yaml["columns"] = column_declarations(dbt, node, &declared);
         yaml["undeclared"] = "none".into();
         draft.add_yaml(format!("sources/{table}.yaml"), &yaml)?;
-        if key != Some(0) {
+        if key != Some(0) || !draft.time_columns(&table).is_empty() {
             draft.add_column_view(id, &table, &names);
         }
         draft.report.count("sources");

@@ -234,6 +234,35 @@ fn a_source_has_the_columns_of_the_catalog() {
 }
 
 #[test]
+fn a_time_of_day_is_stored_as_text_and_read_as_a_time() {
+    let relation = |ty: &str| json!({"columns": {"id": {"type": "INTEGER", "index": 1}, "At": {"type": ty, "index": 2}}});
+    let built = json!({
+        "model.p.t": relation("time(6) without time zone"), "model.p.v": relation("TIME"), "model.p.a": relation("TIMESTAMP"),
+        "seed.p.s": relation("TIME"),
+    });
+    let catalog = json!({"nodes": built, "sources": {"source.p.raw": relation("TIME")}}).to_string();
+    let nodes = vec![
+        model("a", "select * from db.main.t x, db.main.v y, db.main.s z"),
+        model("t", "select 1 as id, time '10:00' as at -- note"),
+        node("model", "v", "select 1 as id, time '10:00' as at", json!({"config": {"materialized": "view"}})),
+        node("seed", "s", "", json!({"original_file_path": "s.csv"})),
+        node("source", "raw", "", json!({})),
+    ];
+    let draft = import_with("duckdb", nodes, &[("target/catalog.json", catalog.as_str()), ("s.csv", "id,at\n1,10:00\n2,null\n")], false);
+    let stored = "select * replace (cast(\"at\" as text) as \"at\") from (\nselect 1 as id, time '10:00' as at\n) as dbt_model";
+    assert_eq!(sql(&draft, "t"), stored);
+    assert_eq!(sql(&draft, "t_columns"), "select * replace (cast(\"at\" as time) as \"at\")\nfrom main.t");
+    assert_eq!(sql(&draft, "v"), "select 1 as id, time '10:00' as at");
+    assert_eq!(sql(&draft, "a"), "select * from main.t_columns x, main.v y, main.s_columns z");
+    assert_eq!(draft.files["seeds/main.s.csv"], "id,at\n1,10:00\n2,\n");
+    for table in ["s", "raw"] {
+        let expected = format!("select \"id\", cast(\"at\" as time) as \"at\"\nfrom main.{table}");
+        assert_eq!(sql(&draft, &format!("{table}_columns")), expected);
+    }
+    assert_reported(&draft, "A time of day is stored as text", "main.t.at");
+}
+
+#[test]
 fn an_unusable_manifest_gets_a_clear_error() {
     let nodes = json!({"m": {"resource_type": "model"}});
     let manifest = |schema: &str| json!({"metadata": {"dbt_schema_version": schema}, "nodes": nodes}).to_string();

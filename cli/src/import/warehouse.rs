@@ -71,3 +71,10 @@ impl Warehouse {
         ValueType::parse(known).ok()
     }
 }
+
+/// Whether a warehouse type is a time of day without a zone, which SQL has but a table cannot store.
+pub fn is_time_of_day(warehouse_type: &str) -> bool {
+    let name = warehouse_type.to_ascii_lowercase();
+    let words: Vec<&str> = name.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !word.is_empty()).collect();
+    !name.contains('[') && matches!(words.as_slice(), ["time"] | ["time", "without", "time", "zone"])
+}
