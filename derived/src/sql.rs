@@ -24,6 +24,7 @@ mod predicates;
 mod statement;
 mod text;
 mod times;
+mod ungrouped;
 mod unsupported;
 mod views;
 

@@ -5,7 +5,7 @@ use datafusion::arrow::datatypes::FieldRef;
 use datafusion::common::{DFSchema, Result};
 use datafusion::execution::SessionStateDefaults;
 use datafusion::execution::session_state::SessionStateBuilder;
-use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr, TypePlanner};
+use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr, RawFieldAccessExpr, RelationPlanner, TypePlanner};
 use datafusion::logical_expr::{AggregateUDF, Expr, ScalarUDF, WindowUDF};
 use datafusion::optimizer::{AnalyzerRule, OptimizerRule};
 use datafusion::sql::sqlparser::ast::DataType as SqlType;
@@ -31,6 +31,8 @@ pub(crate) struct Parts {
     pub type_planners: Vec<Arc<dyn TypePlanner>>,
     /// Run while SQL is planned, before DataFusion's. Only this phase and the functions may decide the type of an expression.
     pub expr_planners: Vec<Arc<dyn ExprPlanner>>,
+    /// Plan the items of `FROM`, before DataFusion does.
+    pub relation_planners: Vec<Arc<dyn RelationPlanner>>,
     /// Run before DataFusion's, so before type coercion. They must descend into subqueries themselves.
     /// Incremental analysis and fingerprints see their result.
     pub analyzer_rules: Vec<Arc<dyn AnalyzerRule + Send + Sync>>,
@@ -74,6 +76,7 @@ impl Parts {
         debug_assert!(missing.is_empty(), "the optimizer has no rules named {missing:?}");
         let analyzer = session.analyzer().get_or_insert_default();
         analyzer.rules = [self.analyzer_rules, std::mem::take(&mut analyzer.rules)].concat();
+        session.relation_planners().get_or_insert_default().extend(self.relation_planners);
         let planners = session.expr_planners().get_or_insert_default();
         if !self.scalar_functions.is_empty() {
             let functions = self.scalar_functions.into_iter().map(|function| (function.name().to_owned(), Arc::new(function))).collect();

@@ -108,7 +108,13 @@ impl Planner {
     pub fn corrections(&mut self, sql: &str, windowed: bool) -> Result<BTreeSet<&'static str>> {
         self.select(SqlVersion::V1)?;
         let parsed = self.read(sql, windowed)?;
-        let mut found = pgsql::corrections(&self.plan(&parsed)?.analyzed);
+        let plan = self.plan(&parsed)?.analyzed;
+        let mut found = pgsql::corrections(&plan);
+        // The planner of version 1 removes the sorts of subqueries, so only a second plan shows them.
+        self.state.config_mut().options_mut().sql_parser.enable_subquery_sort_elimination = false;
+        let with_sorts = self.planned(&parsed);
+        self.state.config_mut().options_mut().sql_parser.enable_subquery_sort_elimination = true;
+        found.extend(with_sorts.ok().and_then(|with_sorts| pgsql::order_correction(&plan, &with_sorts)));
         found.extend(pgsql::syntax_corrections(&parsed.sql, self.state.config_options().sql_parser.recursion_limit.get()));
         Ok(found)
     }

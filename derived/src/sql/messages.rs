@@ -1,6 +1,7 @@
 //! Error messages: a DataFusion error goes in, and its cause comes out without the labels of the libraries that it passed through.
 
 use super::dumps::{argument_error, without_dump};
+use super::ungrouped::ungrouped_column;
 use common::Error;
 use datafusion::error::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
@@ -46,7 +47,7 @@ pub fn refusal(error: &DataFusionError) -> Error {
         _ => root.strip_backtrace(),
     };
     let text = PHRASES.iter().fold(text, |text, (phrase, replacement)| text.replace(phrase, replacement));
-    let text = argument_error(&text).unwrap_or(text);
+    let text = argument_error(&text).or_else(|| ungrouped_column(&text)).unwrap_or(text);
     Error::invalid(unknown_function(&text).or_else(|| without_dump(&text)).unwrap_or(text))
 }
 

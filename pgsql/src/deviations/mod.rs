@@ -28,6 +28,7 @@ use trace::Scope;
 pub fn deviations(written: &Statement, planned: &LogicalPlan, analyzed: &LogicalPlan) -> Vec<Deviation> {
     let mut found: BTreeSet<&'static str> = syntax::rules(written);
     for_each_node(planned, |scope| {
+        found.extend(crate::relational::loses_order(scope.node).then_some("subquery-order"));
         found.extend(json::node_rule(scope));
         found.extend(numbers::node_rule(scope));
         for_each_expr(scope, |expr, is_rounded| {

@@ -10,7 +10,11 @@ pub struct Deviation {
 }
 
 /// All deviations that [`crate::deviations()`] detects.
-pub const DEVIATIONS: [Deviation; 22] = [
+pub const DEVIATIONS: [Deviation; 23] = [
+    Deviation {
+        rule: "subquery-order",
+        message: "the ORDER BY of a subquery is lost in a join, UNION, DISTINCT or unnest: sort in the outer query, aggregate or window",
+    },
     Deviation {
         rule: "integer-shift",
         message: "a shift of an int or of an integer literal has 64 bits, and 32 in PostgreSQL: cast the operand to bigint",

@@ -18,6 +18,11 @@ const FROM: &str = "from (select n, f, price, fine, s, ts, s::jsonb as j from de
 
 /// A rule, a query that breaks only this rule, and a similar query that breaks none.
 const CASES: &[(&str, &str, &str)] = &[
+    (
+        "subquery-order",
+        "select array_agg(a.n) from (select n from t order by n) a, (select 1) b",
+        "select array_agg(a.n) from (select n from t order by n) a",
+    ),
     ("integer-shift", "select 1 << 31", "select 1 << 30, n << 40 from t"),
     ("integer-hex", "select to_hex(n::int) from t", "select to_hex(n), to_hex(255) from t"),
     ("decimal-text", "select coalesce(price, 1.5)::text from t", "select price::text, round(price / 3, 2)::text as q from t"),

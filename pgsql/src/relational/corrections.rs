@@ -2,6 +2,7 @@
 
 use super::in_lists::has_unsafe_merge;
 use super::null_safe_joins::has_null_safe_key;
+use super::row_order::sorts_by_shadowing_alias;
 use super::subqueries::changed_results;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{JoinConstraint, JoinType};
@@ -12,6 +13,9 @@ pub(super) fn find(plan: &LogicalPlan) -> Vec<&'static str> {
     // The closures never fail.
     let _ = plan.apply_with_subqueries(|node| {
         found.extend(changed_results(node));
+        if sorts_by_shadowing_alias(node) {
+            found.push("aliases that hide a column in ORDER BY or HAVING");
+        }
         if has_unsafe_merge(node) {
             found.push("several IN lists on one value");
         }

@@ -6,6 +6,7 @@
 //! - `in_lists` keeps the simplifier from merging `IN` lists where that loses nulls.
 //! - `null_safe_joins` keeps `=` and `IS NOT DISTINCT FROM` apart when joins are reordered.
 //! - `exact_names` tells apart the expressions to which DataFusion gives the same name.
+//! - `row_order` passes the order of a subquery on to the outer query.
 //! - `corrections` finds the affected constructs in plans of version 1.
 
 mod corrections;
@@ -14,6 +15,7 @@ mod in_lists;
 mod multisets;
 mod null_safe_joins;
 mod plans;
+mod row_order;
 mod subqueries;
 mod syntax;
 #[cfg(test)]
@@ -22,9 +24,13 @@ mod tests;
 use crate::parts::Parts;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Statement;
+pub(crate) use row_order::{loses_order, order_correction};
 use std::sync::Arc;
 
 pub(crate) fn install(parts: &mut Parts) {
+    parts.options.push(|options| options.sql_parser.enable_subquery_sort_elimination = false);
+    parts.relation_planners.push(Arc::new(syntax::ShadowingPlanner));
+    parts.analyzer_rules.push(Arc::new(row_order::InheritOrder));
     parts.analyzer_rules.push(Arc::new(multisets::NumberDuplicates));
     parts.analyzer_rules.push(Arc::new(subqueries::Decorrelate));
     parts.lowering_rules.push(Arc::new(subqueries::Decorrelate));

@@ -3,17 +3,21 @@
 //! - `clauses`: `FETCH`, `DISTINCT ON`, grouping sets, `EXCEPT ALL` and `INTERSECT ALL`.
 //! - `output_names`: duplicate column names. `inner_names`: aggregates and group keys of the same name.
 //! - `rows`: row comparisons. `using`: `USING` joins.
+//! - `positions`: positions in grouping sets and `DISTINCT ON`. `shadowing`: aliases with the name of an input column.
 //! - `build` constructs the syntax nodes.
 
 mod build;
 mod clauses;
 mod inner_names;
 mod output_names;
+mod positions;
 mod rows;
+mod shadowing;
 mod using;
 
 use common::{Error, Result};
 use datafusion::sql::sqlparser::ast::{Expr, OrderBy, Query, Select, SetExpr, Statement, TableFactor, VisitMut, VisitorMut};
+pub(super) use shadowing::ShadowingPlanner;
 use std::ops::ControlFlow;
 
 pub(super) fn rewrite(statement: &mut Statement) -> Result<()> {
@@ -22,7 +26,8 @@ pub(super) fn rewrite(statement: &mut Statement) -> Result<()> {
 
 /// Makes the names inside the plan unique. It runs after all other rewrites, which match on the expressions as they were written.
 pub(super) fn finish(statement: &mut Statement) -> Result<()> {
-    statement.visit(&mut Namer).break_value().map_or(Ok(()), Err)
+    statement.visit(&mut Namer).break_value().map_or(Ok(()), Err)?;
+    shadowing::mark(statement)
 }
 
 struct Namer;
@@ -100,6 +105,7 @@ fn selects(body: &mut SetExpr, mut order_by: Option<&mut OrderBy>, rewrite: fn(&
 fn select(select: &mut Select, mut order_by: Option<&mut OrderBy>) -> Result<()> {
     using::check_table_names(select)?;
     using::merge_columns(select, order_by.as_deref_mut())?;
+    positions::resolve(select, order_by.as_deref_mut())?;
     clauses::distinct_on_positions(select)?;
     clauses::grouping_sets(select)?;
     output_names::make_unique(select);
