@@ -77,6 +77,10 @@ impl AggregateUDFImpl for SelfSorting {
         self.function.state_fields(args)
     }
 
+    fn with_beneficial_ordering(self: Arc<Self>, _: bool) -> Result<Option<Arc<dyn AggregateUDFImpl>>> {
+        Ok(Some(self))
+    }
+
     fn order_sensitivity(&self) -> AggregateOrderSensitivity {
         // An insensitive aggregate does not receive its sort keys.
         if self.is_distinct { AggregateOrderSensitivity::Insensitive } else { AggregateOrderSensitivity::SoftRequirement }
