@@ -38,7 +38,7 @@ impl Table {
 
 fn typed(part: &KeyPart, value: &Json) -> Result<Option<Value>> {
     let ty = part.codec.ty;
-    let wrong = || Error::invalid(format!("key part '{}': {value} is not a {ty}", part.name));
+    let wrong = || Error::invalid(format!("key part '{}': {value} is not {} {ty}", part.name, ty.article()));
     let time = |text: &str| Micros::parse(text).map_err(|e| Error::invalid(format!("key part '{}': {e}", part.name)));
     let parsed = |text: &str| Value::parse(ty, text).map_err(|e| e.context(format!("key part '{}'", part.name)));
     Ok(Some(match (ty, value) {

@@ -109,7 +109,7 @@ impl Value {
 }
 
 fn wrong(ty: ValueType, cell: &[u8]) -> Error {
-    Error::corrupt(format!("a cell of {} bytes is not a {ty}", cell.len()))
+    Error::corrupt(format!("a cell of {} bytes is not {} {ty}", cell.len(), ty.article()))
 }
 
 pub(super) fn fixed<const N: usize>(ty: ValueType, cell: &[u8]) -> Result<[u8; N]> {

@@ -93,7 +93,7 @@ fn write_entries(entries: &[Option<Value>], fields: &[(String, ValueType)], [ope
 }
 
 fn mismatch(ty: ValueType, json: &str) -> String {
-    format!("{} is not a {ty}: write {}", shown(json), expected(ty, json))
+    format!("{} is not {} {ty}: write {}", shown(json), ty.article(), expected(ty, json))
 }
 
 /// Reads a well-formed JSON text. `budget` is the number of elements and fields that may still be read.

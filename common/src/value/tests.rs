@@ -152,7 +152,7 @@ fn values_that_do_not_fit_say_why() {
         ("interval", "PT0.0000001S", "whole microseconds"),
         ("interval", "3000000 hours", "292 years"),
         ("interval", "1:75", "P1DT2H"),
-        ("list<int64>", r#"[1, "x"]"#, "element 2: \"x\" is not a int64"),
+        ("list<int64>", r#"[1, "x"]"#, "element 2: \"x\" is not an int64"),
         ("list<int64>", "{}", "write a JSON array"),
         ("list<int64>", "[1] 2", "write a JSON array"),
         ("list<int64>", long.as_str(), "more than 1048576 elements"),

@@ -19,7 +19,7 @@ pub const BASE64: GeneralPurpose =
 
 /// The value of the scalar type `ty` in a text without quotes.
 pub(super) fn scalar(ty: ValueType, text: &str) -> Result<Value, String> {
-    let wrong = || format!("'{}' is not a {ty}: write {}", shown(text), expected(ty, text));
+    let wrong = || format!("'{}' is not {} {ty}: write {}", shown(text), ty.article(), expected(ty, text));
     Ok(match ty {
         ValueType::String => Value::String(text.to_owned()),
         ValueType::Int64 => Value::Int64(integer(text).ok_or_else(wrong)?),

@@ -78,6 +78,12 @@ impl Interner {
 }
 
 impl ValueType {
+    /// The indefinite article of the type's name, for messages.
+    #[must_use]
+    pub fn article(self) -> &'static str {
+        if matches!(self, Self::Int64 | Self::Interval) { "an" } else { "a" }
+    }
+
     /// All types without parameters, in the order of documentation.
     pub const ALL: [Self; 10] = [
         Self::Int64,

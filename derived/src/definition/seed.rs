@@ -193,7 +193,7 @@ impl<'a> Cells<'a> {
                     (Some(value), _) => Some(value),
                     (None, Ok(values)) => values.remove(name),
                     (None, Err(why)) if self.is_plain => {
-                        return Err(at_line(file, *line, format!("column '{name}': '{text}' is not a {ty} ({why})")));
+                        return Err(at_line(file, *line, format!("column '{name}': '{text}' is not {} {ty} ({why})", ty.article())));
                     }
                     (None, Err(why)) => return Err(at_line(file, *line, why.clone())),
                 };
@@ -308,7 +308,7 @@ mod tests {
             ("a,b\n1.1,x\n1.10,y\n", None, "seeds/c.csv:3: ", "(a: float64) duplicates"),
             ("a,a\n", None, "seeds/c.csv:1: ", "twice"),
             ("", None, "seeds/c.csv:1: ", "empty"),
-            ("a,b\n1,x\n", beside("columns: {b: int64}"), "seeds/c.csv:2: ", "'x' is not a int64"),
+            ("a,b\n1,x\n", beside("columns: {b: int64}"), "seeds/c.csv:2: ", "'x' is not an int64"),
             ("a,b\n1,x\n", beside("columns: {c: int64}"), "seeds/c.yaml:1:1: ", "no column 'c'"),
             ("a,b\n1,x\n", beside("\nkeys: [a]"), "seeds/c.yaml:2:1: ", "did you mean 'key'"),
         ] {

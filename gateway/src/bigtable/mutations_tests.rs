@@ -59,7 +59,7 @@ fn what_cannot_be_read_again_is_refused() {
     let table = raw();
     let refused = |change| one(&table, change).unwrap_err();
     let e = refused(set("f", "n", -1, value("7")));
-    assert_eq!((e.kind, e.message.as_str()), (ErrorKind::InvalidArgument, "mutation 0: column 'n': a cell of 1 bytes is not a int64"));
+    assert_eq!((e.kind, e.message.as_str()), (ErrorKind::InvalidArgument, "mutation 0: column 'n': a cell of 1 bytes is not an int64"));
     for family in ["g", "hid", ""] {
         let e = refused(set(family, "q", -1, value("v")));
         assert_eq!(e.kind, ErrorKind::NotFound);

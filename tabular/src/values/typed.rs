@@ -58,7 +58,7 @@ pub(crate) fn mismatch(ty: ValueType, text: &str, style: OptionStyle) -> String 
     };
     let may_be_null = text.len() <= 12 && !text.contains(|c: char| c.is_ascii_digit() || c == '\'');
     let hint = if may_be_null { format!("; if it means null, set {}", style.spell("nulls", format!("'{text}'"))) } else { String::new() };
-    let article = if matches!(ty, ValueType::Int64 | ValueType::Interval) { "an" } else { "a" };
+    let article = ty.article();
     format!("'{}' is not {article} {ty}: write {expected}{hint}", shown(text))
 }
 
