@@ -2,7 +2,8 @@
 """Compares the rows of a dbt project on DuckDB with those of its import into Stele.
 
 Run it with a Python that has dbt-duckdb. The project's folder must hold a profiles.yml, and its packages must be
-installed. The exit code is 0 if at least 98% of the deterministic models are equal.
+installed. The exit code is 0 if at least 98% of the deterministic models are equal, dbt built every model, and
+at most half of the equal models are empty.
 """
 
 import argparse
@@ -10,6 +11,7 @@ import collections
 import contextlib
 import datetime
 import decimal
+import graphlib
 import json
 import math
 import os
@@ -31,6 +33,8 @@ NONDETERMINISTIC = re.compile(
     r"\b(current_timestamp|current_date|(now|today|random|uuid|gen_random_uuid|get_current_timestamp)\s*\()",
     re.IGNORECASE,
 )
+# The orders in which the inputs of a model are replayed.
+ROW_ORDERS = ["all", "all desc", *(f"hash(rowid, {seed})" for seed in range(6))]
 COMMENT = re.compile(r"--[^\n]*|/\*.*?\*/", re.DOTALL)
 
 Row = tuple[Any, ...]
@@ -135,8 +139,9 @@ def load_sources(
     manifest: dict[str, Any],
     names: dict[str, str],
     work: Path,
-) -> None:
-    """Copies each source that is not a seed or a model, through a Parquet file."""
+) -> bool:
+    """Copies each source that is not a seed or a model, through a Parquet file. Returns whether there was one."""
+    found = False
     loaded = {names.get(node) for node in manifest["nodes"]}
     for source_id, source in manifest["sources"].items():
         table = names[source_id]
@@ -147,6 +152,7 @@ def load_sources(
             rows = database.sql(f"select * from {source['relation_name']}")
         except duckdb.CatalogException:
             continue
+        found = True
         file = work / f"{table}.parquet"
         rows.project(
             ", ".join(
@@ -167,6 +173,7 @@ def load_sources(
         done = stele.run("ingest", table, file, "--create", *numbering)
         if done.returncode != 0:
             print(f"cannot load {table}: {done.stderr.strip()}")
+    return found
 
 
 def normalize(value: Any, ty: str = "") -> Any:
@@ -218,9 +225,8 @@ def sort_key(row: Row, floats: set[int]) -> tuple[list[str], list[float]]:
     ]
 
 
-def compare(
-    stele: Stele, table: str, columns: list[str], expected: list[Row]
-) -> Failure | None:
+def fetch(stele: Stele, table: str, columns: list[str]) -> list[Row] | Failure:
+    """The rows of a Stele table, with the columns in the given order."""
     done = stele.run(
         "sql",
         "--sql-version",
@@ -238,10 +244,15 @@ def compare(
     }
     if set(found) != set(columns):
         return "different columns", str(sorted(set(found) ^ set(columns)))
-    actual = [
+    return [
         tuple(normalize(row[found[name][0]], found[name][1]) for name in columns)
         for row in result["rows"]
     ]
+
+
+def compare(
+    columns: list[str], expected: list[Row], actual: list[Row]
+) -> Failure | None:
     if len(actual) != len(expected):
         return (
             "different row count",
@@ -286,9 +297,11 @@ def deploy(
     """Loads and builds the imported project. Returns why tables are not built."""
     project = work / "project"
     # The first apply creates the declared sources. The second one also sees those that `--create` inferred.
-    stele.run("derived", "apply", "--yes", project)
-    load_sources(stele, database, manifest, names, work)
+    start = time.monotonic()
     applied = stele.run("derived", "apply", "--yes", project)
+    print(f"apply took {time.monotonic() - start:.0f} s", flush=True)
+    if load_sources(stele, database, manifest, names, work):
+        applied = stele.run("derived", "apply", "--yes", project)
     (work / "apply.log").write_text(applied.stdout + applied.stderr)
     if applied.returncode != 0:
         print(f"apply failed: {applied.stderr[:2000]}")
@@ -308,6 +321,7 @@ def deploy(
     ):
         time.sleep(3)
     stele.run("derived", "status", "--wait")
+    print(f"built after {time.monotonic() - start:.0f} s", flush=True)
     for table in stele.tables("derived", "status"):
         if table["failures"]:
             first = table["failures"][0]
@@ -341,13 +355,105 @@ def nondeterministic(nodes: dict[str, Any]) -> set[str]:
     return found
 
 
+def inputs(nodes: dict[str, Any], node: dict[str, Any]) -> set[str]:
+    """The ids of the relations that a model reads, also through ephemeral models."""
+    found = set()
+    for key in node["depends_on"].get("nodes", []):
+        is_inlined = nodes[key]["config"].get("materialized") == "ephemeral"
+        found |= inputs(nodes, nodes[key]) if is_inlined else {key}
+    return found
+
+
+def replay(
+    database: Any, nodes: dict[str, Any], node_id: str, replaced: dict[str, list[Row]]
+) -> list[list[Row]]:
+    """Runs a model in DuckDB, once for each order of its input rows. `replaced` has other rows for some inputs."""
+    sql, copies = nodes[node_id]["compiled_code"], {}
+    for index, key in enumerate(sorted(inputs(nodes, nodes[node_id]))):
+        relation, copy = nodes[key]["relation_name"], f"replay_{index}"
+        if relation not in sql:
+            continue
+        copies[copy] = f"{copy}_rows"
+        database.execute(
+            f"create or replace temp table {copy}_rows as from {relation} {'limit 0' * (key in replaced)}"
+        )
+        if rows := replaced.get(key):
+            values = ", ".join("?" * len(rows[0]))
+            database.executemany(f"insert into {copy}_rows values ({values})", rows)
+        sql = sql.replace(relation, copy)
+    results = []
+    for order in ROW_ORDERS:
+        for copy, source in copies.items():
+            database.execute(
+                f"create or replace temp table {copy} as from {source} order by {order}"
+            )
+        results.append(
+            [tuple(map(normalize, row)) for row in database.sql(sql).fetchall()]
+        )
+    return results
+
+
+def is_explained_by_order(
+    columns: list[str], results: list[list[Row]], actual: list[Row]
+) -> bool:
+    """Whether DuckDB's own results differ, and `actual` equals them wherever they agree."""
+
+    def agree(indexes: list[int], others: list[list[Row]]) -> bool:
+        first, *rest = (
+            [tuple(row[index] for index in indexes) for row in rows]
+            for rows in (results[0], *others)
+        )
+        names = [columns[index] for index in indexes]
+        return not any(compare(names, first, rows) for rows in rest)
+
+    # A row number usually comes first, and would exclude all other columns.
+    stable: list[int] = []
+    for index in reversed(range(len(columns))):
+        if agree([*stable, index], results[1:]):
+            stable.append(index)
+    alone = [[index] for index in range(len(columns)) if agree([index], results[1:])]
+    return 0 < len(stable) < len(columns) and all(
+        agree(indexes, [actual]) for indexes in [stable, *alone]
+    )
+
+
+def explain(
+    database: Any,
+    nodes: dict[str, Any],
+    node_id: str,
+    columns: list[str],
+    different: dict[str, list[Row]],
+) -> str | None:
+    """Why a model may differ from dbt's result although Stele computed it correctly."""
+    try:
+        results = replay(database, nodes, node_id, different)
+    except duckdb.Error as error:
+        print(f"cannot replay {node_id}: {error}")
+        return None
+    actual = different[node_id]
+    if is_explained_by_order(columns, results, actual):
+        return "depends on row order, and its stable columns are equal"
+    has_other_inputs = inputs(nodes, nodes[node_id]) & different.keys()
+    if has_other_inputs and not any(compare(columns, rows, actual) for rows in results):
+        return "equal on Stele's inputs, which differ"
+    return None
+
+
 def check(stele: Stele, database: Any, manifest: dict[str, Any], work: Path) -> bool:
     names = json.loads((work / "project" / "dbt-names.json").read_text())
     failures = deploy(stele, database, manifest, names, work)
     unstable = nondeterministic(manifest["nodes"])
     counts: collections.Counter[str] = collections.Counter()
     causes = collections.defaultdict(list)
-    for node_id, node in manifest["nodes"].items():
+    nodes = manifest["nodes"] | manifest["sources"]
+    graph = {
+        key: node.get("depends_on", {}).get("nodes", []) for key, node in nodes.items()
+    }
+    # Stele's rows of the models that differ, and the ids of those that do so for no accepted reason.
+    different: dict[str, list[Row]] = {}
+    failed: set[str] = set()
+    for node_id in graphlib.TopologicalSorter(graph).static_order():
+        node = nodes[node_id]
         if (
             node["resource_type"] != "model"
             or node["config"]["materialized"] == "ephemeral"
@@ -363,16 +469,22 @@ def check(stele: Stele, database: Any, manifest: dict[str, Any], work: Path) -> 
             counts["not built by dbt"] += 1
             continue
         table = names[node_id]
-        problem = failures.pop(table, None) or compare(stele, table, columns, rows)
+        actual = failures.pop(table, None) or fetch(stele, table, columns)
+        problem = compare(columns, rows, actual) if isinstance(actual, list) else actual
         # A nondeterministic model must build too.
-        if (
-            problem
-            and node_id in unstable
-            and problem[0] in ("different values", "different row count")
-        ):
+        reason = None
+        if problem and isinstance(actual, list):
+            different[node_id] = actual
+            if node_id in unstable:
+                reason = "reads the clock or random numbers"
+            elif not inputs(nodes, node) & failed:
+                reason = explain(database, nodes, node_id, columns, different)
+        if reason:
             counts["nondeterministic and different"] += 1
+            causes[f"(nondeterministic) {reason}"].append(table)
         elif problem:
             counts["failed"] += 1
+            failed.add(node_id)
             causes[problem[0]].append(f"{table}: {problem[1]}")
         else:
             counts["equal"] += 1
@@ -386,6 +498,9 @@ def check(stele: Stele, database: Any, manifest: dict[str, Any], work: Path) -> 
     print(
         f"\n{counts['equal']} of {total} models are equal ({share:.1%}): {dict(counts)}"
     )
+    if counts["not built by dbt"] or counts["equal but empty"] > counts["equal"] / 2:
+        print("inconclusive: dbt did not build every model, or most models are empty")
+        return False
     return share >= REQUIRED_SHARE
 
 
@@ -420,7 +535,7 @@ def main() -> int:
     if len(files) != 1:
         sys.exit(f"expected one .duckdb file in {project}, found {len(files)}")
     database = duckdb.connect(str(files[0]), read_only=True)
-    database.execute("set TimeZone = 'UTC'")
+    database.execute("set TimeZone = 'UTC'; set threads = 1")
     manifest = project / "target" / "manifest.json"
     with tempfile.TemporaryDirectory() as temporary:
         work = (args.work or Path(temporary)).resolve()
