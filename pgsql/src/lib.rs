@@ -6,6 +6,8 @@
 //! - `temporal`: timestamps, dates, intervals and time zones.
 //! - `relational`: subqueries, joins, grouping sets, and three-valued logic.
 //! - `functions`: text, JSON, list and aggregate functions, and the function names of other databases.
+//! - `sets`: `ARRAY(SELECT …)`, correlated `VALUES`, sliding frames and `median`.
+//! - `written`: the differences from version 1 that show only in the statement as written.
 //! - `deviations`: finds the constructs whose values can still differ from PostgreSQL's, for the linter.
 
 mod deviations;
@@ -14,10 +16,12 @@ mod grammar;
 mod numeric;
 mod parts;
 mod relational;
+mod sets;
 mod temporal;
 #[cfg(test)]
 mod testing;
 mod version;
+mod written;
 
 use datafusion::execution::session_state::SessionStateBuilder;
 use datafusion::logical_expr::LogicalPlan;
@@ -27,6 +31,7 @@ pub use grammar::{WarehouseDialect, syntax_corrections};
 use parts::Parts;
 use std::collections::BTreeSet;
 pub use version::SqlVersion;
+pub use written::written_corrections;
 
 /// Gives a session the semantics of `version`. Call it last, after the session has its configuration, functions and rules.
 #[must_use]
@@ -37,7 +42,7 @@ pub fn install(session: SessionStateBuilder, version: SqlVersion) -> SessionStat
 fn parts(version: SqlVersion) -> Parts {
     let mut parts = Parts::default();
     if version == SqlVersion::V2 {
-        for install in [relational::install, temporal::install, functions::install, numeric::install] {
+        for install in [sets::install, relational::install, temporal::install, functions::install, numeric::install] {
             install(&mut parts);
         }
     }
@@ -50,7 +55,8 @@ fn parts(version: SqlVersion) -> Parts {
 /// `InvalidArgument` for an unsupported construct. The message names an alternative.
 pub fn rewrite(statement: &mut Statement) -> common::Result<()> {
     grammar::rewrite(statement)?;
-    let rewrites = [relational::rewrite, functions::rewrite, temporal::rewrite, numeric::rewrite, relational::finish];
+    let rewrites =
+        [sets::rewrite, relational::rewrite, functions::rewrite, temporal::rewrite, numeric::rewrite, relational::finish, sets::finish];
     rewrites.iter().try_for_each(|rewrite| rewrite(statement))
 }
 

@@ -110,6 +110,9 @@ impl Planner {
         let parsed = self.read(sql, windowed)?;
         let plan = self.plan(&parsed)?.analyzed;
         let mut found = pgsql::corrections(&plan);
+        if let Statement::Statement(written) = parse_as_written(&self.state, &parsed.sql)? {
+            found.extend(pgsql::written_corrections(&written));
+        }
         // The planner of version 1 removes the sorts of subqueries, so only a second plan shows them.
         self.state.config_mut().options_mut().sql_parser.enable_subquery_sort_elimination = false;
         let with_sorts = self.planned(&parsed);

@@ -4,7 +4,7 @@
 //! - `json`, `editing`, `padding`, `patterns` and `text` define scalar functions with the scaffold in `row_function`.
 //! - `document` reads JSON, and `values` writes values as text and as JSON.
 //! - `ordered_set` defines the percentiles and `mode`, and `booleans` lets `bool_and` and `bool_or` slide.
-//! - `records` puts whole rows into JSON.
+//! - `records` puts whole rows into JSON, and `set_returning` unnests the functions that return rows.
 //! - `overrides`, `distinct_order` and `sketch_size` correct or limit functions of DataFusion.
 
 mod booleans;
@@ -20,6 +20,7 @@ mod patterns;
 mod planning;
 mod records;
 mod row_function;
+mod set_returning;
 mod sketch_size;
 mod syntax;
 #[cfg(test)]
@@ -36,6 +37,7 @@ use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, ScalarUDF};
 use datafusion::sql::sqlparser::ast::{Statement, VisitMut};
 use row_function::{RowFunction, is_binary, is_list, is_text};
+pub(crate) use set_returning::returns_sets;
 use std::sync::Arc;
 
 pub(crate) fn install(parts: &mut Parts) {
@@ -90,6 +92,9 @@ fn correction(expr: &Expr, schema: &DFSchema) -> Option<&'static str> {
         Expr::SimilarTo(_) => Some("SIMILAR TO"),
         Expr::Cast(cast) => {
             let (from, to) = (type_of(&cast.expr), cast.field.data_type());
+            if is_text(&from) && is_binary(to) {
+                return Some("casts of text to bytes");
+            }
             (is_text(to) && (is_list(&from) || is_binary(&from))).then_some("casts of lists and bytes to text")
         }
         Expr::BinaryExpr(binary) => match binary.op {
@@ -113,6 +118,10 @@ fn correction(expr: &Expr, schema: &DFSchema) -> Option<&'static str> {
             ("array_length", [_, _]) => Some("array_length of an empty list"),
             ("array_element" | "array_slice", [_, bounds @ ..]) if bounds.iter().any(|bound| !matches!(bound, Expr::Literal(..))) => {
                 Some("negative subscripts")
+            }
+            ("array_to_string", [list, ..]) => {
+                let is_plain = |ty: &DataType| is_text(ty) || ty.is_integer();
+                matches!(type_of(list), DataType::List(element) if !is_plain(element.data_type())).then_some("the text of list elements")
             }
             ("array_has_all", _) => Some("containment of lists with nulls"),
             ("encode", [_, Expr::Literal(format, _)]) if format.try_as_str() == Some(Some("base64")) => Some("base64 padding"),

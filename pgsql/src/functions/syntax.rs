@@ -1,28 +1,15 @@
 //! Rewrites of the syntax tree: casts, pattern operators, slices and set-returning functions. `calls` rewrites the other calls.
 
-use super::calls::{self, arguments, call, check_repeatable, expand, name_of, object_name, string, string_value, unnamed};
+use super::calls::{self, call, check_repeatable, expand, name_of, object_name, string, string_value, unnamed};
 use super::patterns::operator_pattern;
 use super::records;
+use super::set_returning::{SERIES, list_function, unnest_items};
 use common::{Error, Result};
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, CastKind, CharacterLength, DataType, ExactNumberInfo, Expr, FunctionArg, FunctionArgExpr, Ident, Query,
     Select, SelectItem, SetExpr, Subscript, TableAlias, TableAliasColumnDef, TableFactor, Values, VisitorMut, visit_expressions_mut,
 };
 use std::ops::ControlFlow;
-
-/// Functions that return rows, each with the function that returns those rows as a list.
-const SET_RETURNING: [(&str, &str); 10] = [
-    ("generate_subscripts", "subscript_list"),
-    ("json_array_elements", "json_array_elements"),
-    ("json_array_elements_text", "json_array_elements_text"),
-    ("json_object_keys", "json_object_keys"),
-    ("jsonb_array_elements", "jsonb_array_elements"),
-    ("jsonb_array_elements_text", "jsonb_array_elements_text"),
-    ("jsonb_object_keys", "jsonb_object_keys"),
-    ("regexp_matches", "regexp_match_list"),
-    ("regexp_split_to_table", "regexp_split_to_array"),
-    ("string_to_table", "string_to_array"),
-];
 
 /// Functions that return the members of an object as rows of `key` and `value`.
 const EACH: [&str; 4] = ["json_each", "json_each_text", "jsonb_each", "jsonb_each_text"];
@@ -44,10 +31,7 @@ impl VisitorMut for Rewriter {
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
         mark_elements(select);
         records::mark_tables(select);
-        flow(select.projection.iter_mut().try_for_each(|item| match item {
-            SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => unnest_item(expr),
-            _ => Ok(()),
-        }))
+        flow(unnest_items(select))
     }
 
     fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Error> {
@@ -182,45 +166,6 @@ fn type_rows(values: &mut Values) {
     }
 }
 
-fn list_function(name: &str) -> Option<&'static str> {
-    SET_RETURNING.iter().find(|(known, _)| *known == name).map(|(_, list)| *list)
-}
-
-/// Unnests a set-returning function in the select list. As the argument of another function, such as `unnest`, it stays a list.
-fn unnest_item(expr: &mut Expr) -> Result<()> {
-    if let Expr::Function(function) = &*expr
-        && name_of(&function.name) == "regexp_matches"
-        && arguments(function).is_some_and(|args| args.len() == 2)
-    {
-        return Err(Error::invalid(
-            "regexp_matches as a column returns rows in PostgreSQL and a boolean in DuckDB: write regexp_match or regexp_like",
-        ));
-    }
-    unnest_operand(expr);
-    Ok(())
-}
-
-fn unnest_operand(expr: &mut Expr) {
-    match expr {
-        Expr::Function(function) => {
-            let name = name_of(&function.name);
-            if let Some(list) = list_function(&name) {
-                function.name = object_name(list);
-                let rows = call("unnest", vec![unnamed(expr.clone())]);
-                *expr = if name.ends_with("_elements") { call("as_json", vec![unnamed(rows)]) } else { rows };
-            }
-        }
-        Expr::CompoundFieldAccess { root: inner, .. }
-        | Expr::BinaryOp { left: inner, op: BinaryOperator::Arrow | BinaryOperator::LongArrow, .. }
-        | Expr::Nested(inner) => unnest_operand(inner),
-        // `regexp_matches(…)::int` is DuckDB's boolean.
-        Expr::Cast { expr: inner, .. } if !matches!(&**inner, Expr::Function(f) if name_of(&f.name) == "regexp_matches") => {
-            unnest_operand(inner);
-        }
-        _ => {}
-    }
-}
-
 /// Turns a set-returning function in `FROM` into `unnest` of its list.
 fn unnest_table(table: &mut TableFactor) {
     let (name, args, alias) = match table {
@@ -229,8 +174,8 @@ fn unnest_table(table: &mut TableFactor) {
         _ => return,
     };
     let written = name_of(name);
-    // The SQL front end unnests the `json_` functions itself.
-    let Some(list) = list_function(&written).filter(|_| !written.starts_with("json_")) else { return };
+    // The SQL front end unnests series and the `json_` functions itself.
+    let Some(list) = list_function(&written).filter(|_| written != SERIES && !written.starts_with("json_")) else { return };
     *args = vec![unnamed(call(list, std::mem::take(args)))];
     *name = object_name("unnest");
     alias.get_or_insert_with(|| {

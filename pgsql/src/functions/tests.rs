@@ -294,7 +294,7 @@ async fn lengths_can_be_negative() {
         (format!("select lpad(s, n, s), rpad(s, n, 'xy') {rows}"), "|;é|é;ébééb|ébxyx;|xy;NULL|NULL;NULL|NULL"),
         (format!("select lpad(s, -1, s), repeat(s, n) {rows} where n < 2"), "|;|éb"),
         ("select lpad('a', 3), rpad('a', 2), lpad('a', 3, null), lpad(7, 3, '0')".to_owned(), "  a|a |NULL|007"),
-        ("select array_repeat(1, -1), array_fill(7, array[2]), generate_series(5, 1, -2)".to_owned(), "[]|[7, 7]|[5, 3, 1]"),
+        ("select array_repeat(1, -1), array_fill(7, array[2]), generate_array(5, 1, -2)".to_owned(), "[]|[7, 7]|[5, 3, 1]"),
         ("select array_resize(array[1], -1)".to_owned(), "error: is negative"),
         ("select array_fill(1, array[-1])".to_owned(), "error: null or negative"),
         ("select array_fill(1, array[2, 2])".to_owned(), "error: one dimension"),

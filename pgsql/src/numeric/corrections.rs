@@ -35,10 +35,12 @@ fn correction(expr: &Expr, schema: &DFSchema, inputs: &[&LogicalPlan]) -> Option
         Expr::BinaryExpr(binary) if is_arithmetic(binary.op) => {
             let operands = [&*binary.left, &*binary.right];
             let is_exact = |operand: &Expr| is_fractional_literal(operand) || written_kind(operand) != Some(Kind::Float);
+            let is_rank = |operand: &Expr| type_of(without_cast(operand), schema) == Some(DataType::UInt64);
             if operands.into_iter().any(is_fractional_literal) && operands.into_iter().all(is_exact) {
                 return Some("arithmetic with decimal literals");
             }
             match (binary.op, kind(&type_of(expr, schema)?)?) {
+                (Operator::Divide, Kind::Decimal) if operands.into_iter().any(is_rank) => Some("division of ranks"),
                 (Operator::Divide, Kind::Decimal) => Some("division of decimals"),
                 (Operator::Divide, Kind::Integer) if operands.into_iter().any(|operand| is_numeric(operand, inputs)) => {
                     Some("division of a sum of bigints")
@@ -52,6 +54,11 @@ fn correction(expr: &Expr, schema: &DFSchema, inputs: &[&LogicalPlan]) -> Option
         Expr::ScalarFunction(call) if call.name() == "round" && call.args.len() == 1 => {
             (written_kind(&call.args[0])? == Kind::Float).then_some("round of a float that ends in .5")
         }
+        Expr::ScalarFunction(call) => match call.name() {
+            "log" => Some("the last digit of log"),
+            "concat" | "concat_ws" if call.args.iter().any(|arg| written_kind(arg) == Some(Kind::Float)) => Some("casts of floats to text"),
+            _ => None,
+        },
         Expr::AggregateFunction(call) => aggregate_correction(call.func.name(), written_kind(call.params.args.first()?)?, false),
         Expr::WindowFunction(call) => {
             let is_sliding = !call.params.window_frame.start_bound.is_unbounded();
@@ -87,5 +94,9 @@ fn aggregate_correction(name: &str, argument: Kind, is_sliding: bool) -> Option<
     if is_sliding && (is_variance || (argument == Kind::Float && matches!(name, "sum" | "avg"))) {
         return Some("float aggregates over sliding frames");
     }
-    (name == "avg" && argument != Kind::Float).then_some("avg of integers and decimals")
+    match name {
+        "avg" if argument != Kind::Float => Some("avg of integers and decimals"),
+        "median" if argument == Kind::Decimal => Some("median of decimals"),
+        _ => is_variance.then_some("the last digits of variances"),
+    }
 }

@@ -9,6 +9,7 @@ use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::{Cast, Expr, ExprSchemable, LogicalPlan, Operator, TryCast};
 
 const INTERVAL_ORDER: &str = "intervals compare by length";
+const TIME_TEXT: &str = "times print as in PostgreSQL";
 
 /// The constructs of an analyzed plan, with repetitions.
 pub(super) fn of_plan(plan: &LogicalPlan) -> Vec<&'static str> {
@@ -35,13 +36,18 @@ pub(super) fn of_plan(plan: &LogicalPlan) -> Vec<&'static str> {
 
 fn of_expr(expr: &Expr, schema: &DFSchema) -> Option<&'static str> {
     let is_interval = |expr: &Expr| matches!(expr.get_type(schema), Ok(DataType::Interval(_)));
+    let is_time = |expr: &Expr| matches!(type_of(expr, schema), Type::Timestamp | Type::Time | Type::Interval);
     match expr {
+        Expr::TryCast(TryCast { expr, field }) if type_of(expr, schema) == Type::Text && field.data_type().is_temporal() => {
+            Some("the formats that try_cast accepts for times")
+        }
         Expr::Cast(Cast { expr, field }) | Expr::TryCast(TryCast { expr, field }) => match (type_of(expr, schema), field.data_type()) {
             (_, DataType::Timestamp(_, Some(_))) => Some("AT TIME ZONE gives a timestamp without a zone"),
-            (Type::Timestamp | Type::Time | Type::Interval, to) if Type::of(to) == Type::Text => Some("times print as in PostgreSQL"),
+            (Type::Timestamp | Type::Time | Type::Interval, to) if Type::of(to) == Type::Text => Some(TIME_TEXT),
             (Type::Text, DataType::Timestamp(..)) if text_of(expr).is_none_or(|text| input::wall_clock(text) != input::instant(text)) => {
                 Some("a cast to timestamp ignores a UTC offset in the text")
             }
+            (Type::Timestamp, to) if to.is_integer() => Some("casts of timestamps to integers"),
             (Type::Timestamp, DataType::Timestamp(TimeUnit::Second | TimeUnit::Millisecond, _)) => Some("a cast to timestamp(p) rounds"),
             _ => None,
         },
@@ -63,6 +69,7 @@ fn of_expr(expr: &Expr, schema: &DFSchema) -> Option<&'static str> {
             "generate_series" | "range" if call.args.first().is_some_and(|start| type_of(start, schema) == Type::Date) => {
                 Some("a series of dates has timestamps")
             }
+            "concat" | "concat_ws" if call.args.iter().any(is_time) => Some(TIME_TEXT),
             "greatest" | "least" | "nullif" if call.args.iter().any(is_interval) => Some(INTERVAL_ORDER),
             _ => None,
         },
