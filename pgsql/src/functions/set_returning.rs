@@ -135,7 +135,9 @@ impl VisitorMut for Unnester {
         let place = match (self.place(), &*expr) {
             (Place::Subquery, _) => Place::Subquery,
             (_, Expr::Function(function)) if takes_lists(function) => Place::List,
-            (_, Expr::Case { .. } | Expr::AnyOp { .. } | Expr::AllOp { .. } | Expr::Cast { data_type: DataType::Array(_), .. }) => Place::List,
+            (_, Expr::Case { .. } | Expr::AnyOp { .. } | Expr::AllOp { .. } | Expr::Cast { data_type: DataType::Array(_), .. }) => {
+                Place::List
+            }
             (_, Expr::CompoundFieldAccess { .. }) => Place::Subscripted,
             (place, Expr::Nested(_)) => place,
             _ => Place::Value,
@@ -172,5 +174,6 @@ fn takes_lists(function: &Function) -> bool {
 }
 
 fn is_global(function: &Function) -> bool {
-    arguments(function).is_some_and(|args| matches!(args[..], [_, _, flags] if string_value(flags).is_some_and(|flags| flags.contains('g'))))
+    arguments(function)
+        .is_some_and(|args| matches!(args[..], [_, _, flags] if string_value(flags).is_some_and(|flags| flags.contains('g'))))
 }

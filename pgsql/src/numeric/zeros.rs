@@ -44,7 +44,9 @@ pub(super) fn lower(mut expr: Expr, schema: &DFSchema) -> Transformed<Expr> {
             unsign([binary.left.as_mut(), binary.right.as_mut()], schema)
         }
         Expr::ScalarFunction(call) if SEARCHES.contains(&call.name()) => unsign(call.args.iter_mut().take(2), schema),
-        Expr::AggregateFunction(call) if matches!((call.func.name(), call.params.distinct), ("count" | "array_agg", true) | ("mode", _)) => {
+        Expr::AggregateFunction(call)
+            if matches!((call.func.name(), call.params.distinct), ("count" | "array_agg", true) | ("mode", _)) =>
+        {
             let params = &mut call.params;
             unsign(params.args.iter_mut().chain(params.order_by.iter_mut().map(|key| &mut key.expr)), schema)
         }

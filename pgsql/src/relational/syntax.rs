@@ -87,7 +87,11 @@ impl VisitorMut for Rewriter {
 }
 
 /// Rewrites the `SELECT`s of one query. Those in parentheses are queries of their own.
-fn selects(body: &mut SetExpr, mut order_by: Option<&mut OrderBy>, rewrite: fn(&mut Select, Option<&mut OrderBy>) -> Result<()>) -> Result<()> {
+fn selects(
+    body: &mut SetExpr,
+    mut order_by: Option<&mut OrderBy>,
+    rewrite: fn(&mut Select, Option<&mut OrderBy>) -> Result<()>,
+) -> Result<()> {
     let mut pending = vec![body];
     while let Some(body) = pending.pop() {
         match body {

@@ -2,8 +2,8 @@
 
 use common::{Error, Result};
 use datafusion::sql::sqlparser::ast::{
-    Distinct, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, OrderByKind, Query, SelectItem, SetExpr, Statement, TableFactor,
-    Value, Values, Visit, VisitMut, VisitorMut, visit_expressions, visit_expressions_mut,
+    Distinct, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, OrderByKind, Query, SelectItem, SetExpr, Statement,
+    TableFactor, Value, Values, Visit, VisitMut, VisitorMut, visit_expressions, visit_expressions_mut,
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};

@@ -72,7 +72,8 @@ pub(super) fn checked_date(days: i64) -> Outcome<i64> {
 
 /// Checks that a date which a function returns is in the years 1 to 9999. Intermediate values have the range of [`checked_date`].
 pub(super) fn result_date(days: i64) -> Outcome<i32> {
-    const DAYS: std::ops::RangeInclusive<i64> = Civil { year: 1, month: 1, day: 1 }.days()..=Civil { year: 9999, month: 12, day: 31 }.days();
+    const DAYS: std::ops::RangeInclusive<i64> =
+        Civil { year: 1, month: 1, day: 1 }.days()..=Civil { year: 9999, month: 12, day: 31 }.days();
     if DAYS.contains(&days) { Ok(days as i32) } else { Err("date out of range: the year must be between 1 and 9999".to_owned()) }
 }
 

@@ -23,9 +23,13 @@ pub(super) enum Logical {
     Json,
     Uuid,
     /// A Parquet `INTERVAL`: months, days and milliseconds. `is_signed` applies to the milliseconds.
-    Interval { is_signed: bool },
+    Interval {
+        is_signed: bool,
+    },
     /// A Parquet `INT96` timestamp: nanoseconds of the day, and a Julian day.
-    Int96 { is_utc: bool },
+    Int96 {
+        is_utc: bool,
+    },
 }
 
 impl Logical {

@@ -80,9 +80,8 @@ fn values_are_not_cut_silently() {
 
 #[test]
 fn arrow_writers_keep_signs_runs_and_digits() {
-    let batch = |column: ArrayRef| {
-        RecordBatch::try_from_iter([("id", Arc::new(Int32Array::from(vec![1, 2])) as ArrayRef), ("v", column)]).unwrap()
-    };
+    let batch =
+        |column: ArrayRef| RecordBatch::try_from_iter([("id", Arc::new(Int32Array::from(vec![1, 2])) as ArrayRef), ("v", column)]).unwrap();
     let stream = |column: ArrayRef| {
         let batch = batch(column);
         let mut writer = StreamWriter::try_new(Vec::new(), &batch.schema()).unwrap();

@@ -3,8 +3,8 @@
 mod columnar;
 mod files;
 mod inference;
-mod lossless;
 mod logical_types;
+mod lossless;
 mod partitions;
 mod round_trip;
 mod support;

@@ -1,9 +1,7 @@
 //! Duplicate names in a select list. The planner rejects them, so a repeated column gets a suffix: `a`, `a_2`, `a_3`.
 
 use super::build::{normalized, outline, unnested};
-use datafusion::sql::sqlparser::ast::{
-    Expr, GroupByExpr, Ident, OrderBy, OrderByKind, Select, SelectItem, SetExpr, visit_expressions,
-};
+use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr, Ident, OrderBy, OrderByKind, Select, SelectItem, SetExpr, visit_expressions};
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
@@ -78,7 +76,8 @@ pub(super) fn name_sorted_casts(select: &mut Select, order_by: Option<&OrderBy>)
             _ => is_bare(part),
         };
         let reads_column = |key: &Expr| {
-            key != cast && visit_expressions(key, |e| if is_column(e) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
+            key != cast
+                && visit_expressions(key, |e| if is_column(e) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }).is_break()
         };
         let has_other_use = !is_grouped && keys.iter().any(|key| !is_bare(&key.expr) && reads_column(&key.expr));
         let alias = match (keys.iter().any(|key| is_bare(&key.expr)), has_other_use) {

@@ -174,7 +174,8 @@ impl Text {
             }
             if table.may_be_copy && has_copy_escape(written) {
                 warnings.once("backslash", record.position, || {
-                    let (copy, plain) = (style.spell("format", "copy"), style.spell("format", if table.width == 1 { "csv" } else { "tsv" }));
+                    let (copy, plain) =
+                        (style.spell("format", "copy"), style.spell("format", if table.width == 1 { "csv" } else { "tsv" }));
                     format!("backslashes are kept as text; if they are escapes of PostgreSQL's COPY, set {copy}, and otherwise {plain}")
                 });
             }
