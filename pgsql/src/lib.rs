@@ -15,6 +15,7 @@ mod functions;
 mod grammar;
 mod numeric;
 mod parts;
+mod random;
 mod relational;
 mod sets;
 mod temporal;

@@ -36,6 +36,7 @@ async fn bundled_results_equal_ordinary_ones() {
         "select * from raw.w t where t.c1 > 1000 and c2 is not null order by c3 desc limit 2 offset 1".to_owned(),
         "select c0 + 1 as first, *, row_number() over (order by c1) as n from raw.w order by n".to_owned(),
         "select * from raw.w where false".to_owned(),
+        "select *, c1 from raw.w".to_owned(),
         format!("select c1, -c4 as c0, {reversed} from raw.w order by c0, c5"),
     ] {
         assert!(is_bundled(&session, &sql).await, "{sql}");
@@ -55,7 +56,6 @@ async fn queries_that_compare_or_count_columns_are_not_bundled() {
         "select distinct * from raw.w",
         "select * from raw.w order by 2",
         "select * from raw.w t(a, b)",
-        "select *, c1 from raw.w",
         "select *, count(*) from raw.w",
         "select *, w.* from raw.w",
         "select * except (c1) from raw.w",

@@ -95,6 +95,14 @@ fn subqueries_that_cannot_be_computed_are_refused_before_they_run() {
 }
 
 #[test]
+fn window_bounds_do_not_make_the_left_side_of_a_lateral_join_unrepeatable() {
+    let sql = "select user_id, at::date as day, l.cents from \
+        (select user_id, at from raw.events where at >= {{ window.start }} and at < {{ window.end }}) e \
+        cross join lateral (select o.cents from raw.events o where o.user_id = e.user_id order by o.cents limit 1) l";
+    one(sql, "window: {every: day}\ntime_column: day").unwrap();
+}
+
+#[test]
 fn a_byte_order_mark_is_no_part_of_a_file() {
     let yaml = "\u{feff}name: a.x\nkey: {partition: [user_id]}\nsql: x.sql\n";
     let compiled = compiled(&[("derived/x.yaml", yaml), ("derived/x.sql", "\u{feff}select user_id from raw.events")]);

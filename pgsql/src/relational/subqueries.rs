@@ -16,6 +16,7 @@ mod sort_keys;
 mod values;
 
 use super::plans::{columns, filter, project, rejoin};
+use crate::random::is_random;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{JoinType, Result, plan_err};
@@ -168,7 +169,7 @@ fn lateral(join: &Join, names: &Names<'_>) -> Result<Option<LogicalPlan>> {
     // The left input is read twice, and no row count reveals a difference between the two reads.
     let is_unstable = |node: &LogicalPlan| match node {
         LogicalPlan::Limit(limit) => Ok(!limit.input.exists(|below| Ok(matches!(below, LogicalPlan::Sort(_))))?),
-        other => Ok(other.expressions().iter().any(Expr::is_volatile)),
+        other => Ok(other.expressions().iter().any(is_random)),
     };
     if join.left.exists(is_unstable)? {
         return plan_err!("this LATERAL subquery needs repeatable rows on its left: add ORDER BY to their LIMIT, and remove random()");

@@ -2,14 +2,12 @@
 //!
 //! PostgreSQL runs such a subquery for each outer row. Decorrelation runs it once for all rows with equal outer values.
 
+use crate::random::RANDOM_FUNCTIONS;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Result, plan_err};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::{AnalyzerRule, OptimizerConfig, OptimizerRule};
-
-/// These are matched by name, because the compiler of definitions also marks its window bounds as volatile.
-const VOLATILE_FUNCTIONS: [&str; 2] = ["random", "uuid"];
 
 /// The analyzer checks the subqueries in expressions. The optimizer checks the lateral subqueries that the analyzer has not inlined.
 #[derive(Debug)]
@@ -43,7 +41,7 @@ fn check(node: &LogicalPlan) -> Result<TreeNodeRecursion> {
         return Ok(TreeNodeRecursion::Continue);
     }
     let reject = |expr: &Expr| match expr {
-        Expr::ScalarFunction(call) if VOLATILE_FUNCTIONS.contains(&call.name()) => plan_err!(
+        Expr::ScalarFunction(call) if RANDOM_FUNCTIONS.contains(&call.name()) => plan_err!(
             "a correlated subquery cannot call {}(), because rows with equal outer values share its result: \
              call it in the outer query, or use a hash such as md5 of the key columns",
             call.name()
