@@ -151,8 +151,8 @@ fn whatever_is_wrong_with_one_table_others_are_applied_and_run() {
     assert_eq!((all.events_of("app.bad"), all.events_of(&last_reader())), (9 + 3, 9 + 3));
 
     let fails = [
-        ("count(*) / (sum(cents) - count(*))", "", "division by zero"),
-        ("sum(length(repeat('x', 900000000 + cents)))", "memory: 512MiB\n", "512.0 MiB"),
+        ("count(*) / (sum(cents)::bigint - count(*))", "", "division by zero"),
+        ("count(*) + (select length(repeat('x', 900000000 + min(cents))) from raw.events)", "memory: 512MiB\n", "512.0 MiB"),
         (
             "count(*) + (select count(*) from raw.events a, raw.events b, raw.events c, raw.events d, raw.events e, raw.events f, raw.events g, raw.events h, raw.events i, raw.events j, raw.events k, raw.events l)",
             "timeout: 2s\n",
@@ -175,7 +175,7 @@ fn whatever_is_wrong_with_one_table_others_are_applied_and_run() {
 fn a_row_fails_a_healthy_table(all: &mut ManyTables) {
     let fails = [
         ("count(*) / min(2 - cents)", "", 2, "division by zero"),
-        ("count(*) + max(length(repeat('x', cents))) / 1000", "memory: 512MiB\n", 2_000_000_000, "512.0 MiB"),
+        ("count(*) + max(length(repeat('x', cents))) / 1000", "memory: 512MiB\n", 1_000_000_000, "512.0 MiB"),
     ];
     for (sql, settings, cents, says) in fails {
         all.counts_well_by(sql, settings);

@@ -4,6 +4,7 @@ use super::{DAILY, Project};
 use crate::support::{cpu, short_or_long, wait_for};
 use serde_json::json;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 /// Tells the writer to end, also when the test fails.
 pub(super) struct Stop<'a>(pub(super) &'a AtomicBool);
@@ -57,7 +58,12 @@ fn tables_keep_up_and_are_waited_for_and_promoted_while_rows_keep_coming() {
         let differs = project.derived(&["diff", "prod", "dev", "app.daily"]);
         assert!(differs.code == Some(2) && differs.out.contains("2026-01-03 … 2026-01-04"), "{differs:?}");
         let before = sent.load(Ordering::Relaxed);
+        let started = Instant::now();
         project.derived(&["promote", "dev"]).ok();
+        // A promotion waits 10 s at most for the environment to catch up.
+        if started.elapsed() >= Duration::from_secs(10) {
+            project.fresh();
+        }
         assert!(project.events_in("app.fourth") >= before * 1000);
         project.derived(&["backfill", "app.fourth", "--wait"]).ok();
     });

@@ -69,7 +69,7 @@ fn workers_are_replaced_when_killed_and_exit_with_their_gateway() {
 fn memory_outside_operators_is_limited_in_queries_and_in_compilation() {
     let cluster = Cluster::up_with(&SMALL_MEMORY);
     let http = load(&cluster);
-    for sql in ["select length(repeat('x', 2000000000))", "select max(length(repeat(v, 500000))) from raw.t"] {
+    for sql in ["select length(repeat('x', 1000000000))", "select max(length(repeat(v, 250000))) from raw.t"] {
         assert_refused(&http, "/v1/sql", &json!({ "sql": sql }), 429, "query_memory_bytes");
     }
     let doubling = "{% set s = namespace(x='x' * 9000000) %}{% for i in range(40) %}{% set s.x = s.x ~ s.x %}{% endfor %}select 1 as n";
