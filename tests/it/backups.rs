@@ -84,6 +84,10 @@ fn clones_show_their_source_as_it_was_and_share_its_objects_until_nobody_needs_t
     ingest(&http, TABLE, 400..500);
     assert_shows(&http, "raw.first", 0..300);
     assert_shows(&http, "raw.now", 0..400);
+    // A server that is killed during a flush leaves a staging file. It must go with the tablet.
+    let folder = cluster.bucket().join("tablets").join(&tablets(&http, TABLE)[0]).join("sst");
+    std::fs::create_dir_all(&folder).unwrap();
+    std::fs::write(folder.join("0000000001-00000000000000000099.staging#1"), "half an SSTable").unwrap();
     // The source goes, and what the others need of it stays; nobody has it in a cache.
     let ended: Vec<_> = source.iter().cloned().chain(tablets(&http, TABLE)).collect();
     assert_eq!(http.delete(&format!("/v1/tables/{TABLE}")), 204);

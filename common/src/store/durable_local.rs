@@ -1,7 +1,9 @@
+mod staging;
+
 use crate::{Error, Result};
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream, StreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{
@@ -10,9 +12,10 @@ use object_store::{
 };
 use rustix::buffer::spare_capacity;
 use rustix::io::{pread, retry_on_intr};
+use staging::StagingFile;
 use std::fmt;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,6 +27,9 @@ type StoreResult<T> = object_store::Result<T>;
 /// `LocalFileSystem` does not fsync. Here an object is written beside its place, fsynced, linked
 /// (create-if-absent) or renamed (overwrite) into place, and its folders are fsynced: after a power
 /// loss an object is there whole or not at all.
+///
+/// `list` also deletes the staging files that killed writers have left under its prefix. Garbage collection lists a folder before
+/// it empties it, so these files go with the objects.
 #[derive(Clone, Debug)]
 pub struct DurableLocal {
     inner: Arc<LocalFileSystem>,
@@ -47,23 +53,28 @@ impl DurableLocal {
     fn put_blocking(&self, location: &Path, payload: &PutPayload, mode: &PutMode) -> StoreResult<PutResult> {
         let place = self.inner.path_to_filesystem(location)?;
         let io = |e: io::Error| generic(location, e);
-        let folder = place.parent().unwrap_or(&self.root);
-        self.make_folder(folder).map_err(io)?;
-        let (staged, file) = create_staging_file(&place).map_err(io)?;
-        let done = write_synced(file, payload).map_err(io).and_then(|()| match mode {
-            PutMode::Create => fs::hard_link(&staged, &place).map_err(|e| match e.kind() {
+        let staged = self.stage(&place).map_err(io)?;
+        staged.write_at(0, payload).and_then(|()| staged.sync()).map_err(io)?;
+        match mode {
+            PutMode::Create => fs::hard_link(staged.path(), &place).map_err(|e| match e.kind() {
                 io::ErrorKind::AlreadyExists => object_store::Error::AlreadyExists { path: location.to_string(), source: e.into() },
                 _ => io(e),
-            }),
-            PutMode::Overwrite => fs::rename(&staged, &place).map_err(io),
+            })?,
+            PutMode::Overwrite => fs::rename(staged.path(), &place).map_err(io)?,
             PutMode::Update(_) => {
-                Err(object_store::Error::NotImplemented { operation: "conditional update".into(), implementer: "DurableLocal".into() })
+                let (operation, implementer) = ("conditional update".into(), "DurableLocal".into());
+                return Err(object_store::Error::NotImplemented { operation, implementer });
             }
-        });
-        let _ = fs::remove_file(&staged);
-        done?;
-        sync_folder(folder).map_err(io)?;
+        }
+        drop(staged);
+        place.parent().map_or(Ok(()), sync_folder).map_err(io)?;
         Ok(PutResult { e_tag: None, version: None })
+    }
+
+    /// Creates a staging file for the object at `place`, and its folder if that is missing.
+    fn stage(&self, place: &std::path::Path) -> io::Result<StagingFile> {
+        self.make_folder(place.parent().unwrap_or(&self.root))?;
+        StagingFile::create(place)
     }
 
     /// Makes a folder and the missing ones above it, each durable in its parent.
@@ -81,18 +92,9 @@ impl DurableLocal {
     }
 }
 
-/// Creates a staging file that no other writer has open. `LocalFileSystem` does not list names that end in `#` and digits.
-///
-/// The suffix is random because process ids repeat across containers and hosts that share the folder.
-fn create_staging_file(place: &std::path::Path) -> io::Result<(PathBuf, File)> {
-    let mut name = place.as_os_str().to_owned();
-    name.push(format!("#{}", rand::random::<u64>()));
-    File::create_new(&name).map(|file| (name.into(), file))
-}
-
-fn write_synced(mut file: File, payload: &PutPayload) -> io::Result<()> {
-    payload.iter().try_for_each(|part| file.write_all(part))?;
-    file.sync_all()
+/// Runs file I/O for one object on a blocking thread.
+async fn blocking<T: Send + 'static>(location: &Path, work: impl FnOnce() -> io::Result<T> + Send + 'static) -> StoreResult<T> {
+    tokio::task::spawn_blocking(work).await.map_err(|e| generic(location, e))?.map_err(|e| generic(location, e))
 }
 
 fn sync_folder(folder: &std::path::Path) -> io::Result<()> {
@@ -146,10 +148,11 @@ impl ObjectStore for DurableLocal {
         tokio::task::spawn_blocking(move || this.put_blocking(&at, &payload, &opts.mode)).await.map_err(|e| generic(location, e))?
     }
 
-    async fn put_multipart_opts(&self, location: &Path, opts: PutMultipartOptions) -> StoreResult<Box<dyn MultipartUpload>> {
-        let upload = self.inner.put_multipart_opts(location, opts).await?;
+    async fn put_multipart_opts(&self, location: &Path, _opts: PutMultipartOptions) -> StoreResult<Box<dyn MultipartUpload>> {
         let place = self.inner.path_to_filesystem(location)?;
-        Ok(Box::new(DurableUpload { upload, place, location: location.clone() }))
+        let (this, at) = (self.clone(), place.clone());
+        let staged = blocking(location, move || this.stage(&at)).await?;
+        Ok(Box::new(DurableUpload { staged: Some(Arc::new(staged)), offset: 0, place, location: location.clone() }))
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> StoreResult<GetResult> {
@@ -167,7 +170,19 @@ impl ObjectStore for DurableLocal {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, StoreResult<ObjectMeta>> {
-        self.inner.list(prefix)
+        let (this, prefix) = (self.clone(), prefix.cloned());
+        let listing = async move {
+            let folder = match &prefix {
+                Some(prefix) if prefix.filename().is_some() => this.inner.path_to_filesystem(prefix).ok(),
+                _ => Some(this.root.clone()),
+            };
+            if let Some(folder) = folder {
+                // The listing does not depend on the outcome.
+                let _ = tokio::task::spawn_blocking(move || staging::remove_abandoned(&folder)).await;
+            }
+            this.inner.list(prefix.as_ref())
+        };
+        stream::once(listing).flatten().boxed()
     }
 
     fn list_with_offset(&self, prefix: Option<&Path>, offset: &Path) -> BoxStream<'static, StoreResult<ObjectMeta>> {
@@ -189,30 +204,44 @@ impl ObjectStore for DurableLocal {
 
 #[derive(Debug)]
 struct DurableUpload {
-    upload: Box<dyn MultipartUpload>,
+    /// `None` once the upload is completed or aborted.
+    staged: Option<Arc<StagingFile>>,
+    /// Where the next part starts.
+    offset: u64,
     place: PathBuf,
     location: Path,
+}
+
+fn upload_ended(location: &Path) -> object_store::Error {
+    generic(location, "the upload is already completed or aborted")
 }
 
 #[async_trait]
 impl MultipartUpload for DurableUpload {
     fn put_part(&mut self, data: PutPayload) -> UploadPart {
-        self.upload.put_part(data)
+        let (staged, offset, location) = (self.staged.clone(), self.offset, self.location.clone());
+        self.offset += data.content_length() as u64;
+        Box::pin(async move {
+            let Some(staged) = staged else { return Err(upload_ended(&location)) };
+            blocking(&location, move || staged.write_at(offset, &data)).await
+        })
     }
 
     async fn complete(&mut self) -> StoreResult<PutResult> {
-        let put = self.upload.complete().await?;
-        let (place, location) = (self.place.clone(), self.location.clone());
-        let synced = move || -> io::Result<()> {
-            File::open(&place)?.sync_all()?;
+        let staged = self.staged.take().ok_or_else(|| upload_ended(&self.location))?;
+        let place = self.place.clone();
+        let publish = move || -> io::Result<()> {
+            staged.sync()?;
+            fs::rename(staged.path(), &place)?;
             place.parent().map_or(Ok(()), sync_folder)
         };
-        tokio::task::spawn_blocking(synced).await.map_err(|e| generic(&location, e))?.map_err(|e| generic(&location, e))?;
-        Ok(put)
+        blocking(&self.location, publish).await?;
+        Ok(PutResult { e_tag: None, version: None })
     }
 
     async fn abort(&mut self) -> StoreResult<()> {
-        self.upload.abort().await
+        let staged = self.staged.take().ok_or_else(|| upload_ended(&self.location))?;
+        blocking(&self.location, move || fs::remove_file(staged.path())).await
     }
 }
 
@@ -235,6 +264,39 @@ mod tests {
         assert_eq!(store.get(&at).await.unwrap().bytes().await.unwrap(), "three");
         let files = fs::read_dir(dir.path().join("a/b")).unwrap().count();
         assert_eq!(files, 1, "no staging file stays");
+    }
+
+    #[tokio::test]
+    async fn a_listing_deletes_abandoned_staging_files_but_not_an_upload_in_progress() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = DurableLocal::open(dir.path()).unwrap();
+        let at = Path::from("a/b/live");
+        let mut upload = store.put_multipart(&at).await.unwrap();
+        let (first, second) = (upload.put_part("one".into()), upload.put_part("two".into()));
+        second.await.unwrap();
+        for prefix in [None, Some(Path::default()), Some(Path::from("a")), Some(Path::from("a/b"))] {
+            let abandoned = dir.path().join("a/b/dead.staging#17");
+            fs::write(&abandoned, "half an object").unwrap();
+            assert_eq!(store.list(prefix.as_ref()).count().await, 0, "{prefix:?}");
+            assert!(!abandoned.exists(), "{prefix:?}");
+        }
+        first.await.unwrap();
+        upload.complete().await.unwrap();
+        assert_eq!(store.get(&at).await.unwrap().bytes().await.unwrap(), "onetwo");
+        assert_eq!(fs::read_dir(dir.path().join("a/b")).unwrap().count(), 1);
+    }
+
+    #[tokio::test]
+    async fn aborted_and_dropped_uploads_leave_no_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = DurableLocal::open(dir.path()).unwrap();
+        let at = Path::from("a");
+        let mut aborted = store.put_multipart(&at).await.unwrap();
+        aborted.put_part("one".into()).await.unwrap();
+        aborted.abort().await.unwrap();
+        assert!(aborted.complete().await.is_err());
+        drop(store.put_multipart(&at).await.unwrap());
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 
     #[tokio::test]
