@@ -2,12 +2,18 @@
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
+use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::ops::Range;
 use std::path::Path;
 
 const FILE: &str = "cluster.json";
 /// RPC stays on this machine.
 const LOOPBACK: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+/// A port is released before its process starts. These lie below the ephemeral ports, which any new connection could take meanwhile.
+const PORTS: Range<u16> = 10_000..30_000;
+/// The number of random ports to try before the operating system chooses one.
+const PORT_ATTEMPTS: u32 = 100;
 
 /// All processes of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,10 +126,19 @@ fn free(address: SocketAddr, held: &mut Vec<TcpListener>) -> Result<SocketAddr> 
             "cannot listen on {address}: stop the process that uses it, or choose another address with --listen (port 0 picks a free port)"
         )
     };
-    let listener = TcpListener::bind(address).with_context(taken)?;
+    let chosen = if address.port() == 0 { bind_random_port(address.ip()) } else { None };
+    let listener = chosen.map_or_else(|| TcpListener::bind(address), Ok).with_context(taken)?;
     let bound = listener.local_addr()?;
     held.push(listener);
     Ok(bound)
+}
+
+fn bind_random_port(ip: IpAddr) -> Option<TcpListener> {
+    let random = RandomState::new();
+    (0..PORT_ATTEMPTS).find_map(|attempt| {
+        let offset = u16::try_from(random.hash_one(attempt) % u64::from(PORTS.end - PORTS.start)).ok()?;
+        TcpListener::bind((ip, PORTS.start + offset)).ok()
+    })
 }
 
 #[cfg(test)]
@@ -142,6 +157,7 @@ mod tests {
         ports.sort_unstable();
         ports.dedup();
         assert_eq!(ports.len(), 6);
+        assert!(ports.iter().all(|port| PORTS.contains(port)), "{ports:?}");
         first.write(dir.path()).unwrap();
         let second = Layout::load_and_resize(dir.path(), &requested(3, 2)).unwrap();
         assert_eq!((&second.masters, &second.tabletservers[0]), (&first.masters, &first.tabletservers[0]));

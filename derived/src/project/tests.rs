@@ -99,7 +99,7 @@ fn window_bounds_do_not_make_the_left_side_of_a_lateral_join_unrepeatable() {
     let sql = "select user_id, at::date as day, l.cents from \
         (select user_id, at from raw.events where at >= {{ window.start }} and at < {{ window.end }}) e \
         cross join lateral (select o.cents from raw.events o where o.user_id = e.user_id order by o.cents limit 1) l";
-    one(sql, "window: {every: day}\ntime_column: day").unwrap();
+    one(sql, "window: {every: day}\ntime_column: day\nmeaning: per_window").unwrap();
 }
 
 #[test]
