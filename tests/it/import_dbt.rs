@@ -1,4 +1,4 @@
-//! `stele import dbt`: the project that it writes from a hand-written manifest deploys and builds.
+//! `stele import dbt`: the project that it writes from a small manifest deploys and builds.
 
 use crate::support::{Cluster, Finished, stele};
 use std::path::Path;
