@@ -121,8 +121,8 @@ class Stele:
                 return json.loads(response.read(), parse_float=Decimal)
         except urllib.error.HTTPError as error:
             return Failure(error.code, json.loads(error.read())["detail"])
-        except http.client.IncompleteRead:
-            # The response is cut off if the query fails after its first rows.
+        except (http.client.IncompleteRead, ConnectionResetError):
+            # The response is cut off if the query fails after its first rows, sometimes before its header is sent.
             return Failure(400, "the response was cut off")
 
     def run(self, sql: str) -> Answer:
