@@ -8,6 +8,7 @@ use super::view::View;
 use common::backoff::Backoff;
 use common::ids::{Epoch, ServerId, TableId, TabletId};
 use common::{Error, ErrorKind, Result};
+use protocol::catalog::Tablet;
 use protocol::rpc::in_process::Peer;
 use protocol::rpc::tablet::Target;
 use protocol::rpc::tablets_service::tablets_client::TabletsClient;
@@ -35,6 +36,11 @@ pub(super) struct Route {
 }
 
 impl Route {
+    /// The current assignment of `tablet`.
+    pub(super) fn of(tablet: &Tablet) -> Self {
+        Self { table: tablet.table, tablet: tablet.id, epoch: tablet.epoch, server: tablet.server }
+    }
+
     /// Whether the tablet has since been moved, split, merged or taken from its owner.
     pub(super) fn is_stale(&self, view: &View) -> bool {
         view.tablet(self.table, self.tablet).is_none_or(|now| (now.epoch, now.server) != (self.epoch, self.server))

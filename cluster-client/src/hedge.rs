@@ -28,6 +28,10 @@ impl Hedge {
         Self { after, reads: AtomicU32::new(READS_PER_HEDGE * MAX_SAVED_HEDGES) }
     }
 
+    pub(super) fn is_enabled(&self) -> bool {
+        self.after.is_some()
+    }
+
     /// What `first` gives, or `second` if that is begun and is sooner. One that fails leaves it to the other.
     pub(super) async fn read<T, F>(&self, first: impl Future<Output = Result<T>>, second: impl FnOnce() -> F) -> Result<T>
     where

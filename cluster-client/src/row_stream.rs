@@ -1,6 +1,12 @@
 //! Row reads across tablets: a read spec goes in, and one stream of rows in key order comes out.
 //!
 //! After a transient failure the read resumes behind the last returned key. The first request to each tablet may be hedged.
+//!
+//! `single_tablet` serves small reads without a stream.
+
+mod single_tablet;
+
+pub use single_tablet::TabletRows;
 
 use super::Cluster;
 use super::call::{Client, Route, is_transient};

@@ -46,6 +46,24 @@ async fn what_was_surely_not_written_is_sent_anew() {
 }
 
 #[tokio::test]
+async fn a_small_read_has_all_its_rows_and_their_version_or_is_left_to_the_stream() {
+    let setup = setup().await;
+    setup.cluster.write(&setup.table, vec![set("a", "1"), set("b", "1"), set("k", "1")]).await.unwrap();
+    let read = async |end: &'static str, max_bytes: usize| {
+        let spec = ReadSpec { ranges: vec![KeyRange::new("a", Some(end.into()))], ..ReadSpec::default() };
+        setup.cluster.read_small(&setup.table, spec, max_bytes).await.unwrap()
+    };
+    let found = read("c", 1000).await.unwrap();
+    assert_eq!((found.rows.len(), found.version.unwrap().lowest(&KeyRange::single(b"g")).0), (2, 7));
+    assert!(read("z", 1000).await.is_none(), "three tablets");
+    assert!(read("c", 1).await.is_none(), "too large");
+    for fault in [Fault::NotMine, Fault::Broken] {
+        setup.fake.state.lock().faults = vec![fault];
+        assert!(read("c", 1000).await.is_none(), "{fault:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_write_whose_answer_was_lost_happens_once() {
     let setup = setup().await;
     setup.fake.state.lock().faults = vec![Fault::NotMine, Fault::Lost];

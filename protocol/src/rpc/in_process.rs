@@ -3,13 +3,14 @@
 //! A role adds its service to the [`ServiceRegistry`] under its address. A client calls a [`Peer`], which is either such a service
 //! or a channel.
 
+use super::local_read::SharedReader;
 use super::metrics::Call;
 use super::readiness::SharedReadiness;
 use super::trace_context;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryFutureExt};
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -21,7 +22,15 @@ use tower::util::BoxCloneSyncService;
 /// A role's service, whichever it is.
 pub type LocalService = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Infallible>;
 
-type ByAddress = HashMap<String, (LocalService, SharedReadiness)>;
+type ByAddress = BTreeMap<String, Offer>;
+
+#[derive(Debug)]
+struct Offer {
+    service: LocalService,
+    readiness: SharedReadiness,
+    /// Only a tablet server has one.
+    reader: Option<SharedReader>,
+}
 
 /// The services that roles of one process offer each other.
 #[derive(Clone, Debug, Default)]
@@ -43,20 +52,37 @@ impl ServiceRegistry {
     /// Registers the service of the role at `address` (`host:port`) for callers in this process.
     #[must_use]
     pub fn register(&self, address: String, service: LocalService, readiness: SharedReadiness) -> Registration {
-        self.all().insert(address.clone(), (service, readiness));
+        self.all().insert(address.clone(), Offer { service, readiness, reader: None });
         Registration { all: self.clone(), address }
     }
 
     /// The service of the role at this address, if it is of this process.
     #[must_use]
     pub fn find(&self, address: &str) -> Option<LocalService> {
-        self.all().get(address).map(|(service, _)| service.clone())
+        self.all().get(address).map(|offer| offer.service.clone())
+    }
+
+    /// The tablet server at this address, if it is of this process.
+    #[must_use]
+    pub fn reader(&self, address: &str) -> Option<SharedReader> {
+        self.all().get(address)?.reader.clone()
     }
 
     /// The readiness checks of the roles in this process.
     #[must_use]
     pub fn readiness(&self) -> Vec<SharedReadiness> {
-        self.all().values().map(|(_, readiness)| readiness.clone()).collect()
+        self.all().values().map(|offer| offer.readiness.clone()).collect()
+    }
+}
+
+impl Registration {
+    /// Also offers small reads that bypass gRPC.
+    #[must_use]
+    pub fn with_reader(self, reader: SharedReader) -> Self {
+        if let Some(offer) = self.all.all().get_mut(&self.address) {
+            offer.reader = Some(reader);
+        }
+        self
     }
 }
 

@@ -61,6 +61,9 @@ const METHODS: [(&str, Shape, Traced); 21] = [
     ("/other", Shape::Session, Traced::Never),
 ];
 
+/// The position of `Read` in [`METHODS`].
+const READ: usize = 0;
+
 /// The names of the gRPC codes, by number.
 const CODES: [&str; 17] = [
     "ok",
@@ -125,6 +128,20 @@ impl Call {
         let path = request.uri().path();
         let method = methods.iter().find(|method| method.path == path).unwrap_or(&methods[METHODS.len() - 1]);
         Self { method, began: Instant::now(), span: span(method, request.headers()), code: Code::Cancelled }
+    }
+
+    /// A `Read` within this process. Its span is a child of the current one.
+    pub(super) fn local_read() -> Self {
+        let methods: &'static [Method; METHODS.len()] = &SERIES;
+        let method = &methods[READ];
+        Self { method, began: Instant::now(), span: span(method, &HeaderMap::new()), code: Code::Cancelled }
+    }
+
+    /// Runs `handler` in the call's span, and ends the call with its result.
+    pub(super) async fn run<T>(self, handler: impl Future<Output = common::Result<T>>) -> common::Result<T> {
+        let result = trace_context::in_span(&self.span, pin!(handler)).await;
+        self.end(result.as_ref().map_or_else(|e| Code::from(e.kind.row().grpc), |_| Code::Ok));
+        result
     }
 
     /// Runs the handler in the call's span, and follows its response to the end.
@@ -247,6 +264,11 @@ impl HttpBody for ObservedBody {
 mod tests {
     use super::*;
     use std::convert::Infallible;
+
+    #[test]
+    fn a_local_read_counts_as_the_read_method() {
+        assert_eq!(METHODS[READ].0, "/stele.v1.Tablets/Read");
+    }
 
     /// A response stream that has only trailers.
     struct Trailers(Option<HeaderMap>);

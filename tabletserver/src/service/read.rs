@@ -3,17 +3,20 @@
 use super::misses::Misses;
 use crate::heat::Access;
 use crate::host::Host;
+use crate::load::Meter;
 use common::ids::{RunId, Seq};
-use common::row::{ReadSpec, Row};
+use common::key::KeyRange;
+use common::row::{Columns, ReadSpec, Row};
 use common::schema::TableKind;
 use common::time::TimeRange;
 use common::{Error, Result, limits};
-use futures::StreamExt;
-use futures::stream::{self, BoxStream, unfold};
+use futures::future::BoxFuture;
+use futures::stream::{BoxStream, try_unfold};
+use futures::{StreamExt, TryStreamExt};
+use protocol::rpc::local_read::{LocalReader, SmallRead, SmallRows};
 use protocol::rpc::tablet::{
     ChangedTimes, ChangesRequest, ReadAt, ReadRequest, ReadResponse, StatusRequest, StatusResponse, WireReadSpec, required,
 };
-use std::future::ready;
 use std::sync::Arc;
 use storage::{Requests, RowBatches, Tablet};
 use tonic::Status;
@@ -24,34 +27,114 @@ pub async fn read(host: Arc<Host>, request: ReadRequest) -> Result<BoxStream<'st
     let tablet = host.tablet(request.target)?;
     let at = version(&host, &tablet, request.at).await?;
     let spec = clip(&tablet, required(request.spec, "spec")?);
-    let mut misses = Misses::new(&spec);
-    let rows = tablet.read(spec, at).map_err(|e| host.refuse(&tablet, e))?;
-    let meter = host.registry.meter(tablet.id());
-    let requests = Requests::default();
-    let counted = requests.clone();
-    // `None` marks the end of the rows.
-    let mut answer = move |batch: Option<Result<Vec<Row>>>| -> Result<Option<ReadResponse>, Status> {
-        let Some(batch) = batch else {
-            misses.keys().for_each(|key| host.heat.record(&tablet, &meter.traffic, Access::Read, std::iter::once((key, 0))));
-            return Ok(None);
-        };
-        let rows = batch.map_err(|e| host.refuse(&tablet, e))?;
-        meter.read(rows.len(), || rows.get(rows.len() / 2).map(|row| row.key.clone()));
-        host.heat.record(&tablet, &meter.traffic, Access::Read, rows.iter().map(|row| (&row.key[..], row.bytes())));
-        misses.found(&rows);
-        rows.iter().try_for_each(check_row)?;
-        // The result is collected: whoever lost the lease meanwhile must not hand it out.
-        host.lease.check()?;
-        Ok(Some(ReadResponse { rows: rows.into_iter().map(Into::into).collect(), object_requests: counted.take() }))
-    };
+    let reading = Reading::open(&host, tablet, spec, at)?;
     // The rows are read while the response is polled, after this function has returned.
     let span = Span::current();
-    let next = move |mut rows: RowBatches| {
-        let requests = requests.clone();
-        async move { requests.count(rows.next()).await.map(|batch| (batch, rows)) }.instrument(span.clone())
+    let next = move |(host, reading): (Arc<Host>, Reading)| next_message(host, reading).instrument(span.clone());
+    Ok(try_unfold((host, reading), next).map_err(Status::from).boxed())
+}
+
+async fn next_message(host: Arc<Host>, mut reading: Reading) -> Result<Option<(ReadResponse, (Arc<Host>, Reading))>> {
+    let Some((rows, _)) = reading.next(&host).await? else { return Ok(None) };
+    let (object_requests, seq) = (reading.requests.take(), reading.seq.map(|seq| seq.0));
+    Ok(Some((ReadResponse { rows: rows.into_iter().map(Into::into).collect(), object_requests, seq }, (host, reading))))
+}
+
+impl LocalReader for Host {
+    fn read_small(&self, request: SmallRead) -> BoxFuture<'_, Result<SmallRows>> {
+        Box::pin(read_local(self, request))
+    }
+}
+
+async fn read_local(host: &Host, request: SmallRead) -> Result<SmallRows> {
+    let SmallRead { target, mut spec, at, max_bytes } = request;
+    let span = tracing::debug_span!(target: "stele_trace", "tablet.read", tablet = target.tablet);
+    let tablet = host.tablet(Some(target))?;
+    let at = if Seq(at.seq) == Seq::MAX { Seq::MAX } else { Box::pin(version(host, &tablet, Some(at))).await? };
+    if let ([range], None) = (spec.ranges.as_slice(), spec.event_time)
+        && is_single_key(range)
+    {
+        return read_key(host, &tablet, &range.start, &spec, at).instrument(span).await;
+    }
+    spec.ranges = spec.ranges.iter().filter_map(|range| range.intersect(tablet.range())).collect();
+    collect(host, Reading::open(host, tablet, spec, at)?, max_bytes).instrument(span).await
+}
+
+fn is_single_key(range: &KeyRange) -> bool {
+    range.end.as_ref().and_then(|end| end.strip_suffix(b"\0")).is_some_and(|key| key == &range.start[..])
+}
+
+/// A point lookup, which needs no stream.
+async fn read_key(host: &Host, tablet: &Tablet, key: &[u8], spec: &ReadSpec, at: Seq) -> Result<SmallRows> {
+    let (meter, requests) = (host.registry.meter(tablet.id()), Requests::default());
+    let Some(row) = requests.count(tablet.read_row(key, spec, at)).await.map_err(|e| host.refuse(tablet, e))? else {
+        record_miss(host, tablet, &meter, key);
+        return Ok(SmallRows { object_requests: requests.take(), ..SmallRows::default() });
     };
-    let batches = unfold(rows, next).map(Some).chain(stream::iter([None]));
-    Ok(batches.filter_map(move |batch| ready(answer(batch).transpose())).boxed())
+    let rows = vec![row];
+    let bytes = release(host, tablet, &meter, &rows)?;
+    Ok(SmallRows { rows, bytes, seq: None, object_requests: requests.take() })
+}
+
+async fn collect(host: &Host, mut reading: Reading, max_bytes: usize) -> Result<SmallRows> {
+    let mut found = SmallRows { seq: reading.seq, ..SmallRows::default() };
+    while found.bytes <= max_bytes
+        && let Some((rows, bytes)) = reading.next(host).await?
+    {
+        found.append(rows, bytes);
+    }
+    found.object_requests = reading.requests.take();
+    Ok(found)
+}
+
+/// A read in progress.
+struct Reading {
+    tablet: Tablet,
+    batches: RowBatches,
+    /// The seq of the rows. Unknown if a write became visible while a read of the newest rows began.
+    seq: Option<Seq>,
+    misses: Misses,
+    meter: Arc<Meter>,
+    requests: Requests,
+}
+
+impl Reading {
+    /// Begins a read of `spec`, which lies within the tablet's range.
+    fn open(host: &Host, tablet: Tablet, mut spec: ReadSpec, at: Seq) -> Result<Self> {
+        // A row that exists is not empty if all its cells are wanted. Without the flag, the engine can skip the merge of most rows.
+        spec.keep_empty_rows &= spec.columns != Columns::All || spec.cell_offset > 0;
+        let (misses, before) = (Misses::new(&spec), tablet.visible());
+        let batches = tablet.read(spec, at).map_err(|e| host.refuse(&tablet, e))?;
+        let seq = if at == Seq::MAX { (tablet.visible() == before).then_some(before) } else { Some(at) };
+        Ok(Self { meter: host.registry.meter(tablet.id()), tablet, batches, seq, misses, requests: Requests::default() })
+    }
+
+    /// The next rows and their size. `None` is the end, after which it must not be called again.
+    async fn next(&mut self, host: &Host) -> Result<Option<(Vec<Row>, usize)>> {
+        let batch = self.requests.count(self.batches.next());
+        let Some(batch) = batch.await else {
+            self.misses.keys().for_each(|key| record_miss(host, &self.tablet, &self.meter, key));
+            return Ok(None);
+        };
+        let rows = batch.map_err(|e| host.refuse(&self.tablet, e))?;
+        self.misses.found(&rows);
+        let bytes = release(host, &self.tablet, &self.meter, &rows)?;
+        Ok(Some((rows, bytes)))
+    }
+}
+
+/// Counts rows that were read, and checks that they may be returned. Returns their size.
+fn release(host: &Host, tablet: &Tablet, meter: &Meter, rows: &[Row]) -> Result<usize> {
+    meter.read(rows.len(), || rows.get(rows.len() / 2).map(|row| row.key.clone()));
+    host.heat.record(tablet, &meter.traffic, Access::Read, rows.iter().map(|row| (&row.key[..], row.bytes())));
+    rows.iter().try_for_each(check_row)?;
+    // A server that has lost its lease during the read must not return the result.
+    host.lease.check()?;
+    Ok(rows.iter().map(Row::bytes).sum())
+}
+
+fn record_miss(host: &Host, tablet: &Tablet, meter: &Meter, key: &[u8]) {
+    host.heat.record(tablet, &meter.traffic, Access::Read, std::iter::once((key, 0)));
 }
 
 /// A tablet's state; its visible seq is the snapshot that readers go on with.

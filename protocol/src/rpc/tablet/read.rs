@@ -154,6 +154,9 @@ pub struct ReadResponse {
     /// Requests to the object store that they took.
     #[prost(uint64, tag = "2")]
     pub object_requests: u64,
+    /// The seq at which they were read. Absent if the server cannot tell, and in release 0.1.0.
+    #[prost(uint64, optional, tag = "3")]
+    pub seq: Option<u64>,
 }
 
 /// A [`Row`].

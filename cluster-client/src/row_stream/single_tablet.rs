@@ -1,0 +1,99 @@
+//! Small reads of one tablet: one key range goes in, and all its rows come out with their version, after a single call.
+//!
+//! There are no retries here. A read that does not qualify, or that fails transiently, is left to [`Cluster::read`].
+
+use crate::Cluster;
+use crate::call::{Route, is_transient};
+use crate::version;
+use common::Result;
+use common::ids::Seq;
+use common::row::{ReadSpec, Row};
+use common::schema::{Table, TableKind};
+use common::version::VersionMap;
+use futures::FutureExt;
+use protocol::rpc::local_read::{self, LocalReader, SmallRead, SmallRows};
+use protocol::rpc::tablet::{ReadAt, ReadRequest, Target};
+use std::pin::pin;
+
+/// All rows of a read of one tablet.
+#[derive(Debug)]
+pub struct TabletRows {
+    /// The rows, in the order of the read.
+    pub rows: Vec<Row>,
+    /// The version at which the rest of the read's range can be read. `None` if the server has not reported it.
+    pub version: Option<VersionMap>,
+}
+
+impl Cluster {
+    /// The newest rows of `spec`, if it has one range, a single tablet holds that range, and the rows have at most `max_bytes`.
+    ///
+    /// Otherwise, and after a transient failure, the result is `None` and the caller must use [`Self::read`].
+    ///
+    /// # Errors
+    /// Those that a retry would not overcome, such as `Corrupt`.
+    pub async fn read_small(&self, table: &Table, spec: ReadSpec, max_bytes: usize) -> Result<Option<TabletRows>> {
+        match self.try_read_small(table, spec, max_bytes).await {
+            Err(e) if is_transient(&e) => Ok(None),
+            outcome => outcome.inspect_err(|e| self.suspect(table, e)),
+        }
+    }
+
+    async fn try_read_small(&self, table: &Table, spec: ReadSpec, max_bytes: usize) -> Result<Option<TabletRows>> {
+        let [range] = spec.ranges.as_slice() else { return Ok(None) };
+        let view = self.view();
+        let tablet = view.tablet_at(table, &range.start)?;
+        if range.is_empty() || !tablet.range.covers(range) {
+            return Ok(None);
+        }
+        let (mut published, mut at) = (None, ReadAt::newest());
+        if table.kind == TableKind::Derived {
+            published = Some(VersionMap::whole(version::published(self, table)?));
+            at = Box::pin(version::read_at(self, table, published.as_ref(), range)).await?;
+        }
+        let request = SmallRead { target: Target::new(table.id, tablet.id), spec, at, max_bytes };
+        let address = view.address(table.id, tablet.id)?;
+        let reader = self.channels.net().local_services().and_then(|services| services.reader(address));
+        // The rarer paths are boxed, because a large future costs every read that moves it.
+        let found = match (reader.as_deref(), self.hedge.is_enabled()) {
+            (Some(reader), false) => self.read_local(reader, Route::of(tablet), request).await?,
+            (None, false) => Box::pin(self.read_remote(request, false)).await?,
+            (_, true) => Box::pin(self.read_hedged(request)).await?,
+        };
+        self.traffic.add(found.bytes, found.object_requests);
+        let version = published.or_else(|| found.seq.map(|seq| VersionMap::from_ranges(vec![(tablet.range.clone(), seq)])));
+        Ok((found.bytes <= max_bytes).then_some(TabletRows { rows: found.rows, version }))
+    }
+
+    async fn read_local(&self, reader: &dyn LocalReader, route: Route, request: SmallRead) -> Result<SmallRows> {
+        let mut reading = pin!(local_read::read(reader, request));
+        // Rows in memory are ready at the first poll, and need neither a timer nor a watch of the catalog.
+        if let Some(found) = reading.as_mut().now_or_never() {
+            return found;
+        }
+        Box::pin(self.answered(route, reading.map(Ok))).await?
+    }
+
+    async fn read_hedged(&self, request: SmallRead) -> Result<SmallRows> {
+        let again = request.clone();
+        self.hedge.read(self.read_remote(request, false), || self.read_remote(again, true)).await
+    }
+
+    async fn read_remote(&self, request: SmallRead, spare: bool) -> Result<SmallRows> {
+        let SmallRead { target, spec, at, max_bytes } = request;
+        let (table, tablet) = (target.table_id(), target.tablet_id());
+        let (mut client, route) = if spare { self.spare_client(table, tablet)? } else { self.client(table, tablet)? };
+        let limit = if spec.row_limit == 0 { u64::MAX } else { spec.row_limit };
+        let request = ReadRequest { target: Some(target), spec: Some(spec.into()), at: Some(at) };
+        let mut messages = self.answered(route, client.read(request)).await?.into_inner();
+        let mut found = SmallRows::default();
+        while (found.rows.len() as u64) < limit && found.bytes <= max_bytes {
+            let Some(message) = self.answered(route, messages.message()).await? else { break };
+            let rows: Vec<Row> = message.rows.into_iter().map(Into::into).collect();
+            let bytes = rows.iter().map(Row::bytes).sum();
+            found.append(rows, bytes);
+            found.seq = message.seq.map(Seq);
+            found.object_requests += message.object_requests;
+        }
+        Ok(found)
+    }
+}

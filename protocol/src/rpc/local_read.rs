@@ -1,0 +1,67 @@
+//! Small row reads within one process: rows pass from a tablet server to a gateway without gRPC framing or protobuf encoding.
+//!
+//! Such a read has the metrics and the span of the `Read` RPC.
+
+use super::metrics::Call;
+use super::tablet::{ReadAt, Target};
+use common::Result;
+use common::ids::Seq;
+use common::row::{ReadSpec, Row};
+use futures::future::BoxFuture;
+use std::fmt::Debug;
+use std::sync::Arc;
+
+/// A read of one tablet whose rows are returned at once.
+#[derive(Clone, Debug)]
+pub struct SmallRead {
+    /// The tablet.
+    pub target: Target,
+    /// The rows and columns.
+    pub spec: ReadSpec,
+    /// The version.
+    pub at: ReadAt,
+    /// The read stops when its rows have more bytes than this.
+    pub max_bytes: usize,
+}
+
+/// The result of a [`SmallRead`].
+#[derive(Debug, Default)]
+pub struct SmallRows {
+    /// The rows in order. They are incomplete if `bytes` exceeds [`SmallRead::max_bytes`].
+    pub rows: Vec<Row>,
+    /// Their size, by [`Row::bytes`].
+    pub bytes: usize,
+    /// The seq at which they were read, if the server can tell.
+    pub seq: Option<Seq>,
+    /// Requests to the object store that they took.
+    pub object_requests: u64,
+}
+
+impl SmallRows {
+    /// Appends rows that have `bytes` together.
+    pub fn append(&mut self, mut rows: Vec<Row>, bytes: usize) {
+        self.bytes += bytes;
+        if self.rows.is_empty() {
+            self.rows = rows;
+        } else {
+            self.rows.append(&mut rows);
+        }
+    }
+}
+
+/// A tablet server, as a client in the same process sees it.
+pub trait LocalReader: Debug + Send + Sync {
+    /// Serves a read on the caller's task. The errors are those of the `Read` RPC.
+    fn read_small(&self, request: SmallRead) -> BoxFuture<'_, Result<SmallRows>>;
+}
+
+/// A [`LocalReader`] with shared ownership.
+pub type SharedReader = Arc<dyn LocalReader>;
+
+/// Calls `reader`, and records the call as a `Read` RPC.
+///
+/// # Errors
+/// Those of the reader.
+pub async fn read(reader: &dyn LocalReader, request: SmallRead) -> Result<SmallRows> {
+    Call::local_read().run(reader.read_small(request)).await
+}
