@@ -22,7 +22,7 @@ use common::schema::{Table, TableKind};
 use common::version::VersionMap;
 use common::{Error, ErrorKind, Result};
 use futures::stream::{self, BoxStream, StreamExt, try_unfold};
-use protocol::rpc::tablet::{ScanRequest, Target};
+use protocol::rpc::tablet::{KeyFilter, ScanRequest, Target};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,6 +49,8 @@ pub struct TabletScan {
     pub any_order: bool,
     /// Its groups come in the place of rows, whatever `columns` says.
     pub grouping: Option<Grouping>,
+    /// Runtime filters of joins. Rows that fail them may still come.
+    pub key_filters: Vec<KeyFilter>,
 }
 
 /// Whether a scan has failed in a way that a new scan at the same version may overcome.
@@ -193,6 +195,7 @@ impl Cursor {
             any_order: self.wanted.any_order,
             conditions: ScanRequest::conditions_of(&self.wanted.predicates)?,
             groups: ScanRequest::groups_of(self.wanted.grouping.as_ref())?,
+            key_filters: self.wanted.key_filters.clone(),
             ..ScanRequest::default()
         };
         let (mut client, route) = cluster.client(table.id, tablet)?;

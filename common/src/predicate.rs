@@ -1,5 +1,9 @@
 //! Conditions on single columns of typed rows, as scans take them.
 
+mod key_set;
+
+pub use key_set::KeySet;
+
 use crate::value::Value;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;

@@ -1,9 +1,12 @@
 //! The tablet scan operator: a DataFusion execution plan that streams Arrow batches, with one partition per tablet.
 //!
-//! The `restart` module reruns a query whose scan cannot resume after a failover.
+//! The `hints` module holds its statistics and runtime filters. The `restart` module reruns a query whose scan cannot resume after
+//! a failover.
 
+mod hints;
 mod restart;
 
+pub(crate) use hints::{JoinKeys, Publisher, ScanHints, Subscription};
 pub use restart::execute_with_restart;
 
 use super::error::into_datafusion;
@@ -36,7 +39,7 @@ use std::sync::Arc;
 pub const ROWS_SCANNED: &str = "rows_scanned";
 
 /// Scans the tablets of a table, one partition a tablet, each in key order.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct TabletScanExec {
     cluster: Arc<Cluster>,
     table: Arc<Table>,
@@ -45,6 +48,7 @@ pub(super) struct TabletScanExec {
     at: VersionMap,
     /// About how many rows the tablets have, if somebody has asked.
     rows: Option<u64>,
+    hints: ScanHints,
     schema: SchemaRef,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
@@ -64,12 +68,25 @@ impl TabletScanExec {
         let partitioning = Partitioning::UnknownPartitioning(tablets.len());
         let properties = PlanProperties::new(equivalence, partitioning, EmissionType::Incremental, Boundedness::Bounded);
         let metrics = ExecutionPlanMetricsSet::new();
-        Self { cluster, table, tablets, wanted, at, rows: None, schema, properties: Arc::new(properties), metrics }
+        Self { cluster, table, tablets, wanted, at, rows: None, hints: ScanHints::default(), schema, properties: Arc::new(properties), metrics }
     }
 
     /// The same where its tablets have about so many rows.
     pub(super) fn of_rows(self, rows: Option<u64>) -> Self {
         Self { rows, ..self }
+    }
+
+    /// The same scan with these statistics and runtime filters.
+    pub(super) fn with_hints(self, hints: ScanHints) -> Self {
+        Self { hints, ..self }
+    }
+
+    pub(super) fn hints(&self) -> &ScanHints {
+        &self.hints
+    }
+
+    pub(super) fn wanted(&self) -> &TabletScan {
+        &self.wanted
     }
 }
 
@@ -104,6 +121,7 @@ impl DisplayAs for TabletScanExec {
         if let Some(grouping) = &self.wanted.grouping {
             write!(f, ", {grouping}")?;
         }
+        write!(f, "{}", self.hints)?;
         if self.wanted.any_order {
             write!(f, ", in any order")?;
         }
@@ -133,8 +151,9 @@ impl ExecutionPlan for TabletScanExec {
     }
 
     fn execute(&self, partition: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let tablet = &self.tablets[partition];
-        let batches = self.cluster.scan_tablet(&self.table, tablet, self.wanted.clone(), Some(self.at.clone()));
+        let (cluster, table, tablet, at) = (self.cluster.clone(), self.table.clone(), self.tablets[partition].clone(), self.at.clone());
+        let wanted = self.hints.narrow(table.clone(), self.wanted.clone(), &self.metrics, partition);
+        let batches = futures::stream::once(async move { cluster.scan_tablet(&table, &tablet, wanted.await, Some(at)) }).flatten();
         let (schema, metrics) = (self.schema.clone(), BaselineMetrics::new(&self.metrics, partition));
         let scanned = MetricBuilder::new(&self.metrics).counter(ROWS_SCANNED, partition);
         let batches = batches.map(move |batch| {
@@ -154,6 +173,9 @@ impl ExecutionPlan for TabletScanExec {
     }
 
     fn statistics_from_inputs(&self, _: &[Arc<Statistics>], args: &StatisticsArgs) -> Result<Arc<Statistics>> {
+        if let Some(estimated) = self.hints.statistics(args.partition().map_or(1, |_| self.properties.partitioning.partition_count())) {
+            return Ok(estimated);
+        }
         let mut known = Statistics::new_unknown(&self.schema);
         if let Some(rows) = self.rows {
             let parts = args.partition().map_or(1, |_| self.tablets.len().max(1));
@@ -171,7 +193,8 @@ impl ExecutionPlan for TabletScanExec {
         let mut wanted = self.wanted.clone();
         wanted.spec.row_limit = limit.map_or(0, |n| n as u64);
         let (cluster, table, tablets) = (self.cluster.clone(), self.table.clone(), self.tablets.clone());
-        Some(Arc::new(Self::new(cluster, table, tablets, wanted, self.at.clone(), self.schema.clone()).of_rows(self.rows)))
+        let limited = Self::new(cluster, table, tablets, wanted, self.at.clone(), self.schema.clone());
+        Some(Arc::new(limited.of_rows(self.rows).with_hints(self.hints.clone())))
     }
 
     fn fetch(&self) -> Option<usize> {

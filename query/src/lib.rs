@@ -8,6 +8,7 @@
 //! - `stored_view` plans deployed views. `bound_view` lets a query read a view of another SQL version.
 //! - `filter_pushdown`, `row_predicates` and `time_predicates` do predicate pushdown. `residual` restores inexact filters.
 //! - `planner` applies the final rewrites, including `partial_aggregate` and `day_truncation`.
+//! - `statistics` estimates row counts and orders joins. `runtime_filter` sends join keys to tablet scans.
 //! - `fast_path` and `wide` reduce planning time for small runs and for wide tables.
 //! - `result_forms` decides how decimals and intervals of a result are written.
 //! - [`spill`] holds the files of operators that exceed their memory.
@@ -38,8 +39,10 @@ pub mod process;
 mod residual;
 mod result_forms;
 mod row_predicates;
+mod runtime_filter;
 mod session;
 pub mod spill;
+mod statistics;
 mod stored_view;
 mod system;
 mod table;

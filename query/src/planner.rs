@@ -8,6 +8,7 @@ use super::table::{Usage, used};
 use crate::day_truncation::DAYS;
 use crate::fast_path::is_fast_path;
 use crate::partial_aggregate::group_at_tablets;
+use crate::{runtime_filter, statistics};
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::catalog::Session;
@@ -18,7 +19,6 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Aggregate, Cast, Expr, ExprSchemable, LogicalPlan, TableScan};
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner};
 use std::sync::Arc;
 
 /// Aggregate functions whose result is bit-identical for any row order, unless they add floats.
@@ -53,7 +53,8 @@ impl QueryPlanner for Planner {
         if !fast_path {
             plan = group_at_tablets(plan, pgsql::SqlVersion::of(session.config_options())).await?.transform_up(count_days)?.data;
         }
-        DefaultPhysicalPlanner::default().create_physical_plan(&plan, session).await
+        let physical = statistics::plan_physical(plan, session).await?;
+        if fast_path { Ok(physical) } else { runtime_filter::install(physical) }
     }
 }
 

@@ -1,18 +1,18 @@
 //! The table provider for stored tables: a projection, filters and a limit go in, and a scan of the matching tablets comes out.
 
 use super::error::into_datafusion;
-use super::exec::TabletScanExec;
-use super::versions::Versions;
+use super::exec::{ScanHints, TabletScanExec};
+use super::versions::{TabletSizes, Versions};
 use crate::filter_pushdown::PushedFilters;
 use async_trait::async_trait;
-use cluster_client::TabletScan;
+use cluster_client::{Cluster, TabletScan};
 use common::ids::Seq;
 use common::partial_aggregate::Grouping;
 use common::row::ReadSpec;
 use common::schema::{Table, TableKind};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::project_schema;
+use datafusion::common::{Statistics, project_schema};
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableSource, TableType};
@@ -31,6 +31,8 @@ pub(super) struct TabletTable {
     usage: Usage,
     /// It shows these groups in the place of rows; filters still speak of rows.
     grouping: Option<Grouping>,
+    /// Estimates for the one scan of it in a plan, after that scan's filters and projection.
+    estimated: Option<Arc<Statistics>>,
 }
 
 /// What a query makes of a table, as far as scans care.
@@ -44,7 +46,7 @@ pub(super) struct Usage {
 
 impl TabletTable {
     pub(super) fn new(table: Arc<Table>, versions: Arc<Versions>) -> Self {
-        Self { schema: table.arrow_schema(), table, versions, usage: Usage::default(), grouping: None }
+        Self { schema: table.arrow_schema(), table, versions, usage: Usage::default(), grouping: None, estimated: None }
     }
 
     /// The one that a plan scans, if it is one.
@@ -58,9 +60,27 @@ impl TabletTable {
         Some(provider_as_source(Arc::new(Self { schema, usage, grouping: Some(grouping), ..self.clone() })))
     }
 
+    /// The same table for a scan with these estimates.
+    pub(super) fn with_estimates(self, statistics: Statistics) -> Arc<dyn TableSource> {
+        provider_as_source(Arc::new(Self { estimated: Some(Arc::new(statistics)), ..self }))
+    }
+
+    pub(super) fn grouping(&self) -> Option<&Grouping> {
+        self.grouping.as_ref()
+    }
+
+    pub(super) fn cluster(&self) -> &Arc<Cluster> {
+        self.versions.cluster()
+    }
+
+    /// The row counts and sizes of its tablets, fetched once a session. `None` if a tablet does not answer.
+    pub(super) async fn status(&self) -> Option<TabletSizes> {
+        self.versions.sizes(&self.table).await
+    }
+
     /// About how many rows some of its tablets have; `None` where they do not say.
     pub(super) async fn count(&self, wanted: impl Fn(&Tablet) -> bool) -> Option<u64> {
-        let all = self.versions.cluster().status(&self.table).await.ok()?;
+        let all = self.status().await?;
         Some(all.iter().filter(|(tablet, _)| wanted(tablet)).map(|(_, status)| status.row_estimate).sum())
     }
 }
@@ -101,8 +121,10 @@ impl TableProvider for TabletTable {
         let spec = ReadSpec { ranges, row_limit: limit.map_or(0, |n| n as u64), event_time: pushed.event_time(), ..ReadSpec::default() };
         let rows = if self.usage.counted { self.count(|tablet| tablets.iter().any(|t| t.id == tablet.id)).await } else { None };
         let (predicates, grouping) = (pushed.predicates(), self.grouping.clone());
-        let wanted = TabletScan { columns: names_of(&schema), spec, predicates, any_order: self.usage.any_order, grouping };
-        Ok(Arc::new(TabletScanExec::new(self.versions.cluster().clone(), self.table.clone(), tablets, wanted, at, schema).of_rows(rows)))
+        let any_order = self.usage.any_order;
+        let wanted = TabletScan { columns: names_of(&schema), spec, predicates, any_order, grouping, ..TabletScan::default() };
+        let scan = TabletScanExec::new(self.versions.cluster().clone(), self.table.clone(), tablets, wanted, at, schema);
+        Ok(Arc::new(scan.of_rows(rows).with_hints(ScanHints::estimated(self.estimated.clone()))))
     }
 }
 

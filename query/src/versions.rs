@@ -6,9 +6,14 @@ use common::ids::TableId;
 use common::schema::Table;
 use common::version::VersionMap;
 use parking_lot::Mutex;
+use protocol::catalog::Tablet;
+use protocol::rpc::tablet::StatusResponse;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
+
+/// The tablets of a table in key order, each with its row count and size.
+pub(super) type TabletSizes = Arc<Vec<(Tablet, StatusResponse)>>;
 
 /// The version of each table that a session reads: given, or taken at its first use and kept.
 #[derive(Debug)]
@@ -17,15 +22,23 @@ pub(super) struct Versions {
     pins: HashMap<TableId, VersionMap>,
     /// A plain lock for finding the cell; taking the snapshot waits on the cell alone.
     taken: Mutex<HashMap<TableId, Arc<OnceCell<VersionMap>>>>,
+    /// Locked like `taken`.
+    sizes: Mutex<HashMap<TableId, Arc<OnceCell<Option<TabletSizes>>>>>,
 }
 
 impl Versions {
     pub(super) fn new(cluster: Arc<Cluster>, pins: HashMap<TableId, VersionMap>) -> Self {
-        Self { cluster, pins, taken: Mutex::default() }
+        Self { cluster, pins, taken: Mutex::default(), sizes: Mutex::default() }
     }
 
     pub(super) fn cluster(&self) -> &Arc<Cluster> {
         &self.cluster
+    }
+
+    /// The sizes of a table's tablets, fetched once a session. `None` if a tablet does not answer.
+    pub(super) async fn sizes(&self, table: &Table) -> Option<TabletSizes> {
+        let cell = self.sizes.lock().entry(table.id).or_default().clone();
+        cell.get_or_init(|| async { self.cluster.status(table).await.ok().map(Arc::new) }).await.clone()
     }
 
     pub(super) async fn of(&self, table: &Table) -> Result<VersionMap, Error> {

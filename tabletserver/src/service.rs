@@ -3,8 +3,10 @@
 
 mod conditional;
 mod derived;
+mod key_filters;
 mod misses;
 mod read;
+mod sample;
 mod scan;
 mod write;
 

@@ -14,8 +14,8 @@ mod write;
 
 pub use conditional::{Conditional, ConditionalRequest, ConditionalResponse};
 pub use read::{
-    ArrowChunk, ChangedTimes, ChangesRequest, IMAGE_COLUMN, NEW_IMAGE, OLD_IMAGE, ReadRequest, ReadResponse, ScanRequest, WireCell,
-    WireColumn, WireReadSpec, WireRow,
+    ArrowChunk, ChangedTimes, ChangesRequest, IMAGE_COLUMN, KeyFilter, NEW_IMAGE, OLD_IMAGE, ReadRequest, ReadResponse, ScanRequest,
+    WireCell, WireColumn, WireReadSpec, WireRow,
 };
 pub use runs::{ApplyRequest, DropStagedRequest, StageRequest};
 pub use write::{DeleteRangeRequest, DeleteRangeResponse, RowResult, WireMutation, WireRowMutation, WriteRequest, WriteResponse};

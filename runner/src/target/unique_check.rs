@@ -124,7 +124,7 @@ impl Rule<'_> {
         };
         let others = self.columns.iter().copied().filter(|column| table.key_part(column).is_none());
         let columns = table.key.iter().map(|part| part.name.as_str()).chain(others).map(str::to_owned).collect();
-        Ok(TabletScan { columns, spec: ReadSpec { ranges, ..ReadSpec::default() }, predicates, any_order: true, grouping: None })
+        Ok(TabletScan { columns, spec: ReadSpec { ranges, ..ReadSpec::default() }, predicates, any_order: true, ..TabletScan::default() })
     }
 
     fn encode(values: &[Option<Value>]) -> Result<Vec<u8>> {

@@ -1,6 +1,7 @@
 //! Scans and change scans: batches made on the scan pool, IPC pieces out.
 
 use super::read::{clip, version};
+use super::{key_filters, sample};
 use crate::heat::ScanTarget;
 use crate::host::Host;
 use crate::ipc::IpcEncoder;
@@ -50,9 +51,12 @@ pub async fn scan(host: &Arc<Host>, pool: &ScanPool, request: ScanRequest) -> Re
     // The first permit is waited for inside, so a scan begins only when there is a turn to make its batches.
     let (schema, batches) = match grouping {
         Some(grouping) => (grouping.schema(&tablet.table().full_arrow_schema())?, tablet.scan_groups(spec, grouping, at)),
+        None if request.sample => {
+            (Projection::new(tablet.table(), &spec.columns)?.schema().clone(), Ok(sample::batches(tablet.clone(), spec, at)))
+        }
         None => (Projection::new(tablet.table(), &spec.columns)?.schema().clone(), tablet.scan(spec, at)),
     };
-    let batches = batches.map_err(|e| host.refuse(&tablet, e))?;
+    let batches = key_filters::apply(batches.map_err(|e| host.refuse(&tablet, e))?, &request.key_filters)?;
     Ok(send(host, pool, tablet, Output { schema, batches, position, target }))
 }
 

@@ -229,6 +229,23 @@ pub struct ScanRequest {
     /// Groups are given instead of rows, in any order and whatever `columns` and the limit say; empty: rows. See [`Self::grouping()`].
     #[prost(bytes = "bytes", tag = "8")]
     pub groups: Bytes,
+    /// Runtime filters of joins. They are hints: a server may return rows that fail them.
+    #[prost(message, repeated, tag = "20")]
+    pub key_filters: Vec<KeyFilter>,
+    /// Spreads the row limit over the whole tablet: each batch is one run of consecutive rows. Release 0.1.0 returns the first rows.
+    #[prost(bool, tag = "21")]
+    pub sample: bool,
+}
+
+/// The values of one output column that can match the build side of a join.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct KeyFilter {
+    /// The column's name.
+    #[prost(string, tag = "1")]
+    pub column: String,
+    /// An encoded [`common::predicate::KeySet`].
+    #[prost(bytes = "bytes", tag = "2")]
+    pub keys: Bytes,
 }
 
 /// Kind of the record of a scan's conditions.
