@@ -68,6 +68,9 @@ enum Command {
     /// Execute queries and compile projects for the parent gateway.
     #[command(hide = true)]
     QueryWorker,
+    /// Execute query stages beside the parent tablet server.
+    #[command(hide = true)]
+    StageWorker,
     /// Run a cluster of several processes.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -125,7 +128,7 @@ fn execute(cli: Cli) -> ExitCode {
     runtime.thread_stack_size(STACK_BYTES);
     match cli.command {
         // Before there are other threads: they do as this one.
-        Command::Worker | Command::QueryWorker => {
+        Command::Worker | Command::QueryWorker | Command::StageWorker => {
             lower_priority(if matches!(cli.command, Command::Worker) { WorkerPriority::Last } else { WorkerPriority::Behind });
             runtime.max_blocking_threads(BLOCKING_THREADS);
         }
@@ -175,6 +178,7 @@ async fn run(command: Command) -> Result<ExitCode> {
             ::gateway::query_worker::serve().await?;
             Ok(ExitCode::SUCCESS)
         }
+        Command::StageWorker => role::stage_worker().await,
         Command::Cluster(command) => cluster::run(command).await,
         Command::Config(command) => config::run(command),
         Command::Table(command) => table::run(command).await,

@@ -6,7 +6,7 @@ use super::master::{MASTER_MAX_DELAY, MasterClient};
 use super::view::View;
 use common::backoff::Backoff;
 use common::{Error, ErrorKind, Result};
-use protocol::catalog::CatalogChanges;
+use protocol::catalog::{Catalog, CatalogChanges};
 use protocol::rpc::master::WatchRequest;
 use protocol::rpc::{Json, peer_check};
 use std::collections::BTreeSet;
@@ -144,6 +144,9 @@ impl CatalogWatcher {
         if changes.version > old.catalog().version {
             let newer = old.after(changes).ok_or_else(|| Error::unavailable("catalog changes were missed: requesting the full catalog"))?;
             self.views.send_replace(Arc::new(newer));
+        } else if let Some(workers) = changes.stage_workers.filter(|workers| *workers != *old.catalog().stage_workers) {
+            let catalog = Catalog { stage_workers: Arc::new(workers), ..Catalog::clone(old.catalog()) };
+            self.views.send_replace(Arc::new(View::of(catalog)));
         }
         Ok(())
     }

@@ -11,6 +11,7 @@
 //! - `master` sends commands to the master leader, and `author` attributes them to a user.
 //! - `call` sends one request to a tablet's owner, with timeouts and retries. `hedge` duplicates slow reads.
 //! - `router`, `conditional` and `delete` write rows. `stage` writes the output of runs.
+//! - `stage_workers` finds the stage workers that are reachable, and connects to them.
 //! - `version` takes MVCC snapshots.
 //! - `row_stream`, `scan` and `changes` read across tablets, using `remaining_ranges` and `ipc`.
 //! - `corruption` verifies objects and records read failures.
@@ -39,6 +40,7 @@ mod row_stream;
 pub mod rows;
 mod scan;
 mod stage;
+mod stage_workers;
 #[cfg(test)]
 mod tests;
 mod traffic;
@@ -69,6 +71,7 @@ use refresh::LastRefresh;
 pub use router::fit_one_request;
 pub use scan::{TabletScan, is_interrupted_scan};
 pub use stage::WriteToken;
+use stage_workers::StageWorkers;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,6 +98,7 @@ pub struct Cluster {
     last_refresh: LastRefresh,
     clock: SharedClock,
     traffic: Traffic,
+    stage_workers: StageWorkers,
     /// Derived tables of which a read has come upon damage.
     suspects: watch::Sender<BTreeSet<TableId>>,
     _watcher: Option<AbortOnDropHandle<()>>,
@@ -164,6 +168,7 @@ impl Cluster {
             last_refresh: LastRefresh::default(),
             clock: env.clock.clone(),
             traffic: Traffic::default(),
+            stage_workers: StageWorkers::default(),
             suspects: watch::Sender::default(),
             _watcher: Some(watcher),
         }))
@@ -213,6 +218,7 @@ impl Cluster {
             last_refresh: LastRefresh::default(),
             clock: env.clock.clone(),
             traffic: Traffic::default(),
+            stage_workers: StageWorkers::default(),
             suspects: watch::Sender::default(),
             _watcher: None,
         };

@@ -6,6 +6,7 @@
 //! - [`Alert`] and [`Notice`]: problems of tables, and their pending notifications.
 //! - [`RunRecord`], [`RunStage`] and [`ChangeRecord`]: the rows of the [`system_tables`].
 //! - [`PodResources`]: the pod that a definition asks for.
+//! - [`StageWorker`]: a process that executes query stages. The list of them is soft state of the leader.
 //! - [`CatalogChanges`]: the delta between two catalog versions.
 
 mod changes;
@@ -14,6 +15,7 @@ mod notices;
 mod pod;
 mod refresh_state;
 mod runs;
+mod stage_workers;
 mod system;
 mod tables;
 mod tablets;
@@ -25,6 +27,7 @@ pub use notices::{Alert, AlertKind, Notice};
 pub use pod::PodResources;
 pub use refresh_state::{ActiveRun, Backfill, FollowedInput, MissingColumns, RefreshState};
 pub use runs::RunRecord;
+pub use stage_workers::{StageWorker, StageWorkerReport, StageWorkerStatus};
 pub use system::{RUNS_TABLE, STAGES_TABLE, system_tables, system_tables_of};
 pub use tables::Tables;
 pub use tablets::Tablets;
@@ -79,6 +82,8 @@ pub struct Catalog {
     pub alerts: OrdMap<(TableId, AlertKind), Arc<Alert>>,
     /// What somebody is yet to be told, by its number: oldest first.
     pub notices: OrdMap<u64, Arc<Notice>>,
+    /// The stage workers that accept calls, ordered by server. The list is not in Raft, and changes without a new `version`.
+    pub stage_workers: Arc<Vec<StageWorker>>,
 }
 
 impl Catalog {

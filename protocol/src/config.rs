@@ -152,6 +152,28 @@ pub struct TabletServerConfig {
     #[serde(default)]
     #[schemars(example = "/var/cache/stele")]
     pub cache_dir: Option<PathBuf>,
+    /// Whether the server runs a stage worker: a child process with a low CPU priority that executes the stages of large queries and
+    /// runs. Without any reachable stage worker, each query and each run executes in one process.
+    #[serde(default = "yes")]
+    pub stage_worker: bool,
+    /// Address on which the stage worker listens. Others reach its port at the host of `advertise`, if that is set. Set a fixed port
+    /// if a firewall has to admit it. Default: a free port on the IP address of `listen`.
+    #[serde(default)]
+    #[schemars(example = "0.0.0.0:7720")]
+    pub stage_listen: Option<SocketAddr>,
+    /// Hard memory limit in bytes of the stage worker, at least 64 MiB. A higher limit means less spilling. A worker that exceeds it
+    /// is restarted. Default: 2 GiB, or what the other settings leave of the container's memory limit if that is less.
+    #[serde(default)]
+    #[schemars(example = 2_u64 << 30)]
+    pub stage_memory_bytes: Option<u64>,
+    /// Folder to which the stage worker spills sorts, joins and aggregates that exceed its memory. It is checked at startup.
+    /// Default: the system's temporary folder.
+    #[serde(default)]
+    #[schemars(example = "/var/spill/stele")]
+    pub spill_dir: Option<PathBuf>,
+    /// Disk space in bytes that the stage worker may use in `spill_dir`. A query or run that needs more fails.
+    #[serde(default = "default_spill_bytes")]
+    pub spill_bytes: u64,
 }
 
 const fn local(port: u16) -> SocketAddr {
@@ -187,6 +209,11 @@ impl TabletServerConfig {
             cache_bytes: default_cache_bytes(),
             disk_cache_bytes: None,
             cache_dir: None,
+            stage_worker: true,
+            stage_listen: None,
+            stage_memory_bytes: None,
+            spill_dir: None,
+            spill_bytes: default_spill_bytes(),
         }
     }
 

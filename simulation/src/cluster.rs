@@ -61,6 +61,11 @@ async fn tablet_server(world: Arc<World>, n: usize) -> turmoil::Result {
         cache_bytes: CACHE_BYTES,
         disk_cache_bytes: Some(0),
         cache_dir: None,
+        stage_worker: false,
+        stage_listen: None,
+        stage_memory_bytes: None,
+        spill_dir: None,
+        spill_bytes: 0,
     };
     match TabletServer::start_in(config, world.surroundings(&me)).await {
         Ok(server) => {

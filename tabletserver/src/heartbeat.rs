@@ -16,6 +16,7 @@ use common::delta_sync::VersionedMap;
 use common::threads::Threads;
 use common::{Error, Result};
 use futures::StreamExt;
+use protocol::catalog::StageWorkerReport;
 use protocol::config::LogKind;
 use protocol::rpc::Json;
 use protocol::rpc::master::telemetry::ServerTelemetry;
@@ -27,7 +28,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -56,6 +57,8 @@ pub struct Reporter {
     pub masters: Vec<String>,
     /// The way there.
     pub net: SharedNet,
+    /// The state of the server's stage worker, if it has one.
+    pub stage_worker: watch::Receiver<Option<StageWorkerReport>>,
 }
 
 /// The progress of [`Host::telemetry`] on the current stream.
@@ -229,6 +232,7 @@ impl Heartbeat {
             leaving: self.host.leaving.load(Ordering::Acquire),
             telemetry,
             rpc_version: protocol::rpc::version::RPC_VERSION,
+            stage_worker: self.reporter.stage_worker.borrow().clone(),
         })?);
         Ok(())
     }

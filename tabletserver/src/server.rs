@@ -18,6 +18,7 @@ use common::store::SharedStore;
 use common::threads::Threads;
 use common::time::SharedClock;
 use common::{Error, Result, limits};
+use protocol::catalog::StageWorkerReport;
 use protocol::config::{LogKind, TabletServerConfig};
 use protocol::rpc::channel::MAX_FRAME_BYTES;
 use protocol::rpc::in_process::LocalService;
@@ -75,6 +76,9 @@ const MAX_CLOSE_ATTEMPTS: u32 = 3;
 pub struct TabletServer {
     local_addr: SocketAddr,
     identity: Identity,
+    cluster: ClusterId,
+    /// Read by each heartbeat.
+    stage_worker: watch::Sender<Option<StageWorkerReport>>,
     /// Cancelled: end cleanly.
     stop: CancellationToken,
     /// How it ended, once it has.
@@ -140,11 +144,25 @@ impl TabletServer {
         let (leaving, others, assigning) = (AtomicBool::new(false), AtomicBool::new(false), AtomicBool::new(true));
         let (heat, telemetry) = Default::default();
         let host = Arc::new(Host { engine, registry, lease, clock, leaving, others, assigning, heat, telemetry });
-        let reporter = Reporter { identity: identity.clone(), address, log: config.log, masters: config.masters, net };
-        let parts = Parts::start(host, data, cache, reporter, listening, threads, cluster)?;
+        let (stage_worker, reported) = watch::channel(None);
+        let (log, masters) = (config.log, config.masters);
+        let reporter = Reporter { identity: identity.clone(), address, log, masters, net, stage_worker: reported };
+        let parts = Parts::start(host, data, cache, reporter, listening, threads, cluster.clone())?;
         let (stop, (tell, ended)) = (CancellationToken::new(), watch::channel(None));
         tokio::spawn(supervise(parts, stop.clone(), tell));
-        Ok(Self { local_addr, identity, stop, ended })
+        Ok(Self { local_addr, identity, cluster, stage_worker, stop, ended })
+    }
+
+    /// The cluster that it belongs to.
+    #[must_use]
+    pub fn cluster(&self) -> &ClusterId {
+        &self.cluster
+    }
+
+    /// The state of the stage worker that heartbeats report. The caller runs that process, and keeps the value current.
+    #[must_use]
+    pub fn stage_worker(&self) -> watch::Sender<Option<StageWorkerReport>> {
+        self.stage_worker.clone()
     }
 
     /// Where its RPC listens.

@@ -19,6 +19,7 @@ mod ministack;
 mod open_bucket;
 mod process;
 mod proxy;
+pub mod stage_workers;
 mod tools;
 mod usage;
 pub mod writers;

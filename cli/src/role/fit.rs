@@ -19,11 +19,14 @@ pub const UP_BUFFER_BYTES: u64 = 64 * MIB;
 const MAX_QUERY_MEMORY: u64 = 3 << 30;
 const MAX_QUERY_WORKERS: u64 = 32;
 const MAX_RUN_MEMORY: u64 = 2 << 30;
+const MAX_STAGE_MEMORY: u64 = 2 << 30;
 
 /// The lowest `memory` that a definition may set.
 const MIN_RUN_MEMORY: u64 = 256 * MIB;
 /// The lowest limit at which a query worker is useful.
 const MIN_QUERY_MEMORY: u64 = 128 * MIB;
+/// A tablet server with less memory to spare starts no stage worker by default.
+const MIN_STAGE_MEMORY: u64 = 256 * MIB;
 /// Query memory for each concurrent query.
 const MEMORY_PER_QUERY: u64 = 32 * MIB;
 /// Beyond two workers, a worker is added only if each gets this much.
@@ -205,6 +208,39 @@ pub fn review(process: Process, sizes: Sizes) -> Result<Option<MemoryShares>> {
     Ok(Some(sizes.shares(process, limit.max(minimum))))
 }
 
+/// The memory limit of a tablet server's stage worker, or `None` if there is no room for one. Fails if the process's limit is invalid.
+///
+/// The default follows the effective settings, so that a worker never overcommits a container whose buffers were sized explicitly.
+pub fn stage_memory_bytes(config: &TabletServerConfig) -> Result<Option<u64>> {
+    let Some(limit) = memory_limit()? else { return Ok(Some(config.stage_memory_bytes.unwrap_or(MAX_STAGE_MEMORY))) };
+    let spare = spare_bytes(Sizes::of(Some(config), None), limit);
+    let bytes = config.stage_memory_bytes.or_else(|| default_stage_memory(spare));
+    match bytes {
+        None => tracing::info!(
+            "no stage worker starts: the other settings leave {} MiB of the memory limit, and a worker needs {} MiB",
+            spare / MIB,
+            MIN_STAGE_MEMORY / MIB
+        ),
+        Some(bytes) if bytes > spare => tracing::warn!(
+            "stage_memory_bytes is {} MiB, but the other settings leave {} MiB of the memory limit, so the container may be killed: \
+             raise the limit, or lower or remove stage_memory_bytes",
+            bytes.div_ceil(MIB),
+            spare / MIB
+        ),
+        Some(bytes) => tracing::info!("the stage worker's memory limit is {} MiB", bytes / MIB),
+    }
+    Ok(bytes)
+}
+
+/// What a tablet server with these settings leaves of `limit`.
+fn spare_bytes(sizes: Sizes, limit: u64) -> u64 {
+    whole_mib(limit.saturating_sub(sizes.needed(Process::TabletServer, limit)))
+}
+
+fn default_stage_memory(spare: u64) -> Option<u64> {
+    (spare >= MIN_STAGE_MEMORY).then_some(spare.min(MAX_STAGE_MEMORY))
+}
+
 /// The default memory limit of an updater's runs. Fails if the process's memory limit is invalid.
 pub fn updater_run_memory_bytes() -> Result<u64> {
     Ok(fit(Process::Updater, memory_limit()?).map_or(MAX_RUN_MEMORY, |sizes| sizes.run_memory_bytes))
@@ -286,6 +322,15 @@ mod tests {
         for process in ALL {
             assert_eq!(fitted(process, 1), fitted(process, process.minimum().1));
         }
+    }
+
+    #[test]
+    fn a_stage_worker_gets_what_the_effective_settings_leave() {
+        let worker = |sizes, limit| default_stage_memory(spare_bytes(sizes, limit)).map(|bytes| bytes / MIB);
+        let by_default = [512, 1024, 2048, 4096].map(|mib| worker(fitted(Process::TabletServer, mib * MIB), mib * MIB));
+        assert_eq!(by_default, [None, Some(288), Some(928), Some(2048)]);
+        let large_cache = Sizes { cache_bytes: 1 << 30, ..fitted(Process::TabletServer, 2 << 30) };
+        assert_eq!(worker(large_cache, 2 << 30), None);
     }
 
     #[test]

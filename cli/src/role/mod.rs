@@ -3,6 +3,7 @@
 //! - `local`: the single-process cluster of `stele up`.
 //! - `up_settings`, `store_binding`: its settings, and the record of its folder's object store.
 //! - `master_api`: the admin console on a master's port.
+//! - `stage_worker`: the child process of a tablet server that executes query stages, and its supervisor.
 //! - `updater`: the process that maintains one derived table.
 //! - `controller`: the process that keeps an updater pod for each table that asks for one.
 //! - `fit`: derives memory defaults from the container's limit.
@@ -21,6 +22,7 @@ mod master_api;
 mod schema;
 mod settings;
 mod signal;
+mod stage_worker;
 mod store_binding;
 mod up_settings;
 mod updater;
@@ -31,6 +33,7 @@ pub use lock::FolderLock;
 pub use schema::{Field, Kind, RoleConfig, fields, schema};
 pub use settings::{GatewayArgs, MasterArgs, Settings, TabletServerArgs};
 pub use signal::{END_WITH_STDIN, ShutdownSignal};
+pub use stage_worker::serve as stage_worker;
 pub use up_settings::{UpArgs, UpConfig};
 pub use updater::{UpdaterArgs, updater};
 
@@ -44,6 +47,7 @@ use master::Report;
 use protocol::config::TabletServerConfig;
 use protocol::rpc::net::Tcp;
 use protocol::runtime::RuntimeEnv;
+use stage_worker::{Supervisor, WorkerSettings};
 use std::io::Write;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -156,7 +160,8 @@ pub async fn tabletserver(args: TabletServerArgs) -> Result<ExitCode> {
     let _logging = logging::start_role("tabletserver", ROLE_LOG_FILTER)?;
     let (mut config, mut signals) = (args.config()?, ShutdownSignal::listen()?);
     fit::review(Process::TabletServer, Sizes::of(Some(&config), None))?;
-    let mut announced = false;
+    let worker_settings = WorkerSettings::of(&config, args.is_variable("spill_dir"))?;
+    let (mut announced, mut supervisor) = (false, None);
     loop {
         let starting = start_tabletserver(&config, announced);
         let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };
@@ -165,8 +170,11 @@ pub async fn tabletserver(args: TabletServerArgs) -> Result<ExitCode> {
         if !announced {
             announce(running.local_addr());
             announced = true;
+            // One worker serves all incarnations.
+            supervisor = worker_settings.clone().map(|settings| Supervisor::start(settings, running.cluster().clone()));
         }
         tokio::select! {
+            never = stage_worker::forward_reports(supervisor.as_ref(), running.stage_worker()) => match never {},
             () = signals.requested() => return signals.end(async { Ok(running.shutdown().await?) }).await,
             ended = running.wait() => match ended {
                 Err(e) if e.kind == ErrorKind::Fenced => tracing::warn!(error = %e, "the tablet server was fenced and restarts as a new incarnation"),
@@ -198,6 +206,7 @@ pub async fn gateway(args: GatewayArgs) -> Result<ExitCode> {
     let (delay, env) = (Duration::from_secs(config.shutdown_delay_seconds), RuntimeEnv::machine(SystemClock::shared()));
     let starting = async { gateway::Gateway::start_in(config, &env, shares).await.context("the gateway does not start") };
     let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };
+    let _metrics = stage_worker::export_usable_workers(running.cluster());
     announce(running.local_addr());
     tokio::select! {
         () = signals.requested() => {}

@@ -17,7 +17,7 @@ const DEFAULT_DIR: &str = "./stele-data";
 /// The gateway's name in run records.
 const DEFAULT_NAME: &str = "local";
 /// Settings that only separate processes need.
-const CLUSTER_SETTINGS: [&str; 3] = ["advertise", "masters", "bootstrap"];
+const CLUSTER_SETTINGS: [&str; 6] = ["advertise", "masters", "bootstrap", "stage_worker", "stage_listen", "stage_memory_bytes"];
 
 /// The settings of a single-process cluster. The roles' addresses, folders, store and WAL kind are filled in when it starts.
 #[derive(Clone, Debug)]
@@ -159,6 +159,7 @@ mod tests {
     #[test]
     fn cluster_settings_and_an_empty_store_are_refused() {
         assert!(parse(&["--masters", "a:1"]).is_err());
+        assert!(parse(&["--stage-worker", "true"]).is_err());
         assert!(parse(&["--store", ""]).unwrap_err().to_string().contains("'store' is empty"));
     }
 

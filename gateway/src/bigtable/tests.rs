@@ -60,6 +60,11 @@ impl World {
             cache_bytes: 64 << 20,
             disk_cache_bytes: None,
             cache_dir: None,
+            stage_worker: false,
+            stage_listen: None,
+            stage_memory_bytes: None,
+            spill_dir: None,
+            spill_bytes: 0,
         };
         let tabletserver = tabletserver::TabletServer::start(config, clock.clone()).await.unwrap();
         let cluster = Cluster::connect(&masters, clock).await.unwrap();

@@ -8,6 +8,7 @@ use crate::state::{ClusterState, Tablet};
 use crate::timing::{LEASE, LEASE_MARGIN, MAX_TICK_GAP, REBALANCE_INTERVAL};
 use common::delta_sync::{Changes, Replica};
 use common::ids::{ClaimId, Incarnation, ServerId, TableId, TabletId};
+use protocol::catalog::StageWorker;
 use protocol::rpc::master::{Report, TabletReport, TabletState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -245,6 +246,14 @@ impl SoftState {
             bytes = bytes.saturating_add(seen.sums.open_bytes);
         }
         StorageTotal { bytes, complete: open >= state.tablets.len() }
+    }
+
+    /// The stage workers that accept calls, without those of servers that are dead, draining or shutting down.
+    #[must_use]
+    pub fn stage_workers(&self, state: &ClusterState) -> Vec<StageWorker> {
+        let staying = state.servers.iter().filter(|(_, server)| server.live && !server.draining);
+        let reports = staying.filter_map(|(id, server)| self.report_of(*id, server.incarnation)).map(|seen| &seen.report);
+        reports.filter(|report| !report.leaving).filter_map(|report| report.stage_worker.as_ref()?.listed(report.server)).collect()
     }
 
     /// Whether this node has led long enough to have a report from every live server.

@@ -111,6 +111,7 @@ impl Leader {
             leaving: false,
             telemetry: None,
             rpc_version: protocol::rpc::version::RPC_VERSION,
+            stage_worker: None,
         };
         self.soft_state.record_report(report, self.now());
     }
@@ -533,6 +534,7 @@ fn changed(leader: &Leader, (server, incarnation): (ServerId, u64), sequence: u6
         leaving: false,
         telemetry: None,
         rpc_version: protocol::rpc::version::RPC_VERSION,
+        stage_worker: None,
     }
 }
 

@@ -55,6 +55,7 @@ fn all_servers(node: &Node) -> Vec<ServerView> {
             silent_ms: silent,
             waiting_tablets: 0,
             stats: contact.and_then(|contact| contact.stats),
+            stage_worker: seen.filter(|_| server.live).and_then(|seen| Some(seen.report.stage_worker.as_ref()?.status.clone())),
         };
         views.insert(*id, view);
     }

@@ -69,6 +69,7 @@ impl Node {
             wall: self.now().wall,
             leaving,
             telemetry: None,
+            stage_worker: None,
         };
         self.telemetry.record_heartbeat(&report, telemetry.map(Box::new), self.now());
     }

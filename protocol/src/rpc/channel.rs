@@ -25,7 +25,12 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// # Errors
 /// `InvalidArgument` if that is not an address.
 pub fn lazy(net: &SharedNet, address: &str) -> Result<Channel> {
-    Ok(endpoint(net, address)?.connect_with_connector_lazy(connector(net)))
+    Ok(endpoint(net, address, None)?.connect_with_connector_lazy(connector(net)))
+}
+
+/// As [`lazy`], with more product tokens in the `user-agent` header.
+pub(super) fn lazy_with_agent(net: &SharedNet, address: &str, products: String) -> Result<Channel> {
+    Ok(endpoint(net, address, Some(products))?.connect_with_connector_lazy(connector(net)))
 }
 
 /// A connection to the role that listens at `address`, made now.
@@ -33,7 +38,7 @@ pub fn lazy(net: &SharedNet, address: &str) -> Result<Channel> {
 /// # Errors
 /// `InvalidArgument` if that is not an address, `Unavailable` if nobody answers there.
 pub async fn connect(net: &SharedNet, address: &str) -> Result<Channel> {
-    let made = endpoint(net, address)?.connect_with_connector(connector(net)).await;
+    let made = endpoint(net, address, None)?.connect_with_connector(connector(net)).await;
     made.map_err(|e| Error::unavailable(format!("cannot connect to {address}: {e}")))
 }
 
@@ -49,10 +54,10 @@ fn connector(net: &SharedNet) -> impl Service<Uri, Response = TokioIo<Io>, Error
     })
 }
 
-fn endpoint(net: &SharedNet, address: &str) -> Result<Endpoint> {
+fn endpoint(net: &SharedNet, address: &str, products: Option<String>) -> Result<Endpoint> {
     let endpoint =
         Endpoint::from_shared(format!("http://{address}")).map_err(|e| Error::invalid(format!("'{address}' is not host:port: {e}")))?;
-    let agent = net.user_agent().into_iter().chain([version::user_agent()]).collect::<Vec<_>>().join(" ");
+    let agent = net.user_agent().into_iter().chain([version::user_agent()]).chain(products).collect::<Vec<_>>().join(" ");
     let endpoint = endpoint.user_agent(&agent).map_err(|e| Error::corrupt(format!("'{agent}' is not a valid user agent: {e}")))?;
     Ok(endpoint
         .tcp_nodelay(true)

@@ -4,6 +4,7 @@
 //! - [`master`]: the control plane, with JSON documents. An older peer can still read a document that has a new optional field.
 //! - [`net`], [`channel`] and [`in_process`]: the injected network, client channels, and calls within one process.
 //! - [`ingress`]: the middleware of an RPC port. It applies [`peer_check`] and [`version`], the checks of cluster and RPC version.
+//! - [`stage_server`] and [`stage_access`]: the port of a stage worker, and its access control.
 //! - [`http_api`]: the interfaces of the HTTP API on a master's RPC port.
 //! - [`probes`] and [`readiness`]: `/healthz`, `/readyz` and `/metrics`.
 //! - `metrics` and [`trace_context`]: metrics and spans of served calls, and the propagation of traces.
@@ -19,6 +20,8 @@ mod payload;
 pub mod peer_check;
 pub mod probes;
 pub mod readiness;
+pub mod stage_access;
+pub mod stage_server;
 pub mod tablet;
 pub mod trace_context;
 pub mod version;

@@ -60,7 +60,7 @@ impl Sent {
 
     /// Enqueues what has changed. Cancel-safe: a change is recorded only once its message is buffered whole.
     pub async fn update(&mut self, input: &mut Input, catalog: Arc<Catalog>, spill_at: u64) -> Result<()> {
-        if catalog.version != self.catalog.version {
+        if catalog.version != self.catalog.version || catalog.stage_workers != self.catalog.stage_workers {
             enqueue(input, &ToWorker::Catalog(Box::new(diff(&self.catalog, &catalog)))).await?;
             self.catalog = catalog;
         }

@@ -61,9 +61,18 @@ impl Child {
     /// # Errors
     /// `Unavailable` if the system cannot start a process.
     pub fn spawn(subcommand: &str, threads: usize) -> Result<Self> {
+        Self::spawn_with(subcommand, threads, &[])
+    }
+
+    /// As [`Self::spawn`], with more environment variables.
+    ///
+    /// # Errors
+    /// As [`Self::spawn`].
+    pub fn spawn_with(subcommand: &str, threads: usize, variables: &[(&str, &str)]) -> Result<Self> {
         let failed = |e: std::io::Error| Error::unavailable(format!("cannot start a worker process: {e}"));
         let mut command = Command::new(binary().map_err(failed)?);
         command.arg0("stele").arg(subcommand).env(THREADS_VARIABLE, threads.to_string()).envs(spill::variables()).kill_on_drop(true);
+        command.envs(variables.iter().copied());
         // Ctrl-C at the gateway's terminal must not reach the child, which exits when its stdin closes.
         command.process_group(0);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(failed)?;

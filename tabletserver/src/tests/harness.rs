@@ -163,6 +163,11 @@ impl World {
             cache_bytes: 64 << 20,
             disk_cache_bytes: None,
             cache_dir: None,
+            stage_worker: false,
+            stage_listen: None,
+            stage_memory_bytes: None,
+            spill_dir: None,
+            spill_bytes: 0,
         }
     }
 

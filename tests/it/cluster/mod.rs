@@ -10,6 +10,7 @@ mod kill_rounds;
 mod procedures;
 mod scan_failover;
 mod shutdown;
+mod stage_workers;
 
 use crate::support::{Http, wait_for};
 use serde_json::{Value, json};

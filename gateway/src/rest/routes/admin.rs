@@ -13,7 +13,7 @@ use common::ids::{ProcedureId, ServerId, TabletId};
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Result};
-use protocol::catalog::Catalog;
+use protocol::catalog::{Catalog, StageWorkerStatus};
 use protocol::rpc::master::telemetry::{ServerStats, TelemetryReply, TelemetryRequest};
 use protocol::rpc::master::{Command, Load, Maintenance, MasterNode, Procedure, ProcedureView, Reply, ServerView, TableSource};
 use serde::{Deserialize, Serialize};
@@ -50,6 +50,25 @@ pub struct ServerStatus {
     waiting_tablets: u64,
     /// The server's last reported statistics, which are kept after it has died. Null if it has reported none.
     stats: Option<ServerStatistics>,
+    /// The process that executes query stages beside the server. Null if the server is dead or has none.
+    stage_worker: Option<StageWorkerState>,
+}
+
+/// The state of a tablet server's stage worker.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct StageWorkerState {
+    /// The RPC address. Null while the worker is starting or has failed.
+    address: Option<String>,
+    /// The id of its executable. Gateways use only workers of their own build.
+    build: String,
+    /// Its resident memory, in bytes.
+    memory_bytes: u64,
+    /// Its hard memory limit, in bytes.
+    memory_limit_bytes: u64,
+    /// The number of restarts since the server's process started.
+    restarts: u64,
+    /// The reason for the latest restart.
+    last_failure: Option<String>,
 }
 
 /// The statistics of a tablet server. Rates cover about five seconds.
@@ -246,9 +265,30 @@ impl From<ServerView> for ServerStatus {
     fn from(v: ServerView) -> Self {
         let Load { reads, writes } = v.load;
         let (id, incarnation) = (v.id.0, v.incarnation.0);
-        let ServerView { live, address, draining, tablets, bytes, requests, silent_ms, waiting_tablets, stats, .. } = v;
-        let stats = stats.map(Into::into);
-        Self { id, incarnation, live, address, draining, tablets, bytes, reads, writes, requests, silent_ms, waiting_tablets, stats }
+        let ServerView { live, address, draining, tablets, bytes, requests, silent_ms, waiting_tablets, stats, stage_worker, .. } = v;
+        Self {
+            id,
+            incarnation,
+            live,
+            address,
+            draining,
+            tablets,
+            bytes,
+            reads,
+            writes,
+            requests,
+            silent_ms,
+            waiting_tablets,
+            stats: stats.map(Into::into),
+            stage_worker: stage_worker.map(Into::into),
+        }
+    }
+}
+
+impl From<StageWorkerStatus> for StageWorkerState {
+    fn from(status: StageWorkerStatus) -> Self {
+        let StageWorkerStatus { address, build, memory_bytes, memory_limit_bytes, restarts, last_failure } = status;
+        Self { address, build, memory_bytes, memory_limit_bytes, restarts, last_failure }
     }
 }
 

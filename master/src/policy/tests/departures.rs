@@ -3,6 +3,7 @@
 use super::*;
 use crate::policy::liveness::MAX_UNNEEDED_SERVERS;
 use crate::policy::{can_hand_over, handover_pending};
+use protocol::catalog::{StageWorkerReport, StageWorkerStatus};
 
 fn report_leaving(leader: &mut Leader, server: ServerId, tablets: Vec<TabletReport>) {
     leader.at += Duration::from_millis(1);
@@ -121,4 +122,22 @@ fn old_dead_servers_are_forgotten_unless_their_wal_is_needed() {
     leader.report(idle[0], 4, Vec::new());
     leader.settle();
     assert!(leader.state.servers[&idle[0]].live);
+}
+
+#[test]
+fn a_stage_worker_is_listed_while_it_has_an_address_and_its_server_stays() {
+    let mut leader = Leader::new();
+    let server = second_server(&mut leader);
+    let mut listed = |address: Option<&str>, leaving: bool| {
+        leader.at += Duration::from_millis(1);
+        let status = StageWorkerStatus { address: address.map(Into::into), ..StageWorkerStatus::default() };
+        let stage_worker = Some(StageWorkerReport { status, token: "t".into() });
+        let report = Report { leaving, stage_worker, ..changed(&leader, (server, 1), leader.at.as_millis() as u64, None, Vec::new()) };
+        let now = leader.now();
+        leader.soft_state.record_report(report, now);
+        leader.soft_state.stage_workers(&leader.state).into_iter().map(|worker| (worker.server, worker.address)).collect::<Vec<_>>()
+    };
+    assert!(listed(None, false).is_empty());
+    assert_eq!(listed(Some("host:2"), false), [(server, "host:2".to_owned())]);
+    assert!(listed(Some("host:2"), true).is_empty());
 }

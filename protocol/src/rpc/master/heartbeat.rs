@@ -1,6 +1,7 @@
 //! Heartbeat messages. A tablet server sends a [`Report`], and the master leader sends [`Assignments`] with a lease.
 
 use super::telemetry::{Load, ServerTelemetry, TabletStorage};
+use crate::catalog::StageWorkerReport;
 use crate::config::LogKind;
 use bytes::Bytes;
 use common::delta_sync::{Changes, Keyed};
@@ -43,6 +44,9 @@ pub struct Report {
     /// The server's RPC version; 0 for release 0.1.0, which names none.
     #[serde(default)]
     pub rpc_version: u32,
+    /// The server's stage worker, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage_worker: Option<StageWorkerReport>,
 }
 
 /// One tablet as its server sees it.

@@ -84,6 +84,7 @@ pub fn part_for(work: &RunSpec, catalog: &Catalog) -> Catalog {
         tables: ids.iter().filter_map(|id| catalog.table_by_id(*id)).cloned().collect(),
         tablets: Arc::new(tablets.into()),
         servers: catalog.servers.clone(),
+        stage_workers: catalog.stage_workers.clone(),
         published: ids.iter().filter_map(version).collect(),
         ..Catalog::default()
     }

@@ -2,6 +2,7 @@
 
 use super::measures::{HexKey, Load, Metric};
 use super::reports::{DerivedEntry, GatewayOrders, GatewayReport, RunningQuery, ServerStats};
+use crate::catalog::StageWorkerStatus;
 use common::ids::{Incarnation, ServerId, TableId};
 use common::schema::TableKind;
 use common::time::Micros;
@@ -132,6 +133,9 @@ pub struct ServerView {
     /// Its last reported statistics, which are kept after it has died.
     #[serde(default)]
     pub stats: Option<ServerStats>,
+    /// Its stage worker, if it is live and has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage_worker: Option<StageWorkerStatus>,
 }
 
 /// A gateway, as of its last report. Rates and latencies cover its last ten seconds.
