@@ -3,11 +3,13 @@
 //! - `types` defines [`ValueType`] and interns nested types. `syntax` parses type names and serializes types.
 //! - `cell` has the cell encodings, which `storage/FORMAT.md` specifies.
 //! - [`text`] and `json` parse and format values. `decimal`, `uuid` and `interval` have the details of those types.
+//! - `digits` writes integers and timestamps without allocation.
 //! - `fields` maps types to Arrow fields and back, and `arrays` does the same for values.
 
 mod arrays;
 mod cell;
 mod decimal;
+mod digits;
 mod fields;
 mod interval;
 mod json;
@@ -20,6 +22,7 @@ mod uuid;
 
 pub use arrays::{array_of_cells, to_array, value_at};
 pub(crate) use cell::interval_cell;
+pub use digits::{write_integer, write_timestamp};
 pub use fields::{arrow_field, arrow_type, is_json, is_uuid};
 pub use json::MAX_NESTED_VALUES;
 pub use types::{MAX_DECIMAL_PRECISION, MAX_FIELD_NAME_BYTES, MAX_TYPE_DEPTH, MAX_TYPE_FIELDS, ValueType};

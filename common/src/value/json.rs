@@ -1,5 +1,6 @@
 //! Values as JSON. Numbers are read from their tokens, so no decimal passes through a float.
 
+use super::digits::{write_integer, write_timestamp};
 use super::text::{self, BASE64, expected, shown, write_string};
 use super::{Value, ValueType, decimal, interval, uuid};
 use crate::{Error, Result};
@@ -34,14 +35,15 @@ impl Value {
     /// Appends the value as JSON, on one line.
     pub fn write_json(&self, out: &mut String) {
         match self {
-            Self::Int64(n) => _ = write!(out, "{n}"),
-            Self::Bool(b) => _ = write!(out, "{b}"),
+            Self::Int64(n) => write_integer(*n, out),
+            Self::Timestamp(time) => write_timestamp(*time, out),
+            Self::Bool(b) => out.push_str(if *b { "true" } else { "false" }),
             Self::Float64(f) => text::write_float(*f, out),
             Self::Json(s) if text::is_json(s) => text::write_document(s, out),
             // A client that knows no schema may have written any text into a JSON column.
             Self::String(s) | Self::Json(s) => write_string(s, out),
             Self::Decimal { units, scale, .. } => decimal::write(*units, *scale, out),
-            Self::Timestamp(_) | Self::Date(_) | Self::Bytes(_) | Self::Uuid(_) | Self::Interval { .. } => {
+            Self::Date(_) | Self::Bytes(_) | Self::Uuid(_) | Self::Interval { .. } => {
                 _ = write!(out, "\"{}\"", self.to_text());
             }
             Self::List(_, entries) => write_entries(entries, &[], ['[', ']'], out),

@@ -119,8 +119,15 @@ pub fn write_document(json: &str, out: &mut String) {
 
 /// Appends a JSON string.
 pub fn write_string(text: &str, out: &mut String) {
-    let quoted = serde_json::to_string(text).expect("text always has a JSON form");
-    out.push_str(&quoted);
+    // Without an early exit, the compiler vectorizes this loop.
+    let needs_escapes = text.bytes().fold(false, |found, byte| found | (byte < 0x20) | (byte == b'"') | (byte == b'\\'));
+    if needs_escapes {
+        out.push_str(&serde_json::to_string(text).expect("text always has a JSON form"));
+    } else {
+        out.push('"');
+        out.push_str(text);
+        out.push('"');
+    }
 }
 
 /// `YYYY-MM-DD` of a day counted from 1970-01-01; `…d` outside the calendar.

@@ -30,11 +30,13 @@ pub async fn read(host: Arc<Host>, request: ReadRequest) -> Result<BoxStream<'st
     let reading = Reading::open(&host, tablet, spec, at)?;
     // The rows are read while the response is polled, after this function has returned.
     let span = Span::current();
-    let next = move |(host, reading): (Arc<Host>, Reading)| next_message(host, reading).instrument(span.clone());
+    let next = move |state: StreamState| next_message(state).instrument(span.clone());
     Ok(try_unfold((host, reading), next).map_err(Status::from).boxed())
 }
 
-async fn next_message(host: Arc<Host>, mut reading: Reading) -> Result<Option<(ReadResponse, (Arc<Host>, Reading))>> {
+type StreamState = (Arc<Host>, Reading);
+
+async fn next_message((host, mut reading): StreamState) -> Result<Option<(ReadResponse, StreamState)>> {
     let Some((rows, _)) = reading.next(&host).await? else { return Ok(None) };
     let (object_requests, seq) = (reading.requests.take(), reading.seq.map(|seq| seq.0));
     Ok(Some((ReadResponse { rows: rows.into_iter().map(Into::into).collect(), object_requests, seq }, (host, reading))))

@@ -12,6 +12,7 @@ use std::sync::{Arc, OnceLock};
 #[derive(Debug)]
 pub(super) struct ColumnIndex {
     table: Arc<Table>,
+    is_in_cell_order: bool,
     by_name: OnceLock<HashMap<String, usize>>,
     by_id: OnceLock<HashMap<ColumnId, usize>>,
     by_qualifier: OnceLock<HashMap<(FamilyId, Vec<u8>), usize>>,
@@ -19,11 +20,17 @@ pub(super) struct ColumnIndex {
 
 impl ColumnIndex {
     pub(super) fn new(table: Arc<Table>) -> Self {
-        Self { table, by_name: OnceLock::new(), by_id: OnceLock::new(), by_qualifier: OnceLock::new() }
+        let is_in_cell_order = table.columns.is_sorted_by_key(|column| (column.family, column.id.0));
+        Self { table, is_in_cell_order, by_name: OnceLock::new(), by_id: OnceLock::new(), by_qualifier: OnceLock::new() }
     }
 
     pub(super) fn table(&self) -> &Table {
         &self.table
+    }
+
+    /// Whether the cells of a row, which are sorted by family and column id, come in the order of declaration.
+    pub(super) fn is_in_cell_order(&self) -> bool {
+        self.is_in_cell_order
     }
 
     fn build<K: Eq + std::hash::Hash>(&self, key: impl Fn(&Column) -> K) -> HashMap<K, usize> {
@@ -36,6 +43,11 @@ impl ColumnIndex {
 
     /// The column's position in the order of declaration.
     pub(super) fn position(&self, id: ColumnId) -> Option<usize> {
+        // Ids count from 1 in the order of declaration, unless the table was altered.
+        let guess = (id.0 as usize).wrapping_sub(1);
+        if self.table.columns.get(guess).is_some_and(|column| column.id == id) {
+            return Some(guess);
+        }
         self.by_id.get_or_init(|| self.build(|column| column.id)).get(&id).copied()
     }
 

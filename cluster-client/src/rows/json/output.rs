@@ -6,7 +6,7 @@ use base64::Engine;
 use bytes::Bytes;
 use common::row::{Cell, Row};
 use common::schema::{Column, StoredQualifier, Table};
-use common::value::Value;
+use common::value::{Value, ValueType};
 use common::{Error, Result};
 
 /// How a row is written.
@@ -81,22 +81,27 @@ fn newest(row: &Row) -> impl Iterator<Item = &Cell> {
     row.cells.iter().enumerate().filter(move |(i, c)| *i == 0 || !same(&row.cells[i - 1], c)).map(|(_, c)| c)
 }
 
-/// The newest cells of declared columns with the positions of their columns, in that order.
-fn declared_cells<'r>(index: &ColumnIndex, row: &'r Row) -> Vec<(usize, &'r Cell)> {
-    let position = |cell: &Cell| match StoredQualifier::decode(&cell.qualifier) {
+/// The newest cells of declared columns with the positions of their columns, in the order of the row.
+fn declared_cells<'r>(index: &ColumnIndex, row: &'r Row) -> impl Iterator<Item = (usize, &'r Cell)> {
+    let position = move |cell: &Cell| match StoredQualifier::decode(&cell.qualifier) {
         Ok(StoredQualifier::Declared(id)) => index.position(id).filter(|&at| index.table().columns[at].family == cell.family),
         _ => None,
     };
-    let mut cells: Vec<_> = newest(row).filter_map(|cell| Some((position(cell)?, cell))).collect();
-    cells.sort_unstable_by_key(|(position, _)| *position);
-    cells
+    newest(row).filter_map(move |cell| Some((position(cell)?, cell)))
 }
 
 fn write_values(index: &ColumnIndex, row: &Row, members: &mut Members<'_>) -> Result<()> {
     let table = index.table();
-    for (position, cell) in declared_cells(index, row) {
+    let write_column = |(position, cell): (usize, &Cell)| {
         let column = &table.columns[position];
-        write_typed(column, &cell.value, members.name(&column.name))?;
+        write_typed(column, &cell.value, members.name(&column.name))
+    };
+    if index.is_in_cell_order() {
+        declared_cells(index, row).try_for_each(write_column)?;
+    } else {
+        let mut cells: Vec<_> = declared_cells(index, row).collect();
+        cells.sort_unstable_by_key(|(position, _)| *position);
+        cells.into_iter().try_for_each(write_column)?;
     }
     for cell in newest(row).filter(|c| Some(c.family) == table.undeclared) {
         if let StoredQualifier::Named(name) = StoredQualifier::decode(&cell.qualifier)? {
@@ -111,6 +116,12 @@ fn write_values(index: &ColumnIndex, row: &Row, members: &mut Members<'_>) -> Re
 }
 
 fn write_typed(column: &Column, cell: &Bytes, out: &mut String) -> Result<()> {
+    if column.ty == ValueType::String
+        && let Ok(text) = std::str::from_utf8(cell)
+    {
+        write_string(text, out);
+        return Ok(());
+    }
     let value = Value::from_cell(column.ty, cell).map_err(|e| e.context(format!("column '{}'", column.name)))?;
     write_json(&value, out);
     Ok(())
