@@ -100,6 +100,7 @@ services:
       <<: *store
       STELE_LISTEN: 0.0.0.0:7710
       STELE_ADVERTISE: tabletserver:7710
+      STELE_STAGE_LISTEN: 0.0.0.0:7711
       STELE_MASTERS: master:7700
       STELE_DATA_DIR: /var/lib/stele
     volumes: ["tabletserver:/var/lib/stele"]

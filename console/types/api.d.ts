@@ -120,6 +120,16 @@ interface ServerStatus {
     wal_write_rate: number;
     write_stall_rate: number;
   } | null;
+  /** Null if the server is dead or has none. */
+  stage_worker: {
+    /** Null while the worker is starting or has failed. */
+    address: string | null;
+    build: string;
+    memory_bytes: number;
+    memory_limit_bytes: number;
+    restarts: number;
+    last_failure: string | null;
+  } | null;
 }
 
 /** GET /v1/admin/gateways, in `gateways` */

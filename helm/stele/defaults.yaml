@@ -18,6 +18,7 @@ tabletserver:
   settings: {}
   resources: {requests: {cpu: 100m, memory: 512Mi}, limits: {memory: 2Gi}}
   persistence: {enabled: false, size: 10Gi, storageClass: ""}
+  spill: {sizeLimit: 20Gi}
   podDisruptionBudget: {enabled: true, maxUnavailable: 1}
   minReadySeconds: 5
   drainedTo: null

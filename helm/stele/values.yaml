@@ -108,11 +108,14 @@ master: {}
 # Cluster mode only. Without persistence, the data folder is an emptyDir limited to `persistence.size`. The setting
 # `log: disk` needs persistence. To lower `replicas` with it, drain the servers that go, and confirm that by setting
 # `drainedTo` to the new `replicas`.
+# Each pod also runs a stage worker on port 7711, unless `settings.stage_worker` is false. It gets the memory that the
+# other settings leave of the limit, up to 2 GiB, and may fill a quarter of `spill.sizeLimit`.
 tabletserver: {}
   # replicas: 3
   # settings: {}
   # resources: {requests: {cpu: 100m, memory: 512Mi}, limits: {memory: 2Gi}}
   # persistence: {enabled: false, size: 10Gi, storageClass: ""}
+  # spill: {sizeLimit: 20Gi}
   # podDisruptionBudget: {enabled: true, maxUnavailable: 1}
   # minReadySeconds: 5
   # drainedTo: null
@@ -206,7 +209,8 @@ networkPolicy:
     - podSelector: {}
   # Cluster mode only. Peers that may reach the masters' port, for the console. They can also send RPCs to the masters.
   console: []
-  # Peers that may reach every role, such as Prometheus. A role serves metrics and RPCs on one port.
+  # Peers that may reach every role, such as Prometheus. A role serves metrics and RPCs on one port. Stage workers are
+  # reachable only by the pods of this release.
   monitoring: []
 
 # ---- Observability ----

@@ -159,7 +159,7 @@ pub struct TabletServerConfig {
     /// Address on which the stage worker listens. Others reach its port at the host of `advertise`, if that is set. Set a fixed port
     /// if a firewall has to admit it. Default: a free port on the IP address of `listen`.
     #[serde(default)]
-    #[schemars(example = "0.0.0.0:7720")]
+    #[schemars(example = "0.0.0.0:7711")]
     pub stage_listen: Option<SocketAddr>,
     /// Hard memory limit in bytes of the stage worker, at least 64 MiB. A higher limit means less spilling. A worker that exceeds it
     /// is restarted. Default: 2 GiB, or what the other settings leave of the container's memory limit if that is less.

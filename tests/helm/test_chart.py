@@ -34,6 +34,7 @@ CONSOLE = CLUSTER | {
 RESTORE = CLUSTER | {"master": {"restore": True}}
 STANDALONE_RESTORE = {"store": CLUSTER["store"], "standalone": {"restore": True}}
 PORTS = {"master": 7700, "tabletserver": 7710, "gateway": 8080, "standalone": 8080, "updater": 7720, "controller": 7730}
+STAGE_PORT = {"name": "stages", "containerPort": 7711}
 COMPONENT = "app.kubernetes.io/component"
 
 SHAPES = {"standalone": {}, "cluster": CLUSTER, "full": FULL, "restore": RESTORE, "standalone-restore": STANDALONE_RESTORE}
@@ -146,7 +147,8 @@ def test_every_pod_is_limited_and_needs_no_shell(values):
         # A preStop hook that left the Raft group would make a restart of all masters fatal.
         assert not {"command", "lifecycle"} & container.keys()
         if component in PORTS:
-            assert container["ports"] == [{"name": "http", "containerPort": PORTS[component]}]
+            stages = [STAGE_PORT] if component == "tabletserver" else []
+            assert container["ports"] == [{"name": "http", "containerPort": PORTS[component]}, *stages]
             assert env(pod)["STELE_LISTEN"] == f"0.0.0.0:{PORTS[component]}"
             paths = [container[probe]["httpGet"]["path"] for probe in ("startupProbe", "livenessProbe", "readinessProbe")]
             assert paths == ["/healthz", "/healthz", "/readyz"]
@@ -317,6 +319,31 @@ def test_a_network_policy_without_clients_admits_only_the_release():
     assert all(selects(policy["podSelector"]["matchLabels"], pod) for pod in pods(render(FULL)).values())
 
 
+def test_a_stage_worker_has_a_fixed_port_and_a_spill_volume():
+    manifests = render(CLUSTER | {"listenAddress": "[::]", "tabletserver": {"spill": {"sizeLimit": "8Gi"}}})
+    pod = pods(manifests)["tabletserver"]
+    assert env(pod)["STELE_STAGE_LISTEN"] == "[::]:7711" and env(pod)["STELE_SPILL_BYTES"] == str(2 << 30)
+    assert {"name": "spill", "mountPath": env(pod)["STELE_SPILL_DIR"]} in main(pod)["volumeMounts"]
+    assert {"name": "spill", "emptyDir": {"sizeLimit": "8Gi"}} in pod["spec"]["volumes"]
+    assert {"name": "stages", "port": 7711, "targetPort": "stages"} in find(manifests, "Service", "stele-tabletserver")["spec"]["ports"]
+
+
+def test_a_stage_worker_that_is_off_has_no_port():
+    manifests = render(CLUSTER | {"tabletserver": {"settings": {"stage_worker": False}}})
+    pod = pods(manifests)["tabletserver"]
+    assert env(pod)["STELE_STAGE_WORKER"] == "false" and "STELE_STAGE_LISTEN" not in env(pod) and STAGE_PORT not in main(pod)["ports"]
+    assert len(find(manifests, "Service", "stele-tabletserver")["spec"]["ports"]) == 1
+
+
+def test_a_network_policy_admits_only_the_release_to_stage_workers():
+    peers = [{"namespaceSelector": {}}]
+    manifests = render(FULL | {"networkPolicy": {"enabled": True, "clients": peers, "console": peers, "monitoring": peers}})
+    own, *others = find(manifests, "NetworkPolicy", "stele")["spec"]["ingress"]
+    release = own["from"][0]["podSelector"]["matchLabels"]
+    assert "ports" not in own and all(selects(release, pods(manifests)[role]) for role in ("gateway", "updater", "tabletserver"))
+    assert [port["port"] for rule in others for port in rule["ports"]] == [8080, 7700, "http"]
+
+
 def test_the_console_service_reaches_unready_masters_and_is_not_scraped():
     manifests = render(FULL)
     service = find(manifests, "Service", "stele-console")
@@ -393,6 +420,10 @@ def test_a_network_policy_admits_console_peers_to_the_masters_and_masters_to_tab
         (CLUSTER, "tabletserver.settings.log=disk", "tabletserver.persistence.enabled"),
         (CLUSTER, "tabletserver.persistence.storageClass=ssd", "tabletserver.persistence.storageClass"),
         (CLUSTER, "tabletserver.persistence.size=0.5Gi", "tabletserver.settings.disk_cache_bytes"),
+        (CLUSTER, "tabletserver.settings.stage_memory_bytes=1000", "tabletserver.settings.stage_memory_bytes"),
+        (CLUSTER, "tabletserver.settings.stage_memory_bytes=2147483648", "tabletserver.resources.limits.memory"),
+        (CLUSTER, "tabletserver.settings.stage_memory_bytes=300000000,tabletserver.settings.stage_worker=false", "stage_worker"),
+        (CLUSTER, "tabletserver.settings.spill_bytes=100000000000", "tabletserver.spill.sizeLimit"),
         (CLUSTER, "gateway.settings.spill_bytes=100000000000", "gateway.spill.sizeLimit"),
         (CLUSTER, "gateway.terminationGracePeriodSeconds=5", "gateway.terminationGracePeriodSeconds"),
         ({}, "console.ingress.enabled=true", "console.ingress.enabled"),
@@ -422,7 +453,7 @@ def schema_settings(role):
     ("role", "heading", "set_by_chart"),
     [
         ("master", "Master", {"listen", "advertise", "masters", "bootstrap", "data_dir", "store"}),
-        ("tabletserver", "Tablet server", {"listen", "advertise", "masters", "data_dir", "store"}),
+        ("tabletserver", "Tablet server", {"listen", "advertise", "masters", "data_dir", "store", "stage_listen", "spill_dir"}),
         ("gateway", "Gateway", {"listen", "masters", "name", "spill_dir", "pod_runners"}),
     ],
 )

@@ -104,6 +104,7 @@ function serverGrid(page, servers) {
         kind: "number",
         cell: (s) => [format.bytes(s.stats?.wal_bytes), s.stats && h("small", null, `${format.bytes(s.stats.wal_write_rate)}/s`)],
       },
+      { title: "Stage worker", kind: "number", cell: stageWorker },
       {
         title: "Actions",
         kind: "actions",
@@ -122,6 +123,14 @@ function serverState(server) {
   if (isSilent(server)) return [badge("silent", "warning"), lastSeen(server)];
   if (server.draining) return badge(server.tablets > 0 ? "draining" : "drained", "info");
   return server.stats?.write_stall_rate ? badge("write stall", "warning") : badge("live", "ok");
+}
+
+/** @param {ServerStatus} server */
+function stageWorker({ stage_worker: worker }) {
+  if (!worker) return format.NONE;
+  const restarts = worker.restarts > 0 && h("small", { title: worker.last_failure ?? "" }, format.plural(worker.restarts, "restart"));
+  if (worker.address !== null) return [usage(worker.memory_bytes, worker.memory_limit_bytes), restarts];
+  return [worker.restarts > 0 ? badge("down", "warning") : badge("starting", "info"), restarts];
 }
 
 /**

@@ -5,6 +5,7 @@ The pod of every component. The helpers of this file take a dict:
   values            the role's values, merged over its defaults
   args              the arguments of `stele`
   port              the port of probes and metrics, if the process has one
+  stagePort         the port of the stage worker, if the pod has one
   env               variables, as a dict; they may refer to $(POD_NAME)
   volumes           a dict from name to {path, source, subPath, readOnly}; no source means a volume claim template
   store             whether the pod gets the object store and its credentials
@@ -80,6 +81,10 @@ spec:
       ports:
         - name: http
           containerPort: {{ .port }}
+        {{- with .stagePort }}
+        - name: stages
+          containerPort: {{ . }}
+        {{- end }}
       {{- include "stele.probes" . | nindent 6 }}
       {{- end }}
   volumes:

@@ -83,6 +83,11 @@ spec:
     - name: http
       port: {{ .port }}
       targetPort: http
+    {{- with .stagePort }}
+    - name: stages
+      port: {{ . }}
+      targetPort: stages
+    {{- end }}
 {{- end -}}
 
 {{/* A PodDisruptionBudget as a further YAML document, if it is enabled. */}}

@@ -14,6 +14,7 @@ spec:
   policyTypes: [Ingress]
   ingress:
     # The roles call each other. For the console, masters also read system tables from tablet servers.
+    # This is the only rule that admits calls to stage workers.
     - from:
         - podSelector:
             matchLabels:

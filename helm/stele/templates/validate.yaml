@@ -67,6 +67,12 @@
   {{- if and (eq (.settings.log | default "object") "disk") (not .persistence.enabled) }}
     {{- fail "tabletserver.settings.log=disk keeps the WAL on the pod's volume: set tabletserver.persistence.enabled=true" }}
   {{- end }}
+  {{- if and .settings.stage_memory_bytes (not (dig "stage_worker" true .settings)) }}
+    {{- fail "tabletserver.settings.stage_memory_bytes has no effect with tabletserver.settings.stage_worker=false: remove one of them" }}
+  {{- end }}
+  {{- if and .settings.stage_memory_bytes (ge (int64 .settings.stage_memory_bytes) (include "stele.bytes" .resources.limits.memory | int64)) }}
+    {{- fail "tabletserver.settings.stage_memory_bytes does not fit into tabletserver.resources.limits.memory, which the worker shares with the server: lower it, or raise the limit" }}
+  {{- end }}
   {{- if and .persistence.storageClass (not .persistence.enabled) }}
     {{- fail "tabletserver.persistence.storageClass has no effect on an emptyDir: set tabletserver.persistence.enabled=true" }}
   {{- end }}
