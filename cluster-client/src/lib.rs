@@ -69,6 +69,7 @@ use protocol::rpc::tablet::{Conditional, ConditionalResponse, StatusResponse};
 use protocol::runtime::RuntimeEnv;
 use refresh::LastRefresh;
 pub use router::fit_one_request;
+pub use row_stream::TabletRows;
 pub use scan::{TabletScan, is_interrupted_scan};
 pub use stage::WriteToken;
 use stage_workers::StageWorkers;

@@ -3,11 +3,14 @@
 use crate::admission::Admission;
 use crate::dag::DagCache;
 use crate::queries::RunningQueries;
+use crate::row_codecs::RowCodecs;
 use cluster_client::Cluster;
 use query::Sql;
+use query::lookup::KeyLookups;
 use runner::Runner;
 use serde::Serialize;
 use std::sync::Arc;
+use std::time::Duration;
 use utoipa::ToSchema;
 
 /// The role of the process that serves a request. A master serves only the control-plane routes.
@@ -36,12 +39,29 @@ pub struct App {
     pub queries: Arc<RunningQueries>,
     /// The cached graphs of derived tables.
     pub dag: Arc<DagCache>,
+    /// The cached JSON codecs of tables.
+    pub codecs: Arc<RowCodecs>,
+    /// The direct path for SQL key lookups.
+    pub lookups: Arc<KeyLookups>,
+    /// The time limit of a key lookup whose request has none.
+    pub query_timeout: Option<Duration>,
 }
 
 impl App {
     /// The state of a process that has no runner and accepts no rows.
     #[must_use]
     pub fn new(role: Role, cluster: Arc<Cluster>, sql: Arc<Sql>) -> Self {
-        Self { role, cluster, sql, runner: None, admission: Arc::new(Admission::of(0)), queries: Arc::default(), dag: Arc::default() }
+        Self {
+            role,
+            cluster,
+            sql,
+            runner: None,
+            admission: Arc::new(Admission::of(0)),
+            queries: Arc::default(),
+            dag: Arc::default(),
+            codecs: Arc::default(),
+            lookups: Arc::default(),
+            query_timeout: None,
+        }
     }
 }

@@ -16,9 +16,8 @@ mod limits_tests;
 mod registry;
 mod socket;
 
-use crate::rest::ApiError;
+use crate::rest::{ApiError, Routes};
 use activity::{Activity, Timeouts};
-use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header::CONNECTION;
@@ -42,7 +41,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tower::ServiceExt;
 
 /// Concurrent requests per HTTP/2 connection. Further requests would queue in the client, which cannot tell that from a slow
 /// gateway. Their memory is bounded separately, by the connection window and by admission control.
@@ -72,24 +70,25 @@ struct Limits {
 
 /// What all connections share.
 struct Shared {
-    router: Router,
+    routes: Routes,
     request_slots: Arc<Semaphore>,
     timeouts: Timeouts,
     stop: CancellationToken,
 }
 
 /// Serves all who connect. Told to stop it takes no more connections and requests, and ends when those under way have.
-pub async fn serve(listener: TcpListener, router: Router, stop: CancellationToken) {
+pub(crate) async fn serve(listener: TcpListener, routes: impl Into<Routes>, stop: CancellationToken) {
     // The other half of the open files is left to storage and to connections within the cluster.
     let connections = rlimit::Resource::NOFILE.get_soft().map_or(MAX_CONNECTIONS, |files| (files / 2).clamp(1, MAX_CONNECTIONS));
     let limits = Limits { connections: connections as usize, shared_requests: SHARED_REQUESTS, timeouts: TIMEOUTS };
-    serve_within(listener, router, stop, limits).await;
+    serve_within(listener, routes, stop, limits).await;
 }
 
-async fn serve_within(mut listener: TcpListener, router: Router, stop: CancellationToken, limits: Limits) {
+async fn serve_within(mut listener: TcpListener, routes: impl Into<Routes>, stop: CancellationToken, limits: Limits) {
+    let routes: Routes = routes.into();
     let (open, registry) = (TaskTracker::new(), Registry::new(limits.connections));
     let shared =
-        Arc::new(Shared { router, request_slots: Arc::new(Semaphore::new(limits.shared_requests)), timeouts: limits.timeouts, stop });
+        Arc::new(Shared { routes, request_slots: Arc::new(Semaphore::new(limits.shared_requests)), timeouts: limits.timeouts, stop });
     for id in 0.. {
         let accepting = async { (Listener::accept(&mut listener).await.0, registry.admit(id).await) };
         let Some((stream, registration)) = shared.stop.run_until_cancelled(accepting).await else { break };
@@ -153,7 +152,7 @@ async fn respond(request: Request, activity: Arc<Activity>, shared: Arc<Shared>)
     }
     let (version, is_read) = (request.version(), Arc::new(AtomicBool::new(request.body().is_end_stream())));
     let mut response = match slot {
-        Ok(_) => shared.router.clone().oneshot(request.map(|body| Body::new(RequestBody::new(body, &open, is_read.clone())))).await?,
+        Ok(_) => shared.routes.respond(request.map(|body| Body::new(RequestBody::new(body, &open, is_read.clone())))).await,
         Err(_) => ApiError(Error::exhausted("this gateway has too many concurrent requests: send fewer at a time", Duration::from_secs(1)))
             .into_response(),
     };
@@ -167,6 +166,7 @@ async fn respond(request: Request, activity: Arc<Activity>, shared: Arc<Shared>)
 #[cfg(test)]
 mod tests {
     use super::*;
+    use axum::Router;
     use axum::routing::post;
     use bytes::Bytes;
     use std::sync::Arc;
@@ -174,6 +174,7 @@ mod tests {
     use tokio::sync::Notify;
     use tokio_util::task::AbortOnDropHandle;
     use tonic::transport::Channel;
+    use tower::ServiceExt;
 
     #[tokio::test]
     async fn a_body_that_nobody_reads_yet_holds_up_no_other_of_its_connection() {

@@ -6,7 +6,7 @@
 //! - `connections` accepts client connections and enforces their limits and timeouts.
 //! - [`rest`] and [`bigtable`] implement the two APIs.
 //! - `control_plane` is the [`ControlPlane`]: the admin console and the REST routes that a master serves.
-//! - `app` is the state that the REST handlers share.
+//! - `app` is the state that the REST handlers share. `row_codecs` is its cache of JSON row codecs.
 //! - [`api`] exports the REST response types that clients deserialize.
 //! - `admission` is admission control for writes.
 //! - `observe` measures and traces requests, and `metrics` declares the metrics.
@@ -26,6 +26,7 @@ mod observe;
 mod queries;
 pub mod query_worker;
 pub mod rest;
+mod row_codecs;
 mod server;
 mod shutdown_delay;
 mod telemetry;

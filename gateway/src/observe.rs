@@ -25,7 +25,16 @@ const CLIENT_CLOSED_REQUEST: u16 = 499;
 
 /// Has `handler` serve `request`. It must run inside the router, which names the matched route.
 pub async fn observe<F: Future<Output = Response>>(request: Request, handler: impl FnOnce(Request) -> F) -> Response {
-    let Some(mut exchange) = Exchange::begin(&request) else { return handler(request).await };
+    let template = request.extensions().get::<MatchedPath>().cloned();
+    observe_route(template.as_ref().map(MatchedPath::as_str), request, handler).await
+}
+
+/// As [`observe`], for a request that has matched the route `template`.
+pub async fn observe_route<F>(template: Option<&str>, request: Request, handler: impl FnOnce(Request) -> F) -> Response
+where
+    F: Future<Output = Response>,
+{
+    let Some(mut exchange) = Exchange::begin(template, &request) else { return handler(request).await };
     let response = trace_context::in_span(&exchange.span, pin!(handler(request))).await;
     // The Bigtable API has its result before it responds, and a failure is in the headers.
     let is_grpc = response.headers().get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
@@ -64,8 +73,7 @@ struct Exchange {
 }
 
 impl Exchange {
-    fn begin(request: &Request) -> Option<Self> {
-        let template = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
+    fn begin(template: Option<&str>, request: &Request) -> Option<Self> {
         if template.is_some_and(|template| UNOBSERVED.contains(&template)) {
             return None;
         }

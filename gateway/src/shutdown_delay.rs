@@ -39,6 +39,11 @@ impl ShutdownDelay {
         if self.length.is_zero() { router } else { router.layer(from_fn_with_state(self.has_begun.clone(), announce)) }
     }
 
+    /// A flag that is set when the delay begins.
+    pub fn flag(&self) -> Arc<AtomicBool> {
+        self.has_begun.clone()
+    }
+
     /// Begins the delay, and waits for its end.
     pub async fn pass(&self) {
         if !self.length.is_zero() {

@@ -10,6 +10,7 @@
 //! - `planner` applies the final rewrites, including `partial_aggregate` and `day_truncation`.
 //! - `statistics` estimates row counts and orders joins. `runtime_filter` sends join keys to tablet scans.
 //! - `fast_path` and `wide` reduce planning time for small runs and for wide tables.
+//! - [`lookup`] answers key lookups without planning.
 //! - `result_forms` decides how decimals and intervals of a result are written.
 //! - [`spill`] holds the files of operators that exceed their memory.
 //! - [`metrics`] counts queries and busy workers.
@@ -31,6 +32,7 @@ mod filter_pushdown;
 mod filter_pushdown_tests;
 pub mod functions;
 pub mod isolation;
+pub mod lookup;
 mod memory;
 pub mod metrics;
 mod partial_aggregate;

@@ -262,7 +262,8 @@ impl Parts {
         let offer = reporter
             .net
             .local_services()
-            .map(|offers| offers.register(reporter.address.clone(), LocalService::new(service.clone()), ingress.readiness.clone()));
+            .map(|offers| offers.register(reporter.address.clone(), LocalService::new(service.clone()), ingress.readiness.clone()))
+            .map(|offer| offer.with_reader(host.clone()));
         let rpc = tokio::spawn(async move {
             let mut server = Server::builder()
                 .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))

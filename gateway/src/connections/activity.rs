@@ -1,7 +1,7 @@
 //! What a connection is doing, and from that whether it has timed out or may be evicted.
 
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -36,7 +36,7 @@ struct State {
     /// Meaningful while there are no requests.
     idle_since: Instant,
     last_read: Instant,
-    requests: HashMap<u64, Phase>,
+    requests: BTreeMap<u64, Phase>,
     next_request: u64,
 }
 
@@ -56,7 +56,7 @@ impl Activity {
     pub fn new() -> Arc<Self> {
         let now = Instant::now();
         let state =
-            State { is_http2: None, header_since: Some(now), idle_since: now, last_read: now, requests: HashMap::new(), next_request: 0 };
+            State { is_http2: None, header_since: Some(now), idle_since: now, last_read: now, requests: BTreeMap::new(), next_request: 0 };
         Arc::new(Self { state: Mutex::new(state) })
     }
 

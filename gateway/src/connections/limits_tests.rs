@@ -1,4 +1,5 @@
 use super::*;
+use axum::Router;
 use axum::routing::{get, post};
 use bytes::Bytes;
 use futures::StreamExt;
@@ -7,6 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::Channel;
+use tower::ServiceExt;
 
 const SHORT: Duration = Duration::from_millis(50);
 const NEVER: Duration = Duration::from_secs(3600);

@@ -9,13 +9,13 @@ use base64::Engine;
 use chrono::{DateTime, SecondsFormat};
 use cluster_client::rows::values::{BASE64, day, is_json, write_document, write_float, write_string};
 use common::time::{DAY_MICROS, Micros};
-use common::value::{Value, is_uuid};
+use common::value::{Value, is_uuid, write_integer, write_timestamp};
 use common::{Error, Result, schema};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Date32Type, Field, Float32Type, Float64Type, Schema, TimeUnit, TimestampMicrosecondType};
 use datafusion::arrow::datatypes::{Decimal32Type, Decimal64Type, Decimal128Type, Decimal256Type, DurationMicrosecondType};
-use datafusion::arrow::datatypes::{IntervalMonthDayNanoType, IntervalUnit, TimestampNanosecondType, TimestampSecondType};
+use datafusion::arrow::datatypes::{Int64Type, IntervalMonthDayNanoType, IntervalUnit, TimestampNanosecondType, TimestampSecondType};
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use query::{ResultForms, ValueForm};
 use std::sync::Arc;
@@ -196,6 +196,7 @@ fn write_json(array: &ArrayRef, field: &Field, form: ValueForm<'_>, row: usize, 
     match array.data_type() {
         ty if form.is_v1() && is_arrow_text_in_v1(ty) => write_string(&formatted(array, row)?, out),
         DataType::Utf8 => write_text(array.as_string::<i32>().value(row), schema::is_json(field), out),
+        DataType::Int64 => write_integer(array.as_primitive::<Int64Type>().value(row), out),
         DataType::Float64 => write_float(array.as_primitive::<Float64Type>().value(row), out),
         DataType::Float32 => write_float(array.as_primitive::<Float32Type>().value(row).into(), out),
         DataType::Decimal32(_, scale) => write_decimal(array.as_primitive::<Decimal32Type>().value(row), *scale, form, out),
@@ -212,6 +213,9 @@ fn write_json(array: &ArrayRef, field: &Field, form: ValueForm<'_>, row: usize, 
             Value::Interval { months: 0, days, micros: micros % DAY_MICROS }.write_json(out);
         }
         DataType::Date32 => write_string(&day(array.as_primitive::<Date32Type>().value(row)), out),
+        DataType::Timestamp(TimeUnit::Microsecond, _) => {
+            write_timestamp(Micros(array.as_primitive::<TimestampMicrosecondType>().value(row)), out);
+        }
         DataType::Timestamp(unit, _) => write_string(&time(array, *unit, row)?, out),
         DataType::Binary => write_string(&BASE64.encode(array.as_binary::<i32>().value(row)), out),
         DataType::List(inner) => write_list(&array.as_list::<i32>().value(row), inner, form.child(0), out)?,

@@ -1,4 +1,6 @@
 //! The routes that evaluate user SQL or templates. A gateway forwards them to a query worker, which runs their handlers.
+//!
+//! The gateway answers SQL key lookups itself. See [`query::lookup`].
 
 use super::problem::ApiError;
 use super::routes::{definitions, derived, sql};
@@ -6,18 +8,22 @@ use super::{App, author, deadline, extract};
 use crate::admission::offload;
 use crate::queries::Registration;
 use axum::Router;
+use axum::body::HttpBody;
 use axum::extract::{Request, State};
+use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{from_fn, map_request};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
-use common::Error;
+use bytes::Bytes;
+use common::{Error, Result};
 use protocol::rpc::trace_context;
 use query::isolation::Workload;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The route whose requests are listed as running queries.
-const SQL_ROUTE: &str = "/v1/sql";
+pub(super) const SQL_ROUTE: &str = "/v1/sql";
 /// The response header with the id of a query.
 const QUERY_ID_HEADER: &str = "stele-query-id";
 
@@ -39,7 +45,7 @@ fn handlers() -> [(&'static str, Workload, MethodRouter<Arc<App>>); 9] {
 pub fn forwarding() -> Router<Arc<App>> {
     handlers().into_iter().fold(Router::new(), |router, (path, workload, _)| match path {
         SQL_ROUTE => router.route(path, post(forward_sql)),
-        _ => router.route(path, post(move |State(app): State<Arc<App>>, request: Request| forward(app, request, workload, None))),
+        _ => router.route(path, post(move |State(app): State<Arc<App>>, request: Request| forward(app, request, workload))),
     })
 }
 
@@ -56,42 +62,72 @@ async fn join_trace(request: Request) -> Request {
 }
 
 /// Forwards a SQL query, which can be listed and cancelled until its response has ended.
-async fn forward_sql(State(app): State<Arc<App>>, request: Request) -> Response {
+pub(super) async fn forward_sql(State(app): State<Arc<App>>, request: Request) -> Response {
     let user = request.headers().get(author::USER_HEADER).map(|user| String::from_utf8_lossy(user.as_bytes()).into_owned());
     let registration = app.queries.register(&user.unwrap_or_default(), app.cluster.clock().now());
-    let outcome = registration.run(forward(app, request, Workload::Query, Some(&registration))).await;
+    let outcome = registration.run(answer_sql(&app, request, &registration)).await;
     let mut response = outcome.unwrap_or_else(|cancelled| Err(ApiError(cancelled))).into_response();
     if let Ok(id) = HeaderValue::from_str(registration.id()) {
         response.headers_mut().insert(QUERY_ID_HEADER, id);
     }
-    if response.status().is_success() { response.map(|body| registration.stream(body)) } else { response }
+    // A body of known length is already complete.
+    let is_streamed = response.status().is_success() && response.body().size_hint().exact().is_none();
+    if is_streamed { response.map(|body| registration.stream(body)) } else { response }
 }
 
-async fn forward(app: Arc<App>, request: Request, workload: Workload, registration: Option<&Registration>) -> Result<Response, ApiError> {
-    let workers = app.sql.workers().ok_or_else(|| Error::internal("this gateway has no query workers"))?;
-    let timeout = deadline::allowed(request.headers())?;
-    // The whole body first: a slow upload must not occupy a worker.
-    let (mut head, body) = request.into_parts();
-    trace_context::inject(&mut head.headers);
-    let body = extract::buffered(&head, body).await?;
-    if let Some(registration) = registration {
-        let text = body.clone();
-        registration.set_sql(offload(body.len(), move || Ok(sql::statement_of(&text))).await?);
-    }
-    let call = || workers.call(Request::from_parts(head.clone(), body.clone()), workload, timeout);
+async fn answer_sql(app: &App, request: Request, registration: &Registration) -> Result<Response, ApiError> {
+    let (head, body, timeout) = receive(request).await?;
+    let query = sql::Query::of_short_body(&body);
+    registration.set_sql(match &query {
+        Some(query) => query.listed(),
+        None => {
+            let text = body.clone();
+            offload(body.len(), move || Ok(sql::statement_of(&text))).await?
+        }
+    });
+    let answer = async {
+        if let Some(query) = &query
+            && let Some(response) = sql::look_up(app, &head.headers, query, timeout.or(app.query_timeout)).await?
+        {
+            return Ok(response);
+        }
+        // Boxed, so that key lookups do not carry this future.
+        Box::pin(query_in_worker(app, &head, &body, timeout)).await
+    };
+    Ok(query::metrics::count_query(answer).await?)
+}
+
+async fn forward(app: Arc<App>, request: Request, workload: Workload) -> Result<Response, ApiError> {
+    let (head, body, timeout) = receive(request).await?;
     if workload == Workload::Compilation {
         // A plan must see what was just applied or created through another gateway.
         app.cluster.refresh_catalog().await;
-        return Ok(call().await?);
+        return Ok(call_worker(&app, &head, &body, workload, timeout).await?);
     }
-    let query = async {
-        let version = app.cluster.catalog().version;
-        let response = call().await?;
-        if response.status() != StatusCode::NOT_FOUND {
-            return Ok(response);
-        }
-        app.cluster.refresh_catalog().await;
-        if app.cluster.catalog().version == version { Ok(response) } else { call().await }
-    };
-    Ok(query::metrics::count_query(query).await?)
+    Ok(query::metrics::count_query(query_in_worker(&app, &head, &body, timeout)).await?)
+}
+
+/// The head, the whole body and the time limit of a request. A slow upload must not occupy a worker.
+async fn receive(request: Request) -> Result<(Parts, Bytes, Option<Duration>)> {
+    let (mut head, body) = request.into_parts();
+    let timeout = deadline::allowed(&head.headers)?;
+    trace_context::inject(&mut head.headers);
+    let body = extract::buffered(&head, body).await?;
+    Ok((head, body, timeout))
+}
+
+/// Runs a query again if it names a table that only a newer catalog has.
+async fn query_in_worker(app: &App, head: &Parts, body: &Bytes, timeout: Option<Duration>) -> Result<Response> {
+    let version = app.cluster.catalog().version;
+    let response = call_worker(app, head, body, Workload::Query, timeout).await?;
+    if response.status() != StatusCode::NOT_FOUND {
+        return Ok(response);
+    }
+    app.cluster.refresh_catalog().await;
+    if app.cluster.catalog().version == version { Ok(response) } else { call_worker(app, head, body, Workload::Query, timeout).await }
+}
+
+async fn call_worker(app: &App, head: &Parts, body: &Bytes, workload: Workload, timeout: Option<Duration>) -> Result<Response> {
+    let workers = app.sql.workers().ok_or_else(|| Error::internal("this gateway has no query workers"))?;
+    workers.call(Request::from_parts(head.clone(), body.clone()), workload, timeout).await
 }

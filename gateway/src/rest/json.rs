@@ -79,6 +79,11 @@ pub async fn prepare(State(budget): State<Arc<Admission>>, mut request: Request,
     response
 }
 
+/// Gives a request that bypasses [`prepare`] its share of the budget, until the request is dropped.
+pub fn attach_budget(budget: Arc<Admission>, request: &mut Request) {
+    request.extensions_mut().insert(Reservation { budget, permit: Arc::default() });
+}
+
 /// The compressions in `Content-Encoding`, in lower case. Some clients put a charset there, which is ignored.
 pub fn compressions(headers: &HeaderMap) -> Vec<&'static str> {
     let known = |name: &[u8]| {

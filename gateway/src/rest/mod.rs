@@ -3,6 +3,7 @@
 //! Every error is a problem document. The modules are:
 //!
 //! - `routes` has the handlers. `isolated` forwards user SQL to query workers.
+//! - `hot_routes` passes row reads and short SQL requests to their handlers without the router.
 //! - `origin`, `deadline`, `author` and `parameters` are middleware for origin checks, timeouts, attribution and query
 //!   parameters.
 //! - `extract`, `json`, `json_limits` and `lines` read requests.
@@ -15,6 +16,7 @@ mod author;
 mod deadline;
 mod encode;
 mod extract;
+mod hot_routes;
 pub(crate) mod isolated;
 mod json;
 mod json_limits;
@@ -35,6 +37,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::routing::{delete, get, post, put};
+pub(crate) use hot_routes::Routes;
 pub(crate) use origin::guard_unobserved;
 pub use origin::{check_allowed_host, guard};
 pub(crate) use problem::reject;

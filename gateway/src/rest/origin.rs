@@ -68,20 +68,21 @@ async fn enforce(policy: Arc<Policy>, request: Request, next: Next) -> Response 
     response
 }
 
-struct Policy {
+/// The origin and host checks of one listener.
+pub(super) struct Policy {
     checks_host: bool,
     /// Normalized by [`host_name`].
     allowed_hosts: Vec<String>,
 }
 
 impl Policy {
-    fn new(listen: SocketAddr, allowed_hosts: &[String]) -> Result<Self> {
+    pub(super) fn new(listen: SocketAddr, allowed_hosts: &[String]) -> Result<Self> {
         let checks_host = listen.ip().to_canonical().is_loopback() && !allowed_hosts.iter().any(|host| host == ANY_HOST);
         let allowed_hosts = allowed_hosts.iter().filter(|host| *host != ANY_HOST).map(|host| parse_allowed_host(host));
         Ok(Self { checks_host, allowed_hosts: allowed_hosts.collect::<Result<_>>()? })
     }
 
-    fn check(&self, request: &Request) -> Result<(), String> {
+    pub(super) fn check(&self, request: &Request) -> Result<(), String> {
         if self.checks_host && !is_grpc(request) && !PROBES.contains(&request.uri().path()) {
             self.check_host(request)?;
         }
@@ -89,7 +90,9 @@ impl Policy {
     }
 
     fn check_host(&self, request: &Request) -> Result<(), String> {
-        let is_known = |host: &str| host_name(host).is_some_and(|name| is_local(&name) || self.allowed_hosts.contains(&name));
+        let is_known = |host: &str| {
+            is_usual_loopback(host) || host_name(host).is_some_and(|name| is_local(&name) || self.allowed_hosts.contains(&name))
+        };
         match authorities(request).find(|host| !is_known(host)) {
             None => Ok(()),
             Some(host) => Err(format!("host '{host}' is not accepted on a loopback listener: use localhost, or add it to allowed_hosts")),
@@ -138,6 +141,12 @@ fn host_name(authority: &str) -> Option<String> {
     Some(parsed.host().trim_end_matches('.').to_ascii_lowercase())
 }
 
+/// The common cases of [`is_local`], without parsing or allocation.
+fn is_usual_loopback(authority: &str) -> bool {
+    let (host, port) = authority.split_once(':').unwrap_or((authority, ""));
+    matches!(host, "localhost" | "127.0.0.1") && port.bytes().all(|byte| byte.is_ascii_digit())
+}
+
 fn is_local(name: &str) -> bool {
     let address = name.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
     name == "localhost" || name.ends_with(".localhost") || address.is_ok_and(|a| a.to_canonical().is_loopback() || a.is_unspecified())
@@ -159,7 +168,7 @@ mod tests {
         for host in ["localhost", "LOCALHOST.:80", "app.localhost", "127.9.9.9:1", "[::1]:8080", "proxy.example:443"] {
             assert!(allows("127.0.0.1:1", "GET", &[("host", host)]), "{host}");
         }
-        for host in ["other.example", "localhost.other.example", "127.0.0.1.other.example", "x@localhost", "notlocalhost", "10.0.0.1"] {
+        for host in ["other.example", "localhost.other.example", "127.0.0.1.other.example", "x@localhost", "localhost:1@a.example", "notlocalhost", "10.0.0.1"] {
             assert!(!allows("[::1]:1", "GET", &[("host", host)]), "{host}");
             assert!(allows("0.0.0.0:1", "GET", &[("host", host)]), "{host}");
         }

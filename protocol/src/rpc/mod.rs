@@ -3,6 +3,7 @@
 //! - [`tablet`]: the data plane, with protobuf messages.
 //! - [`master`]: the control plane, with JSON documents. An older peer can still read a document that has a new optional field.
 //! - [`net`], [`channel`] and [`in_process`]: the injected network, client channels, and calls within one process.
+//! - [`local_read`]: small row reads within one process, without gRPC.
 //! - [`ingress`]: the middleware of an RPC port. It applies [`peer_check`] and [`version`], the checks of cluster and RPC version.
 //! - [`stage_server`] and [`stage_access`]: the port of a stage worker, and its access control.
 //! - [`http_api`]: the interfaces of the HTTP API on a master's RPC port.
@@ -13,6 +14,7 @@ pub mod channel;
 pub mod http_api;
 pub mod in_process;
 pub mod ingress;
+pub mod local_read;
 pub mod master;
 mod metrics;
 pub mod net;

@@ -6,13 +6,15 @@ use crate::rest::extract::{JSON, NDJSON, accepted, streamed};
 use crate::rest::page::PageToken;
 use crate::rest::problem::{ApiError, Problem};
 use crate::rest::row_query::{RowParams, RowQuery};
+use axum::body::Body;
 use axum::extract::{Path, RawQuery, State};
-use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
-use axum::response::{IntoResponse, Response};
+use axum::http::{HeaderMap, HeaderValue};
+use axum::response::Response;
 use bytes::Bytes;
 use cluster_client::rows::json::JsonRows;
 use cluster_client::rows::merge::{Order, merged};
+use cluster_client::rows::values::write_string;
 use common::key::KeyRange;
 use common::row::{ReadSpec, Row};
 use common::version::VersionMap;
@@ -26,6 +28,8 @@ const DEFAULT_PAGE_ROWS: usize = 1_000;
 /// The maximum rows and bytes of a page, which is held in memory.
 const MAX_PAGE_ROWS: usize = 50_000;
 const MAX_PAGE_BYTES: usize = 32 << 20;
+/// The most stored bytes of a page that is read in one call.
+const MAX_SMALL_PAGE_BYTES: usize = 2 << 20;
 
 /// Read one row.
 ///
@@ -41,18 +45,46 @@ const MAX_PAGE_BYTES: usize = 32 << 20;
     responses((status = 200, body = serde_json::Value, description = "key parts, declared columns, undeclared attributes"),
         (status = 404, body = Problem), (status = 400, body = Problem)))]
 pub async fn one(State(app): State<Arc<App>>, Path(name): Path<String>, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
-    let rows = JsonRows::new(app.cluster.find_table(&name).await?);
-    rows.table().spec.check_stores_rows()?;
-    let query = RowQuery::one(&rows, &RowParams::parse(rows.table(), &query.unwrap_or_default())?)?;
-    let spec = ReadSpec { row_limit: 1, ..query.spec.clone() };
-    let found: Vec<Vec<Row>> = app.cluster.read(rows.table(), spec, None).try_collect().await?;
-    let first = found.into_iter().flatten().next();
+    read_one(&app, &name, &query.unwrap_or_default()).await
+}
+
+/// [`one`] without extractors.
+pub async fn read_one(app: &App, name: &str, query: &str) -> Result<Response, ApiError> {
+    let rows = codec(app, name).await?;
+    let query = RowQuery::one(&rows, &RowParams::parse(rows.table(), query)?)?;
+    let spec = || ReadSpec { row_limit: 1, ..query.spec.clone() };
+    // One row is never too large.
+    let first = match app.cluster.read_small(rows.table(), spec(), usize::MAX).await? {
+        Some(found) => found.rows.into_iter().next(),
+        None => app.cluster.read(rows.table(), spec(), None).try_next().await?.into_iter().flatten().next(),
+    };
     let Some(row) = first.map(|row| query.select(rows.table(), row)).transpose()?.flatten() else {
         return Err(Error::not_found(format!("table '{name}' has no row of this key")).into());
     };
-    let mut out = String::new();
+    let mut out = String::with_capacity(text_bytes(&row));
     rows.write(&row, query.shape, &mut out)?;
-    Ok(([(CONTENT_TYPE, JSON)], out).into_response())
+    Ok(json_response(out))
+}
+
+/// The codec of a table that stores rows.
+async fn codec(app: &App, name: &str) -> Result<Arc<JsonRows>> {
+    let table = match app.cluster.table(name) {
+        Ok(table) => table,
+        Err(_) => Box::pin(app.cluster.find_table(name)).await?,
+    };
+    table.spec.check_stores_rows()?;
+    Ok(app.codecs.of(table))
+}
+
+/// An estimate of the size of a row as JSON.
+fn text_bytes(row: &Row) -> usize {
+    row.bytes() + 24 * (row.cells.len() + 2)
+}
+
+fn json_response(text: String) -> Response {
+    let mut response = Response::new(Body::from(text));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(JSON));
+    response
 }
 
 /// Read rows by key, key prefix and time range.
@@ -84,27 +116,101 @@ pub async fn range(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let rows = JsonRows::new(app.cluster.find_table(&name).await?);
-    rows.table().spec.check_stores_rows()?;
-    let params = RowParams::parse(rows.table(), &query.unwrap_or_default())?;
+    read_range(&app, &name, &query.unwrap_or_default(), &headers).await
+}
+
+/// [`range`] without extractors.
+pub async fn read_range(app: &Arc<App>, name: &str, query: &str, headers: &HeaderMap) -> Result<Response, ApiError> {
+    let rows = codec(app, name).await?;
+    let params = RowParams::parse(rows.table(), query)?;
     let query = RowQuery::parse(&rows, &params)?;
+    let is_stream = accepted(headers, &[JSON, NDJSON])? == NDJSON;
+    if !is_stream && let Some(page) = small_page(app, &rows, &query, &params).await? {
+        return Ok(page);
+    }
+    // Boxed, so that small pages do not carry this future.
+    Box::pin(stream_range(app.clone(), rows, query, params, is_stream)).await
+}
+
+async fn stream_range(app: Arc<App>, rows: Arc<JsonRows>, query: RowQuery, params: RowParams, is_stream: bool) -> Result<Response, ApiError> {
     let reading = RangeRead::begin(app, rows, query, &params).await?;
-    match accepted(&headers, &[JSON, NDJSON])? {
-        NDJSON => streamed(NDJSON, reading.lines()).await,
-        _ => reading.page(&params).await,
+    if is_stream { streamed(NDJSON, reading.lines()).await } else { Ok(reading.page(&params).await?) }
+}
+
+/// A first page that one call to one tablet fills. That call also reports the version, so no snapshot is taken before it.
+async fn small_page(app: &App, rows: &JsonRows, query: &RowQuery, params: &RowParams) -> Result<Option<Response>> {
+    let mut page = Page::new(rows, query);
+    if query.page_token.is_some() || query.filters() || page.limit > DEFAULT_PAGE_ROWS {
+        return Ok(None);
+    }
+    let spec = ReadSpec { row_limit: page.limit as u64 + 1, ..query.spec.clone() };
+    let Some(found) = app.cluster.read_small(rows.table(), spec, MAX_SMALL_PAGE_BYTES).await? else { return Ok(None) };
+    page.extend(found.rows)?;
+    match found.version {
+        None if page.is_full => Ok(None),
+        version => page.finish(params, version.unwrap_or_default()).map(Some),
+    }
+}
+
+/// A JSON page that is being written.
+struct Page<'a> {
+    rows: &'a JsonRows,
+    query: &'a RowQuery,
+    limit: usize,
+    out: String,
+    count: usize,
+    last_key: Bytes,
+    /// Whether a row was left for the next page.
+    is_full: bool,
+}
+
+impl<'a> Page<'a> {
+    fn new(rows: &'a JsonRows, query: &'a RowQuery) -> Self {
+        let limit = query.limit.unwrap_or(DEFAULT_PAGE_ROWS).min(MAX_PAGE_ROWS);
+        Self { rows, query, limit, out: String::from("{\"rows\":["), count: 0, last_key: Bytes::new(), is_full: false }
+    }
+
+    /// Writes rows until the page is full.
+    fn extend(&mut self, rows: Vec<Row>) -> Result<()> {
+        self.out.reserve(rows.iter().map(text_bytes).sum());
+        for row in rows {
+            let Some(row) = self.query.select(self.rows.table(), row)? else { continue };
+            if self.count == self.limit || self.out.len() > MAX_PAGE_BYTES {
+                self.is_full = true;
+                break;
+            }
+            if self.count > 0 {
+                self.out.push(',');
+            }
+            self.rows.write(&row, self.query.shape, &mut self.out)?;
+            (self.count, self.last_key) = (self.count + 1, row.key);
+        }
+        Ok(())
+    }
+
+    /// The response. The next page, if there is one, is read at `version`.
+    fn finish(mut self, params: &RowParams, version: VersionMap) -> Result<Response> {
+        self.out.push_str("],\"next_page_token\":");
+        if self.is_full {
+            write_string(&PageToken::new(self.rows.table().id, params.selection(), version, self.last_key).encode()?, &mut self.out);
+        } else {
+            self.out.push_str("null");
+        }
+        self.out.push('}');
+        Ok(json_response(self.out))
     }
 }
 
 /// A range read at a fixed table version.
 struct RangeRead {
     app: Arc<App>,
-    rows: JsonRows,
+    rows: Arc<JsonRows>,
     query: RowQuery,
     version: VersionMap,
 }
 
 impl RangeRead {
-    async fn begin(app: Arc<App>, rows: JsonRows, mut query: RowQuery, params: &RowParams) -> Result<Self> {
+    async fn begin(app: Arc<App>, rows: Arc<JsonRows>, mut query: RowQuery, params: &RowParams) -> Result<Self> {
         let version = match &query.page_token {
             None => app.cluster.snapshot_in(rows.table(), &query.spec.ranges).await?,
             Some(text) => {
@@ -129,34 +235,16 @@ impl RangeRead {
         merged(spec.ranges.chunk_by(|a, b| a.start.get(..order.skip) == b.start.get(..order.skip)).map(read).collect(), order)
     }
 
-    async fn page(self, params: &RowParams) -> Result<Response, ApiError> {
-        let limit = self.query.limit.unwrap_or(DEFAULT_PAGE_ROWS).min(MAX_PAGE_ROWS);
+    async fn page(self, params: &RowParams) -> Result<Response> {
+        let mut page = Page::new(&self.rows, &self.query);
         // One more tells whether there is a next page.
-        let mut stream = self.read(Some(limit + 1));
-        let (mut out, mut count, mut last, mut more) = (String::from("{\"rows\":["), 0, None, false);
-        'rows: while let Some(rows) = stream.try_next().await? {
-            for row in rows {
-                let Some(row) = self.query.select(self.rows.table(), row)? else { continue };
-                if count == limit || out.len() > MAX_PAGE_BYTES {
-                    more = true;
-                    break 'rows;
-                }
-                if count > 0 {
-                    out.push(',');
-                }
-                self.rows.write(&row, self.query.shape, &mut out)?;
-                (count, last) = (count + 1, Some(row.key));
-            }
+        let mut stream = self.read(Some(page.limit + 1));
+        while !page.is_full
+            && let Some(rows) = stream.try_next().await?
+        {
+            page.extend(rows)?;
         }
-        out.push_str("],\"next_page_token\":");
-        match last.filter(|_| more) {
-            Some(key) => {
-                let token = PageToken::new(self.rows.table().id, params.selection(), self.version, key).encode()?;
-                out.push_str(&format!("\"{token}\"}}"));
-            }
-            None => out.push_str("null}"),
-        }
-        Ok(([(CONTENT_TYPE, JSON)], out).into_response())
+        page.finish(params, self.version.clone())
     }
 
     fn lines(self) -> impl Stream<Item = Result<Bytes>> + Send + 'static {

@@ -4,14 +4,18 @@ use crate::queries::SqlPrefix;
 use crate::rest::App;
 use crate::rest::encode;
 use crate::rest::extract::{JSON, Json, NDJSON, accepted, streamed};
+use crate::rest::json_limits::{self, Content};
 use crate::rest::problem::{ApiError, Problem};
+use axum::body::Body;
 use axum::extract::State;
-use axum::http::HeaderMap;
-use axum::response::Response;
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::{HeaderMap, HeaderValue};
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use cluster_client::rows::values::write_string;
 use common::{Error, Result};
 use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::{Field, SchemaRef};
+use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::arrow::ipc::writer::StreamWriter;
 use datafusion::common::ScalarValue;
 use datafusion::physical_plan::SendableRecordBatchStream;
@@ -29,6 +33,8 @@ use utoipa::ToSchema;
 const CSV: &str = "text/csv";
 /// An Arrow IPC stream.
 const ARROW: &str = "application/vnd.apache.arrow.stream";
+/// A larger request is not examined for a key lookup.
+const MAX_LOOKUP_BODY_BYTES: usize = 16 << 10;
 
 /// A SQL query.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -50,6 +56,17 @@ pub struct Query {
 }
 
 impl Query {
+    /// The query in a body that is short enough to be a key lookup. `None` also for an invalid body, which [`run`] rejects.
+    pub(crate) fn of_short_body(body: &[u8]) -> Option<Self> {
+        let is_fit = body.len() <= MAX_LOOKUP_BODY_BYTES && json_limits::check(body, Content::Document).is_ok();
+        is_fit.then(|| serde_json::from_slice(body).ok())?
+    }
+
+    /// The SQL text for the list of running queries.
+    pub(crate) fn listed(&self) -> SqlPrefix {
+        SqlPrefix::of(&self.query)
+    }
+
     fn values(&self) -> Result<Vec<ScalarValue>> {
         self.params.iter().enumerate().map(|(i, raw)| param(i, raw)).collect()
     }
@@ -94,6 +111,41 @@ pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): J
         None => ResultForms::V2,
     };
     answer(&app, &headers, batches, forms, began).await
+}
+
+/// Answers a key lookup in this process, with the body that [`run`] would send. `None` leaves the query to [`run`].
+pub(crate) async fn look_up(app: &App, headers: &HeaderMap, query: &Query, timeout: Option<Duration>) -> Result<Option<Response>> {
+    let began = app.cluster.clock().monotonic();
+    // An Arrow stream shows the batch boundaries and buffers of the scan, which only a scan can reproduce.
+    let Ok(kind @ (JSON | NDJSON | CSV)) = accepted(headers, &[JSON, NDJSON, CSV, ARROW]) else { return Ok(None) };
+    let csv = if kind == CSV { encode::Csv::accepted(headers) } else { Ok(encode::Csv::default()) };
+    let (Ok(csv), Ok(params)) = (csv, query.values()) else { return Ok(None) };
+    let lookup = app.lookups.run(&app.cluster, query.sql_version, &query.query, &params);
+    let found = match timeout {
+        None => lookup.await?,
+        Some(limit) => tokio::time::timeout(limit, lookup).await.map_err(|_| timed_out(limit))??,
+    };
+    let Some((batch, forms)) = found else { return Ok(None) };
+    let mut out = String::with_capacity(1024);
+    match kind {
+        NDJSON => encode::ndjson(&batch, &forms, &mut out)?,
+        CSV => {
+            csv.header(batch.schema_ref(), &mut out);
+            csv.rows(&batch, &forms, &mut out)?;
+        }
+        _ => {
+            json_head(batch.schema_ref(), &forms, &mut out);
+            encode::json_rows(&batch, &forms, true, &mut out)?;
+            out.push_str(&json_end(app.cluster.clock().monotonic().saturating_sub(began)));
+        }
+    }
+    let head = [(CONTENT_TYPE, HeaderValue::from_static(kind)), (CONTENT_LENGTH, HeaderValue::from(out.len()))];
+    Ok(Some((head, Body::from(out)).into_response()))
+}
+
+fn timed_out(limit: Duration) -> Error {
+    let seconds = limit.as_secs_f64();
+    Error::deadline(format!("the request was stopped after {seconds} s: allow more time with stele-timeout or query_timeout_seconds"))
 }
 
 /// Rows in the form that the client accepts; `began`: by the monotonic clock.
@@ -165,16 +217,33 @@ fn json(
     forms: ResultForms,
     elapsed: impl FnOnce() -> Duration + Send + 'static,
 ) -> impl Stream<Item = Result<Bytes>> + Send {
-    let column = |f: &Arc<Field>| serde_json::json!({ "name": f.name(), "type": encode::type_name(f, &forms) });
-    let columns: Vec<_> = batches.schema().fields().iter().map(column).collect();
-    let head = format!("{{\"columns\":{},\"rows\":[", serde_json::Value::from(columns));
+    let mut head = String::new();
+    json_head(&batches.schema(), &forms, &mut head);
     let mut first = true;
     let write = move |batch: &RecordBatch, out: &mut String| {
         let was_first = first;
         first &= batch.num_rows() == 0;
         encode::json_rows(batch, &forms, was_first, out)
     };
-    text(batches, head, write, move || format!("],\"elapsed_ms\":{:.3}}}", elapsed().as_secs_f64() * 1e3))
+    text(batches, head, write, move || json_end(elapsed()))
+}
+
+/// Appends a JSON result up to its first row.
+fn json_head(schema: &Schema, forms: &ResultForms, out: &mut String) {
+    out.push_str("{\"columns\":[");
+    for (i, field) in schema.fields().iter().enumerate() {
+        out.push_str(if i > 0 { ",{\"name\":" } else { "{\"name\":" });
+        write_string(field.name(), out);
+        out.push_str(",\"type\":");
+        write_string(&encode::type_name(field, forms), out);
+        out.push('}');
+    }
+    out.push_str("],\"rows\":[");
+}
+
+fn json_end(elapsed: Duration) -> String {
+    let micros = elapsed.as_micros();
+    format!("],\"elapsed_ms\":{}.{:03}}}", micros / 1000, micros % 1000)
 }
 
 fn arrow(batches: SendableRecordBatchStream) -> Result<impl Stream<Item = Result<Bytes>> + Send> {
