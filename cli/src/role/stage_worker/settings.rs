@@ -30,7 +30,7 @@ impl WorkerSettings {
         if let Some(bytes) = config.stage_memory_bytes {
             ensure!(
                 bytes >= MIN_MEMORY_BYTES,
-                "stage_memory_bytes is {bytes}, but a stage worker needs at least {MIN_MEMORY_BYTES}: raise it, or set stage_worker to false"
+                "stage_memory_bytes is {bytes}, but a worker needs at least {MIN_MEMORY_BYTES}: raise it, or set stage_worker to false"
             );
         }
         let Some(memory_bytes) = fit::stage_memory_bytes(config)? else { return Ok(None) };
