@@ -6,13 +6,14 @@ use super::Cluster;
 use super::call::Client;
 use super::version::MAX_CONCURRENT_CALLS;
 use bytes::Bytes;
-use common::Result;
 use common::edit::{RowEdit, length_while};
 use common::ids::{RunId, Seq, TabletId};
 use common::schema::Table;
+use common::{Error, Result};
 use futures::stream::{self, FuturesUnordered, StreamExt, TryStreamExt};
 use protocol::catalog::Tablet;
 use protocol::rpc::tablet::{ApplyRequest, DropStagedRequest, RunVersion, StageRequest};
+use std::ops::Range;
 
 /// Bytes of edits at which a part is closed. Each large one becomes SSTables of its own, within the time of one call.
 pub(super) const PART_BYTES: usize = 24 << 20;
@@ -28,11 +29,30 @@ pub struct WriteToken<'a> {
     pub environment: &'a str,
 }
 
-pub(super) async fn stage(cluster: &Cluster, table: &Table, token: WriteToken<'_>, mut rest: Bytes) -> Result<()> {
+impl Cluster {
+    /// As [`Self::stage`], for one of several writers of a run. No two writers may have the same row key.
+    ///
+    /// A tablet ignores a part whose number it already has. Each writer therefore takes its numbers from its own range, `parts`.
+    /// [`Self::stage`] counts from 0.
+    ///
+    /// # Errors
+    /// As [`Self::stage`], and `InvalidArgument` if `parts` runs out.
+    pub async fn stage_parts(&self, table: &Table, token: WriteToken<'_>, edits: Bytes, parts: &mut Range<u32>) -> Result<()> {
+        stage_parts(self, table, token, edits, parts).await
+    }
+}
+
+pub(super) async fn stage(cluster: &Cluster, table: &Table, token: WriteToken<'_>, edits: Bytes) -> Result<()> {
+    stage_parts(cluster, table, token, edits, &mut (0..u32::MAX)).await
+}
+
+async fn stage_parts(cluster: &Cluster, table: &Table, token: WriteToken<'_>, mut rest: Bytes, parts: &mut Range<u32>) -> Result<()> {
     let view = cluster.view();
     let mut calls = FuturesUnordered::new();
-    for part in 0.. {
+    let exhausted = || Error::invalid(format!("table '{}': the run stages too many parts: use shorter windows", table.name));
+    while !rest.is_empty() {
         let Some(first) = RowEdit::unpack(&rest).next().transpose()? else { break };
+        let part = parts.next().ok_or_else(exhausted)?;
         let tablet = view.tablet_at(table, first.key)?;
         let edits = rest.split_to(length_while(&rest, |before, edit| before < PART_BYTES && tablet.range.contains(edit.key))?);
         let request = StageRequest { target: None, run: token.run.0, part, edits, environment: token.environment.to_owned() };

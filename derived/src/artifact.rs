@@ -6,6 +6,7 @@
 //! - [`ancestry`]: lineage across artifacts.
 //! - [`retained_history`]: windows kept from a previous definition.
 //! - `dev_state`: the state of an artifact in a development environment.
+//! - `key_prefix`: whether a run may recompute only some values of the first key part.
 //! - `strategy`: how rows get into the table.
 //! - `format`: the versions of the document.
 
@@ -13,6 +14,7 @@ pub mod ancestry;
 mod dev_state;
 pub mod explain;
 mod format;
+mod key_prefix;
 pub mod retained_history;
 mod strategy;
 

@@ -63,7 +63,7 @@ pub struct PinnedInput {
     pub pending: RangeSet,
     /// Rows among these changes that came for windows which no change makes due.
     pub late_rows: u64,
-    /// The version that all of the table was computed from, but for changes since; `None`: parts of it are due anyway.
+    /// The version at which the stored rows of the run's windows equal the SQL; `None` if some of them are due for another reason.
     pub since: Option<VersionMap>,
     /// The columns whose changes count.
     pub columns: Vec<String>,

@@ -6,6 +6,7 @@ mod added_columns;
 mod append;
 mod atomic_publish;
 mod backfills;
+mod distributed;
 mod environments;
 mod equivalence;
 pub(super) mod gates;

@@ -2,7 +2,8 @@
 //!
 //! For the requested output columns, the query returns at least their values in every row that the changes add, remove or alter.
 //! A table without windows requests its row key, so a run recomputes only those keys. A table with windows requests its time
-//! column, so a change in a lookup table makes only those windows due.
+//! column, so a change in a lookup table makes only those windows due. Where the whole key cannot be used, a run requests the first
+//! key part and recomputes only the rows with those values.
 //!
 //! Two queries are built recursively for each plan node:
 //!
@@ -33,6 +34,10 @@ pub(crate) use node::table_name;
 pub const MAX_CHANGED: usize = 100_000;
 /// Keys that one run computes by themselves; of more the whole is computed.
 pub const MAX_KEYS: usize = 10_000;
+/// The maximum number of changed rows of one input, both images, that are traced to key prefixes. The trace may find none.
+pub const MAX_PREFIX_CHANGES: usize = 20_000;
+/// The maximum number of values of the first key part that one run recomputes. A scan turns that many into key ranges.
+pub const MAX_PREFIXES: usize = 1_000;
 /// Times of output rows that changed rows lead to, at most: past it all windows are due.
 pub const MAX_TIMES: usize = 1_000_000;
 

@@ -4,7 +4,7 @@
 //! costs.
 
 use super::{Artifact, Input, Strategy};
-use crate::analysis::affected_rows::{MAX_CHANGED, MAX_KEYS, MAX_TIMES};
+use crate::analysis::affected_rows::{MAX_CHANGED, MAX_KEYS, MAX_PREFIXES, MAX_TIMES};
 use crate::analysis::bounds::{Edge, Reach, Span, Step, TimeMap};
 use crate::definition::{Late, Need, OnChange};
 use crate::time::window::WindowSpec;
@@ -44,6 +44,10 @@ pub fn explain(artifact: &Artifact) -> String {
     for input in &artifact.inputs {
         line("reads", format!("{}: {}", input.name, reads(input)));
         line("cost", format!("a change of {}: {}", input.name, cost(artifact, input)));
+    }
+    if let Some((part, _)) = artifact.refresh_prefix() {
+        let name = &part.name;
+        line("repair", format!("if the changed rows lead to at most {MAX_PREFIXES} values of {name}, only those rows are recomputed"));
     }
     for test in &artifact.tests {
         line("test", test.to_string());
@@ -87,6 +91,7 @@ fn window(artifact: &Artifact) -> String {
         return match artifact.follows_rows() {
             _ if artifact.driver.is_some() => "none: rows are appended as they come".into(),
             true => "none: it is computed by key, whole only at first and after many changes".into(),
+            false if artifact.refresh_prefix().is_some() => "none: it is computed whole, or by key prefix where possible".into(),
             false => "none: it is computed whole at every change".into(),
         };
     };

@@ -37,6 +37,7 @@ impl AddAssign for Cost {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunStage {
     /// `reach` (which keys are to be computed), `compute` (the SQL), `compare` (with what the table holds), `stage` (the difference).
+    /// A distributed run has `query stage 1`, `query stage 2` and so on instead of `compare`.
     pub name: String,
     /// When it began.
     pub started_at: Micros,
@@ -46,4 +47,17 @@ pub struct RunStage {
     pub rows: u64,
     /// What it has cost.
     pub cost: Cost,
+    /// For a stage of a distributed query: its number of tasks. Otherwise 0.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub tasks: u64,
+    /// For a stage of a distributed query: the stage workers that executed its tasks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub servers: Vec<String>,
+    /// For a stage of a distributed query: the bytes that it sent to the next stage.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub bytes_sent: u64,
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }

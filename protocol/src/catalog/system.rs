@@ -87,6 +87,9 @@ fn stages() -> TableSpec {
         ("cpu_ms", Float64),
         ("bytes_read", Int64),
         ("object_requests", Int64),
+        ("tasks", Int64),
+        ("servers", Json),
+        ("bytes_sent", Int64),
     ];
     TableSpec {
         description: Some("one row a part of a run, in the order in which they were done; kept for 90 days".into()),

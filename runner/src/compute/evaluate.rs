@@ -2,13 +2,13 @@
 
 use super::lookback;
 use crate::encode::{Encoder, Output, TypedColumn, instant, time_type};
-use crate::run_spec::{PinnedInput, RunSpec};
+use crate::run_spec::RunSpec;
 use crate::target::merge_delta::Parts;
 use crate::target::merge_parts::{Fold, PartsEncoder};
 use crate::target::row_checks;
 use crate::target::window_records::contains_time;
 use crate::window_query::dirty_keys::RefreshPath;
-use crate::window_query::window_plan::{self, Restriction};
+use crate::window_query::window_plan;
 use bytes::Bytes;
 use common::ids::RunId;
 use common::time::{Micros, TimeRange};
@@ -18,9 +18,10 @@ use datafusion::arrow::array::BooleanArray;
 use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::LogicalPlan;
 use derived::artifact::{Query, Strategy};
 use derived::sql::at_run_time;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 /// Queries of one run at most, unless its table means the union of its pieces.
 const MAX_QUERIES: usize = 2;
@@ -66,14 +67,7 @@ pub async fn compute(
     let (mut rows_read, mut rows_given, mut earliest) = (0, 0, None);
     let windows = work.windows().union(lookback);
     for query in queries(work, lookback) {
-        let plan = window_plan::plan(session, &query.sql).await?;
-        let plan = window_plan::restrict_inputs(plan, &restrictions(work, query.windows))?;
-        let plan = match path {
-            Some(RefreshPath::Keys(keys)) => keys.restrict(plan)?,
-            Some(RefreshPath::Appended(new)) => new.in_place(plan)?,
-            _ => plan,
-        };
-        let output = window_plan::run(session, plan).await?;
+        let output = window_plan::run(session, plan(session, work, &query, path).await?).await?;
         rows_read += output.rows_read;
         let batches = rows_in_windows(work, &windows, query.windows, output.batches)?;
         if let Some(window) = work.artifact.window.as_ref().filter(|_| !lookback.is_empty() && earliest.is_none()) {
@@ -94,8 +88,20 @@ pub async fn compute(
     Ok(Computed { rows, rows_read, rows_given, earliest })
 }
 
+/// Plans one query of a run, restricted to the input times that it needs and to the rows of `path`.
+pub(super) async fn plan(session: &SessionState, work: &RunSpec, query: &Query, path: Option<&RefreshPath>) -> Result<LogicalPlan> {
+    let plan = window_plan::plan(session, &query.sql).await?;
+    let plan = window_plan::restrict_inputs(plan, &window_plan::restrictions(work, query.windows))?;
+    match path {
+        Some(RefreshPath::Keys(keys)) => keys.restrict(plan),
+        Some(RefreshPath::Prefixes(prefixes)) => prefixes.restrict(plan),
+        Some(RefreshPath::Appended(new)) => new.in_place(plan),
+        Some(RefreshPath::Whole(_)) | None => Ok(plan),
+    }
+}
+
 /// The queries of a work.
-fn queries(work: &RunSpec, lookback: &RangeSet) -> Vec<Query> {
+pub(super) fn queries(work: &RunSpec, lookback: &RangeSet) -> Vec<Query> {
     // A view publishes one empty version, so that status and promotion treat it like any table.
     if work.artifact.strategy == Strategy::View {
         return Vec::new();
@@ -135,7 +141,7 @@ fn time_read(work: &RunSpec, ranges: &RangeSet) -> Option<u128> {
 }
 
 /// Keeps the output rows that are in `windows`. Rows without a time are kept too, and fail the run later.
-fn rows_in_windows(
+pub(super) fn rows_in_windows(
     work: &RunSpec,
     windows: &RangeSet,
     queried: Option<(Micros, Micros)>,
@@ -152,19 +158,6 @@ fn rows_in_windows(
         filter_record_batch(&batch, &mask).map_err(|e| Error::internal(format!("cannot filter the query output to its windows: {e}")))
     };
     batches.into_iter().map(keep).collect()
-}
-
-/// What some windows read of each input, where that is not everything.
-fn restrictions(work: &RunSpec, windows: Option<(Micros, Micros)>) -> HashMap<String, Restriction> {
-    let one = |pinned: &PinnedInput| {
-        let table = &pinned.table;
-        let input = work.artifact.input(&table.name)?;
-        let (time, reads) = (input.time.as_ref()?, work.artifact.reads(input, windows)?);
-        let times = TimeRange { end: pinned.read_until.map_or(reads.end, |until| until.min(reads.end)), ..reads };
-        let nullable = table.key_part(&time.column).is_none_or(|(_, part)| part.codec.nullable);
-        Some((table.name.clone(), Restriction { column: time.column.clone(), date: time.date, nullable, times }))
-    };
-    work.inputs.iter().filter_map(one).collect()
 }
 
 enum Sink<'a> {

@@ -2,6 +2,7 @@
 //!
 //! - `pipeline` runs the stages of one run: compute, compare, stage.
 //! - `evaluate` runs the queries and encodes their output.
+//! - [`parallel`] executes a large run on the stage workers.
 //! - `lookback` finds result rows that are dated before a table's first window.
 //! - `stage_stats` measures the cost of each stage.
 //! - [`worker`] runs the pipeline in child processes with a memory limit.
@@ -10,6 +11,7 @@
 pub(crate) mod evaluate;
 pub mod in_memory;
 pub(crate) mod lookback;
+pub mod parallel;
 pub(crate) mod pipeline;
 pub(crate) mod stage_stats;
 pub mod worker;

@@ -1,9 +1,11 @@
 //! The run pipeline: computes the output, compares it with the stored rows, and stages the delta.
 //!
 //! This is the CPU- and memory-intensive part of a run. It needs no master, so a dedicated worker process can execute it.
+//! A large run hands its rows to the stage workers instead; see [`super::parallel`].
 
 use super::evaluate::{Computed, Rows, compute};
 use super::lookback;
+use super::parallel::ParallelRun;
 use super::stage_stats::Stages;
 use crate::encode::key_text;
 use crate::run_spec::{MAX_LARGE_RUNS, RunSpec};
@@ -14,8 +16,9 @@ use crate::target::merge_parts::Fold;
 use crate::target::row_checks;
 use crate::target::scd2_delta::Scd2DeltaBuilder;
 use crate::target::snapshot::{MAX_KEYS, TargetSnapshot};
+use crate::target::tally::Tallies;
 use crate::target::unique_check;
-use crate::target::window_records::{self, WindowRecord};
+use crate::target::window_records::{self, Coverage, WindowRecord};
 use crate::window_query::dirty_keys::{self, RefreshPath};
 use cluster_client::{Cluster, WriteToken};
 use common::ids::Seq;
@@ -65,17 +68,20 @@ impl RunPipeline {
         let pins = work.inputs.iter().map(|i| (i.table.id, i.version.clone())).collect();
         let mut session = self.sql.session(work.artifact.sql_version, pins)?;
         plan_for_run(&mut session, MAX_LARGE_RUNS);
-        let path = dirty_keys::path(&self.cluster, &session, work).await?;
+        let path = dirty_keys::path(&self.cluster, &session, work, &lookback).await?;
         record.path = path.as_ref().map(RefreshPath::text).unwrap_or_default();
         let path = path.as_ref();
         if path.is_some_and(RefreshPath::is_empty) && base != Seq::ZERO {
             return Ok(false);
         }
         stages.next(0, "compute");
+        let base = TargetSnapshot { cluster: &self.cluster, table: &work.table, version: base };
+        if let Some(run) = ParallelRun::plan(&self.sql, &session, work, path, &lookback).await? {
+            return in_parallel(run, &base, work, path, record, stages).await;
+        }
         if work.small {
             enable_fast_path(&mut session);
         }
-        let base = TargetSnapshot { cluster: &self.cluster, table: &work.table, version: base };
         let (found, extended) = match widened(&session, &base, work, record, stages).await? {
             Some(found) => (found, None),
             None => {
@@ -93,11 +99,40 @@ impl RunPipeline {
         let changed = found.changed > 0 || base.version == Seq::ZERO;
         if changed {
             stages.next(record.rows_changed, "stage");
-            let is_partial = path.is_some_and(RefreshPath::is_partial) || matches!(work.artifact.strategy, Strategy::Scd2(_));
-            stage(&base, work, found, is_partial, record).await?;
+            let old = old_records(&base, work, &work.windows()).await?;
+            let mut tallies = Tallies::default();
+            tallies.add(&window_records::boundaries(&old), &found.before, &found.after);
+            let mut edits = found.edits;
+            // Hidden rows lie before all others.
+            edits.splice(..0, record_edits(work, path, old, &tallies, record)?);
+            stage(&base, work, edits, record).await?;
         }
         Ok(changed)
     }
+}
+
+/// Has the stage workers compute, compare and stage the rows, and then stages the window records. Returns whether anything changed.
+async fn in_parallel(
+    run: ParallelRun,
+    base: &TargetSnapshot<'_>,
+    work: &RunSpec,
+    path: Option<&RefreshPath>,
+    record: &mut RunRecord,
+    stages: &mut Stages,
+) -> Result<bool> {
+    let old = old_records(base, work, run.windows()).await?;
+    let done = run.execute(base, work, window_records::boundaries(&old), record).await?;
+    (record.rows_in, record.rows_out, record.rows_changed) = (done.rows_read, done.summary.rows_given, done.summary.rows_changed);
+    let extended = lookback::extended(work, done.summary.earliest);
+    let work = extended.as_ref().unwrap_or(work);
+    record.windows = work.ranges.clone().unwrap_or_default();
+    stages.next_after_remote(record.rows_out, done.stages, "stage");
+    let changed = record.rows_changed > 0 || base.version == Seq::ZERO;
+    if changed {
+        let edits = record_edits(work, path, old, &done.summary.tallies, record)?;
+        stage(base, work, edits, record).await?;
+    }
+    Ok(changed)
 }
 
 /// Ends the stage that has computed this.
@@ -150,6 +185,9 @@ async fn difference(
             let mut comparison = DeltaBuilder::new(&work.table, scope, &rows, at);
             match path {
                 Some(RefreshPath::Keys(keys)) => each(base.rows_of(&keys.rows), |row| comparison.stored(row)).await?,
+                Some(RefreshPath::Prefixes(prefixes)) => {
+                    each(base.rows_in(prefixes.ranges.clone(), window.map(|w| (w, &windows))), |row| comparison.stored(row)).await?;
+                }
                 Some(RefreshPath::Appended(_)) => each(base.rows_of(&given()), |row| Err(appended_before(work, &row.key))).await?,
                 // There is nothing to compare with.
                 _ if work.first && window.is_some_and(|w| base.has_time_in_key(w)) => {}
@@ -168,22 +206,41 @@ async fn difference(
             // Of one more than are read by themselves, all are.
             let keys = parts.keys().take(MAX_KEYS + 1).cloned().collect();
             let mut comparison = MergeDeltaBuilder::new(&work.table, &windows, parts, &fold, at)?.frozen_until(work.frozen_until);
-            each(base.rows_with_parts(&windows, keys).await?, |row| comparison.stored(row)).await?;
+            let stored = match path {
+                Some(RefreshPath::Prefixes(prefixes)) => base.rows_in(prefixes.ranges.clone(), None),
+                _ => base.rows_with_parts(&windows, keys).await?,
+            };
+            each(stored, |row| comparison.stored(row)).await?;
             comparison.finish()
         }
     }
 }
 
-/// Stages the difference along with the window records that it makes right.
-async fn stage(base: &TargetSnapshot<'_>, work: &RunSpec, found: Delta, partial: bool, record: &RunRecord) -> Result<()> {
-    let (run, at) = (record.run, record.started_at);
-    let old = if work.first { Vec::new() } else { base.records(&work.windows()).await? };
-    let new = WindowRecord::of(run, work.windows(), &work.fingerprint, &found.after);
-    let changed = if partial { window_records::carry_on(old, &found.before, new) } else { window_records::update(old, &found.before, new) };
-    let mut edits = found.edits;
-    // Hidden rows lie before all others.
-    edits.splice(..0, window_records::edits(&work.table, changed, at)?);
-    let token = WriteToken { run, environment: environment::of(&work.artifact.name) };
+/// The window records of earlier runs that a run of these windows may change.
+async fn old_records(base: &TargetSnapshot<'_>, work: &RunSpec, windows: &RangeSet) -> Result<Vec<WindowRecord>> {
+    if work.first { Ok(Vec::new()) } else { base.records(windows).await }
+}
+
+/// The packed edits that keep the window records correct after a run.
+fn record_edits(
+    work: &RunSpec,
+    path: Option<&RefreshPath>,
+    old: Vec<WindowRecord>,
+    tallies: &Tallies,
+    record: &RunRecord,
+) -> Result<Vec<u8>> {
+    let is_partial = path.is_some_and(RefreshPath::is_partial) || matches!(work.artifact.strategy, Strategy::Scd2(_));
+    let coverage = match (is_partial, &work.ranges) {
+        (false, _) => Coverage::Windows,
+        (true, None) => Coverage::SomeRows,
+        (true, Some(_)) => Coverage::SomeRowsOfWindows,
+    };
+    let new = WindowRecord::of(record.run, work.windows(), &work.fingerprint, &[]);
+    window_records::edits(&work.table, window_records::update(old, tallies, new, coverage), record.started_at)
+}
+
+async fn stage(base: &TargetSnapshot<'_>, work: &RunSpec, edits: Vec<u8>, record: &RunRecord) -> Result<()> {
+    let token = WriteToken { run: record.run, environment: environment::of(&work.artifact.name) };
     base.cluster.stage(&work.table, token, edits.into()).await
 }
 

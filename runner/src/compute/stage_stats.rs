@@ -33,6 +33,14 @@ impl Stages {
         self.ended.push(RunStage { ended_at: at, rows, cost: since(before, cost), ..ended });
     }
 
+    /// As [`Self::next`], after a stage whose work was done by the `remote` stages. They are listed behind it, with its times.
+    pub fn next_after_remote(&mut self, rows: u64, remote: Vec<RunStage>, name: &str) {
+        let started_at = self.now.started_at;
+        self.next(rows, name);
+        let ended_at = self.now.started_at;
+        self.ended.extend(remote.into_iter().map(|stage| RunStage { started_at, ended_at, ..stage }));
+    }
+
     /// All stages, of which the last one has ended now, with so many rows.
     #[must_use]
     pub fn end(mut self, rows: u64) -> Vec<RunStage> {

@@ -3,6 +3,7 @@
 use super::input_tracker::InputTracker;
 use common::ids::TableId;
 use common::version::RangeSet;
+use derived::Artifact;
 use derived::due::Decision;
 use protocol::catalog::{Catalog, FollowedInput};
 use protocol::rpc::master::{Command, InputProgress};
@@ -38,7 +39,7 @@ impl Cursors {
                 continue;
             }
             let mut inputs = lagging(catalog, tracker, definition.table);
-            if tracker.artifacts().get(&decision.table).is_some_and(|a| a.follows_rows()) {
+            if tracker.artifacts().get(&decision.table).is_some_and(|a| needs_changed_rows(a)) {
                 // Which rows are new or touched is known only as long as their changes are ahead of the cursor.
                 inputs.retain(|i| i.newly_dirty.is_empty());
             }
@@ -52,6 +53,11 @@ impl Cursors {
         }
         commands
     }
+}
+
+/// Whether a table without windows is refreshed from the changed rows of its inputs.
+fn needs_changed_rows(artifact: &Artifact) -> bool {
+    artifact.follows_rows() || (artifact.window.is_none() && artifact.refresh_prefix().is_some())
 }
 
 /// The inputs of a table that were followed further than the catalog says.

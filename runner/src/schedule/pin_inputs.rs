@@ -1,7 +1,7 @@
 //! Builds the [`RunSpec`] of a table's next run, with every input pinned to a version.
 
 use super::next_run;
-use super::size_estimate::is_small;
+use super::size_estimate::{FullRuns, is_small};
 use crate::detect::definition_cache::CompiledDefinition;
 use crate::detect::input_tracker::InputTracker;
 use crate::run_spec::{PinnedInput, RunSpec};
@@ -28,6 +28,8 @@ pub struct RunSpecBuilder<'a> {
     pub shared: &'a SharedState,
     /// The last run of each table, by its name.
     pub last: &'a HashMap<String, RunRecord>,
+    /// The runs that predict sizes where the last ones cannot.
+    pub full_runs: &'a FullRuns,
     /// What windows have waited for.
     pub waited: &'a WaitReasons,
 }
@@ -42,15 +44,16 @@ impl RunSpecBuilder<'_> {
         let CompiledDefinition { artifact, fingerprint, .. } = compiled.as_ref();
         let table = self.catalog.table(&decision.table)?.clone();
         let window = planned.range.and(artifact.window.as_ref());
-        let room = |window| next_run::room(window, self.last.get(&decision.table));
+        let last = self.full_runs.around(artifact, self.last);
+        let room = |window| next_run::room(window, last.get(&decision.table));
         let ranges = window.map(|w| next_run::coalesce(decision, planned, &w.windows, room(w), artifact.rows_move()));
         let ranges = ranges.map(|ranges| self.shared.failures(|f| f.narrow(table.id, &ranges)));
         let rows = |input: &str| self.tracker.versions().rows(self.catalog.table(input)?.id);
-        let small = is_small(artifact, ranges.as_ref(), self.last, rows);
+        let small = is_small(artifact, ranges.as_ref(), &last, rows);
         if !small && !may_be_large {
             return None;
         }
-        let inputs = artifact.inputs.iter().map(|i| self.input(decision, compiled, &table, self.catalog.table(&i.name)?));
+        let inputs = artifact.inputs.iter().map(|i| self.input(decision, compiled, &table, self.catalog.table(&i.name)?, ranges.as_ref()));
         let windows = ranges.clone().unwrap_or_else(RangeSet::all);
         let taken = || decision.runs.iter().filter(|run| run.range.is_none_or(|(start, end)| windows.meets(start, end)));
         let inputs: Vec<_> = inputs.collect::<Option<_>>()?;
@@ -90,7 +93,14 @@ impl RunSpecBuilder<'_> {
         if stand { lacking.columns.clone() } else { Vec::new() }
     }
 
-    fn input(&self, decision: &Decision, compiled: &CompiledDefinition, own: &Table, input: &Arc<Table>) -> Option<PinnedInput> {
+    fn input(
+        &self,
+        decision: &Decision,
+        compiled: &CompiledDefinition,
+        own: &Table,
+        input: &Arc<Table>,
+        windows: Option<&RangeSet>,
+    ) -> Option<PinnedInput> {
         if self.tracker.versions().is_expired(input.id) {
             return None;
         }
@@ -98,7 +108,7 @@ impl RunSpecBuilder<'_> {
             version: self.tracker.pin(own.id, input.id)?.clone(),
             pending: self.tracker.pending().get(&(own.id, input.id)).cloned().unwrap_or_default(),
             late_rows: self.tracker.late_rows(own.id, input.id),
-            since: computed_from(self.catalog, own.id, input.id),
+            since: computed_from(self.catalog, own.id, input.id, windows),
             columns: compiled.columns(&input.name).to_vec(),
             read_until: decision.read_until.get(&input.name).copied(),
             table: input.clone(),
@@ -106,10 +116,12 @@ impl RunSpecBuilder<'_> {
     }
 }
 
-/// The version of an input that all of a table was computed from; `None`: parts of the table are due whatever changed since.
-fn computed_from(catalog: &Catalog, table: TableId, input: TableId) -> Option<VersionMap> {
-    let published = catalog.published(table).filter(|p| p.version != Seq::ZERO && p.forced.is_empty())?;
-    let clean = published.inputs.iter().all(|i| i.dirty.is_empty());
+/// See [`PinnedInput::since`]. Windows qualify only if they were computed from complete inputs.
+fn computed_from(catalog: &Catalog, table: TableId, input: TableId, windows: Option<&RangeSet>) -> Option<VersionMap> {
+    let is_clear = |due: &RangeSet| windows.map_or(due.is_empty(), |windows| due.intersect(windows).is_empty());
+    let published = catalog.published(table).filter(|p| p.version != Seq::ZERO && is_clear(&p.forced))?;
+    let is_complete = windows.is_none_or(|windows| windows.subtract(&published.complete).is_empty());
+    let clean = is_complete && published.inputs.iter().all(|i| is_clear(&i.dirty));
     let followed = published.inputs.iter().find(|i| i.input == input && !i.cursor.is_empty())?;
     clean.then(|| followed.cursor.clone())
 }

@@ -10,6 +10,7 @@ use super::peer_rounds::PeerRounds;
 use super::peers::{Peers, RunHistory, Scope};
 use super::pin_inputs::RunSpecBuilder;
 use super::promotion;
+use super::size_estimate::FullRuns;
 use crate::compute::lookback;
 use crate::detect::cursors::Cursors;
 use crate::detect::input_tracker::{InputTracker, Tick};
@@ -73,6 +74,7 @@ pub struct Scheduler {
     /// Those of them that may be large.
     large: BTreeSet<String>,
     last: HashMap<String, RunRecord>,
+    full_runs: FullRuns,
     /// The windows of the run that each table began last.
     begun: HashMap<String, RangeSet>,
     last_run: BTreeMap<TableId, LastRun>,
@@ -110,6 +112,7 @@ impl Scheduler {
             running: HashMap::new(),
             large: BTreeSet::new(),
             last: HashMap::new(),
+            full_runs: FullRuns::default(),
             begun: HashMap::new(),
             last_run: BTreeMap::new(),
             schedules: Schedules::default(),
@@ -394,8 +397,8 @@ impl Scheduler {
     /// A table's next run with everything fixed; `None` if an input was not looked at yet, or no more large runs may begin.
     fn work(&self, tick: &Tick, name: &str) -> Option<RunSpec> {
         let Tick { now, catalog, .. } = tick;
-        let builder =
-            RunSpecBuilder { now: *now, catalog, tracker: &self.tracker, shared: &self.shared, last: &self.last, waited: &self.waited };
+        let Self { tracker, shared, last, full_runs, waited, .. } = self;
+        let builder = RunSpecBuilder { now: *now, catalog, tracker, shared, last, full_runs, waited };
         builder.work(self.decider.of(name)?, self.begun.get(name), self.large.len() < MAX_LARGE_RUNS)
     }
 
@@ -424,7 +427,7 @@ impl Scheduler {
                 }
                 self.progress.published(&work.table.name, &computed);
                 self.waited.done(&work.table.name, &computed);
-                self.last.insert(work.table.name.clone(), *record);
+                self.full_runs.record(&mut self.last, *record);
             }
             Outcome::Outdated(error) => {
                 tracing::info!(table = %work.table.name, %error, "a run was outdated and will be planned again");

@@ -1,5 +1,6 @@
 //! Run size estimate: predicts from earlier runs and input row counts whether a run reads few rows.
 
+use crate::window_query::dirty_prefixes::PATH_LABEL;
 use common::version::RangeSet;
 use derived::artifact::Artifact;
 use protocol::catalog::RunRecord;
@@ -7,6 +8,39 @@ use std::collections::HashMap;
 
 /// The maximum number of rows that a small run reads. Such a run costs mostly overhead: planning, and commits that runs can share.
 const MAX_SMALL_RUN_ROWS: u128 = 100_000;
+
+/// The last full run of each table whose later runs were restricted to key prefixes. Those say nothing about the size of the next run.
+#[derive(Debug, Default)]
+pub struct FullRuns(HashMap<String, RunRecord>);
+
+impl FullRuns {
+    /// Makes `run` the entry of its table in `last`, and keeps the run that it replaces if that is still needed.
+    pub fn record(&mut self, last: &mut HashMap<String, RunRecord>, run: RunRecord) {
+        let (table, is_repair) = (run.table.clone(), is_by_prefix(&run));
+        let previous = last.insert(table.clone(), run);
+        if !is_repair {
+            self.0.remove(&table);
+        } else if let Some(previous) = previous.filter(|previous| !is_by_prefix(previous)) {
+            self.0.insert(table, previous);
+        }
+    }
+
+    /// The sizes of the last full runs of a table and of its inputs, by table name.
+    #[must_use]
+    pub fn around(&self, artifact: &Artifact, last: &HashMap<String, RunRecord>) -> HashMap<String, RunRecord> {
+        let size = |name: &String| {
+            let run = last.get(name)?;
+            let run = if is_by_prefix(run) { self.0.get(name)? } else { run };
+            let (windows, rows_in, rows_out) = (run.windows.clone(), run.rows_in, run.rows_out);
+            Some((name.clone(), RunRecord { windows, rows_in, rows_out, ..RunRecord::default() }))
+        };
+        artifact.inputs.iter().map(|input| &input.name).chain([&artifact.name]).filter_map(size).collect()
+    }
+}
+
+fn is_by_prefix(run: &RunRecord) -> bool {
+    run.path.starts_with(PATH_LABEL)
+}
 
 /// Whether a run of these windows (`None`: of a table without any) surely reads few rows; `last` has the last run of each table by
 /// its name, and `all` says how many rows an input has at most, if that is known.
@@ -58,6 +92,17 @@ mod tests {
         assert_eq!(expected(&run, 1000, &days(5, 105)), Some(50_000));
         assert_eq!(expected(&run, 1000, &days(5, 6).union(&days(7, 106))), Some(50_000), "scattered windows count together");
         assert_eq!(expected(&RunRecord::default(), 1000, &days(5, 6)), None);
+    }
+
+    #[test]
+    fn a_repair_by_key_prefix_does_not_make_the_next_run_look_small() {
+        let source = ("sources/a.yaml", "name: raw.a\nkey: [n: int64]\ncolumns: {m: int64}\n");
+        let project = compiled(&[source, ("derived/x.yaml", "name: app.x\nkey: {partition: [n]}\nsql: select n from raw.a\n")]);
+        let (artifact, mut full, mut last) = (project.artifacts().next().unwrap(), FullRuns::default(), HashMap::new());
+        for (path, rows_in, expected) in [("", 900, 900), (PATH_LABEL, 1, 900), (PATH_LABEL, 2, 900), ("whole", 70, 70)] {
+            full.record(&mut last, RunRecord { table: "app.x".into(), path: path.into(), rows_in, ..RunRecord::default() });
+            assert_eq!((full.around(artifact, &last)["app.x"].rows_in, last["app.x"].rows_in), (expected, rows_in));
+        }
     }
 
     #[test]

@@ -3,6 +3,8 @@
 use super::merge_delta::{FoldParts, Parts, at_key};
 use crate::encode::{Output, OutputCell, OutputRow, TypedColumn, time_type, time_within, type_of};
 use bytes::Bytes;
+use common::edit::EditCell;
+use common::ids::FamilyId;
 use common::schema::{ROW_MARKER, Table};
 use common::time::{Micros, TimeRange};
 use common::value::{Value, ValueType};
@@ -12,6 +14,9 @@ use derived::artifact::Artifact;
 use derived::definition::fold::{MergeRules, Overflow, Part, Values};
 use pgsql::SqlVersion;
 use std::collections::BTreeMap;
+
+/// The position of the order column in a packed row.
+const ORDER_COLUMN: FamilyId = FamilyId(u32::MAX);
 
 /// The rows of one key in one window: the order column's value with those of the folded columns.
 type Rows = Vec<(Option<Value>, Values)>;
@@ -59,6 +64,45 @@ impl<'a> PartsEncoder<'a> {
         Ok(all)
     }
 
+    /// The rows so far, unfolded, each with its key and window. [`Self::push_packed`] takes them in another process.
+    #[must_use]
+    pub fn into_packed(self) -> Vec<(Bytes, Micros, Vec<u8>)> {
+        let mut all = Vec::with_capacity(self.count);
+        for (key, windows) in self.rows {
+            for (window, rows) in windows {
+                all.extend(rows.iter().map(|(order, values)| (key.clone(), window, pack(order.as_ref(), values))));
+            }
+        }
+        all
+    }
+
+    /// Adds rows from [`Self::into_packed`].
+    ///
+    /// # Errors
+    /// `Corrupt` if a row does not decode.
+    pub fn push_packed(&mut self, rows: impl IntoIterator<Item = (Bytes, Micros, Bytes)>) -> Result<()> {
+        let order_type = self.rules.order_by.as_deref().map(|name| self.output_type(name)).transpose()?;
+        let types = self.rules.columns.iter().map(|c| self.output_type(&c.name)).collect::<Result<Vec<_>>>()?;
+        let unknown = || Error::corrupt("a packed row of a merge has an unknown column");
+        for (key, window, packed) in rows {
+            let (mut order, mut values) = (None, vec![None; types.len()]);
+            for cell in EditCell::unpack(&packed) {
+                let cell = cell?;
+                let value = |ty: Option<ValueType>| Value::from_cell(ty.ok_or_else(unknown)?, &packed.slice_ref(cell.value));
+                if cell.family == ORDER_COLUMN {
+                    order = Some(value(order_type)?);
+                } else {
+                    let at = cell.family.0 as usize;
+                    let value = value(types.get(at).copied())?;
+                    values[at] = Some(value);
+                }
+            }
+            self.rows.entry(key).or_default().entry(window).or_default().push((order, values));
+            self.count += 1;
+        }
+        Ok(())
+    }
+
     fn push_batch(&mut self, batch: &RecordBatch, piece: TimeRange) -> Result<()> {
         let first = self.count + 1;
         let typed = |name: &str, ty| TypedColumn::of(batch, name, ty, first);
@@ -85,6 +129,18 @@ impl<'a> PartsEncoder<'a> {
         let declared = self.artifact.columns.iter().find(|c| c.name == name).map(|c| c.ty);
         declared.map_or_else(|| type_of(self.table, name), Ok)
     }
+}
+
+/// Packs the values that are not null as cells, with the position of their column as the family.
+fn pack(order: Option<&Value>, values: &[Option<Value>]) -> Vec<u8> {
+    let folded = (0..).map(FamilyId).zip(values.iter().map(Option::as_ref));
+    let mut packed = Vec::new();
+    for (family, value) in folded.chain([(ORDER_COLUMN, order)]) {
+        if let Some(value) = value {
+            EditCell { family, qualifier: &[], value: &value.to_cell() }.pack(&mut packed);
+        }
+    }
+    packed
 }
 
 fn overflow(version: SqlVersion) -> Overflow {

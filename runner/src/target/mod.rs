@@ -7,6 +7,7 @@
 //! - `scd2_delta` closes and adds the versions of the `scd2` strategy.
 //! - `added_columns` computes the delta for newly added columns.
 //! - `window_records` stores which run produced which windows.
+//! - `tally` sums the rows that a run removes and adds, for those records.
 //! - `row_checks` and `unique_check` enforce the definition's tests and unique key.
 //! - `test_failures` summarizes the rows that fail a test.
 
@@ -18,6 +19,7 @@ pub(crate) mod row_checks;
 pub(crate) mod scd2_delta;
 pub(crate) mod snapshot;
 pub(crate) mod stored_row;
+pub(crate) mod tally;
 pub(crate) mod test_failures;
 pub(crate) mod unique_check;
 pub(crate) mod window_records;

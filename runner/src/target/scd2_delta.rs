@@ -157,7 +157,9 @@ impl<'a> Scd2DeltaBuilder<'a> {
     }
 }
 
-fn entity(key: &[u8]) -> &[u8] {
+/// The row key of a version without its start.
+#[must_use]
+pub fn entity(key: &[u8]) -> &[u8] {
     &key[..key.len().saturating_sub(START_BYTES)]
 }
 

@@ -38,7 +38,16 @@ impl TargetSnapshot<'_> {
     /// Its visible rows in key order; of a table with windows, at least those that lie in `windows`.
     #[must_use]
     pub fn rows(&self, windows: Option<(&OutputWindow, &RangeSet)>) -> Rows {
-        let all = ReadSpec::range(self.table.key_schema().data_range());
+        self.rows_in(vec![self.table.key_schema().data_range()], windows)
+    }
+
+    /// As [`Self::rows`], within sorted key ranges.
+    #[must_use]
+    pub fn rows_in(&self, ranges: Vec<KeyRange>, windows: Option<(&OutputWindow, &RangeSet)>) -> Rows {
+        if ranges.is_empty() {
+            return stream::empty().boxed();
+        }
+        let all = ReadSpec { ranges, ..ReadSpec::default() };
         let Some(times) = windows.and_then(|(window, windows)| self.event_times(window, windows)) else { return self.read(all) };
         merged(times.into_iter().map(|times| self.read(ReadSpec { event_time: Some(times), ..all.clone() })).collect(), Order::default())
     }

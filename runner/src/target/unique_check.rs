@@ -6,7 +6,7 @@ use super::stored_row::value_in;
 use crate::encode::{TypedColumn, describe, key_text, type_of};
 use cluster_client::TabletScan;
 use cluster_client::rows::ranges::{KeyPartConstraint, key_ranges};
-use common::edit::RowEdit;
+use common::edit::{EditCell, RowEdit};
 use common::ids::Seq;
 use common::key::PartCodec;
 use common::predicate::{Predicate, Test};
@@ -16,7 +16,7 @@ use common::value::{Value, ValueType};
 use common::version::VersionMap;
 use common::{Error, Result};
 use datafusion::arrow::array::RecordBatch;
-use derived::artifact::Artifact;
+use derived::artifact::{Artifact, Strategy};
 use derived::definition::fold::interval_micros;
 use derived::definition::row_test::RowTest;
 use futures::TryStreamExt;
@@ -62,16 +62,86 @@ fn rules<'a>(table: &Table, artifact: &'a Artifact) -> Vec<Rule<'a>> {
     rules
 }
 
+/// The uniqueness constraints of a run whose rows are spread over partitions. The caller groups rows by their [claims](Self::claims).
+pub struct Constraints<'a> {
+    table: &'a Table,
+    rules: Vec<Rule<'a>>,
+    /// Whether rows outside the run's windows and keys can violate a constraint.
+    pub span_table: bool,
+}
+
+impl<'a> Constraints<'a> {
+    /// The constraints that the row key does not enforce.
+    #[must_use]
+    pub fn of(table: &'a Table, artifact: &'a Artifact) -> Self {
+        let mut rules = rules(table, artifact);
+        let span_table = !rules.is_empty();
+        // In one process, the encoder checks this rule. A merge and an `scd2` table enforce their own keys.
+        let is_row_key = table.key_schema().unsalted().iter().all(|part| artifact.unique.contains(&part.name));
+        let is_plain = matches!(artifact.strategy, Strategy::Replace | Strategy::Append { .. });
+        if is_plain && !is_row_key && !artifact.unique.is_empty() && !artifact.rows_move() {
+            rules.push(Rule { columns: artifact.unique.iter().map(String::as_str).collect(), test: None });
+        }
+        Self { table, rules, span_table }
+    }
+
+    /// Whether there is nothing to check.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.rules.is_empty()
+    }
+
+    /// The claims of a row: byte strings that no other row may have. Each comes with the packed cells that [`Self::violation`] needs.
+    ///
+    /// # Errors
+    /// `Corrupt` if the row does not decode.
+    pub fn claims(&self, key: &[u8], cells: &[u8]) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
+        let mut claims = Vec::with_capacity(self.rules.len());
+        for (number, rule) in (0u32..).zip(&self.rules) {
+            let values = rule.values(self.table, key, cells)?;
+            if rule.test.is_some() && values.contains(&None) {
+                continue;
+            }
+            let mut claim = number.to_be_bytes().to_vec();
+            claim.extend(Rule::encode(&values)?);
+            // The error of a test shows no values.
+            let shown = rule.columns.iter().filter(|_| rule.test.is_none()).filter_map(|name| self.table.column(name));
+            let mut kept = Vec::new();
+            for column in shown {
+                let is_of_column = |cell: &EditCell<'_>| cell.family == column.family && cell.qualifier == column.stored();
+                EditCell::unpack(cells).flatten().filter(is_of_column).for_each(|cell| cell.pack(&mut kept));
+            }
+            claims.push((claim, kept));
+        }
+        Ok(claims)
+    }
+
+    /// The error for two rows with the same claim. `cells` came with the claim of the first row.
+    #[must_use]
+    pub fn violation(&self, claim: &[u8], keys: [&[u8]; 2], cells: &[u8]) -> Error {
+        let rule = claim.first_chunk::<4>().and_then(|number| self.rules.get(u32::from_be_bytes(*number) as usize));
+        let Some(rule) = rule else { return Error::internal("a row claims a value of an unknown uniqueness constraint") };
+        match rule.values(self.table, keys[0], cells) {
+            Ok(values) => rule.broken(self.table, keys, &values),
+            Err(error) => error,
+        }
+    }
+}
+
 /// Whether tablets can look for this value in an `IN` list.
 fn is_listable(value: &Value) -> bool {
     value.ty().is_comparable() && value.ty() != ValueType::Float64
 }
 
 impl Rule<'_> {
+    fn values(&self, table: &Table, key: &[u8], cells: &[u8]) -> Result<Vec<Option<Value>>> {
+        self.columns.iter().map(|column| value_in(table, column, key, cells)).collect()
+    }
+
     fn taken<'a>(&self, table: &Table, changes: &[RowEdit<'a>]) -> Result<ChangedValues<'a>> {
         let mut taken = ChangedValues::new();
         for row in changes.iter().filter(|row| !row.sets.is_empty()) {
-            let values = self.columns.iter().map(|column| value_in(table, column, row.key, row.sets)).collect::<Result<Vec<_>>>()?;
+            let values = self.values(table, row.key, row.sets)?;
             if self.test.is_some() && values.contains(&None) {
                 continue;
             }

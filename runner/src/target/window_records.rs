@@ -1,7 +1,8 @@
 //! Window records: per-run metadata that says which run produced which windows, stored in hidden rows of the table itself.
 //!
 //! Each run has one JSON record. Its row count and checksum are sums over the rows in its windows. A later run of some of those
-//! windows subtracts their share. A record with no windows left is deleted.
+//! windows subtracts their share. A run of only some rows in those windows corrects the sums instead.
+//! A record with no windows left is deleted.
 //!
 //! # Key layout
 //!
@@ -13,6 +14,9 @@
 //! however many the table has. The record of a run with an unbounded time range has the key `HIDDEN_PREFIX 'w' run`.
 //! Every run reads those records too.
 
+pub use super::tally::RowDigest;
+
+use super::tally::{Tallies, Tally};
 use bytes::Bytes;
 use common::edit::{EditCell, RowEdit};
 use common::ids::RunId;
@@ -51,15 +55,6 @@ pub struct WindowRecord {
     pub checksum: Option<u64>,
 }
 
-/// The time and checksum of one row or merge part.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RowDigest {
-    /// When; anything for a table without windows.
-    pub time: Micros,
-    /// Its [`super::stored_row::checksum`].
-    pub checksum: u64,
-}
-
 impl WindowRecord {
     /// A record of a run that made these items.
     #[must_use]
@@ -68,9 +63,9 @@ impl WindowRecord {
         Self { key: key(run, &windows), run, windows, fingerprint: fingerprint.into(), rows: items.len() as u64, checksum }
     }
 
-    fn take_out(&mut self, item: &RowDigest) {
-        self.rows = self.rows.saturating_sub(1);
-        self.checksum = self.checksum.map(|sum| sum.wrapping_sub(item.checksum));
+    fn adjust(&mut self, added: Tally, removed: Tally) {
+        self.rows = (self.rows + added.rows).saturating_sub(removed.rows);
+        self.checksum = self.checksum.map(|sum| sum.wrapping_add(added.checksum).wrapping_sub(removed.checksum));
     }
 
     /// Appends the edit that puts it in the place of what its row holds; one without windows is deleted.
@@ -143,36 +138,56 @@ pub fn decode(row: &Row) -> Result<WindowRecord> {
     Ok(WindowRecord { key: row.key.clone(), ..record })
 }
 
-/// The records to stage along with a run that made `new`, in place of `replaced` items of `old` records, which are at least
-/// those of its windows.
+/// Which rows a run has replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Coverage {
+    /// All rows of its windows. Its record takes these windows from the old records.
+    Windows,
+    /// Some rows of a table without windows. Its record replaces all old records, which together describe the rows before it.
+    SomeRows,
+    /// Some rows of its windows. The old records keep their windows, and their sums are corrected.
+    SomeRowsOfWindows,
+}
+
+/// The records to stage with a run. `new` is its record without rows, and `old` has at least the records of its windows.
 #[must_use]
-pub fn update(old: Vec<WindowRecord>, replaced: &[RowDigest], new: WindowRecord) -> Vec<WindowRecord> {
-    let mut changes = Vec::new();
-    for mut record in old {
-        let kept = record.windows.subtract(&new.windows);
-        if kept == record.windows {
-            continue;
+pub fn update(old: Vec<WindowRecord>, tallies: &Tallies, mut new: WindowRecord, coverage: Coverage) -> Vec<WindowRecord> {
+    let (windows, mut changes) = (new.windows.clone(), Vec::new());
+    // The times that no old record keeps. Intervals of the tallies may begin before the run's windows.
+    let mut unrecorded = RangeSet::all();
+    for mut record in old.into_iter().filter(|record| !record.windows.intersect(&windows).is_empty()) {
+        match coverage {
+            Coverage::Windows => {
+                record.adjust(Tally::default(), tallies.before(&record.windows));
+                record.windows = record.windows.subtract(&windows);
+            }
+            Coverage::SomeRows => {
+                new.rows += record.rows;
+                new.checksum = new.checksum.zip(record.checksum).map(|(new, old)| new.wrapping_add(old));
+                record.windows = RangeSet::empty();
+            }
+            Coverage::SomeRowsOfWindows => {
+                record.adjust(tallies.after(&record.windows), tallies.before(&record.windows));
+                unrecorded = unrecorded.subtract(&record.windows);
+            }
         }
-        let had = std::mem::replace(&mut record.windows, kept);
-        replaced.iter().filter(|item| contains_time(&had, item.time)).for_each(|item| record.take_out(item));
         changes.push(record);
     }
-    changes.push(new);
+    let removed = if coverage == Coverage::SomeRows { tallies.before(&unrecorded) } else { Tally::default() };
+    new.adjust(tallies.after(&unrecorded), removed);
+    new.windows = windows.intersect(&unrecorded);
+    changes.extend((!new.windows.is_empty()).then_some(new));
     changes
 }
 
-/// The records to stage along with a run that made only some keys of a table without windows anew: its record takes
-/// the place of all `old` ones, which together describe what was there before.
+/// The times at which these records begin and end, for [`Tallies::add`].
 #[must_use]
-pub fn carry_on(mut old: Vec<WindowRecord>, before: &[RowDigest], mut new: WindowRecord) -> Vec<WindowRecord> {
-    for record in &mut old {
-        record.windows = RangeSet::empty();
-        new.rows += record.rows;
-        new.checksum = new.checksum.zip(record.checksum).map(|(new, old)| new.wrapping_add(old));
-    }
-    before.iter().for_each(|item| new.take_out(item));
-    old.push(new);
-    old
+pub fn boundaries(records: &[WindowRecord]) -> Vec<Micros> {
+    let ranges = records.iter().flat_map(|record| record.windows.ranges());
+    let mut times: Vec<_> = ranges.flat_map(|&(start, end)| [start, end]).collect();
+    times.sort_unstable();
+    times.dedup();
+    times
 }
 
 /// Whether `set` contains the instant `at`.
@@ -212,6 +227,26 @@ mod tests {
             prop_assert!(made.intersect(&own).is_empty() || is_found(&record(&made), &own));
             prop_assert!(is_found(&record(&made), &RangeSet::all()) && is_found(&record(&RangeSet::all()), &own));
         }
+    }
+
+    /// The day ranges, rows and checksums of the records after a run of days 4 to 6 that replaces one row and adds another.
+    fn updated(coverage: Coverage) -> Vec<(RangeSet, u64, Option<u64>)> {
+        let row = |day: i64, checksum| RowDigest { time: Micros(day * DAY), checksum };
+        let old = vec![WindowRecord::of(RunId(1), days(&[(0, 5)]), "f", &[row(0, 1), row(4, 10), row(4, 100)])];
+        let mut tallies = Tallies::default();
+        tallies.add(&boundaries(&old), &[row(4, 10)], &[row(4, 20), row(6, 1_000)]);
+        let records = update(old, &tallies, record(&days(&[(4, 3)])), coverage);
+        records.into_iter().map(|record| (record.windows, record.rows, record.checksum)).collect()
+    }
+
+    #[test]
+    fn a_run_of_whole_windows_takes_them_from_old_records() {
+        assert_eq!(updated(Coverage::Windows), [(days(&[(0, 4)]), 2, Some(101)), (days(&[(4, 3)]), 2, Some(1_020))]);
+    }
+
+    #[test]
+    fn a_run_of_some_rows_corrects_old_records_and_records_the_other_windows() {
+        assert_eq!(updated(Coverage::SomeRowsOfWindows), [(days(&[(0, 5)]), 3, Some(121)), (days(&[(5, 2)]), 1, Some(1_000))]);
     }
 
     #[test]

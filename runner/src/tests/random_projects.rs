@@ -21,10 +21,12 @@ use derived::artifact::{Artifact, Strategy};
 use derived::definition::fold::{MergeRules, Rule};
 use protocol::catalog::RunRecord;
 use protocol::environment::split;
+use query::distributed::Tasks;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::num::NonZeroUsize;
 
 /// The default seeds. The short form runs only the first.
 const SEEDS: [u64; 2] = [3, 4];
@@ -203,13 +205,13 @@ struct Scenario {
 }
 
 impl Scenario {
-    async fn begin(seed: u64) -> Self {
+    async fn begin(seed: u64, tasks: Tasks) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let levels = random.random_range(3..=6);
         let levels = size(3, levels);
         let mut scenario = Self {
             world: World::new().await,
-            runner: format!("meaning {seed}"),
+            runner: format!("meaning {seed} {}", matches!(tasks, Tasks::Forced(_))),
             tables: project(&mut random, levels),
             events: BTreeMap::new(),
             last_id: 100,
@@ -217,6 +219,7 @@ impl Scenario {
             past: BTreeMap::new(),
             random,
         };
+        scenario.world.sql.set_distribution(tasks);
         scenario.restart().await;
         let first = (0..40).map(|_| scenario.event()).collect();
         scenario.put(first).await;
@@ -380,11 +383,20 @@ impl Drop for Seed {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn at_every_publish_a_window_equals_its_sql_and_in_the_end_each_table_a_rebuild() {
+    run_scenarios(Tasks::Auto).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_same_holds_when_every_run_is_partitioned() {
+    run_scenarios(Tasks::Forced(NonZeroUsize::new(3).unwrap())).await;
+}
+
+async fn run_scenarios(tasks: Tasks) {
     for seed in seeds() {
         let _named = Seed(seed);
         let deadline = DEADLINE * 2;
         let all = async {
-            let mut scenario = Scenario::begin(seed).await;
+            let mut scenario = Scenario::begin(seed, tasks).await;
             scenario.settle("at first").await;
             let mut disruptions = DISRUPTIONS;
             disruptions.shuffle(&mut scenario.random);

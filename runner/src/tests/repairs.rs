@@ -1,5 +1,7 @@
 //! Repeated recomputation of one day leaves only run log entries behind. Recomputing several days does not read the days between them.
 
+mod prefixes;
+
 use super::harness::{COUNTS, DEADLINE, World, days, size};
 use crate::target::snapshot::TargetSnapshot;
 use common::ids::TabletId;

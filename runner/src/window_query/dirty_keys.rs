@@ -1,13 +1,16 @@
-//! Refresh path of a table without windows: decides whether a run computes only dirty keys, only appended rows, or the whole table.
+//! Refresh path of a run: decides whether it computes only dirty keys, dirty key prefixes, appended rows, or all rows.
 
 use super::affected_rows::{AffectedRows, ChangedRows, changed_rows, values};
 use super::append_delta::NewRows;
+use super::dirty_prefixes::{DirtyPrefixes, PATH_LABEL};
 use super::semi_join::is_one_of;
 use super::window_plan;
 use crate::encode::TypedColumn;
 use crate::run_spec::RunSpec;
 use bytes::Bytes;
 use cluster_client::Cluster;
+use common::key::KeyRange;
+use common::version::RangeSet;
 use common::{Error, Result};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::{Column, ScalarValue};
@@ -28,10 +31,12 @@ pub struct DirtyKeys {
     columns: Vec<(usize, Vec<ScalarValue>)>,
 }
 
-/// How a run refreshes a table without windows.
+/// How a run refreshes its table. A table with windows has only [`Self::Prefixes`], or no path.
 pub enum RefreshPath {
     /// Only these keys.
     Keys(DirtyKeys),
+    /// Only the rows with these values of the first key part.
+    Prefixes(DirtyPrefixes),
     /// Only what new rows of an input give, beside all that is there.
     Appended(NewRows),
     /// All of it; why, for people.
@@ -50,8 +55,19 @@ impl RefreshPath {
     pub fn is_empty(&self) -> bool {
         match self {
             Self::Keys(keys) => keys.rows.is_empty(),
+            Self::Prefixes(prefixes) => prefixes.values.is_empty(),
             Self::Appended(new) => new.count == 0,
             Self::Whole(_) => false,
+        }
+    }
+
+    /// The sorted key ranges that it replaces; `None` if it is not restricted by key.
+    #[must_use]
+    pub fn ranges(&self) -> Option<Vec<KeyRange>> {
+        match self {
+            Self::Keys(keys) => Some(keys.rows.iter().map(|key| KeyRange::single(key)).collect()),
+            Self::Prefixes(prefixes) => Some(prefixes.ranges.clone()),
+            Self::Appended(_) | Self::Whole(_) => None,
         }
     }
 
@@ -60,17 +76,23 @@ impl RefreshPath {
     pub fn text(&self) -> String {
         match self {
             Self::Keys(keys) => format!("by key: {}", keys.rows.len()),
+            Self::Prefixes(prefixes) => format!("{PATH_LABEL}: {}", prefixes.values.len()),
             Self::Appended(new) => format!("new rows: {}", new.count),
             Self::Whole(why) => format!("whole: {why}"),
         }
     }
 }
 
-/// Finds out what a work has to compute; `None` for a table with windows.
+/// Finds out which rows a run must compute. `None` means all rows of its windows, and of its `lookback` range.
 ///
 /// # Errors
 /// `Unavailable` and the like, and as [`window_plan::run`].
-pub async fn path(cluster: &Arc<Cluster>, session: &SessionState, work: &RunSpec) -> Result<Option<RefreshPath>> {
+pub async fn path(cluster: &Arc<Cluster>, session: &SessionState, work: &RunSpec, lookback: &RangeSet) -> Result<Option<RefreshPath>> {
+    if lookback.is_empty()
+        && let Some(prefixes) = DirtyPrefixes::find(cluster, session, work).await?
+    {
+        return Ok(Some(RefreshPath::Prefixes(prefixes)));
+    }
     if work.artifact.window.is_some() {
         return Ok(None);
     }

@@ -1,5 +1,6 @@
 //! Window plans: plans a definition's SQL, restricts its input scans to the event times that some windows need, and runs it.
 
+use crate::run_spec::{PinnedInput, RunSpec};
 use common::time::{DAY_MICROS, Micros, TimeRange};
 use common::{Error, Result};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -61,6 +62,20 @@ pub struct Output {
 /// `InvalidArgument` if it does not resolve.
 pub async fn plan(session: &SessionState, sql: &str) -> Result<LogicalPlan> {
     query::plan(session, sql).await
+}
+
+/// What some windows read of each input, where that is not everything.
+#[must_use]
+pub fn restrictions(work: &RunSpec, windows: Option<(Micros, Micros)>) -> HashMap<String, Restriction> {
+    let one = |pinned: &PinnedInput| {
+        let table = &pinned.table;
+        let input = work.artifact.input(&table.name)?;
+        let (time, reads) = (input.time.as_ref()?, work.artifact.reads(input, windows)?);
+        let times = TimeRange { end: pinned.read_until.map_or(reads.end, |until| until.min(reads.end)), ..reads };
+        let nullable = table.key_part(&time.column).is_none_or(|(_, part)| part.codec.nullable);
+        Some((table.name.clone(), Restriction { column: time.column.clone(), date: time.date, nullable, times }))
+    };
+    work.inputs.iter().filter_map(one).collect()
 }
 
 /// Restricts the scans of inputs, by table name, to the event times that the windows can need.

@@ -1,6 +1,6 @@
 //! Encodes the stages of a run as rows of `system.run_stages`.
 
-use super::{count, cpu, row, text};
+use super::{count, cpu, json, row, text};
 use common::Result;
 use common::row::RowMutation;
 use common::schema::Table;
@@ -25,6 +25,9 @@ pub(super) fn row_of(table: &Table, (run, position, stage): &Placed<'_>) -> Resu
         ("cpu_ms", cpu(stage.cost)),
         ("bytes_read", count(stage.cost.bytes_read)),
         ("object_requests", count(stage.cost.object_requests)),
+        ("tasks", count(stage.tasks.max(1))),
+        ("servers", json(stage.servers.clone().into())),
+        ("bytes_sent", count(stage.bytes_sent)),
     ];
     row(table, &[text(&run.table), count(run.run.0), count(*position)], stage.ended_at, values)
 }

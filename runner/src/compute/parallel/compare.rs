@@ -1,0 +1,149 @@
+//! The delta of one chunk: the output and stored entries of some routes go in, and the edits come out.
+//!
+//! A chunk has every row of its routes, so the delta builders of a run in one process apply unchanged.
+
+use super::entry::{Entry, EntryBuilder, Kind};
+use super::job::Job;
+use super::route::{has_tie_break, with_ordinal};
+use super::stored_rows::row_of;
+use crate::encode::{Output, OutputCell, OutputRow, key_text};
+use crate::target::delta::{Delta, DeltaBuilder, Scope};
+use crate::target::merge_delta::MergeDeltaBuilder;
+use crate::target::merge_parts::{Fold, PartsEncoder};
+use crate::target::row_checks;
+use crate::target::scd2_delta::Scd2DeltaBuilder;
+use crate::target::stored_row::StoredRow;
+use crate::target::unique_check::Constraints;
+use common::edit::RowEdit;
+use common::row::Row;
+use common::time::Micros;
+use common::{Error, Result};
+use derived::artifact::Strategy;
+use derived::definition::fold::MergeRules;
+use std::borrow::Cow;
+
+/// The rows of some routes.
+pub struct Chunk {
+    /// In route order.
+    pub output: Vec<Entry>,
+    /// In key order.
+    stored: Vec<Entry>,
+}
+
+impl Chunk {
+    /// Separates entries that are sorted by route.
+    ///
+    /// # Errors
+    /// `Internal` if a stored row was read twice.
+    pub fn of(entries: Vec<Entry>) -> Result<Self> {
+        let (output, mut stored): (Vec<_>, Vec<_>) = entries.into_iter().partition(|entry| entry.kind == Kind::Output);
+        stored.sort_by(|a, b| a.key.cmp(&b.key));
+        if stored.array_windows().any(|[a, b]| a.key == b.key) {
+            return Err(Error::internal("two tasks of the run have read the same stored row"));
+        }
+        Ok(Self { output, stored })
+    }
+
+    /// Compares the output with the stored rows, and tests the rows that a merge folds.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for two rows with one key, a fold that overflows and a test that does not hold.
+    pub fn delta(&self, job: &Job) -> Result<Delta> {
+        let (table, artifact) = (&job.work.table, &job.work.artifact);
+        match &artifact.strategy {
+            Strategy::Merge(rules) => self.merge_delta(job, rules),
+            Strategy::Scd2(spec) => {
+                let rows = self.rows(job)?;
+                let mut versions = Scd2DeltaBuilder::new(table, spec, &rows, job.started_at)?;
+                self.each_replaced(job, |row| versions.stored(row))?;
+                versions.finish()
+            }
+            _ => self.plain_delta(job, &self.rows(job)?),
+        }
+    }
+
+    /// Adds the unique values of the chunk's rows, as they are after `delta`.
+    ///
+    /// # Errors
+    /// `Corrupt` if a row does not decode.
+    pub fn add_claims(&self, job: &Job, delta: &Delta, entries: &mut EntryBuilder) -> Result<()> {
+        let constraints = Constraints::of(&job.work.table, &job.work.artifact);
+        if constraints.is_empty() {
+            return Ok(());
+        }
+        let mut add = |kind: Kind, key: &[u8], cells: &[u8]| -> Result<()> {
+            for (claim, shown) in constraints.claims(key, cells)? {
+                entries.push(kind, &claim, key, Micros::default(), &shown);
+            }
+            Ok(())
+        };
+        let edits = RowEdit::unpack(&delta.edits).collect::<Result<Vec<_>>>()?;
+        if job.work.artifact.window.is_some() && matches!(job.work.artifact.strategy, Strategy::Merge(_)) {
+            // Its edits have only the cells that differ.
+            delta.folded.rows().try_for_each(|row| add(Kind::ChangedClaim, row.key, row.cells))?;
+        } else {
+            edits.iter().filter(|edit| !edit.sets.is_empty()).try_for_each(|edit| add(Kind::ChangedClaim, edit.key, edit.sets))?;
+        }
+        for entry in self.stored.iter().filter(|entry| edits.binary_search_by(|edit| edit.key.cmp(&entry.key[..])).is_err()) {
+            let shown = StoredRow::of(&job.work.table, row_of(entry)?).shown;
+            add(Kind::UnchangedClaim, &entry.key, &OutputCell::pack(&shown))?;
+        }
+        Ok(())
+    }
+
+    /// The output rows in key order. Identical rows of a table with a tie-break get their ordinals here, where they all meet.
+    fn rows(&self, job: &Job) -> Result<Output> {
+        let (table, mut rows) = (&job.work.table, Output::default());
+        let keeps_duplicates = has_tie_break(table);
+        for group in self.output.chunk_by(|a, b| a.route == b.route) {
+            for (ordinal, entry) in (0u32..).zip(group) {
+                let key = match (keeps_duplicates, ordinal) {
+                    (true, 0) => Cow::Borrowed(&entry.route[..]),
+                    (true, _) => with_ordinal(table, &entry.route, ordinal)?,
+                    (false, 0) => Cow::Borrowed(&entry.key[..]),
+                    (false, _) => return Err(duplicate_key(job, &entry.key)),
+                };
+                rows.push(OutputRow { key: &key, cells: &entry.body, time: entry.time });
+            }
+        }
+        Ok(rows)
+    }
+
+    fn plain_delta(&self, job: &Job, rows: &Output) -> Result<Delta> {
+        let scope = job.work.artifact.window.as_ref().map_or(Scope::Whole, |window| Scope::Windows(&job.windows, window));
+        let mut comparison = DeltaBuilder::new(&job.work.table, scope, rows, job.started_at);
+        self.each_replaced(job, |row| comparison.stored(row))?;
+        Ok(comparison.finish())
+    }
+
+    fn merge_delta(&self, job: &Job, rules: &MergeRules) -> Result<Delta> {
+        let (table, artifact) = (&job.work.table, &job.work.artifact);
+        let mut encoder = PartsEncoder::new(table, artifact, rules);
+        encoder.push_packed(self.output.iter().map(|entry| (entry.key.clone(), entry.time, entry.body.clone())))?;
+        let (parts, fold) = (encoder.finish()?, Fold { table, rules, version: artifact.sql_version });
+        if artifact.window.is_none() {
+            // Without windows a key has one part, which is its row.
+            let rows = fold.rows(&parts)?;
+            row_checks::of_folded(artifact, table, &rows)?;
+            return self.plain_delta(job, &rows);
+        }
+        let mut comparison = MergeDeltaBuilder::new(table, &job.windows, parts, &fold, job.started_at)?.frozen_until(job.work.frozen_until);
+        self.each_replaced(job, |row| comparison.stored(row))?;
+        let delta = comparison.finish()?;
+        row_checks::of_folded(artifact, table, &delta.folded)?;
+        Ok(delta)
+    }
+
+    /// Visits the stored rows in the run's key ranges. The others were read only for their unique values.
+    fn each_replaced(&self, job: &Job, mut visit: impl FnMut(Row) -> Result<()>) -> Result<()> {
+        self.stored.iter().filter(|entry| job.covers(&entry.key)).try_for_each(|entry| visit(row_of(entry)?))
+    }
+}
+
+fn duplicate_key(job: &Job, key: &[u8]) -> Error {
+    Error::invalid(format!(
+        "table '{}': two rows have the same unique key: {}; make the query return one row for it, or declare another unique key",
+        job.work.table.name,
+        key_text(&job.work.table, key)
+    ))
+}

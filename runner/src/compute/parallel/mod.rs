@@ -1,0 +1,35 @@
+//! Distributed runs: the stage workers evaluate the SQL, compute the delta and stage it, each for its partitions of the row keys.
+//!
+//! ```text
+//! SQL ── encode ──┐ shuffle by row key
+//!                 ├─► sort, compare, stage ─► shuffle by unique value ─► sort, check ─► one summary per partition
+//! stored rows ────┘
+//! ```
+//!
+//! The process of the run receives only the summaries. It stages the window records from them, and the run is published as any other.
+//! No task is ever repeated within a run, because a tablet keeps the first part of each number. A lost worker fails the run, its
+//! staged rows are dropped, and the scheduler starts a new run.
+//!
+//! - `coordinator` builds the plan and sums the summaries.
+//! - `job` is the part of the run that every task needs.
+//! - `operator` is the plan node of all steps, with its codec.
+//! - `entry` is the row format of the shuffles, and `sorted` groups entries with an external sort.
+//! - `route` maps a row key to its shuffle key.
+//! - `output_rows` and `stored_rows` produce the two inputs of the comparison.
+//! - `compare` computes the delta of some keys, and `partition` stages the deltas of one partition.
+//! - `unique` checks the uniqueness constraints.
+
+mod compare;
+mod coordinator;
+mod entry;
+mod job;
+mod operator;
+mod output_rows;
+mod partition;
+mod route;
+mod sorted;
+mod stored_rows;
+mod unique;
+
+pub(super) use coordinator::ParallelRun;
+pub use operator::codec;

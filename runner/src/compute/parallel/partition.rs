@@ -1,0 +1,118 @@
+//! The delta step of one partition: sorts its output and stored rows, compares them chunk by chunk, and stages the edits.
+//!
+//! It returns the unique values of its rows, and last its summary. The summary is sent only after all edits are staged.
+
+use super::compare::Chunk;
+use super::entry::{Batches, Entry, EntryBuilder, Kind};
+use super::job::{Job, Slot, Summary};
+use super::sorted::SortedEntries;
+use cluster_client::{Cluster, WriteToken};
+use common::time::Micros;
+use common::{Error, Result};
+use datafusion::arrow::array::RecordBatch;
+use futures::stream::{self, StreamExt};
+use protocol::environment;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Bytes of entries that are compared at a time.
+const CHUNK_BYTES: usize = 2 << 20;
+/// Bytes of edits that are staged at a time. A tablet writes that many as SSTables, and keeps them out of its memory.
+const STAGE_BYTES: usize = 12 << 20;
+
+/// The state of one partition.
+struct Partition {
+    cluster: Arc<Cluster>,
+    job: Arc<Job>,
+    entries: SortedEntries,
+    /// Packed edits that are not staged yet, in key order.
+    edits: Vec<u8>,
+    /// The unused part numbers of this partition.
+    parts: Range<u32>,
+    summary: Summary,
+}
+
+/// Starts the step.
+///
+/// # Errors
+/// `Internal` if the slot is not one of its stage.
+pub fn stage_delta(cluster: Arc<Cluster>, job: Arc<Job>, slot: Slot, entries: SortedEntries) -> Result<Batches> {
+    let (parts, summary) = (part_numbers(slot)?, Summary { slot, ..Summary::default() });
+    let partition = Partition { cluster, job, entries, edits: Vec::new(), parts, summary };
+    Ok(stream::try_unfold(Some(partition), advance).boxed())
+}
+
+/// The state is `None` after the summary.
+async fn advance(state: Option<Partition>) -> Result<Option<(RecordBatch, Option<Partition>)>> {
+    let Some(mut partition) = state else { return Ok(None) };
+    loop {
+        let entries = partition.entries.next_chunk(CHUNK_BYTES).await?;
+        if entries.is_empty() {
+            partition.stage().await?;
+            return Ok(Some((summary_batch(&partition.summary)?, None)));
+        }
+        let claims = partition.compare(entries)?;
+        if partition.edits.len() >= STAGE_BYTES {
+            partition.stage().await?;
+        }
+        if claims.num_rows() > 0 {
+            return Ok(Some((claims, Some(partition))));
+        }
+        // Sorted rows in memory are always ready, so nothing else yields.
+        tokio::task::yield_now().await;
+    }
+}
+
+impl Partition {
+    /// Adds the edits of a chunk, and returns its unique values.
+    fn compare(&mut self, entries: Vec<Entry>) -> Result<RecordBatch> {
+        let chunk = Chunk::of(entries)?;
+        let delta = chunk.delta(&self.job)?;
+        self.edits.extend_from_slice(&delta.edits);
+        let summary = &mut self.summary;
+        summary.rows_given += chunk.output.len() as u64;
+        summary.rows_changed += delta.changed;
+        summary.earliest = delta.before.iter().chain(&delta.after).map(|row| row.time).chain(summary.earliest).min();
+        summary.tallies.add(&self.job.boundaries, &delta.before, &delta.after);
+        let mut claims = EntryBuilder::default();
+        chunk.add_claims(&self.job, &delta, &mut claims)?;
+        claims.finish()
+    }
+
+    async fn stage(&mut self) -> Result<()> {
+        let (work, edits) = (&self.job.work, std::mem::take(&mut self.edits));
+        let token = WriteToken { run: self.job.run, environment: environment::of(&work.artifact.name) };
+        self.cluster.stage_parts(&work.table, token, edits.into(), &mut self.parts).await
+    }
+}
+
+fn summary_batch(summary: &Summary) -> Result<RecordBatch> {
+    let body = serde_json::to_vec(summary).map_err(|e| Error::internal(format!("cannot encode the summary of a partition: {e}")))?;
+    let (route, mut entries) = (summary.slot.index.to_be_bytes(), EntryBuilder::default());
+    entries.push(Kind::Summary, &route, &route, Micros::default(), &body);
+    entries.finish()
+}
+
+/// Divides the part numbers evenly. The first share is left for the window records, which the coordinator stages.
+fn part_numbers(slot: Slot) -> Result<Range<u32>> {
+    let numbers = u32::try_from(slot.index).ok().zip(u32::try_from(slot.count).ok()).filter(|(index, count)| index < count);
+    let unknown = || Error::internal(format!("a stage of {} partitions has no partition {}", slot.count, slot.index));
+    let (index, count) = numbers.ok_or_else(unknown)?;
+    let share = u32::MAX / count.saturating_add(1);
+    Ok((index + 1) * share..(index + 2) * share)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partitions_have_disjoint_part_numbers_above_those_of_the_coordinator() {
+        for count in [1, 2, 7, 6_400] {
+            let shares: Vec<_> = (0..count).map(|index| part_numbers(Slot { index, count }).unwrap()).collect();
+            assert!(shares[0].start > 100_000 && shares.iter().all(|share| share.len() > 100_000));
+            assert!(shares.array_windows().all(|[a, b]| a.end <= b.start));
+            assert!(part_numbers(Slot { index: count, count }).is_err());
+        }
+    }
+}
