@@ -24,7 +24,7 @@ use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 use workload_kind::Workload;
 use workloads::compare::{self, Plan};
-use workloads::{amplification, build, changes, definitions, history, increments, large, latency, live, reopen, slices, updater};
+use workloads::{amplification, build, changes, definitions, history, increments, large, latency, live, reopen, repair, slices, updater};
 
 #[derive(Debug, Parser)]
 #[command(about, long_about = None)]
@@ -75,6 +75,8 @@ enum Command {
         #[command(flatten)]
         sizes: changes::Sizes,
     },
+    /// The cost of one late event in the game and chat examples, as a share of a full build.
+    Repair(repair::Options),
     /// Opens a large tablet.
     Reopen(reopen::Sizes),
 }
@@ -138,6 +140,7 @@ fn main() -> Result<()> {
         Command::Large(means) => large::run(dir, &means),
         Command::Updater(means) => updater::run(dir, &means, &runtime),
         Command::Changes { binary, sizes } => changes::run(dir, &binary.stele, &sizes),
+        Command::Repair(options) => repair::run(dir, &options),
         Command::Reopen(sizes) => runtime.block_on(reopen::run(dir.to_owned(), sizes)),
     }
 }

@@ -10,12 +10,16 @@ const ANY: &str = "127.0.0.1:0";
 /// Memtables so small that the tests' few rows are flushed again and again.
 const SMALL: Option<u64> = Some(100_000);
 
+type Variables = Vec<(String, String)>;
+
 /// Several masters and tablet servers that log to the store, and one gateway, each a process on one folder.
 pub struct Many {
     dir: TempDir,
     bucket: Bucket,
     /// Of a tablet server; `None`: as usual.
     memtable_bytes: Option<u64>,
+    /// Environment variables of the tablet servers and the gateway.
+    variables: Variables,
     /// The first one has founded the cluster.
     pub masters: Vec<Running>,
     pub servers: Vec<Running>,
@@ -32,15 +36,23 @@ impl Many {
     pub fn with_memtables(memtable_bytes: Option<u64>, bucket: Option<Bucket>, masters: usize, servers: usize) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let bucket = bucket.unwrap_or_else(|| Bucket::folder(&dir.path().join("bucket")));
-        Self::start_in(dir, masters, servers, bucket, memtable_bytes)
+        Self::start_in(dir, masters, servers, bucket, memtable_bytes, Vec::new())
     }
 
     /// Ready to be written, on this bucket.
     pub fn start_on(bucket: Bucket, masters: usize, servers: usize) -> Self {
-        Self::start_in(tempfile::tempdir().unwrap(), masters, servers, bucket, SMALL)
+        Self::start_in(tempfile::tempdir().unwrap(), masters, servers, bucket, SMALL, Vec::new())
     }
 
-    fn start_in(dir: TempDir, masters: usize, servers: usize, bucket: Bucket, memtable_bytes: Option<u64>) -> Self {
+    /// One master, and tablet servers and a gateway with these environment variables.
+    pub fn with_variables(servers: usize, variables: &[(&str, &str)]) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let bucket = Bucket::folder(&dir.path().join("bucket"));
+        let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        Self::start_in(dir, 1, servers, bucket, None, variables)
+    }
+
+    fn start_in(dir: TempDir, masters: usize, servers: usize, bucket: Bucket, memtable_bytes: Option<u64>, variables: Variables) -> Self {
         cpu::normal();
         let mut init = stele();
         init.args(["master", "init", "--data-dir"]).arg(dir.path().join("master0"));
@@ -50,11 +62,11 @@ impl Many {
             group.push(master(&dir, &bucket, n, ANY, &addresses(&group)));
         }
         let known = addresses(&group);
-        let servers = (0..servers).map(|n| tabletserver(&dir, (&bucket, memtable_bytes), n, ANY, &known)).collect();
+        let servers = (0..servers).map(|n| tabletserver(&dir, (&bucket, memtable_bytes, &variables), n, ANY, &known)).collect();
         let mut command = stele();
-        command.arg("gateway").args(["--listen", ANY, "--masters", &known]);
+        command.arg("gateway").args(["--listen", ANY, "--masters", &known]).envs(variables.clone());
         let gateway = Running::start(&mut command, &dir.path().join("gateway.log"));
-        let cluster = Self { dir, bucket, memtable_bytes, masters: group, servers, gateway };
+        let cluster = Self { dir, bucket, memtable_bytes, variables, masters: group, servers, gateway };
         let http = cluster.http();
         wait_for("a first answer to SQL", || http.try_sql("select count(*) as n from system.runs").ok());
         cluster
@@ -127,7 +139,7 @@ impl Many {
     /// Starts a killed tablet server again, where it was.
     pub fn restart_server(&mut self, n: usize) {
         let address = self.servers[n].address.clone();
-        let settings = (&self.bucket, self.memtable_bytes);
+        let settings = (&self.bucket, self.memtable_bytes, &self.variables);
         self.servers[n] = tabletserver(&self.dir, settings, n, &address, &addresses(&self.masters));
     }
 }
@@ -145,8 +157,10 @@ fn master(dir: &TempDir, bucket: &Bucket, n: usize, listen: &str, others: &str) 
     Running::start(with_store(&mut command, bucket), &dir.path().join(format!("master{n}.log")))
 }
 
-fn tabletserver(dir: &TempDir, (bucket, memtable_bytes): (&Bucket, Option<u64>), n: usize, listen: &str, masters: &str) -> Running {
+fn tabletserver(dir: &TempDir, settings: (&Bucket, Option<u64>, &Variables), n: usize, listen: &str, masters: &str) -> Running {
+    let (bucket, memtable_bytes, variables) = settings;
     let mut command = stele();
+    command.envs(variables.clone());
     command.args(["tabletserver", "--listen", listen, "--masters", masters, "--data-dir"]).arg(dir.path().join(format!("server{n}")));
     if let Some(bytes) = memtable_bytes {
         command.args(["--memtable-bytes", &bytes.to_string()]);

@@ -13,6 +13,7 @@ pub mod large;
 pub mod latency;
 pub mod live;
 pub mod reopen;
+pub mod repair;
 mod requests;
 mod served;
 pub mod slices;

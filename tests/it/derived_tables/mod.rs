@@ -2,6 +2,7 @@
 
 mod changes;
 mod damage;
+mod distributed;
 mod faults;
 mod models;
 mod pods;
