@@ -89,7 +89,8 @@ async fn a_violation_in_one_partition_publishes_nothing_of_the_run() {
         ("tested", format!("{by_user}}}\ncolumns: {{id: {{tests: [unique]}}}}"), "test 'id is unique' does not hold"),
         ("low", format!("{by_user}}}\ntests: [{{name: low, expect: n < 9}}]"), "does not hold for 1 row"),
     ];
-    let files = cases.each_ref().map(|(name, settings, _)| (format!("{name}.yaml"), format!("name: test.{name}\n{DAILY}{settings}\n{sql}")));
+    let files =
+        cases.each_ref().map(|(name, settings, _)| (format!("{name}.yaml"), format!("name: test.{name}\n{DAILY}{settings}\n{sql}")));
     world.put(&events(0..30)).await;
     world.apply(&files.each_ref().map(|(file, text)| (file.as_str(), text.as_str()))).await;
     world.fresh().await;

@@ -115,14 +115,15 @@ async fn a_late_row_of_a_merge_reads_only_rows_with_parts_of_its_window() {
     world.put(&(0..2000).map(|n| (format!("u{n}"), n % 20 * 24, n, 1)).collect::<Vec<_>>()).await;
     world.apply(&[("days.yaml", DAYS), ("users.yaml", USERS)]).await;
     world.fresh().await;
-    world.put(&[("u3".into(), 3 * 24 + 1, 9_000, 1)]).await;
+    // The first window is never repaired by key prefix.
+    world.put(&[("u20".into(), 1, 9_000, 1)]).await;
     world.fresh().await;
     assert!(world.runs().await.iter().filter(|run| run.table == "test.users").count() > 1);
     // 100 of the 2,000 rows have a part of that day; each has more than 100 bytes.
     let read =
         "select bytes_read < 60000 from system.run_stages where table_name = 'test.users' and stage = 'compare' order by run desc limit 1";
     assert_eq!(world.rows(read).await, ["true"]);
-    assert_eq!(world.rows("select events, days from test.users where \"user\" = 'u3'").await, ["2 | 1"]);
+    assert_eq!(world.rows("select events, days from test.users where \"user\" = 'u20'").await, ["2 | 1"]);
 }
 
 /// The union of its pieces, which are days in Berlin: they begin at 23:00 UTC in winter.
