@@ -1,4 +1,10 @@
 //! Cells, rows, mutations and read requests, as the engine and the wire see them: ids and bytes.
+//!
+//! - [`packed`] encodes a batch of rows in one buffer.
+//! - [`sink`] is the interface through which a file reader passes rows to an encoder.
+
+pub mod packed;
+pub mod sink;
 
 use crate::ids::{FamilyId, Seq};
 use crate::key::KeyRange;
@@ -7,6 +13,9 @@ use crate::{Error, Result, limits};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
+
+/// The bytes that [`RowMutation::weight`] adds for the row, and for each change.
+const WEIGHT_OVERHEAD: usize = 32;
 
 /// One cell. Cells of a row are ordered by family, stored qualifier, then newest timestamp first.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,14 +160,13 @@ impl RowMutation {
     /// Bytes of key, qualifiers and values, with a constant for each change: what budgets count.
     #[must_use]
     pub fn weight(&self) -> usize {
-        const OVERHEAD: usize = 32;
         let change = |m: &Mutation| match m {
-            Mutation::Set { qualifier, value, .. } => OVERHEAD + qualifier.len() + value.len(),
-            Mutation::Combine { qualifier, .. } => OVERHEAD + qualifier.len() + size_of::<i64>(),
-            Mutation::DeleteColumn { qualifier, .. } => OVERHEAD + qualifier.len(),
-            Mutation::DeleteFamily { .. } | Mutation::DeleteRow => OVERHEAD,
+            Mutation::Set { qualifier, value, .. } => WEIGHT_OVERHEAD + qualifier.len() + value.len(),
+            Mutation::Combine { qualifier, .. } => WEIGHT_OVERHEAD + qualifier.len() + size_of::<i64>(),
+            Mutation::DeleteColumn { qualifier, .. } => WEIGHT_OVERHEAD + qualifier.len(),
+            Mutation::DeleteFamily { .. } | Mutation::DeleteRow => WEIGHT_OVERHEAD,
         };
-        OVERHEAD + self.key.len() + self.mutations.iter().map(change).sum::<usize>()
+        WEIGHT_OVERHEAD + self.key.len() + self.mutations.iter().map(change).sum::<usize>()
     }
 }
 

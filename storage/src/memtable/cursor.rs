@@ -1,7 +1,8 @@
 //! Reading a memtable in key order.
 
-use super::key::{Key, Keyed, Probe};
-use super::{Entry, Memtable, Rows, Versions};
+use super::key::Key;
+use super::row_map::RowMap;
+use super::{Entry, Memtable, Versions};
 use crate::event_time::EventTimes;
 use crate::raw::{RawRow, Scan};
 use bytes::Bytes;
@@ -95,7 +96,7 @@ impl MemtableCursor {
     }
 
     fn fill(&mut self) {
-        let rows = self.table.rows.read();
+        let rows = self.table.map();
         while self.ready.len() < self.chunk {
             let Some(range) = self.scan.range(self.range) else {
                 self.done = true;
@@ -156,7 +157,7 @@ impl Ready {
     }
 }
 
-fn copy(rows: &Rows, range: &KeyRange, after: Option<&Bytes>, scan: &Scan, limit: usize, out: &mut VecDeque<Ready>) -> usize {
+fn copy(rows: &RowMap, range: &KeyRange, after: Option<&Bytes>, scan: &Scan, limit: usize, out: &mut VecDeque<Ready>) -> usize {
     let start = match after.filter(|_| !scan.reverse) {
         Some(key) => Bound::Excluded(key),
         None => Bound::Included(&range.start),
@@ -172,14 +173,8 @@ fn copy(rows: &Rows, range: &KeyRange, after: Option<&Bytes>, scan: &Scan, limit
         return 0;
     }
     let before = out.len();
-    let (from, to) = (start.map(|key| Probe::new(key)), end.map(|key| Probe::new(key)));
-    let bounds = (from.as_ref().map(|p| p as &dyn Keyed), to.as_ref().map(|p| p as &dyn Keyed));
-    let found = rows.range::<dyn Keyed, _>(bounds).map(|(k, v)| Ready::new(k, v, scan));
-    if scan.reverse {
-        out.extend(found.rev().take(limit))
-    } else {
-        out.extend(found.take(limit))
-    }
+    let bounds = (start.map(|key| &key[..]), end.map(|key| &key[..]));
+    out.extend(rows.range(bounds, scan.reverse).take(limit).map(|(key, versions)| Ready::new(key, versions, scan)));
     out.len() - before
 }
 
@@ -223,6 +218,21 @@ mod tests {
         assert_eq!(keys(&table, Scan { reverse: true, ..Scan::all(ranges, Seq::MAX) }), expected);
         assert_eq!(keys(&table, Scan::all(vec![KeyRange::ALL], Seq(2))), ["000", "001"]);
         assert_eq!(table.seqs(), Some((Seq(1), Seq(500))));
+    }
+
+    #[test]
+    fn every_accessor_sees_a_deferred_batch() {
+        let deferred = || {
+            let (table, rows) = (Memtable::new(), (0..100).map(|i| row(&format!("{i:03}"))).collect::<Vec<_>>());
+            table.insert(Batch::rising(Seq(1), Micros(0), Rows::of(&rows, Micros(0))), 1);
+            assert_eq!(table.rows.read().len(), 0);
+            table
+        };
+        assert_eq!(deferred().seqs(), Some((Seq(1), Seq(100))));
+        assert_eq!((deferred().rows(), deferred().row(b"007", |_| ())), (100, Some(())));
+        assert!(deferred().meets(b"099", b"1") && !deferred().is_empty());
+        assert_eq!(deferred().samples(10).len(), 10);
+        assert_eq!(keys(&deferred(), Scan::all(vec![KeyRange::ALL], Seq::MAX)).len(), 100);
     }
 
     #[test]

@@ -87,6 +87,11 @@ impl<'a> Probe<'a> {
     pub(super) fn new(key: &'a [u8]) -> Self {
         Self { head: head(key), key }
     }
+
+    /// The order of `key` relative to this one.
+    pub(super) fn order_of(&self, key: &Key) -> Ordering {
+        key.head.cmp(&self.head).then_with(|| order_of_rest(key.bytes(), self.key))
+    }
 }
 
 impl Keyed for Probe<'_> {

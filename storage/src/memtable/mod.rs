@@ -2,7 +2,11 @@
 //!
 //! Each row mutation takes one insert. Its data stays in the buffer that was encoded for the WAL.
 //!
+//! The newest batch may wait outside the map. The next write indexes it while it waits for the WAL, which shortens the commit path.
+//! A reader that comes earlier indexes it first, so the delay is never observable.
+//!
 //! - `key`: row keys with an inline prefix for fast comparison.
+//! - `row_map`: the ordered map.
 //! - `entry`: row mutations with their seqs, and batches of them.
 //! - `versions`: the mutations of one row.
 //! - `cursor`: iterates in key order.
@@ -11,6 +15,7 @@
 mod cursor;
 mod entry;
 mod key;
+mod row_map;
 mod times;
 mod versions;
 
@@ -22,21 +27,24 @@ pub(crate) use versions::{Newest, Versions};
 use crate::range_delete::RangeDelete;
 use bytes::Bytes;
 use common::ids::Seq;
-use key::{Key, Keyed, Probe};
-use parking_lot::{Mutex, MutexGuard, RwLock};
-use std::collections::BTreeMap;
-use std::collections::btree_map;
-use std::ops::Bound;
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
+use row_map::RowMap;
+use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-type Rows = BTreeMap<Key, Versions>;
+/// The row counts of a batch whose indexing is deferred. A smaller batch gains nothing, and a larger one would delay a reader too long.
+const DEFERRED_ROWS: RangeInclusive<usize> = 64..=1_024;
 
 /// The writable or a frozen memtable. Only the tablet's committer inserts.
 #[derive(Debug)]
 pub(crate) struct Memtable {
     /// Held while one batch is inserted, one row is read, or a cursor copies a chunk of references.
-    rows: RwLock<Rows>,
+    rows: RwLock<RowMap>,
+    /// The batch that is not in `rows` yet. Locked only under the write lock of `rows`.
+    deferred: Mutex<Vec<Entry>>,
+    /// Whether there is such a batch. It changes only under that lock, and is cleared after `count` includes the batch.
+    has_deferred: AtomicBool,
     /// In seq order. Held while one is added or all are looked at.
     range_deletes: RwLock<Vec<RangeDelete>>,
     /// How many these are: most have none.
@@ -54,6 +62,8 @@ impl Memtable {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
             rows: RwLock::default(),
+            deferred: Mutex::default(),
+            has_deferred: AtomicBool::new(false),
             range_deletes: RwLock::default(),
             ranges: AtomicUsize::new(0),
             times: Mutex::default(),
@@ -70,19 +80,36 @@ impl Memtable {
         let Batch { entries, bytes } = batch;
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         self.widen((first.seq, last.seq), bytes, log_from);
-        let mut entries: Vec<_> = entries.into_iter().map(|entry| (entry.key(), entry)).collect();
-        // Neighbours one after the other find their way in the cache; those of one key keep their order.
-        entries.sort_by(|(a, _), (b, _)| a.cmp(b));
         let mut map = self.rows.write();
-        for (key, entry) in entries {
-            match map.entry(key) {
-                btree_map::Entry::Vacant(place) => {
-                    place.insert(Versions::One(entry));
-                }
-                btree_map::Entry::Occupied(place) => place.into_mut().push(entry),
-            }
+        self.move_deferred(&mut map);
+        if DEFERRED_ROWS.contains(&entries.len()) {
+            *self.deferred.lock() = entries;
+            self.has_deferred.store(true, Ordering::Release);
+        } else {
+            map.extend(entries);
+            self.count.store(map.len(), Ordering::Release);
         }
-        self.count.store(map.len(), Ordering::Release);
+    }
+
+    /// Indexes the deferred batch, if there is one.
+    pub(crate) fn index(&self) {
+        if self.has_deferred.load(Ordering::Acquire) {
+            self.move_deferred(&mut self.rows.write());
+        }
+    }
+
+    fn move_deferred(&self, map: &mut RowMap) {
+        if self.has_deferred.load(Ordering::Acquire) {
+            map.extend(std::mem::take(&mut *self.deferred.lock()));
+            self.count.store(map.len(), Ordering::Release);
+            self.has_deferred.store(false, Ordering::Release);
+        }
+    }
+
+    /// The map, with all rows that were inserted before the call.
+    fn map(&self) -> RwLockReadGuard<'_, RowMap> {
+        self.index();
+        self.rows.read()
     }
 
     /// Inserts a row-range delete that the log holds from segment `log_from` on.
@@ -130,7 +157,7 @@ impl Memtable {
         if self.rows() == 0 {
             return None;
         }
-        self.rows.read().get(&Probe::new(key) as &dyn Keyed).map(look)
+        self.rows.read().get(key).map(look)
     }
 
     /// Keys along it, about `wanted`, each with the bytes that lie from it to the next. The lock is given back between two.
@@ -140,10 +167,9 @@ impl Memtable {
         let mut samples: Vec<(Bytes, u64)> = Vec::new();
         let mut from: Option<Bytes> = None;
         while samples.len() * step < rows {
-            let map = self.rows.read();
-            let after = from.as_deref().map(Probe::new);
-            let start = after.as_ref().map_or(Bound::Unbounded, |key| Bound::Excluded(key as &dyn Keyed));
-            let mut keys = map.range::<dyn Keyed, _>((start, Bound::Unbounded)).map(|(key, _)| key);
+            let map = self.map();
+            let start = from.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+            let mut keys = map.range((start, Bound::Unbounded), false).map(|(key, _)| key);
             let Some(first) = keys.next() else { break };
             let last = keys.by_ref().take(step - 1).last().unwrap_or(first).to_bytes();
             samples.push((first.to_bytes(), bytes * step as u64 / rows as u64));
@@ -161,9 +187,8 @@ impl Memtable {
 
     /// Whether it has a row from `first` to `last`, both included.
     pub(crate) fn meets(&self, first: &[u8], last: &[u8]) -> bool {
-        let (low, high) = (Probe::new(first), Probe::new(last));
-        let bounds = (Bound::Included(&low as &dyn Keyed), Bound::Included(&high as &dyn Keyed));
-        first <= last && self.rows.read().range::<dyn Keyed, _>(bounds).next().is_some()
+        let map = self.map();
+        first <= last && map.range((Bound::Included(first), Bound::Included(last)), false).next().is_some()
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -171,11 +196,12 @@ impl Memtable {
     }
 
     pub(crate) fn rows(&self) -> usize {
+        self.index();
         self.count.load(Ordering::Acquire)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.rows() == 0 && self.ranges.load(Ordering::Acquire) == 0
+        !self.has_deferred.load(Ordering::Acquire) && self.count.load(Ordering::Acquire) == 0 && self.ranges.load(Ordering::Acquire) == 0
     }
 
     /// Lowest and highest seq inside; `None` if it is empty.

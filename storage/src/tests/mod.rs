@@ -16,6 +16,7 @@ mod ingest;
 mod latency;
 mod model;
 mod mutated;
+mod packed;
 mod range_deletes;
 mod reads;
 mod recovery;

@@ -8,6 +8,7 @@ use crate::format::row::{CellKind, Delete, StoredCell, StoredRow};
 use bytes::Bytes;
 use common::edit::EditCell;
 use common::ids::FamilyId;
+use common::row::packed::PackedRows;
 use common::row::{Mutation, RowMutation};
 use common::time::{Micros, TimeRange};
 
@@ -45,6 +46,30 @@ impl RowsBuilder {
         Self { columns, data: Vec::with_capacity(bytes), places: Vec::with_capacity(rows), ..Self::default() }
     }
 
+    /// Encodes all rows of a packed batch.
+    pub(crate) fn of_packed(rows: &PackedRows, shapes: &Shapes) -> Self {
+        // The flags, the timestamp and the delete of a row may take a few bytes more here.
+        let mut this = Self::with_capacity(rows.len(), rows.bytes() + 3 * rows.len(), shapes);
+        let mut numbers: Vec<Option<usize>> = vec![None; rows.columns().len()];
+        for row in rows.iter() {
+            let flags = if row.head.replaces { DELETES } else { 0 };
+            this.begin(row.head.key, row.head.timestamp, flags | (row.cell_count() as u64) << COUNT_SHIFT);
+            if row.head.replaces {
+                put_u64(&mut this.data, 1);
+                put_delete(&mut this.data, &Delete::Row);
+            }
+            for (column, value) in row.cells() {
+                let number = *numbers[column].get_or_insert_with(|| {
+                    let (family, qualifier) = &rows.columns()[column];
+                    this.columns.of(*family, qualifier)
+                });
+                put_u64(&mut this.data, number as u64);
+                put_bytes(&mut this.data, value);
+            }
+        }
+        this
+    }
+
     /// How many.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -70,6 +95,15 @@ impl RowsBuilder {
             Some(Sets::Given) => self.push_sets(&row.key, None, &row.mutations),
             Some(Sets::Explicit(first)) => self.push_sets(&row.key, Some(first), &row.mutations),
             None => self.push_other(row),
+        }
+    }
+
+    /// Adds a row mutation that the caller keeps.
+    pub(crate) fn push_borrowed(&mut self, row: &RowMutation) {
+        match Sets::of(&row.mutations) {
+            Some(Sets::Given) => self.push_sets(&row.key, None, &row.mutations),
+            Some(Sets::Explicit(first)) => self.push_sets(&row.key, Some(first), &row.mutations),
+            None => self.push_other(row.clone()),
         }
     }
 

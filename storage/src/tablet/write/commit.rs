@@ -39,7 +39,7 @@ impl Inner {
             return results(&*answered(answer).await?);
         }
         let CheckedRows { refused, reserved, alone } = self.hold(&rows).await?;
-        let batch = self.validate(rows, refused)?;
+        let batch = self.validate(&rows, refused)?;
         if batch.rows.is_empty() {
             // What they were held against may still be on its way to the log.
             if let Some(seen) = alone.map(|_| Seq(self.numbering.lock().next.0 - 1)) {
@@ -53,10 +53,32 @@ impl Inner {
         };
         let step = self.number(batch, request, weight)?;
         drop(alone);
+        // The WAL is being written now, so freeing the rows adds no latency.
+        drop(rows);
+        self.conclude(step, reserved).await
+    }
+
+    /// Writes encoded rows that have passed all checks, to a table that is not append-only. `bytes` is their weight as mutations.
+    pub(crate) async fn write_valid(self: &Arc<Self>, rows: RowsBuilder, bytes: usize, request: Option<RequestId>) -> Result<Results> {
+        self.check_open()?;
+        self.check_kind(false)?;
+        if let Some(answer) = self.repeated(request) {
+            return results(&*answered(answer).await?);
+        }
+        let (reserved, weight) = self.reserve(rows.weight()).await?;
+        let step = self.number(Batch { rows, refused: Vec::new(), bytes }, request, weight)?;
+        self.conclude(step, reserved).await
+    }
+
+    /// Waits for the result of a write that has its seqs.
+    async fn conclude(self: &Arc<Self>, step: Step, reserved: MemoryReservation<'_>) -> Result<Results> {
         match step {
             Step::New(numbered) => {
                 reserved.keep();
-                results(&*Acknowledge::new(self, numbered).done().await?)
+                let acknowledge = Acknowledge::new(self, numbered);
+                // The previous batch is indexed while the WAL is being written.
+                self.state().active.index();
+                results(&*acknowledge.done().await?)
             }
             Step::Repeated(answer) => {
                 drop(reserved);
@@ -66,19 +88,19 @@ impl Inner {
     }
 
     /// `held`: rows that are refused as they are, by position.
-    fn validate(&self, rows: Vec<RowMutation>, mut held: BTreeMap<usize, Error>) -> Result<Batch> {
+    fn validate(&self, rows: &[RowMutation], mut held: BTreeMap<usize, Error>) -> Result<Batch> {
         let mutations: usize = rows.iter().map(|r| r.mutations.len()).sum();
         if mutations > limits::MAX_MUTATIONS_PER_REQUEST {
             let most = limits::MAX_MUTATIONS_PER_REQUEST;
             return Err(Error::invalid(format!("a request with {mutations} changes; at most {most} are allowed")));
         }
         let table = self.table();
-        let mut batch = Batch { rows: RowsBuilder::for_rows(&rows, &self.shapes), refused: Vec::new(), bytes: 0 };
-        for (i, row) in rows.into_iter().enumerate() {
-            match check_row(&row, &self.range, &table).and_then(|()| held.remove(&i).map_or(Ok(()), Err)) {
+        let mut batch = Batch { rows: RowsBuilder::for_rows(rows, &self.shapes), refused: Vec::new(), bytes: 0 };
+        for (i, row) in rows.iter().enumerate() {
+            match check_row(row, &self.range, &table).and_then(|()| held.remove(&i).map_or(Ok(()), Err)) {
                 Ok(()) => {
                     batch.bytes += row.weight();
-                    batch.rows.push(row);
+                    batch.rows.push_borrowed(row);
                 }
                 Err(e) => batch.refused.push((i as u32, AsJson(e))),
             }

@@ -2,6 +2,7 @@
 //!
 //! - `commit`: validates rows, assigns seqs and appends to the WAL.
 //! - `commit_apply`: applies durable appends and acknowledges them.
+//! - `packed`: the fast path for packed rows.
 //! - `write_stall`: delays or rejects writes while compaction is behind.
 //! - `conditional`: conditional writes and read-modify-writes.
 //! - `append_only`: protects existing rows of append-only tables.
@@ -17,5 +18,6 @@ pub(super) mod delete_range;
 pub(super) mod derived;
 pub(super) mod external_sstables;
 pub(super) mod ingest;
+mod packed;
 pub(super) mod stage_edits;
 pub(super) mod write_stall;

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use common::Result;
 use common::conditional::CheckAndMutate;
 use common::ids::{FamilyId, Seq};
+use common::row::packed::PackedRows;
 use common::row::{Columns, Mutation, ReadSpec, RowMutation};
 use common::time::{Micros, TimeRange};
 use futures::future::try_join_all;
@@ -65,6 +66,25 @@ impl Tablet {
         self.supersede_in(&mut branches, |_| true).await?;
         [check.then, check.otherwise] = branches.map(|row| row.mutations);
         Ok(())
+    }
+
+    /// False if memtables and SSTable bounds prove that [`Self::supersede`] would change no row.
+    pub(crate) fn may_be_shadowed(&self, rows: &PackedRows) -> bool {
+        let now = self.inner.timestamp(&mut self.inner.numbering.lock());
+        let state = self.inner.state();
+        let sstables: Vec<&SstHandle> = state.sstables.iter().filter(|sst| has_late_cells(&sst.0.entry)).collect();
+        let keys = state.known.table.key_schema();
+        // A replacing row deletes whatever could shadow it.
+        rows.iter().filter(|row| !row.head.replaces).any(|row| {
+            let (key, floor) = (row.head.key, row.head.timestamp.unwrap_or(now));
+            let has_later = |versions: &Versions| match versions {
+                Versions::One(entry) => is_later(entry, floor),
+                Versions::Few(entries) => entries.iter().any(|entry| is_later(entry, floor)),
+                Versions::Many(_) => true,
+            };
+            state.memtables().any(|memtable| memtable.row(key, has_later) == Some(true))
+                || sstables.iter().any(|sst| sst.0.entry.timestamps.1 > floor && keys.event_time(key).is_none_or(|time| sst.may_hold(time)))
+        })
     }
 
     async fn supersede_in(&self, rows: &mut [RowMutation], probed: fn(&SstableRef) -> bool) -> Result<()> {
@@ -155,13 +175,9 @@ fn candidate(state: &State, sstables: &[&SstHandle], (index, row): (usize, &RowM
 
 /// Whether a memtable row may have a cell above `floor` in a column that `row` sets.
 fn has_cell_after(versions: &Versions, row: &RowMutation, floor: Micros) -> bool {
-    let is_later = |entry: &Entry| {
-        let stored = entry.row();
-        if stored.is_plain() { stored.timestamp() > floor } else { stored.cells().any(|cell| cell.timestamp > floor) }
-    };
     match versions {
-        Versions::One(entry) => is_later(entry),
-        Versions::Few(entries) => entries.iter().any(is_later),
+        Versions::One(entry) => is_later(entry, floor),
+        Versions::Few(entries) => entries.iter().any(|entry| is_later(entry, floor)),
         Versions::Many(_) => {
             let scan = Scan { columns: set_columns(row), ..Scan::all(Vec::new(), Seq::MAX) };
             let mut cells = Vec::new();
@@ -169,6 +185,12 @@ fn has_cell_after(versions: &Versions, row: &RowMutation, floor: Micros) -> bool
             cells.iter().any(|cell| cell.timestamp > floor)
         }
     }
+}
+
+/// Whether a mutation has a cell above `floor`.
+fn is_later(entry: &Entry, floor: Micros) -> bool {
+    let stored = entry.row();
+    if stored.is_plain() { stored.timestamp() > floor } else { stored.cells().any(|cell| cell.timestamp > floor) }
 }
 
 /// A superset of the columns that a row sets.

@@ -1,0 +1,34 @@
+//! Writes of packed rows: cells are copied from the request to the WAL record without becoming mutations.
+//!
+//! The fast path takes a batch only if it accepts every row as it is. Any other batch is unpacked and takes the general path, which
+//! rejects single rows and raises timestamps.
+
+use crate::format::RowsBuilder;
+use crate::tablet::{RequestId, Tablet};
+use common::row::Committed;
+use common::row::packed::PackedRows;
+use common::{Result, limits};
+
+impl Tablet {
+    /// Has the effect of [`Self::supersede`] followed by [`Self::write`], for the mutations of `rows`.
+    ///
+    /// # Errors
+    /// As for those two.
+    pub async fn write_packed(&self, rows: &PackedRows, request_id: Option<RequestId>) -> Result<Vec<Result<Committed>>> {
+        if rows.is_empty() || !self.accepts_all(rows) || self.may_be_shadowed(rows) {
+            let mut rows = rows.mutations();
+            self.supersede(&mut rows).await?;
+            return self.write(rows, request_id).await;
+        }
+        self.inner.write_valid(RowsBuilder::of_packed(rows, &self.inner.shapes), rows.weight(), request_id).await
+    }
+
+    /// Packed rows are always within the size limits of keys, qualifiers and values.
+    fn accepts_all(&self, rows: &PackedRows) -> bool {
+        let table = self.inner.table();
+        !table.spec.append_only
+            && rows.mutation_count() <= limits::MAX_MUTATIONS_PER_REQUEST
+            && rows.columns().iter().all(|(family, _)| table.family_by_id(*family).is_some())
+            && rows.iter().all(|row| self.range().contains(row.head.key))
+    }
+}
