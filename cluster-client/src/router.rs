@@ -9,17 +9,22 @@
 //! A split or merged tablet passes its deduplication state to its successors. A piece that it may have written is sent whole to
 //! each successor, under the same id. A successor that inherited the response repeats it for all rows. Any other successor writes
 //! the rows in its own range and rejects the rest. Each row takes its result from the tablet that now owns it.
+//!
+//! Packed rows travel as they are. A server of the previous release ignores them, and then receives the same piece as mutations.
 
 use super::Cluster;
 use super::call::{RETRY_TIMEOUT, is_transient};
+use bytes::Bytes;
 use common::backoff::Backoff;
 use common::ids::{Seq, TabletId};
+use common::row::packed::PackedRows;
 use common::row::{Committed, RowMutation};
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, ErrorKind, Result, limits};
 use futures::StreamExt;
 use futures::stream;
+use protocol::catalog::Tablet;
 use protocol::rpc::tablet::{RowResult, Target, WriteRequest, WriteResponse};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,12 +41,49 @@ const _: () = assert!(MAX_PIECE_BYTES + limits::MAX_CELL_BYTES < limits::MAX_RPC
 
 type Results = Vec<Option<Result<Committed>>>;
 
+/// The rows of a write.
+#[derive(Clone, Copy)]
+enum Batch<'a> {
+    Mutations(&'a [RowMutation]),
+    Packed(&'a PackedRows),
+}
+
+impl<'a> Batch<'a> {
+    fn key(self, index: usize) -> &'a [u8] {
+        match self {
+            Self::Mutations(rows) => &rows[index].key,
+            Self::Packed(rows) => rows.row(index).head.key,
+        }
+    }
+
+    /// The weight of a row, and the number of its mutations.
+    fn size(self, index: usize) -> (usize, usize) {
+        match self {
+            Self::Mutations(rows) => (rows[index].weight(), rows[index].mutations.len()),
+            Self::Packed(rows) => {
+                let row = rows.row(index);
+                (row.weight(), row.mutations)
+            }
+        }
+    }
+
+    /// A request with only the rows at `indices`.
+    fn request(self, indices: &[usize]) -> WriteRequest {
+        match self {
+            Self::Mutations(rows) => WriteRequest { rows: indices.iter().map(|&i| rows[i].clone().into()).collect(), ..Default::default() },
+            Self::Packed(rows) => WriteRequest { packed: rows.select(indices).encode(), ..Default::default() },
+        }
+    }
+}
+
 /// Rows that travel together to one tablet.
 struct Piece {
     tablet: TabletId,
     /// Of the rows in the request: position there, index into the batch. All of them, but for a tablet that has some of a
     /// piece's rows from another one.
     rows: Vec<(usize, usize)>,
+    /// The number of rows in the request.
+    count: usize,
     request: WriteRequest,
 }
 
@@ -49,13 +91,28 @@ struct Piece {
 type PieceOutcome = (Piece, Result<WriteResponse>);
 
 pub(super) async fn write(cluster: &Cluster, table: &Table, rows: Vec<RowMutation>, internal: bool) -> Result<Vec<Result<Committed>>> {
+    let results = rows.iter().map(|r| r.check().err().map(Err)).collect();
+    route(cluster, table, Batch::Mutations(&rows), results, internal).await
+}
+
+impl Cluster {
+    /// [`Self::write`] of packed rows.
+    ///
+    /// # Errors
+    /// As [`Self::write`].
+    pub async fn write_packed(&self, table: &Table, rows: &PackedRows) -> Result<Vec<Result<Committed>>> {
+        route(self, table, Batch::Packed(rows), vec![None; rows.len()], false).await
+    }
+}
+
+/// Writes the rows that have no result yet.
+async fn route(cluster: &Cluster, table: &Table, rows: Batch<'_>, mut results: Results, internal: bool) -> Result<Vec<Result<Committed>>> {
     cluster.view().tablets(table)?;
-    let mut results: Results = rows.iter().map(|r| r.check().err().map(Err)).collect();
     let (mut backoff, mut busy) = (Backoff::with_timeout(RETRY_TIMEOUT), Backoff::with_timeout(OVERLOAD_RETRY_TIMEOUT));
     loop {
-        let pieces = cut(cluster, table, &rows, &results, internal)?;
+        let pieces = cut(cluster, table, rows, &results, internal)?;
         let sent = stream::iter(pieces)
-            .map(|p| deliver_in_order(cluster, table, p))
+            .map(|p| deliver_in_order(cluster, table, rows, p))
             .buffer_unordered(MAX_CONCURRENT_WRITES)
             .collect::<Vec<_>>()
             .await;
@@ -77,20 +134,28 @@ fn finish(results: Results) -> Result<Vec<Result<Committed>>> {
 }
 
 /// The rows without a result, by tablet and cut by size, under new request ids.
-fn cut(cluster: &Cluster, table: &Table, rows: &[RowMutation], results: &Results, internal: bool) -> Result<Vec<Vec<Piece>>> {
+fn cut(cluster: &Cluster, table: &Table, rows: Batch<'_>, results: &Results, internal: bool) -> Result<Vec<Vec<Piece>>> {
     let view = cluster.view();
     let mut by_tablet: BTreeMap<TabletId, Vec<usize>> = BTreeMap::new();
-    for (i, row) in rows.iter().enumerate().filter(|(i, _)| results[*i].is_none()) {
-        by_tablet.entry(view.tablet_at(table, &row.key)?.id).or_default().push(i);
+    let mut last: Option<&Tablet> = None;
+    for i in (0..results.len()).filter(|i| results[*i].is_none()) {
+        let key = rows.key(i);
+        let tablet = match last.filter(|tablet| tablet.range.contains(key)) {
+            Some(tablet) => tablet,
+            None => view.tablet_at(table, key)?,
+        };
+        last = Some(tablet);
+        by_tablet.entry(tablet.id).or_default().push(i);
     }
     let piece = |tablet, indices: &[usize]| Piece {
         tablet,
         rows: indices.iter().copied().enumerate().collect(),
+        count: indices.len(),
         request: WriteRequest {
             target: Some(Target::new(table.id, tablet)),
             request_id: rand::random::<[u8; 16]>().to_vec().into(),
-            rows: indices.iter().map(|&i| rows[i].clone().into()).collect(),
             internal,
+            ..rows.request(indices)
         },
     };
     Ok(by_tablet.iter().map(|(&t, all)| pieces_of(rows, all).into_iter().map(|some| piece(t, some)).collect()).collect())
@@ -100,17 +165,18 @@ fn cut(cluster: &Cluster, table: &Table, rows: &[RowMutation], results: &Results
 #[must_use]
 pub fn fit_one_request(rows: &[RowMutation]) -> bool {
     let all: Vec<usize> = (0..rows.len()).collect();
-    pieces_of(rows, &all).len() <= 1
+    pieces_of(Batch::Mutations(rows), &all).len() <= 1
 }
 
 /// Cuts `indices` so that no piece is much above its limits; a row is never cut.
-fn pieces_of<'a>(rows: &[RowMutation], mut indices: &'a [usize]) -> Vec<&'a [usize]> {
+fn pieces_of<'a>(rows: Batch<'_>, mut indices: &'a [usize]) -> Vec<&'a [usize]> {
     let mut pieces = Vec::new();
     while !indices.is_empty() {
         let (mut bytes, mut mutations) = (0, 0);
         let fits = |&&i: &&usize| {
-            bytes += rows[i].weight();
-            mutations += rows[i].mutations.len();
+            let (weight, count) = rows.size(i);
+            bytes += weight;
+            mutations += count;
             bytes <= MAX_PIECE_BYTES && mutations <= limits::MAX_MUTATIONS_PER_REQUEST
         };
         let count = indices.iter().take_while(fits).count().max(1);
@@ -122,11 +188,11 @@ fn pieces_of<'a>(rows: &[RowMutation], mut indices: &'a [usize]) -> Vec<&'a [usi
 }
 
 /// Sends the pieces of one tablet. Those behind one that was not written wait for another round.
-async fn deliver_in_order(cluster: &Cluster, table: &Table, pieces: Vec<Piece>) -> Vec<PieceOutcome> {
+async fn deliver_in_order(cluster: &Cluster, table: &Table, rows: Batch<'_>, pieces: Vec<Piece>) -> Vec<PieceOutcome> {
     let mut outcomes = Vec::with_capacity(pieces.len());
     for piece in pieces {
         let from = outcomes.len();
-        deliver(cluster, table, piece, &mut outcomes).await;
+        deliver(cluster, table, rows, piece, &mut outcomes).await;
         if outcomes[from..].iter().any(|(_, outcome)| outcome.as_ref().is_err_and(Error::is_retryable)) {
             break;
         }
@@ -136,11 +202,11 @@ async fn deliver_in_order(cluster: &Cluster, table: &Table, pieces: Vec<Piece>) 
 
 /// Sends a piece until its outcome is known or the retry deadline has passed; if its tablet is no more, to those that have its
 /// rows.
-async fn deliver(cluster: &Cluster, table: &Table, piece: Piece, outcomes: &mut Vec<PieceOutcome>) {
+async fn deliver(cluster: &Cluster, table: &Table, rows: Batch<'_>, piece: Piece, outcomes: &mut Vec<PieceOutcome>) {
     let mut backoff = Backoff::with_timeout(RETRY_TIMEOUT);
     let mut open = vec![(piece, false)];
     while let Some((piece, uncertain)) = open.pop() {
-        match deliver_to_one(cluster, table, &piece, uncertain, &mut backoff).await {
+        match deliver_to_one(cluster, table, rows, &piece, uncertain, &mut backoff).await {
             Delivered::Answered(outcome) => outcomes.push((piece, outcome)),
             Delivered::Inherited(pieces) => open.extend(pieces.into_iter().map(|piece| (piece, true))),
         }
@@ -155,11 +221,18 @@ enum Delivered {
     Inherited(Vec<Piece>),
 }
 
-async fn deliver_to_one(cluster: &Cluster, table: &Table, piece: &Piece, mut uncertain: bool, backoff: &mut Backoff) -> Delivered {
+async fn deliver_to_one(
+    cluster: &Cluster,
+    table: &Table,
+    rows: Batch<'_>,
+    piece: &Piece,
+    mut uncertain: bool,
+    backoff: &mut Backoff,
+) -> Delivered {
     loop {
         let gone = uncertain && cluster.view().tablet(table.id, piece.tablet).is_none();
         let sent =
-            if gone { for_successors(cluster, table, piece).map(Delivered::Inherited) } else { send_once(cluster, table, piece).await };
+            if gone { for_successors(cluster, table, rows, piece).map(Delivered::Inherited) } else { send_once(cluster, table, piece).await };
         let error = match sent {
             Ok(delivered) => return delivered,
             Err(e) => e,
@@ -174,24 +247,30 @@ async fn deliver_to_one(cluster: &Cluster, table: &Table, piece: &Piece, mut unc
 }
 
 /// Copies a request for each tablet that now owns some of its rows.
-fn for_successors(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<Vec<Piece>> {
+fn for_successors(cluster: &Cluster, table: &Table, batch: Batch<'_>, piece: &Piece) -> Result<Vec<Piece>> {
     let view = cluster.view();
     let mut by_tablet: BTreeMap<TabletId, Vec<(usize, usize)>> = BTreeMap::new();
     for (at, row) in &piece.rows {
-        let tablet = view.tablet_at(table, &piece.request.rows[*at].key)?;
+        let tablet = view.tablet_at(table, batch.key(*row))?;
         by_tablet.entry(tablet.id).or_default().push((*at, *row));
     }
     let heir = |(tablet, rows)| {
         let request = WriteRequest { target: Some(Target::new(table.id, tablet)), ..piece.request.clone() };
-        Piece { tablet, rows, request }
+        Piece { tablet, rows, count: piece.count, request }
     };
     Ok(by_tablet.into_iter().map(heir).collect())
 }
 
 async fn send_once(cluster: &Cluster, table: &Table, piece: &Piece) -> Result<Delivered> {
     let (mut client, route) = cluster.client(table.id, piece.tablet)?;
-    let answer = cluster.answered(route, client.write(piece.request.clone())).await?;
-    Ok(Delivered::Answered(Ok(answer.into_inner())))
+    let mut answer = cluster.answered(route, client.write(piece.request.clone())).await?.into_inner();
+    if answer.results.is_empty() && !piece.request.packed.is_empty() {
+        // The server saw a request without rows. It has written nothing, and has not recorded the request id.
+        let rows = PackedRows::decode(&piece.request.packed)?.mutations().into_iter().map(Into::into).collect();
+        let request = WriteRequest { rows, packed: Bytes::new(), ..piece.request.clone() };
+        answer = cluster.answered(route, client.write(request)).await?.into_inner();
+    }
+    Ok(Delivered::Answered(Ok(answer)))
 }
 
 pub(super) fn unknown(error: &Error) -> Error {
@@ -200,7 +279,7 @@ pub(super) fn unknown(error: &Error) -> Error {
 
 /// Records the outcome of a piece. Rows that can be resent get no result yet, and `refused` receives the reason.
 fn record_outcome(results: &mut Results, piece: &Piece, outcome: Result<WriteResponse>, refused: &mut Option<Error>) {
-    let asked = piece.request.rows.len();
+    let asked = piece.count;
     let response = match outcome {
         Ok(response) if response.results.len() == asked => Ok(response),
         Ok(response) => Err(Error::internal(format!("{} results for {asked} rows", response.results.len()))),

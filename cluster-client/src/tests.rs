@@ -86,6 +86,20 @@ async fn a_write_whose_tablet_was_split_before_its_answer_came_happens_once() {
 }
 
 #[tokio::test]
+async fn packed_rows_are_written_once_by_a_server_that_takes_only_mutations() {
+    for fault in [Fault::NotMine, Fault::Lost, Fault::LostAndSplit, Fault::DroppedAndSplit] {
+        let setup = setup().await;
+        setup.fake.state.lock().faults = vec![fault];
+        let mut builder = common::row::packed::PackedBuilder::default();
+        [set("d", "1"), set("a", "1"), set("e", "bad"), set("b", "1")].iter().for_each(|row| builder.push(row).unwrap());
+        let results = setup.cluster.write_packed(&setup.table, &builder.finish()).await.unwrap();
+        assert_eq!(results.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, true, false, true], "{fault:?}: {results:?}");
+        let state = setup.fake.state.lock();
+        assert_eq!(state.rows.values().map(Vec::as_slice).collect::<Vec<_>>(), [b"1"; 3], "{fault:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_conditional_write_whose_tablet_was_split_before_its_answer_came_is_decided_once() {
     let setup = setup().await;
     setup.fake.state.lock().faults = vec![Fault::LostAndSplit];

@@ -1,15 +1,28 @@
 //! Row conversion: an untyped record goes in, and a JSON object with values of the table's types comes out.
+//!
+//! A positional record can instead go to a [`RowSink`] field by field, which skips the object.
 
 use crate::columns::{Columns, Slot, Target, member};
 use crate::formats::{Field, Header, Kind, Record, json};
 use crate::messages::{Warnings, shown};
-use crate::values::{self, Context, Conventions, Fault, Survey};
+use crate::values::{self, Context, Conventions, Fault, Survey, plain};
 use common::limits::MAX_INGEST_LINE_BYTES;
+use common::row::sink::RowSink;
+use common::value::ValueType;
 use std::io::Write;
 
 /// The member positions, and the length of a name, for which the last lookup is cached.
 const MAX_CACHED_MEMBERS: usize = 1_024;
 const MAX_CACHED_NAME_BYTES: usize = 256;
+
+/// A record of up to this size, with fields that a sink has numbered, is far below the size limit of a row as JSON.
+const MAX_PASSED_BYTES: usize = 256 << 10;
+
+/// A sink's numbers for the fields of a header, and for the row number. `None` if the sink does not take the field.
+pub(crate) struct SinkFields {
+    header: Vec<Option<usize>>,
+    number: Option<usize>,
+}
 
 /// Converts the records of one input.
 pub(crate) struct Converter {
@@ -61,6 +74,74 @@ impl Converter {
             out.truncate(from);
         }
         result
+    }
+
+    /// Matches the header to the fields of `sink`. `None` if records name their own fields.
+    pub(crate) fn sink_fields(&self, sink: &mut impl RowSink) -> Option<SinkFields> {
+        let mut field = |member: &[u8], ty: Option<ValueType>| {
+            let quoted = str::from_utf8(member).ok()?.strip_suffix(':')?;
+            sink.field(&json::unquote(quoted), ty)
+        };
+        let of_slot = |slot: &Slot| match slot.target {
+            Target::Column(at) => field(&slot.member, Some(self.columns.list[at].ty)),
+            Target::Attribute => field(&slot.member, None),
+            Target::Family => None,
+        };
+        let header = self.slots.as_ref()?.iter().map(of_slot).collect();
+        Some(SinkFields { header, number: self.columns.number.as_deref().and_then(|member| field(member, Some(ValueType::Int64))) })
+    }
+
+    /// Gives a positional record to `sink` field by field. If that fails, the record has to be [converted](Self::convert).
+    ///
+    /// `json` is a buffer for single values.
+    pub(crate) fn pass(
+        &mut self,
+        (record, number): (&Record, u64),
+        (sink, fields): (&mut impl RowSink, &SinkFields),
+        json: &mut Vec<u8>,
+        warnings: &mut Warnings,
+    ) -> bool {
+        if record.problem.is_some() || record.text.len() > MAX_PASSED_BYTES {
+            return false;
+        }
+        sink.begin_row();
+        if self.columns.number.is_some() {
+            let numbered = fields.number.zip(i64::try_from(number).ok());
+            if !numbered.is_some_and(|(field, number)| sink.put_cell(field, &number.to_be_bytes())) {
+                return false;
+            }
+        }
+        let mut buffer = [0; 16];
+        for (at, field) in record.fields.iter().enumerate() {
+            let text = record.value(field);
+            if self.conventions.is_null(field.kind, text) {
+                continue;
+            }
+            let Some(to) = fields.header[at] else { return false };
+            let cell = match self.targets[at] {
+                Target::Column(column) => plain::cell(self.columns.list[column].ty, field.kind, text, &self.conventions, &mut buffer),
+                _ => None,
+            };
+            let is_taken = match cell {
+                Some(cell) => sink.put_cell(to, cell),
+                None => self.field_json(record, at, json, warnings).is_some_and(|json| sink.put_json(to, json)),
+            };
+            if !is_taken {
+                return false;
+            }
+        }
+        sink.end_row()
+    }
+
+    /// Replaces `out` by the JSON value of the field at index `at`.
+    fn field_json<'o>(&mut self, record: &Record, at: usize, out: &'o mut Vec<u8>, warnings: &mut Warnings) -> Option<&'o str> {
+        let field = &record.fields[at];
+        out.clear();
+        match self.targets[at] {
+            Target::Column(column) => self.write_value(column, record, field, out, warnings).ok()?,
+            _ => values::write_attribute(field.kind, record.value(field), &self.conventions, out),
+        }
+        str::from_utf8(out.as_slice()).ok()
     }
 
     /// Counts the values of `record` that answer the question of `survey`.

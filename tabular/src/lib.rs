@@ -23,6 +23,7 @@
 //!
 //! [`Reader`] also has `name()`, `format()`, `header()` (the CSV header as written), `bytes_read()` and `next_number()`.
 //! `reload_options()` says how to read a rejects file.
+//! `read_into()` gives rows to a [`common::row::sink::RowSink`] instead, and skips JSON for the common forms of values.
 //! [`LineConverter`] converts single NDJSON lines for a caller that splits lines itself.
 //!
 //! Fatal errors are `InvalidArgument` and begin with the input's name in quotes. [`error_position`] returns their line.

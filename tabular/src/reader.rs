@@ -1,12 +1,13 @@
-//! The row iterator: records of a source go in, and NDJSON lines for a table come out.
+//! The row iterator: records of a source go in, and rows of a table come out, as NDJSON lines or into a sink.
 
 use crate::columns::{Columns, member};
-use crate::convert::Converter;
+use crate::convert::{Converter, SinkFields};
 use crate::formats::{Record, json};
 use crate::messages::{Warning, Warnings};
 use crate::options::{Format, ReadOptions};
 use crate::source::{LOOKAHEAD_BYTES, Source};
 use crate::values::{Conventions, Fault, Question, Survey};
+use common::row::sink::RowSink;
 use common::schema::TableSpec;
 use common::{Error, Result};
 
@@ -40,6 +41,10 @@ pub struct Reader {
     next_number: u64,
     /// The last row of a SQL result as an object.
     object: Vec<u8>,
+    /// Set by the first [`Self::read_into`] of a positional input.
+    sink_fields: Option<SinkFields>,
+    /// The JSON of a value or a row on its way to a sink.
+    json: Vec<u8>,
 }
 
 impl Reader {
@@ -52,7 +57,8 @@ impl Reader {
         source.prepare(Some(&columns))?;
         let mut converter = Converter::new(columns, source.conventions()?);
         source.bind(&mut converter)?;
-        Ok(Self { source, converter, record: Record::default(), next_number: numbering.map_or(1, |n| n.first), object: Vec::new() })
+        let next_number = numbering.map_or(1, |n| n.first);
+        Ok(Self { source, converter, record: Record::default(), next_number, object: Vec::new(), sink_fields: None, json: Vec::new() })
     }
 
     /// Reads the next record. A row is appended to `out` as a JSON object without a newline. Otherwise `out` is unchanged.
@@ -60,12 +66,40 @@ impl Reader {
     /// # Errors
     /// `InvalidArgument` if the rest of the input is unreliable: it is truncated or corrupt, or a quote is never closed.
     pub fn read(&mut self, out: &mut Vec<u8>) -> Result<Next> {
+        self.read_with(|this| this.converter.convert(&this.record, this.next_number, out, &mut this.source.warnings))
+    }
+
+    /// Reads the next record into `sink`, which must be the same in every call. It has the outcome and the warnings of [`Self::read`]
+    /// followed by [`RowSink::push_object`]. A row that the sink rejects is [`Next::Bad`].
+    ///
+    /// # Errors
+    /// As for [`Self::read`].
+    pub fn read_into(&mut self, sink: &mut impl RowSink) -> Result<Next> {
+        if self.sink_fields.is_none() {
+            self.sink_fields = self.converter.sink_fields(sink);
+        }
+        self.read_with(|this| {
+            let Self { source, converter, record, next_number, sink_fields, json, .. } = this;
+            if let Some(fields) = sink_fields.as_ref()
+                && converter.pass((&*record, *next_number), (&mut *sink, fields), json, &mut source.warnings)
+            {
+                return Ok(());
+            }
+            json.clear();
+            converter.convert(record, *next_number, json, &mut source.warnings)?;
+            let text = str::from_utf8(json.as_slice()).map_err(|e| Fault::Invalid(format!("not UTF-8 after {} bytes", e.valid_up_to())))?;
+            sink.push_object(text).map_err(Fault::Invalid)
+        })
+    }
+
+    /// Reads the next record, and calls `convert` on it.
+    fn read_with(&mut self, mut convert: impl FnMut(&mut Self) -> Result<(), Fault>) -> Result<Next> {
         loop {
             if !self.source.read(&mut self.record)? {
                 return Ok(Next::End);
             }
             let position = self.record.position;
-            let next = match self.converter.convert(&self.record, self.next_number, out, &mut self.source.warnings) {
+            let next = match convert(self) {
                 Ok(()) => Next::Row(position),
                 Err(Fault::Undecided(question)) => {
                     self.survey(question);

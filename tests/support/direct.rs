@@ -70,7 +70,7 @@ impl Direct {
         let set = Mutation::Set { family: column.family, qualifier: column.stored(), timestamp: None, value: Value::Int64(v).to_cell() };
         let row = RowMutation { key: place.key(k), mutations: vec![set] };
         let request_id = common::store::nonce().to_be_bytes().to_vec().into();
-        let request = WriteRequest { target: Some(place.target), request_id, rows: vec![row.into()], internal: false };
+        let request = WriteRequest { target: Some(place.target), request_id, rows: vec![row.into()], ..WriteRequest::default() };
         async move {
             let answer = client.write(request).await?.into_inner();
             answer.results[0].error().map_or(Ok(()), Err)

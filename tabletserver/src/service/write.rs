@@ -2,24 +2,49 @@
 
 use crate::heat::Access;
 use crate::host::Host;
+use bytes::Bytes;
 use common::ids::FamilyId;
 use common::key::KeyRange;
+use common::row::packed::PackedRows;
 use common::row::{Committed, Mutation, RowMutation};
 use common::schema::{Table, TableKind};
 use common::{Error, Result, limits};
-use protocol::rpc::tablet::{DeleteRangeRequest, DeleteRangeResponse, RowResult, WireRowMutation, WriteRequest, WriteResponse, required};
+use protocol::rpc::tablet::{DeleteRangeRequest, DeleteRangeResponse, RowResult, WriteRequest, WriteResponse, required};
+use storage::Tablet;
 
 /// Writes rows; the results are in the order of the request.
 pub async fn write(host: &Host, request: WriteRequest) -> Result<WriteResponse> {
     let tablet = host.tablet(request.target)?;
     let table = tablet.table();
     check_writer(&table, request.internal)?;
-    check_size(&request.rows)?;
     let request_id = request_id(&request.request_id)?;
     let hidden = if request.internal { Vec::new() } else { hidden_families(&table) };
-    let (mut rows, mut refused) = (Vec::with_capacity(request.rows.len()), Vec::new());
-    for (at, row) in request.rows.into_iter().enumerate() {
-        match RowMutation::try_from(row).and_then(|row| check_families(row, &table, &hidden)) {
+    if request.packed.is_empty() {
+        check_size(request.rows.iter().map(|row| row.mutations.len()).sum())?;
+        let rows = request.rows.into_iter().map(|row| RowMutation::try_from(row).and_then(|row| check_families(row, &table, &hidden)));
+        return write_rows(host, &tablet, rows.collect(), request_id).await;
+    }
+    if !request.rows.is_empty() {
+        return Err(Error::invalid("a write request has both rows and packed rows: send one of them"));
+    }
+    let rows = PackedRows::decode(&request.packed)?;
+    check_size(rows.mutation_count())?;
+    if rows.is_empty() || rows.columns().iter().any(|(family, _)| hidden.contains(family)) {
+        let rows = rows.mutations().into_iter().map(|row| check_families(row, &table, &hidden));
+        return write_rows(host, &tablet, rows.collect(), request_id).await;
+    }
+    let meter = host.registry.meter(tablet.id());
+    meter.written(rows.len(), || Some(Bytes::copy_from_slice(rows.row(rows.len() / 2).head.key)));
+    host.heat.record(&tablet, &meter.traffic, Access::Write, rows.iter().map(|row| (row.head.key, row.payload)));
+    let written = tablet.write_packed(&rows, request_id).await.map_err(|e| host.refuse(&tablet, e))?;
+    Ok(WriteResponse { results: written.into_iter().map(result).collect() })
+}
+
+/// Writes the rows that have passed the server's checks, and reports the others.
+async fn write_rows(host: &Host, tablet: &Tablet, checked: Vec<Result<RowMutation>>, request_id: Option<[u8; 16]>) -> Result<WriteResponse> {
+    let (mut rows, mut refused) = (Vec::with_capacity(checked.len()), Vec::new());
+    for (at, row) in checked.into_iter().enumerate() {
+        match row {
             Ok(row) => rows.push(row),
             Err(e) => refused.push((at, RowResult::refused(&e))),
         }
@@ -28,9 +53,9 @@ pub async fn write(host: &Host, request: WriteRequest) -> Result<WriteResponse> 
     let meter = host.registry.meter(tablet.id());
     meter.written(sent, || rows.get(sent / 2).map(|row| row.key.clone()));
     let sizes = rows.iter().map(|row| (&row.key[..], row.key.len() + payload_bytes(&row.mutations)));
-    host.heat.record(&tablet, &meter.traffic, Access::Write, sizes);
-    tablet.supersede(&mut rows).await.map_err(|e| host.refuse(&tablet, e))?;
-    let written = if rows.is_empty() { Vec::new() } else { tablet.write(rows, request_id).await.map_err(|e| host.refuse(&tablet, e))? };
+    host.heat.record(tablet, &meter.traffic, Access::Write, sizes);
+    tablet.supersede(&mut rows).await.map_err(|e| host.refuse(tablet, e))?;
+    let written = if rows.is_empty() { Vec::new() } else { tablet.write(rows, request_id).await.map_err(|e| host.refuse(tablet, e))? };
     if written.len() != sent {
         return Err(Error::internal(format!("{sent} rows were written with {} results", written.len())));
     }
@@ -81,8 +106,7 @@ pub(super) fn check_writer(table: &Table, internal: bool) -> Result<()> {
     }
 }
 
-fn check_size(rows: &[WireRowMutation]) -> Result<()> {
-    let mutations: usize = rows.iter().map(|r| r.mutations.len()).sum();
+fn check_size(mutations: usize) -> Result<()> {
     if mutations > limits::MAX_MUTATIONS_PER_REQUEST {
         return Err(Error::invalid(format!(
             "a write of {mutations} mutations; at most {} are allowed: send smaller batches",

@@ -281,7 +281,7 @@ pub(super) fn mark(table: &Table, k: &str) -> RowMutation {
 }
 
 pub(super) fn write_request(table: &Table, rows: Vec<RowMutation>) -> WriteRequest {
-    WriteRequest { target: target(table), request_id: Bytes::new(), rows: rows.into_iter().map(Into::into).collect(), internal: false }
+    WriteRequest { target: target(table), rows: rows.into_iter().map(Into::into).collect(), ..WriteRequest::default() }
 }
 
 pub(super) async fn write(client: &mut Client, table: &Table, rows: Vec<RowMutation>) -> Result<Vec<RowResult>> {

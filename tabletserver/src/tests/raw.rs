@@ -2,11 +2,12 @@ use super::harness::{World, changes, collect, key, mark, read, scan, set, table,
 use common::ErrorKind;
 use common::ids::{FamilyId, Seq};
 use common::predicate::{Predicate, Test};
+use common::row::packed::PackedBuilder;
 use common::row::{Columns, Mutation, ReadSpec, RowMutation};
 use common::schema::TableKind;
 use common::value::Value;
 use protocol::rpc::master::TabletState;
-use protocol::rpc::tablet::{ReadAt, ScanRequest, StatusRequest};
+use protocol::rpc::tablet::{ReadAt, ScanRequest, StatusRequest, WriteRequest};
 
 #[tokio::test]
 async fn rows_are_written_read_scanned_and_followed() {
@@ -30,6 +31,25 @@ async fn rows_are_written_read_scanned_and_followed() {
     let changed = changes(&mut c, &t, &["k", "n"], Seq(before), ReadAt::newest()).await.unwrap();
     assert_eq!(changed, ["a 1 0", "a 10 1", "c  0", "d 4 1"], "b was rewritten as it was");
     assert_eq!(changes(&mut c, &t, &["k"], Seq(before), ReadAt::seq(Seq(before))).await.unwrap(), Vec::<String>::new());
+    server.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn packed_rows_are_written_and_damaged_ones_are_refused() {
+    let world = World::new().await;
+    let t = table(7, "raw.t", TableKind::Raw);
+    let (server, mut c) = world.serve(&[&t], 1).await;
+    let mut builder = PackedBuilder::default();
+    [set(&t, "b", 2), set(&t, "a", 1), mark(&t, "c")].iter().for_each(|row| builder.push(row).unwrap());
+    let packed = builder.finish().encode();
+    let damaged = WriteRequest { packed: packed.slice(..packed.len() - 1), ..write_request(&t, Vec::new()) };
+    let both = WriteRequest { packed: packed.clone(), ..write_request(&t, vec![set(&t, "d", 4)]) };
+    for request in [damaged, both] {
+        assert_eq!(common::Error::from(c.write(request).await.unwrap_err()).kind, ErrorKind::InvalidArgument);
+    }
+    let results = c.write(WriteRequest { packed, ..write_request(&t, Vec::new()) }).await.unwrap().into_inner().results;
+    assert_eq!(results.iter().filter(|r| r.error().is_none()).count(), 3);
+    assert_eq!(scan(&mut c, &t, &["k", "n"], ReadAt::newest()).await.unwrap(), ["a 1", "b 2", "c "]);
     server.shutdown().await.unwrap();
 }
 

@@ -7,11 +7,13 @@
 //! - `numbers`, `times`: write the numeric and the temporal types.
 //! - `literals`: splits PostgreSQL's array and row literals.
 //! - `typed`: writes a value of any type.
+//! - `plain`: converts the most common forms to cells, without JSON.
 
 mod conventions;
 pub(crate) mod dates;
 mod literals;
 mod numbers;
+pub(crate) mod plain;
 mod survey;
 pub(crate) mod syntax;
 mod times;

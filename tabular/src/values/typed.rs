@@ -1,7 +1,7 @@
 //! Conversion by type: a field of any kind goes in, and the JSON that the server reads for its column comes out.
 
 use super::conventions::{Context, Conventions, Fault};
-use super::{literals, numbers, syntax, times};
+use super::{literals, numbers, plain, syntax, times};
 use crate::formats::Kind;
 use crate::formats::json::{self, write_document, write_string};
 use crate::messages::shown;
@@ -17,7 +17,7 @@ pub(crate) fn write(ty: ValueType, kind: Kind, text: &str, context: &mut Context
         (Kind::Json, _) => return write_json(ty, text, context, out),
         (Kind::Binary, _) => return write_binary(ty, text, out),
         (_, ValueType::String) => {
-            if kind == Kind::Bare && matches!(text, "NA" | "N/A" | "NULL" | "null" | "\\N") {
+            if kind == Kind::Bare && plain::is_null_text(text) {
                 context
                     .warn("null text", |style| format!("'{text}' is kept as text; if it means null, set {}", style.spell("nulls", text)));
             }

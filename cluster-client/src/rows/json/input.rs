@@ -216,7 +216,7 @@ impl JsonRows {
     }
 
     /// What cells of a row are stamped with, where its key says when it happened: writing it again replaces them.
-    fn event_time(&self, parts: &[Option<Value>]) -> Option<Micros> {
+    pub(super) fn event_time(&self, parts: &[Option<Value>]) -> Option<Micros> {
         let (at, _) = self.table.key_part(self.table.time_column.as_deref()?)?;
         match parts[at] {
             Some(Value::Timestamp(t)) => Some(t),

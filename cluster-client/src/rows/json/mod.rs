@@ -11,19 +11,23 @@
 //! - `input` parses rows, and `output` formats them.
 //! - `change` parses sets and deletes, and `conditional` parses conditional writes.
 //! - `lookup` parses the keys of point lookups.
+//! - `encoder` turns fields and objects into packed rows. `packed` checks and formats such rows.
 //! - `index` finds declared columns.
 
 mod change;
 mod conditional;
+mod encoder;
 mod index;
 mod input;
 mod lookup;
 mod output;
+mod packed;
 #[cfg(test)]
 mod tests;
 
 pub use change::Change;
 pub use conditional::{Check, ModifyRow};
+pub use encoder::RowEncoder;
 pub use output::Shape;
 
 use crate::near;

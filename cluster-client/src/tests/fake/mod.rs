@@ -119,6 +119,10 @@ impl Tablets for Fake {
     type ChangesStream = BoxStream<'static, Result<ArrowChunk, Status>>;
 
     async fn write(&self, request: Request<WriteRequest>) -> Answer<WriteResponse> {
+        // As release 0.1.0 does, it ignores packed rows.
+        if request.get_ref().rows.is_empty() {
+            return Ok(Response::new(WriteResponse::default()));
+        }
         let (request, fault) = (request.into_inner(), self.fault());
         match fault {
             Some(Fault::NotMine) => return Err(Error::not_mine("moved").into()),

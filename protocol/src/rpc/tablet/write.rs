@@ -128,6 +128,9 @@ pub struct WriteRequest {
     /// Sent by Stele itself: may write system tables and hidden families. Derived tables are written by runs alone.
     #[prost(bool, tag = "4")]
     pub internal: bool,
+    /// The rows as [`common::row::packed::PackedRows`], instead of `rows`. A server of RPC version 1 ignores them, and returns no results.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub packed: Bytes,
 }
 
 /// One result a row, in the order of the request.
