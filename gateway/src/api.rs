@@ -2,4 +2,5 @@
 
 pub use crate::rest::routes::admin::StartedProcedure;
 pub use crate::rest::routes::environments::{Diff, Environments};
+pub use crate::rest::routes::ingest::packed::PackedLayout;
 pub use crate::rest::routes::ingest::{Ingested, LineError};

@@ -112,7 +112,7 @@ pub struct IngestCounters {
 impl IngestCounters {
     /// The counters of `format`.
     pub fn of(format: Format) -> Self {
-        let name = match format {
+        Self::named(match format {
             Format::Ndjson => "ndjson",
             Format::Json => "json",
             Format::Csv => "csv",
@@ -120,7 +120,15 @@ impl IngestCounters {
             Format::Copy => "copy",
             Format::Parquet => "parquet",
             Format::Arrow => "arrow",
-        };
+        })
+    }
+
+    /// The counters of the packed rows that `stele ingest` sends.
+    pub fn packed() -> Self {
+        Self::named("packed")
+    }
+
+    fn named(name: &'static str) -> Self {
         let series = |outcome: &'static str| INGEST_ROWS.get_or_create_owned(&[("format", name), ("outcome", outcome)]);
         Self { stored: series("stored"), rejected: series("rejected") }
     }
@@ -153,6 +161,7 @@ pub fn register() {
     for format in [Format::Ndjson, Format::Json, Format::Csv, Format::Tsv, Format::Copy, Format::Arrow] {
         IngestCounters::of(format);
     }
+    IngestCounters::packed();
     Endpoint::of(None, &Method::GET).counter(StatusCode::NOT_FOUND);
     for (template, method) in MAIN_ROUTES {
         for status in [StatusCode::TOO_MANY_REQUESTS, StatusCode::INTERNAL_SERVER_ERROR, StatusCode::SERVICE_UNAVAILABLE] {

@@ -3,6 +3,8 @@
 use super::source::{Next, Original, RowSource};
 use anyhow::Result;
 use bytes::Bytes;
+use cluster_client::rows::json::{JsonRows, RowEncoder};
+use common::row::packed::PackedRows;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
@@ -14,7 +16,7 @@ const MAX_QUEUED_BATCHES: usize = 4;
 pub struct Limits {
     /// Rows.
     pub rows: usize,
-    /// Bytes; a longer row is a batch by itself.
+    /// Bytes of NDJSON, or the weight of packed rows; a longer row is a batch by itself.
     pub bytes: usize,
     /// Rows at the beginning that are left out.
     pub skip: u64,
@@ -31,9 +33,11 @@ impl Default for Limits {
 /// Rows for one request.
 #[derive(Debug, Default)]
 pub struct Batch {
-    /// NDJSON.
+    /// NDJSON, or packed rows.
     pub body: Bytes,
-    /// Where each line of `body` came from: index into `names`, and line.
+    /// The codec of the table, if `body` has packed rows.
+    pub packed: Option<Arc<JsonRows>>,
+    /// Where each row of `body` came from: index into `names`, and line.
     pub origins: Vec<(u32, u64)>,
     /// Names of the files.
     pub names: Vec<Arc<str>>,
@@ -55,11 +59,16 @@ pub struct Batches {
 }
 
 impl Batches {
-    /// Starts reading.
-    pub fn start(mut source: Box<dyn RowSource>, limits: Limits) -> Self {
+    /// Starts reading into batches of NDJSON.
+    pub fn start(source: Box<dyn RowSource>, limits: Limits) -> Self {
+        Self::start_with(source, limits, None)
+    }
+
+    /// Starts reading. With an encoder, the batches have packed rows.
+    pub fn start_with(mut source: Box<dyn RowSource>, limits: Limits, encoder: Option<RowEncoder>) -> Self {
         let (sender, receiver) = mpsc::channel(MAX_QUEUED_BATCHES);
         tokio::task::spawn_blocking(move || {
-            let mut reader = Batcher { source: &mut *source, limits, skip: limits.skip };
+            let mut reader = Batcher { source: &mut *source, limits, skip: limits.skip, encoder };
             // The receiver is gone when the upload failed: nobody waits for more.
             while let Some(batch) = reader.next().transpose() {
                 let has_failed = batch.is_err();
@@ -76,6 +85,7 @@ struct Batcher<'a> {
     source: &'a mut dyn RowSource,
     limits: Limits,
     skip: u64,
+    encoder: Option<RowEncoder>,
 }
 
 impl Batcher<'_> {
@@ -83,15 +93,20 @@ impl Batcher<'_> {
     fn next(&mut self) -> Result<Option<Batch>> {
         let (mut batch, mut body) = (Batch::default(), Vec::new());
         let mut kept_bytes = 0;
-        while batch.origins.len().max(batch.bad.len()) < self.limits.rows && body.len().max(kept_bytes) < self.limits.bytes {
-            let from = body.len();
-            let next = self.source.next(&mut body)?;
+        while batch.origins.len().max(batch.bad.len()) < self.limits.rows && self.bytes(&body).max(kept_bytes) < self.limits.bytes {
+            let next = match &mut self.encoder {
+                Some(encoder) => self.source.next_packed(encoder)?,
+                None => self.source.next(&mut body)?,
+            };
             if next == Next::End {
                 break;
             }
             if self.skip > 0 {
                 self.skip -= 1;
-                body.truncate(from);
+                body.clear();
+                if let Some(encoder) = &mut self.encoder {
+                    encoder.take();
+                }
                 continue;
             }
             if self.limits.keeps_originals {
@@ -102,7 +117,7 @@ impl Batcher<'_> {
             let name = self.source.name();
             match next {
                 Next::Row(line) => {
-                    body.push(b'\n');
+                    body.extend(self.encoder.is_none().then_some(b'\n'));
                     batch.add_origin(name, line);
                 }
                 Next::Bad(line, why) => batch.bad.push((name.into(), line, why)),
@@ -110,10 +125,16 @@ impl Batcher<'_> {
             }
         }
         batch.position = self.source.position();
-        batch.body = body.into();
+        batch.packed = self.encoder.as_ref().map(|encoder| encoder.codec().clone());
+        batch.body = self.encoder.as_mut().map_or_else(|| body.into(), |encoder| encoder.take().encode());
         batch.warnings = self.source.take_warnings();
         batch.overwritten = self.source.overwritten();
         Ok((batch.lines() > 0 || !batch.warnings.is_empty()).then_some(batch))
+    }
+
+    /// The size of the batch so far.
+    fn bytes(&self, body: &[u8]) -> usize {
+        self.encoder.as_ref().map_or(body.len(), |encoder| encoder.batch().weight())
     }
 }
 
@@ -123,6 +144,12 @@ impl Batch {
             self.names.push(name.into());
         }
         self.origins.push((self.names.len() as u32 - 1, line));
+    }
+
+    /// The rows as NDJSON.
+    pub fn ndjson(&self) -> Result<Bytes> {
+        let Some(codec) = &self.packed else { return Ok(self.body.clone()) };
+        Ok(codec.to_ndjson(&PackedRows::decode(&self.body)?)?.into())
     }
 
     /// Lines that this batch takes from the source.
@@ -168,7 +195,8 @@ mod tests {
     #[test]
     fn batches_know_where_their_lines_came_from() {
         let mut source = Numbers(0);
-        let mut batcher = Batcher { source: &mut source, limits: Limits { rows: 4, bytes: 100, skip: 1, keeps_originals: false }, skip: 1 };
+        let limits = Limits { rows: 4, bytes: 100, skip: 1, keeps_originals: false };
+        let mut batcher = Batcher { source: &mut source, limits, skip: 1, encoder: None };
         let first = batcher.next().unwrap().unwrap();
         assert_eq!(first.body, "2\n4\n5\n6\n");
         assert_eq!([first.origin(1), first.origin(3), first.origin(9)], ["a:2", "b:5", "line 9 of the request"]);

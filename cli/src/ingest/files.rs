@@ -3,6 +3,7 @@
 use super::inputs::{self, InputFile};
 use super::source::{Form, Next, Original, RowSource};
 use anyhow::Result;
+use cluster_client::rows::json::RowEncoder;
 use common::schema::TableSpec;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -64,6 +65,17 @@ impl FileSource {
         Ok(())
     }
 
+    /// Calls `read` on the first reader that has records left.
+    fn read_with(&mut self, mut read: impl FnMut(&mut Reader) -> common::Result<Next>) -> Result<Next> {
+        while let Some(reader) = &mut self.current {
+            match read(reader)? {
+                Next::End => self.advance()?,
+                next => return Ok(next),
+            }
+        }
+        Ok(Next::End)
+    }
+
     /// Takes the current reader's warnings, and what it has detected.
     fn collect_findings(&mut self) {
         if let Some(reader) = &mut self.current {
@@ -76,13 +88,11 @@ impl FileSource {
 
 impl RowSource for FileSource {
     fn next(&mut self, row: &mut Vec<u8>) -> Result<Next> {
-        while let Some(reader) = &mut self.current {
-            match reader.read(row)? {
-                Next::End => self.advance()?,
-                next => return Ok(next),
-            }
-        }
-        Ok(Next::End)
+        self.read_with(|reader| reader.read(row))
+    }
+
+    fn next_packed(&mut self, encoder: &mut RowEncoder) -> Result<Next> {
+        self.read_with(|reader| reader.read_into(&mut *encoder))
     }
 
     fn name(&self) -> &str {

@@ -1,7 +1,7 @@
 //! `stele ingest`: loads files, folders, object-store URLs or stdin into a table.
 //!
-//! A thread reads the input with the `tabular` crate, and batches its rows. Batches are sent over REST one at a time, so the later of
-//! two rows with the same key wins. `--parallel` sends several at once, without that guarantee.
+//! A thread reads the input with the `tabular` crate, and encodes its rows while earlier batches are sent. Batches are sent over REST one
+//! at a time, so the later of two rows with the same key wins. `--parallel` sends several at once, without that guarantee.
 //!
 //! - `options`: the flags of the reader and of schema inference.
 //! - `inputs`, `remote`: expand the arguments to files and objects.
@@ -9,6 +9,7 @@
 //! - `source`, `files`: the row source trait, and its implementation for files.
 //! - `check`: validates rows, and counts repeated keys.
 //! - `batch`: groups rows into requests.
+//! - `packed`: chooses between packed rows and NDJSON.
 //! - `numbers`: keeps numbered rows from overwriting another load.
 //! - `upload`: sends and retries the requests.
 //! - `rejects`: writes rejected records to a file.
@@ -22,11 +23,14 @@ mod inputs;
 mod lease;
 mod numbers;
 mod options;
+mod packed;
 mod progress;
 mod rejects;
 mod remote;
 mod schema;
 mod source;
+#[cfg(test)]
+mod tests;
 mod upload;
 
 pub use batch::{Batches, Limits};
@@ -128,6 +132,7 @@ pub async fn run(mut args: IngestArgs) -> Result<ExitCode> {
     let source = block_in_place(|| FileSource::open(files, &spec, args.read.options(), numbering))?;
 
     let replaces = args.mode == Mode::Replace;
+    let mode = if replaces { WriteMode::Replace } else { WriteMode::Merge };
     let mut job = Upload {
         table: args.table.clone(),
         parallel: args.parallel.into(),
@@ -141,7 +146,7 @@ pub async fn run(mut args: IngestArgs) -> Result<ExitCode> {
     // The spec of a derived table may not be valid for a raw one. The gateway then rejects the load, and says why.
     let source: Box<dyn RowSource> = match Table::create(TableId(0), TableKind::Raw, spec.clone()) {
         Ok(table) => {
-            let rows = Arc::new(JsonRows::new(Arc::new(table)).with_mode(if replaces { WriteMode::Replace } else { WriteMode::Merge })?);
+            let rows = Arc::new(JsonRows::new(Arc::new(table)).with_mode(mode)?);
             if let Some(column) = numbered_part.as_deref().filter(|_| !replaces) {
                 job.guard = NumberGuard::new(&client, rows.clone(), column).await?;
             }
@@ -153,7 +158,9 @@ pub async fn run(mut args: IngestArgs) -> Result<ExitCode> {
     // Only the gateway knows which rows an append-only table rejects.
     let rows = if keeps_originals && spec.append_only { LISTED_ERRORS.min(args.batch as usize) } else { args.batch as usize };
     let limits = Limits { rows, keeps_originals, ..Limits::default() };
-    let summary = upload(&client, &job, Batches::start(source, limits), |_| Ok(())).await;
+    // The guard reads batches as JSON.
+    let encoder = if job.guard.is_none() { packed::encoder(&client, &args.table, mode).await } else { None };
+    let summary = upload(&client, &job, Batches::start_with(source, limits, encoder), |_| Ok(())).await;
     if let Some(advice) = job.rejects.as_ref().and_then(Rejects::advice) {
         eprintln!("{advice}");
     }

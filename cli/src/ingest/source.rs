@@ -1,6 +1,8 @@
 //! The row source trait.
 
 use anyhow::Result;
+use cluster_client::rows::json::RowEncoder;
+use common::row::sink::RowSink;
 use parking_lot::Mutex;
 use std::sync::Arc;
 pub use tabular::Next;
@@ -28,6 +30,14 @@ pub struct Original {
 pub trait RowSource: Send {
     /// Appends the next row to `row`, without a newline at its end.
     fn next(&mut self, row: &mut Vec<u8>) -> Result<Next>;
+    /// Adds the next row to `encoder`, which is the same in every call. A row that it rejects is [`Next::Bad`].
+    fn next_packed(&mut self, encoder: &mut RowEncoder) -> Result<Next> {
+        let mut row = Vec::new();
+        Ok(match self.next(&mut row)? {
+            Next::Row(line) => encoder.push_object(str::from_utf8(&row)?).map_or_else(|why| Next::Bad(line, why), |()| Next::Row(line)),
+            other => other,
+        })
+    }
     /// The name of the file that the last row came from, for messages.
     fn name(&self) -> &str;
     /// The progress, in the unit of the progress bar.

@@ -3,13 +3,14 @@
 use super::batch::{Batch, Batches};
 use super::lease::IngestLease;
 use super::numbers::NumberGuard;
+use super::packed::needs_json;
 use super::progress::{Progress, Unit};
 use super::rejects::Rejects;
 use crate::client::{Client, NDJSON, retry_after};
 use anyhow::{Context, Result};
 use common::time::Micros;
 use futures::{StreamExt, TryStreamExt};
-use gateway::api::Ingested;
+use gateway::api::{Ingested, PackedLayout};
 use reqwest::Method;
 use std::time::{Duration, Instant};
 use tokio_stream::wrappers::ReceiverStream;
@@ -18,6 +19,8 @@ use tokio_stream::wrappers::ReceiverStream;
 const MAX_SHOWN_ERRORS: u64 = 100;
 /// How long a batch is retried while the gateway answers 429 or 503.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The content type of packed rows.
+const BINARY: &str = "application/octet-stream";
 
 /// What to upload and how.
 #[derive(Default)]
@@ -106,7 +109,7 @@ async fn set_watermark(client: &Client, table: &str, at: Micros) -> Result<()> {
 
 /// Sends one batch until it is taken or refused for good. Sending again is safe: the same rows are the same cells.
 async fn send(client: &Client, job: &Upload, batch: &Batch) -> Result<Ingested> {
-    if batch.body.is_empty() {
+    if batch.origins.is_empty() {
         return Ok(Ingested::default());
     }
     let began = Instant::now();
@@ -125,10 +128,18 @@ async fn attempt(client: &Client, job: &Upload, batch: &Batch) -> Result<Ingeste
     if let Some(guard) = &job.guard {
         guard.check(client, batch).await?;
     }
+    if let Some(codec) = &batch.packed {
+        let request = client.request(Method::POST, &["tables", &job.table, "ingest", "packed"]);
+        let request = request.query(&[("schema", PackedLayout::schema_of(codec.table()))]).header(reqwest::header::CONTENT_TYPE, BINARY);
+        match client.json::<Ingested>(request.body(batch.body.clone())).await {
+            Err(e) if needs_json(&e) => tracing::debug!("a batch is sent again as NDJSON: {e:#}"),
+            answer => return answer,
+        }
+    }
     let request = client.request(Method::POST, &["tables", &job.table, "ingest"]);
     // A gateway of release 0.1.0 rejects the parameter, so the default is not spelled out.
     let request = if job.replaces { request.query(&[("mode", "replace")]) } else { request };
-    client.json(request.header(reqwest::header::CONTENT_TYPE, NDJSON).body(batch.body.clone())).await
+    client.json(request.header(reqwest::header::CONTENT_TYPE, NDJSON).body(batch.ndjson()?)).await
 }
 
 impl Summary {

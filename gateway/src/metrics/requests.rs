@@ -26,6 +26,7 @@ impl RequestClass {
             ("GET", "/v1/tables/{table}/row" | "/v1/tables/{table}/rows") | ("POST", "/v1/rows:batchGet") => Some(Self::Read),
             ("POST" | "DELETE", "/v1/tables/{table}/rows")
             | ("POST", "/v1/tables/{table}/row/check" | "/v1/tables/{table}/row/modify" | "/v1/tables/{table}/ingest")
+            | ("POST", "/v1/tables/{table}/ingest/packed")
             | ("POST", "/google.bigtable.v2.Bigtable/MutateRow" | "/google.bigtable.v2.Bigtable/MutateRows") => Some(Self::Write),
             ("POST", "/v1/sql") => Some(Self::Query),
             _ => None,

@@ -118,6 +118,7 @@ pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
         .route("/v1/tables/{table}/row/modify", post(conditional::modify))
         .route("/v1/tables/{table}/rows", get(rows::range).post(mutate::mutate).delete(delete::range))
         .route("/v1/tables/{table}/ingest", post(ingest::ingest))
+        .route("/v1/tables/{table}/ingest/packed", get(ingest::packed::layout).post(ingest::packed::write))
         .route("/v1/tables/{table}/ingests/{ingest}", put(ingest::open).delete(ingest::close))
         .route("/v1/rows:batchGet", post(batch::get))
         .merge(isolated::forwarding())

@@ -45,6 +45,23 @@ fn repeated_keys_are_reported() {
 }
 
 #[test]
+fn rows_travel_packed_with_the_column_ids_of_the_cluster() {
+    let loader = Loader::new();
+    // The new column comes first in the spec, but has the highest id.
+    loader.write("spec.yaml", "{name: raw.t, key: [id: int64], columns: {day: date, name: string, n: int64}}");
+    loader.run("table change spec.yaml").ok();
+    loader.write("a.csv", "id,n,day\n1,5,2026-01-31\n2,6,\n");
+    loader.run("ingest raw.t a.csv").ok();
+    loader.write("b.csv", "id,n\n1,7\n");
+    loader.run("ingest raw.t b.csv --mode replace").ok();
+    assert_eq!(loader.rows("select id, n, day from raw.t order by id"), "1,7,;2,6,");
+    let (_, metrics) = loader.cluster.http().request(reqwest::Method::GET, "/metrics", "*/*", None).unwrap();
+    assert!(metrics.contains("stele_ingest_rows_total{format=\"packed\",outcome=\"stored\"} 3\n"), "{metrics}");
+    let path = "/v1/tables/raw.t/ingest/packed?schema=0.0";
+    assert_eq!(loader.cluster.http().request(reqwest::Method::POST, path, "*/*", None).unwrap().0, 409);
+}
+
+#[test]
 fn folders_and_urls_are_loaded_in_order() {
     let loader = Loader::new();
     loader.write("in/b/2.csv.gz", gzip("id,name\n1,last\n"));

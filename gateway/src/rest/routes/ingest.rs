@@ -3,9 +3,12 @@
 //! The response counts the stored rows and reports invalid lines. This module also opens and closes bulk ingests.
 //!
 //! Uncompressed NDJSON is parsed line by line on the request's task. `format` recognises other bodies, and `convert` reads them.
+//! `batch` collects the rows of both. `packed` takes rows that `stele ingest` has encoded.
 
+mod batch;
 mod convert;
 mod format;
+pub(crate) mod packed;
 
 use crate::admission::{MinThroughput, Upload, WritePermit, offload, truncate_middle};
 use crate::metrics::IngestCounters;
@@ -17,9 +20,10 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use batch::{Batch, count_ahead};
 use bytes::Bytes;
 use cluster_client::rows::json::{JsonRows, WriteMode};
-use common::row::{Committed, Mutation, RowMutation};
+use common::row::{Committed, RowMutation};
 use common::time::Micros;
 use common::{Error, ErrorKind, Result, limits};
 use convert::Conversion;
@@ -38,19 +42,12 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use utoipa::ToSchema;
 
-/// Rows and bytes of a batch: large enough that a commit is shared by many, small enough that several fit in memory.
-const BATCH_ROWS: usize = 1_000;
-const BATCH_BYTES: usize = 2 << 20;
 /// The maximum number of batches that one request writes concurrently.
 const MAX_IN_FLIGHT_BATCHES: usize = 4;
 /// A request keeps its parse slot while waiting for its body only if the body pauses for at most 5 ms and arrives at 10 MB/s.
 const PARSE_SLOT_MIN_THROUGHPUT: MinThroughput = MinThroughput::new(Duration::from_millis(5), 10e6);
-/// A batch that is not full is written this long after its first row, if the body is slow.
-const LINGER: Duration = Duration::from_secs(1);
 /// Bytes of the name of a bulk ingest, which the masters keep in their state.
 const MAX_NAME_BYTES: usize = 256;
-/// Rows with an event time further in the future are counted in `ahead`. They indicate a wrong clock or time unit.
-const MAX_CLOCK_SKEW: Duration = Duration::from_secs(600);
 /// The maximum number of failed lines that a response lists.
 const MAX_REPORTED_ERRORS: usize = 100;
 
@@ -200,18 +197,6 @@ async fn hold(app: Arc<App>, name: String, ingest: String) -> Result<AbortOnDrop
     })))
 }
 
-/// Rows that travel together, each with its line.
-#[derive(Default)]
-struct Batch {
-    lines: Vec<u64>,
-    rows: Vec<RowMutation>,
-    weight: usize,
-    /// When it is written even if it is not full.
-    due: Option<Instant>,
-    /// Room in the write buffer for its long lines.
-    room: Vec<OwnedSemaphorePermit>,
-}
-
 struct Written {
     lines: Vec<u64>,
     keys: Vec<Bytes>,
@@ -233,8 +218,6 @@ struct Ingest<'a> {
     writing: FuturesUnordered<BoxFuture<'a, Written>>,
     /// Row keys in `writing`: of two rows with one key the later must win, so it waits.
     keys: HashSet<Bytes>,
-    /// Event times from here on are [`MAX_CLOCK_SKEW`].
-    ahead_from: Micros,
     done: Ingested,
     counters: IngestCounters,
 }
@@ -250,10 +233,9 @@ impl<'a> Ingest<'a> {
             parse_slot: None,
             throughput: PARSE_SLOT_MIN_THROUGHPUT,
             arrived_at: Instant::now(),
-            batch: Batch::default(),
+            batch: Batch::new(rows.clone()),
             writing: FuturesUnordered::new(),
             keys: HashSet::new(),
-            ahead_from: app.cluster.clock().now().after(MAX_CLOCK_SKEW),
             done: Ingested::default(),
             counters: IngestCounters::of(tabular::Format::Ndjson),
         }
@@ -317,14 +299,11 @@ impl<'a> Ingest<'a> {
                 self.counters = IngestCounters::of(format);
             }
             self.done.warnings.extend(chunk.warnings.iter().map(|warning| truncate_middle(warning, MAX_ROW_DETAIL_BYTES)));
-            for (line, row) in chunk.rows {
-                match row {
-                    Ok(row) => self.add(line, row),
-                    Err(e) => self.fail(line, &e.message),
-                }
-                if self.is_full() {
-                    self.send().await?;
-                }
+            chunk.rejected.iter().for_each(|(line, why)| self.fail(*line, why));
+            self.batch.encoder.append(&chunk.rows);
+            chunk.lines.iter().for_each(|line| self.batch.record(*line));
+            if self.batch.is_full() {
+                self.send().await?;
             }
             if let Some(end) = chunk.end {
                 return Ok(end.err());
@@ -379,22 +358,28 @@ impl<'a> Ingest<'a> {
             self.parse_slot = self.app.admission.wait_for_parse_slot().await;
         }
         let room = self.room.take();
-        let parsed = match line {
+        let added = match line {
             Line::TooLong => Err(Error::invalid(format!("the line is longer than {} bytes", limits::MAX_INGEST_LINE_BYTES))),
-            Line::Text(text) => {
-                let rows = self.rows.clone();
-                offload(text.len(), move || Ok(parse(&rows, &text)?.map(|row| (row, room)))).await
-            }
+            Line::Text(text) => self.add(text, room).await,
         };
-        match parsed {
-            Ok(None) => {}
-            Ok(Some((row, room))) => {
-                self.add(number, row);
-                self.batch.room.extend(room);
-            }
+        match added {
+            Ok(true) => self.batch.record(number),
+            Ok(false) => {}
             Err(e) => self.fail(number, &e.message),
         }
-        if self.is_full() { self.send().await } else { Ok(()) }
+        if self.batch.is_full() { self.send().await } else { Ok(()) }
+    }
+
+    /// Adds the row of a line to the batch. False for a blank line.
+    async fn add(&mut self, text: Bytes, room: Option<OwnedSemaphorePermit>) -> Result<bool> {
+        if text.len() <= LONG_LINE_BYTES && str::from_utf8(&text).is_ok_and(|text| self.batch.encoder.try_object(text)) {
+            return Ok(true);
+        }
+        let rows = self.rows.clone();
+        let parsed = offload(text.len(), move || Ok(parse(&rows, &text)?.map(|row| (row, room)))).await?;
+        let Some((row, room)) = parsed else { return Ok(false) };
+        self.batch.room.extend(room);
+        self.batch.encoder.push(&row).map(|()| true)
     }
 
     fn fail(&mut self, line: u64, error: &str) {
@@ -405,42 +390,27 @@ impl<'a> Ingest<'a> {
         }
     }
 
-    fn add(&mut self, line: u64, row: RowMutation) {
-        // All cells of a row that knows its event time carry it.
-        let is_ahead = matches!(row.mutations.first(), Some(Mutation::Set { timestamp: Some(at), .. }) if *at > self.ahead_from);
-        self.done.ahead += u64::from(is_ahead);
-        self.batch.weight += row.weight();
-        self.batch.due.get_or_insert_with(|| Instant::now() + LINGER);
-        self.batch.lines.push(line);
-        self.batch.rows.push(row);
-    }
-
-    fn is_full(&self) -> bool {
-        self.batch.rows.len() >= BATCH_ROWS || self.batch.weight >= BATCH_BYTES
-    }
-
     /// Sends the batch; waits first while too many are under way, or one of them has a row of this one.
     async fn send(&mut self) -> Result<()> {
         // Others take their turns while this one waits for what it has sent.
         self.parse_slot = None;
-        let batch = std::mem::take(&mut self.batch);
-        if batch.rows.is_empty() {
+        let (rows, lines, room) = self.batch.take();
+        if rows.is_empty() {
             return Ok(());
         }
-        while self.writing.len() >= MAX_IN_FLIGHT_BATCHES
-            || (!self.writing.is_empty() && batch.rows.iter().any(|r| self.keys.contains(&r.key)))
-        {
+        self.done.ahead += count_ahead(&rows, self.app.cluster.clock().now());
+        let keys: Vec<_> = (0..rows.len()).map(|at| rows.key(at)).collect();
+        while self.writing.len() >= MAX_IN_FLIGHT_BATCHES || (!self.writing.is_empty() && keys.iter().any(|key| self.keys.contains(key))) {
             let Some(written) = self.writing.next().await else { break };
             self.settle(written)?;
         }
-        let keys: Vec<_> = batch.rows.iter().map(|r| r.key.clone()).collect();
         self.keys.extend(keys.iter().cloned());
         let (cluster, table) = (&self.app.cluster, self.rows.table());
-        let granted = self.acquire(batch.weight).await?;
+        let granted = self.acquire(rows.weight()).await?;
         self.writing.push(Box::pin(async move {
-            let results = cluster.write(table, batch.rows).await;
-            drop((granted, batch.room));
-            Written { lines: batch.lines, keys, results }
+            let results = cluster.write_packed(table, &rows).await;
+            drop((granted, room));
+            Written { lines, keys, results }
         }));
         Ok(())
     }

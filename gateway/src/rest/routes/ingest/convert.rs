@@ -6,8 +6,8 @@
 use super::format::{BodyFormat, Compression};
 use crate::admission::{Admission, Upload};
 use bytes::{Buf, Bytes};
-use cluster_client::rows::json::JsonRows;
-use common::row::RowMutation;
+use cluster_client::rows::json::{JsonRows, RowEncoder};
+use common::row::packed::PackedRows;
 use common::{Error, Result, limits};
 use parking_lot::Mutex;
 use std::io::{self, Cursor, Read};
@@ -17,9 +17,9 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 /// The name of the input in messages.
 const NAME: &str = "request body";
-/// Rows and bytes of one message from the reader.
+/// Records of one message from the reader, and the weight of its rows.
 const CHUNK_ROWS: usize = 500;
-const CHUNK_BYTES: usize = 256 << 10;
+const CHUNK_BYTES: usize = 512 << 10;
 /// Decompressed bytes between two records: the longest record, and the reader's lookahead.
 const MAX_BUFFERED_BYTES: usize = limits::MAX_INGEST_LINE_BYTES + (16 << 20);
 /// Beyond [`MAX_BUFFERED_BYTES`], a body may expand by this factor.
@@ -42,8 +42,11 @@ fn is_packed(start: &[u8]) -> bool {
 /// Consecutive records of a body.
 #[derive(Default)]
 pub struct Chunk {
-    /// Each record's line, and its row or the reason why it is rejected.
-    pub rows: Vec<(u64, Result<RowMutation>)>,
+    pub rows: PackedRows,
+    /// The line of each row.
+    pub lines: Vec<u64>,
+    /// The line of each rejected record, and the reason.
+    pub rejected: Vec<(u64, String)>,
     pub warnings: Vec<String>,
     /// Set in the first chunk: the format that the reader has chosen.
     pub format: Option<tabular::Format>,
@@ -67,8 +70,9 @@ impl Conversion {
         let received = Received { receiver, chunk: Bytes::new(), has_ended: false, meter: meter.clone() };
         let budget = admission.clone();
         tokio::task::spawn_blocking(move || {
-            let mut chunk = Chunk::default();
-            let done = open(received, budget, &rows, &format).and_then(|reader| read(reader, &rows, &meter, &mut chunk, &sender));
+            let (mut chunk, mut encoder) = (Chunk::default(), RowEncoder::new(rows.clone()));
+            let done = open(received, budget, &rows, &format).and_then(|reader| read(reader, &mut encoder, &meter, &mut chunk, &sender));
+            chunk.rows = encoder.take();
             chunk.end = Some(meter.lock().refusal.take().map_or(done, Err));
             // The receiver is gone if the request has failed or was cancelled.
             let _ = sender.blocking_send(chunk);
@@ -133,23 +137,20 @@ fn open(received: Received, admission: Arc<Admission>, rows: &JsonRows, format: 
     Reader::new(Source::open(input, &format.options)?, &rows.table().spec, None)
 }
 
-/// Sends full chunks. The last records stay in `chunk`.
-fn read(mut reader: Reader, rows: &JsonRows, meter: &Mutex<Meter>, chunk: &mut Chunk, sender: &mpsc::Sender<Chunk>) -> Result<()> {
-    let (mut line, mut bytes) = (Vec::new(), 0);
+/// Sends full chunks. The last records stay in `chunk` and `encoder`.
+fn read(mut reader: Reader, encoder: &mut RowEncoder, meter: &Mutex<Meter>, chunk: &mut Chunk, sender: &mpsc::Sender<Chunk>) -> Result<()> {
     chunk.format = Some(reader.format());
     loop {
-        line.clear();
-        let next = reader.read(&mut line);
+        let next = reader.read_into(encoder);
         chunk.warnings.extend(reader.take_warnings().iter().map(ToString::to_string));
-        chunk.rows.push(match next? {
-            Next::Row(position) => (position, rows.read(&String::from_utf8_lossy(&line))),
-            Next::Bad(position, why) => (position, Err(Error::invalid(why))),
+        match next? {
+            Next::Row(position) => chunk.lines.push(position),
+            Next::Bad(position, why) => chunk.rejected.push((position, why)),
             Next::End => return Ok(()),
-        });
+        }
         meter.lock().buffered = 0;
-        bytes += line.len();
-        if chunk.rows.len() >= CHUNK_ROWS || bytes >= CHUNK_BYTES {
-            bytes = 0;
+        if chunk.lines.len() + chunk.rejected.len() >= CHUNK_ROWS || encoder.batch().weight() >= CHUNK_BYTES {
+            chunk.rows = encoder.take();
             sender.blocking_send(std::mem::take(chunk)).map_err(|_| Error::invalid("the request has ended"))?;
         }
     }
