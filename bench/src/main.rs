@@ -26,6 +26,11 @@ use workload_kind::Workload;
 use workloads::compare::{self, Plan};
 use workloads::{amplification, build, changes, definitions, history, increments, large, latency, live, reopen, repair, slices, updater};
 
+/// The allocator of the `stele` binary, so that the engine is measured as it is shipped.
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 #[derive(Debug, Parser)]
 #[command(about, long_about = None)]
 struct Cli {
