@@ -7,12 +7,14 @@
 //! - `relational`: subqueries, joins, grouping sets, and three-valued logic.
 //! - `functions`: text, JSON, list and aggregate functions, and the function names of other databases.
 //! - `sets`: `ARRAY(SELECT …)`, correlated `VALUES`, sliding frames and `median`.
+//! - `inventory`: lists every function, so that a plan can be sent to another process.
 //! - `written`: the differences from version 1 that show only in the statement as written.
 //! - `deviations`: finds the constructs whose values can still differ from PostgreSQL's, for the linter.
 
 mod deviations;
 mod functions;
 mod grammar;
+mod inventory;
 mod numeric;
 mod parts;
 mod relational;
@@ -28,6 +30,8 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Statement;
 pub use deviations::{DEVIATIONS, Deviation, deviations};
 pub use grammar::{WarehouseDialect, syntax_corrections};
+pub use inventory::Inventory;
+pub use numeric::{fixed_type, functions_of_type};
 use parts::Parts;
 use std::collections::BTreeSet;
 pub use version::SqlVersion;

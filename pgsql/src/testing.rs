@@ -1,5 +1,6 @@
 //! Test support: runs SQL on plain DataFusion with this crate's additions.
 
+use crate::inventory::Inventory;
 use crate::version::SqlVersion;
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 use datafusion::common::config::Dialect;
@@ -43,6 +44,12 @@ pub(crate) async fn analyzed(sql: &str, version: SqlVersion) -> LogicalPlan {
 async fn run(sql: &str) -> Result<Vec<Vec<String>>> {
     let session = session(SqlVersion::V2);
     let planned = plan(&session, sql).await?;
+    // Every query of the tests also checks that a distributed plan could name its functions.
+    static INVENTORY: OnceLock<Inventory> = OnceLock::new();
+    if let Ok(optimized) = session.optimize(&planned) {
+        let missing = INVENTORY.get_or_init(Inventory::collect).missing_in(&optimized);
+        assert!(missing.is_empty(), "{sql}: the inventory lacks the functions of {missing:?}");
+    }
     let batches = DataFrame::new(session, planned).collect().await?;
     let options = FormatOptions::new().with_null("NULL");
     let mut rows = Vec::new();

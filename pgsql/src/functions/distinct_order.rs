@@ -37,6 +37,14 @@ impl OptimizerRule for DistinctOrder {
     }
 }
 
+/// What the rule can make of `function`.
+pub(crate) fn self_sorting_variants(function: &Arc<AggregateUDF>) -> Vec<AggregateUDF> {
+    if !matches!(function.name(), "array_agg" | "string_agg") {
+        return Vec::new();
+    }
+    [false, true].into_iter().map(|is_distinct| AggregateUDF::from(SelfSorting { function: Arc::clone(function), is_distinct })).collect()
+}
+
 fn self_sorting(mut expr: Expr, has_several_orders: bool) -> Transformed<Expr> {
     if let Expr::AggregateFunction(call) = &mut expr
         && (call.params.distinct || (has_several_orders && call.func.order_sensitivity() == AggregateOrderSensitivity::HardRequirement))

@@ -36,6 +36,7 @@ use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, ScalarUDF};
 use datafusion::sql::sqlparser::ast::{Statement, VisitMut};
+pub(crate) use distinct_order::self_sorting_variants;
 use row_function::{RowFunction, is_binary, is_list, is_text};
 pub(crate) use set_returning::returns_sets;
 use std::sync::Arc;

@@ -48,12 +48,15 @@ pub(super) fn rescaling_operator(op: Operator, operands: &[DataType; 2]) -> Opti
     let [left, right] = operands;
     match (op, greatest_kind(operands)?) {
         (Operator::Divide, Kind::Decimal) => Some(fractional_division()),
-        (Operator::Multiply, Kind::Decimal) if scale(&product_type(left, right)) < scale(left) + scale(right) => {
-            let typing = Typing::Resolved(|types, _| resolve_fractional(types, product_type));
-            Some(Function::new("decimal_multiply", Notation::Infix(op), typing, move |args, ty| apply(op, args, ty)))
-        }
+        (Operator::Multiply, Kind::Decimal) if scale(&product_type(left, right)) < scale(left) + scale(right) => Some(rounded_product()),
         _ => None,
     }
+}
+
+/// Multiplication of decimals whose exact product has too many fractional digits.
+pub(super) fn rounded_product() -> Function {
+    let typing = Typing::Resolved(|types, _| resolve_fractional(types, product_type));
+    Function::new("decimal_multiply", Notation::Infix(Operator::Multiply), typing, |args, ty| apply(Operator::Multiply, args, ty))
 }
 
 /// Floats are accepted because an operand that was planned as a decimal can become a float during type coercion.

@@ -24,12 +24,21 @@ pub(super) fn checked(from: &DataType, to: &DataType, is_try: bool) -> Option<Fu
         Some(Kind::Decimal) => to_number && !(is_decimal(to) && scale(to) >= scale(from)),
         _ => is_text(from) && to_number,
     };
-    let (name, notation) = match (is_try, is_text(from)) {
+    differs.then(|| conversion(to, is_try, is_text(from)))
+}
+
+/// Every function that [`checked`] can return for this target.
+pub(super) fn all_to(to: &DataType) -> [Function; 3] {
+    [conversion(to, true, false), conversion(to, false, true), conversion(to, false, false)]
+}
+
+fn conversion(to: &DataType, is_try: bool, from_text: bool) -> Function {
+    let (name, notation) = match (is_try, from_text) {
         (true, _) => ("checked_try_cast", Notation::TryCast),
         (false, true) => (PARSE_NUMBER, Notation::Cast),
         (false, false) => ("checked_cast", Notation::Cast),
     };
-    differs.then(|| Function::new(name, notation, Typing::Fixed(to.clone()), move |args, ty| convert(&args[0], ty, is_try)))
+    Function::new(name, notation, Typing::Fixed(to.clone()), move |args, ty| convert(&args[0], ty, is_try))
 }
 
 /// `numeric(x)`: integers and decimals keep their scale.

@@ -89,7 +89,7 @@ impl Function {
         ScalarValue::try_from_array(result.as_ref(), 0).ok()
     }
 
-    fn fixed_type(&self) -> Option<&DataType> {
+    pub(super) fn fixed_type(&self) -> Option<&DataType> {
         match &self.typing {
             Typing::Fixed(ty) => Some(ty),
             Typing::Resolved(_) => None,

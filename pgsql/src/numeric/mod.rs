@@ -9,7 +9,7 @@
 //!
 //! The functions are in `arithmetic`, `casts`, `rounding`, `math` and `aggregates`. They build on `function`, `types`, `decimal`,
 //! `float` and `plans`. `corrections` finds the constructs of older plans whose values these modules change.
-//! `formatting` has `to_char` and `to_number`, with the number templates of `template`.
+//! `formatting` has `to_char` and `to_number`, with the number templates of `template`. `internal` lists the functions of rewrites.
 
 mod aggregates;
 mod arithmetic;
@@ -22,6 +22,7 @@ mod formatting;
 mod function;
 mod guards;
 mod integer_type;
+mod internal;
 mod lowering;
 mod math;
 mod planner;
@@ -36,6 +37,8 @@ mod zeros;
 
 use crate::parts::Parts;
 pub(crate) use corrections::corrections;
+pub(crate) use internal::internal_functions;
+pub use internal::{fixed_type, functions_of_type};
 use std::sync::Arc;
 pub(crate) use syntax::rewrite;
 

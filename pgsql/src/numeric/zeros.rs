@@ -90,12 +90,16 @@ fn unsign<'a>(operands: impl IntoIterator<Item = &'a mut Expr>, schema: &DFSchem
     for operand in operands {
         let is_wrapped = matches!(operand, Expr::ScalarFunction(call) if call.name() == UNSIGNED_ZERO);
         let Some(ty) = type_of(operand, schema).filter(|ty| !is_wrapped && has_floats(ty)) else { continue };
-        let function = Function::new(UNSIGNED_ZERO, Notation::Call, Typing::Fixed(ty), |args, _| unsigned(&args[0]));
-        let wrapped = function.fold(vec![operand.clone()]);
+        let wrapped = unsigned_zero(ty).fold(vec![operand.clone()]);
         changed |= wrapped != *operand;
         *operand = wrapped;
     }
     changed
+}
+
+/// The function that removes the sign of zeros from values of this type.
+pub(super) fn unsigned_zero(ty: DataType) -> Function {
+    Function::new(UNSIGNED_ZERO, Notation::Call, Typing::Fixed(ty), |args, _| unsigned(&args[0]))
 }
 
 fn unsigned(array: &ArrayRef) -> Result<ArrayRef> {

@@ -26,6 +26,7 @@ use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Statement;
 pub(crate) use row_order::{loses_order, order_correction};
 use std::sync::Arc;
+pub(crate) use subqueries::single_row_function;
 
 pub(crate) fn install(parts: &mut Parts) {
     parts.options.push(|options| options.sql_parser.enable_subquery_sort_elimination = false);

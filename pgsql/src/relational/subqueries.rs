@@ -27,6 +27,7 @@ use datafusion::optimizer::{AnalyzerRule, OptimizerConfig, OptimizerRule};
 use domain::{Domain, Names};
 use scope::{free_columns, free_in_expr, has_subquery, is_lateral, subquery_exprs, subquery_of};
 use shapes::{is_native_condition, is_plain_aggregate, is_plain_filter, needs_join};
+pub(crate) use single_row::function as single_row_function;
 use values::Joiner;
 
 /// Analyzer and optimizer rule that turns subqueries into joins.

@@ -46,6 +46,11 @@ impl OptimizerRule for RecomputeFrames {
     }
 }
 
+/// What the rule can make of `function`.
+pub(crate) fn recomputed(function: &Arc<AggregateUDF>) -> Option<AggregateUDF> {
+    WITHOUT_RETRACTION.contains(&function.name()).then(|| AggregateUDF::from(Recomputed(Arc::clone(function))))
+}
+
 fn wrap(mut expr: Expr) -> Transformed<Expr> {
     if let Expr::WindowFunction(call) = &mut expr
         && let WindowFunctionDefinition::AggregateUDF(function) = &mut call.fun

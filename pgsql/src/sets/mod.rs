@@ -13,6 +13,7 @@ mod tests;
 mod volatile;
 
 use crate::parts::Parts;
+pub(crate) use frames::recomputed;
 use std::sync::Arc;
 pub(crate) use syntax::{finish, rewrite};
 

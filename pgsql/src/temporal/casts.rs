@@ -58,8 +58,24 @@ fn conversion(from: T, to: T, wall_clock: bool) -> Option<Function> {
 
 /// The text of a `timestamptz`, which ends in its offset.
 pub(super) fn instant_to_text(instant: Expr) -> Expr {
+    instant_text().call(vec![instant])
+}
+
+fn instant_text() -> Function {
     let function = Function::new("timestamptz_to_text").label(Label::Operand);
-    function.with(&[T::Timestamp], T::Text, |a| Ok(Out::Text(output::timestamp(a.int(0), "+00")))).call(vec![instant])
+    function.with(&[T::Timestamp], T::Text, |a| Ok(Out::Text(output::timestamp(a.int(0), "+00"))))
+}
+
+/// The functions that replace casts. Most occur twice.
+pub(super) fn functions() -> Vec<Function> {
+    let types = [T::Text, T::Date, T::Time, T::Timestamp, T::Interval];
+    let mut functions = vec![instant_text()];
+    for (from, to) in types.into_iter().flat_map(|from| types.map(|to| (from, to))) {
+        for (wall_clock, lenient) in [(false, false), (false, true), (true, false), (true, true)] {
+            functions.extend(conversion(from, to, wall_clock).map(|function| function.lenient(lenient)));
+        }
+    }
+    functions
 }
 
 /// The operand and the target of a cast, and whether it is a `try_cast`.

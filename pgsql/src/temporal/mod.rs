@@ -38,7 +38,7 @@ mod wall_clock;
 mod zone;
 
 use crate::parts::Parts;
-use datafusion::logical_expr::{LogicalPlan, ScalarUDF};
+use datafusion::logical_expr::{AggregateUDF, LogicalPlan, ScalarUDF};
 use datafusion::sql::sqlparser::ast::Statement;
 use std::sync::Arc;
 
@@ -49,6 +49,17 @@ pub(crate) fn install(parts: &mut Parts) {
     parts.expr_planners.push(Arc::new(operators::TemporalPlanner));
     parts.analyzer_rules.push(Arc::new(analyzer::ResolveTemporal));
     parts.lowering_rules.push(Arc::new(lowering::LowerTemporal));
+}
+
+/// The functions that rewrites put into plans, and that SQL cannot name.
+pub(crate) fn internal_functions() -> Vec<ScalarUDF> {
+    let single = vec![library::extract(), library::series(true), library::series(false), wall_clock::to_instant()];
+    [single, operators::functions(), ordering::functions(), casts::functions()].into_iter().flatten().map(ScalarUDF::from).collect()
+}
+
+/// As [`internal_functions`], for aggregates.
+pub(crate) fn internal_aggregates() -> Vec<Arc<AggregateUDF>> {
+    ["sum", "avg", "min", "max"].into_iter().filter_map(aggregate::interval_aggregate).collect()
 }
 
 /// Rewrites temporal syntax and the functions of other databases.

@@ -90,6 +90,11 @@ pub(super) fn arithmetic(left: &Expr, op: Operator, right: &Expr, schema: &DFSch
     Ok(Some(function.call(vec![operand(left, given.0, a), operand(right, given.1, b)])))
 }
 
+/// The functions that replace operators.
+pub(super) fn functions() -> Vec<Function> {
+    vec![add_days(), subtract_days(), difference(), add_time(), subtract_time(), multiply(), divide()]
+}
+
 fn add_days() -> Function {
     Function::new("add_days")
         .label(Label::Infix(" + "))

@@ -20,9 +20,18 @@ pub(super) fn is_comparison(op: Operator) -> bool {
     matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom)
 }
 
-fn length(interval: Expr) -> Expr {
+/// The functions that compare intervals.
+pub(super) fn functions() -> Vec<Function> {
+    ["greatest", "least", "nullif"].into_iter().filter_map(comparing).chain([length_function()]).collect()
+}
+
+fn length_function() -> Function {
     let function = Function::new("interval_length").label(Label::Operand);
-    function.with(&[Type::Interval], Type::Decimal, |a| Ok(Out::Ratio((a.interval(0).length(), 1)))).call(vec![interval])
+    function.with(&[Type::Interval], Type::Decimal, |a| Ok(Out::Ratio((a.interval(0).length(), 1))))
+}
+
+fn length(interval: Expr) -> Expr {
+    length_function().call(vec![interval])
 }
 
 /// Replaces each interval among some keys by its length. Returns whether there was one.

@@ -65,7 +65,7 @@ fn operand<'a>(expr: &'a Expr, schema: &DFSchema) -> Option<&'a Expr> {
 }
 
 /// `timezone(zone, t)` for a wall-clock time.
-fn to_instant() -> Function {
+pub(super) fn to_instant() -> Function {
     Function::new("local_to_instant")
         .label(Label::Call("timezone"))
         .with(&[Type::Zone, Type::Timestamp], Type::Timestamp, |a| Ok(Out::Int(a.zone(0).instant(a.int(1)))))

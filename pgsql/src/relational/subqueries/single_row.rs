@@ -9,7 +9,11 @@ use std::sync::Arc;
 
 /// `rows` is null for an outer row that is missing from the domain.
 pub(super) fn single_row(value: Expr, rows: Expr) -> Expr {
-    ScalarUDF::new_from_impl(SingleRow(Signature::any(2, Volatility::Immutable))).call(vec![value, rows])
+    function().call(vec![value, rows])
+}
+
+pub(crate) fn function() -> ScalarUDF {
+    ScalarUDF::new_from_impl(SingleRow(Signature::any(2, Volatility::Immutable)))
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
