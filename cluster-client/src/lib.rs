@@ -14,6 +14,7 @@
 //! - `stage_workers` finds the stage workers that are reachable, and connects to them.
 //! - `version` takes MVCC snapshots.
 //! - `row_stream`, `scan` and `changes` read across tablets, using `remaining_ranges` and `ipc`.
+//! - `sample` fetches and caches row samples for statistics.
 //! - `corruption` verifies objects and records read failures.
 //! - [`rows`] converts rows, keys and values from and to JSON.
 
@@ -38,6 +39,7 @@ mod remaining_ranges;
 mod router;
 mod row_stream;
 pub mod rows;
+mod sample;
 mod scan;
 mod stage;
 mod stage_workers;
@@ -70,6 +72,7 @@ use protocol::runtime::RuntimeEnv;
 use refresh::LastRefresh;
 pub use router::fit_one_request;
 pub use row_stream::TabletRows;
+pub use sample::{ColumnSummary, TableSample};
 pub use scan::{TabletScan, is_interrupted_scan};
 pub use stage::WriteToken;
 use stage_workers::StageWorkers;
@@ -99,6 +102,7 @@ pub struct Cluster {
     last_refresh: LastRefresh,
     clock: SharedClock,
     traffic: Traffic,
+    samples: sample::SampleCache,
     stage_workers: StageWorkers,
     /// Derived tables of which a read has come upon damage.
     suspects: watch::Sender<BTreeSet<TableId>>,
@@ -169,6 +173,7 @@ impl Cluster {
             last_refresh: LastRefresh::default(),
             clock: env.clock.clone(),
             traffic: Traffic::default(),
+            samples: sample::SampleCache::default(),
             stage_workers: StageWorkers::default(),
             suspects: watch::Sender::default(),
             _watcher: Some(watcher),
@@ -219,6 +224,7 @@ impl Cluster {
             last_refresh: LastRefresh::default(),
             clock: env.clock.clone(),
             traffic: Traffic::default(),
+            samples: sample::SampleCache::default(),
             stage_workers: StageWorkers::default(),
             suspects: watch::Sender::default(),
             _watcher: None,

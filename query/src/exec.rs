@@ -6,7 +6,7 @@
 mod hints;
 mod restart;
 
-pub(crate) use hints::{JoinKeys, Publisher, ScanHints, Subscription};
+pub(crate) use hints::{JoinKeys, Publisher, ScanHints};
 pub use restart::execute_with_restart;
 
 use super::error::into_datafusion;

@@ -1,4 +1,4 @@
-//! Virtual system tables: their rows are not stored, but computed from the catalog and the run log when a query reads them.
+//! Virtual system tables: their rows are not stored, but computed from the catalog, the run log or tablets when a query reads them.
 //!
 //! The modules are:
 //!
@@ -6,10 +6,12 @@
 //! - `columns` computes `system.columns`.
 //! - `lineage` computes `system.lineage`.
 //! - `constraints` computes `system.tests`.
+//! - `statistics` computes `system.statistics`.
 
 mod columns;
 mod constraints;
 mod lineage;
+mod statistics;
 mod tables;
 
 use super::error::into_datafusion;
@@ -23,7 +25,7 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{MemTable, Session, TableProvider};
 use datafusion::datasource::{ViewTable, provider_as_source};
 use datafusion::error::Result as Answer;
-use datafusion::logical_expr::{Expr, LogicalPlanBuilder, TableType, col, lit};
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder, TableProviderFilterPushDown, TableType, col, lit};
 use datafusion::physical_plan::ExecutionPlan;
 use derived::Artifact;
 use protocol::catalog::{CHANGES_TABLE, Catalog, Definition};
@@ -33,7 +35,7 @@ use std::sync::Arc;
 /// In the system dataset of an environment: its part of production's table of this name.
 pub(super) const CHANGES: &str = "changes";
 /// Their names, in the datasets of those that runs write.
-pub(super) const NAMES: [&str; 4] = ["tables", "columns", "lineage", "tests"];
+pub(super) const NAMES: [&str; 5] = ["tables", "columns", "lineage", "statistics", "tests"];
 
 /// One virtual system table.
 #[derive(Debug)]
@@ -53,25 +55,31 @@ impl VirtualTable {
             "tables" => tables::batch(&[]),
             "columns" => columns::batch(&[]),
             "lineage" => lineage::batch(&[]),
+            "statistics" => statistics::batch(&[]),
             _ => constraints::batch(&[]),
         };
         Ok(Some(Self { name, environment: environment.to_owned(), schema: nothing?.schema(), cluster: cluster.clone() }))
     }
 
-    async fn rows(&self) -> Result<RecordBatch> {
-        let all = self.all_rows().await?;
+    async fn rows(&self, filters: &[Expr]) -> Result<RecordBatch> {
+        let all = self.all_rows(filters).await?;
         let is_own = |name: Option<&str>| Some(self.environment.is_empty() || name.map(environment::of) == Some(&self.environment));
         // Each begins with the name of a table.
         let own: BooleanArray = all.column(0).as_string::<i32>().iter().map(is_own).collect();
         filter_record_batch(&all, &own).map_err(|e| Error::internal(format!("cannot build a system table: {e}")))
     }
 
-    async fn all_rows(&self) -> Result<RecordBatch> {
+    async fn all_rows(&self, filters: &[Expr]) -> Result<RecordBatch> {
         let catalog = self.cluster.catalog();
         match self.name {
             "tables" => tables::batch(&tables::rows(&catalog)),
             "columns" => columns::batch(&columns::rows(&catalog)),
             "lineage" => lineage::batch(&lineage::rows(&catalog)),
+            "statistics" => {
+                let mut tables = self.cluster.tables();
+                tables.retain(|table| self.environment.is_empty() || environment::of(&table.name) == self.environment);
+                statistics::batch(&statistics::rows(&self.cluster, tables, filters).await?)
+            }
             _ => constraints::batch(&constraints::rows(&self.cluster, &catalog).await?),
         }
     }
@@ -87,6 +95,12 @@ impl TableProvider for VirtualTable {
         TableType::View
     }
 
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Answer<Vec<TableProviderFilterPushDown>> {
+        // Filters on the table name spare `statistics` the samples of other tables.
+        let support = if self.name == "statistics" { TableProviderFilterPushDown::Inexact } else { TableProviderFilterPushDown::Unsupported };
+        Ok(vec![support; filters.len()])
+    }
+
     async fn scan(
         &self,
         session: &dyn Session,
@@ -94,7 +108,7 @@ impl TableProvider for VirtualTable {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Answer<Arc<dyn ExecutionPlan>> {
-        let rows = self.rows().await.map_err(into_datafusion)?;
+        let rows = self.rows(filters).await.map_err(into_datafusion)?;
         MemTable::try_new(self.schema.clone(), vec![vec![rows]])?.scan(session, projection, filters, limit).await
     }
 }

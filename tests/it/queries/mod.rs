@@ -1,6 +1,7 @@
 //! Isolation and limits of queries and compilation, and the direct path for key lookups.
 
 mod isolation;
+mod joins;
 mod lookups;
 mod sizes;
 mod spill;

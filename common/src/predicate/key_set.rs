@@ -1,0 +1,217 @@
+//! Approximate membership sets for runtime filters: the keys of a join's build side go in, and a test for probe rows comes out.
+//!
+//! A set never rejects one of its keys. Close integers are an exact bitmap, and other keys are a Bloom filter.
+//!
+//! | Bytes | Content |
+//! |---|---|
+//! | 1 | Kind: 1 for a bitmap, 2 for a Bloom filter. A reader ignores a set of another kind. |
+//! | 1 | 1 if null is a member. |
+//! | rest | Bitmap: the smallest key (little-endian `i64`), then one bit for each integer. Bloom filter: the format of `bloomfilter` 3. |
+
+use crate::{Error, Result};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
+use arrow::buffer::BooleanBuffer;
+use arrow::datatypes::{DataType, Date32Type, Decimal128Type, Int64Type, TimeUnit, TimestampMicrosecondType};
+use bloomfilter::Bloom;
+use bytes::Bytes;
+use std::borrow::Cow;
+use std::hash::{Hash, Hasher};
+use xxhash_rust::xxh3::xxh3_64;
+
+const BITMAP: u8 = 1;
+const BLOOM: u8 = 2;
+const HEADER_BYTES: usize = 2;
+/// Fixed, so that equal keys give equal bytes.
+const SEED: &[u8; 32] = b"stele runtime filter, format one";
+/// A bitmap is many times faster to test than a Bloom filter, so it may be this much larger for each key.
+const BITMAP_BYTES_PER_KEY: usize = 32;
+/// A bitmap of this size is always acceptable.
+const SMALL_BITMAP_BYTES: usize = 64 << 10;
+const BLOOM_BYTES_PER_KEY: usize = 2;
+const MIN_BLOOM_BYTES: usize = 64;
+/// The ratio of bits to items for which `bloomfilter` uses four hash functions.
+const BLOOM_BITS_PER_ITEM: usize = 6;
+/// Bounds the work for each row that a received filter can cause.
+const MAX_HASH_FUNCTIONS: u32 = 16;
+
+/// An integer key itself, or the XXH3 hash of another key.
+#[derive(Debug)]
+struct Digest(i64);
+
+impl Hash for Digest {
+    /// The same bytes on every platform, which the standard implementations do not promise.
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write(&self.0.to_le_bytes());
+    }
+}
+
+/// A superset of the keys of one column.
+#[derive(Debug)]
+pub struct KeySet {
+    members: Members,
+    has_null: bool,
+}
+
+#[derive(Debug)]
+enum Members {
+    Bitmap { first: i64, bits: Bytes },
+    Bloom(Box<Bloom<Digest>>),
+}
+
+impl KeySet {
+    /// The size limit of an encoded set, without its header.
+    pub const MAX_BYTES: usize = 2 << 20;
+
+    /// Whether keys of this type can form a set. Floats cannot, because equal floats may differ in their bits.
+    #[must_use]
+    pub fn supports(ty: &DataType) -> bool {
+        use DataType::{Binary, Date32, Decimal128, Int64, Timestamp, Utf8};
+        matches!(ty, Int64 | Date32 | Timestamp(TimeUnit::Microsecond, _) | Decimal128(..) | Utf8 | Binary)
+    }
+
+    /// The encoded set of the non-null values in `arrays`, and about how many distinct ones there are. `None` for an unsupported type.
+    #[must_use]
+    pub fn encode(arrays: &[ArrayRef], has_null: bool) -> Option<(Bytes, usize)> {
+        let mut keys: Vec<i64> = Vec::with_capacity(arrays.iter().map(|array| array.len()).sum());
+        for array in arrays {
+            keys.extend(digests(array.as_ref())?.iter().enumerate().filter(|(row, _)| array.is_valid(*row)).map(|(_, key)| *key));
+        }
+        let first = keys.iter().copied().min().unwrap_or_default();
+        let bitmap_bytes = keys.iter().max().map_or(0, |last| last.abs_diff(first) / 8 + 1);
+        let limit = keys.len().saturating_mul(BITMAP_BYTES_PER_KEY).clamp(SMALL_BITMAP_BYTES, Self::MAX_BYTES);
+        let (kind, (body, distinct)) =
+            if bitmap_bytes <= limit as u64 { (BITMAP, bitmap(&keys, first, bitmap_bytes as usize)) } else { (BLOOM, bloom(&keys)?) };
+        let mut encoded = vec![kind, u8::from(has_null)];
+        encoded.extend(body);
+        Some((encoded.into(), distinct))
+    }
+
+    /// Reads an encoded set. `None` for a kind that a later release has added.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for malformed bytes.
+    pub fn decode(encoded: &Bytes) -> Result<Option<Self>> {
+        let malformed = |why: &str| Error::invalid(format!("a runtime filter of {} bytes is malformed: {why}", encoded.len()));
+        let [kind, has_null, body @ ..] = &encoded[..] else { return Err(malformed("it has no header")) };
+        let members = match *kind {
+            BITMAP => {
+                let first = body.first_chunk::<8>().ok_or_else(|| malformed("its bitmap has no first key"))?;
+                Members::Bitmap { first: i64::from_le_bytes(*first), bits: encoded.slice(HEADER_BYTES + first.len()..) }
+            }
+            BLOOM => {
+                let bloom = Bloom::<Digest>::from_slice(body).map_err(malformed)?;
+                if bloom.len() < u64::from(u8::BITS) || bloom.number_of_hash_functions() > MAX_HASH_FUNCTIONS {
+                    return Err(malformed("its Bloom filter has no bits or too many hash functions"));
+                }
+                Members::Bloom(Box::new(bloom))
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some(Self { members, has_null: *has_null != 0 }))
+    }
+
+    /// For each row, whether its value may be in the set. The mask has no nulls. `None` for an unsupported type.
+    #[must_use]
+    pub fn mask(&self, array: &dyn Array) -> Option<BooleanArray> {
+        let keys = digests(array)?;
+        let found = match &self.members {
+            Members::Bitmap { first, bits } => {
+                let bits: &[u8] = bits;
+                BooleanBuffer::collect_bool(keys.len(), |row| {
+                    let offset = keys[row].wrapping_sub(*first).cast_unsigned();
+                    usize::try_from(offset / 8).ok().and_then(|at| bits.get(at)).is_some_and(|byte| (*byte >> (offset % 8)) & 1 == 1)
+                })
+            }
+            Members::Bloom(bloom) => BooleanBuffer::collect_bool(keys.len(), |row| bloom.check(&Digest(keys[row]))),
+        };
+        let found = match array.nulls() {
+            Some(valid) if self.has_null => &found | &!valid.inner(),
+            Some(valid) => &found & valid.inner(),
+            None => found,
+        };
+        Some(BooleanArray::new(found, None))
+    }
+}
+
+/// One digest for each row. That of a null is arbitrary.
+fn digests(array: &dyn Array) -> Option<Cow<'_, [i64]>> {
+    let hash = |bytes: &[u8]| xxh3_64(bytes).cast_signed();
+    Some(match array.data_type() {
+        DataType::Int64 => Cow::Borrowed(&array.as_primitive::<Int64Type>().values()[..]),
+        DataType::Timestamp(TimeUnit::Microsecond, _) => Cow::Borrowed(&array.as_primitive::<TimestampMicrosecondType>().values()[..]),
+        DataType::Date32 => array.as_primitive::<Date32Type>().values().iter().map(|day| i64::from(*day)).collect(),
+        DataType::Decimal128(..) => array.as_primitive::<Decimal128Type>().values().iter().map(|n| hash(&n.to_le_bytes())).collect(),
+        DataType::Utf8 => array.as_string::<i32>().iter().map(|text| hash(text.unwrap_or_default().as_bytes())).collect(),
+        DataType::Binary => array.as_binary::<i32>().iter().map(|bytes| hash(bytes.unwrap_or_default())).collect(),
+        _ => return None,
+    })
+}
+
+/// The body of a bitmap of `bytes` bytes, which must cover all keys, and the number of distinct keys.
+fn bitmap(keys: &[i64], first: i64, bytes: usize) -> (Vec<u8>, usize) {
+    let mut bits = vec![0_u8; bytes];
+    for key in keys {
+        let offset = key.abs_diff(first) as usize;
+        bits[offset / 8] |= 1 << (offset % 8);
+    }
+    let distinct = bits.iter().map(|byte| byte.count_ones() as usize).sum();
+    ([first.to_le_bytes().as_slice(), bits.as_slice()].concat(), distinct)
+}
+
+/// The body of a Bloom filter, and about how many distinct keys it has.
+fn bloom(keys: &[i64]) -> Option<(Vec<u8>, usize)> {
+    let bytes = keys.len().saturating_mul(BLOOM_BYTES_PER_KEY).clamp(MIN_BLOOM_BYTES, KeySet::MAX_BYTES);
+    let mut bloom = Bloom::<Digest>::new_with_seed(bytes, bytes * 8 / BLOOM_BITS_PER_ITEM, SEED).ok()?;
+    let mut distinct = 0;
+    for key in keys {
+        distinct += usize::from(!bloom.check_and_set(&Digest(*key)));
+    }
+    Some((bloom.into_bytes(), distinct))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use arrow::array::{Float64Array, Int64Array, StringArray};
+    use std::sync::Arc;
+
+    fn set_of(keys: ArrayRef, has_null: bool) -> (KeySet, u8) {
+        let (encoded, _) = KeySet::encode(&[keys], has_null).unwrap();
+        (KeySet::decode(&encoded).unwrap().unwrap(), encoded[0])
+    }
+
+    fn passed(set: &KeySet, array: &dyn Array) -> Vec<usize> {
+        set.mask(array).unwrap().values().set_indices().collect()
+    }
+
+    #[test]
+    fn close_integers_are_an_exact_bitmap() {
+        let probe = Int64Array::from(vec![Some(i64::MIN), Some(-4), Some(-3), None, Some(0), Some(9), Some(10), Some(i64::MAX)]);
+        let keys: ArrayRef = Arc::new(Int64Array::from(vec![Some(9), None, Some(-3), Some(9)]));
+        let (set, kind) = set_of(keys.clone(), false);
+        assert_eq!((kind, passed(&set, &probe)), (BITMAP, vec![2, 5]));
+        assert_eq!(passed(&set_of(keys, true).0, &probe.slice(1, 7)), [1, 2, 4]);
+        assert!(passed(&set_of(Arc::new(Int64Array::from(Vec::<i64>::new())), false).0, &probe).is_empty());
+    }
+
+    #[test]
+    fn a_bloom_filter_keeps_all_its_keys_and_few_others() {
+        let texts = |rows: std::ops::Range<i32>| StringArray::from_iter_values(rows.map(|n| format!("user {n}")));
+        let (set, kind) = set_of(Arc::new(texts(0..1000)), false);
+        assert_eq!((kind, passed(&set, &texts(0..1000)).len()), (BLOOM, 1000));
+        assert!(passed(&set, &texts(1000..11_000)).len() < 100);
+        let far = Int64Array::from(vec![i64::MIN, 0, i64::MAX]);
+        assert_eq!(passed(&set_of(Arc::new(far.clone()), false).0, &far), [0, 1, 2]);
+    }
+
+    #[test]
+    fn malformed_sets_are_errors_and_unknown_kinds_are_ignored() {
+        // The header of a Bloom filter with one hash function and no bits.
+        let no_bits = [&[BLOOM, 0, 1][..], &[0; 8], &[1, 0, 0, 0], &[0; 32]].concat();
+        for bytes in [vec![], vec![BITMAP, 0, 1], vec![BLOOM, 0, 1], no_bits] {
+            assert!(KeySet::decode(&bytes.into()).unwrap_err().message.contains("malformed"));
+        }
+        assert!(KeySet::decode(&Bytes::from_static(&[9, 0])).unwrap().is_none());
+        assert!(KeySet::encode(&[Arc::new(Float64Array::from(vec![0.0]))], false).is_none());
+    }
+}
