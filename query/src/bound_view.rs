@@ -3,6 +3,7 @@
 //! DataFusion inlines an ordinary view, so the rules of the reading session apply to it. That changes the view's results if the two
 //! sessions have different SQL versions.
 
+use crate::runtime_filter;
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
@@ -45,6 +46,7 @@ impl TableProvider for BoundView {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        self.view.scan(&self.session, projection, filters, limit).await
+        // The reading query optimizes this plan again, and then installs its own filters.
+        runtime_filter::remove(self.view.scan(&self.session, projection, filters, limit).await?)
     }
 }

@@ -115,6 +115,10 @@ impl ScanHints {
         (self.filters.len() < MAX_FILTERS).then(|| Self { estimated: self.estimated.clone(), filters })
     }
 
+    pub(crate) fn without_filters(&self) -> Self {
+        Self::estimated(self.estimated.clone())
+    }
+
     /// The estimated statistics of one of so many equal parts of the scan.
     pub(crate) fn statistics(&self, parts: usize) -> Option<Arc<Statistics>> {
         let mut part = Statistics::clone(self.estimated.as_ref()?);
