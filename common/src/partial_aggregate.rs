@@ -51,10 +51,20 @@ pub enum Function {
     Max,
 }
 
-/// Whether tablets group and count values of this type. They do so for numbers of 64 bits and for byte strings, UUIDs included.
+/// Every decimal of this many digits fits 64 bits.
+const MAX_DECIMAL_DIGITS: u8 = 18;
+/// Every number of 64 bits fits a decimal of this many digits.
+const SUM_DIGITS: u8 = 19;
+
+/// Whether tablets group and count values of this type. They do so for numbers of 64 bits and for byte strings.
+/// These include decimals of up to 18 digits, and UUIDs.
 #[must_use]
 pub fn is_groupable(ty: &DataType) -> bool {
-    !ty.is_nested() && !matches!(ty, DataType::Decimal128(..) | DataType::Interval(_))
+    match ty {
+        DataType::Decimal128(precision, _) => *precision <= MAX_DECIMAL_DIGITS,
+        DataType::Interval(_) => false,
+        _ => !ty.is_nested(),
+    }
 }
 
 impl Function {
@@ -63,6 +73,7 @@ impl Function {
     pub fn takes(self, ty: &DataType) -> bool {
         match self {
             Self::Count => is_groupable(ty),
+            _ if matches!(ty, DataType::Decimal128(..)) => is_groupable(ty),
             Self::Sum => *ty == DataType::Int64,
             Self::Min | Self::Max => matches!(ty, DataType::Int64 | DataType::Timestamp(..) | DataType::Date32),
         }
@@ -100,8 +111,12 @@ impl Grouping {
             fields.push(field(column, &fits)?.clone());
         }
         for measure in &self.measures {
-            let ty = field(&measure.column, &|ty| measure.function.takes(ty))?.data_type().clone();
-            fields.push(Field::new(measure.to_string(), if measure.function == Function::Count { DataType::Int64 } else { ty }, true));
+            let ty = match (measure.function, field(&measure.column, &|ty| measure.function.takes(ty))?.data_type()) {
+                (Function::Count, _) => DataType::Int64,
+                (Function::Sum, DataType::Decimal128(_, scale)) => DataType::Decimal128(SUM_DIGITS, *scale),
+                (_, ty) => ty.clone(),
+            };
+            fields.push(Field::new(measure.to_string(), ty, true));
         }
         fields.push(Field::new(Self::ROWS, DataType::Int64, false));
         Ok(Arc::new(Schema::new(fields)))

@@ -10,6 +10,8 @@ use common::{Error, Result};
 /// Encodes one stream: schema first, then batches, then its end. The pieces one after the other are the stream.
 pub struct IpcEncoder {
     writer: StreamWriter<Vec<u8>>,
+    /// The size of the previous piece. The next one reserves about as much, so that it is not copied while it grows.
+    previous_bytes: usize,
 }
 
 impl IpcEncoder {
@@ -18,7 +20,7 @@ impl IpcEncoder {
     /// # Errors
     /// `Internal` if the schema has no IPC form.
     pub fn new(schema: &Schema) -> Result<Self> {
-        Ok(Self { writer: StreamWriter::try_new(Vec::new(), schema).map_err(|e| failed(&e))? })
+        Ok(Self { writer: StreamWriter::try_new(Vec::new(), schema).map_err(|e| failed(&e))?, previous_bytes: 0 })
     }
 
     /// The bytes of a batch; those of the schema before the first one's.
@@ -26,6 +28,7 @@ impl IpcEncoder {
     /// # Errors
     /// `Internal` if the batch is of another schema.
     pub fn encode(&mut self, batch: &RecordBatch) -> Result<Bytes> {
+        self.writer.get_mut().reserve(self.previous_bytes + self.previous_bytes / 8);
         self.writer.write(batch).map_err(|e| failed(&e))?;
         Ok(self.drain())
     }
@@ -40,6 +43,7 @@ impl IpcEncoder {
     }
 
     fn drain(&mut self) -> Bytes {
+        self.previous_bytes = self.writer.get_ref().len();
         std::mem::take(self.writer.get_mut()).into()
     }
 }

@@ -7,6 +7,9 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tracing::Instrument;
 
+/// The most parts of one scan. Each has its own readahead and its own groups in memory.
+const MAX_PARTS: usize = 8;
+
 /// Threads and the permits to make a batch on them.
 ///
 /// A permit is held while one batch is made and never while it waits to be sent: a query that reads one of
@@ -45,6 +48,12 @@ impl ScanPool {
     #[must_use]
     pub fn permits(&self) -> Permits {
         Permits(self.permits.clone())
+    }
+
+    /// Into how many parallel parts a new scan may be divided. It takes at most half of the free permits.
+    #[must_use]
+    pub fn max_parts(&self) -> usize {
+        (self.permits.available_permits() / 2).clamp(1, MAX_PARTS)
     }
 
     /// Runs `work` on its threads, in the current tracing span.

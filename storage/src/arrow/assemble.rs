@@ -22,6 +22,11 @@ const MAX_BATCH_BLOCKS: usize = 128;
 /// A run with at least 1/n of a batch's rows may be returned as its own batch, without copying.
 const ZERO_COPY_RUN_DIVISOR: usize = 8;
 
+/// A block's rows are *scattered* if they form at least this many runs, of at most [`SHORT_RUN_ROWS`] rows on average.
+/// They are picked by index, with one call for each column. A copy for each run and column would cost more.
+const MIN_SCATTERED_RUNS: usize = 4;
+const SHORT_RUN_ROWS: usize = 16;
+
 /// The rows of a batch in order, by where they come from.
 pub(super) struct Assembly<W> {
     projection: Arc<Projection>,
@@ -48,6 +53,22 @@ struct Part<W> {
     wide: W,
     /// In the order of the output.
     runs: Vec<Range<usize>>,
+}
+
+impl<W: ReadWide> Part<W> {
+    fn is_scattered(&self) -> bool {
+        self.runs.len() >= MIN_SCATTERED_RUNS && self.runs.iter().map(Range::len).sum::<usize>() <= self.runs.len() * SHORT_RUN_ROWS
+    }
+
+    /// The output columns that hold only its rows, with their positions. Those are all columns if it is `scattered`.
+    async fn pack(&self, scattered: bool) -> Result<Vec<(usize, Column)>> {
+        let rows = chosen(&self.runs);
+        if scattered {
+            return Ok(self.state.forms(&rows, None, &self.wide).await?.into_iter().map(Column::sound).enumerate().collect());
+        }
+        self.state.prepare(&self.runs, &self.wide).await?;
+        self.state.packed(&rows, None, &self.wide).await
+    }
 }
 
 impl<W: ReadWide + Clone> Assembly<W> {
@@ -186,10 +207,11 @@ impl<W: ReadWide + Clone> Assembly<W> {
             order = by_part(&parts, built.as_ref().map_or(0, RecordBatch::num_rows));
         }
         let mut pieces = Pieces { packed: Vec::with_capacity(parts.len()), built: Vec::new() };
-        for part in &parts {
-            part.state.prepare(&part.runs, &part.wide).await?;
-            pieces.packed.push(part.state.packed(&chosen(&part.runs), None, &part.wide).await?);
+        let scattered: Vec<bool> = parts.iter().map(Part::is_scattered).collect();
+        for (part, scattered) in parts.iter().zip(&scattered) {
+            pieces.packed.push(part.pack(*scattered).await?);
         }
+        join_scattered(&mut order, &scattered);
         if let Some(built) = built {
             pieces.built = built.columns().iter().cloned().map(Column::plain).collect();
         }
@@ -221,6 +243,17 @@ fn extend(runs: &mut Vec<Range<usize>>, rows: Range<usize>, reverse: bool) {
     if !runs.last_mut().is_some_and(|last| join(last, &rows, reverse)) {
         runs.push(rows);
     }
+}
+
+/// Merges the consecutive runs of each scattered part. All its columns are packed, so only the lengths of its runs are used.
+fn join_scattered(order: &mut Vec<(Origin, Range<usize>)>, scattered: &[bool]) {
+    order.dedup_by(|next, before| {
+        let joins = next.0 == before.0 && matches!(next.0, Origin::Part(part) if scattered[part]);
+        if joins {
+            before.1.end += next.1.len();
+        }
+        joins
+    });
 }
 
 /// The order of a backward scan from its end.
@@ -257,7 +290,7 @@ fn chosen(runs: &[Range<usize>]) -> Rows {
 
 /// What a batch is put together from, beside the columns of its parts' blocks.
 struct Pieces {
-    /// By part, with places in the output: what holds its chosen rows only.
+    /// By part, with rising places in the output: what holds its chosen rows only.
     packed: Vec<Vec<(usize, Column)>>,
     /// By place in the output: the rows built.
     built: Vec<Column>,
@@ -279,13 +312,13 @@ impl Pieces {
             for (origin, rows) in order {
                 match origin {
                     Origin::Built => pieces.push(Piece { column: &self.built[at], rows: rows.clone() }),
-                    Origin::Part(part) => match self.packed[*part].iter().find(|(place, _)| *place == at) {
-                        Some((_, column)) => {
+                    Origin::Part(part) => match self.packed[*part].binary_search_by_key(&at, |(place, _)| *place) {
+                        Ok(found) => {
                             let from = taken[*part];
                             taken[*part] += rows.len();
-                            pieces.push(Piece { column, rows: from..from + rows.len() });
+                            pieces.push(Piece { column: &self.packed[*part][found].1, rows: from..from + rows.len() });
                         }
-                        None => parts[*part].state.pieces(at, rows.clone(), &mut pieces)?,
+                        Err(_) => parts[*part].state.pieces(at, rows.clone(), &mut pieces)?,
                     },
                 }
             }

@@ -1,5 +1,9 @@
 //! A block as a scan works on it: which rows pass, and their columns as arrays, each made once and only if it is asked for.
 
+mod runtime_filters;
+
+pub(super) use runtime_filters::BoundFilter;
+
 use super::block_column::BlockColumn;
 use super::column::ColumnBuilder;
 use super::filter::Filter;
@@ -28,6 +32,7 @@ use std::sync::{Arc, OnceLock};
 pub(super) struct Shape {
     pub(super) projection: Arc<Projection>,
     pub(super) filter: Filter,
+    pub(super) runtime_filters: Vec<BoundFilter>,
     pub(super) needs: Arc<RequiredColumns>,
     pub(super) window: Window,
 }
@@ -82,6 +87,9 @@ impl BlockState {
         let columns = shape.needs.columns.iter().map(|_| OnceLock::new()).collect();
         let mut out = Self { shape, block, binding, needs_mvcc, passing: None, columns };
         (out.passing, out.needs_mvcc) = out.evaluate_filter(wide).await?;
+        if !out.shape.runtime_filters.is_empty() {
+            out.passing = out.after_runtime_filters(wide).await;
+        }
         Ok(out)
     }
 

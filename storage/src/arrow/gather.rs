@@ -132,8 +132,12 @@ fn numbers<T: ArrowPrimitiveType>(pieces: &[Piece<'_>], rows: usize) -> Result<A
                 let array = array.as_primitive_opt::<T>().ok_or_else(other_type)?;
                 values.extend_from_slice(&array.values()[piece.rows.clone()]);
             }
+            Form::Dict { entries, codes } => {
+                let entries: &[T::Native] = entries.as_primitive_opt::<T>().ok_or_else(other_type)?.values();
+                values.extend(codes.values()[piece.rows.clone()].iter().map(|code| entries[*code as usize]));
+            }
             Form::Absent => values.resize(values.len() + piece.rows.len(), T::Native::default()),
-            Form::Eights { .. } | Form::Text(_) | Form::Dict { .. } => return Err(other_type()),
+            Form::Eights { .. } | Form::Text(_) => return Err(other_type()),
         }
     }
     Ok(Arc::new(PrimitiveArray::<T>::new(values.into(), nulls(pieces, rows))))

@@ -90,9 +90,9 @@ fn mask(check: &Check, array: &dyn Array) -> Result<BooleanBuffer> {
     Ok(present(passing, array.nulls()))
 }
 
-/// The hexadecimal digits of a UUID as one number.
+/// The hexadecimal digits of a UUID as one number. In ASCII, bit 6 marks a letter, whose low bits are its value minus 9.
 fn uuid_number(text: &str) -> u128 {
-    text.chars().filter_map(|c| c.to_digit(16)).fold(0, |number, digit| (number << 4) | u128::from(digit))
+    text.bytes().filter(|byte| *byte != b'-').fold(0, |number, digit| (number << 4) | u128::from((digit & 0x0F) + 9 * (digit >> 6)))
 }
 
 /// Which values of 8 bytes pass: the check says what they are.

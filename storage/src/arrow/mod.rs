@@ -18,7 +18,7 @@
 //! - `bounds`, `overlap`: skip blocks by their min/max statistics, unless another source has rows in their key range.
 //! - `scan`, `runs`, `position`: the scan loop, the merge of sources by key, and the last key examined.
 //! - `merge_free`: finds the rows that need MVCC resolution.
-//! - `block`, `block_column`, `page`, `key_parts`: convert pages and keys to arrays.
+//! - `block`, `block_column`, `page`, `key_parts`: convert pages and keys to arrays. `block` also applies runtime filters.
 //! - `assemble`, `gather`: build batches from array slices.
 //! - `builder`, `column`, `value`: build batches row by row.
 //! - `readahead`: reads and decodes the first and the following blocks of a long scan on other threads.
@@ -58,4 +58,4 @@ pub use position::ScanPosition;
 pub use projection::Projection;
 pub(crate) use projection_cache::ProjectionCache;
 pub(crate) use scan::scan;
-pub use spec::ScanSpec;
+pub use spec::{RuntimeFilter, ScanSpec};

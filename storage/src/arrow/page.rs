@@ -1,7 +1,8 @@
 //! A column page as an Arrow array: by reuse of its buffers where page and array agree, by whole-page loops elsewhere.
 
+mod sixteens;
+
 use super::column::ColumnBuilder;
-use super::value::day;
 use crate::sstable::{ColumnPage, Values, all_below};
 use arrow_array::cast::AsArray;
 use arrow_array::types::Int64Type;
@@ -168,7 +169,7 @@ impl Column {
     pub(super) fn of_page(page: &ColumnPage, ty: ValueType) -> Self {
         let nulls = page.present.clone();
         let form = match (&page.values, ty) {
-            (_, ty) if !ty.is_basic() => decoded(page, ty).map(Form::Plain),
+            (_, ty) if !ty.is_basic() => decoded(page, ty),
             (Values::Fixed8(values), ty) => fixed(values, nulls, ty),
             (Values::Bool(values), ValueType::Bool) => Some(Form::Plain(Arc::new(BooleanArray::new(values.clone(), nulls)))),
             (Values::Bool(_), _) => None,
@@ -206,7 +207,7 @@ impl Column {
             return None;
         }
         let column = Self::of_page(page, ty);
-        if !column.shares_memory(page, ty) {
+        if !shares_memory(page, ty) || !column.bad.is_empty() {
             return Some(column);
         }
         page.memo.set(Memo { ty, column });
@@ -214,19 +215,16 @@ impl Column {
         if Self::kept(page, ty).is_some() { None } else { Some(Self::of_page(page, ty)) }
     }
 
+    /// As [`Self::keep`], ahead of a scan. A page whose array would not be kept is left to the scan, so that it is converted once.
+    pub(super) fn keep_ahead(page: &ColumnPage, ty: ValueType) {
+        if shares_memory(page, ty) {
+            drop(Self::keep(page, ty));
+        }
+    }
+
     /// What was [kept](Self::keep).
     pub(super) fn kept(page: &ColumnPage, ty: ValueType) -> Option<&Self> {
         page.memo.get::<Memo>().filter(|memo| memo.ty == ty).map(|memo| &memo.column)
-    }
-
-    /// Whether it takes next to no memory beside its page's.
-    fn shares_memory(&self, page: &ColumnPage, ty: ValueType) -> bool {
-        let same_form = match &page.values {
-            Values::Fixed8(_) => !matches!(ty, ValueType::Date),
-            Values::Bool(_) => ty == ValueType::Bool,
-            Values::Var { .. } | Values::Dict { .. } => matches!(ty, ValueType::String | ValueType::Json | ValueType::Bytes),
-        };
-        same_form && ty.is_basic() && self.bad.is_empty()
     }
 
     /// The first row in `rows` whose value is not of the column's type.
@@ -234,6 +232,16 @@ impl Column {
         let from = self.bad.partition_point(|(row, _)| *row < rows.start);
         self.bad.get(from).filter(|(row, _)| *row < rows.end)
     }
+}
+
+/// Whether the array of a page with valid values takes next to no memory beside the page.
+fn shares_memory(page: &ColumnPage, ty: ValueType) -> bool {
+    let same_form = match &page.values {
+        Values::Fixed8(_) => !matches!(ty, ValueType::Date),
+        Values::Bool(_) => ty == ValueType::Bool,
+        Values::Var { .. } | Values::Dict { .. } => matches!(ty, ValueType::String | ValueType::Json | ValueType::Bytes),
+    };
+    same_form && ty.is_basic()
 }
 
 /// What a page became.
@@ -247,8 +255,10 @@ fn fixed(values: &ScalarBuffer<i64>, nulls: Option<NullBuffer>, ty: ValueType) -
     match ty {
         ValueType::Int64 | ValueType::Timestamp | ValueType::Float64 => Some(Form::Eights { values: values.inner().clone(), nulls }),
         ValueType::Date => {
-            let days: Vec<_> = values.iter().map(|days| day(*days)).collect::<Result<_>>().ok()?;
-            Some(Form::Plain(Arc::new(Date32Array::new(days.into(), nulls))))
+            // Neither loop exits early, so both are vectorized.
+            let lost_bits = values.iter().fold(0_i64, |lost, days| lost | (days ^ i64::from(*days as i32)));
+            let days: Vec<i32> = values.iter().map(|days| *days as i32).collect();
+            (lost_bits == 0).then(|| Form::Plain(Arc::new(Date32Array::new(days.into(), nulls))))
         }
         _ => None,
     }
@@ -256,18 +266,31 @@ fn fixed(values: &ScalarBuffer<i64>, nulls: Option<NullBuffer>, ty: ValueType) -
 
 /// A page of a type whose cells are not Arrow's values. The entries of a dictionary are decoded once.
 /// `None` if some cell is not of type `ty`, and for pages without offsets.
-fn decoded(page: &ColumnPage, ty: ValueType) -> Option<ArrayRef> {
-    let decode = |encoded: ArrayRef| {
-        let cells: Vec<_> = encoded.as_binary::<i32>().iter().collect();
-        array_of_cells(ty, &cells).ok()
-    };
+fn decoded(page: &ColumnPage, ty: ValueType) -> Option<Form> {
     match &page.values {
-        Values::Var { offsets, data } => decode(binary(offsets, data, page.present.clone())?),
+        Values::Var { offsets, data } => decode_cells(ty, offsets, data, page.present.clone()).map(Form::Plain),
         Values::Dict { codes, offsets, data } => {
-            let entries = decode(binary(offsets, data, None)?).filter(|entries| all_below(codes, entries.len()))?;
-            take(&entries, &UInt32Array::new(codes.clone(), page.present.clone()), None).ok()
+            let entries = decode_cells(ty, offsets, data, None).filter(|entries| all_below(codes, entries.len()))?;
+            let codes = UInt32Array::new(codes.clone(), page.present.clone());
+            match ty {
+                // Predicates then test each entry once, and only the rows that pass are expanded.
+                ValueType::Decimal { .. } | ValueType::Uuid => Some(Form::Dict { entries, codes }),
+                _ => take(&entries, &codes, None).ok().map(Form::Plain),
+            }
         }
         Values::Fixed8(_) | Values::Bool(_) => None,
+    }
+}
+
+fn decode_cells(ty: ValueType, offsets: &OffsetBuffer<i32>, data: &Bytes, nulls: Option<NullBuffer>) -> Option<ArrayRef> {
+    match ty {
+        ValueType::Decimal { precision, scale } => sixteens::decimals(precision, scale, offsets, data, nulls),
+        ValueType::Uuid => sixteens::uuids(offsets, data, nulls),
+        _ => {
+            let encoded = binary(offsets, data, nulls)?;
+            let cells: Vec<_> = encoded.as_binary::<i32>().iter().collect();
+            array_of_cells(ty, &cells).ok()
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! A scan bound to a table and a moment.
 
-use super::block::Shape;
+use super::block::{BoundFilter, Shape};
 use super::filter::Filter;
 use super::merge_free::Window;
 use super::position::ScanPosition;
@@ -74,6 +74,7 @@ impl Plan {
             ..Scan::all(ranges, at)
         };
         let needs = if filter.columns.is_empty() { bound.needs.clone() } else { Arc::new(RequiredColumns::new(&projection, &filter)) };
+        let runtime_filters = BoundFilter::all(spec, &projection);
         Ok(Self {
             view: View::new(known.rules.clone(), &shown, now),
             scan: Arc::new(scan),
@@ -82,7 +83,7 @@ impl Plan {
             position: spec.position.clone(),
             batch_rows: spec.batch_rows.max(1),
             row_limit: if spec.row_limit == 0 { usize::MAX } else { usize::try_from(spec.row_limit).unwrap_or(usize::MAX) },
-            shape: Arc::new(Shape { projection, filter, needs, window }),
+            shape: Arc::new(Shape { projection, filter, runtime_filters, needs, window }),
             table,
         })
     }

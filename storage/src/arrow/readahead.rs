@@ -45,7 +45,7 @@ where
         let places: Vec<_> = wanted.iter().map(|at| binding.columns[*at]).collect();
         let types: Vec<_> = wanted.iter().map(|at| shape.needs.columns[*at].ty).collect();
         tokio::spawn(Requests::carry(async move {
-            let look = |i: usize, page: &_| drop(Column::keep(page, types[i]));
+            let look = |i: usize, page: &_| Column::keep_ahead(page, types[i]);
             reader.read_ahead(&entries, (keys, places.as_slice()), (fill, &room), look).await
         }))
     });

@@ -18,15 +18,16 @@ use std::sync::Arc;
 /// Runs examined without producing a batch after which the scan yields to other tasks.
 const YIELD_RUNS: usize = 4096;
 
-struct State<R, G> {
-    plan: Plan,
-    merge: RunMerge<R>,
+/// The state of a scan that returns rows.
+pub(super) struct RowScan<R, G> {
+    pub(super) plan: Plan,
+    pub(super) merge: RunMerge<R>,
     assembly: Assembly<Wide<R>>,
     /// Rows that may still be given.
     left: usize,
     /// The key of the last row examined, if the plan has a position.
     last_key: Vec<u8>,
-    metrics: Arc<Metrics>,
+    pub(super) metrics: Arc<Metrics>,
     /// Held as long as the stream.
     _guard: G,
 }
@@ -37,16 +38,28 @@ where
     R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static,
     G: Send + 'static,
 {
-    let merge = RunMerge::new(sources, &plan, metrics.clone());
-    let assembly = Assembly::new(plan.shape.projection.clone(), plan.batch_rows, plan.ordered, plan.scan.reverse);
-    let state = State { merge, assembly, left: plan.row_limit, last_key: Vec::new(), plan, metrics, _guard: guard };
+    let state = RowScan::new(sources, plan, metrics, guard);
     try_unfold(state, |mut state| async move { Ok(state.batch().await?.map(|batch| (batch, state))) }).boxed()
 }
 
-impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State<R, G> {
-    async fn batch(&mut self) -> Result<Option<RecordBatch>> {
+impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> RowScan<R, G> {
+    pub(super) fn new(sources: &Sources<R>, plan: Plan, metrics: Arc<Metrics>, guard: G) -> Self {
+        let merge = RunMerge::new(sources, &plan, metrics.clone());
+        let assembly = Assembly::new(plan.shape.projection.clone(), plan.batch_rows, plan.ordered, plan.scan.reverse);
+        Self { merge, assembly, left: plan.row_limit, last_key: Vec::new(), plan, metrics, _guard: guard }
+    }
+
+    /// Whether rows were taken from the merge and are not returned yet.
+    pub(super) fn holds_rows(&self) -> bool {
+        self.assembly.rows() > 0
+    }
+
+    /// The next batch; `None` at the end.
+    pub(super) async fn batch(&mut self) -> Result<Option<RecordBatch>> {
+        // Runtime filters may drop all rows. An empty batch then shows the client that the scan makes progress.
+        let most_runs = if self.plan.shape.runtime_filters.is_empty() { usize::MAX } else { YIELD_RUNS };
         let mut looked_at = 0;
-        while self.left > 0 && self.assembly.room() > 0 && !self.assembly.is_large_piece() {
+        while looked_at < most_runs && self.left > 0 && self.assembly.room() > 0 && !self.assembly.is_large_piece() {
             let Some(run) = self.merge.next().await? else { break };
             match run {
                 Run::Row(row) => self.row(row)?,
@@ -80,7 +93,8 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
             position.set(&self.last_key);
         }
         self.metrics.rows_read.add(self.assembly.rows() as u64);
-        self.assembly.finish().await
+        let batch = self.assembly.finish().await?;
+        Ok(batch.or_else(|| (looked_at == most_runs).then(|| RecordBatch::new_empty(self.plan.shape.projection.schema().clone()))))
     }
 
     /// Judges a row cell by cell.

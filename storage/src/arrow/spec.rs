@@ -2,12 +2,31 @@
 
 use super::position::ScanPosition;
 use common::key::KeyRange;
-use common::predicate::Predicate;
+use common::metrics::Counter;
+use common::predicate::{KeySet, Predicate};
 use common::row::ReadSpec;
 use common::time::TimeRange;
+use std::sync::Arc;
 
 /// Rows of a batch, if the scan leaves it to the engine: DataFusion's own batch size.
 const BATCH_ROWS: usize = 8192;
+
+/// The runtime filter of a join: a scan may drop the rows whose value in one output column is not among the keys.
+#[derive(Clone, Debug)]
+pub struct RuntimeFilter {
+    /// The column's name. The filter is ignored if the scan does not return this column.
+    pub column: String,
+    /// The values that can match.
+    pub keys: Arc<KeySet>,
+    /// Counts the rows that fail the filter, in all blocks that the scan reads.
+    pub dropped: Counter,
+}
+
+impl PartialEq for RuntimeFilter {
+    fn eq(&self, other: &Self) -> bool {
+        self.column == other.column && Arc::ptr_eq(&self.keys, &other.keys)
+    }
+}
 
 /// A scan: which rows of a tablet, and what of each, as Arrow columns.
 ///
@@ -29,6 +48,8 @@ pub struct ScanSpec {
     pub columns: Vec<String>,
     /// Conditions that all hold for each row given.
     pub predicates: Vec<Predicate>,
+    /// Hints: rows that fail them may still be returned. With any of them, a batch may be empty. Ignored with a `row_limit`.
+    pub runtime_filters: Vec<RuntimeFilter>,
     /// Rows come in key order. Without it batches come as they lie in the SSTables, which costs less.
     pub ordered: bool,
     /// Rows of a batch at most. More: less work a row, more memory. Whole blocks, and rows of many blocks, may come as smaller batches.
@@ -49,6 +70,7 @@ impl Default for ScanSpec {
             row_limit: 0,
             columns: Vec::new(),
             predicates: Vec::new(),
+            runtime_filters: Vec::new(),
             ordered: true,
             batch_rows: BATCH_ROWS,
             fill_cache: true,

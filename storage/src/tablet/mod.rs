@@ -229,7 +229,7 @@ impl Tablet {
     /// `InvalidArgument` for columns and conditions that do not fit the table; else as for [`Self::read`]. In the stream
     /// also `Corrupt` for a value that is not of its column's type, naming column and row.
     pub fn scan(&self, spec: ScanSpec, at: Seq) -> Result<ArrowBatches> {
-        self.inner.scan(&spec, None, at)
+        self.inner.scan(spec, None, at)
     }
 
     /// The rows of a scan as partial aggregates, with the fields of [`Grouping::schema`]. What `spec` says of columns, order and a limit
@@ -238,8 +238,16 @@ impl Tablet {
     /// # Errors
     /// As for [`Self::scan`].
     pub fn scan_groups(&self, spec: ScanSpec, grouping: Grouping, at: Seq) -> Result<ArrowBatches> {
-        let spec = ScanSpec { columns: grouping.columns(), ordered: false, reverse: false, row_limit: 0, ..spec };
-        self.inner.scan(&spec, Some(grouping), at)
+        self.inner.scan(spec, Some(&grouping), at)
+    }
+
+    /// [`Self::scan`] or [`Self::scan_groups`] as one to `max_parts` streams over disjoint key ranges of one snapshot.
+    /// They can be read in parallel. A scan that is small, ordered or limited has one part.
+    ///
+    /// # Errors
+    /// As for [`Self::scan`].
+    pub fn scan_parts(&self, spec: ScanSpec, grouping: Option<&Grouping>, at: Seq, max_parts: usize) -> Result<Vec<ArrowBatches>> {
+        self.inner.scan_parts(spec, grouping, at, max_parts)
     }
 
     /// Rows of `range` that mutations numbered in `(from, to]` touched, as visible at both ends. A row that is the same at

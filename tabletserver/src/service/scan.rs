@@ -1,24 +1,29 @@
 //! Scans and change scans: batches made on the scan pool, IPC pieces out.
 
+mod sender;
+
 use super::read::{clip, version};
 use super::{key_filters, sample};
 use crate::heat::ScanTarget;
 use crate::host::Host;
-use crate::ipc::IpcEncoder;
-use crate::pool::{Permits, ScanPool};
+use crate::pool::ScanPool;
 use arrow::array::RecordBatch;
-use arrow::datatypes::SchemaRef;
-use bytes::Bytes;
 use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
+use common::metrics::Counter;
+use common::partial_aggregate::Grouping;
+use common::predicate::KeySet;
 use common::row::RowChange;
 use futures::StreamExt;
 use futures::stream::{BoxStream, try_unfold};
-use protocol::rpc::tablet::{ArrowChunk, ChangesRequest, Done, IMAGE_COLUMN, NEW_IMAGE, OLD_IMAGE, ScanRequest, StatusRequest, required};
+use protocol::rpc::tablet::{
+    ArrowChunk, ChangesRequest, Done, IMAGE_COLUMN, KeyFilter, NEW_IMAGE, OLD_IMAGE, ScanRequest, StatusRequest, required,
+};
+use sender::{BeforeSend, Output, send_all};
 use std::sync::Arc;
-use storage::arrow::{BatchBuilder, Projection, ScanPosition};
-use storage::{ArrowBatches, ChangeBatches, Requests, ScanSpec, Tablet};
+use storage::arrow::{BatchBuilder, Projection, RuntimeFilter, ScanPosition};
+use storage::{ChangeBatches, ScanSpec, Tablet};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -27,8 +32,6 @@ use tonic::Status;
 const BATCH_ROWS: usize = 8192;
 /// Bytes at which a batch is closed before it has all its rows, so that wide rows do not pile up.
 const BATCH_BYTES: usize = 4 << 20;
-/// Bytes of one message; larger batches go in several.
-const CHUNK_BYTES: usize = 2 << 20;
 /// Messages that are produced ahead of a slow reader.
 const MAX_BUFFERED_MESSAGES: usize = 2;
 
@@ -44,20 +47,37 @@ pub async fn scan(host: &Arc<Host>, pool: &ScanPool, request: ScanRequest) -> Re
     let target = ScanTarget::of(&tablet.table(), &clipped.ranges);
     let rows = ScanSpec::rows_of(clipped, request.columns);
     let position = (ordered && grouping.is_none()).then(ScanPosition::default);
-    let mut spec = ScanSpec { predicates, ordered, position: position.clone(), ..rows };
+    let runtime_filters = runtime_filters(&request.key_filters, grouping.as_ref())?;
+    let mut spec = ScanSpec { predicates, runtime_filters, ordered, position: position.clone(), ..rows };
     if request.batch_rows > 0 {
         spec.batch_rows = request.batch_rows as usize;
     }
     // The first permit is waited for inside, so a scan begins only when there is a turn to make its batches.
-    let (schema, batches) = match grouping {
-        Some(grouping) => (grouping.schema(&tablet.table().full_arrow_schema())?, tablet.scan_groups(spec, grouping, at)),
-        None if request.sample => {
-            (Projection::new(tablet.table(), &spec.columns)?.schema().clone(), Ok(sample::batches(tablet.clone(), spec, at)))
-        }
-        None => (Projection::new(tablet.table(), &spec.columns)?.schema().clone(), tablet.scan(spec, at)),
+    let schema = match &grouping {
+        Some(grouping) => grouping.schema(&tablet.table().full_arrow_schema())?,
+        None => Projection::new(tablet.table(), &spec.columns)?.schema().clone(),
     };
-    let batches = key_filters::apply(batches.map_err(|e| host.refuse(&tablet, e))?, &request.key_filters)?;
-    Ok(send(host, pool, tablet, Output { schema, batches, position, target }))
+    let parts = if request.sample && grouping.is_none() {
+        vec![sample::batches(tablet.clone(), spec, at)]
+    } else {
+        tablet.scan_parts(spec, grouping.as_ref(), at, pool.max_parts()).map_err(|e| host.refuse(&tablet, e))?
+    };
+    // Storage applies the filters only to blocks. Rows of memtables, and rows that need MVCC resolution, are tested here.
+    let parts = parts.into_iter().map(|part| key_filters::apply(part, &request.key_filters)).collect::<Result<Vec<_>>>()?;
+    Ok(send(host, pool, tablet, Output { schema, parts, position }, target))
+}
+
+/// The filters that storage can apply. It tests stored values, so a filter on a measure or a truncated time is left out.
+fn runtime_filters(requested: &[KeyFilter], grouping: Option<&Grouping>) -> Result<Vec<RuntimeFilter>> {
+    let mut filters = Vec::new();
+    for KeyFilter { column, keys } in requested {
+        let is_stored = grouping.is_none_or(|grouping| grouping.keys.iter().any(|key| key.column == *column && key.grain == 1));
+        if is_stored && let Some(keys) = KeySet::decode(keys)? {
+            let dropped = Counter::clone(&key_filters::DROPPED_ROWS);
+            filters.push(RuntimeFilter { column: column.clone(), keys: Arc::new(keys), dropped });
+        }
+    }
+    Ok(filters)
 }
 
 /// Scans the changes of the asked columns.
@@ -87,7 +107,7 @@ pub async fn changes(host: &Arc<Host>, pool: &ScanPool, request: ChangesRequest)
     };
     let schema = images.builder.schema().clone();
     let batches = try_unfold(images, |mut images| async move { Ok(images.next().await?.map(|batch| (batch, images))) });
-    Ok(send(host, pool, tablet, Output { schema, batches: batches.boxed(), position: None, target }))
+    Ok(send(host, pool, tablet, Output { schema, parts: vec![batches.boxed()], position: None }, target))
 }
 
 /// Verifies the stored objects of a tablet: one message for each, so that the asker sees that it goes on.
@@ -145,25 +165,17 @@ impl Images {
     }
 }
 
-/// The result of a scan.
-struct Output {
-    schema: SchemaRef,
-    batches: ArrowBatches,
-    /// `None`: the scan cannot be resumed.
-    position: Option<ScanPosition>,
-    /// The keys that the heat map attributes the rows to. `None`: no key is scanned.
-    target: Option<ScanTarget>,
-}
-
 /// Makes batches on the pool and hands them out as long as there is a lease and a reader.
-fn send(host: &Arc<Host>, pool: &ScanPool, tablet: Tablet, mut output: Output) -> Chunks {
+/// The heat map attributes their rows to `target`, which is `None` if no key is scanned.
+fn send(host: &Arc<Host>, pool: &ScanPool, tablet: Tablet, output: Output, target: Option<ScanTarget>) -> Chunks {
     let (chunks, out) = mpsc::channel(MAX_BUFFERED_MESSAGES);
     let (host, permits) = (host.clone(), pool.permits());
+    let before_send = record_and_check_lease(host.clone(), tablet.clone(), target);
     pool.spawn(async move {
         let ended = tokio::select! {
             // The reader has gone: stop at once, in the middle of a batch.
             () = chunks.closed() => Ok(()),
-            ended = produce(&host, &tablet, &permits, &mut output, &chunks) => ended,
+            ended = send_all(output, permits, before_send, chunks.clone()) => ended,
         };
         if let Err(e) = ended {
             // A failed send means that nobody waits for the reason.
@@ -173,40 +185,12 @@ fn send(host: &Arc<Host>, pool: &ScanPool, tablet: Tablet, mut output: Output) -
     ReceiverStream::new(out).boxed()
 }
 
-type ChunkSender = mpsc::Sender<Result<ArrowChunk, Status>>;
-
-async fn produce(host: &Host, tablet: &Tablet, permits: &Permits, output: &mut Output, chunks: &ChunkSender) -> Result<()> {
-    let Output { schema, batches, position, target } = output;
+fn record_and_check_lease(host: Arc<Host>, tablet: Tablet, target: Option<ScanTarget>) -> BeforeSend {
     let meter = host.registry.meter(tablet.id());
-    let (mut encoder, requests) = (IpcEncoder::new(schema)?, Requests::default());
-    loop {
-        let (bytes, rows, last) = {
-            let _turn = permits.turn().await?;
-            match requests.count(batches.next()).await.transpose()? {
-                Some(batch) => (encoder.encode(&batch)?, batch.num_rows(), false),
-                None => (encoder.finish()?, 0, true),
-            }
-        };
-        if let Some(target) = target.as_ref() {
-            host.heat.record_scan(tablet, &meter.traffic, target, rows, bytes.len());
+    Box::new(move |rows, bytes| {
+        if let Some(target) = &target {
+            host.heat.record_scan(&tablet, &meter.traffic, target, rows, bytes);
         }
-        host.lease.check()?;
-        let resume_after = position.as_ref().filter(|_| !last).map(ScanPosition::key);
-        if !send_chunks(bytes, requests.take(), resume_after, chunks).await || last {
-            return Ok(());
-        }
-    }
-}
-
-/// Sends bytes in messages of bounded size. Returns false if the reader has disconnected.
-async fn send_chunks(mut bytes: Bytes, mut object_requests: u64, mut resume_after: Option<Bytes>, chunks: &ChunkSender) -> bool {
-    while !bytes.is_empty() {
-        let ipc = bytes.split_to(bytes.len().min(CHUNK_BYTES));
-        let resume_after = resume_after.take_if(|_| bytes.is_empty());
-        if chunks.send(Ok(ArrowChunk { ipc, object_requests, resume_after })).await.is_err() {
-            return false;
-        }
-        object_requests = 0;
-    }
-    true
+        host.lease.check()
+    })
 }

@@ -7,7 +7,9 @@
 //! - `ids`: assigns dense ids to integers and to pairs of ids.
 //! - `keys`: maps each row to its group.
 //! - `table`: the groups and their accumulators.
+//! - `bypass`: returns single rows as groups, where grouping would merge few of them.
 
+mod bypass;
 mod ids;
 mod keys;
 mod table;
@@ -17,13 +19,16 @@ use super::block::BlockState;
 use super::builder::BatchBuilder;
 use super::page::{Form, Rows};
 use super::plan::Plan;
-use super::runs::{CurrentBlock, Run, RunMerge};
+use super::runs::{CurrentBlock, Run};
+use super::scan::RowScan;
 use crate::metrics::Metrics;
 use crate::raw::RawRow;
 use crate::read::Sources;
 use crate::sstable::Reader;
 use arrow_array::RecordBatch;
 use arrow_buffer::BooleanBufferBuilder;
+use arrow_schema::SchemaRef;
+use bypass::{rows_to_bypass, single_row_groups};
 use common::partial_aggregate::Grouping;
 use common::{Error, Result};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt, try_unfold};
@@ -48,43 +53,40 @@ const MAX_PENDING_BLOCKS: usize = 16;
 /// Maximum rows and bytes that wait to be grouped after row-by-row MVCC resolution.
 const MAX_RESOLVED: (usize, usize) = (4096, 4 << 20);
 
+type Batches = BoxStream<'static, Result<RecordBatch>>;
+
 struct State<R, G> {
-    plan: Plan,
+    scan: RowScan<R, G>,
     grouping: Grouping,
-    merge: RunMerge<R>,
+    /// Of the output.
+    schema: SchemaRef,
     groups: Groups,
     /// Blocks with the rows that were taken of them: where sources interleave, those come a few at a time.
     taken: Vec<(CurrentBlock<R>, BooleanBufferBuilder)>,
     built: BatchBuilder,
-    metrics: Arc<Metrics>,
-    /// Held as long as the stream.
-    _guard: G,
+    /// How many of the next rows are returned as groups of one.
+    bypassed_rows: usize,
 }
 
 /// The groups of a scan in any order whose columns are [those of the grouping](Grouping::columns).
 ///
 /// # Errors
 /// As [`Grouping::schema`].
-pub(crate) fn scan_groups<R, G>(
-    sources: &Sources<R>,
-    plan: Plan,
-    grouping: Grouping,
-    metrics: Arc<Metrics>,
-    guard: G,
-) -> Result<BoxStream<'static, Result<RecordBatch>>>
+pub(crate) fn scan_groups<R, G>(sources: &Sources<R>, plan: Plan, grouping: Grouping, metrics: Arc<Metrics>, guard: G) -> Result<Batches>
 where
     R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static,
     G: Send + 'static,
 {
-    let (schema, batch_rows) = (grouping.schema(plan.shape.projection.schema())?, plan.batch_rows);
-    let (merge, built) = (RunMerge::new(sources, &plan, metrics.clone()), BatchBuilder::new(plan.shape.projection.clone()));
-    let state = State { groups: no_groups(&plan, &grouping), taken: Vec::new(), plan, grouping, merge, built, metrics, _guard: guard };
+    let schema = grouping.schema(plan.shape.projection.schema())?;
+    let (groups, built) = (no_groups(&plan, &grouping), BatchBuilder::new(plan.shape.projection.clone()));
+    let scan = RowScan::new(sources, plan, metrics, guard);
+    let state = State { scan, grouping, schema, groups, taken: Vec::new(), built, bypassed_rows: 0 };
     let groups = try_unfold(Some(state), |state| async move {
         let Some(mut state) = state else { return Ok::<_, Error>(None) };
-        let goes_on = state.read().await?;
-        Ok(Some((state.finish().await?, goes_on.then_some(state))))
+        let (batches, goes_on) = state.next().await?;
+        Ok(Some((batches, goes_on.then_some(state))))
     });
-    Ok(groups.map_ok(move |groups| stream::iter(groups.into_batches(schema.clone(), batch_rows))).try_flatten().boxed())
+    Ok(groups.try_flatten().boxed())
 }
 
 /// What a scan begins with. Mostly its first key is the event time, of which it wants a single grain: the window of a run.
@@ -100,13 +102,27 @@ fn no_groups(plan: &Plan, grouping: &Grouping) -> Groups {
 }
 
 impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State<R, G> {
+    /// The next batches, and whether more may follow.
+    async fn next(&mut self) -> Result<(Batches, bool)> {
+        if self.bypassed_rows > 0 || self.scan.holds_rows() {
+            let Some(rows) = self.scan.batch().await? else { return Ok((stream::empty().boxed(), false)) };
+            self.bypassed_rows = self.bypassed_rows.saturating_sub(rows.num_rows());
+            return Ok((stream::iter([single_row_groups(&self.grouping, &self.schema, &rows)]).boxed(), true));
+        }
+        let goes_on = self.read().await?;
+        let groups = self.finish().await?;
+        let (count, rows) = groups.counts();
+        self.bypassed_rows = rows_to_bypass(count, rows);
+        Ok((stream::iter(groups.into_batches(self.schema.clone(), self.scan.plan.batch_rows)).boxed(), goes_on))
+    }
+
     /// Reads until it is time for the groups to go out; whether there may be more.
     async fn read(&mut self) -> Result<bool> {
         for _ in 0..MAX_YIELDS_PER_BATCH {
             let mut work = 0;
             while work < YIELD_WORK {
                 work += RUN_WORK;
-                match self.merge.next().await? {
+                match self.scan.merge.next().await? {
                     None => return Ok(false),
                     Some(Run::Row(row)) => self.take_row(row)?,
                     Some(Run::Rows(rows)) => {
@@ -124,7 +140,8 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
     }
 
     fn is_full(&self) -> bool {
-        let leading = self.plan.table.key.first().and_then(|part| self.grouping.keys.iter().position(|key| key.column == part.name));
+        let first_part = self.scan.plan.table.key.first();
+        let leading = first_part.and_then(|part| self.grouping.keys.iter().position(|key| key.column == part.name));
         self.groups.bytes() >= GROUP_BYTES || leading.is_some_and(|key| self.groups.keys.values(key) >= LEADING_VALUES)
     }
 
@@ -134,17 +151,17 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
             self.group_block(0).await?;
         }
         self.group_built()?;
-        Ok(std::mem::replace(&mut self.groups, no_groups(&self.plan, &self.grouping)))
+        Ok(std::mem::replace(&mut self.groups, no_groups(&self.scan.plan, &self.grouping)))
     }
 
     fn take_row(&mut self, row: RawRow) -> Result<()> {
-        let Some(row) = self.plan.resolve_row(row)? else { return Ok(()) };
+        let Some(row) = self.scan.plan.resolve_row(row)? else { return Ok(()) };
         self.built.push(&row)?;
         if self.built.rows() >= MAX_RESOLVED.0 || self.built.bytes() >= MAX_RESOLVED.1 { self.group_built() } else { Ok(()) }
     }
 
     async fn take_run(&mut self, rows: Range<usize>) -> Result<()> {
-        let at = self.merge.at().ok_or_else(|| Error::internal("a run of rows without their block"))?;
+        let at = self.scan.merge.at().ok_or_else(|| Error::internal("a run of rows without their block"))?;
         let is_last = rows.end == at.state.block.rows();
         let place = self.taken.iter().rposition(|(other, _)| Arc::ptr_eq(&other.state, &at.state)).unwrap_or_else(|| {
             self.taken.push((at.clone(), BooleanBufferBuilder::new(at.state.block.rows())));
@@ -153,7 +170,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
         let (_, taken) = &mut self.taken[place];
         taken.resize(rows.start);
         taken.append_n(rows.len(), true);
-        self.merge.take_rows(&rows, &(rows.end..rows.end));
+        self.scan.merge.take_rows(&rows, &(rows.end..rows.end));
         if is_last {
             self.group_block(place).await?;
         }
@@ -163,7 +180,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
     fn group_built(&mut self) -> Result<()> {
         let batch = self.built.finish()?;
         let columns = batch.columns().iter().map(|array| Values::of(Form::Plain(array.clone()))).collect::<Result<Vec<_>>>()?;
-        self.metrics.rows_read.add(batch.num_rows() as u64);
+        self.scan.metrics.rows_read.add(batch.num_rows() as u64);
         self.groups.add(&columns, batch.num_rows());
         Ok(())
     }
@@ -180,15 +197,15 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> State
         if let Some((key, time)) = time {
             columns[key] = Values::Same(Some(time));
         }
-        self.metrics.rows_read.add(rows.len() as u64);
-        self.metrics.rows_scanned_by_column.add(rows.len() as u64);
+        self.scan.metrics.rows_read.add(rows.len() as u64);
+        self.scan.metrics.rows_scanned_by_column.add(rows.len() as u64);
         self.groups.add(&columns, rows.len());
         Ok(())
     }
 
     /// The key that is the event time, with an instant that stands for all rows of a block; `None` if their own ones are needed.
     fn one_time(&self, block: &BlockState) -> Option<(usize, i64)> {
-        let (time, (first, last)) = (self.plan.table.time_column.as_ref()?, block.event_times()?);
+        let (time, (first, last)) = (self.scan.plan.table.time_column.as_ref()?, block.event_times()?);
         let (at, key) = self.grouping.keys.iter().enumerate().find(|(_, key)| key.column == *time && key.grain > 1)?;
         let is_measured = self.grouping.measures.iter().any(|measure| measure.column == *time);
         (!is_measured && first.0.div_euclid(key.grain) == last.0.div_euclid(key.grain)).then_some((at, first.0))

@@ -65,6 +65,11 @@ impl Groups {
         self.keys.bytes() + (self.rows.len() * (1 + self.measures.len()) + carries) * size_of::<(i64, bool)>()
     }
 
+    /// The number of groups, and the number of rows in them.
+    pub(super) fn counts(&self) -> (usize, usize) {
+        (self.rows.iter().filter(|rows| **rows > 0).count(), self.rows.iter().sum::<i64>() as usize)
+    }
+
     /// All groups, at most `batch_rows` at a time.
     pub(super) fn into_batches(mut self, schema: SchemaRef, batch_rows: usize) -> impl Iterator<Item = Result<RecordBatch>> {
         let (most, mut rest) = ((BATCH_BYTES / self.keys.widest().max(1)).clamp(1, batch_rows), 0..self.rows.len() as u32);

@@ -79,6 +79,49 @@ proptest! {
     }
 }
 
+/// Decimals of both signs, one with too many digits, any 16 bytes, and a cell of another length.
+fn wide_cell() -> impl Strategy<Value = Vec<u8>> {
+    let decimal = |units: i128| common::value::Value::decimal_cell(units).to_vec();
+    prop_oneof![
+        20 => (-999_i128..=999).prop_map(decimal),
+        1 => prop::sample::select(vec![-1000_i128, 1000]).prop_map(decimal),
+        2 => any::<[u8; 16]>().prop_map(|cell| cell.to_vec()),
+        1 => prop::collection::vec(any::<u8>(), 0..20),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(crate::tests::cases(64, 256)))]
+    #[test]
+    fn pages_of_decimals_and_uuids_become_what_their_cells_become(
+        cells in prop::collection::vec(prop::option::weighted(0.9, wide_cell()), 1..8),
+    ) {
+        let present: Vec<bool> = cells.iter().map(Option::is_some).collect();
+        let zero = common::value::Value::decimal_cell(0).to_vec();
+        let entries: Vec<Vec<u8>> = cells.iter().map(|cell| cell.clone().unwrap_or_else(|| zero.clone())).collect();
+        let codes: Vec<u32> = present.iter().zip(0_u32..).map(|(has, row)| if *has { row } else { 0 }).collect();
+        let flat: Vec<Vec<u8>> = cells.iter().map(|cell| cell.clone().unwrap_or_default()).collect();
+        let offsets = |all: &[Vec<u8>]| OffsetBuffer::<i32>::from_lengths(all.iter().map(Vec::len));
+        let var = Values::Var { offsets: offsets(&flat), data: flat.concat().into() };
+        let dict = Values::Dict { codes: codes.into(), offsets: offsets(&entries), data: entries.concat().into() };
+        for values in [var, dict] {
+            let mut page = page(values, present.clone());
+            page.present = page.present.filter(|nulls| nulls.null_count() > 0);
+            for ty in [ValueType::Decimal { precision: 3, scale: 1 }, ValueType::Uuid] {
+                let ranges = [0..1, 1..cells.len()];
+                prop_assert_eq!(rows_of(&Column::of_page(&page, ty), ty, &ranges), one_by_one(&page, ty, &ranges), "{}", ty);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_number_of_days_beyond_32_bits_is_no_date() {
+    let days = vec![i64::from(i32::MIN), i64::from(i32::MAX), i64::from(i32::MAX) + 1];
+    let column = Column::of_page(&page(Values::Fixed8(days.into()), vec![true; 3]), ValueType::Date);
+    assert_eq!(rows_of(&column, ValueType::Date, &[0..1, 1..3]).unwrap_err(), 2);
+}
+
 #[test]
 fn a_long_piece_is_what_short_ones_are() {
     let numbers: Vec<i64> = (0..2000).map(|n| if n % 3 == 0 { 0 } else { n }).collect();

@@ -1,11 +1,13 @@
 //! Block readahead for columnar scans: loads blocks together with the separately stored pages of their wide columns.
 
 use super::Reader;
+use crate::sstable::Section;
 use crate::sstable::block::Block;
 use crate::sstable::block::column::ColumnPage;
 use crate::sstable::block::columnar::{ColumnarBlock, WidePage};
 use crate::sstable::cache_admission::{CacheAdmission, CacheMode};
 use crate::sstable::index::IndexEntry;
+use bytes::Bytes;
 use common::Result;
 use std::sync::Arc;
 
@@ -20,6 +22,12 @@ impl Reader {
     /// Whether the metadata is in memory.
     pub(crate) fn is_open(&self) -> bool {
         self.meta.get().is_some()
+    }
+
+    /// The keys at which one index partition ends and the next begins. There are none until the SSTable [is open](Self::is_open).
+    pub(crate) fn partition_boundaries(&self) -> impl Iterator<Item = &Bytes> {
+        let partitions = self.meta.get().into_iter().flat_map(|meta| meta.top(Section::Cells).iter().skip(1));
+        partitions.map(|partition| &partition.first_key).filter(|key| self.range().contains(key))
     }
 
     /// Bytes that the cache of all readers may hold in memory.

@@ -1,4 +1,4 @@
-//! Key sampling: estimates how a tablet's bytes are distributed over its keys, to choose split points and to partition parallel scans.
+//! Key sampling: estimates how a tablet's bytes are distributed over its keys, to choose split points and to sample rows.
 
 use crate::tablet::state::inner::Inner;
 use bytes::Bytes;

@@ -2,6 +2,7 @@
 //!
 //! - `point`: point lookups.
 //! - `scan`: scans at a snapshot, and reads of changes.
+//! - `scan_parts`: the key ranges of a parallel scan.
 //! - `changed_times`: the event-time ranges that changed.
 //! - `key_samples`: the distribution of bytes over keys.
 
@@ -9,3 +10,4 @@ pub(super) mod changed_times;
 pub(super) mod key_samples;
 pub(super) mod point;
 pub(super) mod scan;
+mod scan_parts;

@@ -1,6 +1,7 @@
 //! Snapshot reads: scans a tablet at a seq, or reads the changes between two seqs.
 
 use super::point::of_row;
+use super::scan_parts::part_ranges;
 use crate::arrow::{Plan, ScanSpec, ScanTable, scan, scan_groups};
 use crate::event_time::EventTimes;
 use crate::raw::{Scan, normalize, single_key};
@@ -35,16 +36,35 @@ impl Inner {
         Ok(rows(&state.sources_of(scan.event_times.as_ref()), scan, view, spec.row_limit, self.shared.metrics.clone(), guard))
     }
 
-    pub(crate) fn scan(&self, spec: &ScanSpec, grouping: Option<Grouping>, at: Seq) -> Result<ArrowBatches> {
+    pub(crate) fn scan(&self, spec: ScanSpec, grouping: Option<&Grouping>, at: Seq) -> Result<ArrowBatches> {
+        self.scan_parts(spec, grouping, at, 1)?.pop().ok_or_else(|| Error::internal("a scan has no part"))
+    }
+
+    pub(crate) fn scan_parts(&self, spec: ScanSpec, grouping: Option<&Grouping>, at: Seq, max_parts: usize) -> Result<Vec<ArrowBatches>> {
+        let spec = match grouping {
+            Some(grouping) => ScanSpec { columns: grouping.columns(), ordered: false, reverse: false, row_limit: 0, ..spec },
+            None => spec,
+        };
         let (at, guard, state) = self.snapshot(at)?;
         let known = &state.known;
         let known = ScanTable { table: &known.table, rules: &known.rules, projections: &known.projections };
-        let plan = Plan::new(known, spec, &self.range, at, self.shared.config.clock.now())?;
-        let (sources, metrics) = (state.sources_of(plan.event_times()), self.shared.metrics.clone());
-        match grouping {
-            Some(grouping) => scan_groups(&sources, plan, grouping, metrics, guard),
-            None => Ok(scan(&sources, plan, metrics, guard)),
+        let (guard, now) = (Arc::new(guard), self.shared.config.clock.now());
+        let start = |plan: Plan| {
+            let (sources, metrics) = (state.sources_of(plan.event_times()), self.shared.metrics.clone());
+            match grouping {
+                Some(grouping) => scan_groups(&sources, plan, grouping.clone(), metrics, guard.clone()),
+                None => Ok(scan(&sources, plan, metrics, guard.clone())),
+            }
+        };
+        let whole = Plan::new(known, &spec, &self.range, at, now)?;
+        if max_parts > 1 && !spec.ordered && spec.row_limit == 0 {
+            let sstables = state.sources_of(whole.event_times()).sstables;
+            let ranges = part_ranges(&sstables, &normalize(&spec.ranges, &self.range), &self.range, max_parts);
+            if ranges.len() > 1 {
+                return ranges.iter().map(|range| start(Plan::new(known, &spec, range, at, now)?)).collect();
+            }
         }
+        Ok(vec![start(whole)?])
     }
 
     pub(crate) fn changes(&self, from: Seq, to: Seq, range: &KeyRange, wanted: Option<TimeRange>) -> Result<ChangeBatches> {

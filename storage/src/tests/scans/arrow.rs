@@ -2,7 +2,7 @@
 
 use crate::arrow::{BatchBuilder, Comparison, Predicate, Projection, ScanSpec, Test};
 use crate::tests::harness::{World, ingest, without_cache_at_times};
-use crate::{Engine, Tablet, TabletOpen};
+use crate::{Engine, EngineConfig, Tablet, TabletOpen};
 use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray;
 use arrow_array::types::Int64Type;
@@ -39,6 +39,7 @@ pub(crate) fn table() -> Arc<Table> {
                     {"name": "m", "type": "decimal(38,2)"}, {"name": "u", "type": "uuid"}, {"name": "i", "type": "interval"},
                     {"name": "l", "type": "list<struct<a: bool, m: decimal(5,1)>>"},
                     {"name": "y", "type": "int64", "family": "young"}, {"name": "v", "type": "string", "family": "versions"},
+                    {"name": "p", "type": "decimal(18,2)"},
                 ],
                 "families": {
                     "young": {"gc": {"max_age_seconds": 100}},
@@ -275,7 +276,7 @@ fn wanted(row: &Row, Predicate { column, test }: &Predicate) -> bool {
 }
 
 /// Rows as text, for batches whose order is open.
-fn lines(batch: &RecordBatch) -> Vec<String> {
+pub(crate) fn lines(batch: &RecordBatch) -> Vec<String> {
     let mut lines: Vec<_> = (0..batch.num_rows()).map(|i| format!("{:?}", batch.slice(i, 1).columns())).collect();
     lines.sort();
     lines
@@ -289,11 +290,16 @@ pub(crate) struct Run {
 
 impl Run {
     pub(crate) async fn new() -> Self {
-        let mut world = World::new();
-        world.tune = |config| {
+        Self::tuned(|config| {
             without_cache_at_times(config);
             config.block_bytes = 1500;
-        };
+        })
+        .await
+    }
+
+    pub(crate) async fn tuned(tune: fn(&mut EngineConfig)) -> Self {
+        let mut world = World::new();
+        world.tune = tune;
         let engine = world.engine().await;
         let tablet = engine.open_tablet(TabletOpen { table: table(), ..world.opening() }).await.unwrap();
         Self { world, engine, tablet }
@@ -385,7 +391,7 @@ proptest! {
 }
 
 /// Rows of ann, one an instant, with `n` rising and `s` as it is declared; `b` is rare.
-fn rising(count: i64) -> Vec<RowMutation> {
+pub(crate) fn rising(count: i64) -> Vec<RowMutation> {
     let set = |name: &str, v: Value| {
         let c = table().column(name).unwrap().clone();
         Mutation::Set { family: c.family, qualifier: c.stored(), timestamp: None, value: v.to_cell() }
@@ -419,6 +425,20 @@ async fn clean_blocks_are_scanned_by_column() {
     run.tablet.write(vec![rising(500).pop().unwrap()], None).await.unwrap();
     run.compare(ScanSpec { predicates: vec![at_least(400)], ..ScanSpec::columns(["n", "s"]) }, run.tablet.visible()).await;
     assert_eq!(by_column() - before, 599, "but for the one that the memtable has too");
+}
+
+#[tokio::test]
+async fn scattered_rows_keep_their_order_among_resolved_rows() {
+    let run = Run::tuned(|_| {}).await;
+    run.tablet.write(rising(300), None).await.unwrap();
+    run.tablet.flush().await.unwrap();
+    run.tablet.write(rising(300).into_iter().step_by(50).collect(), None).await.unwrap();
+    let test = Test::In(["text 0", "text 1", "text 4"].map(|text| Value::String(text.into())).to_vec());
+    let predicates = vec![Predicate { column: "s".into(), test }];
+    for (ordered, reverse) in [(true, false), (true, true), (false, false)] {
+        let spec = ScanSpec { predicates: predicates.clone(), ordered, reverse, ..ScanSpec::columns(["at", "n", "s", "b", "p", "attrs"]) };
+        run.compare(spec, run.tablet.visible()).await;
+    }
 }
 
 #[tokio::test]

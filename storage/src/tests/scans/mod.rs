@@ -3,9 +3,13 @@
 //! - `arrow`: columnar scans, compared with row reads.
 //! - `merge_free`: the fast path, compared with MVCC resolution.
 //! - `partial_aggregates`: aggregate pushdown.
+//! - `parts`: parallel scans.
+//! - `runtime_filters`: join keys that drop rows early.
 //! - `cache_admission`: the blocks that scans leave in the cache.
 
 pub(super) mod arrow;
 pub(super) mod cache_admission;
 pub(super) mod merge_free;
 pub(super) mod partial_aggregates;
+mod parts;
+mod runtime_filters;

@@ -3,12 +3,13 @@
 use super::arrow::{Run, key_of, op, scan_spec, table};
 use crate::arrow::ScanSpec;
 use arrow_array::cast::AsArray;
-use arrow_array::types::{Date32Type, Int64Type, TimestampMicrosecondType};
+use arrow_array::types::{Date32Type, Decimal128Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{ArrayRef, RecordBatch};
 use common::ErrorKind;
 use common::ids::Seq;
 use common::partial_aggregate::{Function, GroupKey, Grouping, Measure, is_groupable};
 use common::row::{Mutation, RowMutation};
+use common::value::Value;
 use futures::TryStreamExt;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -19,7 +20,8 @@ type Totals = BTreeMap<Vec<String>, Vec<Option<i128>>>;
 fn number(array: &ArrayRef, row: usize) -> Option<i64> {
     let time = array.as_primitive_opt::<TimestampMicrosecondType>().map(|times| times.value(row));
     let day = array.as_primitive_opt::<Date32Type>().map(|days| days.value(row).into());
-    array.as_primitive_opt::<Int64Type>().map(|numbers| numbers.value(row)).or(time).or(day).filter(|_| array.is_valid(row))
+    let units = array.as_primitive_opt::<Decimal128Type>().map(|decimals| decimals.value(row) as i64);
+    array.as_primitive_opt::<Int64Type>().map(|numbers| numbers.value(row)).or(time).or(day).or(units).filter(|_| array.is_valid(row))
 }
 
 /// Of groups, or of rows as groups of one.
@@ -101,6 +103,29 @@ async fn groups_that_fill_their_memory_go_out_and_come_again() {
         }
     }
     assert!(compare(&run, &ScanSpec::default(), &by("s", 1)).await > 40);
+}
+
+/// The first rows are all different, which starts the bypass. The later ones are all in one group.
+#[tokio::test]
+async fn rows_bypass_grouping_where_it_has_merged_few() {
+    let run = Run::tuned(|config| config.block_rows = 512).await;
+    let set = |name: &str, value: Value| {
+        let column = table().column(name).unwrap().clone();
+        Mutation::Set { family: column.family, qualifier: column.stored(), timestamp: None, value: value.to_cell() }
+    };
+    let row = |user: String, at: i64| {
+        let mut mutations = vec![set("n", Value::Int64(at))];
+        mutations.extend((at % 3 == 0).then(|| set("p", Value::Decimal { units: i128::from(-at), precision: 18, scale: 2 })));
+        RowMutation { key: key_of(&user, at, None), mutations }
+    };
+    let rows = (0..2600).map(|n| row(format!("a{n}"), n)).chain((1..=200).map(|at| row("z".into(), -at)));
+    run.tablet.write(rows.collect(), None).await.unwrap();
+    run.tablet.flush().await.unwrap();
+    let measure = |(function, column): (Function, &str)| Measure { function, column: column.into() };
+    let measures = [(Function::Sum, "n"), (Function::Sum, "p"), (Function::Count, "p"), (Function::Count, "n"), (Function::Max, "at")];
+    let keys = vec![GroupKey { column: "user".into(), grain: 1 }, GroupKey { column: "at".into(), grain: 1000 }];
+    assert_eq!(compare(&run, &ScanSpec::default(), &Grouping { keys, measures: measures.map(measure).to_vec() }).await, 2800);
+    assert_eq!(compare(&run, &ScanSpec::default(), &by("at", 1000)).await, 4);
 }
 
 #[tokio::test]
