@@ -6,7 +6,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, Result};
 use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::logical_expr::expr::AggregateFunction;
-use datafusion::logical_expr::{Expr, ExprSchemable, cast, ident, when};
+use datafusion::logical_expr::{Expr, ExprSchemable, ScalarUDF, cast, ident, when};
 use pgsql::SqlVersion;
 
 /// Aggregate functions whose result depends on neither duplicates nor order.
@@ -16,11 +16,19 @@ const DUPLICATE_INSENSITIVE: [&str; 7] = ["min", "max", "bool_and", "bool_or", "
 pub(super) struct Merged {
     pub(super) call: Expr,
     /// What tablets work out for it.
-    pub(super) measure: Option<Measure>,
-    /// What must be the same in all rows of a group for it, [lowered](Way::lower).
+    pub(super) measures: Vec<Measure>,
+    /// What must be the same in all rows of a group for it, [lowered](PushdownPath::lower).
     pub(super) uses: Vec<Expr>,
+    pub(super) finish: Finish,
+}
+
+/// How the result of a merging call becomes that of the original call.
+pub(super) enum Finish {
+    Unchanged,
     /// It adds up counts, and gives null where 0 is meant.
-    pub(super) counts: bool,
+    NullAsZero,
+    /// It is divided by the result of another merging call.
+    Quotient { divisor: Box<Expr>, divide: ScalarUDF },
 }
 
 /// What takes the place of a call over rows of this schema; `None` if it needs each of them.
@@ -44,10 +52,11 @@ pub(super) fn merged(call: &Expr, schema: &DFSchema, path: &PushdownPath<'_>, ve
     let uses = filter.into_iter().chain(measure.is_none().then_some(lowered)).collect();
     let counts = function == Some(Function::Count);
     let call = Expr::AggregateFunction(AggregateFunction { func: if counts { sum_udaf() } else { func }, params });
-    Ok(Some(Merged { call, measure, uses, counts }))
+    let finish = if counts { Finish::NullAsZero } else { Finish::Unchanged };
+    Ok(Some(Merged { call, measures: measure.into_iter().collect(), uses, finish }))
 }
 
-/// Whether tablets are asked to group by, or to measure, a column of this type. Their groups hold 64-bit numbers and text.
+/// Whether tablets are asked to group by, or to measure, a column of this type in every SQL version.
 pub(super) fn is_groupable(ty: &DataType) -> bool {
     !ty.is_decimal() && !matches!(ty, DataType::Interval(_))
 }

@@ -9,20 +9,23 @@
 //! - `pushdown_path` finds the operators between a scan and an aggregate.
 //! - `grain` finds the columns that expressions use, and their time precision.
 //! - `calls` rewrites aggregate calls to merge partial results.
+//! - `exact` does so for `avg` and for decimals, in SQL version 2 and where no join lies between the scan and the aggregate.
 
 mod calls;
+mod exact;
 mod grain;
 mod pushdown_path;
 
 use super::table::TabletTable;
-use calls::{Merged, is_groupable, merged};
+use calls::{Finish, Merged, is_groupable, merged};
 use common::ids::TableId;
 use common::partial_aggregate::{GroupKey, Grouping};
 use common::schema::Table;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result};
-use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, Projection, TableScan, lit, when};
+use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, Projection, TableScan, ident, lit, when};
+use exact::merged_exactly;
 use pgsql::SqlVersion;
 use pushdown_path::PushdownPath;
 use std::collections::HashMap;
@@ -68,13 +71,39 @@ fn in_two_stages(aggregate: &Aggregate, path: &PushdownPath<'_>, input: &TabletT
     if aggregate.group_expr.iter().chain(&aggregate.aggr_expr).any(|expr| expr.is_volatile() || matches!(expr, Expr::GroupingSet(_))) {
         return Ok(None);
     }
-    let calls = aggregate.aggr_expr.iter().map(|call| merged(call, aggregate.input.schema(), path, version));
+    let staged = over_groups(aggregate, path, input, version, false)?;
+    if staged.is_some() || version.is_v1() || !has_decimals_or_avg(aggregate, path.scan) {
+        return Ok(staged);
+    }
+    let Some(flat) = path.flatten(aggregate)? else { return Ok(None) };
+    let Some(path) = PushdownPath::all(&flat.input).pop() else { return Ok(None) };
+    over_groups(&flat, &path, input, version, true)
+}
+
+fn has_decimals_or_avg(aggregate: &Aggregate, scan: &TableScan) -> bool {
+    let is_avg = |call: &Expr| matches!(call.clone().unalias(), Expr::AggregateFunction(call) if call.func.name() == "avg");
+    scan.projected_schema.fields().iter().any(|field| field.data_type().is_decimal()) || aggregate.aggr_expr.iter().any(is_avg)
+}
+
+/// With `exact`, decimals and `avg` qualify too. The aggregate must then be [flattened](PushdownPath::flatten).
+fn over_groups(
+    aggregate: &Aggregate,
+    path: &PushdownPath<'_>,
+    input: &TabletTable,
+    version: SqlVersion,
+    exact: bool,
+) -> Result<Option<LogicalPlan>> {
+    let schema = aggregate.input.schema();
+    let calls = aggregate.aggr_expr.iter().map(|call| {
+        let found = if exact { merged_exactly(call, schema)? } else { None };
+        if found.is_some() { Ok(found) } else { merged(call, schema, path, version) }
+    });
     let Some(calls) = calls.collect::<Result<Option<Vec<_>>>>()? else { return Ok(None) };
     let mut uses = path.conditions()?;
     uses.extend(aggregate.group_expr.iter().map(|key| path.lower(key)).collect::<Result<Vec<_>>>()?);
     uses.extend(calls.iter().flat_map(|call| call.uses.clone()));
-    let Some(keys) = keys(&input.table, &uses)? else { return Ok(None) };
-    let mut measures: Vec<_> = calls.iter().filter_map(|call| call.measure.clone()).collect();
+    let Some(keys) = keys(&input.table, &uses, exact)? else { return Ok(None) };
+    let mut measures: Vec<_> = calls.iter().flat_map(|call| call.measures.clone()).collect();
     measures.sort_by_key(ToString::to_string);
     measures.dedup();
     let added: Vec<_> = measures.iter().map(ToString::to_string).chain([Grouping::ROWS.to_owned()]).collect();
@@ -85,12 +114,12 @@ fn in_two_stages(aggregate: &Aggregate, path: &PushdownPath<'_>, input: &TabletT
 }
 
 /// What tells groups apart for these expressions; `None` if hardly two rows would agree in it.
-fn keys(table: &Table, uses: &[Expr]) -> Result<Option<Vec<GroupKey>>> {
+fn keys(table: &Table, uses: &[Expr], with_decimals: bool) -> Result<Option<Vec<GroupKey>>> {
     let (schema, mut keys) = (table.arrow_schema(), Vec::new());
     for (column, grain) in grain::grains(uses)? {
         // Tablets are quickest where the keys with few values come last.
         let (rank, grain) = match schema.field_with_name(&column)?.data_type() {
-            ty if !is_groupable(ty) => return Ok(None),
+            ty if !(is_groupable(ty) || (with_decimals && ty.is_decimal())) => return Ok(None),
             DataType::Timestamp(..) if grain == 1 => return Ok(None),
             DataType::Timestamp(..) => (0, grain),
             _ if table.key_part(&column).is_some() => (1, 1),
@@ -110,9 +139,16 @@ fn merge(aggregate: &Aggregate, groups: LogicalPlan, calls: &[Merged]) -> Result
     for (column, merged) in columns[first..].iter_mut().zip(calls) {
         let (relation, name) = column.qualified_name();
         named.push(merged.call.clone().alias_qualified(relation.clone(), &name));
-        if merged.counts {
-            *column = when(column.clone().is_not_null(), column.clone()).otherwise(lit(0_i64))?.alias_qualified(relation, name);
-        }
+        let finished = match &merged.finish {
+            Finish::Unchanged => continue,
+            Finish::NullAsZero => when(column.clone().is_not_null(), column.clone()).otherwise(lit(0_i64))?,
+            Finish::Quotient { divisor, divide } => {
+                let divisor_name = format!("divisor of {name}");
+                named.push(Expr::clone(divisor).alias(&divisor_name));
+                divide.call(vec![column.clone(), ident(divisor_name)])
+            }
+        };
+        *column = finished.alias_qualified(relation, name);
     }
     let merged = Aggregate::try_new(Arc::new(groups), aggregate.group_expr.clone(), named)?;
     Projection::try_new(columns, Arc::new(LogicalPlan::Aggregate(merged))).map(LogicalPlan::Projection)

@@ -4,7 +4,7 @@
 
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, Projection, TableScan, ident, lit};
+use datafusion::logical_expr::{Aggregate, Expr, Filter, JoinType, LogicalPlan, Projection, TableScan, ident, lit};
 use std::sync::Arc;
 
 /// A table scan and the operators through which its rows reach an aggregate.
@@ -49,6 +49,26 @@ impl<'a> PushdownPath<'a> {
     pub(super) fn conditions(&self) -> Result<Vec<Expr>> {
         let filtering = self.steps.iter().enumerate().filter(|(_, (node, _))| !matches!(node, LogicalPlan::Projection(_)));
         filtering.flat_map(|(at, (node, _))| node.expressions().into_iter().map(move |expr| lower(expr, &self.steps[..=at]))).collect()
+    }
+
+    /// The aggregate at its upper end in terms of the scan's columns, with only filters between the two. `None` if the path has a join.
+    pub(super) fn flatten(&self, aggregate: &Aggregate) -> Result<Option<Aggregate>> {
+        let (outputs, keys) = (aggregate.schema.columns(), aggregate.group_expr.len());
+        // Equal group keys share one output column.
+        if outputs.len() != keys + aggregate.aggr_expr.len() || self.steps.iter().any(|(node, _)| matches!(node, LogicalPlan::Join(_))) {
+            return Ok(None);
+        }
+        let mut input = LogicalPlan::TableScan(self.scan.clone());
+        for condition in self.conditions()? {
+            input = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(input))?);
+        }
+        let mut exprs = Vec::new();
+        for (expr, output) in aggregate.group_expr.iter().chain(&aggregate.aggr_expr).zip(outputs) {
+            let lowered = self.lower(expr)?;
+            exprs.push(if lowered.try_as_col() == Some(&output) { lowered } else { lowered.alias_qualified(output.relation, output.name) });
+        }
+        let calls = exprs.split_off(keys);
+        Aggregate::try_new(Arc::new(input), exprs, calls).map(Some)
     }
 
     /// The same steps over another scan, whose `added` columns are handed up; what is made of columns that it lacks is left out.

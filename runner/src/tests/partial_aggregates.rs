@@ -12,7 +12,7 @@ use rand::{Rng, SeedableRng};
 use std::collections::HashMap;
 
 /// Each query with what tablets group its rows by.
-const GROUPED: [(&str, &str); 29] = [
+const GROUPED: [(&str, &str); 40] = [
     ("", "select count(*), count(s), sum(n), min(at), max(d), min(rare), sum(rare) from raw.all"),
     ("", "select count(*), count(n), sum(n), max(at) from raw.all where s = 'none'"),
     ("at to 86400 s, s", "select at::date, s, count(*), sum(n), max(at) from raw.all group by 1, 2"),
@@ -48,10 +48,30 @@ const GROUPED: [(&str, &str); 29] = [
     ("s", "select c, count(*) from (select count(*) as c from raw.all group by s union all select count(n) from raw.all) group by 1"),
     ("s", "select s, rank() over (order by count(*)) from raw.all group by 1 order by 1 limit 3"),
     ("n", "select count(*) from raw.all where n > (select min(n) from raw.all)"),
+    // The shapes of TPC-H queries 1 and 6.
+    (
+        "discount, tax, b, s",
+        "select s, b, sum(price), sum(price * (1 - discount)), sum(price * (1 - discount) * (1 + tax)), avg(n), avg(price), avg(discount),
+           count(*) from raw.all where d <= date '1970-01-03' group by s, b",
+    ),
+    ("discount", "select sum(price * discount) from raw.all where discount between 0.005 and 0.02 and price < 24"),
+    ("", "select sum(price), avg(price), min(price), max(tax), count(price), avg(rare) from raw.all"),
+    ("", "select sum(price), avg(price), min(price), count(price), avg(n) from raw.all where s = 'none'"),
+    ("n", "select sum(n * price), sum(2 * tax * 0.5) from raw.all"),
+    ("price", "select price, count(*), sum(price * price) from raw.all group by 1"),
+    ("b, s", "select b, avg(price) filter (where s = 'u1'), sum(tax) filter (where s = 'none') from raw.all group by 1"),
+    ("id", "select k, sum(net), avg(p) from (select id % 3 as k, price * 2 as net, price as p from raw.all) x where k > 0 group by 1"),
+    ("s", "select x.name, avg(price) from (select s as name, price from raw.all) x where name like '%1' group by 1"),
+    ("tax", "select count(distinct tax), max(tax + 1) from raw.all"),
+    ("at to 86400 s", "select at::date, avg(n) from raw.all group by 1"),
 ];
 
 /// These need each row.
-const SINGLE: [&str; 9] = [
+const SINGLE: [&str; 13] = [
+    "select sum(price - tax) from raw.all",
+    "select sum(price / 3) from raw.all",
+    "select sum(wide), avg(wide) from raw.all",
+    "select country, sum(price) from raw.all a join raw.users u on u.user = a.s group by 1",
     "select s, sum(f), count(*) from raw.all group by 1",
     "select s, median(n) from raw.all group by 1",
     "select at, count(*) from raw.all group by 1",
@@ -72,6 +92,7 @@ fn row(table: &Table, random: &mut StdRng) -> RowMutation {
         let value = match column.ty {
             ValueType::Int64 => Value::Int64(n),
             ValueType::Float64 => Value::Float64(n as f64 / 2.0),
+            ValueType::Decimal { precision, scale } => Value::Decimal { units: i128::from(n), precision, scale },
             ValueType::Bool => Value::Bool(n > 0),
             ValueType::Date => Value::Date(n as i32),
             ValueType::Timestamp => Value::Timestamp(Micros(n * 13 * HOUR)),
@@ -80,7 +101,7 @@ fn row(table: &Table, random: &mut StdRng) -> RowMutation {
         let set = Mutation::Set { family: column.family, qualifier: column.stored(), timestamp: None, value: value.to_cell() };
         mutations.extend(random.random_bool(if column.name == "rare" { 0.03 } else { 0.8 }).then_some(set));
     }
-    RowMutation { key, mutations: if mutations.len() < 3 { vec![Mutation::DeleteRow] } else { mutations } }
+    RowMutation { key, mutations: if mutations.len() < 6 { vec![Mutation::DeleteRow] } else { mutations } }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,7 +109,10 @@ async fn groups_made_by_tablets_change_no_answer() {
     let (world, random) = (World::with_memtable(256 << 10).await, &mut StdRng::seed_from_u64(7));
     let spec = serde_json::json!({
         "name": "raw.all", "key": [{"id": "int64"}, {"at": "timestamp desc"}], "time_column": "at",
-        "columns": {"n": "int64", "rare": "int64", "f": "float64", "b": "bool", "d": "date", "t": "timestamp", "s": "string"},
+        "columns": {
+            "n": "int64", "rare": "int64", "f": "float64", "b": "bool", "d": "date", "t": "timestamp", "s": "string",
+            "price": "decimal(15,2)", "discount": "decimal(15,2)", "tax": "decimal(1,1)", "wide": "decimal(19,2)",
+        },
     });
     world.cluster.submit(Command::CreateTable { spec: serde_json::from_value(spec).unwrap() }).await.unwrap();
     let table = world.cluster.table("raw.all").unwrap();
@@ -108,6 +132,8 @@ async fn groups_made_by_tablets_change_no_answer() {
     }
     let large = 6_000_000_000_000_000_000;
     world.put(&[("u1".into(), 1, 1, large), ("u1".into(), 1, 2, large)]).await;
+    let mean = answer(&world.sql.context(HashMap::new()).unwrap(), "select avg(n) from raw.events", false).await.0;
+    assert_eq!(mean, [format!("{large}.0000000000000000")]);
     for sql in ["select sum(n) from raw.events", "select sum(n + 1) - 2 from raw.events"] {
         if let Ok(batches) = world.sql.context(HashMap::new()).unwrap().sql(sql).await.unwrap().collect().await {
             let sum = datafusion::arrow::util::display::array_value_to_string(batches[0].column(0), 0).unwrap();
