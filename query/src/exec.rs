@@ -1,13 +1,11 @@
 //! The tablet scan operator: a DataFusion execution plan that streams Arrow batches, with one partition per tablet.
 //!
-//! The `hints` module holds its statistics and runtime filters. The `restart` module reruns a query whose scan cannot resume after
-//! a failover.
+//! The `hints` module holds its statistics and runtime filters. The `portable` module prepares it for distributed plans.
 
 mod hints;
-mod restart;
+mod portable;
 
 pub(crate) use hints::{JoinKeys, Publisher, ScanHints};
-pub use restart::execute_with_restart;
 
 use super::error::into_datafusion;
 use cluster_client::{Cluster, TabletScan};

@@ -9,6 +9,7 @@
 //! - `filter_pushdown`, `row_predicates` and `time_predicates` do predicate pushdown. `residual` restores inexact filters.
 //! - `planner` applies the final rewrites, including `partial_aggregate` and `day_truncation`.
 //! - `statistics` estimates row counts and orders joins. `runtime_filter` sends join keys to tablet scans.
+//! - [`distributed`] executes statements, and spreads the large ones over the stage workers.
 //! - `fast_path` and `wide` reduce planning time for small runs and for wide tables.
 //! - [`lookup`] answers key lookups without planning.
 //! - `result_forms` decides how decimals and intervals of a result are written.
@@ -22,6 +23,7 @@ mod catalog;
 mod day_truncation;
 #[cfg(test)]
 mod dialect_tests;
+pub mod distributed;
 mod error;
 mod exec;
 #[cfg(test)]
@@ -55,6 +57,7 @@ mod wide;
 mod wide_tests;
 
 pub use bound_view::BoundView;
+pub use distributed::stage_service;
 pub use error::from_datafusion;
 pub use exec::ROWS_SCANNED;
 pub use fast_path::enable_fast_path;

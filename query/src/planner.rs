@@ -6,6 +6,7 @@
 use super::residual::restore_filters;
 use super::table::{Usage, used};
 use crate::day_truncation::DAYS;
+use crate::distributed::{is_exact_sum, is_staged};
 use crate::fast_path::is_fast_path;
 use crate::partial_aggregate::group_at_tablets;
 use crate::{runtime_filter, statistics};
@@ -54,7 +55,7 @@ impl QueryPlanner for Planner {
             plan = group_at_tablets(plan, pgsql::SqlVersion::of(session.config_options())).await?.transform_up(count_days)?.data;
         }
         let physical = statistics::plan_physical(plan, session).await?;
-        if fast_path { Ok(physical) } else { runtime_filter::install(physical) }
+        if fast_path || is_staged(session.config()) { Ok(physical) } else { runtime_filter::install(physical) }
     }
 }
 
@@ -85,6 +86,7 @@ fn depends_on_order(aggregate: &Aggregate) -> Result<bool> {
     for expr in &aggregate.aggr_expr {
         let Expr::AggregateFunction(call) = expr.clone().unalias() else { return Ok(true) };
         let adds_floats = matches!(call.func.name(), "sum" | "avg")
+            && !is_exact_sum(&call.func)
             && call.params.args.iter().map(|arg| arg.get_type(aggregate.input.schema())).any(|ty| !ty.is_ok_and(|ty| !ty.is_floating()));
         if adds_floats || !ORDER_INSENSITIVE.contains(&call.func.name()) {
             return Ok(true);

@@ -7,13 +7,14 @@
 mod describe;
 
 use crate::catalog::{Datasets, NO_DATASET};
+use crate::distributed::{Tasks, set_tasks};
 use crate::error::from_datafusion;
 use crate::isolation::{Limits, QueryWorkers};
 use crate::memory::AdjustablePool;
 use crate::process::threads_for;
 use crate::stored_view::ViewPlanner;
 use crate::versions::Versions;
-use crate::{exec, fast_path, functions, planner, spill, wide};
+use crate::{distributed, fast_path, functions, planner, spill, wide};
 use cluster_client::Cluster;
 use common::ids::TableId;
 use common::schema::Table;
@@ -116,6 +117,8 @@ pub struct Sql {
     compiler: Mutex<Option<Compiler>>,
     /// Where user SQL is evaluated; `None` in a worker, which evaluates it itself.
     workers: Option<Arc<QueryWorkers>>,
+    /// The setting of new sessions. Held only to read or replace it.
+    distribution: Mutex<Tasks>,
 }
 
 impl Sql {
@@ -138,20 +141,31 @@ impl Sql {
     /// SQL over this cluster, whose sessions begin with `template`.
     #[must_use]
     pub fn of(cluster: Arc<Cluster>, template: Arc<SessionTemplate>) -> Arc<Self> {
-        Arc::new(Self { cluster, template, compiler: Mutex::default(), workers: None })
+        Arc::new(Self { cluster, template, compiler: Mutex::default(), workers: None, distribution: Mutex::new(Tasks::from_env()) })
     }
 
     /// As [`Self::of`], for a server: it comes with a pool of query workers. Must be called on a runtime.
     #[must_use]
     pub fn isolated(cluster: Arc<Cluster>, template: Arc<SessionTemplate>, limits: Limits) -> Arc<Self> {
         let workers = Some(QueryWorkers::new(cluster.clone(), limits));
-        Arc::new(Self { cluster, template, compiler: Mutex::default(), workers })
+        Arc::new(Self { cluster, template, compiler: Mutex::default(), workers, distribution: Mutex::new(Tasks::from_env()) })
     }
 
     /// The pool that must evaluate SQL written by users, if this process is a server.
     #[must_use]
     pub fn workers(&self) -> Option<&Arc<QueryWorkers>> {
         self.workers.as_ref()
+    }
+
+    /// How new sessions distribute their plans.
+    #[must_use]
+    pub fn distribution(&self) -> Tasks {
+        *self.distribution.lock()
+    }
+
+    /// Sets how the sessions that are made from now on distribute their plans.
+    pub fn set_distribution(&self, tasks: Tasks) {
+        *self.distribution.lock() = tasks;
     }
 
     /// The cluster.
@@ -181,6 +195,7 @@ impl Sql {
         catalogs.register_catalog(CATALOG.to_owned(), Arc::new(Datasets::new(self.cluster.catalog(), versions, views)));
         let mut session = self.template.state(version)?.clone();
         session.register_catalog_list(Arc::new(catalogs));
+        set_tasks(&mut session, self.distribution());
         session.mark_start_execution();
         Ok(session)
     }
@@ -227,7 +242,10 @@ impl Sql {
 }
 
 /// See [`Sql::query`].
-pub(super) async fn run(session: SessionState, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
+pub(super) async fn run(mut session: SessionState, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
+    if let Some(tasks) = Tasks::from_hint(sql)? {
+        set_tasks(&mut session, tasks);
+    }
     let statement = derived::sql::parse(&session, sql)?;
     if let Some((frame, schema)) = plan_bundled(&session, &statement).await {
         return Ok(wide::unbundle(execute(frame, params).await?, schema));
@@ -261,7 +279,7 @@ async fn execute(mut frame: DataFrame, params: Vec<ScalarValue>) -> Result<Senda
     if !params.is_empty() {
         frame = frame.with_param_values(ParamValues::from(params)).map_err(|e| from_datafusion(&e))?;
     }
-    exec::execute_with_restart(frame).await.map_err(|e| from_datafusion(&e))
+    distributed::execute(frame).await.map_err(|e| from_datafusion(&e))
 }
 
 /// Plans one statement, as definitions are read too.

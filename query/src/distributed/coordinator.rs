@@ -1,0 +1,223 @@
+//! The coordinator: decides whether plans are worth distributing, and executes one on the stage workers. It never retries.
+
+use super::codec::{Codec, CodecFactory};
+use super::failure::{classify, lost_worker};
+use super::placement::Placement;
+use super::report::{self, Counters, StageStats};
+use super::split::{Splitter, StagedPlan};
+use super::stage::operators;
+use super::tasks::Tasks;
+use super::transport::{self, Observer};
+use super::{Plan, prepare};
+use crate::error::{from_datafusion, into_datafusion};
+use crate::exec::TabletScanExec;
+use crate::fast_path::is_fast_path;
+use crate::runtime_filter;
+use cluster_client::Cluster;
+use common::{Error, Result};
+use datafusion::arrow::array::RecordBatch;
+use datafusion::error::{DataFusionError, Result as PlanResult};
+use datafusion::execution::TaskContext;
+use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{ExecutionPlan, SendableRecordBatchStream, execute_stream};
+use datafusion_distributed::DistributedExec;
+use futures::{StreamExt, TryStreamExt, stream};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+
+/// Plans whose scans are estimated to return fewer bytes run in one process.
+const MIN_DISTRIBUTED_BYTES: u64 = 128 << 20;
+
+/// Plans and executes on a fixed set of stage workers.
+#[derive(Debug)]
+pub struct Coordinator {
+    cluster: Arc<Cluster>,
+    session: SessionState,
+    placement: Arc<Placement>,
+    codec: Codec,
+}
+
+impl Coordinator {
+    /// A coordinator for the unoptimized queries of one run, or `None` if they should run in one process.
+    ///
+    /// Unless the session forces tasks, that is so for a small input, for fewer than two workers, and for aggregates whose result
+    /// depends on row order. Float sums and averages do not, because a distributed plan computes them exactly.
+    ///
+    /// # Errors
+    /// Those of planning.
+    pub async fn for_plans(cluster: &Arc<Cluster>, session: &SessionState, plans: &[LogicalPlan], extension: CodecFactory) -> Result<Option<Self>> {
+        if !is_considered(cluster, session) {
+            return Ok(None);
+        }
+        let mut scans = Vec::new();
+        for plan in plans {
+            if Tasks::of(session) == Tasks::Auto && prepare::depends_on_arrival(plan).map_err(|e| from_datafusion(&e))? {
+                return Ok(None);
+            }
+            let local = session.create_physical_plan(plan).await.map_err(|e| from_datafusion(&e))?;
+            scans.extend(tablet_scans(&local));
+        }
+        Ok(Self::for_scans(cluster, session, &scans, Some(extension)).await)
+    }
+
+    /// A coordinator for the query whose plan for one process is `local`. Rows that are only passed on gain nothing from workers.
+    pub(super) async fn for_query(session: &SessionState, local: &Plan) -> Option<Self> {
+        if Tasks::of(session) == Tasks::Auto && !combines_rows(local) {
+            return None;
+        }
+        let scans = tablet_scans(local);
+        let cluster = scans.first()?.downcast_ref::<TabletScanExec>()?.cluster().clone();
+        if is_considered(&cluster, session) { Self::for_scans(&cluster, session, &scans, None).await } else { None }
+    }
+
+    async fn for_scans(cluster: &Arc<Cluster>, session: &SessionState, scans: &[Plan], extension: Option<CodecFactory>) -> Option<Self> {
+        let (tasks, mut owners, mut bytes) = (Tasks::of(session), BTreeSet::new(), 0_u64);
+        for scan in scans {
+            let scan = scan.downcast_ref::<TabletScanExec>()?;
+            owners.extend(scan.owners().into_iter().flatten());
+            if tasks == Tasks::Auto && bytes < MIN_DISTRIBUTED_BYTES {
+                bytes = bytes.saturating_add(scan.estimated_bytes().await);
+            }
+        }
+        if tasks == Tasks::Auto && bytes < MIN_DISTRIBUTED_BYTES {
+            return None;
+        }
+        let placement = Arc::new(Placement::new(cluster.reachable_stage_workers().await, &owners, tasks));
+        if tasks == Tasks::Auto && placement.tasks() < 2 {
+            return None;
+        }
+        let session = prepare::staged_session(session, placement.tasks());
+        Some(Self { cluster: cluster.clone(), session, placement, codec: Codec::new(cluster, extension) })
+    }
+
+    /// The number of partitions of one task, which is at least 2.
+    #[must_use]
+    pub fn partitions(&self) -> usize {
+        self.session.config().target_partitions()
+    }
+
+    /// Makes later plans use sort-merge joins, which spill. A hash join is faster, but fails if its build side exceeds memory.
+    pub fn spill_joins(&mut self) {
+        self.session.config_mut().options_mut().optimizer.prefer_hash_join = false;
+    }
+
+    /// The optimized physical plan of an unoptimized one, without stages yet.
+    ///
+    /// # Errors
+    /// Those of planning.
+    pub async fn plan(&self, plan: &LogicalPlan) -> Result<Arc<dyn ExecutionPlan>> {
+        prepare::physical_plan(&self.session, plan).await.map_err(|e| from_datafusion(&e))
+    }
+
+    /// Cuts a plan into stages and runs it once. A plan that cannot be distributed runs in this process.
+    /// The last of the statistics, with the number 0, are those of this process. Dropping the future cancels all tasks.
+    ///
+    /// # Errors
+    /// Those of the plan's operators, with their kinds. `Unavailable` if a worker is lost, which later coordinators then avoid.
+    pub async fn collect(&self, plan: Arc<dyn ExecutionPlan>) -> Result<(Vec<RecordBatch>, Vec<StageStats>)> {
+        let started = self.split(&plan).map_or_else(
+            |reason| {
+                tracing::info!(reason = %reason.message(), "a large plan runs in one process");
+                self.start_here(plan.clone())
+            },
+            |staged| self.start(staged),
+        );
+        let (batches, execution) = started.map_err(|e| from_datafusion(&e))?;
+        let batches: Vec<RecordBatch> = batches.try_collect().await.map_err(|e| from_datafusion(&e))?;
+        let stats = execution.stats(batches.iter().map(RecordBatch::num_rows).sum());
+        Ok((batches, stats))
+    }
+
+    /// An error tells why the plan must run in one process.
+    pub(super) fn split(&self, plan: &Plan) -> PlanResult<StagedPlan> {
+        Splitter::new(&self.placement, &self.codec, &self.session.task_ctx()).split(plan)
+    }
+
+    /// The stages of a plan without running it.
+    pub(super) fn describe(&self, plan: &StagedPlan) -> Vec<StageStats> {
+        let catalog = self.cluster.catalog();
+        plan.stages.iter().map(|stage| report::planned(stage, &catalog)).chain([own_part(&plan.head, 0)]).collect()
+    }
+
+    fn start_here(&self, plan: Plan) -> PlanResult<(SendableRecordBatchStream, Execution)> {
+        let head = runtime_filter::install(plan)?;
+        let batches = execute_stream(head.clone(), self.session.task_ctx())?;
+        let plan = StagedPlan { head, stages: Vec::new() };
+        Ok((batches, Execution { cluster: self.cluster.clone(), plan, counters: Arc::default() }))
+    }
+
+    /// Sends the tasks to their workers. Dropping the stream cancels them.
+    pub(super) fn start(&self, plan: StagedPlan) -> PlanResult<(SendableRecordBatchStream, Execution)> {
+        let (counters, (sender, failures)) = (Arc::new(Counters::default()), mpsc::channel(1));
+        let (mut config, observer) = (self.session.config().clone(), Observer { counters: counters.clone(), failures: sender });
+        transport::for_coordinator(&mut config, &self.cluster, &self.codec, observer, self.placement.tasks())?;
+        let context = Arc::new(TaskContext::from(&self.session).with_session_config(config));
+        let batches = DistributedExec::new(plan.head.clone()).execute(0, context)?;
+        let running = Running { cluster: self.cluster.clone(), batches, failures };
+        let batches = RecordBatchStreamAdapter::new(plan.head.schema(), stream::try_unfold(running, Running::next).fuse());
+        Ok((Box::pin(batches), Execution { cluster: self.cluster.clone(), plan, counters }))
+    }
+}
+
+/// The checks that cost nothing.
+fn is_considered(cluster: &Cluster, session: &SessionState) -> bool {
+    match Tasks::of(session) {
+        Tasks::Local => false,
+        Tasks::Forced(_) => true,
+        Tasks::Auto => !is_fast_path(session.config_options()) && cluster.stage_workers().len() > 1,
+    }
+}
+
+fn tablet_scans(plan: &Plan) -> Vec<Plan> {
+    if plan.is::<TabletScanExec>() { vec![plan.clone()] } else { plan.children().into_iter().flat_map(tablet_scans).collect() }
+}
+
+/// Whether a plan joins, groups or sorts. A window needs a sort, unless its rows come in key order.
+fn combines_rows(plan: &Plan) -> bool {
+    let name = plan.name();
+    ["Join", "Agg", "SortExec"].iter().any(|part| name.contains(part)) || plan.children().into_iter().any(combines_rows)
+}
+
+fn own_part(head: &Plan, rows: usize) -> StageStats {
+    let (rows, rows_scanned) = (rows as u64, report::rows_scanned(head) as u64);
+    StageStats { exchange: "result", tasks: 1, rows, rows_scanned, operators: operators(head).join("\n"), ..StageStats::default() }
+}
+
+/// The output of a plan whose tasks are running.
+struct Running {
+    cluster: Arc<Cluster>,
+    batches: SendableRecordBatchStream,
+    failures: mpsc::Receiver<Error>,
+}
+
+impl Running {
+    async fn next(mut self) -> Result<Option<(RecordBatch, Self)>, DataFusionError> {
+        let next = tokio::select! {
+            biased;
+            Some(error) = self.failures.recv() => Err(error),
+            next = self.batches.next() => next.transpose().map_err(|e| classify(&e)),
+        };
+        if let Some(address) = next.as_ref().err().and_then(lost_worker) {
+            self.cluster.report_stage_worker_failure(address);
+        }
+        Ok(next.map_err(into_datafusion)?.map(|batch| (batch, self)))
+    }
+}
+
+/// The record of one execution.
+pub(super) struct Execution {
+    cluster: Arc<Cluster>,
+    plan: StagedPlan,
+    counters: Arc<Counters>,
+}
+
+impl Execution {
+    /// Complete once the output has ended, with so many `rows`.
+    pub fn stats(&self, rows: usize) -> Vec<StageStats> {
+        let catalog = self.cluster.catalog();
+        self.plan.stages.iter().map(|stage| self.counters.stats(stage, &catalog)).chain([own_part(&self.plan.head, rows)]).collect()
+    }
+}

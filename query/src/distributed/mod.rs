@@ -1,0 +1,42 @@
+//! Distributed execution: cuts a large plan into stages, and runs their tasks on the stage workers beside the tablet servers.
+//!
+//! A logical plan goes in, and record batches come out. This is the only module that uses `datafusion-distributed`, which carries
+//! plans and batches between processes. See `docs/design/distributed-execution.md`.
+//!
+//! - Entry points: `statement` runs a query, `explain` describes one, and `attempts` retries it. `coordinator` runs one plan once.
+//! - Planning: `tasks` is the session setting, and `placement` picks the workers. `prepare` plans for them, with the float sums of
+//!   `exact_sum`. `split` cuts a plan into the nodes of `stage`, and `verify` checks that each stage survives `codec`.
+//! - Execution: `transport` connects the processes, `worker` is the gRPC service, and `task` runs a plan inside it.
+//! - `failure` carries errors between processes, and `report` sums up what the tasks did.
+
+mod attempts;
+mod codec;
+mod coordinator;
+mod exact_sum;
+mod explain;
+mod failure;
+mod placement;
+mod prepare;
+mod report;
+mod split;
+mod stage;
+mod statement;
+mod task;
+mod tasks;
+mod transport;
+mod verify;
+mod worker;
+
+pub use codec::CodecFactory;
+pub use coordinator::Coordinator;
+use datafusion::physical_plan::ExecutionPlan;
+pub(crate) use exact_sum::is_exact_sum;
+pub(crate) use prepare::is_staged;
+pub use report::StageStats;
+pub(crate) use statement::execute;
+use std::sync::Arc;
+pub use task::task_of;
+pub use tasks::{Tasks, set_tasks};
+pub use worker::stage_service;
+
+type Plan = Arc<dyn ExecutionPlan>;
