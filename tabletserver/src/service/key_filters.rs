@@ -16,7 +16,7 @@ const MAX_KEPT_PERCENT: usize = 90;
 const PAUSED_BATCHES: u32 = 4;
 const MIN_ROWS_TO_PAUSE: usize = 1024;
 
-static DROPPED_ROWS: LazyLock<Counter> =
+pub(super) static DROPPED_ROWS: LazyLock<Counter> =
     LazyLock::new(|| counter("stele_runtime_filter_dropped_rows", "Scanned rows that a join's runtime filter kept from being sent"));
 
 struct Filter {
