@@ -1,3 +1,4 @@
+mod read;
 mod staging;
 
 use crate::{Error, Result};
@@ -10,8 +11,7 @@ use object_store::{
     CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMode, PutMultipartOptions, PutOptions,
     PutPayload, PutResult, RenameOptions, UploadPart,
 };
-use rustix::buffer::spare_capacity;
-use rustix::io::{pread, retry_on_intr};
+use read::RangeReader;
 use staging::StagingFile;
 use std::fmt;
 use std::fs::{self, File};
@@ -34,6 +34,7 @@ type StoreResult<T> = object_store::Result<T>;
 pub struct DurableLocal {
     inner: Arc<LocalFileSystem>,
     root: PathBuf,
+    reader: RangeReader,
 }
 
 impl DurableLocal {
@@ -47,7 +48,7 @@ impl DurableLocal {
         fs::create_dir_all(root).map_err(|e| wrong(&e))?;
         let root = root.canonicalize().map_err(|e| wrong(&e))?;
         let inner = LocalFileSystem::new_with_prefix(&root).map_err(|e| wrong(&e))?;
-        Ok(Self { inner: Arc::new(inner), root })
+        Ok(Self { inner: Arc::new(inner), root, reader: RangeReader::default() })
     }
 
     fn put_blocking(&self, location: &Path, payload: &PutPayload, mode: &PutMode) -> StoreResult<PutResult> {
@@ -101,35 +102,6 @@ fn sync_folder(folder: &std::path::Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// Reads ranges of one file, each into memory of its own that is not filled with zeros first. A range that reaches over the end is
-/// cut short there.
-fn read_ranges(place: &std::path::Path, location: &Path, ranges: &[Range<u64>]) -> StoreResult<Vec<Bytes>> {
-    let wrong = |e: io::Error| match e.kind() {
-        io::ErrorKind::NotFound => object_store::Error::NotFound { path: location.to_string(), source: e.into() },
-        _ => generic(location, e),
-    };
-    let file = File::open(place).map_err(wrong)?;
-    let size = file.metadata().map_err(wrong)?.len();
-    ranges.iter().map(|range| read_range(&file, size, range).map_err(wrong)).collect()
-}
-
-fn read_range(file: &File, size: u64, range: &Range<u64>) -> io::Result<Bytes> {
-    if range.start >= size || range.end <= range.start {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("bytes {} to {} of {size}", range.start, range.end)));
-    }
-    let length = usize::try_from(range.end.min(size) - range.start).map_err(io::Error::other)?;
-    let mut out = Vec::with_capacity(length);
-    // The standard library would fill the memory first, and ask for it in several pieces.
-    while out.len() < length {
-        let offset = range.start + out.len() as u64;
-        if retry_on_intr(|| pread(file, spare_capacity(&mut out), offset))? == 0 {
-            break;
-        }
-    }
-    out.truncate(length);
-    Ok(out.into())
-}
-
 fn generic(location: &Path, e: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> object_store::Error {
     let source: Box<dyn std::error::Error + Send + Sync> = e.into();
     object_store::Error::Generic { store: "DurableLocal", source: format!("{location}: {source}").into() }
@@ -161,8 +133,10 @@ impl ObjectStore for DurableLocal {
 
     async fn get_ranges(&self, location: &Path, ranges: &[Range<u64>]) -> StoreResult<Vec<Bytes>> {
         let place = self.inner.path_to_filesystem(location)?;
-        let (at, ranges) = (location.clone(), ranges.to_vec());
-        tokio::task::spawn_blocking(move || read_ranges(&place, &at, &ranges)).await.map_err(|e| generic(location, e))?
+        self.reader.read(place, ranges).await.map_err(|e| match e.kind() {
+            io::ErrorKind::NotFound => object_store::Error::NotFound { path: location.to_string(), source: e.into() },
+            _ => generic(location, e),
+        })
     }
 
     fn delete_stream(&self, locations: BoxStream<'static, StoreResult<Path>>) -> BoxStream<'static, StoreResult<Path>> {
