@@ -217,11 +217,16 @@ impl TabletServerConfig {
         }
     }
 
+    /// Whether the object store is a cloud store, and not a folder.
+    #[must_use]
+    pub fn has_remote_store(&self) -> bool {
+        self.store.contains("://") && !self.store.starts_with("file://")
+    }
+
     /// The size of the disk cache in bytes, or `None` if it is disabled.
     #[must_use]
     pub fn disk_cache(&self) -> Option<u64> {
-        let is_remote = self.store.contains("://") && !self.store.starts_with("file://");
-        let default = if is_remote { DEFAULT_DISK_CACHE_BYTES } else { 0 };
+        let default = if self.has_remote_store() { DEFAULT_DISK_CACHE_BYTES } else { 0 };
         Some(self.disk_cache_bytes.unwrap_or(default)).filter(|bytes| *bytes > 0)
     }
 }

@@ -18,6 +18,9 @@ pub struct EngineConfig {
     pub incarnation: Incarnation,
     /// Where SSTables and manifests live.
     pub store: SharedStore,
+    /// Whether a request to the store costs far more than its bytes, as with S3. Reads then prefetch from all SSTables at once, and
+    /// a tablet loads its indexes when it opens. Default: false.
+    pub remote_store: bool,
     /// Where the log is written.
     pub log: LogConfig,
     /// Time.
@@ -75,7 +78,7 @@ pub struct EngineConfig {
     pub pins: Arc<dyn ObjectPins>,
     /// How SSTables are compacted.
     pub compaction: CompactionConfig,
-    /// Whether flushes and compactions start by themselves.
+    /// Whether flushes, compactions and the loading of indexes start by themselves.
     pub background: bool,
     /// Where they run.
     pub threads: Threads,
@@ -117,10 +120,12 @@ impl Default for CompactionConfig {
 /// A cache on a local disk of what SSTables hold, as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskCacheConfig {
-    /// A folder of its own. What is in it is lost when an engine opens it.
+    /// A folder of its own. Its entries are kept across restarts, unless `cluster` or `bytes` change.
     pub folder: PathBuf,
     /// Bytes of disk, at least [`Self::MIN_BYTES`]. More: fewer reads from the object store.
     pub bytes: u64,
+    /// Identifies the object store's cluster. SSTable names are unique only within one.
+    pub cluster: String,
 }
 
 impl DiskCacheConfig {
@@ -186,6 +191,7 @@ impl EngineConfig {
             server,
             incarnation,
             store,
+            remote_store: false,
             log: LogConfig::Disk { dir: log_dir },
             clock,
             memtable_bytes: 256 << 20,

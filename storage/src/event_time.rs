@@ -1,12 +1,15 @@
 //! Event times of row keys, and which of them a read wants.
 
+use bytes::Bytes;
 use common::key::{KeyRange, PartCodec};
 use common::schema::{KeySchema, Table, TableKind};
 use common::time::{Micros, TimeRange};
+use common::value::{Value, ValueType};
 use std::sync::Arc;
 
 /// Ranges of a read above which it is not worth finding out which times they hold.
 const MAX_RANGES: usize = 64;
+const DAY_MICROS: i64 = 86_400_000_000;
 
 /// Which event times a read wants, where a key part holds them.
 #[derive(Clone, Debug)]
@@ -48,6 +51,31 @@ impl EventTimes {
     /// The event time in a row key.
     pub(crate) fn time(&self, key: &[u8]) -> Option<Micros> {
         event_time(&self.table, self.part, key)
+    }
+
+    /// The key bytes before the event time, if all keys of these sorted ranges have the same. Filters hold such prefixes.
+    pub(crate) fn common_prefix(&self, ranges: &[KeyRange]) -> Option<Bytes> {
+        let all = KeyRange::new(ranges.first()?.start.clone(), ranges.last()?.end.clone());
+        let keys = KeySchema::new(&self.table.key, self.table.kind == TableKind::Derived).with_time(Some(self.part));
+        Some(all.start.slice(..keys.common_prefix(&all)?.len()))
+    }
+
+    /// The key bytes before the event time, if that is the first key part.
+    pub(crate) fn table_prefix(&self) -> Option<Bytes> {
+        (self.part == 0).then(|| self.table.key_schema().prefix().into())
+    }
+
+    /// The bytes that start all keys with this prefix and event time. `None` if the key part cannot hold that time exactly.
+    pub(crate) fn key_at(&self, prefix: &[u8], time: Micros) -> Option<Bytes> {
+        let (_, codec) = self.part();
+        let value = match codec.ty {
+            ValueType::Timestamp => Value::Timestamp(time),
+            ValueType::Date if time.0 % DAY_MICROS == 0 => Value::Date(i32::try_from(time.0 / DAY_MICROS).ok()?),
+            _ => return None,
+        };
+        let mut key = prefix.to_vec();
+        codec.encode(Some(&value), &mut key).ok()?;
+        Some(key.into())
     }
 
     /// Whether a row of the merge is whole: its SSTables were not left out.

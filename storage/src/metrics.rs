@@ -56,6 +56,8 @@ counters! {
     sstable_bytes_written,
     /// Bytes of SSTables read from the object store.
     sstable_bytes_read,
+    /// Of these, bytes that were read on an estimate of where wide pages are.
+    speculative_bytes_read,
     /// Requests to the object store that put an object or a part of one.
     store_puts,
     /// Requests to the object store that read.
@@ -88,6 +90,8 @@ counters! {
     disk_cache_bytes_read,
     /// Bytes given to the disk cache; it may leave some out when they come too fast.
     disk_cache_bytes_written,
+    /// Bytes that the disk cache held when the engine started.
+    disk_cache_bytes_kept,
     /// Times that the disk cache did not answer, or with damaged bytes.
     disk_cache_failures,
     /// Blocks that scans left out for what is known of their values.
@@ -206,8 +210,8 @@ fn export_sizes(stats: &MetricsSnapshot, sizes: &Sizes, samples: &mut Samples) {
 fn export_caches(stats: &MetricsSnapshot, sizes: &Sizes, samples: &mut Samples) {
     let block_hits = stats.cache_hits + stats.cache_index_hits + stats.cache_filter_hits;
     let block_misses = stats.cache_misses + stats.cache_index_misses + stats.cache_filter_misses;
-    // foyer does not report its usage. The disk cache starts empty and evicts only when it is full.
-    let disk_bytes = stats.disk_cache_bytes_written.min(sizes.disk_cache_capacity);
+    // foyer does not report its usage. The disk cache evicts only when it is full.
+    let disk_bytes = (stats.disk_cache_bytes_kept + stats.disk_cache_bytes_written).min(sizes.disk_cache_capacity);
     for (cache, hits, misses, bytes) in
         [("block", block_hits, block_misses, stats.cache_bytes), ("disk", stats.disk_cache_hits, stats.disk_cache_misses, disk_bytes)]
     {

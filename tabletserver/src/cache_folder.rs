@@ -1,7 +1,7 @@
 //! The folder of the disk cache, if the `cache_dir` setting names one.
 //!
-//! Cache keys are unique only within one cluster, so two servers must never use the same files. Each server therefore locks
-//! the first free numbered subfolder of `cache_dir`. The engine empties that subfolder when it starts.
+//! Two servers must never use the same files at once. Each server therefore locks the first free numbered subfolder of `cache_dir`.
+//! The engine reuses the entries in that subfolder if they are of the same cluster, and deletes them otherwise.
 
 use common::{Error, Result};
 use std::fs::{File, TryLockError};

@@ -137,7 +137,7 @@ impl TabletServer {
         };
         let identity = data.begin_incarnation(server, &cluster)?;
         tracing::info!(server = server.0, incarnation = identity.incarnation.0, %local_addr, "tablet server starts");
-        let settings = engine_settings(&config, &identity, store, &data, cache.as_ref(), &env);
+        let settings = engine_settings(&config, &identity, &cluster, store, &data, cache.as_ref(), &env);
         let engine = Engine::open(settings).await?;
         let RuntimeEnv { clock, net, threads, .. } = env;
         let (lease, registry) = (LeaseGuard::new(clock.clone()), Registry::default());
@@ -218,6 +218,7 @@ fn advertised(config: &TabletServerConfig, local: SocketAddr) -> Result<String> 
 fn engine_settings(
     config: &TabletServerConfig,
     identity: &Identity,
+    cluster: &ClusterId,
     store: SharedStore,
     data: &DataDir,
     cache: Option<&CacheFolder>,
@@ -229,14 +230,14 @@ fn engine_settings(
         LogKind::Object => EngineConfig::with_object_log(identity.server, identity.incarnation, store, clock),
     };
     let folder = cache.map_or_else(|| data.cache_dir(), |cache| cache.path().to_owned());
-    let disk_cache = config.disk_cache().map(|bytes| DiskCacheConfig { folder, bytes });
+    let disk_cache = config.disk_cache().map(|bytes| DiskCacheConfig { folder, bytes, cluster: cluster.as_str().to_owned() });
     if cache.is_some() && disk_cache.is_none() {
         tracing::info!("`cache_dir` is unused because the disk cache is off; set `disk_cache_bytes` to turn it on");
     }
     let (memtable_bytes, cache_bytes) = (config.memtable_bytes, config.cache_bytes);
     let compaction = CompactionConfig { concurrent: threads.half(1), ..CompactionConfig::default() };
     let pins = Arc::new(ClusterPins::new(env.net.clone(), config.masters.clone()));
-    EngineConfig { memtable_bytes, cache_bytes, disk_cache, pins, compaction, threads, ..defaults }
+    EngineConfig { remote_store: config.has_remote_store(), memtable_bytes, cache_bytes, disk_cache, pins, compaction, threads, ..defaults }
 }
 
 impl Parts {

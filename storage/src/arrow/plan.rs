@@ -70,6 +70,7 @@ impl Plan {
             // Newer cells outside the range still count as versions; older ones decide nothing.
             oldest: spec.timestamps.start,
             fill_cache: spec.fill_cache,
+            prefix: event_times.as_ref().and_then(|times| times.common_prefix(&ranges)),
             event_times,
             ..Scan::all(ranges, at)
         };
@@ -92,6 +93,14 @@ impl Plan {
     pub(super) fn resolve_row(&self, row: RawRow) -> Result<Option<Row>> {
         let Some(row) = self.view.resolve(row, self.scan.at) else { return Ok(None) };
         Ok(self.shape.filter.passes(&self.table, &row)?.then_some(row))
+    }
+
+    /// Whether all its keys have the same first key part, not counting a salt: the rows of one user, for example.
+    pub(super) fn reads_one_entity(&self) -> bool {
+        let keys = self.table.key_schema();
+        // A common prefix ends before the part that is named as the time.
+        let keys = keys.with_time(Some(1 + usize::from(keys.salt().is_some())));
+        matches!(self.scan.ranges.as_slice(), [range] if keys.common_prefix(range).is_some())
     }
 
     /// Which event times the rows wanted have.

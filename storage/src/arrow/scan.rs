@@ -5,12 +5,13 @@ use super::plan::Plan;
 use super::runs::{CurrentBlock, Run, RunMerge, Wide};
 use crate::metrics::Metrics;
 use crate::raw::RawRow;
-use crate::read::Sources;
+use crate::read::{Segment, Sources, segments};
 use crate::sstable::Reader;
 use arrow_array::RecordBatch;
 use common::Result;
 use futures::StreamExt;
 use futures::stream::{BoxStream, try_unfold};
+use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -22,6 +23,10 @@ const YIELD_RUNS: usize = 4096;
 pub(super) struct RowScan<R, G> {
     pub(super) plan: Plan,
     pub(super) merge: RunMerge<R>,
+    /// The segment of `merge`, until it has been prefetched.
+    to_prefetch: Option<Segment<R>>,
+    /// The segments after that of `merge`. Only a scan with a row limit has any.
+    later: VecDeque<Segment<R>>,
     assembly: Assembly<Wide<R>>,
     /// Rows that may still be given.
     left: usize,
@@ -43,10 +48,18 @@ where
 }
 
 impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> RowScan<R, G> {
-    pub(super) fn new(sources: &Sources<R>, plan: Plan, metrics: Arc<Metrics>, guard: G) -> Self {
-        let merge = RunMerge::new(sources, &plan, metrics.clone());
+    pub(super) fn new(sources: &Sources<R>, mut plan: Plan, metrics: Arc<Metrics>, guard: G) -> Self {
+        let (first, later) = segments(sources, &plan.scan, plan.row_limit);
+        let (merge, to_prefetch) = Self::begin(first, &mut plan, &metrics);
         let assembly = Assembly::new(plan.shape.projection.clone(), plan.batch_rows, plan.ordered, plan.scan.reverse);
-        Self { merge, assembly, left: plan.row_limit, last_key: Vec::new(), plan, metrics, _guard: guard }
+        Self { merge, to_prefetch, later, assembly, left: plan.row_limit, last_key: Vec::new(), plan, metrics, _guard: guard }
+    }
+
+    /// Narrows the plan to a segment. Returns its merge, and the segment itself if it should be prefetched. Longer scans have readahead.
+    fn begin(segment: Segment<R>, plan: &mut Plan, metrics: &Arc<Metrics>) -> (RunMerge<R>, Option<Segment<R>>) {
+        plan.scan = segment.scan.clone();
+        let merge = RunMerge::new(&segment.sources, plan, metrics.clone());
+        (merge, (segment.is_remote() && plan.reads_one_entity()).then_some(segment))
     }
 
     /// Whether rows were taken from the merge and are not returned yet.
@@ -60,7 +73,14 @@ impl<R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static, G> RowSc
         let most_runs = if self.plan.shape.runtime_filters.is_empty() { usize::MAX } else { YIELD_RUNS };
         let mut looked_at = 0;
         while looked_at < most_runs && self.left > 0 && self.assembly.room() > 0 && !self.assembly.is_large_piece() {
-            let Some(run) = self.merge.next().await? else { break };
+            if let Some(segment) = self.to_prefetch.take() {
+                segment.prefetch(self.left).await?;
+            }
+            let Some(run) = self.merge.next().await? else {
+                let Some(segment) = self.later.pop_front() else { break };
+                (self.merge, self.to_prefetch) = Self::begin(segment, &mut self.plan, &self.metrics);
+                continue;
+            };
             match run {
                 Run::Row(row) => self.row(row)?,
                 Run::Rows(rows) => {

@@ -17,7 +17,7 @@ use crate::format::LogName;
 use crate::metrics::{Metrics, Sizes};
 use crate::procedures::Procedures;
 use crate::shared::{Budget, Shared};
-use crate::sstable::{BlockCache, DiskCache, ReaderContext};
+use crate::sstable::{BlockCache, DiskCache, ReaderContext, RemoteLimits};
 use crate::store::Counted;
 use crate::tablet::{self, Inner};
 use crate::wal::{DiskLog, DiskLogConfig, Log, ObjectLog};
@@ -87,14 +87,15 @@ impl Engine {
         let name = LogName { server: config.server, incarnation: config.incarnation };
         let log = begin_log(&config, name, metrics.clone()).await?;
         let disk = match &config.disk_cache {
-            Some(disk) => Some(DiskCache::open(disk, metrics.clone()).await?),
+            Some(disk) => Some(DiskCache::open(disk, name, metrics.clone()).await?),
             None => None,
         };
         let cache = Arc::new(BlockCache::new(config.cache_bytes, config.block_bytes).with_disk(disk));
+        let remote = config.remote_store.then(|| Arc::new(RemoteLimits::default()));
         let (gc_queue, dead) = mpsc::unbounded_channel();
         let shared = Arc::new(Shared {
             log,
-            reader: ReaderContext { store: config.store.clone(), cache, metrics: metrics.clone() },
+            reader: ReaderContext { store: config.store.clone(), cache, metrics: metrics.clone(), remote },
             metrics,
             memory: Budget::new("memtables", config.memtable_bytes),
             staged: Budget::new("staged rows of unpublished runs", config.staged_bytes),
@@ -148,7 +149,22 @@ impl Engine {
         };
         drop(tablets);
         self.wal_recovery.request_sweep();
-        Ok(Tablet::new(opened?))
+        let inner = opened?;
+        if self.shared.config.remote_store && self.shared.config.background {
+            self.start_loading_indexes(inner.clone());
+        }
+        Ok(Tablet::new(inner))
+    }
+
+    /// Warms the caches in the background. The tablet serves meanwhile.
+    fn start_loading_indexes(&self, inner: Arc<Inner>) {
+        let mut tasks = self.tasks.lock();
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(async move {
+            if let Err(e) = inner.load_indexes().await {
+                tracing::warn!(tablet = %inner.id, error = %e, "failed to preload indexes; reads will load them on demand");
+            }
+        });
     }
 
     fn begin_opening(&self, id: TabletId) -> Result<()> {

@@ -5,6 +5,7 @@
 //! - `range_tombstones`: finds the row-range deletes that cover a key.
 //! - `combine`: combines the operands of aggregate cells, like a merge operator.
 //! - `point`: point lookups.
+//! - `segments`: splits a read by time slice, and prefetches from a remote store.
 //! - `stream`: range scans as batches of rows.
 //! - `changes`: the rows that changed between two seqs.
 
@@ -14,6 +15,7 @@ mod merge;
 mod mvcc;
 mod point;
 mod range_tombstones;
+mod segments;
 mod stream;
 
 pub(crate) use changes::{KeyTimes, changes};
@@ -21,6 +23,7 @@ pub(crate) use merge::{Merge, Source, Sources, sources_of};
 pub(crate) use mvcc::{Deletes, Rules, View, rules};
 pub(crate) use point::{NonBlockingRead, row_now, stored, with_memory};
 pub(crate) use range_tombstones::FragmentedTombstones;
+pub(crate) use segments::{Segment, segments};
 pub(crate) use stream::rows;
 
 /// Rows of a batch at most.

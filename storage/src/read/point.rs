@@ -10,6 +10,8 @@ use common::Result;
 use common::ids::{FamilyId, Seq};
 use common::row::Row;
 use common::time::{Micros, TimeRange};
+use futures::FutureExt;
+use futures::future::{try_join, try_join_all};
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -62,19 +64,32 @@ where
 {
     let mut row = RawRow::default();
     let hash = KeyHash::of_row(key);
-    for table in sstables.iter().filter(|t| t.range().contains(key)) {
-        if table.has_range_deletes() {
-            row.covers.extend(table.range_deletes().await?.iter().filter(|d| d.covers(key, scan.at)).map(|d| d.seq));
+    let (mut covering, mut lookups) = (Vec::new(), Vec::new());
+    for table in sstables {
+        let table: &Reader = table;
+        if !table.range().contains(key) {
+            continue;
+        }
+        if table.may_cover(key) {
+            covering.push(table.range_deletes().boxed());
         }
         if !overlaps(Some(table.entry().seqs), scan) {
             continue;
         }
-        let found = match table.row_now(key, hash, scan)? {
-            Found::Row(found) => found,
-            Found::NotInMemory => table.row(key, hash, scan).await?,
-        };
-        found.into_iter().for_each(|found| row.join(found));
+        match table.row_now(key, hash, scan)? {
+            Found::Row(found) => found.into_iter().for_each(|found| row.join(found)),
+            Found::NotInMemory => lookups.push(table.row(key, hash, scan).boxed()),
+        }
     }
+    if covering.is_empty() && lookups.is_empty() {
+        return Ok(row);
+    }
+    // All SSTables are read concurrently.
+    let (deletes, found) = try_join(try_join_all(covering), try_join_all(lookups)).await?;
+    for deletes in deletes {
+        row.covers.extend(deletes.iter().filter(|d| d.covers(key, scan.at)).map(|d| d.seq));
+    }
+    found.into_iter().flatten().for_each(|found| row.join(found));
     Ok(row)
 }
 

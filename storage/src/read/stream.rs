@@ -2,6 +2,7 @@
 
 use super::merge::{Merge, Sources};
 use super::mvcc::View;
+use super::segments::{Segment, segments};
 use super::{BATCH_BYTES, BATCH_ROWS};
 use crate::metrics::Metrics;
 use crate::raw::Scan;
@@ -10,12 +11,17 @@ use common::Result;
 use common::row::Row;
 use futures::StreamExt;
 use futures::stream::{BoxStream, try_unfold};
+use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::ops::Deref;
 use std::sync::Arc;
 
 struct State<R, G> {
     merge: Merge<R>,
+    /// The segment of `merge`, until it has been prefetched.
+    to_prefetch: Option<Segment<R>>,
+    /// The segments after that of `merge`.
+    later: VecDeque<Segment<R>>,
     /// Whether the view allows the merge-free fast path.
     merge_free: bool,
     scan: Arc<Scan>,
@@ -43,9 +49,9 @@ where
     let scan = Arc::new(scan);
     let left = if limit == 0 { u64::MAX } else { limit };
     let merge_free = view.is_plain();
-    let merge = Merge::new(sources, &scan);
-    let merge = if merge_free { merge.with_merge_free_rows() } else { merge };
-    let state = State { merge, merge_free, scan, view, left, metrics, _guard: guard };
+    let (first, later) = segments(sources, &scan, usize::try_from(left).unwrap_or(usize::MAX));
+    let (merge, to_prefetch) = begin(first, merge_free);
+    let state = State { merge, to_prefetch, later, merge_free, scan, view, left, metrics, _guard: guard };
     try_unfold(state, |mut state| async move {
         let batch = state.batch().await?;
         state.metrics.rows_read.add(batch.len() as u64);
@@ -54,10 +60,19 @@ where
     .boxed()
 }
 
+/// Returns the merge of a segment, and the segment itself if it should be prefetched.
+fn begin<R: Deref<Target = Reader> + Clone + Debug>(segment: Segment<R>, merge_free: bool) -> (Merge<R>, Option<Segment<R>>) {
+    let merge = Merge::new(&segment.sources, &segment.scan);
+    (if merge_free { merge.with_merge_free_rows() } else { merge }, segment.is_remote().then_some(segment))
+}
+
 impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
     async fn batch(&mut self) -> Result<Vec<Row>> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while self.left > 0 && batch.len() < BATCH_ROWS && bytes < BATCH_BYTES {
+            if let Some(segment) = self.to_prefetch.take() {
+                segment.prefetch(usize::try_from(self.left).unwrap_or(usize::MAX)).await?;
+            }
             if self.merge_free {
                 let (before, limit) = (batch.len(), BATCH_ROWS - batch.len());
                 let limit = usize::try_from(self.left).map_or(limit, |left| limit.min(left));
@@ -67,7 +82,11 @@ impl<R: Deref<Target = Reader> + Clone + Debug, G> State<R, G> {
                     continue;
                 }
             }
-            let Some(raw) = self.merge.next().await? else { break };
+            let Some(raw) = self.merge.next().await? else {
+                let Some(segment) = self.later.pop_front() else { break };
+                (self.merge, self.to_prefetch) = begin(segment, self.merge_free);
+                continue;
+            };
             let size = raw.bytes();
             if let Some(row) = self.view.resolve(raw, self.scan.at) {
                 bytes += size;

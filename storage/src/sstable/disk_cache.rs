@@ -1,13 +1,14 @@
-//! Stored bytes of SSTables on a local disk, with their checksums: what memory has lost need not come from the object store.
+//! Disk cache: the stored bytes of SSTables on a local disk. It is kept across restarts.
 //!
-//! What is cached is exactly what is read as one: a block, a wide page, a partition. Bytes are verified before they come
-//! here, so that what a store got wrong once does not last, and again by whoever reads them. Names of SSTables are never used
-//! twice within a store, but a folder may be given to another store: so a cache begins empty with each engine.
+//! An entry is one unit of reading: a block, a wide page, a partition or a tail. Entries are verified before they are inserted, and again
+//! when they are read. `folder` empties a cache that belongs to another cluster.
 //!
-//! The disk may fail, be full or hang: then it has nothing, and after some such failures it is not asked any more.
+//! If the disk fails, is full or hangs, lookups miss. After repeated failures the cache is turned off.
+
+mod folder;
 
 use crate::config::DiskCacheConfig;
-use crate::format::SstableName;
+use crate::format::{LogName, SstableName};
 use crate::metrics::Metrics;
 use bytes::Bytes;
 use common::ids::{Epoch, TabletId};
@@ -30,8 +31,6 @@ const PIECE_BYTES: usize = 16 << 20;
 const MAX_PIECES: usize = 256;
 /// Pieces grow no further than this, as foyer's offsets have 32 bits. A cache above 512 GiB has more than [`MAX_PIECES`].
 const MAX_PIECE_BYTES: usize = 2 << 30;
-/// The prefix of the files that foyer creates.
-const PIECE_PREFIX: &str = "foyer-storage-direct-fs-";
 /// Larger entries are not kept.
 const MAX_ENTRY: usize = PIECE_BYTES / 2;
 /// A slower read counts as unanswered, because the object store is not much slower than this.
@@ -68,17 +67,6 @@ fn piece_bytes(capacity: usize) -> usize {
     capacity.div_ceil(MAX_PIECES).next_multiple_of(1 << 20).clamp(PIECE_BYTES, MAX_PIECE_BYTES)
 }
 
-/// Removes the files of an earlier cache. It may have had more pieces, which would take disk space for ever.
-fn remove_pieces(folder: &std::path::Path) -> std::io::Result<()> {
-    for entry in std::fs::read_dir(folder)? {
-        let entry = entry?;
-        if entry.file_name().to_string_lossy().starts_with(PIECE_PREFIX) {
-            std::fs::remove_file(entry.path())?;
-        }
-    }
-    Ok(())
-}
-
 /// A secondary cache of stored SSTable bytes on a local disk.
 pub(crate) struct DiskCache {
     cache: HybridCache<DiskCacheKey, Bytes>,
@@ -94,21 +82,20 @@ impl std::fmt::Debug for DiskCache {
 }
 
 impl DiskCache {
-    /// An empty cache.
+    /// Opens the cache for the server incarnation `user`, with the entries that an earlier one left.
     ///
     /// # Errors
     /// `Unavailable`, naming the folder; `InvalidArgument` for one that is too small.
-    pub(crate) async fn open(config: &DiskCacheConfig, metrics: Arc<Metrics>) -> Result<Self> {
-        let DiskCacheConfig { folder, bytes } = config;
+    pub(crate) async fn open(config: &DiskCacheConfig, user: LogName, metrics: Arc<Metrics>) -> Result<Self> {
+        let DiskCacheConfig { folder: path, bytes, .. } = config;
         let least = DiskCacheConfig::MIN_BYTES;
         let capacity = usize::try_from(*bytes).map_err(|_| Error::invalid(format!("a disk cache of {bytes} bytes")))?;
         if *bytes < least {
             return Err(Error::invalid(format!("a disk cache of {bytes} bytes; it needs at least {least}")));
         }
-        let wrong = |e: &dyn std::fmt::Display| Error::unavailable(format!("cannot open the cache folder '{}': {e}", folder.display()));
-        std::fs::create_dir_all(folder).map_err(|e| wrong(&e))?;
-        remove_pieces(folder).map_err(|e| wrong(&e))?;
-        let device = FsDeviceBuilder::new(folder).with_capacity(capacity).build().map_err(|e| wrong(&e))?;
+        let wrong = |e: &dyn std::fmt::Display| Error::unavailable(format!("cannot open the cache folder '{}': {e}", path.display()));
+        metrics.disk_cache_bytes_kept.set(folder::claim(config, user).map_err(|e| wrong(&e))?);
+        let device = FsDeviceBuilder::new(path).with_capacity(capacity).build().map_err(|e| wrong(&e))?;
         let cache = HybridCacheBuilder::new()
             .with_name("stele")
             .with_policy(HybridCachePolicy::WriteOnInsertion)
@@ -118,7 +105,7 @@ impl DiskCache {
             .storage()
             .with_io_engine_config(PsyncIoEngineConfig::new())
             .with_engine_config(BlockEngineConfig::new(device).with_block_size(piece_bytes(capacity)))
-            .with_recover_mode(RecoverMode::None)
+            .with_recover_mode(RecoverMode::Quiet)
             .build()
             .await
             .map_err(|e| wrong(&e))?;
@@ -140,10 +127,15 @@ impl DiskCache {
 
     /// The bytes of a range of an SSTable, if they are here: as they were inserted, or damaged since.
     pub(crate) async fn get(&self, name: SstableName, range: &Range<u64>) -> Option<Bytes> {
+        self.find(name, range.start).await.filter(|stored| stored.len() as u64 == range.end - range.start)
+    }
+
+    /// The entry at `offset`, whatever its length.
+    pub(crate) async fn find(&self, name: SstableName, offset: u64) -> Option<Bytes> {
         if self.is_off() {
             return None;
         }
-        let found = match tokio::time::timeout(READ_TIMEOUT, self.cache.get(&DiskCacheKey { name, offset: range.start })).await {
+        let found = match tokio::time::timeout(READ_TIMEOUT, self.cache.get(&DiskCacheKey { name, offset })).await {
             Ok(Ok(found)) => found,
             Ok(Err(e)) => {
                 self.failed(&e);
@@ -155,8 +147,7 @@ impl DiskCache {
             }
         };
         self.failures.store(0, Ordering::Relaxed);
-        let stored = found?.value().clone();
-        (stored.len() as u64 == range.end - range.start).then_some(stored)
+        Some(found?.value().clone())
     }
 
     /// Keeps verified bytes of an SSTable. Never waits: what the disk cannot take in time is not kept.
@@ -178,10 +169,10 @@ impl DiskCache {
         !self.is_off() && self.cache.contains(&DiskCacheKey { name, offset })
     }
 
-    /// Ends it.
+    /// Writes the pending entries and stops.
     pub(crate) async fn close(&self) {
         if let Err(e) = self.cache.close().await {
-            tracing::warn!(error = %e, "failed to close the disk cache; it starts empty in any case");
+            tracing::warn!(error = %e, "failed to close the disk cache; its newest entries may be lost");
         }
     }
 
@@ -200,7 +191,9 @@ impl DiskCache {
 
 #[cfg(test)]
 mod tests {
+    use super::folder::{MARKER, PIECE_PREFIX};
     use super::*;
+    use common::ids::{Incarnation, ServerId};
 
     fn name(number: u64) -> SstableName {
         SstableName { home: TabletId(3), epoch: Epoch(2), number }
@@ -210,9 +203,13 @@ mod tests {
         Bytes::from(vec![n as u8; 64 << 10])
     }
 
+    async fn open(folder: &std::path::Path, bytes: u64, incarnation: u64) -> Result<DiskCache> {
+        let config = DiskCacheConfig { folder: folder.to_owned(), bytes, cluster: "a".into() };
+        DiskCache::open(&config, LogName { server: ServerId(1), incarnation: Incarnation(incarnation) }, Arc::default()).await
+    }
+
     async fn cache(folder: &std::path::Path) -> DiskCache {
-        let config = DiskCacheConfig { folder: folder.to_owned(), bytes: DiskCacheConfig::MIN_BYTES };
-        DiskCache::open(&config, Arc::default()).await.unwrap()
+        open(folder, DiskCacheConfig::MIN_BYTES, 1).await.unwrap()
     }
 
     async fn found(cache: &DiskCache, n: u64) -> Option<Bytes> {
@@ -247,19 +244,28 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_cache_begins_empty_and_says_when_it_cannot_be() {
+    async fn entries_survive_restarts_until_they_are_evicted() {
         let folder = tempfile::tempdir().unwrap();
-        let first = cache(folder.path()).await;
-        first.insert(name(1), 7, stored(1));
-        first.settle_for_tests().await;
-        first.close().await;
-        drop(first);
-        assert!(found(&cache(folder.path()).await, 1).await.is_none());
-        let small = DiskCacheConfig { folder: folder.path().to_owned(), bytes: 1 << 20 };
-        assert!(DiskCache::open(&small, Arc::default()).await.unwrap_err().message.contains("at least"));
+        // Each start begins a new piece, and there are four.
+        for n in 1..=8 {
+            let cache = open(folder.path(), DiskCacheConfig::MIN_BYTES, n).await.unwrap();
+            assert_eq!(found(&cache, n - 1).await, (n > 1).then(|| stored(n - 1)));
+            cache.insert(name(n), 7, stored(n));
+            cache.settle_for_tests().await;
+            cache.close().await;
+        }
+        let files = std::fs::read_dir(folder.path()).unwrap().map(|file| file.unwrap());
+        let bytes: u64 = files.filter(|file| file.file_name() != MARKER).map(|file| file.metadata().unwrap().len()).sum();
+        assert!(bytes <= DiskCacheConfig::MIN_BYTES, "{bytes}");
+        assert!(found(&cache(folder.path()).await, 8).await.is_none(), "an earlier incarnation starts empty");
+    }
+
+    #[tokio::test]
+    async fn an_unusable_size_or_folder_is_reported() {
+        let folder = tempfile::tempdir().unwrap();
+        assert!(open(folder.path(), 1 << 20, 1).await.unwrap_err().message.contains("at least"));
         std::fs::write(folder.path().join("file"), "x").unwrap();
-        let file = DiskCacheConfig { folder: folder.path().join("file"), bytes: DiskCacheConfig::MIN_BYTES };
-        assert!(DiskCache::open(&file, Arc::default()).await.unwrap_err().message.contains("file'"));
+        assert!(open(&folder.path().join("file"), DiskCacheConfig::MIN_BYTES, 1).await.unwrap_err().message.contains("file'"));
     }
 
     #[tokio::test]
@@ -286,9 +292,9 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let earlier = folder.path().join(format!("{PIECE_PREFIX}00001000"));
         std::fs::write(&earlier, "x").unwrap();
-        let config = DiskCacheConfig { folder: folder.path().into(), bytes: 20 << 30 };
-        let cache = DiskCache::open(&config, Arc::default()).await.unwrap();
-        assert!(std::fs::read_dir(folder.path()).unwrap().count() <= MAX_PIECES && !earlier.exists());
+        let cache = open(folder.path(), 20 << 30, 1).await.unwrap();
+        let pieces = std::fs::read_dir(folder.path()).unwrap().filter(|file| file.as_ref().unwrap().file_name() != MARKER).count();
+        assert!(pieces <= MAX_PIECES && !earlier.exists());
         cache.insert(name(1), 7, stored(1));
         cache.settle_for_tests().await;
         assert_eq!(found(&cache, 1).await, Some(stored(1)));

@@ -67,7 +67,7 @@ pub(crate) use layout::Layout;
 pub(crate) use meta::Meta;
 pub(crate) use properties::Dictionary;
 pub use properties::{ColumnStats, Properties};
-pub(crate) use reader::{Found, MergeFreeRead, Reader, ReaderContext, RowLookup};
+pub(crate) use reader::{Found, MergeFreeRead, PrefetchLimits, Reader, ReaderContext, RemoteLimits, RowLookup};
 pub use rename::RenamedEnd;
 pub use verify::Sstable;
 pub(crate) use warm::{Fresh, Warm};

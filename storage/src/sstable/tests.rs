@@ -18,7 +18,8 @@ const NAME: SstableName = SstableName { home: TabletId(9), epoch: Epoch(3), numb
 
 /// Opens a finished SSTable.
 pub(crate) fn open(store: &SharedStore, finished: &Finished, cache_bytes: u64) -> Arc<Reader> {
-    let context = ReaderContext { store: store.clone(), cache: Arc::new(BlockCache::new(cache_bytes, 4096)), metrics: Arc::default() };
+    let cache = Arc::new(BlockCache::new(cache_bytes, 4096));
+    let context = ReaderContext { store: store.clone(), cache, metrics: Arc::default(), remote: None };
     Arc::new(Reader::new(context, reference(finished)))
 }
 
@@ -367,7 +368,7 @@ async fn range_deletes_come_back_clipped() {
     );
     let whole = open(&store, &finished, 1 << 20);
     let entry = SstableRef { range: KeyRange::new(key("b"), Some(key("n"))), ..whole.entry().clone() };
-    let context = ReaderContext { store, cache: Arc::new(BlockCache::new(1 << 20, 4096)), metrics: Arc::default() };
+    let context = ReaderContext { store, cache: Arc::new(BlockCache::new(1 << 20, 4096)), metrics: Arc::default(), remote: None };
     let clipped = Reader::new(context, entry).range_deletes().await.unwrap();
     let expected = [(KeyRange::new(key("m"), Some(key("n"))), Seq(9)), (KeyRange::new(key("b"), Some(key("c"))), Seq(3))];
     assert!(clipped.iter().map(|d| (d.range.clone(), d.seq)).eq(expected));

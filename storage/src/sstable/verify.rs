@@ -110,7 +110,7 @@ async fn open(bytes: Bytes, properties: &Properties) -> Result<Reader> {
     let store: SharedStore = Arc::new(InMemory::new());
     let (path, size) = (names::sstable(&properties.name), bytes.len() as u64);
     store.put(&path, bytes.into()).await.map_err(|e| failed("hold", &path, &e))?;
-    let context = ReaderContext { store, cache: Arc::new(BlockCache::new(CACHE.0, CACHE.1)), metrics: Arc::default() };
+    let context = ReaderContext { store, cache: Arc::new(BlockCache::new(CACHE.0, CACHE.1)), metrics: Arc::default(), remote: None };
     Ok(Reader::of_object(context, properties.name, size))
 }
 

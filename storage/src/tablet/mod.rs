@@ -222,6 +222,15 @@ impl Tablet {
         }
     }
 
+    /// Loads the indexes and filters of its SSTables into the caches, up to a quarter of the block cache.
+    /// With a [remote store](crate::EngineConfig::remote_store), the engine starts this when the tablet opens.
+    ///
+    /// # Errors
+    /// `Corrupt` naming object and offset, `NotFound`, `Unavailable`.
+    pub async fn load_indexes(&self) -> Result<()> {
+        self.inner.load_indexes().await
+    }
+
     /// Scans columns of rows as of `at`; `Seq::MAX`: the newest visible. Batches have the asked columns in the asked
     /// order, with the fields of [`Table::full_arrow_schema`].
     ///

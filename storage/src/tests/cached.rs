@@ -47,7 +47,7 @@ async fn reopened(world: &mut World, cache_bytes: u64, disk: bool) -> (Arc<Engin
     let folder = world.dir.path().join("cache");
     let mut config = world.config();
     config.cache_bytes = cache_bytes;
-    config.disk_cache = disk.then_some(DiskCacheConfig { folder, bytes: DiskCacheConfig::MIN_BYTES });
+    config.disk_cache = disk.then_some(DiskCacheConfig { folder, bytes: DiskCacheConfig::MIN_BYTES, cluster: "test".into() });
     let engine = Engine::open(config).await.unwrap();
     let t = engine.open_tablet(world.opening()).await.unwrap();
     (engine, t)

@@ -20,6 +20,7 @@ mod packed;
 mod range_deletes;
 mod reads;
 mod recovery;
+mod remote;
 mod scans;
 mod slices;
 mod staged_sstables;

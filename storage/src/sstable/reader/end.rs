@@ -1,9 +1,10 @@
-//! What lies at the end of an SSTable: read once, in one request if it is small.
+//! The tail of an SSTable: its footer and metadata. It is read once, usually in one request, and is kept in the disk cache.
 
 use super::{Meta, Reader};
 use crate::range_delete::RangeDelete;
 use crate::sstable::UNNUMBERED;
-use crate::sstable::filter::FILTER_INDEX_MAGIC;
+use crate::sstable::cache::Partition;
+use crate::sstable::filter::{FILTER_INDEX_MAGIC, FilterPartition};
 use crate::sstable::footer::{FOOTER_BYTES, Footer, SectionHandle};
 use crate::sstable::index::{PARTITION_ENTRIES, PartitionEntry, TOP_MAGIC};
 use crate::sstable::properties::{DICTIONARY_MAGIC, Dictionary, META_FORMAT, PROPERTIES_MAGIC};
@@ -11,11 +12,20 @@ use crate::sstable::range_deletes::RANGE_DELETES_MAGIC;
 use bytes::Bytes;
 use common::Result;
 use common::envelope::{self, Magic};
+use futures::FutureExt;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 
 /// Bytes that the first read of an SSTable takes from its end: all that stays in memory of most.
 const TAIL_BYTES: u64 = 64 << 10;
+/// From a remote store, the first read includes the index and the filter if they are estimated to fit in this size.
+const MAX_REMOTE_TAIL_BYTES: u64 = 1 << 20;
+/// A generous estimate of the filter's size per row, key prefixes included.
+const FILTER_BYTES_PER_ROW: u64 = 3;
+/// The index is estimated at 1/n of the object.
+const INDEX_DIVISOR: u64 = 128;
+/// The offset under which the disk cache holds a tail. No block starts there.
+const TAIL_KEY: u64 = u64::MAX;
 
 /// The end of an object.
 struct Tail {
@@ -24,30 +34,101 @@ struct Tail {
     from: u64,
 }
 
+impl Tail {
+    fn section(&self, offset: u64, length: u32) -> Option<Bytes> {
+        let from = usize::try_from(offset.checked_sub(self.from)?).ok()?;
+        let to = from.checked_add(length as usize).filter(|to| *to <= self.bytes.len())?;
+        Some(self.bytes.slice(from..to))
+    }
+}
+
 impl Reader {
     pub(crate) async fn meta(&self) -> Result<&Arc<Meta>> {
-        self.meta.get_or_try_init(|| self.read_meta()).await
+        self.meta.get_or_try_init(|| self.read_meta().boxed()).await
     }
 
     async fn read_meta(&self) -> Result<Arc<Meta>> {
-        let size = self.entry.size;
-        let mut tail = self.tail(size.saturating_sub(TAIL_BYTES)).await?;
-        let footer_at = size.saturating_sub(FOOTER_BYTES as u64);
-        let footer = tail.bytes.len().checked_sub(FOOTER_BYTES).map(|at| &tail.bytes[at..]).unwrap_or_default();
-        let footer = Footer::decode(footer, size).map_err(|why| self.damaged(footer_at, &why))?;
+        let (tail, meta) = match self.tail_from_disk().await {
+            Some(found) => found,
+            None => self.tail_from_store().await?,
+        };
+        if self.context.remote.is_some() {
+            self.keep_sections(&tail, &meta);
+        }
+        Ok(Arc::new(meta))
+    }
+
+    async fn tail_from_disk(&self) -> Option<(Tail, Meta)> {
+        let disk = self.context.cache.disk()?;
+        let bytes = disk.find(self.entry.name, TAIL_KEY).await?;
+        let tail = Tail { from: self.entry.size.checked_sub(bytes.len() as u64)?, bytes };
+        let Ok(meta) = self.footer(&tail).and_then(|footer| self.decode_meta(&tail, footer)) else {
+            disk.remove(self.entry.name, TAIL_KEY);
+            return None;
+        };
+        self.context.metrics.disk_cache_hits.add(1);
+        self.context.metrics.disk_cache_bytes_read.add(tail.bytes.len() as u64);
+        Some((tail, meta))
+    }
+
+    async fn tail_from_store(&self) -> Result<(Tail, Meta)> {
+        let mut tail = self.tail(self.entry.size.saturating_sub(self.tail_bytes())).await?;
+        let footer = self.footer(&tail)?;
         if footer.filter_index.offset < tail.from {
             tail = self.tail(footer.filter_index.offset).await?;
         }
+        let meta = self.decode_meta(&tail, footer)?;
+        if let Some(disk) = self.context.cache.disk() {
+            // Data blocks are cached on their own.
+            let blocks = footer.range_deletes.offset.saturating_sub(tail.from) as usize;
+            self.context.metrics.disk_cache_misses.add(1);
+            disk.insert(self.entry.name, TAIL_KEY, Bytes::copy_from_slice(tail.bytes.get(blocks..).unwrap_or_default()));
+        }
+        Ok((tail, meta))
+    }
+
+    /// The size of the first read.
+    fn tail_bytes(&self) -> u64 {
+        let with_index = self.entry.rows.saturating_mul(FILTER_BYTES_PER_ROW).saturating_add(self.entry.size / INDEX_DIVISOR + TAIL_BYTES);
+        if self.context.remote.is_some() && with_index <= MAX_REMOTE_TAIL_BYTES { with_index } else { TAIL_BYTES }
+    }
+
+    fn footer(&self, tail: &Tail) -> Result<Footer> {
+        let size = self.entry.size;
+        let footer = tail.bytes.len().checked_sub(FOOTER_BYTES).map(|at| &tail.bytes[at..]).unwrap_or_default();
+        Footer::decode(footer, size).map_err(|why| self.damaged(size.saturating_sub(FOOTER_BYTES as u64), &why))
+    }
+
+    fn decode_meta(&self, tail: &Tail, footer: Footer) -> Result<Meta> {
         let mut meta = Meta {
-            properties: self.record(&tail, footer.properties, PROPERTIES_MAGIC)?,
-            dictionary: self.record::<Dictionary>(&tail, footer.dictionary, DICTIONARY_MAGIC)?.shared(),
-            filter: self.record(&tail, footer.filter_index, FILTER_INDEX_MAGIC)?,
-            top: self.record(&tail, footer.top, TOP_MAGIC)?,
+            properties: self.record(tail, footer.properties, PROPERTIES_MAGIC)?,
+            dictionary: self.record::<Dictionary>(tail, footer.dictionary, DICTIONARY_MAGIC)?.shared(),
+            filter: self.record(tail, footer.filter_index, FILTER_INDEX_MAGIC)?,
+            top: self.record(tail, footer.top, TOP_MAGIC)?,
             footer,
         };
         self.check(&meta)?;
         meta.number(self.object.given);
-        Ok(Arc::new(meta))
+        Ok(meta)
+    }
+
+    /// Caches the partitions and range deletes that the tail includes. A damaged one is skipped, and read again when it is needed.
+    fn keep_sections(&self, tail: &Tail, meta: &Meta) {
+        for place in meta.top.cells.iter().chain(&meta.top.deletes) {
+            if let Some(Ok(entries)) = tail.section(place.offset, place.length).map(|stored| self.index_partition(meta, place, &stored)) {
+                self.keep_partition(place.offset, Partition::Index(Arc::new(entries)));
+            }
+        }
+        for place in &meta.filter.partitions {
+            if let Some(Ok(filter)) = tail.section(place.offset, place.length).map(|stored| FilterPartition::decode(&stored)) {
+                self.keep_partition(place.offset, Partition::Filter(Arc::new(filter)));
+            }
+        }
+        let SectionHandle { offset, length } = meta.footer.range_deletes;
+        if let Some(Ok(deletes)) = tail.section(offset, length).map(|stored| self.decode_range_deletes(offset, &stored)) {
+            // Fails only if they are loaded already.
+            let _ = self.range_deletes.set(deletes);
+        }
     }
 
     fn check(&self, meta: &Meta) -> Result<()> {
@@ -84,10 +165,9 @@ impl Reader {
     }
 
     fn record<T: DeserializeOwned>(&self, tail: &Tail, place: SectionHandle, magic: Magic) -> Result<T> {
-        let from = place.offset.checked_sub(tail.from).and_then(|n| usize::try_from(n).ok());
-        let bytes = from.and_then(|from| tail.bytes.get(from..from.checked_add(place.length as usize)?));
+        let bytes = tail.section(place.offset, place.length);
         let bytes = bytes.ok_or_else(|| self.damaged(place.offset, "the section lies outside the object's end"))?;
-        self.decode(place.offset, bytes, magic)
+        self.decode(place.offset, &bytes, magic)
     }
 
     pub(super) fn decode<T: DeserializeOwned>(&self, offset: u64, bytes: &[u8], magic: Magic) -> Result<T> {
@@ -97,7 +177,11 @@ impl Reader {
     pub(super) async fn read_range_deletes(&self) -> Result<Arc<[RangeDelete]>> {
         let SectionHandle { offset, length } = self.meta().await?.footer.range_deletes;
         let bytes = self.get(offset..offset + u64::from(length)).await?;
-        let all: Vec<RangeDelete> = self.decode(offset, &bytes, RANGE_DELETES_MAGIC)?;
+        self.decode_range_deletes(offset, &bytes)
+    }
+
+    fn decode_range_deletes(&self, offset: u64, bytes: &[u8]) -> Result<Arc<[RangeDelete]>> {
+        let all: Vec<RangeDelete> = self.decode(offset, bytes, RANGE_DELETES_MAGIC)?;
         let numbered = |d: RangeDelete| RangeDelete { seq: self.entry.given.unwrap_or(d.seq), ..d };
         Ok(all.iter().filter_map(|d| d.within(&self.entry.range)).map(numbered).collect())
     }

@@ -128,12 +128,6 @@ impl Reader {
         }
     }
 
-    async fn load_one<T>(&self, offset: u64, length: u32, decode: impl Fn(&Bytes) -> Result<T>) -> Result<T> {
-        let range = offset..offset.saturating_add(u64::from(length));
-        let mut loaded = self.load(std::slice::from_ref(&range), true, |_, stored, _| decode(stored)).await?;
-        loaded.pop().ok_or_else(|| Error::internal("a range was not read"))
-    }
-
     /// Reads what a step needs. `fill`: blocks stay in the cache.
     pub(in crate::sstable) async fn fetch(&self, need: Need, fill: bool, held: &mut PinnedReads) -> Result<()> {
         match need {
@@ -153,13 +147,25 @@ impl Reader {
     }
 
     async fn load_filter(&self, n: usize) -> Result<Arc<FilterPartition>> {
-        let place = self.meta().await?.filter.partitions.get(n).cloned();
-        let place = place.ok_or_else(|| Error::internal("a filter partition that is not there"))?;
-        let decode = |stored: &Bytes| FilterPartition::decode(stored).map_err(|e| self.damaged(place.offset, &e.message));
-        let filter = Arc::new(self.load_one(place.offset, place.length, decode).await?);
-        self.context.metrics.cache_filter_misses.add(1);
-        self.keep_partition(place.offset, Partition::Filter(filter.clone()));
-        Ok(filter)
+        let read = self.read_filters(&[n]).await?.pop();
+        read.ok_or_else(|| Error::internal("a filter partition was not read"))
+    }
+
+    /// Reads filter partitions by ascending numbers, adjacent ones in one request.
+    pub(super) async fn read_filters(&self, numbers: &[usize]) -> Result<Vec<Arc<FilterPartition>>> {
+        let all = &self.meta().await?.filter.partitions;
+        let places: Option<Vec<_>> = numbers.iter().map(|n| all.get(*n)).collect();
+        let places = places.ok_or_else(|| Error::internal("a filter partition that is not there"))?;
+        let ranges: Vec<_> = places.iter().map(|p| p.offset..p.offset.saturating_add(u64::from(p.length))).collect();
+        let decode = |i: usize, stored: &Bytes, _| {
+            FilterPartition::decode(stored).map(Arc::new).map_err(|e| self.damaged(places[i].offset, &e.message))
+        };
+        let read = self.load(&ranges, true, decode).await?;
+        self.context.metrics.cache_filter_misses.add(read.len() as u64);
+        for (place, filter) in places.iter().zip(&read) {
+            self.keep_partition(place.offset, Partition::Filter(filter.clone()));
+        }
+        Ok(read)
     }
 
     async fn load_partition(&self, section: Section, n: usize) -> Result<Arc<Vec<IndexEntry>>> {
@@ -183,7 +189,7 @@ impl Reader {
         Ok(read)
     }
 
-    fn index_partition(&self, meta: &Meta, place: &PartitionEntry, stored: &Bytes) -> Result<Vec<IndexEntry>> {
+    pub(super) fn index_partition(&self, meta: &Meta, place: &PartitionEntry, stored: &Bytes) -> Result<Vec<IndexEntry>> {
         let mut entries: Vec<IndexEntry> = self.decode(place.offset, stored, PARTITION_MAGIC)?;
         entries.iter_mut().for_each(|e| e.bounds.number(self.object.given));
         let ordered = entries.windows(2).all(|w| w[0].first_key <= w[1].first_key);
@@ -238,6 +244,20 @@ impl Reader {
             Block::Columnar(block) if check == Check::Now => block.verify().map(|()| parsed),
             _ => Ok(parsed),
         }
+    }
+
+    /// Caches a wide page from bytes that were read speculatively. Returns false if they are damaged.
+    pub(super) fn adopt_page(&self, page: &WidePage, stored: &[u8]) -> bool {
+        let raw = RawPage { head: page.head, stored: Bytes::copy_from_slice(stored) };
+        if self.stored_page(page.offset, &raw, page.rows).is_none() {
+            return false;
+        }
+        self.context.metrics.cache_misses.add(1);
+        if let Some(disk) = self.context.cache.disk() {
+            self.context.metrics.disk_cache_misses.add(1);
+            disk.insert(self.entry.name, page.offset, raw.stored);
+        }
+        true
     }
 
     /// Reads pages of wide columns, with their offsets.

@@ -1,7 +1,7 @@
 //! One row: filter, index, block, row. What is in memory is found without a wait.
 
 use super::load::PinnedReads;
-use super::{Need, Reader, Step, Stop};
+use super::{Need, PrefetchLimits, Reader, Step, Stop};
 use crate::codec::Damaged;
 use crate::raw::{RawRow, Scan};
 use crate::sstable::block::column::ColumnPage;
@@ -15,8 +15,13 @@ use crate::sstable::{Meta, Section};
 use bytes::Bytes;
 use common::Result;
 use common::key::KeyRange;
+use futures::FutureExt;
+use futures::future::try_join;
 use std::ops::Deref;
 use std::sync::Arc;
+
+/// A lookup may prefetch 1/n of the block cache from one SSTable.
+const PREFETCH_CACHE_DIVISOR: u64 = 16;
 
 /// What a lookup without waiting came to.
 #[derive(Clone, Debug)]
@@ -55,15 +60,37 @@ impl Reader {
     /// `Corrupt` naming object and offset, `NotFound`, `Unavailable`.
     pub(crate) async fn row(&self, key: &[u8], hash: KeyHash, scan: &Scan) -> Result<Option<RawRow>> {
         let mut held = PinnedReads::default();
+        let mut may_prefetch = self.is_remote() && scan.fill_cache;
         loop {
             let mut row = RawRow::default();
             match self.read_row_now((key, hash), scan, &held, &mut row) {
                 Ok(LookupPath::Done) => return Ok((!row.is_empty()).then_some(row)),
                 Ok(LookupPath::Cursor(_)) => return self.row_by_cursors(key, scan).await,
                 Err(Stop::Failed(e)) => return Err(e),
+                Err(Stop::Need(_)) if may_prefetch => {
+                    may_prefetch = false;
+                    let limits = PrefetchLimits { rows: 1, bytes: self.cache_bytes() / PREFETCH_CACHE_DIVISOR };
+                    self.prefetch(scan, &KeyRange::single(key), limits).boxed().await?;
+                }
+                Err(Stop::Need(Need::Wide(block, pages))) => {
+                    // The block is decoded while the device or the network delivers the pages.
+                    let fetch = self.fetch(Need::Wide(block.clone(), pages), scan.fill_cache, &mut held);
+                    try_join(fetch, async { self.decode_narrow_columns(&block, scan) }).await?;
+                }
                 Err(Stop::Need(need)) => self.fetch(need, scan.fill_cache, &mut held).await?,
             }
         }
+    }
+
+    /// Decodes the pages inside a block that the scan wants.
+    fn decode_narrow_columns(&self, block: &ColumnarBlock, scan: &Scan) -> Result<()> {
+        let Some(meta) = self.meta.get() else { return Ok(()) };
+        let wanted = CellSelection::new(scan);
+        block.versions()?;
+        for slot in block.columns().iter().filter(|slot| wanted.asks_listed(slot.info.place, &meta.dictionary)) {
+            block.page(slot)?;
+        }
+        Ok(())
     }
 
     async fn row_by_cursors(&self, key: &[u8], scan: &Scan) -> Result<Option<RawRow>> {

@@ -6,14 +6,19 @@
 //! - `fresh`: opens a new SSTable with the data that its writer left in memory.
 //! - `load`, `wide`, `readahead`: load partitions, blocks and the pages of wide columns.
 //! - `lookup`, `row_location`, `rowwise`: point lookups.
+//! - `prefetch`, `speculation`, `preload`, `remote`: save round trips to a remote store, within shared limits.
 
 mod end;
 mod fresh;
 mod load;
 mod lookup;
+mod prefetch;
+mod preload;
 mod readahead;
+mod remote;
 mod row_location;
 mod rowwise;
+mod speculation;
 mod wide;
 
 use super::Section;
@@ -33,8 +38,11 @@ use common::key::KeyRange;
 use common::store::SharedStore;
 pub(in crate::sstable) use load::PinnedReads;
 pub(crate) use lookup::Found;
+use parking_lot::Mutex;
 pub(crate) use readahead::PrefetchedBlocks;
+pub(crate) use remote::{PrefetchLimits, RemoteLimits};
 pub(crate) use row_location::{MergeFreeRead, RowLookup};
+use speculation::WideSample;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
@@ -44,6 +52,8 @@ pub(crate) struct ReaderContext {
     pub(crate) store: SharedStore,
     pub(crate) cache: Arc<BlockCache>,
     pub(crate) metrics: Arc<Metrics>,
+    /// Present if the store is remote.
+    pub(crate) remote: Option<Arc<RemoteLimits>>,
 }
 
 /// An open SSTable.
@@ -54,6 +64,8 @@ pub(crate) struct Reader {
     entry: SstableRef,
     meta: OnceCell<Arc<Meta>>,
     range_deletes: OnceCell<Arc<[RangeDelete]>>,
+    /// Never held across an await.
+    wide_sample: Mutex<WideSample>,
 }
 
 impl std::fmt::Debug for Reader {
@@ -104,7 +116,15 @@ impl Reader {
     /// Opens the SSTable that a manifest names; reads nothing.
     pub(crate) fn new(context: ReaderContext, entry: SstableRef) -> Self {
         let object = Object { path: names::sstable(&entry.name), metrics: context.metrics.clone(), given: entry.given };
-        Self { number: next_number(), object: Arc::new(object), entry, context, meta: OnceCell::new(), range_deletes: OnceCell::new() }
+        Self {
+            number: next_number(),
+            object: Arc::new(object),
+            entry,
+            context,
+            meta: OnceCell::new(),
+            range_deletes: OnceCell::new(),
+            wide_sample: Mutex::default(),
+        }
     }
 
     /// What the manifest says of it.
@@ -134,6 +154,8 @@ impl Reader {
         if self.entry.range_deletes.is_none() {
             return Ok(Arc::default());
         }
+        // The tail that holds the metadata may hold them too.
+        self.meta().await?;
         self.range_deletes.get_or_try_init(|| self.read_range_deletes()).await.cloned()
     }
 

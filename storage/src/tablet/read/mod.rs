@@ -3,11 +3,13 @@
 //! - `point`: point lookups.
 //! - `scan`: scans at a snapshot, and reads of changes.
 //! - `scan_parts`: the key ranges of a parallel scan.
+//! - `preload`: loads indexes and filters before reads need them.
 //! - `changed_times`: the event-time ranges that changed.
 //! - `key_samples`: the distribution of bytes over keys.
 
 pub(super) mod changed_times;
 pub(super) mod key_samples;
 pub(super) mod point;
+pub(super) mod preload;
 pub(super) mod scan;
 mod scan_parts;

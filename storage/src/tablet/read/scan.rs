@@ -31,7 +31,9 @@ impl Inner {
             return self.read_keys(ranges, spec, at);
         }
         let (at, guard, state) = self.snapshot(at)?;
-        let scan = Scan { reverse: spec.reverse, ranges, ..of_row(&state.known.table, &spec, at) };
+        let scan = of_row(&state.known.table, &spec, at);
+        let prefix = scan.event_times.as_ref().and_then(|times| times.common_prefix(&ranges));
+        let scan = Scan { reverse: spec.reverse, ranges, prefix, ..scan };
         let view = View::new(state.known.rules.clone(), &spec, self.now_for(&state));
         Ok(rows(&state.sources_of(scan.event_times.as_ref()), scan, view, spec.row_limit, self.shared.metrics.clone(), guard))
     }
