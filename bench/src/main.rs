@@ -23,6 +23,7 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 use workload_kind::Workload;
+use workloads::cold_reads;
 use workloads::compare::{self, Plan};
 use workloads::{amplification, build, changes, definitions, history, increments, large, latency, live, reopen, repair, slices, updater};
 
@@ -61,6 +62,8 @@ enum Command {
     History(history::Sizes),
     /// Reads by key over such histories, with and without slices of time.
     Slices(history::Sizes),
+    /// Round trips for one user's rows after a restart, on a slow store.
+    ColdReads(cold_reads::Sizes),
     /// Increments of one counter by many clients, over a store with slow puts.
     Increments(increments::Sizes),
     /// Validates a project of many derived tables, cold and after edits.
@@ -138,6 +141,7 @@ fn main() -> Result<()> {
         Command::Latency(sizes) => runtime.block_on(latency::run(dir.to_owned(), sizes)),
         Command::History(sizes) => runtime.block_on(history::run(dir, sizes)),
         Command::Slices(sizes) => runtime.block_on(slices::run(dir, sizes)),
+        Command::ColdReads(sizes) => runtime.block_on(cold_reads::run(dir, sizes)),
         Command::Increments(sizes) => runtime.block_on(increments::run(dir.to_owned(), sizes)),
         Command::Definitions(args) => definitions::run(dir, &args),
         Command::Build(means) => build::run(dir, &means),

@@ -8,6 +8,7 @@ use object_store::{
     CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMultipartOptions, PutOptions, PutPayload,
     PutResult, Result,
 };
+use parking_lot::Mutex;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -38,11 +39,12 @@ impl Counts {
     }
 }
 
-/// Counts, and delays puts.
+/// Counts requests, and delays puts and gets.
 #[derive(Debug)]
 pub struct Counting {
     inner: SharedStore,
     put_delay: Duration,
+    get_delay: Mutex<Duration>,
     gets: AtomicU64,
     bytes_read: AtomicU64,
     puts: AtomicU64,
@@ -53,7 +55,12 @@ impl Counting {
     /// Counts what is asked of `inner`; each put takes `put_delay` longer.
     #[must_use]
     pub fn new(inner: SharedStore, put_delay: Duration) -> Self {
-        Self { inner, put_delay, gets: 0.into(), bytes_read: 0.into(), puts: 0.into(), lists: 0.into() }
+        Self { inner, put_delay, get_delay: Mutex::default(), gets: 0.into(), bytes_read: 0.into(), puts: 0.into(), lists: 0.into() }
+    }
+
+    /// Makes each later get take `delay` longer.
+    pub fn delay_gets(&self, delay: Duration) {
+        *self.get_delay.lock() = delay;
     }
 
     /// The counts now.
@@ -91,6 +98,10 @@ impl ObjectStore for Counting {
     // Ranges that are read together come through here too, joined as for a remote store.
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
         add(&self.gets, 1);
+        let delay = *self.get_delay.lock();
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
         let head = options.head;
         let got = self.inner.get_opts(location, options).await?;
         if !head {

@@ -26,7 +26,8 @@ fn options(settings: &Settings) -> Options {
     blocks.set_block_cache(&Cache::new_lru_cache(settings.cache_bytes as usize));
     blocks.set_block_size(16 << 10);
     blocks.set_format_version(6);
-    blocks.set_bloom_filter(10.0, false);
+    // As many bits per key as Stele's filters have.
+    blocks.set_bloom_filter(14.0, false);
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     let mut options = Options::default();

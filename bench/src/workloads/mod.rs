@@ -4,6 +4,7 @@ pub mod amplification;
 pub mod build;
 pub mod changes;
 mod clicks;
+pub mod cold_reads;
 pub mod compare;
 mod dag;
 pub mod definitions;

@@ -1,7 +1,7 @@
 //! What it costs reads by key that a table is cut into slices of time: the same events, users first, with and without a time column.
 
 use super::history::{DAYS, Sizes, history};
-use super::solo::{Place, Solo};
+use super::solo::{Place, Solo, as_remote};
 use crate::codec;
 use crate::engines::stele;
 use crate::events::Event;
@@ -27,10 +27,22 @@ const READS: [(&str, Read); 2] = [
         ReadSpec { reverse: true, row_limit: 1, ..ReadSpec::range(all) }
     }),
 ];
+/// The highest ratio of requests with and without slices for a user's newest row, over the longest history.
+const MAX_RATIO: f64 = 1.5;
 
-/// For each of [`READS`], of one read: object requests in the first round after a restart, and µs in later ones.
-async fn measure(dir: &Path, sizes: Sizes, days: usize, sliced: bool) -> Result<Vec<(f64, f64)>> {
-    let mut solo = Solo::open(Place::new(dir.to_owned(), stele::table(sliced)?, |_| {})).await?;
+/// The cost of one of [`READS`].
+#[derive(Clone, Copy, Debug)]
+struct Cost {
+    /// Requests that load the tablet's indexes after a restart, in total. They are not repeated if there is a disk cache.
+    open_requests: u64,
+    /// Requests per read in the first round after that.
+    requests: f64,
+    /// Time per read in later rounds.
+    micros: f64,
+}
+
+async fn measure(dir: &Path, sizes: Sizes, days: usize, sliced: bool) -> Result<Vec<Cost>> {
+    let mut solo = Solo::open(Place::new(dir.to_owned(), stele::table(sliced)?, as_remote)).await?;
     solo.load(history(sizes.rows_a_day, days)).await?;
     solo.tablet.flush().await?;
     solo.tablet.compact().await?;
@@ -38,13 +50,16 @@ async fn measure(dir: &Path, sizes: Sizes, days: usize, sliced: bool) -> Result<
     let mut costs = Vec::new();
     for (_, read) in READS {
         solo.reopen_pinned(solo.tablet.visible()).await?;
+        let opened = solo.store.counts();
+        solo.tablet.load_indexes().await?;
         let before = solo.store.counts();
         round(&solo, &probes, read).await?;
         let (requests, begun) = (solo.store.counts().since(before).gets, Instant::now());
         for _ in 0..ROUNDS {
             round(&solo, &probes, read).await?;
         }
-        costs.push((requests as f64 / probes.len() as f64, begun.elapsed().as_secs_f64() * 1e6 / (ROUNDS * probes.len()) as f64));
+        let micros = begun.elapsed().as_secs_f64() * 1e6 / (ROUNDS * probes.len()) as f64;
+        costs.push(Cost { open_requests: before.since(opened).gets, requests: requests as f64 / probes.len() as f64, micros });
     }
     solo.close().await?;
     std::fs::remove_dir_all(dir)?;
@@ -59,18 +74,25 @@ async fn round(solo: &Solo, probes: &[Event], read: Read) -> Result<()> {
     Ok(())
 }
 
-/// Measures and reports; there is no bar.
+/// Measures and reports.
 ///
 /// # Errors
-/// Those of the engine, and wrong answers.
+/// Those of the engine, wrong answers, and a missed target.
 pub async fn run(dir: &Path, sizes: Sizes) -> Result<()> {
+    // That of the last read over the last history.
+    let mut ratio = 0.0;
     for days in DAYS {
         let (sliced, whole) =
             (measure(&dir.join("sliced"), sizes, days, true).await?, measure(&dir.join("whole"), sizes, days, false).await?);
         for ((what, _), (with, without)) in READS.iter().zip(sliced.into_iter().zip(whole)) {
-            print!("{days} days, {what}, with and without slices: at first {:.1} and {:.1} requests; ", with.0, without.0);
-            println!("then {:.1} and {:.1} µs, {:.2} times as long", with.1, without.1, with.1 / without.1);
+            print!("{days} days, {what}, with and without slices: ");
+            print!("{} and {} requests for indexes; ", with.open_requests, without.open_requests);
+            print!("at first {:.1} and {:.1} requests per read; ", with.requests, without.requests);
+            println!("then {:.1} and {:.1} µs, {:.2} times as long", with.micros, without.micros, with.micros / without.micros);
+            ratio = with.requests / without.requests;
         }
     }
+    println!("a user's newest row, requests per read with ÷ without slices: {ratio:.2} (target ≤ {MAX_RATIO})");
+    ensure!(ratio <= MAX_RATIO, "the target is missed");
     Ok(())
 }

@@ -18,6 +18,12 @@ use storage::{Engine, EngineConfig, Tablet, TabletOpen};
 
 const TABLET: TabletId = TabletId(1);
 
+/// Configures an engine as for a cloud store. After a restart it does no background work, so every request belongs to a measured step.
+pub(super) fn as_remote(config: &mut EngineConfig) {
+    config.remote_store = true;
+    config.background = config.incarnation == Incarnation(1);
+}
+
 /// One engine with one tablet of events.
 pub(super) struct Solo {
     pub(super) engine: Arc<Engine>,
