@@ -12,6 +12,7 @@ mod compatibility;
 mod consistency;
 mod console;
 mod derived_tables;
+mod distributed;
 mod docs;
 mod engine_metrics;
 mod faulty_store;

@@ -175,7 +175,7 @@ fn tablet_scans(plan: &Plan) -> Vec<Plan> {
     if plan.is::<TabletScanExec>() { vec![plan.clone()] } else { plan.children().into_iter().flat_map(tablet_scans).collect() }
 }
 
-/// Whether a plan joins, groups or sorts. A window needs a sort, unless its rows come in key order.
+/// Whether a plan joins, groups, sorts or has window functions.
 fn combines_rows(plan: &Plan) -> bool {
     let name = plan.name();
     ["Join", "Agg", "SortExec"].iter().any(|part| name.contains(part)) || plan.children().into_iter().any(combines_rows)
