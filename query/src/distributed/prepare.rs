@@ -15,7 +15,7 @@ const PARTITIONS: std::ops::RangeInclusive<usize> = 2..=8;
 /// The largest build side that is broadcast, by its estimate.
 const MAX_BROADCAST_BYTES: usize = 32 << 20;
 /// The limit for all copies of a broadcast together.
-const MAX_BROADCAST_TOTAL_BYTES: usize = 256 << 20;
+const MAX_BROADCAST_TOTAL_BYTES: usize = 1 << 30;
 /// The assumed size of a build row, where only rows are estimated.
 const BROADCAST_ROW_BYTES: usize = 64;
 /// The starts of the names of aggregates whose rounding depends on the order of their rows.
