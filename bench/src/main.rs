@@ -23,8 +23,14 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 use workload_kind::Workload;
+use workloads::cold_reads;
 use workloads::compare::{self, Plan};
-use workloads::{amplification, build, changes, definitions, history, increments, large, latency, live, reopen, slices, updater};
+use workloads::{amplification, build, changes, definitions, history, increments, large, latency, live, reopen, repair, slices, updater};
+
+/// The allocator of the `stele` binary, so that the engine is measured as it is shipped.
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 #[derive(Debug, Parser)]
 #[command(about, long_about = None)]
@@ -56,6 +62,8 @@ enum Command {
     History(history::Sizes),
     /// Reads by key over such histories, with and without slices of time.
     Slices(history::Sizes),
+    /// Round trips for one user's rows after a restart, on a slow store.
+    ColdReads(cold_reads::Sizes),
     /// Increments of one counter by many clients, over a store with slow puts.
     Increments(increments::Sizes),
     /// Validates a project of many derived tables, cold and after edits.
@@ -75,6 +83,8 @@ enum Command {
         #[command(flatten)]
         sizes: changes::Sizes,
     },
+    /// The cost of one late event in the game and chat examples, as a share of a full build.
+    Repair(repair::Options),
     /// Opens a large tablet.
     Reopen(reopen::Sizes),
 }
@@ -131,6 +141,7 @@ fn main() -> Result<()> {
         Command::Latency(sizes) => runtime.block_on(latency::run(dir.to_owned(), sizes)),
         Command::History(sizes) => runtime.block_on(history::run(dir, sizes)),
         Command::Slices(sizes) => runtime.block_on(slices::run(dir, sizes)),
+        Command::ColdReads(sizes) => runtime.block_on(cold_reads::run(dir, sizes)),
         Command::Increments(sizes) => runtime.block_on(increments::run(dir.to_owned(), sizes)),
         Command::Definitions(args) => definitions::run(dir, &args),
         Command::Build(means) => build::run(dir, &means),
@@ -138,6 +149,7 @@ fn main() -> Result<()> {
         Command::Large(means) => large::run(dir, &means),
         Command::Updater(means) => updater::run(dir, &means, &runtime),
         Command::Changes { binary, sizes } => changes::run(dir, &binary.stele, &sizes),
+        Command::Repair(options) => repair::run(dir, &options),
         Command::Reopen(sizes) => runtime.block_on(reopen::run(dir.to_owned(), sizes)),
     }
 }

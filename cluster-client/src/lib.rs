@@ -11,8 +11,10 @@
 //! - `master` sends commands to the master leader, and `author` attributes them to a user.
 //! - `call` sends one request to a tablet's owner, with timeouts and retries. `hedge` duplicates slow reads.
 //! - `router`, `conditional` and `delete` write rows. `stage` writes the output of runs.
+//! - `stage_workers` finds the stage workers that are reachable, and connects to them.
 //! - `version` takes MVCC snapshots.
 //! - `row_stream`, `scan` and `changes` read across tablets, using `remaining_ranges` and `ipc`.
+//! - `sample` fetches and caches row samples for statistics.
 //! - `corruption` verifies objects and records read failures.
 //! - [`rows`] converts rows, keys and values from and to JSON.
 
@@ -37,8 +39,10 @@ mod remaining_ranges;
 mod router;
 mod row_stream;
 pub mod rows;
+mod sample;
 mod scan;
 mod stage;
+mod stage_workers;
 #[cfg(test)]
 mod tests;
 mod traffic;
@@ -67,8 +71,11 @@ use protocol::rpc::tablet::{Conditional, ConditionalResponse, StatusResponse};
 use protocol::runtime::RuntimeEnv;
 use refresh::LastRefresh;
 pub use router::fit_one_request;
+pub use row_stream::TabletRows;
+pub use sample::{ColumnSummary, TableSample};
 pub use scan::{TabletScan, is_interrupted_scan};
 pub use stage::WriteToken;
+use stage_workers::StageWorkers;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,6 +102,8 @@ pub struct Cluster {
     last_refresh: LastRefresh,
     clock: SharedClock,
     traffic: Traffic,
+    samples: sample::SampleCache,
+    stage_workers: StageWorkers,
     /// Derived tables of which a read has come upon damage.
     suspects: watch::Sender<BTreeSet<TableId>>,
     _watcher: Option<AbortOnDropHandle<()>>,
@@ -164,6 +173,8 @@ impl Cluster {
             last_refresh: LastRefresh::default(),
             clock: env.clock.clone(),
             traffic: Traffic::default(),
+            samples: sample::SampleCache::default(),
+            stage_workers: StageWorkers::default(),
             suspects: watch::Sender::default(),
             _watcher: Some(watcher),
         }))
@@ -213,6 +224,8 @@ impl Cluster {
             last_refresh: LastRefresh::default(),
             clock: env.clock.clone(),
             traffic: Traffic::default(),
+            samples: sample::SampleCache::default(),
+            stage_workers: StageWorkers::default(),
             suspects: watch::Sender::default(),
             _watcher: None,
         };

@@ -46,6 +46,24 @@ async fn what_was_surely_not_written_is_sent_anew() {
 }
 
 #[tokio::test]
+async fn a_small_read_has_all_its_rows_and_their_version_or_is_left_to_the_stream() {
+    let setup = setup().await;
+    setup.cluster.write(&setup.table, vec![set("a", "1"), set("b", "1"), set("k", "1")]).await.unwrap();
+    let read = async |end: &'static str, max_bytes: usize| {
+        let spec = ReadSpec { ranges: vec![KeyRange::new("a", Some(end.into()))], ..ReadSpec::default() };
+        setup.cluster.read_small(&setup.table, spec, max_bytes).await.unwrap()
+    };
+    let found = read("c", 1000).await.unwrap();
+    assert_eq!((found.rows.len(), found.version.unwrap().lowest(&KeyRange::single(b"g")).0), (2, 7));
+    assert!(read("z", 1000).await.is_none(), "three tablets");
+    assert!(read("c", 1).await.is_none(), "too large");
+    for fault in [Fault::NotMine, Fault::Broken] {
+        setup.fake.state.lock().faults = vec![fault];
+        assert!(read("c", 1000).await.is_none(), "{fault:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_write_whose_answer_was_lost_happens_once() {
     let setup = setup().await;
     setup.fake.state.lock().faults = vec![Fault::NotMine, Fault::Lost];
@@ -64,6 +82,20 @@ async fn a_write_whose_tablet_was_split_before_its_answer_came_happens_once() {
         let state = setup.fake.state.lock();
         let rows: Vec<_> = state.rows.values().map(Vec::as_slice).collect();
         assert_eq!(rows, [b"1"; 4], "{fault:?}");
+    }
+}
+
+#[tokio::test]
+async fn packed_rows_are_written_once_by_a_server_that_takes_only_mutations() {
+    for fault in [Fault::NotMine, Fault::Lost, Fault::LostAndSplit, Fault::DroppedAndSplit] {
+        let setup = setup().await;
+        setup.fake.state.lock().faults = vec![fault];
+        let mut builder = common::row::packed::PackedBuilder::default();
+        [set("d", "1"), set("a", "1"), set("e", "bad"), set("b", "1")].iter().for_each(|row| builder.push(row).unwrap());
+        let results = setup.cluster.write_packed(&setup.table, &builder.finish()).await.unwrap();
+        assert_eq!(results.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, true, false, true], "{fault:?}: {results:?}");
+        let state = setup.fake.state.lock();
+        assert_eq!(state.rows.values().map(Vec::as_slice).collect::<Vec<_>>(), [b"1"; 3], "{fault:?}");
     }
 }
 

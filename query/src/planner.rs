@@ -6,8 +6,10 @@
 use super::residual::restore_filters;
 use super::table::{Usage, used};
 use crate::day_truncation::DAYS;
+use crate::distributed::{is_exact_sum, is_staged};
 use crate::fast_path::is_fast_path;
 use crate::partial_aggregate::group_at_tablets;
+use crate::{runtime_filter, statistics};
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::catalog::Session;
@@ -18,7 +20,6 @@ use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Aggregate, Cast, Expr, ExprSchemable, LogicalPlan, TableScan};
 use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_planner::{DefaultPhysicalPlanner, PhysicalPlanner};
 use std::sync::Arc;
 
 /// Aggregate functions whose result is bit-identical for any row order, unless they add floats.
@@ -53,7 +54,8 @@ impl QueryPlanner for Planner {
         if !fast_path {
             plan = group_at_tablets(plan, pgsql::SqlVersion::of(session.config_options())).await?.transform_up(count_days)?.data;
         }
-        DefaultPhysicalPlanner::default().create_physical_plan(&plan, session).await
+        let physical = statistics::plan_physical(plan, session).await?;
+        if fast_path || is_staged(session.config()) { Ok(physical) } else { runtime_filter::install(physical) }
     }
 }
 
@@ -84,6 +86,7 @@ fn depends_on_order(aggregate: &Aggregate) -> Result<bool> {
     for expr in &aggregate.aggr_expr {
         let Expr::AggregateFunction(call) = expr.clone().unalias() else { return Ok(true) };
         let adds_floats = matches!(call.func.name(), "sum" | "avg")
+            && !is_exact_sum(&call.func)
             && call.params.args.iter().map(|arg| arg.get_type(aggregate.input.schema())).any(|ty| !ty.is_ok_and(|ty| !ty.is_floating()));
         if adds_floats || !ORDER_INSENSITIVE.contains(&call.func.name()) {
             return Ok(true);

@@ -18,6 +18,7 @@ use common::store::SharedStore;
 use common::threads::Threads;
 use common::time::SharedClock;
 use common::{Error, Result, limits};
+use protocol::catalog::StageWorkerReport;
 use protocol::config::{LogKind, TabletServerConfig};
 use protocol::rpc::channel::MAX_FRAME_BYTES;
 use protocol::rpc::in_process::LocalService;
@@ -75,6 +76,9 @@ const MAX_CLOSE_ATTEMPTS: u32 = 3;
 pub struct TabletServer {
     local_addr: SocketAddr,
     identity: Identity,
+    cluster: ClusterId,
+    /// Read by each heartbeat.
+    stage_worker: watch::Sender<Option<StageWorkerReport>>,
     /// Cancelled: end cleanly.
     stop: CancellationToken,
     /// How it ended, once it has.
@@ -133,18 +137,32 @@ impl TabletServer {
         };
         let identity = data.begin_incarnation(server, &cluster)?;
         tracing::info!(server = server.0, incarnation = identity.incarnation.0, %local_addr, "tablet server starts");
-        let settings = engine_settings(&config, &identity, store, &data, cache.as_ref(), &env);
+        let settings = engine_settings(&config, &identity, &cluster, store, &data, cache.as_ref(), &env);
         let engine = Engine::open(settings).await?;
         let RuntimeEnv { clock, net, threads, .. } = env;
         let (lease, registry) = (LeaseGuard::new(clock.clone()), Registry::default());
         let (leaving, others, assigning) = (AtomicBool::new(false), AtomicBool::new(false), AtomicBool::new(true));
         let (heat, telemetry) = Default::default();
         let host = Arc::new(Host { engine, registry, lease, clock, leaving, others, assigning, heat, telemetry });
-        let reporter = Reporter { identity: identity.clone(), address, log: config.log, masters: config.masters, net };
-        let parts = Parts::start(host, data, cache, reporter, listening, threads, cluster)?;
+        let (stage_worker, reported) = watch::channel(None);
+        let (log, masters) = (config.log, config.masters);
+        let reporter = Reporter { identity: identity.clone(), address, log, masters, net, stage_worker: reported };
+        let parts = Parts::start(host, data, cache, reporter, listening, threads, cluster.clone())?;
         let (stop, (tell, ended)) = (CancellationToken::new(), watch::channel(None));
         tokio::spawn(supervise(parts, stop.clone(), tell));
-        Ok(Self { local_addr, identity, stop, ended })
+        Ok(Self { local_addr, identity, cluster, stage_worker, stop, ended })
+    }
+
+    /// The cluster that it belongs to.
+    #[must_use]
+    pub fn cluster(&self) -> &ClusterId {
+        &self.cluster
+    }
+
+    /// The state of the stage worker that heartbeats report. The caller runs that process, and keeps the value current.
+    #[must_use]
+    pub fn stage_worker(&self) -> watch::Sender<Option<StageWorkerReport>> {
+        self.stage_worker.clone()
     }
 
     /// Where its RPC listens.
@@ -200,6 +218,7 @@ fn advertised(config: &TabletServerConfig, local: SocketAddr) -> Result<String> 
 fn engine_settings(
     config: &TabletServerConfig,
     identity: &Identity,
+    cluster: &ClusterId,
     store: SharedStore,
     data: &DataDir,
     cache: Option<&CacheFolder>,
@@ -211,14 +230,14 @@ fn engine_settings(
         LogKind::Object => EngineConfig::with_object_log(identity.server, identity.incarnation, store, clock),
     };
     let folder = cache.map_or_else(|| data.cache_dir(), |cache| cache.path().to_owned());
-    let disk_cache = config.disk_cache().map(|bytes| DiskCacheConfig { folder, bytes });
+    let disk_cache = config.disk_cache().map(|bytes| DiskCacheConfig { folder, bytes, cluster: cluster.as_str().to_owned() });
     if cache.is_some() && disk_cache.is_none() {
         tracing::info!("`cache_dir` is unused because the disk cache is off; set `disk_cache_bytes` to turn it on");
     }
     let (memtable_bytes, cache_bytes) = (config.memtable_bytes, config.cache_bytes);
     let compaction = CompactionConfig { concurrent: threads.half(1), ..CompactionConfig::default() };
     let pins = Arc::new(ClusterPins::new(env.net.clone(), config.masters.clone()));
-    EngineConfig { memtable_bytes, cache_bytes, disk_cache, pins, compaction, threads, ..defaults }
+    EngineConfig { remote_store: config.has_remote_store(), memtable_bytes, cache_bytes, disk_cache, pins, compaction, threads, ..defaults }
 }
 
 impl Parts {
@@ -244,7 +263,8 @@ impl Parts {
         let offer = reporter
             .net
             .local_services()
-            .map(|offers| offers.register(reporter.address.clone(), LocalService::new(service.clone()), ingress.readiness.clone()));
+            .map(|offers| offers.register(reporter.address.clone(), LocalService::new(service.clone()), ingress.readiness.clone()))
+            .map(|offer| offer.with_reader(host.clone()));
         let rpc = tokio::spawn(async move {
             let mut server = Server::builder()
                 .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))

@@ -1,6 +1,6 @@
 //! A scan bound to a table and a moment.
 
-use super::block::Shape;
+use super::block::{BoundFilter, Shape};
 use super::filter::Filter;
 use super::merge_free::Window;
 use super::position::ScanPosition;
@@ -70,10 +70,12 @@ impl Plan {
             // Newer cells outside the range still count as versions; older ones decide nothing.
             oldest: spec.timestamps.start,
             fill_cache: spec.fill_cache,
+            prefix: event_times.as_ref().and_then(|times| times.common_prefix(&ranges)),
             event_times,
             ..Scan::all(ranges, at)
         };
         let needs = if filter.columns.is_empty() { bound.needs.clone() } else { Arc::new(RequiredColumns::new(&projection, &filter)) };
+        let runtime_filters = BoundFilter::all(spec, &projection);
         Ok(Self {
             view: View::new(known.rules.clone(), &shown, now),
             scan: Arc::new(scan),
@@ -82,7 +84,7 @@ impl Plan {
             position: spec.position.clone(),
             batch_rows: spec.batch_rows.max(1),
             row_limit: if spec.row_limit == 0 { usize::MAX } else { usize::try_from(spec.row_limit).unwrap_or(usize::MAX) },
-            shape: Arc::new(Shape { projection, filter, needs, window }),
+            shape: Arc::new(Shape { projection, filter, runtime_filters, needs, window }),
             table,
         })
     }
@@ -91,6 +93,14 @@ impl Plan {
     pub(super) fn resolve_row(&self, row: RawRow) -> Result<Option<Row>> {
         let Some(row) = self.view.resolve(row, self.scan.at) else { return Ok(None) };
         Ok(self.shape.filter.passes(&self.table, &row)?.then_some(row))
+    }
+
+    /// Whether all its keys have the same first key part, not counting a salt: the rows of one user, for example.
+    pub(super) fn reads_one_entity(&self) -> bool {
+        let keys = self.table.key_schema();
+        // A common prefix ends before the part that is named as the time.
+        let keys = keys.with_time(Some(1 + usize::from(keys.salt().is_some())));
+        matches!(self.scan.ranges.as_slice(), [range] if keys.common_prefix(range).is_some())
     }
 
     /// Which event times the rows wanted have.

@@ -1,6 +1,8 @@
-//! Isolation and limits of queries and compilation.
+//! Isolation and limits of queries and compilation, and the direct path for key lookups.
 
 mod isolation;
+mod joins;
+mod lookups;
 mod sizes;
 mod spill;
 

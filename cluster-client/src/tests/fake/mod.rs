@@ -119,6 +119,10 @@ impl Tablets for Fake {
     type ChangesStream = BoxStream<'static, Result<ArrowChunk, Status>>;
 
     async fn write(&self, request: Request<WriteRequest>) -> Answer<WriteResponse> {
+        // As release 0.1.0 does, it ignores packed rows.
+        if request.get_ref().rows.is_empty() {
+            return Ok(Response::new(WriteResponse::default()));
+        }
         let (request, fault) = (request.into_inner(), self.fault());
         match fault {
             Some(Fault::NotMine) => return Err(Error::not_mine("moved").into()),
@@ -218,7 +222,7 @@ impl Tablets for Fake {
             rows.reverse();
         }
         rows.truncate(if spec.row_limit == 0 { usize::MAX } else { spec.row_limit as usize });
-        let mut messages: Vec<_> = rows.into_iter().map(|r| Ok(ReadResponse { rows: vec![r], object_requests: 0 })).collect();
+        let mut messages: Vec<_> = rows.into_iter().map(|r| Ok(ReadResponse { rows: vec![r], object_requests: 0, seq: Some(7) })).collect();
         if fault == Some(Fault::Broken) {
             messages.truncate(1);
             messages.push(Err(Status::unavailable("connection lost")));
