@@ -231,8 +231,11 @@ async fn deliver_to_one(
 ) -> Delivered {
     loop {
         let gone = uncertain && cluster.view().tablet(table.id, piece.tablet).is_none();
-        let sent =
-            if gone { for_successors(cluster, table, rows, piece).map(Delivered::Inherited) } else { send_once(cluster, table, piece).await };
+        let sent = if gone {
+            for_successors(cluster, table, rows, piece).map(Delivered::Inherited)
+        } else {
+            send_once(cluster, table, piece).await
+        };
         let error = match sent {
             Ok(delivered) => return delivered,
             Err(e) => e,

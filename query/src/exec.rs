@@ -66,7 +66,18 @@ impl TabletScanExec {
         let partitioning = Partitioning::UnknownPartitioning(tablets.len());
         let properties = PlanProperties::new(equivalence, partitioning, EmissionType::Incremental, Boundedness::Bounded);
         let metrics = ExecutionPlanMetricsSet::new();
-        Self { cluster, table, tablets, wanted, at, rows: None, hints: ScanHints::default(), schema, properties: Arc::new(properties), metrics }
+        Self {
+            cluster,
+            table,
+            tablets,
+            wanted,
+            at,
+            rows: None,
+            hints: ScanHints::default(),
+            schema,
+            properties: Arc::new(properties),
+            metrics,
+        }
     }
 
     /// The same where its tablets have about so many rows.

@@ -97,7 +97,8 @@ impl TableProvider for VirtualTable {
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Answer<Vec<TableProviderFilterPushDown>> {
         // Filters on the table name spare `statistics` the samples of other tables.
-        let support = if self.name == "statistics" { TableProviderFilterPushDown::Inexact } else { TableProviderFilterPushDown::Unsupported };
+        let support =
+            if self.name == "statistics" { TableProviderFilterPushDown::Inexact } else { TableProviderFilterPushDown::Unsupported };
         Ok(vec![support; filters.len()])
     }
 

@@ -61,7 +61,13 @@ impl Routes {
     ///
     /// # Errors
     /// `InvalidArgument` if an entry of `allowed_hosts` is not a host name.
-    pub(crate) fn new(router: Router, app: Arc<App>, listen: SocketAddr, allowed_hosts: &[String], is_closing: Arc<AtomicBool>) -> Result<Self> {
+    pub(crate) fn new(
+        router: Router,
+        app: Arc<App>,
+        listen: SocketAddr,
+        allowed_hosts: &[String],
+        is_closing: Arc<AtomicBool>,
+    ) -> Result<Self> {
         Ok(Self { router, hot: Some(HotRoutes { app, policy: Policy::new(listen, allowed_hosts)?, budget: json::budget(), is_closing }) })
     }
 

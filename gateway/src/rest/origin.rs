@@ -168,7 +168,15 @@ mod tests {
         for host in ["localhost", "LOCALHOST.:80", "app.localhost", "127.9.9.9:1", "[::1]:8080", "proxy.example:443"] {
             assert!(allows("127.0.0.1:1", "GET", &[("host", host)]), "{host}");
         }
-        for host in ["other.example", "localhost.other.example", "127.0.0.1.other.example", "x@localhost", "localhost:1@a.example", "notlocalhost", "10.0.0.1"] {
+        for host in [
+            "other.example",
+            "localhost.other.example",
+            "127.0.0.1.other.example",
+            "x@localhost",
+            "localhost:1@a.example",
+            "notlocalhost",
+            "10.0.0.1",
+        ] {
             assert!(!allows("[::1]:1", "GET", &[("host", host)]), "{host}");
             assert!(allows("0.0.0.0:1", "GET", &[("host", host)]), "{host}");
         }

@@ -48,7 +48,12 @@ impl Coordinator {
     ///
     /// # Errors
     /// Those of planning.
-    pub async fn for_plans(cluster: &Arc<Cluster>, session: &SessionState, plans: &[LogicalPlan], extension: CodecFactory) -> Result<Option<Self>> {
+    pub async fn for_plans(
+        cluster: &Arc<Cluster>,
+        session: &SessionState,
+        plans: &[LogicalPlan],
+        extension: CodecFactory,
+    ) -> Result<Option<Self>> {
         if !is_considered(cluster, session) {
             return Ok(None);
         }

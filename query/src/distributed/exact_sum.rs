@@ -51,7 +51,8 @@ pub(crate) fn is_exact_sum(function: &AggregateUDF) -> bool {
 
 /// All variants.
 pub(super) fn functions() -> [Arc<AggregateUDF>; 4] {
-    [(false, false), (false, true), (true, false), (true, true)].map(|(is_mean, checks_overflow)| function(Kind { is_mean, checks_overflow }))
+    [(false, false), (false, true), (true, false), (true, true)]
+        .map(|(is_mean, checks_overflow)| function(Kind { is_mean, checks_overflow }))
 }
 
 fn function(kind: Kind) -> Arc<AggregateUDF> {
@@ -303,7 +304,8 @@ mod tests {
     #[test]
     fn a_sum_is_the_rounded_exact_sum_in_any_order_and_pieces() {
         let mut random = rand::rngs::StdRng::seed_from_u64(1);
-        let mut values: Vec<f64> = (0..500).map(|_| f64::from(random.random::<i32>()) * (1_u64 << random.random_range(0..60_u32)) as f64).collect();
+        let mut values: Vec<f64> =
+            (0..500).map(|_| f64::from(random.random::<i32>()) * (1_u64 << random.random_range(0..60_u32)) as f64).collect();
         let exact = values.iter().map(|value| *value as i128).sum::<i128>() as f64;
         for piece in [1, 7, 500] {
             values.shuffle(&mut random);

@@ -28,7 +28,9 @@ pub(super) async fn analyze(mut attempts: Attempts, mut route: Route, schema: Sc
         let (batches, execution) = attempts.start(route)?;
         let counted = count_rows(batches).await;
         match (counted, execution) {
-            (Ok(rows), Some(execution)) => return batch(execution.stats(rows).iter().rev().map(|stage| row(stage, true)).collect(), schema),
+            (Ok(rows), Some(execution)) => {
+                return batch(execution.stats(rows).iter().rev().map(|stage| row(stage, true)).collect(), schema);
+            }
             (Ok(rows), None) => return batch(vec![(LOCAL.to_owned(), format!("a retry ran in one process: rows={rows}"))], schema),
             (Err(error), _) if attempts.retries(&error) => {}
             (Err(error), _) => return Err(error),
@@ -51,7 +53,8 @@ fn row(stage: &StageStats, has_run: bool) -> (String, String) {
         let summary = if has_run { format!("rows={rows}, rows_scanned={rows_scanned}\n") } else { String::new() };
         return ("Coordinator".to_owned(), format!("{summary}{operators}"));
     }
-    let counters = if has_run { format!(", rows={rows}, bytes={bytes}, rows_scanned={rows_scanned}, cpu_us={cpu_us}") } else { String::new() };
+    let counters =
+        if has_run { format!(", rows={rows}, bytes={bytes}, rows_scanned={rows_scanned}, cpu_us={cpu_us}") } else { String::new() };
     (format!("Stage {number}"), format!("{exchange}: tasks={tasks}, servers=[{}]{counters}\n{operators}", servers.join(", ")))
 }
 

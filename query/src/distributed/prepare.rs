@@ -80,7 +80,8 @@ pub(super) fn depends_on_arrival(plan: &LogicalPlan) -> Result<bool> {
     has_expr(plan, |expr| {
         let Expr::AggregateFunction(call) = expr else { return false };
         let name = call.func.name();
-        ROUNDING_BY_ORDER.iter().any(|start| name.starts_with(start)) || (FOLLOWING_ORDER.contains(&name) && call.params.order_by.is_empty())
+        ROUNDING_BY_ORDER.iter().any(|start| name.starts_with(start))
+            || (FOLLOWING_ORDER.contains(&name) && call.params.order_by.is_empty())
     })
 }
 

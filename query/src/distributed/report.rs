@@ -103,7 +103,8 @@ impl Counters {
 /// What is known of a stage before it runs.
 pub(super) fn planned(stage: &Stage, catalog: &Catalog) -> StageStats {
     let workers = stage.workers();
-    let servers: BTreeSet<&String> = workers.iter().map(|w| catalog.servers.get(&w.server).map_or(&w.address, |server| &server.address)).collect();
+    let servers: BTreeSet<&String> =
+        workers.iter().map(|w| catalog.servers.get(&w.server).map_or(&w.address, |server| &server.address)).collect();
     StageStats {
         number: stage.number,
         exchange: stage.exchange,

@@ -113,7 +113,10 @@ impl<'a> Splitter<'a> {
             return self.cut_repartition(node, repartition);
         }
         match node.children().as_slice() {
-            [] => Ok(Fragment { plan: node.clone(), layout: if self.codec.is_extension(node) { Layout::Spread } else { Layout::Single(None) } }),
+            [] => Ok(Fragment {
+                plan: node.clone(),
+                layout: if self.codec.is_extension(node) { Layout::Spread } else { Layout::Single(None) },
+            }),
             [input] if node.is::<CoalescePartitionsExec>() || node.is::<SortPreservingMergeExec>() => self.cut_merge(node, input),
             [build, probe] if collects_left(node) => self.cut_join(node, build, probe),
             _ => self.cut_inputs(node),
@@ -201,7 +204,8 @@ impl<'a> Splitter<'a> {
     fn shuffle(&mut self, mut input: Fragment, keys: &[Arc<dyn PhysicalExpr>], partitions: usize) -> Result<Plan> {
         let schema = input.plan.schema();
         let column = |name: &str, at: usize| Arc::new(Column::new(name, at)) as Arc<dyn PhysicalExpr>;
-        let columns: Vec<_> = schema.fields().iter().enumerate().map(|(at, field)| (column(field.name(), at), field.name().clone())).collect();
+        let columns: Vec<_> =
+            schema.fields().iter().enumerate().map(|(at, field)| (column(field.name(), at), field.name().clone())).collect();
         let (mut widened, mut keys) = (columns.clone(), keys.to_vec());
         for key in keys.iter_mut().filter(|key| key.downcast_ref::<Column>().is_none()) {
             let name = format!("__shuffle_key_{}", widened.len());
@@ -238,7 +242,8 @@ impl<'a> Splitter<'a> {
             Layout::Spread => None,
             Layout::Single(home) => Some(home.unwrap_or(number % self.placement.tasks())),
         };
-        let stage = Arc::new(Stage { number, exchange, placement: self.placement.clone(), only_task, operators: operators(&fragment.plan) });
+        let stage =
+            Arc::new(Stage { number, exchange, placement: self.placement.clone(), only_task, operators: operators(&fragment.plan) });
         let tasks = stage.workers().len();
         self.stages.push(stage.clone());
         Ok((Arc::new(StageExec::new(stage, fragment.plan)), tasks))
@@ -273,7 +278,8 @@ fn uncoalesced(plan: &Plan) -> &Plan {
 }
 
 fn collects_left(node: &Plan) -> bool {
-    let is_collecting_hash_join = node.downcast_ref::<HashJoinExec>().is_some_and(|join| *join.partition_mode() != PartitionMode::Partitioned);
+    let is_collecting_hash_join =
+        node.downcast_ref::<HashJoinExec>().is_some_and(|join| *join.partition_mode() != PartitionMode::Partitioned);
     is_collecting_hash_join || node.is::<NestedLoopJoinExec>() || node.is::<CrossJoinExec>()
 }
 

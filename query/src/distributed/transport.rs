@@ -53,7 +53,13 @@ pub(super) struct Observer {
 }
 
 /// Sets up the configuration of a coordinator whose stages have at most `tasks` tasks.
-pub(super) fn for_coordinator(config: &mut SessionConfig, cluster: &Arc<Cluster>, codec: &Codec, observer: Observer, tasks: usize) -> Result<()> {
+pub(super) fn for_coordinator(
+    config: &mut SessionConfig,
+    cluster: &Arc<Cluster>,
+    codec: &Codec,
+    observer: Observer,
+    tasks: usize,
+) -> Result<()> {
     config.set_distributed_channel_resolver(Transport { cluster: cluster.clone(), observer: Some(observer) });
     config.set_distributed_user_codec(TaskCodec { codec: codec.clone(), ended: CancellationToken::new() });
     config.set_distributed_route_tasks_handler(route);
@@ -147,7 +153,8 @@ impl WorkerChannel for Connection {
         let (peer, stage) = (self.peer.clone(), request.task_key.stage_id);
         specialize(&mut request).map_err(|e| peer.control_failed(&e))?;
         headers.insert(CATALOG_VERSION, HeaderValue::from(self.catalog_version));
-        let replies = self.calls.coordinator_channel(headers, request, messages, metrics, context).await.map_err(|e| peer.control_failed(&e))?;
+        let replies =
+            self.calls.coordinator_channel(headers, request, messages, metrics, context).await.map_err(|e| peer.control_failed(&e))?;
         let observed = replies.map(move |reply| {
             if let (Ok(WorkerToCoordinatorMsg::TaskMetrics(task)), Some(observer)) = (&reply, &peer.observer) {
                 observer.counters.add(stage, &task.pre_order_plan_metrics);

@@ -53,7 +53,8 @@ fn of_text(text: &str, ty: ValueType) -> Option<Value> {
 /// Whether `text` has the form of [`TIME_PATTERN`]. A space may replace the `T`, and a `Z` may follow a time of day.
 fn is_plain_time(text: &str) -> bool {
     let local = text.strip_suffix('Z').filter(|local| local.len() >= SECONDS_LENGTH).unwrap_or(text);
-    let is_complete = matches!(local.len(), DATE_LENGTH | SECONDS_LENGTH) || (SECONDS_LENGTH + 2..=TIME_PATTERN.len()).contains(&local.len());
+    let is_complete =
+        matches!(local.len(), DATE_LENGTH | SECONDS_LENGTH) || (SECONDS_LENGTH + 2..=TIME_PATTERN.len()).contains(&local.len());
     let fits = |(byte, pattern): (u8, &u8)| match *pattern {
         b'0' => byte.is_ascii_digit(),
         b'T' => byte == b'T' || byte == b' ',

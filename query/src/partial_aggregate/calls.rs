@@ -28,7 +28,10 @@ pub(super) enum Finish {
     /// It adds up counts, and gives null where 0 is meant.
     NullAsZero,
     /// It is divided by the result of another merging call.
-    Quotient { divisor: Box<Expr>, divide: ScalarUDF },
+    Quotient {
+        divisor: Box<Expr>,
+        divide: ScalarUDF,
+    },
 }
 
 /// What takes the place of a call over rows of this schema; `None` if it needs each of them.

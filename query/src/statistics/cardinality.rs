@@ -52,7 +52,8 @@ pub(super) fn estimate(plan: &LogicalPlan, inputs: &[Estimate]) -> Estimate {
     let unknown = || vec![None; plan.schema().fields().len()];
     let children = plan.inputs();
     let ([child], [input]) = (children.as_slice(), inputs) else {
-        let rows: f64 = if let LogicalPlan::Values(values) = plan { values.values.len() as f64 } else { inputs.iter().map(|i| i.rows).sum() };
+        let rows: f64 =
+            if let LogicalPlan::Values(values) = plan { values.values.len() as f64 } else { inputs.iter().map(|i| i.rows).sum() };
         return Estimate::new(rows, inputs.iter().map(|input| input.unfiltered_rows).sum(), unknown());
     };
     let schema: &DFSchema = child.schema();

@@ -91,7 +91,8 @@ impl Profile {
     /// An estimate of a scan as DataFusion's statistics. All of them are inexact.
     pub(super) fn statistics(&self, scan: &TableScan, estimate: &Estimate, with_bounds: bool) -> Statistics {
         let columns = scan.projected_schema.fields().iter().zip(&estimate.distinct);
-        let columns: Vec<_> = columns.map(|(field, distinct)| self.column_statistics(field, estimate.rows, *distinct, with_bounds)).collect();
+        let columns: Vec<_> =
+            columns.map(|(field, distinct)| self.column_statistics(field, estimate.rows, *distinct, with_bounds)).collect();
         // A scan without columns still has a size, so that its rows count in comparisons by bytes.
         let bytes = columns.iter().filter_map(|column| column.byte_size.get_value()).fold(0_usize, |sum, bytes| sum.saturating_add(*bytes));
         let rows = estimate.rows.ceil() as usize;

@@ -48,7 +48,9 @@ async fn sorted_rows(state: &SessionState, plan: &LogicalPlan) -> Vec<Vec<String
     let physical = DefaultPhysicalPlanner::default().create_physical_plan(plan, state).await.unwrap();
     let mut rows: Vec<Vec<String>> = Vec::new();
     for batch in collect(physical, state.task_ctx()).await.unwrap() {
-        rows.extend((0..batch.num_rows()).map(|row| batch.columns().iter().map(|c| array_value_to_string(c, row).unwrap()).collect::<Vec<_>>()));
+        rows.extend(
+            (0..batch.num_rows()).map(|row| batch.columns().iter().map(|c| array_value_to_string(c, row).unwrap()).collect::<Vec<_>>()),
+        );
     }
     rows.sort();
     rows
@@ -151,7 +153,10 @@ async fn tpch_joins(from: &str, conditions: &str, shares: &[(&str, f64)]) -> Vec
 
 /// The tables from which the join that probes only `table` builds.
 fn build_side_for<'a>(joins: &'a [(String, String)], table: &str) -> &'a str {
-    joins.iter().find(|(_, probe)| probe == table).map_or_else(|| panic!("{table} is no probe side: {joins:?}"), |(build, _)| build.as_str())
+    joins
+        .iter()
+        .find(|(_, probe)| probe == table)
+        .map_or_else(|| panic!("{table} is no probe side: {joins:?}"), |(build, _)| build.as_str())
 }
 
 #[tokio::test]
@@ -186,7 +191,10 @@ fn filters_are_estimated_on_the_sample_and_statistics_are_inexact() {
     assert!(estimate(col("a").eq(lit(77_i64))).rows < 1000.0);
 
     let statistics = profile.statistics(scan, &correlated, true);
-    assert_eq!((statistics.num_rows, &statistics.column_statistics[0].max_value), (Precision::Inexact(500_000), &Precision::Inexact(9_i64.into())));
+    assert_eq!(
+        (statistics.num_rows, &statistics.column_statistics[0].max_value),
+        (Precision::Inexact(500_000), &Precision::Inexact(9_i64.into()))
+    );
     assert_eq!(statistics.clone().to_inexact(), statistics);
     assert_eq!(profile.statistics(scan, &correlated, false).column_statistics[0].max_value, Precision::Absent);
     assert!(Shape::of(&LogicalPlanBuilder::from(plan.clone()).filter(col("a").is_null()).unwrap().build().unwrap()).unwrap().has_filter);

@@ -28,7 +28,10 @@ fn rows() -> impl Strategy<Value = RowMutation> {
             timestamp,
             value: bytes(value),
         };
-        RowMutation { key: bytes(&key), mutations: replaces.then_some(Mutation::DeleteRow).into_iter().chain(cells.iter().map(set)).collect() }
+        RowMutation {
+            key: bytes(&key),
+            mutations: replaces.then_some(Mutation::DeleteRow).into_iter().chain(cells.iter().map(set)).collect(),
+        }
     })
 }
 

@@ -79,7 +79,8 @@ mod tests {
     #[test]
     fn runs_are_spread_over_the_tablet_and_do_not_overlap() {
         let keys: Vec<_> = (1..100_u8).map(|n| KeySample { key: Bytes::from(vec![n]), offset: u64::from(n) * 10 }).collect();
-        let bounds = |ranges: Vec<KeyRange>| -> Vec<_> { ranges.iter().map(|r| (r.start.first().copied(), r.end.as_ref().map(|e| e[0]))).collect() };
+        let bounds =
+            |ranges: Vec<KeyRange>| -> Vec<_> { ranges.iter().map(|r| (r.start.first().copied(), r.end.as_ref().map(|e| e[0]))).collect() };
         assert_eq!(bounds(run_ranges(&keys, 1000, 3, 15)), [(None, Some(2)), (Some(33), Some(35)), (Some(66), Some(68))]);
         assert_eq!(bounds(run_ranges(&keys, 1000, 2, 5000)), [(None, Some(49)), (Some(49), None)]);
         assert_eq!(run_ranges(&[], 1000, 64, 15), [KeyRange::ALL]);

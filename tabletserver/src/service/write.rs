@@ -41,7 +41,12 @@ pub async fn write(host: &Host, request: WriteRequest) -> Result<WriteResponse> 
 }
 
 /// Writes the rows that have passed the server's checks, and reports the others.
-async fn write_rows(host: &Host, tablet: &Tablet, checked: Vec<Result<RowMutation>>, request_id: Option<[u8; 16]>) -> Result<WriteResponse> {
+async fn write_rows(
+    host: &Host,
+    tablet: &Tablet,
+    checked: Vec<Result<RowMutation>>,
+    request_id: Option<[u8; 16]>,
+) -> Result<WriteResponse> {
     let (mut rows, mut refused) = (Vec::with_capacity(checked.len()), Vec::new());
     for (at, row) in checked.into_iter().enumerate() {
         match row {

@@ -35,7 +35,11 @@ impl Fixture {
         let splits = json!([[2], [HEAVY_USER, 100], [30], [1000], [2000]]);
         let columns = json!({"v": "int64", "f": "float64", "s": "string", "ts": "timestamp"});
         let events = (0..60).flat_map(|u| (0..if u == HEAVY_USER { HEAVY_EVENTS } else { 3 }).map(move |n| event(u, n)));
-        load(&http, &json!({"name": "raw.events", "key": [{"u": "int64"}, {"n": "int64"}], "columns": columns, "split_at": splits}), events);
+        load(
+            &http,
+            &json!({"name": "raw.events", "key": [{"u": "int64"}, {"n": "int64"}], "columns": columns, "split_at": splits}),
+            events,
+        );
         // Only the last user, in the last tablet with rows, has a null in `friend`.
         let ids = (10..40).chain(60..70_i64);
         let users = ids.map(|id| json!({"id": id, "name": format!("u{id}"), "team": id % 4, "friend": (id != 69).then_some(id + 1)}));

@@ -26,7 +26,9 @@ fn explain_analyze_shows_stages_servers_rows_and_bytes() {
 #[test]
 fn a_small_build_side_is_broadcast_and_filters_the_scans_of_its_stage() {
     let tables = Fixture::start();
-    let has = |sql: &str, exchange: &str| tables.explained(2, &format!("explain {sql}"), "Stage ").iter().any(|stage| stage.starts_with(exchange));
+    let has = |sql: &str, exchange: &str| {
+        tables.explained(2, &format!("explain {sql}"), "Stage ").iter().any(|stage| stage.starts_with(exchange))
+    };
     assert!(has(JOIN, "broadcast") && !has(JOIN, "shuffle"));
     let full = JOIN.replace("join", "full join");
     assert!(has(&full, "shuffle") && !has(&full, "broadcast"));

@@ -52,7 +52,9 @@ fn limits_hold_for_the_whole_query() {
     assert_eq!(tables.assert_same(any_three), [json!([3 * EVENTS, 3])]);
     tables.assert_same("select id, n from (select id from raw.users order by name limit 3) t join raw.events on id = u");
     tables.assert_same("select u, n from raw.events order by v desc nulls last, u, n limit 7 offset 3 -- ordered");
-    for sql in ["select distinct v from raw.events limit 1", "select distinct 1 from system.changes limit 1", "select u from raw.events limit 1"] {
+    for sql in
+        ["select distinct v from raw.events limit 1", "select distinct 1 from system.changes limit 1", "select u from raw.events limit 1"]
+    {
         for tasks in [1, 2, MANY_TASKS] {
             assert_eq!(tables.rows(tasks, sql).len(), 1, "{tasks} tasks: {sql}");
         }

@@ -18,7 +18,8 @@ impl JsonRows {
     /// `InvalidArgument`, naming the first column or row that does not fit.
     pub fn verify(&self, rows: &PackedRows) -> Result<()> {
         let misfit = |what: String| Error::invalid(format!("the packed rows do not fit table '{}': {what}", self.table.name));
-        let type_of = |(at, column): (usize, &PackedColumn)| self.cell_type(column).ok_or_else(|| misfit(format!("column {at} is unknown")));
+        let type_of =
+            |(at, column): (usize, &PackedColumn)| self.cell_type(column).ok_or_else(|| misfit(format!("column {at} is unknown")));
         let types = rows.columns().iter().enumerate().map(type_of).collect::<Result<Vec<_>>>()?;
         let (keys, mut scratch) = (self.table.key_schema(), Vec::new());
         for (row, number) in rows.iter().zip(1_u64..) {

@@ -132,7 +132,13 @@ pub async fn read_range(app: &Arc<App>, name: &str, query: &str, headers: &Heade
     Box::pin(stream_range(app.clone(), rows, query, params, is_stream)).await
 }
 
-async fn stream_range(app: Arc<App>, rows: Arc<JsonRows>, query: RowQuery, params: RowParams, is_stream: bool) -> Result<Response, ApiError> {
+async fn stream_range(
+    app: Arc<App>,
+    rows: Arc<JsonRows>,
+    query: RowQuery,
+    params: RowParams,
+    is_stream: bool,
+) -> Result<Response, ApiError> {
     let reading = RangeRead::begin(app, rows, query, &params).await?;
     if is_stream { streamed(NDJSON, reading.lines()).await } else { Ok(reading.page(&params).await?) }
 }

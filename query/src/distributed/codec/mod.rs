@@ -75,7 +75,13 @@ impl PhysicalExtensionCodec for Codec {
         Ok(())
     }
 
-    fn try_decode(&self, buf: &[u8], inputs: &[Plan], context: &TaskContext, converter: &dyn PhysicalProtoConverterExtension) -> Result<Plan> {
+    fn try_decode(
+        &self,
+        buf: &[u8],
+        inputs: &[Plan],
+        context: &TaskContext,
+        converter: &dyn PhysicalProtoConverterExtension,
+    ) -> Result<Plan> {
         match (buf, &self.extension) {
             ([SCAN, body @ ..], _) => Ok(Arc::new(TabletScanExec::decode(self.cluster.clone(), body).map_err(into_datafusion)?)),
             ([BOUNDARY, body @ ..], _) => DistributedCodec.try_decode(body, inputs, context, converter),

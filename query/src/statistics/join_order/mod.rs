@@ -98,7 +98,10 @@ fn join_estimate(join: &Join, left: &Estimate, right: &Estimate) -> Estimate {
     let left_schema: &DFSchema = join.left.schema();
     let right_schema: &DFSchema = join.right.schema();
     let class = |(l, r): &(Expr, Expr)| {
-        vec![Member { relation: 0, distinct: left.of_expr(left_schema, l) }, Member { relation: 1, distinct: right.of_expr(right_schema, r) }]
+        vec![
+            Member { relation: 0, distinct: left.of_expr(left_schema, l) },
+            Member { relation: 1, distinct: right.of_expr(right_schema, r) },
+        ]
     };
     let graph = Graph::new(&[left.clone(), right.clone()], join.on.iter().map(class).collect(), Vec::new());
     let matches = graph.rows(graph.all());
