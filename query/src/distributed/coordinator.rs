@@ -30,6 +30,8 @@ use tokio::sync::mpsc;
 
 /// Plans whose scans are estimated to return fewer bytes run in one process.
 const MIN_DISTRIBUTED_BYTES: u64 = 128 << 20;
+/// A run whose hash tables are estimated to need more in each task uses sort-merge joins.
+const MAX_RUN_HASH_TABLE_BYTES: usize = 48 << 20;
 
 /// Plans and executes on a fixed set of stage workers.
 #[derive(Debug)]
@@ -57,15 +59,21 @@ impl Coordinator {
         if !is_considered(cluster, session) {
             return Ok(None);
         }
-        let mut scans = Vec::new();
+        let (mut scans, mut hashed_bytes) = (Vec::new(), 0_usize);
         for plan in plans {
             if Tasks::of(session) == Tasks::Auto && prepare::depends_on_arrival(plan).map_err(|e| from_datafusion(&e))? {
                 return Ok(None);
             }
             let local = session.create_physical_plan(plan).await.map_err(|e| from_datafusion(&e))?;
             scans.extend(tablet_scans(&local));
+            hashed_bytes = hashed_bytes.saturating_add(prepare::hash_table_bytes(&local));
         }
-        Ok(Self::for_scans(cluster, session, &scans, Some(extension)).await)
+        let Some(mut coordinator) = Self::for_scans(cluster, session, &scans, Some(extension)).await else { return Ok(None) };
+        // A run cannot start again with other joins, as a query does.
+        if hashed_bytes / coordinator.placement.tasks().max(1) > MAX_RUN_HASH_TABLE_BYTES {
+            coordinator.spill_joins();
+        }
+        Ok(Some(coordinator))
     }
 
     /// A coordinator for the query whose plan for one process is `local`. Rows that are only passed on gain nothing from workers.
@@ -105,7 +113,7 @@ impl Coordinator {
     }
 
     /// Makes later plans use sort-merge joins, which spill. A hash join is faster, but fails if its build side exceeds memory.
-    pub fn spill_joins(&mut self) {
+    pub(super) fn spill_joins(&mut self) {
         self.session.config_mut().options_mut().optimizer.prefer_hash_join = false;
     }
 

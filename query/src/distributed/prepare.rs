@@ -6,6 +6,8 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::physical_plan::joins::HashJoinExec;
+use datafusion::physical_plan::statistics::{StatisticsArgs, StatisticsContext};
 use datafusion::prelude::SessionConfig;
 use pgsql::SqlVersion;
 use std::sync::Arc;
@@ -69,6 +71,17 @@ fn optimized(session: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan> 
         Ok(joined) if !has_expr(&joined, is_scalar_subquery)? => Ok(joined),
         _ => Ok(optimized),
     }
+}
+
+/// The estimated size of the build sides of all hash joins. A side without an estimate counts as empty.
+pub(super) fn hash_table_bytes(plan: &Plan) -> usize {
+    let build_side = plan.downcast_ref::<HashJoinExec>().map(HashJoinExec::left);
+    let estimate = build_side.and_then(|side| StatisticsContext::new().compute(side.as_ref(), &StatisticsArgs::new()).ok());
+    let own = estimate.map_or(0, |estimate| {
+        let by_rows = estimate.num_rows.get_value().map_or(0, |rows| rows.saturating_mul(BROADCAST_ROW_BYTES));
+        estimate.total_byte_size.get_value().map_or(by_rows, |bytes| by_rows.max(*bytes))
+    });
+    plan.children().into_iter().map(hash_table_bytes).fold(own, usize::saturating_add)
 }
 
 fn is_scalar_subquery(expr: &Expr) -> bool {

@@ -25,13 +25,13 @@ use datafusion_distributed::{
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt};
 use protocol::catalog::StageWorker;
-use reqwest::Url;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
+use url::Url;
 
 /// The header with the coordinator's catalog version.
 pub(super) const CATALOG_VERSION: &str = "stele-catalog-version";

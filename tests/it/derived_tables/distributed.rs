@@ -10,6 +10,15 @@ const JOINED: &str = "name: app.joined
 key: {partition: [user_id], cluster: [at], unique: [user_id, at]}
 sql: select e.*, u.country from raw.events e join raw.users u on u.user_id = e.user_id
 ";
+/// The same rows from a join of two large sides.
+const SELF_JOINED: &str = "name: app.joined
+key: {partition: [user_id], cluster: [at], unique: [user_id, at]}
+sql: |
+  select e.user_id, e.at, e.cents, greatest(e.note, other.note) as note, u.country
+  from raw.events e
+  join raw.events other on other.user_id = e.user_id and other.at = e.at
+  join raw.users u on u.user_id = e.user_id
+";
 const USERS: &str = "name: raw.users\nkey: [{user_id: string}]\ncolumns: {country: string}\n";
 const USER_COUNT: u64 = 1_000;
 
@@ -110,7 +119,7 @@ fn a_join_of_four_times_the_memory_of_a_worker_builds_on_four_servers() {
     let workers = || cluster.servers.iter().map(|server| stage_workers::started(server.pid())).collect::<Vec<_>>();
     let before = workers();
     // The process of the run has the same limit.
-    apply(&cluster, &project, &[("derived/joined.yaml", &format!("memory: {}MiB\n{JOINED}", WORKER_BYTES >> 20))]);
+    apply(&cluster, &project, &[("derived/joined.yaml", &format!("memory: {}MiB\n{SELF_JOINED}", WORKER_BYTES >> 20))]);
     assert_eq!(servers_of_first_build(&cluster, Duration::from_secs(3_600)), 4);
     assert_eq!(workers(), before, "a worker ran out of memory and was restarted");
 
