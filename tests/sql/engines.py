@@ -11,7 +11,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from decimal import Decimal
 from pathlib import Path
@@ -125,6 +125,10 @@ class Stele:
             # The response is cut off if the query fails after its first rows, sometimes before its header is sent.
             return Failure(400, "the response was cut off")
 
+    def get(self, path: str) -> str:
+        with self.opener.open(f"http://{self.address}{path}", timeout=DEADLINE_SECONDS) as response:
+            return str(response.read().decode())
+
     def run(self, sql: str) -> Answer:
         answer = self.post("/v1/sql", json.dumps({"sql": sql, "sql_version": 2}))
         return answer if isinstance(answer, Failure) else list(answer["rows"])
@@ -146,3 +150,21 @@ def stele(binary: Path, folder: Path) -> Iterator[Stele]:
         server = Stele(match[1])
         server.load()
         yield server
+
+
+@contextmanager
+def stele_cluster(binary: Path, folder: Path, servers: int) -> Iterator[Stele]:
+    """A master, tablet servers and a gateway, without tables. The master does not split or move tablets by itself."""
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("STELE_")}
+    store = ["--store", str(folder / "bucket")]
+    subprocess.run([binary, "master", "init", "--data-dir", folder / "master", *store], env=environment, check=True, capture_output=True)
+    with ExitStack() as roles:
+
+        def start(name: str, *arguments: str) -> str:
+            command = [str(binary), *arguments, "--listen", "127.0.0.1:0"]
+            return roles.enter_context(running(command, folder / f"{name}.log", r"listening on (\S+)\n", env=environment))[1]
+
+        master = start("master", "master", "--data-dir", "master", *store, "--automatic", "false")
+        for n in range(servers):
+            start(f"server{n}", "tabletserver", "--data-dir", f"server{n}", *store, "--masters", master)
+        yield Stele(start("gateway", "gateway", "--masters", master))

@@ -3,6 +3,7 @@
 //! Queries and key-range reads must return known answers. Derived tables must equal a full recomputation of their SQL, also after late,
 //! corrected and deleted rows. Only the smallest data set runs by default; `.ci/long real-data` runs the others.
 
+mod distributed;
 mod inferred;
 mod oracle;
 

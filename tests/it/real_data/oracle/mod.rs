@@ -6,7 +6,7 @@ mod grid;
 pub use example::Example;
 pub use grid::Grid;
 
-use crate::support::{Cluster, Finished, cpu, data_dir};
+use crate::support::{Cluster, Finished, cpu, data_dir, stage_workers};
 use serde_json::Value;
 use std::ffi::OsStr;
 use std::fs;
@@ -24,11 +24,22 @@ pub struct Trial {
 impl Trial {
     /// Starts a cluster with the example's sources; `None`, said on stdout, if there is no data.
     pub fn start(test: &str, example: &str, data: &str) -> Option<Self> {
+        Self::start_on(Cluster::up, test, example, data)
+    }
+
+    /// As [`Self::start`], on a cluster with a stage worker.
+    pub fn start_distributed(test: &str, example: &str, data: &str) -> Option<Self> {
+        let trial = Self::start_on(Cluster::three, test, example, data)?;
+        stage_workers::wait_until_listed(&trial.cluster.http(), 1);
+        Some(trial)
+    }
+
+    fn start_on(cluster: fn() -> Cluster, test: &str, example: &str, data: &str) -> Option<Self> {
         let data = data_dir(test)?.join(data);
         // A folder that was named but lacks the set is a mistake, not a reason to skip.
         assert!(data.is_dir(), "{} is no folder", data.display());
         cpu::heavy();
-        let trial = Self { cluster: Cluster::up(), example: Example::named(example), data, began: Instant::now() };
+        let trial = Self { cluster: cluster(), example: Example::named(example), data, began: Instant::now() };
         let sources = trial.example.sources();
         trial.run(["table", "create"].iter().map(OsStr::new).chain(sources.iter().map(|f| f.as_os_str())));
         Some(trial)
@@ -109,6 +120,30 @@ impl Trial {
             found.assert_same(&expected.pick(&asked), name);
         }
         self.note("every query gives the known answer");
+    }
+
+    /// Splits every tablet of a table in the middle.
+    pub fn split(&self, table: &str) {
+        self.run(["admin", "flush", table]);
+        for tablet in self.cluster.http().get(&format!("/v1/admin/tablets?table={table}"))["tablets"].as_array().unwrap() {
+            self.run(["admin", "split", &tablet["id"].to_string()]);
+        }
+    }
+
+    /// As [`Self::assert_answers`], with each query forced over 1, 2 and 7 tasks. At least half of the queries must have stages.
+    pub fn assert_distributed_answers(&self, unasked: &[&str]) {
+        let (queries, mut staged) = (self.example.queries(), 0);
+        for path in &queries {
+            let (sql, expected) = (fs::read_to_string(path).unwrap(), self.answer(stem(path)));
+            let asked: Vec<_> = expected.header.iter().filter(|c| !unasked.contains(&c.as_str())).collect();
+            staged += usize::from(self.run(["sql", "--format", "csv", &format!("/*+ tasks(2) */ explain {sql}")]).contains("Stage 1"));
+            for tasks in [1, 2, 7] {
+                let found = self.sql(&format!("/*+ tasks({tasks}) */ {sql}"));
+                found.assert_same(&expected.pick(&asked), &format!("{} over {tasks} tasks", stem(path)));
+            }
+        }
+        self.note(&format!("{staged} of {} queries have stages", queries.len()));
+        assert!(staged * 2 >= queries.len());
     }
 
     /// Applies the example's definitions and waits for them.

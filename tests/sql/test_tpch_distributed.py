@@ -1,0 +1,125 @@
+"""Runs the 22 TPC-H queries in one process and over 1, 2 and 7 tasks, also during splits, moves and killed stage workers."""
+
+import json
+import os
+import random
+import signal
+import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from threading import Event
+
+import engines
+import pytest
+from engines import Failure
+from test_tpch import KEYS, SCALE
+
+SERVERS = 3
+TYPES = {"BIGINT": "int64", "INTEGER": "int64", "VARCHAR": "string", "DATE": "date", "DECIMAL(15,2)": "decimal(15,2)"}
+# Split points as shares of the largest key: two small tablets, one with most rows, and two empty ones.
+SPLITS = (0.02, 0.1, 2, 3)
+
+pytestmark = pytest.mark.skipif(os.environ.get("STELE_TEST_LONG") != "1", reason="a long test: set STELE_TEST_LONG=1")
+
+
+class Tpch:
+    def __init__(self, binary, stele, folder, generator):
+        self.binary, self.stele, self.folder = binary, stele, folder
+        for table in KEYS:
+            self.load(generator, table)
+        aliases = ", ".join(f"{table} as (select * from tpch.{table})" for table in KEYS)
+        self.queries = {
+            number: f"with {aliases}, {sql[4:]}" if sql.lower().startswith("with") else f"with {aliases} {sql}"
+            for number, sql in generator.execute("from tpch_queries()").fetchall()
+        }
+        self.expected = {number: self.run(0, sql) for number, sql in self.queries.items()}
+
+    def command(self, *arguments):
+        done = subprocess.run([self.binary, *arguments, "--url", f"http://{self.stele.address}"], capture_output=True, check=False)
+        assert done.returncode == 0, done.stderr
+
+    def load(self, generator, table):
+        key, file = KEYS[table].split(","), self.folder / f"{table}.parquet"
+        columns = {name: TYPES[kind] for name, kind, *_ in generator.execute(f"describe {table}").fetchall()}
+        [(largest,)] = generator.execute(f"select max({key[0]}) from {table}").fetchall()
+        splits = [[at] for at in sorted({int(largest * share) + 1 for share in SPLITS})]
+        spec = {"name": f"tpch.{table}", "key": [{name: columns.pop(name)} for name in key], "columns": columns, "split_at": splits}
+        assert not isinstance(self.stele.post("/v1/tables", json.dumps(spec)), Failure)
+        generator.execute(f"copy {table} to '{file}'")
+        self.command("ingest", f"tpch.{table}", file)
+
+    def run(self, tasks, sql):
+        return self.stele.run(f"/*+ tasks({tasks}) */ {sql}")
+
+    def split_and_move(self, key):
+        """Splits the tablet of `lineitem` that holds an order, and moves one of its tablets."""
+
+        def tablets():
+            return json.loads(self.stele.get("/v1/admin/tablets?table=tpch.lineitem"))["tablets"]
+
+        self.command("admin", "split", str(tablets()[2]["id"]), "--at", f"[{key}]")
+        self.command("admin", "move", str(tablets()[3]["id"]))
+
+    def stage_workers(self):
+        """The process ids of this cluster's workers, which inherit its folder as their working directory."""
+        found = []
+        for process in Path("/proc").glob("[0-9]*"):
+            try:
+                if (process / "cwd").resolve() == self.folder.resolve() and b"stage-worker" in (process / "cmdline").read_bytes():
+                    found.append(int(process.name))
+            except OSError:
+                continue
+        return found
+
+
+@pytest.fixture(scope="module")
+def tpch(tmp_path_factory):
+    duckdb = pytest.importorskip("duckdb")
+    if "STELE" not in os.environ:
+        pytest.skip("needs the path of a stele binary in STELE")
+    binary, folder = Path(os.environ["STELE"]).resolve(), tmp_path_factory.mktemp("cluster")
+    generator = duckdb.connect(config={"autoinstall_known_extensions": False})
+    generator.execute(f"call dbgen(sf = {SCALE})")
+    with engines.stele_cluster(binary, folder, SERVERS) as stele:
+        deadline = time.monotonic() + engines.DEADLINE_SECONDS
+        while f"stele_stage_workers {SERVERS}" not in stele.get("/metrics"):
+            assert time.monotonic() < deadline, "the stage workers are not listed"
+            time.sleep(0.1)
+        loaded = Tpch(binary, stele, folder, generator)
+        assert {number: rows for number, rows in loaded.expected.items() if isinstance(rows, Failure)} == {}
+        assert sum(map(bool, loaded.expected.values())) >= 18, "too few queries have rows at this scale"
+        yield loaded
+
+
+@pytest.mark.parametrize("number", range(1, 23))
+def test_a_query_has_stages_and_the_same_rows_over_any_number_of_tasks(tpch, number):
+    plan = tpch.run(2, f"explain {tpch.queries[number]}")
+    assert any(kind == "Stage 1" for kind, _ in plan), plan[-1]
+    for tasks in (1, 2, 7):
+        assert tpch.run(tasks, tpch.queries[number]) == tpch.expected[number], f"{tasks} tasks"
+
+
+def test_splits_moves_and_killed_workers_change_no_answer(tpch):
+    is_done, chance = Event(), random.Random(1)
+    [[largest]] = tpch.run(0, "select max(l_orderkey) from tpch.lineitem")
+
+    def disturb():
+        rounds = 0
+        while rounds < 40 and not is_done.wait(chance.uniform(1, 3)):
+            rounds += 1
+            tpch.split_and_move(largest - rounds * largest // 50)
+            os.kill(chance.choice(tpch.stage_workers()), signal.SIGKILL)
+        return rounds
+
+    with ThreadPoolExecutor(1) as pool:
+        disturbing = pool.submit(disturb)
+        try:
+            found = [(number, tpch.run(tasks, sql)) for tasks in (1, 2, 7) for number, sql in tpch.queries.items()]
+        finally:
+            is_done.set()
+    assert disturbing.result() >= 2
+    # A worker that dies after the first row cuts the response off. That is an error, and never a partial result.
+    whole = [(number, rows) for number, rows in found if rows != Failure(400, "the response was cut off")]
+    assert len(whole) >= len(found) - 2
+    assert [(number, rows) for number, rows in whole if rows != tpch.expected[number]] == []
