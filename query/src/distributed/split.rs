@@ -23,6 +23,7 @@ use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, PartitionMode};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{ChildrenPropertiesMode, ExecutionPlanProperties, Partitioning, ReplaceChildrenOptions};
@@ -126,9 +127,14 @@ impl<'a> Splitter<'a> {
     fn cut_repartition(&mut self, node: &Plan, repartition: &RepartitionExec) -> Result<Fragment> {
         match repartition.partitioning() {
             Partitioning::RoundRobinBatch(_) => self.cut_inputs(node),
-            Partitioning::Hash(keys, partitions) if *partitions > 1 && !repartition.preserve_order() => {
+            Partitioning::Hash(keys, partitions) if *partitions > 1 => {
                 let input = self.cut(repartition.input())?;
-                Ok(Fragment { plan: self.shuffle(input, keys, *partitions)?, layout: Layout::Spread })
+                let mut plan = self.shuffle(input, keys, *partitions)?;
+                // A shuffle interleaves the rows of its tasks.
+                if let Some(order) = node.output_ordering().filter(|_| repartition.preserve_order()) {
+                    plan = Arc::new(SortExec::new(order.clone(), plan).with_preserve_partitioning(true));
+                }
+                Ok(Fragment { plan, layout: Layout::Spread })
             }
             other => not_impl_err!("a repartition by {other} cannot become a shuffle"),
         }

@@ -8,6 +8,7 @@ use super::codec::Codec;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Result, not_impl_err};
 use datafusion::execution::TaskContext;
+use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
@@ -69,6 +70,11 @@ fn check_same(original: &Plan, decoded: &Plan) -> Result<()> {
         if window_options(original) != window_options(decoded) {
             return not_impl_err!("a window function with FILTER, IGNORE NULLS or a reversed order cannot run on a stage worker");
         }
+        if aggregate_options(original) != aggregate_options(decoded) {
+            return not_impl_err!(
+                "an aggregate with both DISTINCT and ORDER BY, or only empty grouping sets, cannot run on a stage worker"
+            );
+        }
         pending.extend(original.children().into_iter().zip(decoded.children()));
     }
     Ok(())
@@ -78,6 +84,15 @@ fn window_options(node: &Plan) -> Vec<[usize; 3]> {
     let bounded = node.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr);
     let calls = bounded.or_else(|| node.downcast_ref::<WindowAggExec>().map(WindowAggExec::window_expr)).unwrap_or_default();
     calls.iter().map(|call| format!("{call:?}")).map(|text| WINDOW_OPTIONS.map(|option| text.matches(option).count())).collect()
+}
+
+/// The number of grouping sets, and the number of sort keys of each `DISTINCT` aggregate. Protobuf can drop both.
+fn aggregate_options(node: &Plan) -> Option<(usize, Vec<usize>)> {
+    let aggregate = node.downcast_ref::<AggregateExec>()?;
+    let sets = if aggregate.group_expr().has_grouping_set() { aggregate.group_expr().groups().len() } else { 0 };
+    // The accessor hides the sort keys of an aggregate that sorts its own values.
+    let distinct = aggregate.aggr_expr().iter().filter(|call| call.is_distinct());
+    Some((sets, distinct.map(|call| format!("{call:?}").matches("PhysicalSortExpr {").count()).collect()))
 }
 
 fn check_orderings(plan: &Plan) -> Result<()> {

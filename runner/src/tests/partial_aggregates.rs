@@ -106,7 +106,7 @@ fn row(table: &Table, random: &mut StdRng) -> RowMutation {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn groups_made_by_tablets_change_no_answer() {
-    let (world, random) = (World::with_memtable(256 << 10).await, &mut StdRng::seed_from_u64(7));
+    let (world, random) = (World::with_memtable(512 << 10).await, &mut StdRng::seed_from_u64(7));
     let spec = serde_json::json!({
         "name": "raw.all", "key": [{"id": "int64"}, {"at": "timestamp desc"}], "time_column": "at",
         "columns": {
@@ -118,7 +118,7 @@ async fn groups_made_by_tablets_change_no_answer() {
     let table = world.cluster.table("raw.all").unwrap();
     for _ in 0..9 {
         let written = world.cluster.write(&table, (0..400).map(|_| row(&table, random)).collect()).await.unwrap();
-        assert!(written.iter().all(Result::is_ok));
+        assert_eq!(written.into_iter().find_map(Result::err).map(|error| error.to_string()), None);
     }
     world
         .put_users(&[("u0", "x"), ("u1", "x"), ("u2", "yy"), ("u9", "z")].map(|(user, country)| (user.into(), Some(country.into()))))

@@ -26,18 +26,24 @@ const USER_COUNT: u64 = 1_000;
 fn cluster(servers: usize, events: &str, variables: &[(&str, &str)]) -> (Many, tempfile::TempDir) {
     let (cluster, project) = (Many::with_variables(servers, variables), tempfile::tempdir().unwrap());
     stage_workers::wait_until_listed(&cluster.http(), servers);
-    apply(&cluster, &project, &[("sources/events.yaml", events), ("sources/users.yaml", USERS)]);
+    write(&project, &[("sources/events.yaml", events), ("sources/users.yaml", USERS)]);
+    let create = ["table", "create", "sources/events.yaml", "sources/users.yaml", "--url", &cluster.url()];
+    Finished::of(stele().current_dir(project.path()).args(create)).ok();
     let user = |n: u64| json!({ "user_id": format!("u{n}"), "country": format!("c{}", n % 7) }).to_string() + "\n";
     ingest(&cluster, "raw.users", &(0..USER_COUNT).map(user).collect::<String>());
     (cluster, project)
 }
 
-fn apply(cluster: &Many, project: &tempfile::TempDir, files: &[(&str, &str)]) {
+fn write(project: &tempfile::TempDir, files: &[(&str, &str)]) {
     for (name, text) in files {
         let path = project.path().join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, text).unwrap();
     }
+}
+
+fn apply(cluster: &Many, project: &tempfile::TempDir, files: &[(&str, &str)]) {
+    write(project, files);
     Finished::of(stele().current_dir(project.path()).args(["derived", "apply", "--yes", "--url", &cluster.url()])).ok();
 }
 

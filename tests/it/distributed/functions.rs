@@ -18,11 +18,25 @@ fn functions_with_state_and_typed_results_survive_the_transfer() {
         "select cast(v / 3.0 as decimal(9, 1)), cast(v / 3.0 as decimal(9, 4)), try_cast(s as smallint), -v, v * 1.5 from raw.events",
         "select cast(ts as text), extract(day from ts), ts - timestamp '2026-01-01', cast(ts as date) + n from raw.events",
         "select s::json -> 'tags', json_build_object('a', s::json -> 'tags', 'b', s, 'c', '[1]'::json) from raw.events",
-        "select u, string_agg(distinct s, ',' order by s), array_agg(v order by n desc), median(v) from raw.events group by u",
+        "select u, string_agg(s, ',' order by s), array_agg(v order by n desc), median(v) from raw.events group by u",
         "select u, max(ts - timestamp '2026-01-01'), bool_and(v > 1) from raw.events group by u",
         "select u, n, bit_or(v) over (partition by u order by n rows 1 preceding) from raw.events",
     ] {
         tables.assert_same(sql);
+    }
+}
+
+#[test]
+fn aggregates_whose_options_protobuf_drops_keep_their_results() {
+    let tables = Fixture::start();
+    for sql in [
+        "select u, array_agg(distinct v order by v), string_agg(distinct s, ',' order by s desc) from raw.events group by u order by u",
+        "select count(*) from raw.events group by ()",
+        "select count(*) from raw.events group by grouping sets ((), ())",
+    ] {
+        let expected = tables.rows(0, sql);
+        assert!(!expected.is_empty());
+        assert_eq!(tables.rows(2, sql), expected, "{sql}");
     }
 }
 
