@@ -69,7 +69,7 @@ fn json_only(list: &str) -> &'static [&'static str] {
     match list {
         "masters" => &["term", "lag", "silent_ms"],
         "procedures" => &["split_key"],
-        "servers" => &["stats"],
+        "servers" => &["stats", "stage_worker"],
         "tablets" => &["start_key", "end_key", "storage"],
         _ => &[],
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 /// One row per event, with its user's country.
 const JOINED: &str = "name: app.joined
 key: {partition: [user_id], cluster: [at], unique: [user_id, at]}
-sql: select e.*, u.country from raw.events e join raw.users u on u.user_id = e.user_id
+sql: select e.user_id, e.at, e.cents, u.country from raw.events e join raw.users u on u.user_id = e.user_id
 ";
 /// The same rows from a join of two large sides.
 const SELF_JOINED: &str = "name: app.joined
