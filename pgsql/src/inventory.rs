@@ -28,7 +28,8 @@ impl Inventory {
         // The builder still has the functions that those of version 2 replace.
         let mut session = crate::install(SessionStateBuilder::new().with_default_features(), SqlVersion::V2);
         let mut scalar = session.scalar_functions().take().unwrap_or_default();
-        let internal = [temporal::internal_functions(), numeric::internal_functions(), vec![relational::single_row_function()]];
+        let relational = vec![relational::single_row_function(), ScalarUDF::clone(&relational::UNMERGED)];
+        let internal = [temporal::internal_functions(), numeric::internal_functions(), relational];
         scalar.extend(internal.into_iter().flatten().map(Arc::new));
         let mut aggregate = session.aggregate_functions().take().unwrap_or_default();
         let mut wrapped = Vec::new();

@@ -12,7 +12,8 @@ use datafusion::logical_expr::{BinaryExpr, ColumnarValue, Expr, LogicalPlan, Ope
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use std::sync::{Arc, LazyLock};
 
-static UNMERGED: LazyLock<ScalarUDF> = LazyLock::new(|| {
+/// The identity function that hides a list.
+pub(crate) static UNMERGED: LazyLock<ScalarUDF> = LazyLock::new(|| {
     let identity = Arc::new(|args: &[ColumnarValue]| -> Result<ColumnarValue> { Ok(args[0].clone()) });
     create_udf("unmerged", vec![DataType::Boolean], DataType::Boolean, Volatility::Immutable, identity)
 });

@@ -24,6 +24,7 @@ mod tests;
 use crate::parts::Parts;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::sql::sqlparser::ast::Statement;
+pub(crate) use in_lists::UNMERGED;
 pub(crate) use row_order::{loses_order, order_correction};
 use std::sync::Arc;
 pub(crate) use subqueries::single_row_function;
