@@ -36,6 +36,7 @@ fn flights_answers_over_several_tasks() {
 fn wikipedia_answers_over_several_tasks() {
     let Some(trial) = Trial::start_distributed("wikipedia_answers_over_several_tasks", "wikipedia", "wikiticker-20150912") else { return };
     trial.ingest_numbered("raw.edits", "edits.jsonl.gz", "line", "2015-09-13");
+    trial.derive();
     trial.split("raw.edits");
     trial.assert_distributed_answers(&[]);
 }
