@@ -30,6 +30,7 @@ fn functions_with_state_and_typed_results_survive_the_transfer() {
 fn aggregates_whose_options_protobuf_drops_keep_their_results() {
     let tables = Fixture::start();
     for sql in [
+        "select v, array_agg(distinct n order by n) from raw.events group by v order by v",
         "select u, array_agg(distinct v order by v), string_agg(distinct s, ',' order by s desc) from raw.events group by u order by u",
         "select count(*) from raw.events group by ()",
         "select count(*) from raw.events group by grouping sets ((), ())",
