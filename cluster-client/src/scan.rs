@@ -51,6 +51,8 @@ pub struct TabletScan {
     pub grouping: Option<Grouping>,
     /// Runtime filters of joins. Rows that fail them may still come.
     pub key_filters: Vec<KeyFilter>,
+    /// The most rows of a batch. With 0, the tablet server chooses.
+    pub batch_rows: u32,
 }
 
 /// Whether a scan has failed in a way that a new scan at the same version may overcome.
@@ -196,6 +198,7 @@ impl Cursor {
             conditions: ScanRequest::conditions_of(&self.wanted.predicates)?,
             groups: ScanRequest::groups_of(self.wanted.grouping.as_ref())?,
             key_filters: self.wanted.key_filters.clone(),
+            batch_rows: self.wanted.batch_rows,
             ..ScanRequest::default()
         };
         let (mut client, route) = cluster.client(table.id, tablet)?;

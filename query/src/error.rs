@@ -8,10 +8,15 @@ use derived::sql::refusal;
 use std::error::Error as StdError;
 use std::time::Duration;
 
+/// Starts the text of an error that holds an [`Error`] as JSON. The transport of stages would reduce any other wrapper to its message.
+const CARRIED: &str = "stele-stage-error:";
+/// An error travels in an HTTP/2 header, and those have 16 KiB together.
+const MAX_CARRIED_CHARS: usize = 1500;
+
 /// What a failed query is to its caller: our own errors as they are, mistakes in the SQL as `InvalidArgument`.
 #[must_use]
 pub fn from_datafusion(error: &DataFusionError) -> Error {
-    if let Some(ours) = ours(error) {
+    if let Some(ours) = ours(error).or_else(|| carried(error)) {
         return ours;
     }
     let root = error.find_root();
@@ -45,6 +50,18 @@ fn ours(error: &DataFusionError) -> Option<Error> {
     None
 }
 
+/// The form in which an error leaves a stage worker.
+pub(super) fn carry(mut error: Error) -> DataFusionError {
+    error.message = error.message.chars().take(MAX_CARRIED_CHARS).collect();
+    DataFusionError::Execution(format!("{CARRIED}{}", serde_json::to_string(&error).unwrap_or_default()))
+}
+
+/// The error that [`carry`] has wrapped. Any operator may meet one, because tasks on the same worker bypass the transport.
+fn carried(error: &DataFusionError) -> Option<Error> {
+    let DataFusionError::Execution(text) = error.find_root() else { return None };
+    serde_json::from_str(text.strip_prefix(CARRIED)?).ok()
+}
+
 /// Carries an error of ours through `DataFusion`.
 pub(super) fn into_datafusion(error: Error) -> DataFusionError {
     DataFusionError::External(Box::new(error))
@@ -63,5 +80,11 @@ mod tests {
         assert_eq!(kind(std::io::Error::other("disk").into()), ErrorKind::Internal);
         assert_eq!(kind(ArrowError::from(std::io::Error::other("disk")).into()), ErrorKind::Internal);
         assert_eq!(kind(into_datafusion(Error::unavailable("x"))), ErrorKind::Unavailable);
+    }
+
+    #[test]
+    fn an_error_of_a_stage_keeps_its_kind_and_message_in_any_operator() {
+        let error = Error::exhausted("too large", Duration::from_secs(5));
+        assert_eq!(from_datafusion(&carry(error.clone()).context("a sort")), error);
     }
 }

@@ -159,9 +159,10 @@ impl ExecutionPlan for TabletScanExec {
         Ok(self)
     }
 
-    fn execute(&self, partition: usize, _: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let (cluster, table, tablet, at) = (self.cluster.clone(), self.table.clone(), self.tablets[partition].clone(), self.at.clone());
-        let wanted = self.hints.narrow(table.clone(), self.wanted.clone(), &self.metrics, partition);
+        let batch_rows = u32::try_from(context.session_config().batch_size()).unwrap_or_default();
+        let wanted = self.hints.narrow(table.clone(), TabletScan { batch_rows, ..self.wanted.clone() }, &self.metrics, partition);
         let batches = futures::stream::once(async move { cluster.scan_tablet(&table, &tablet, wanted.await, Some(at)) }).flatten();
         let (schema, metrics) = (self.schema.clone(), BaselineMetrics::new(&self.metrics, partition));
         let scanned = MetricBuilder::new(&self.metrics).counter(ROWS_SCANNED, partition);

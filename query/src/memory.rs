@@ -7,17 +7,36 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+/// With headroom, a large operator that can spill does so when this many quarters of the pool are in use.
+const SPILL_QUARTERS: u64 = 3;
+/// An operator is large if it holds more than 1/n of the pool.
+const LARGE_DIVISOR: u64 = 32;
+
 /// Grants memory first come, first served. A fair pool would divide it among all operators, and refuse one of them its
 /// 64 MiB while most of the pool is free.
 #[derive(Debug)]
 pub(super) struct AdjustablePool {
     limit: Arc<AtomicU64>,
     used: AtomicUsize,
+    has_headroom: bool,
 }
 
 impl AdjustablePool {
     pub(super) fn new(limit: Arc<AtomicU64>) -> Self {
-        Self { limit, used: AtomicUsize::new(0) }
+        Self { limit, used: AtomicUsize::new(0), has_headroom: false }
+    }
+
+    /// Makes large operators spill before the pool is full. An operator that holds nothing has nothing to spill, and would fail if
+    /// others had taken all memory.
+    pub(super) fn with_headroom(self) -> Self {
+        Self { has_headroom: true, ..self }
+    }
+
+    /// The total up to which this reservation may grow.
+    fn limit_for(&self, reservation: &MemoryReservation) -> u64 {
+        let limit = self.limit();
+        let spills_early = self.has_headroom && reservation.consumer().can_spill() && reservation.size() as u64 > limit / LARGE_DIVISOR;
+        if spills_early { limit / 4 * SPILL_QUARTERS } else { limit }
     }
 
     fn limit(&self) -> u64 {
@@ -39,7 +58,8 @@ impl MemoryPool for AdjustablePool {
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
-        let grown = |used: usize| used.checked_add(additional).filter(|total| *total as u64 <= self.limit());
+        let limit = self.limit_for(reservation);
+        let grown = |used: usize| used.checked_add(additional).filter(|total| *total as u64 <= limit);
         self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown).map(drop).map_err(|_| {
             let (wanted, operator) = (ByteSize::b(additional as u64), reservation.consumer().name());
             DataFusionError::ResourcesExhausted(format!("cannot reserve {} for {operator}: {self}", wanted.display().iec()))
@@ -72,5 +92,15 @@ mod tests {
         assert!(sort.try_grow(1).unwrap_err().to_string().contains("for sort: 80 B of 50 B"));
         sort.free();
         sort.try_grow(50).unwrap();
+    }
+
+    #[test]
+    fn a_large_sort_spills_while_there_is_room_for_others() {
+        let pool: Arc<dyn MemoryPool> = Arc::new(AdjustablePool::new(Arc::new(AtomicU64::new(100))).with_headroom());
+        let [first, second] = ["first", "second"].map(|name| MemoryConsumer::new(name).with_can_spill(true).register(&pool));
+        first.try_grow(70).unwrap();
+        assert!(first.try_grow(10).is_err());
+        second.try_grow(10).unwrap();
+        MemoryConsumer::new("join").register(&pool).try_grow(20).unwrap();
     }
 }

@@ -169,10 +169,11 @@ impl SpillFile for Handle {
 type Position = (Arc<UnnamedFile>, u64);
 
 /// The chunk at a position and the position after it; `None` at the end of the file.
+///
+/// It reads on the operator's thread, as writes do. A worker near its memory limit could not start a blocking thread.
 async fn next_chunk((file, offset): Position) -> DataFusionResult<Option<(Bytes, Position)>> {
-    let reader = file.clone();
-    let read = tokio::task::spawn_blocking(move || reader.read_chunk(offset)).await;
-    let chunk = read.map_err(io::Error::other).and_then(|chunk| chunk).map_err(DataFusionError::IoError)?;
+    tokio::task::coop::consume_budget().await;
+    let chunk = file.read_chunk(offset).map_err(DataFusionError::IoError)?;
     let end = offset + chunk.len() as u64;
     Ok((end > offset).then_some((chunk, (file, end))))
 }

@@ -1,14 +1,14 @@
 //! The coordinator: decides whether plans are worth distributing, and executes one on the stage workers. It never retries.
 
 use super::codec::{Codec, CodecFactory};
-use super::failure::{classify, lost_worker};
+use super::failure::lost_worker;
 use super::placement::Placement;
 use super::report::{self, Counters, StageStats};
 use super::split::{Splitter, StagedPlan};
 use super::stage::operators;
 use super::tasks::Tasks;
 use super::transport::{self, Observer};
-use super::{Plan, prepare};
+use super::{Plan, batch_size, prepare};
 use crate::error::{from_datafusion, into_datafusion};
 use crate::exec::TabletScanExec;
 use crate::fast_path::is_fast_path;
@@ -32,6 +32,8 @@ use tokio::sync::mpsc;
 const MIN_DISTRIBUTED_BYTES: u64 = 128 << 20;
 /// A run whose hash tables are estimated to need more in each task uses sort-merge joins.
 const MAX_RUN_HASH_TABLE_BYTES: usize = 48 << 20;
+/// The least width that is assumed for the rows of a run. Its SQL may widen them, and its scans may have no statistics.
+const MIN_RUN_ROW_BYTES: usize = 1 << 10;
 
 /// Plans and executes on a fixed set of stage workers.
 #[derive(Debug)]
@@ -40,6 +42,8 @@ pub struct Coordinator {
     session: SessionState,
     placement: Arc<Placement>,
     codec: Codec,
+    /// The estimated width of a row that joins all scans.
+    row_bytes: usize,
 }
 
 impl Coordinator {
@@ -69,6 +73,7 @@ impl Coordinator {
             hashed_bytes = hashed_bytes.saturating_add(prepare::hash_table_bytes(&local));
         }
         let Some(mut coordinator) = Self::for_scans(cluster, session, &scans, Some(extension)).await else { return Ok(None) };
+        coordinator.row_bytes = coordinator.row_bytes.max(MIN_RUN_ROW_BYTES);
         // A run cannot start again with other joins, as a query does.
         if hashed_bytes / coordinator.placement.tasks().max(1) > MAX_RUN_HASH_TABLE_BYTES {
             coordinator.spill_joins();
@@ -87,10 +92,11 @@ impl Coordinator {
     }
 
     async fn for_scans(cluster: &Arc<Cluster>, session: &SessionState, scans: &[Plan], extension: Option<CodecFactory>) -> Option<Self> {
-        let (tasks, mut owners, mut bytes) = (Tasks::of(session), BTreeSet::new(), 0_u64);
+        let (tasks, mut owners, mut bytes, mut row_bytes) = (Tasks::of(session), BTreeSet::new(), 0_u64, 0_usize);
         for scan in scans {
             let scan = scan.downcast_ref::<TabletScanExec>()?;
             owners.extend(scan.owners().into_iter().flatten());
+            row_bytes = row_bytes.saturating_add(scan.row_bytes());
             if tasks == Tasks::Auto && bytes < MIN_DISTRIBUTED_BYTES {
                 bytes = bytes.saturating_add(scan.estimated_bytes().await);
             }
@@ -103,7 +109,7 @@ impl Coordinator {
             return None;
         }
         let session = prepare::staged_session(session, placement.tasks());
-        Some(Self { cluster: cluster.clone(), session, placement, codec: Codec::new(cluster, extension) })
+        Some(Self { cluster: cluster.clone(), session, placement, codec: Codec::new(cluster, extension), row_bytes })
     }
 
     /// The number of partitions of one task, which is at least 2.
@@ -166,7 +172,9 @@ impl Coordinator {
     pub(super) fn start(&self, plan: StagedPlan) -> PlanResult<(SendableRecordBatchStream, Execution)> {
         let (counters, (sender, failures)) = (Arc::new(Counters::default()), mpsc::channel(1));
         let (mut config, observer) = (self.session.config().clone(), Observer { counters: counters.clone(), failures: sender });
-        transport::for_coordinator(&mut config, &self.cluster, &self.codec, observer, self.placement.tasks())?;
+        let tasks = self.placement.tasks();
+        let batch_rows = batch_size::for_plan(self.row_bytes, tasks * self.partitions());
+        transport::for_coordinator(&mut config, &self.cluster, &self.codec, observer, tasks, batch_rows)?;
         let context = Arc::new(TaskContext::from(&self.session).with_session_config(config));
         let batches = DistributedExec::new(plan.head.clone()).execute(0, context)?;
         let running = Running { cluster: self.cluster.clone(), batches, failures };
@@ -211,7 +219,7 @@ impl Running {
         let next = tokio::select! {
             biased;
             Some(error) = self.failures.recv() => Err(error),
-            next = self.batches.next() => next.transpose().map_err(|e| classify(&e)),
+            next = self.batches.next() => next.transpose().map_err(|e| from_datafusion(&e)),
         };
         if let Some(address) = next.as_ref().err().and_then(lost_worker) {
             self.cluster.report_stage_worker_failure(address);

@@ -1,35 +1,16 @@
-//! Errors of distributed plans: keeps their kind between processes, and recognizes those that a new attempt may overcome.
+//! Errors of distributed plans: recognizes those that a new attempt may overcome.
 
 use crate::error::from_datafusion;
 use common::{Error, ErrorKind};
 use datafusion::error::DataFusionError;
 use std::fmt::Display;
 
-/// Starts the text of an error that holds an [`Error`] as JSON. The transport would reduce any other wrapper to its message.
-const CARRIED: &str = "stele-stage-error:";
 /// Starts the message about a worker that failed. Its address follows.
 const LOST: &str = "lost the stage worker at ";
 /// Starts the message about a task that stopped for no fault of the query or of a known worker.
 const ABANDONED: &str = "a stage was abandoned";
-/// An error travels in an HTTP/2 header, and those have 16 KiB together.
-const MAX_MESSAGE_CHARS: usize = 1500;
 
-/// The form in which an error leaves a worker.
-pub(super) fn carry(mut error: Error) -> DataFusionError {
-    error.message = error.message.chars().take(MAX_MESSAGE_CHARS).collect();
-    DataFusionError::Execution(format!("{CARRIED}{}", serde_json::to_string(&error).unwrap_or_default()))
-}
-
-/// As [`from_datafusion`], for an error that may come from a worker.
-pub(super) fn classify(error: &DataFusionError) -> Error {
-    let carried = match error.find_root() {
-        DataFusionError::Execution(text) => text.strip_prefix(CARRIED).and_then(|json| serde_json::from_str::<Error>(json).ok()),
-        _ => None,
-    };
-    carried.unwrap_or_else(|| from_datafusion(error))
-}
-
-/// As [`classify`], for the error of a call to the worker at `address`.
+/// As [`from_datafusion`], for the error of a call to the worker at `address`.
 pub(super) fn of_call(address: &str, error: &DataFusionError) -> Error {
     match error.find_root() {
         DataFusionError::External(cause) if cause.is::<tonic::Status>() => {
@@ -37,7 +18,7 @@ pub(super) fn of_call(address: &str, error: &DataFusionError) -> Error {
         }
         // The worker was restarted after it got the plan, or the plan never arrived.
         DataFusionError::Execution(text) if text.contains("timed-out while waiting for the plan") => lost(address, "it has no plan"),
-        _ => classify(error),
+        _ => from_datafusion(error),
     }
 }
 
@@ -63,6 +44,7 @@ pub(super) fn is_worker_failure(error: &Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::carry;
     use std::sync::Arc;
     use std::time::Duration;
 
@@ -70,13 +52,13 @@ mod tests {
     fn an_error_keeps_its_kind_through_several_stages() {
         let error = Error::exhausted("too large", Duration::from_secs(5));
         let relayed = carry(of_call("w:1", &DataFusionError::Shared(Arc::new(carry(error.clone())))));
-        assert_eq!(classify(&relayed.context("a join")), error);
+        assert_eq!(from_datafusion(&relayed.context("a join")), error);
         assert!(!is_worker_failure(&error));
     }
 
     #[test]
     fn a_cut_stream_names_its_worker() {
         let error = of_call("[::1]:7", &DataFusionError::External(Box::new(tonic::Status::unknown("h2 protocol error: reset"))));
-        assert_eq!(lost_worker(&classify(&carry(error))), Some("[::1]:7"));
+        assert_eq!(lost_worker(&from_datafusion(&carry(error))), Some("[::1]:7"));
     }
 }

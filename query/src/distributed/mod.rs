@@ -7,9 +7,11 @@
 //! - Planning: `tasks` is the session setting, and `placement` picks the workers. `prepare` plans for them, with the float sums of
 //!   `exact_sum`. `split` cuts a plan into the nodes of `stage`, and `verify` checks that each stage survives `codec`.
 //! - Execution: `transport` connects the processes, `worker` is the gRPC service, and `task` runs a plan inside it.
-//! - `failure` carries errors between processes, and `report` sums up what the tasks did.
+//!   `batch_size` fits their batches to the width of the rows.
+//! - `failure` recognizes the errors that a retry may overcome, and `report` sums up what the tasks did.
 
 mod attempts;
+mod batch_size;
 mod codec;
 mod coordinator;
 mod exact_sum;

@@ -7,9 +7,10 @@
 //! - A panic or a cancellation ends the output with an error, and never looks like the end of the rows.
 
 use super::codec::Codec;
-use super::failure::{abandoned, carry, classify};
+use super::failure::abandoned;
 use super::stage::opaque_properties;
 use super::{Plan, report};
+use crate::error::{carry, from_datafusion};
 use crate::runtime_filter;
 use common::Error;
 use common::metrics::{Counter, Gauge, counter, gauge};
@@ -152,7 +153,7 @@ impl ExecutionPlan for TaskExec {
         // A Tokio task of its own, so that the operators are dropped at the end even if no consumer reads.
         output.spawn(async move {
             match ended.run_until_cancelled(AssertUnwindSafe(copy).catch_unwind()).await {
-                Some(Ok(copied)) => copied.map_err(|e| carry(classify(&e))),
+                Some(Ok(copied)) => copied.map_err(|e| carry(from_datafusion(&e))),
                 Some(Err(_)) => Err(carry(Error::internal("a stage panicked: the log of its tablet server has the details"))),
                 None => Err(carry(query_ended())),
             }

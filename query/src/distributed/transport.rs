@@ -59,6 +59,7 @@ pub(super) fn for_coordinator(
     codec: &Codec,
     observer: Observer,
     tasks: usize,
+    batch_rows: usize,
 ) -> Result<()> {
     config.set_distributed_channel_resolver(Transport { cluster: cluster.clone(), observer: Some(observer) });
     config.set_distributed_user_codec(TaskCodec { codec: codec.clone(), ended: CancellationToken::new() });
@@ -66,6 +67,7 @@ pub(super) fn for_coordinator(
     // Workers get these options with each plan.
     let options = DistributedConfig::from_config_options_mut(config.options_mut())?;
     options.worker_connection_buffer_budget_bytes = (INPUT_BUFFER_BYTES / tasks.max(1)).max(MIN_STREAM_BUFFER_BYTES);
+    options.shuffle_batch_size = batch_rows;
     options.compression = "none".to_owned();
     Ok(())
 }

@@ -1,10 +1,11 @@
 //! The gRPC service of a stage worker: accepts the plans of tasks, and streams their output to the tasks of the next stage.
 
+use super::batch_size;
 use super::codec::{Codec, CodecFactory};
-use super::failure::{abandoned, carry};
+use super::failure::abandoned;
 use super::task::register_metrics;
 use super::transport::{self, CATALOG_VERSION};
-use crate::error::from_datafusion;
+use crate::error::{carry, from_datafusion};
 use crate::memory::AdjustablePool;
 use crate::spill;
 use async_trait::async_trait;
@@ -16,6 +17,7 @@ use cluster_client::Cluster;
 use datafusion::common::{Result, internal_datafusion_err};
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::session_state::SessionState;
+use datafusion::prelude::SessionConfig;
 use datafusion_distributed::{Worker, WorkerQueryContext, WorkerSessionBuilder};
 use futures::StreamExt;
 use std::sync::Arc;
@@ -26,6 +28,10 @@ use tonic::service::Routes;
 
 /// How long a task waits for its coordinator's catalog version. The tasks that read it wait 10 s for it.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
+/// Spill files that a sort merges at once. Without a limit, one merge would take all free memory.
+const MERGE_FAN_IN: usize = 16;
+/// Each sort reserves 1/n of the worker's memory for its merge, up to DataFusion's default of 10 MiB.
+const MERGE_RESERVATION_DIVISOR: u64 = 128;
 
 tokio::task_local! {
     /// Cancelled when the request stream of the current call has ended or broken.
@@ -41,10 +47,12 @@ tokio::task_local! {
 /// `Internal` if DataFusion's runtime cannot be set up.
 pub fn stage_service(cluster: Arc<Cluster>, memory_bytes: u64, extension: CodecFactory) -> common::Result<Routes> {
     register_metrics();
-    let pool = Arc::new(AdjustablePool::new(Arc::new(AtomicU64::new(memory_bytes / 2))));
-    let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).with_disk_manager_builder(spill::disk_manager());
+    let pool = Arc::new(AdjustablePool::new(Arc::new(AtomicU64::new(memory_bytes / 2))).with_headroom());
+    let disk = spill::disk_manager().with_max_spill_merge_fan_in(MERGE_FAN_IN);
+    let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).with_disk_manager_builder(disk);
     let runtime = runtime.build_arc().map_err(|e| from_datafusion(&e))?;
-    let worker = Worker::from_session_builder(Sessions { codec: Codec::new(&cluster, Some(extension)), cluster }).with_runtime_env(runtime);
+    let sessions = Sessions { codec: Codec::new(&cluster, Some(extension)), cluster, memory_bytes };
+    let worker = Worker::from_session_builder(sessions).with_runtime_env(runtime);
     Ok(Routes::from(Routes::new(worker.into_worker_server()).into_axum_router().layer(from_fn(watch_call))))
 }
 
@@ -63,6 +71,16 @@ async fn watch_call(request: Request, next: Next) -> Response {
 struct Sessions {
     cluster: Arc<Cluster>,
     codec: Codec,
+    memory_bytes: u64,
+}
+
+impl Sessions {
+    /// Sizes batches and reservations for this worker's memory.
+    fn fit(&self, config: &mut SessionConfig) {
+        *config = config.clone().with_batch_size(batch_size::for_worker(config.batch_size(), self.memory_bytes));
+        let reserved = &mut config.options_mut().execution.sort_spill_reservation_bytes;
+        *reserved = (self.memory_bytes / MERGE_RESERVATION_DIVISOR).min(*reserved as u64) as usize;
+    }
 }
 
 #[async_trait]
@@ -79,7 +97,9 @@ impl WorkerSessionBuilder for Sessions {
         *builder.scalar_functions() = None;
         *builder.aggregate_functions() = None;
         *builder.window_functions() = None;
-        transport::for_task(builder.config().get_or_insert_default(), &self.cluster, &self.codec, ended);
+        let config = builder.config().get_or_insert_default();
+        self.fit(config);
+        transport::for_task(config, &self.cluster, &self.codec, ended);
         Ok(builder.build())
     }
 }

@@ -69,14 +69,19 @@ impl TabletScanExec {
         if self.wanted.spec.row_limit > 0 {
             return 0;
         }
-        let widths = self.schema.fields().iter().map(|field| field.data_type().primitive_width().unwrap_or(VARIABLE_VALUE_BYTES));
-        let row_bytes = widths.sum::<usize>().max(1) as u64;
         let known = self.statistics_from_inputs(&[], &StatisticsArgs::new()).ok().and_then(|known| known.num_rows.get_value().copied());
         let rows = match known {
             Some(rows) => rows as u64,
             None => self.rows_of_whole_tablets().await / if self.wanted.grouping.is_some() { ROWS_PER_GROUP } else { 1 },
         };
-        rows.saturating_mul(row_bytes)
+        rows.saturating_mul(self.row_bytes() as u64)
+    }
+
+    /// About how many bytes one of its rows has: by the types of the columns, or by the table's sample if that gives more.
+    pub(crate) fn row_bytes(&self) -> usize {
+        let widths = self.schema.fields().iter().map(|field| field.data_type().primitive_width().unwrap_or(VARIABLE_VALUE_BYTES));
+        let sampled = self.hints.statistics(1).and_then(|all| all.total_byte_size.get_value()?.checked_div(*all.num_rows.get_value()?));
+        widths.sum::<usize>().max(sampled.unwrap_or(0)).max(1)
     }
 
     /// Asks the tablets only if the scan covers several of them entirely, so a read by key costs no request.
@@ -92,7 +97,7 @@ impl TabletScanExec {
 
     /// The wire form, which leaves out statistics and runtime filters.
     pub(crate) fn encode(&self) -> Result<Vec<u8>> {
-        let TabletScan { columns, spec, predicates, any_order, grouping, key_filters: _ } = self.wanted.clone();
+        let TabletScan { columns, spec, predicates, any_order, grouping, key_filters: _, batch_rows: _ } = self.wanted.clone();
         let wire = WireScan {
             table: serde_json::to_string(self.table.as_ref()).map_err(failed)?,
             schema: protobuf::Schema::try_from(self.schema.as_ref()).map_err(failed)?.encode_to_vec(),
@@ -112,7 +117,7 @@ impl TabletScanExec {
         let WireScan { table, schema, tablets, at, columns, spec, predicates, any_order, grouping } = wire;
         let table = Arc::new(serde_json::from_str(&table).map_err(failed)?);
         let schema = Schema::try_from(&protobuf::Schema::decode(schema.as_slice()).map_err(failed)?).map_err(failed)?;
-        let wanted = TabletScan { columns, spec, predicates, any_order, grouping, key_filters: Vec::new() };
+        let wanted = TabletScan { columns, spec, predicates, any_order, grouping, ..TabletScan::default() };
         Ok(Self::new(cluster, table, tablets, wanted, at, Arc::new(schema)))
     }
 }

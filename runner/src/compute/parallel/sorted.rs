@@ -19,7 +19,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// Rows per batch of the sort. A merge holds one batch of each spill file, and entries can be wide.
+/// The most rows per batch of the sort. A merge holds one batch of each spill file, and entries can be wide.
 const SORT_BATCH_ROWS: usize = 1_024;
 
 /// Sorted entries, read in chunks.
@@ -71,7 +71,8 @@ fn sort(input: Batches, context: &TaskContext) -> datafusion::error::Result<Send
     let source: Arc<dyn PartitionStream> = Arc::new(SingleUse { schema: entry::schema(), input: Mutex::new(Some(input)) });
     let source = StreamingTableExec::try_new(entry::schema(), vec![source], None, Vec::<LexOrdering>::new(), false, None)?;
     let order = LexOrdering::from([PhysicalSortExpr::new_default(entry::route_column())]);
-    let (id, config) = (context.session_id(), context.session_config().clone().with_batch_size(SORT_BATCH_ROWS));
+    let batch_rows = context.session_config().batch_size().min(SORT_BATCH_ROWS);
+    let (id, config) = (context.session_id(), context.session_config().clone().with_batch_size(batch_rows));
     let context = TaskContext::new(None, id, config, HashMap::new(), HashMap::new(), HashMap::new(), HashMap::new(), context.runtime_env());
     SortExec::new(order, Arc::new(source)).execute(0, Arc::new(context))
 }
