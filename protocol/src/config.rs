@@ -140,7 +140,8 @@ pub struct TabletServerConfig {
     /// Memory in bytes for all memtables together. More memory gives fewer and larger SSTables.
     #[serde(default = "default_memtable_bytes")]
     pub memtable_bytes: usize,
-    /// Memory in bytes for the cache of decoded blocks. More memory means fewer reads from disk and from the object store.
+    /// Memory in bytes for the cache of decoded blocks. More memory means fewer reads from disk and from the object store. With 16 GiB
+    /// of memory or more, the default is 1/16 of it, up to 4 GiB.
     #[serde(default = "default_cache_bytes")]
     pub cache_bytes: u64,
     /// Disk space in bytes for caching object store reads. More space means fewer object store requests. Use 0 to

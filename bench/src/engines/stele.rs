@@ -12,6 +12,7 @@ use arrow_array::RecordBatch;
 use bytes::{Bytes, BytesMut};
 use common::ids::{ColumnId, Epoch, FamilyId, Incarnation, Seq, ServerId, TableId, TabletId};
 use common::key::KeyRange;
+use common::row::packed::{PackedBuilder, PackedRows, RowHead};
 use common::row::{Mutation, ReadSpec, Row as StoredRow, RowMutation};
 use common::schema::{ColumnSpec, KeyPartSpec, PartRole, StoredQualifier, Table, TableKind, TableSpec};
 use common::store::DurableLocal;
@@ -86,37 +87,46 @@ impl Writer {
     /// All values of a row share one allocation.
     #[must_use]
     pub fn mutation(&self, e: &Event) -> RowMutation {
-        let mut numbers = [0; 33];
-        numbers[..8].copy_from_slice(&e.price.unwrap_or_default().to_be_bytes());
-        numbers[8..16].copy_from_slice(&e.quantity.to_be_bytes());
-        numbers[16..24].copy_from_slice(&e.received_at.to_be_bytes());
-        numbers[24] = u8::from(e.paid);
-        let price: &[u8] = if e.price.is_some() { &numbers[..8] } else { &[] };
-        let (quantity, received_at, paid) = (&numbers[8..16], &numbers[16..24], &numbers[24..25]);
-        let values: [&[u8]; 10] = [
-            e.event_type.as_bytes(),
-            e.session.as_bytes(),
-            e.device.as_bytes(),
-            e.country.as_bytes(),
-            price,
-            quantity,
-            paid,
-            received_at,
-            e.message.as_bytes(),
-            e.payload.as_bytes(),
-        ];
-        let mut all = BytesMut::with_capacity(values.iter().map(|v| v.len()).sum());
-        values.iter().for_each(|v| all.extend_from_slice(v));
-        let mut all = all.freeze();
-        let mut mutations = Vec::with_capacity(10);
-        for (i, value) in values.iter().enumerate() {
-            let value = all.split_to(value.len());
-            if i != 4 || e.price.is_some() {
-                mutations.push(Mutation::Set { family: self.family, qualifier: self.qualifiers[i].clone(), timestamp: None, value });
-            }
-        }
-        RowMutation { key: codec::key_of(e).into(), mutations }
+        with_cells(e, |cells| {
+            let mut all = BytesMut::with_capacity(cells.iter().flatten().map(|value| value.len()).sum());
+            cells.iter().flatten().for_each(|value| all.extend_from_slice(value));
+            let (mut all, family) = (all.freeze(), self.family);
+            let set = |(qualifier, value): (&Bytes, &Option<&[u8]>)| {
+                Some(Mutation::Set { family, qualifier: qualifier.clone(), timestamp: None, value: all.split_to((*value)?.len()) })
+            };
+            RowMutation { key: codec::key_of(e).into(), mutations: self.qualifiers.iter().zip(cells).filter_map(set).collect() }
+        })
     }
+
+    /// A write batch in the form that ingest sends.
+    fn packed(&self, events: &[Event]) -> PackedRows {
+        let mut batch = PackedBuilder::default();
+        let numbers = self.qualifiers.each_ref().map(|qualifier| batch.column(&(self.family, qualifier.clone())));
+        for e in events {
+            with_cells(e, |cells| {
+                let present = numbers.iter().zip(cells).filter_map(|(number, value)| Some((*number, (*value)?)));
+                batch.push_row(RowHead { key: &codec::key_of(e), ..RowHead::default() }, cells.iter().flatten().count(), present);
+            });
+        }
+        batch.finish()
+    }
+}
+
+/// Calls `build` with the cell values of an event, in the order of [`COLUMNS`].
+fn with_cells<T>(e: &Event, build: impl FnOnce(&[Option<&[u8]>; 10]) -> T) -> T {
+    let price = e.price.map(f64::to_be_bytes);
+    build(&[
+        Some(e.event_type.as_bytes()),
+        Some(e.session.as_bytes()),
+        Some(e.device.as_bytes()),
+        Some(e.country.as_bytes()),
+        price.as_ref().map(|price| &price[..]),
+        Some(&e.quantity.to_be_bytes()),
+        Some(&[u8::from(e.paid)]),
+        Some(&e.received_at.to_be_bytes()),
+        Some(e.message.as_bytes()),
+        Some(e.payload.as_bytes()),
+    ])
 }
 
 /// The number of a declared column that a cell belongs to, from 1.
@@ -239,8 +249,8 @@ async fn start(settings: &Settings, life: u64) -> Result<(Arc<StorageEngine>, Ta
     Ok((engine, tablet))
 }
 
-async fn write(tablet: Tablet, rows: Vec<RowMutation>) -> common::Result<()> {
-    tablet.write(rows, None).await?.into_iter().try_for_each(|r| r.map(|_| ()))
+async fn write(tablet: Tablet, rows: PackedRows) -> common::Result<()> {
+    tablet.write_packed(&rows, None).await?.into_iter().try_for_each(|r| r.map(|_| ()))
 }
 
 impl Engine for Stele {
@@ -249,7 +259,7 @@ impl Engine for Stele {
     }
 
     fn write(&self, batch: &[Event]) -> Result<()> {
-        let rows: Vec<_> = batch.iter().map(|e| self.writer.mutation(e)).collect();
+        let rows = self.writer.packed(batch);
         if self.settings.sync {
             return Ok(self.settings.runtime.block_on(write(self.tablet.clone(), rows))?);
         }

@@ -9,10 +9,13 @@ use protocol::config::{GatewayConfig, TabletServerConfig};
 use runner::compute::worker::MemoryShares;
 
 const MIB: u64 = 1 << 20;
-/// From this limit on, the built-in defaults apply.
+/// From this limit on, the built-in defaults apply, except for the block cache.
 const LARGE_LIMIT: u64 = 16 << 30;
+/// With that much memory, the block cache gets 1/n of it, up to [`MAX_LARGE_CACHE`].
+const LARGE_CACHE_DIVISOR: u64 = 16;
+const MAX_LARGE_CACHE: u64 = 4 << 30;
 
-// No fitted value exceeds its built-in default.
+// Below that limit, no fitted value exceeds its built-in default.
 const MAX_BUFFER: u64 = 256 * MIB;
 /// The default of `stele up` for its memtables, and for its write buffer.
 pub const UP_BUFFER_BYTES: u64 = 64 * MIB;
@@ -177,9 +180,24 @@ fn fit(process: Process, limit: Option<u64>) -> Option<Sizes> {
     Some(Sizes { query_memory_bytes, query_workers, run_memory_bytes, workers, ..buffers })
 }
 
-/// The settings whose defaults follow this process's memory limit, by name. Fails if the limit is invalid.
+/// The defaults of a process that has at least [`LARGE_LIMIT`] bytes. Repeated scans of tables that fit the cache read no SSTable.
+fn fit_large(process: Process, memory: Option<u64>) -> Option<Sizes> {
+    let has_cache = matches!(process, Process::TabletServer | Process::Up { .. });
+    let memory = memory.filter(|memory| has_cache && *memory >= LARGE_LIMIT)?;
+    Some(Sizes { cache_bytes: whole_mib(memory / LARGE_CACHE_DIVISOR).min(MAX_LARGE_CACHE), ..Sizes::default() })
+}
+
+/// The physical memory of the machine, if the system reports it.
+fn machine_memory() -> Option<u64> {
+    let report = std::fs::read_to_string("/proc/meminfo").ok()?;
+    let kib = report.lines().find_map(|line| line.strip_prefix("MemTotal:")?.trim().strip_suffix(" kB")?.parse::<u64>().ok())?;
+    kib.checked_mul(1024)
+}
+
+/// The settings whose defaults follow this process's memory, by name. Fails if its limit is invalid.
 pub fn defaults(process: Process) -> Result<Vec<(&'static str, u64)>> {
-    Ok(fit(process, memory_limit()?).unwrap_or_default().settings())
+    let limit = memory_limit()?;
+    Ok(fit(process, limit).or_else(|| fit_large(process, limit.or_else(machine_memory))).unwrap_or_default().settings())
 }
 
 /// Logs the effective settings, warns if they exceed the memory limit, and returns the runner's shares. `None` without a limit.
@@ -315,6 +333,14 @@ mod tests {
         let sizes = built_in();
         assert_eq!(sizes.run_memory_bytes, MAX_RUN_MEMORY);
         assert!(sizes.without_runs(UP, LARGE_LIMIT) + sizes.shares(UP, LARGE_LIMIT).runs <= LARGE_LIMIT, "not all 8 runs start at once");
+    }
+
+    #[test]
+    fn with_much_memory_only_the_block_cache_grows() {
+        let settings = |process, gib: u64| fit_large(process, Some(gib << 30)).unwrap_or_default().settings();
+        assert_eq!(settings(UP, 16), [("cache_bytes", 1 << 30)]);
+        assert_eq!(settings(Process::TabletServer, 512), [("cache_bytes", MAX_LARGE_CACHE)]);
+        assert!(settings(UP, 15).is_empty() && settings(GATEWAY, 64).is_empty() && fit_large(UP, None).is_none());
     }
 
     #[test]

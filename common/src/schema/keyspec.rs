@@ -229,16 +229,24 @@ impl<'a> KeySchema<'a> {
     /// # Errors
     /// `Corrupt` if the bytes are not a key of this table.
     pub fn decode(&self, key: &[u8]) -> Result<Vec<Option<Value>>> {
+        let mut values = Vec::with_capacity(self.parts.len());
+        self.decode_each(key, |value| values.push(value))?;
+        Ok(values)
+    }
+
+    /// As [`Self::decode`], but passes each value to `visit`, in the order of the parts.
+    ///
+    /// # Errors
+    /// `Corrupt` if the bytes are not a key of this table.
+    pub fn decode_each(&self, key: &[u8], mut visit: impl FnMut(Option<Value>)) -> Result<()> {
         let mut rest = key;
         if self.prefixed {
             rest = rest.strip_prefix(&[DATA_PREFIX]).ok_or_else(|| Error::corrupt("a derived table's row key without its prefix"))?;
         }
-        let values = self
-            .parts
-            .iter()
-            .map(|p| p.codec.decode(&mut rest).map_err(|e| e.context(format!("key part '{}'", p.name))))
-            .collect::<Result<_>>()?;
-        if rest.is_empty() { Ok(values) } else { Err(Error::corrupt(format!("row key has {} bytes after its parts", rest.len()))) }
+        for part in self.parts {
+            visit(part.codec.decode(&mut rest).map_err(|e| e.context(format!("key part '{}'", part.name)))?);
+        }
+        if rest.is_empty() { Ok(()) } else { Err(Error::corrupt(format!("row key has {} bytes after its parts", rest.len()))) }
     }
 }
 

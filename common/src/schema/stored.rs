@@ -60,10 +60,15 @@ impl StoredQualifier {
     /// Stored bytes that are cheap to clone, if they are those of a declared column; else as they are.
     #[must_use]
     pub fn shared(stored: Bytes) -> Bytes {
-        match stored.as_ref() {
-            [DECLARED, a, b, c, d] => declared(ColumnId(u32::from_be_bytes([*a, *b, *c, *d]))),
-            _ => stored,
-        }
+        Self::declared_id(&stored).map_or(stored, declared)
+    }
+
+    /// The column's id, if the stored bytes are those of a declared column.
+    #[must_use]
+    #[inline]
+    pub fn declared_id(stored: &[u8]) -> Option<ColumnId> {
+        let [DECLARED, a, b, c, d] = stored else { return None };
+        Some(ColumnId(u32::from_be_bytes([*a, *b, *c, *d])))
     }
 
     /// Reads stored bytes; a name shares them.

@@ -1,55 +1,40 @@
 //! Integer and timestamp output without `std::fmt` or allocation, for the values that most rows have.
 
+use super::text::write_string;
 use crate::time::Micros;
 use chrono::{DateTime, Datelike, Timelike};
 
 /// Appends an integer in decimal.
 pub fn write_integer(number: i64, out: &mut String) {
-    if number < 0 {
-        out.push('-');
-    }
-    let magnitude = number.unsigned_abs();
-    write_padded(magnitude, magnitude.checked_ilog10().map_or(1, |log| log as usize + 1), out);
+    out.push_str(itoa::Buffer::new().format(number));
 }
 
 /// Appends [`Micros::to_rfc3339`] as a JSON string.
 pub fn write_timestamp(time: Micros, out: &mut String) {
-    out.push('"');
-    match DateTime::from_timestamp_micros(time.0).map(|utc| utc.naive_utc()).filter(|utc| (0..=9999).contains(&utc.year())) {
-        None => out.push_str(&time.to_rfc3339()),
-        Some(utc) => {
-            write_padded(u64::from(utc.year().unsigned_abs()), 4, out);
-            for (separator, field) in [('-', utc.month()), ('-', utc.day()), ('T', utc.hour()), (':', utc.minute()), (':', utc.second())] {
-                out.push(separator);
-                write_padded(u64::from(field), 2, out);
-            }
-            let micros = u64::from(utc.nanosecond() / 1000);
-            if micros > 0 {
-                let (fraction, width) = if micros.is_multiple_of(1000) { (micros / 1000, 3) } else { (micros, 6) };
-                out.push('.');
-                write_padded(fraction, width, out);
-            }
-            out.push('Z');
+    let utc = DateTime::from_timestamp_micros(time.0).map(|utc| utc.naive_utc());
+    let Some(utc) = utc.filter(|utc| (0..=9999).contains(&utc.year())) else { return write_string(&time.to_rfc3339(), out) };
+    let (year, micros) = (utc.year().unsigned_abs(), utc.nanosecond() / 1000);
+    let mut text = *b"\"0000-00-00T00:00:00.000000Z\"";
+    let date = [(1, year / 100), (3, year % 100), (6, utc.month()), (9, utc.day())];
+    let clock = [(12, utc.hour()), (15, utc.minute()), (18, utc.second())];
+    let fraction = [(21, micros / 10_000), (23, micros / 100 % 100), (25, micros % 100)];
+    for pairs in [&date[..], &clock, &fraction] {
+        for &(at, pair) in pairs {
+            (text[at], text[at + 1]) = (b'0' + (pair / 10) as u8, b'0' + (pair % 10) as u8);
         }
     }
-    out.push('"');
-}
-
-/// Appends the last `width` digits of `number`. The width is at most 20.
-fn write_padded(mut number: u64, width: usize, out: &mut String) {
-    let mut buffer = [0_u8; 20];
-    let digits = &mut buffer[..width];
-    for digit in digits.iter_mut().rev() {
-        *digit = b'0' + (number % 10) as u8;
-        number /= 10;
-    }
-    out.extend(digits.iter().map(|digit| char::from(digit & 0x7F)));
+    let end = match micros {
+        0 => 20,
+        _ if micros.is_multiple_of(1000) => 24,
+        _ => 27,
+    };
+    (text[end], text[end + 1]) = (b'Z', b'"');
+    out.push_str(str::from_utf8(&text[..end + 2]).expect("the template and the digits are ASCII"));
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::value::text::write_string;
     use proptest::prelude::*;
 
     fn written(write: impl FnOnce(&mut String)) -> String {

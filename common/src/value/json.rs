@@ -3,6 +3,7 @@
 use super::digits::{write_integer, write_timestamp};
 use super::text::{self, BASE64, expected, shown, write_string};
 use super::{Value, ValueType, decimal, interval, uuid};
+use crate::time::Micros;
 use crate::{Error, Result};
 use base64::Engine;
 use serde::de::{self, Deserializer, MapAccess, SeqAccess, Visitor};
@@ -52,6 +53,20 @@ impl Value {
                 write_entries(entries, fields, ['{', '}'], out);
             }
         }
+    }
+
+    /// Appends the value of a cell as JSON. The most common types skip the conversion to a [`Value`].
+    ///
+    /// # Errors
+    /// As [`Self::from_cell`].
+    pub fn write_cell_json(ty: ValueType, cell: &[u8], out: &mut String) -> Result<()> {
+        match (ty, <[u8; 8]>::try_from(cell)) {
+            (ValueType::Int64, Ok(word)) => write_integer(i64::from_be_bytes(word), out),
+            (ValueType::Timestamp, Ok(word)) => write_timestamp(Micros(i64::from_be_bytes(word)), out),
+            (ValueType::String, _) if let Ok(text) = str::from_utf8(cell) => write_string(text, out),
+            _ => Self::from_slice(ty, cell)?.write_json(out),
+        }
+        Ok(())
     }
 
     /// The text that [`Self::parse`] reads as this value.

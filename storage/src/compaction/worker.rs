@@ -5,34 +5,55 @@ use super::range_deletes::RangeDeletes;
 use super::rate_limiter::RateLimiter;
 use super::retain::Retention;
 use crate::memtable::{Flushed, Memtable, MemtableCursor};
-use crate::raw::Scan;
+use crate::range_delete::RangeDelete;
+use crate::raw::{RawRow, Scan};
 use crate::read::{Merge, Sources};
 use crate::sstable::Reader;
-use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
+use common::{Error, Result};
+use futures::TryFutureExt;
 use std::fmt::Debug;
 use std::ops::Deref;
 use std::sync::Arc;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tracing::Instrument;
 
 /// Rows after which other tasks get their turn.
 const YIELD_ROWS: usize = 256;
+/// Bytes at which a chunk is sent with fewer rows. A merge holds three chunks at most.
+const CHUNK_BYTES: usize = 1 << 20;
 
-/// Writes what `retention` keeps of all `sources` to new SSTables, none if nothing stays. Without a retention everything
-/// stays. `rate_limiter`: how fast, `None` as fast as it goes.
-pub(crate) async fn merge<R: Deref<Target = Reader> + Clone + Debug>(
-    sources: &Sources<R>,
-    retention: Option<&Retention>,
-    target: Target,
-    rate_limiter: Option<&RateLimiter>,
-) -> Result<Vec<Output>> {
-    let scan = Arc::new(Scan { fill_cache: false, ..Scan::all(vec![KeyRange::ALL], Seq::MAX) });
-    let mut outputs = Outputs::new(target);
-    let mut ranges = RangeDeletes::new(sources.range_deletes(Seq::MAX).await?);
-    let copied = copy(&mut Merge::new(sources, &scan), retention, &mut outputs, &mut ranges, rate_limiter).await;
+/// Consecutive rows of a merge. Those of which nothing is retained are empty.
+#[derive(Default)]
+struct Chunk {
+    rows: Vec<RawRow>,
+    /// The size of the rows before retention.
+    bytes_read: usize,
+}
+
+/// Writes what `retention` keeps of all `sources` to new SSTables, none if nothing stays.
+///
+/// One task reads and merges the rows, and the caller's task encodes and writes them.
+pub(crate) async fn merge<R>(sources: Sources<R>, retention: Retention, target: Target, rate_limiter: &RateLimiter) -> Result<Vec<Output>>
+where
+    R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static,
+{
+    let (mut outputs, (sender, chunks)) = (Outputs::new(target), mpsc::channel(1));
+    // A set of one: the reader ends when this future is dropped.
+    let mut reader = JoinSet::new();
+    reader.spawn(read_retained(sources, retention, sender).in_current_span());
+    let copied = async {
+        write_chunks(chunks, &mut outputs, rate_limiter).await?;
+        // The channel also closes if the reader fails, so only its result proves that no row is missing.
+        let read = reader.join_next().await.ok_or_else(|| Error::internal("a merge has no reader"))?;
+        read.map_err(|e| Error::internal(format!("the reader of a merge ended early: {e}")))?
+    };
+    let copied = copied.await;
     match copied {
-        Ok(()) => {
-            outputs.add_range_deletes(ranges.keep(retention));
+        Ok(range_deletes) => {
+            outputs.add_range_deletes(range_deletes);
             outputs.finish().await
         }
         Err(e) => {
@@ -73,34 +94,35 @@ async fn copy_table(table: &Arc<Memtable>, outputs: &mut Outputs) -> Result<()> 
     Ok(())
 }
 
-async fn copy<R: Deref<Target = Reader> + Clone + Debug>(
-    merge: &mut Merge<R>,
-    retention: Option<&Retention>,
-    outputs: &mut Outputs,
-    ranges: &mut RangeDeletes,
-    rate_limiter: Option<&RateLimiter>,
-) -> Result<()> {
-    let (mut rows, mut bytes) = (0usize, 0usize);
+/// Sends the retained rows in key order, and returns the retained row-range deletes.
+async fn read_retained<R>(sources: Sources<R>, retention: Retention, chunks: mpsc::Sender<Chunk>) -> Result<Vec<RangeDelete>>
+where
+    R: Deref<Target = Reader> + Clone + Debug,
+{
+    let scan = Arc::new(Scan { fill_cache: false, ..Scan::all(vec![KeyRange::ALL], Seq::MAX) });
+    let mut ranges = RangeDeletes::new(sources.range_deletes(Seq::MAX).await?);
+    let (mut merge, mut chunk) = (Merge::new(&sources, &scan), Chunk::default());
+    let send = |chunk: Chunk| chunks.send(chunk).map_err(|_| Error::internal("the writer of a merge has ended"));
     while let Some(row) = merge.next().await? {
-        bytes += row.bytes();
-        let row = match retention {
-            Some(rule) => {
-                let kept = rule.apply(row);
-                ranges.see(&kept);
-                kept
-            }
-            None => row,
-        };
-        if !row.is_empty() {
+        chunk.bytes_read += row.bytes();
+        let kept = retention.apply(row);
+        ranges.see(&kept);
+        chunk.rows.push(kept);
+        if chunk.rows.len() == YIELD_ROWS || chunk.bytes_read >= CHUNK_BYTES {
+            send(std::mem::take(&mut chunk)).await?;
+            tokio::task::yield_now().await;
+        }
+    }
+    send(chunk).await?;
+    Ok(ranges.keep(Some(&retention)))
+}
+
+async fn write_chunks(mut chunks: mpsc::Receiver<Chunk>, outputs: &mut Outputs, rate_limiter: &RateLimiter) -> Result<()> {
+    while let Some(Chunk { rows, bytes_read }) = chunks.recv().await {
+        for row in rows.into_iter().filter(|row| !row.is_empty()) {
             outputs.add(row).await?;
         }
-        rows += 1;
-        if rows.is_multiple_of(YIELD_ROWS) {
-            match rate_limiter {
-                Some(rate_limiter) => rate_limiter.spend(std::mem::take(&mut bytes)).await,
-                None => tokio::task::yield_now().await,
-            }
-        }
+        rate_limiter.spend(bytes_read).await;
     }
     Ok(())
 }

@@ -16,6 +16,8 @@ use std::sync::Arc;
 const FIRST_ROWS: usize = 16;
 /// Rows that it copies at once later: short enough not to hold writers up.
 const CHUNK_ROWS: usize = 128;
+/// Rows of one range that it examines under the lock. A change scan skips most of them.
+const MAX_EXAMINED_ROWS: usize = 4096;
 
 /// A row copied out of the memtable.
 #[derive(Debug)]
@@ -102,14 +104,11 @@ impl MemtableCursor {
                 self.done = true;
                 return;
             };
-            let wanted = self.chunk - self.ready.len();
-            let found = copy(&rows, range, self.after.as_ref(), &self.scan, wanted, &mut self.ready);
-            if found < wanted {
-                self.range += 1;
-                self.after = None;
-            } else {
-                self.after = self.ready.back().map(Ready::key);
+            self.after = copy(&rows, range, self.after.as_ref(), &self.scan, self.chunk, &mut self.ready);
+            if self.after.is_some() {
+                break;
             }
+            self.range += 1;
         }
         drop(rows);
         self.chunk = CHUNK_ROWS;
@@ -147,17 +146,10 @@ impl Ready {
             Self::Whole(row) => &row.key,
         })
     }
-
-    fn key(&self) -> Bytes {
-        match self {
-            Self::One(entry) => entry.key_bytes(),
-            Self::Few(key, _) => key.clone(),
-            Self::Whole(row) => row.key.clone(),
-        }
-    }
 }
 
-fn copy(rows: &RowMap, range: &KeyRange, after: Option<&Bytes>, scan: &Scan, limit: usize, out: &mut VecDeque<Ready>) -> usize {
+/// Appends rows until `out` has `limit`. Returns the last key that it examined, or `None` at the end of the range.
+fn copy(rows: &RowMap, range: &KeyRange, after: Option<&Bytes>, scan: &Scan, limit: usize, out: &mut VecDeque<Ready>) -> Option<Bytes> {
     let start = match after.filter(|_| !scan.reverse) {
         Some(key) => Bound::Excluded(key),
         None => Bound::Included(&range.start),
@@ -170,12 +162,27 @@ fn copy(rows: &RowMap, range: &KeyRange, after: Option<&Bytes>, scan: &Scan, lim
     if let (Bound::Included(s) | Bound::Excluded(s), Bound::Excluded(e)) = (start, end)
         && s >= e
     {
-        return 0;
+        return None;
     }
-    let before = out.len();
     let bounds = (start.map(|key| &key[..]), end.map(|key| &key[..]));
-    out.extend(rows.range(bounds, scan.reverse).take(limit).map(|(key, versions)| Ready::new(key, versions, scan)));
-    out.len() - before
+    for (examined, (key, versions)) in (1..).zip(rows.range(bounds, scan.reverse)) {
+        if !is_unchanged(versions, scan.above) {
+            out.push_back(Ready::new(key, versions, scan));
+        }
+        if out.len() >= limit || examined == MAX_EXAMINED_ROWS {
+            return Some(key.to_bytes());
+        }
+    }
+    None
+}
+
+/// Whether a row is known to have no mutation above `seq`. It reads none of the row's data.
+fn is_unchanged(versions: &Versions, seq: Seq) -> bool {
+    match versions {
+        Versions::One(entry) => entry.seq <= seq,
+        Versions::Few(entries) => entries.iter().all(|entry| entry.seq <= seq),
+        Versions::Many(_) => false,
+    }
 }
 
 fn assemble(key: Bytes, versions: &Versions, scan: &Scan) -> RawRow {
@@ -218,6 +225,19 @@ mod tests {
         assert_eq!(keys(&table, Scan { reverse: true, ..Scan::all(ranges, Seq::MAX) }), expected);
         assert_eq!(keys(&table, Scan::all(vec![KeyRange::ALL], Seq(2))), ["000", "001"]);
         assert_eq!(table.seqs(), Some((Seq(1), Seq(500))));
+    }
+
+    #[test]
+    fn a_change_scan_finds_new_rows_behind_many_unchanged_ones() {
+        let (table, count) = (Memtable::new(), 3 * MAX_EXAMINED_ROWS as u64);
+        let old: Vec<_> = (0..count).map(|i| row(&format!("{i:05}"))).collect();
+        table.insert(Batch::rising(Seq(1), Micros(0), Rows::of(&old, Micros(0))), 1);
+        let mut changed = [format!("{:05}", MAX_EXAMINED_ROWS - 1), format!("{MAX_EXAMINED_ROWS:05}"), "new".to_owned()];
+        table.insert(Batch::rising(Seq(count + 1), Micros(0), Rows::of(&changed.each_ref().map(|key| row(key)), Micros(0))), 1);
+        let scan = Scan { above: Seq(count), ..Scan::all(vec![KeyRange::ALL], Seq::MAX) };
+        assert_eq!(keys(&table, scan.clone()), changed);
+        changed.reverse();
+        assert_eq!(keys(&table, Scan { reverse: true, ..scan }), changed);
     }
 
     #[test]

@@ -75,6 +75,12 @@ impl Entry {
         self.buffer.key_bytes(self.place)
     }
 
+    /// The highest timestamp of its cells; [`Micros::MIN`] if it has none.
+    pub(crate) fn latest_cell(&self) -> Micros {
+        let row = self.row();
+        if row.is_plain() { row.timestamp() } else { row.cells().map(|cell| cell.timestamp).max().unwrap_or(Micros::MIN) }
+    }
+
     pub(super) fn key(&self) -> Key {
         Key::new(self.buffer.clone(), self.place)
     }

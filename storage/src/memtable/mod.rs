@@ -27,11 +27,12 @@ pub(crate) use versions::{Newest, Versions};
 use crate::range_delete::RangeDelete;
 use bytes::Bytes;
 use common::ids::Seq;
+use common::time::Micros;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use row_map::RowMap;
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
 /// The row counts of a batch whose indexing is deferred. A smaller batch gains nothing, and a larger one would delay a reader too long.
 const DEFERRED_ROWS: RangeInclusive<usize> = 64..=1_024;
@@ -56,6 +57,8 @@ pub(crate) struct Memtable {
     first: AtomicU64,
     last: AtomicU64,
     log_from: AtomicU64,
+    /// The highest cell timestamp. It is raised before the cell can be read.
+    latest_cell: AtomicI64,
 }
 
 impl Memtable {
@@ -72,6 +75,7 @@ impl Memtable {
             first: AtomicU64::new(u64::MAX),
             last: AtomicU64::new(0),
             log_from: AtomicU64::new(u64::MAX),
+            latest_cell: AtomicI64::new(i64::MIN),
         })
     }
 
@@ -80,6 +84,7 @@ impl Memtable {
         let Batch { entries, bytes } = batch;
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         self.widen((first.seq, last.seq), bytes, log_from);
+        self.latest_cell.fetch_max(entries.iter().map(Entry::latest_cell).max().unwrap_or(Micros::MIN).0, Ordering::AcqRel);
         let mut map = self.rows.write();
         self.move_deferred(&mut map);
         if DEFERRED_ROWS.contains(&entries.len()) {
@@ -198,6 +203,11 @@ impl Memtable {
     pub(crate) fn rows(&self) -> usize {
         self.index();
         self.count.load(Ordering::Acquire)
+    }
+
+    /// Whether some cell has a timestamp above `time`.
+    pub(crate) fn has_cells_after(&self, time: Micros) -> bool {
+        self.latest_cell.load(Ordering::Acquire) > time.0
     }
 
     pub(crate) fn is_empty(&self) -> bool {

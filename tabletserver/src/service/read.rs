@@ -53,6 +53,7 @@ async fn read_local(host: &Host, request: SmallRead) -> Result<SmallRows> {
     let span = tracing::debug_span!(target: "stele_trace", "tablet.read", tablet = target.tablet);
     let tablet = host.tablet(Some(target))?;
     let at = if Seq(at.seq) == Seq::MAX { Seq::MAX } else { Box::pin(version(host, &tablet, Some(at))).await? };
+    simplify(&mut spec);
     if let ([range], None) = (spec.ranges.as_slice(), spec.event_time)
         && is_single_key(range)
     {
@@ -60,6 +61,11 @@ async fn read_local(host: &Host, request: SmallRead) -> Result<SmallRows> {
     }
     spec.ranges = spec.ranges.iter().filter_map(|range| range.intersect(tablet.range())).collect();
     collect(host, Reading::open(host, tablet, spec, at)?, max_bytes).instrument(span).await
+}
+
+/// A row that exists is not empty if all its cells are wanted. Without `keep_empty_rows`, the engine can skip the merge of most rows.
+fn simplify(spec: &mut ReadSpec) {
+    spec.keep_empty_rows &= spec.columns != Columns::All || spec.cell_offset > 0;
 }
 
 fn is_single_key(range: &KeyRange) -> bool {
@@ -103,8 +109,7 @@ struct Reading {
 impl Reading {
     /// Begins a read of `spec`, which lies within the tablet's range.
     fn open(host: &Host, tablet: Tablet, mut spec: ReadSpec, at: Seq) -> Result<Self> {
-        // A row that exists is not empty if all its cells are wanted. Without the flag, the engine can skip the merge of most rows.
-        spec.keep_empty_rows &= spec.columns != Columns::All || spec.cell_offset > 0;
+        simplify(&mut spec);
         let (misses, before) = (Misses::new(&spec), tablet.visible());
         let batches = tablet.read(spec, at).map_err(|e| host.refuse(&tablet, e))?;
         let seq = if at == Seq::MAX { (tablet.visible() == before).then_some(before) } else { Some(at) };

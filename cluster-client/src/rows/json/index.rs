@@ -1,6 +1,7 @@
 //! Column indexes: hash maps over a table's declared columns, so that rows of wide tables convert in linear time.
 
 use super::named;
+use crate::rows::values::write_string;
 use bytes::Bytes;
 use common::Result;
 use common::ids::{ColumnId, FamilyId};
@@ -16,12 +17,33 @@ pub(super) struct ColumnIndex {
     by_name: OnceLock<HashMap<String, usize>>,
     by_id: OnceLock<HashMap<ColumnId, usize>>,
     by_qualifier: OnceLock<HashMap<(FamilyId, Vec<u8>), usize>>,
+    labels: OnceLock<Labels>,
+}
+
+/// The JSON text in front of the value of each key part and each column: `"name":`.
+#[derive(Debug)]
+pub(super) struct Labels {
+    pub(super) parts: Vec<String>,
+    pub(super) columns: Vec<String>,
+}
+
+fn label(name: &str) -> String {
+    let mut label = String::new();
+    write_string(name, &mut label);
+    label + ":"
 }
 
 impl ColumnIndex {
     pub(super) fn new(table: Arc<Table>) -> Self {
         let is_in_cell_order = table.columns.is_sorted_by_key(|column| (column.family, column.id.0));
-        Self { table, is_in_cell_order, by_name: OnceLock::new(), by_id: OnceLock::new(), by_qualifier: OnceLock::new() }
+        Self {
+            table,
+            is_in_cell_order,
+            by_name: OnceLock::new(),
+            by_id: OnceLock::new(),
+            by_qualifier: OnceLock::new(),
+            labels: OnceLock::new(),
+        }
     }
 
     pub(super) fn table(&self) -> &Table {
@@ -31,6 +53,13 @@ impl ColumnIndex {
     /// Whether the cells of a row, which are sorted by family and column id, come in the order of declaration.
     pub(super) fn is_in_cell_order(&self) -> bool {
         self.is_in_cell_order
+    }
+
+    pub(super) fn labels(&self) -> &Labels {
+        self.labels.get_or_init(|| Labels {
+            parts: self.table.key.iter().map(|part| label(&part.name)).collect(),
+            columns: self.table.columns.iter().map(|column| label(&column.name)).collect(),
+        })
     }
 
     fn build<K: Eq + std::hash::Hash>(&self, key: impl Fn(&Column) -> K) -> HashMap<K, usize> {

@@ -6,7 +6,7 @@ use base64::Engine;
 use bytes::Bytes;
 use common::row::{Cell, Row};
 use common::schema::{Column, StoredQualifier, Table};
-use common::value::{Value, ValueType};
+use common::value::Value;
 use common::{Error, Result};
 
 /// How a row is written.
@@ -33,12 +33,17 @@ impl<'a> Members<'a> {
 
     /// Writes a name; the value follows.
     fn name(&mut self, name: &str) -> &mut String {
-        if !self.first {
+        write_string(name, self.label(""));
+        self.out.push(':');
+        self.out
+    }
+
+    /// As [`Self::name`], for a name that is already quoted and followed by its colon.
+    fn label(&mut self, label: &str) -> &mut String {
+        if !std::mem::take(&mut self.first) {
             self.out.push(',');
         }
-        self.first = false;
-        write_string(name, self.out);
-        self.out.push(':');
+        self.out.push_str(label);
         self.out
     }
 
@@ -50,7 +55,7 @@ impl<'a> Members<'a> {
 pub(super) fn write(index: &ColumnIndex, row: &Row, shape: Shape, out: &mut String) -> Result<()> {
     let table = index.table();
     let mut members = Members::begin(out);
-    write_key(table, row, &mut members)?;
+    write_key(index, row, &mut members)?;
     match shape {
         Shape::Cells => write_cells(index, row, members.name("cells"))?,
         Shape::Values if table.key.is_empty() => write_families(index, row, &mut members)?,
@@ -60,19 +65,20 @@ pub(super) fn write(index: &ColumnIndex, row: &Row, shape: Shape, out: &mut Stri
     Ok(())
 }
 
-fn write_key(table: &Table, row: &Row, members: &mut Members<'_>) -> Result<()> {
+fn write_key(index: &ColumnIndex, row: &Row, members: &mut Members<'_>) -> Result<()> {
+    let table = index.table();
     if table.key.is_empty() {
         write_bytes(&row.key, members.name(Table::ROW_KEY));
         return Ok(());
     }
-    for (part, value) in table.key.iter().zip(table.key_schema().decode(&row.key)?).filter(|(p, _)| !p.hidden) {
-        let out = members.name(&part.name);
+    let mut parts = table.key.iter().zip(&index.labels().parts);
+    table.key_schema().decode_each(&row.key, |value| {
+        let Some((_, label)) = parts.next().filter(|(part, _)| !part.hidden) else { return };
         match value {
-            Some(value) => write_json(&value, out),
-            None => out.push_str("null"),
+            Some(value) => write_json(&value, members.label(label)),
+            None => members.label(label).push_str("null"),
         }
-    }
-    Ok(())
+    })
 }
 
 /// A row's cells, newest version of each column only: they come newest first.
@@ -83,18 +89,19 @@ fn newest(row: &Row) -> impl Iterator<Item = &Cell> {
 
 /// The newest cells of declared columns with the positions of their columns, in the order of the row.
 fn declared_cells<'r>(index: &ColumnIndex, row: &'r Row) -> impl Iterator<Item = (usize, &'r Cell)> {
-    let position = move |cell: &Cell| match StoredQualifier::decode(&cell.qualifier) {
-        Ok(StoredQualifier::Declared(id)) => index.position(id).filter(|&at| index.table().columns[at].family == cell.family),
-        _ => None,
+    let position = move |cell: &Cell| {
+        let position = index.position(StoredQualifier::declared_id(&cell.qualifier)?)?;
+        (index.table().columns[position].family == cell.family).then_some(position)
     };
     newest(row).filter_map(move |cell| Some((position(cell)?, cell)))
 }
 
 fn write_values(index: &ColumnIndex, row: &Row, members: &mut Members<'_>) -> Result<()> {
     let table = index.table();
+    let (labels, mut declared) = (&index.labels().columns, 0);
     let write_column = |(position, cell): (usize, &Cell)| {
-        let column = &table.columns[position];
-        write_typed(column, &cell.value, members.name(&column.name))
+        declared += 1;
+        write_typed(&table.columns[position], &cell.value, members.label(&labels[position]))
     };
     if index.is_in_cell_order() {
         declared_cells(index, row).try_for_each(write_column)?;
@@ -102,6 +109,9 @@ fn write_values(index: &ColumnIndex, row: &Row, members: &mut Members<'_>) -> Re
         let mut cells: Vec<_> = declared_cells(index, row).collect();
         cells.sort_unstable_by_key(|(position, _)| *position);
         cells.into_iter().try_for_each(write_column)?;
+    }
+    if declared == row.cells.len() {
+        return Ok(());
     }
     for cell in newest(row).filter(|c| Some(c.family) == table.undeclared) {
         if let StoredQualifier::Named(name) = StoredQualifier::decode(&cell.qualifier)? {
@@ -116,15 +126,7 @@ fn write_values(index: &ColumnIndex, row: &Row, members: &mut Members<'_>) -> Re
 }
 
 fn write_typed(column: &Column, cell: &Bytes, out: &mut String) -> Result<()> {
-    if column.ty == ValueType::String
-        && let Ok(text) = std::str::from_utf8(cell)
-    {
-        write_string(text, out);
-        return Ok(());
-    }
-    let value = Value::from_cell(column.ty, cell).map_err(|e| e.context(format!("column '{}'", column.name)))?;
-    write_json(&value, out);
-    Ok(())
+    Value::write_cell_json(column.ty, cell, out).map_err(|e| e.context(format!("column '{}'", column.name)))
 }
 
 /// An undeclared attribute as it came in; what some other client wrote as bytes.

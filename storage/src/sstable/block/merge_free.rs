@@ -25,6 +25,16 @@ pub(in crate::sstable) struct RowVisibility<W, S> {
     pub(in crate::sstable) shows: S,
 }
 
+/// A column of the block that the read asks for.
+struct WantedColumn<'a> {
+    /// Its position among the block's columns.
+    at: usize,
+    slot: &'a ColumnSlot,
+    stats: &'a ColumnStats,
+    /// `None` for a wide column.
+    page: Option<&'a ColumnPage>,
+}
+
 /// A cell's value in a page.
 struct Piece<'a> {
     /// The row of the block.
@@ -56,45 +66,30 @@ where
     W: Fn(u32, &ColumnStats) -> bool,
     S: Fn(&ColumnStats, Micros) -> bool,
 {
-    let mut pieces = Vec::with_capacity(rows.len() * block.columns().len());
+    let mut columns = Vec::with_capacity(block.columns().len());
+    for (at, slot) in block.columns().iter().enumerate() {
+        let stats = dictionary.column(slot.info.place).ok_or_else(|| block.damaged(Damaged("a column is not in the dictionary")))?;
+        if (shown.wants)(slot.info.place, stats) {
+            columns.push(WantedColumn { at, slot, stats, page: block.page(slot)?.map(AsRef::as_ref) });
+        }
+    }
+    let (versions, mut pieces) = (block.versions()?, Vec::with_capacity(rows.len() * columns.len()));
     // Where all values lie is found out first: none of these steps waits for another.
-    for row in rows {
-        find(block, row, dictionary, wide, shown, &mut pieces)?;
+    for of in rows {
+        let own = versions.of(of);
+        for WantedColumn { at, slot, stats, page } in &columns {
+            let found = page.map(|page| (page, of)).or_else(|| wide.wide(*at, slot, of));
+            let (page, row) = found.ok_or_else(|| Error::internal("a wide page was not read before its row"))?;
+            if !page.is_present(row) {
+                continue;
+            }
+            let (timestamp, seq) = if slot.info.exceptions { page.exception(row).unwrap_or(own) } else { own };
+            if seq <= shown.at.0 && (shown.shows)(stats, Micros(timestamp)) {
+                pieces.push(Piece { of, column: stats, timestamp, page, row, length: page.length(row) });
+            }
+        }
     }
     assemble(block, &pieces, out);
-    Ok(())
-}
-
-fn find<'a, W, S>(
-    block: &'a ColumnarBlock,
-    of: usize,
-    dictionary: &'a Dictionary,
-    wide: &'a impl WideOfRows,
-    shown: &RowVisibility<W, S>,
-    out: &mut Vec<Piece<'a>>,
-) -> Result<()>
-where
-    W: Fn(u32, &ColumnStats) -> bool,
-    S: Fn(&ColumnStats, Micros) -> bool,
-{
-    let own = block.versions()?.of(of);
-    for (at, slot) in block.columns().iter().enumerate() {
-        let column = dictionary.column(slot.info.place).ok_or_else(|| block.damaged(Damaged("a column is not in the dictionary")))?;
-        if !(shown.wants)(slot.info.place, column) {
-            continue;
-        }
-        let (page, row) = match block.page(slot)? {
-            Some(page) => (page.as_ref(), of),
-            None => wide.wide(at, slot, of).ok_or_else(|| Error::internal("a wide page was not read before its row"))?,
-        };
-        if !page.is_present(row) {
-            continue;
-        }
-        let (timestamp, seq) = if slot.info.exceptions { page.exception(row).unwrap_or(own) } else { own };
-        if seq <= shown.at.0 && (shown.shows)(column, Micros(timestamp)) {
-            out.push(Piece { of, column, timestamp, page, row, length: page.length(row) });
-        }
-    }
     Ok(())
 }
 

@@ -279,7 +279,7 @@ impl Inner {
         let sources = Sources { memtables: Vec::new(), sstables: inputs.clone() };
         let warm = Reader::warm_as(&self.shared.reader, &inputs);
         let (target, shared) = (self.target(merging.file_bytes, Some(warm)), self.shared.clone());
-        let merged = async move { merge(&sources, Some(&rule), target, Some(&shared.rate_limiter)).await };
+        let merged = async move { merge(sources, rule, target, &shared.rate_limiter).await };
         let outputs = tokio::select! {
             outputs = self.shared.pool.run(merged) => outputs?,
             () = self.until_leaving() => return Err(Error::unavailable(format!("tablet {} closes", self.id))),

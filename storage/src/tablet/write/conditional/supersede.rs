@@ -4,12 +4,12 @@
 //! cell, for example from a Bigtable client with its own clock. That cell would shadow the new one, so the new cell's timestamp
 //! is raised to it before the write is numbered. Of equal timestamps the higher seq wins. Explicit timestamps never change.
 //!
-//! The usual write reads no SSTable. Its key is probed in the memtables, and only in those SSTables whose bounds in the manifest
+//! The usual write reads no SSTable. Its key is probed only in those memtables and SSTables whose timestamp bounds
 //! allow a later cell. In a table with event time in its key, these are the SSTables whose highest cell timestamp is above
 //! their highest event time: the writer of an SSTable ensures that whenever a cell is later than its row's event time.
 
 use crate::format::SstableRef;
-use crate::memtable::{Entry, Newest, Versions};
+use crate::memtable::{Newest, Versions};
 use crate::raw::Scan;
 use crate::read::stored;
 use crate::tablet::Tablet;
@@ -78,11 +78,11 @@ impl Tablet {
         rows.iter().filter(|row| !row.head.replaces).any(|row| {
             let (key, floor) = (row.head.key, row.head.timestamp.unwrap_or(now));
             let has_later = |versions: &Versions| match versions {
-                Versions::One(entry) => is_later(entry, floor),
-                Versions::Few(entries) => entries.iter().any(|entry| is_later(entry, floor)),
+                Versions::One(entry) => entry.latest_cell() > floor,
+                Versions::Few(entries) => entries.iter().any(|entry| entry.latest_cell() > floor),
                 Versions::Many(_) => true,
             };
-            state.memtables().any(|memtable| memtable.row(key, has_later) == Some(true))
+            state.memtables().any(|memtable| memtable.has_cells_after(floor) && memtable.row(key, has_later) == Some(true))
                 || sstables.iter().any(|sst| sst.0.entry.timestamps.1 > floor && keys.event_time(key).is_none_or(|time| sst.may_hold(time)))
         })
     }
@@ -165,7 +165,8 @@ fn candidate(state: &State, sstables: &[&SstHandle], (index, row): (usize, &RowM
         _ => None,
     };
     let floor = row.mutations.iter().filter_map(implicit).min()?;
-    if state.memtables().any(|memtable| memtable.row(&row.key, |versions| has_cell_after(versions, row, floor)) == Some(true)) {
+    let mut memtables = state.memtables().filter(|memtable| memtable.has_cells_after(floor));
+    if memtables.any(|memtable| memtable.row(&row.key, |versions| has_cell_after(versions, row, floor)) == Some(true)) {
         return Some(Candidate { index, event_time, floor, sstables: None });
     }
     let may_shadow = |sst: &&SstHandle| sst.0.entry.timestamps.1 > floor && event_time.is_none_or(|time| sst.may_hold(time));
@@ -176,8 +177,8 @@ fn candidate(state: &State, sstables: &[&SstHandle], (index, row): (usize, &RowM
 /// Whether a memtable row may have a cell above `floor` in a column that `row` sets.
 fn has_cell_after(versions: &Versions, row: &RowMutation, floor: Micros) -> bool {
     match versions {
-        Versions::One(entry) => is_later(entry, floor),
-        Versions::Few(entries) => entries.iter().any(|entry| is_later(entry, floor)),
+        Versions::One(entry) => entry.latest_cell() > floor,
+        Versions::Few(entries) => entries.iter().any(|entry| entry.latest_cell() > floor),
         Versions::Many(_) => {
             let scan = Scan { columns: set_columns(row), ..Scan::all(Vec::new(), Seq::MAX) };
             let mut cells = Vec::new();
@@ -185,12 +186,6 @@ fn has_cell_after(versions: &Versions, row: &RowMutation, floor: Micros) -> bool
             cells.iter().any(|cell| cell.timestamp > floor)
         }
     }
-}
-
-/// Whether a mutation has a cell above `floor`.
-fn is_later(entry: &Entry, floor: Micros) -> bool {
-    let stored = entry.row();
-    if stored.is_plain() { stored.timestamp() > floor } else { stored.cells().any(|cell| cell.timestamp > floor) }
 }
 
 /// A superset of the columns that a row sets.
