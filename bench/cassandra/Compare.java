@@ -136,11 +136,12 @@ public final class Compare {
 
         public List<Long> read(String user) throws Exception {
             URI uri = URI.create(base + "/raw.events/rows?user_id=" + user + "&limit=" + ROWS_PER_READ);
-            String name = "\"event_id\":";
-            return send(HttpRequest.newBuilder(uri).header("accept", "application/x-ndjson")).lines().map(line -> {
-                int from = line.indexOf(name) + name.length();
-                return Long.valueOf(line.substring(from, line.indexOf(',', from)));
-            }).toList();
+            String page = send(HttpRequest.newBuilder(uri)), name = "\"event_id\":";
+            List<Long> ids = new ArrayList<>();
+            for (int at = page.indexOf(name); at >= 0; at = page.indexOf(name, at + 1)) {
+                ids.add(Long.valueOf(page.substring(at + name.length(), page.indexOf(',', at))));
+            }
+            return ids;
         }
     }
 

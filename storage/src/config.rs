@@ -87,7 +87,7 @@ pub struct EngineConfig {
 /// How an engine compacts; which SSTables is the table's choice.
 #[derive(Clone, Debug)]
 pub struct CompactionConfig {
-    /// Compactions at once over all tablets, each on a thread of its own. More: they keep up with more writes, and take
+    /// Compactions at once over all tablets. They share a pool with one more thread. More: they keep up with more writes, and take
     /// more from reads. Default: half of the processors, at least one.
     pub concurrent: usize,
     /// Bytes of rows, before encoding, that all compactions together merge a second: it bounds what they read, write

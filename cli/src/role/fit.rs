@@ -197,7 +197,8 @@ fn machine_memory() -> Option<u64> {
 /// The settings whose defaults follow this process's memory, by name. Fails if its limit is invalid.
 pub fn defaults(process: Process) -> Result<Vec<(&'static str, u64)>> {
     let limit = memory_limit()?;
-    Ok(fit(process, limit).or_else(|| fit_large(process, limit.or_else(machine_memory))).unwrap_or_default().settings())
+    let large = || fit_large(process, limit.into_iter().chain(machine_memory()).min());
+    Ok(fit(process, limit).or_else(large).unwrap_or_default().settings())
 }
 
 /// Logs the effective settings, warns if they exceed the memory limit, and returns the runner's shares. `None` without a limit.

@@ -7,7 +7,7 @@ use common::threads::{self, Threads};
 use common::{Error, Result};
 use std::future::Future;
 use thread_priority::{ThreadPriority, ThreadPriorityValue, set_current_thread_priority};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
 use tracing::Instrument;
 
 /// From 0 to 99, where 50 is normal. On Linux this is a nice value of 9.
@@ -48,11 +48,16 @@ impl Pool {
     /// Runs `work` on the pool; it ends with the caller.
     pub(crate) async fn run<T: Send + 'static>(&self, work: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
         let mut task = Abort(self.pool.spawn(work.in_current_span()));
-        match (&mut task.0).await {
-            Ok(done) => done,
-            Err(e) if e.is_cancelled() => Err(Error::unavailable("the engine is shutting down")),
-            Err(e) => Err(Error::internal(format!("a merge ended early: {e}"))),
-        }
+        (&mut task.0).await.map_err(|e| task_error(&e))?
+    }
+}
+
+/// The error of a task of the pool that was cancelled or has panicked.
+pub(super) fn task_error(error: &JoinError) -> Error {
+    if error.is_cancelled() {
+        Error::unavailable("the engine is shutting down")
+    } else {
+        Error::internal(format!("a merge ended early: {error}"))
     }
 }
 

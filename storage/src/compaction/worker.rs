@@ -1,6 +1,7 @@
 //! Merging sources into SSTables.
 
 use super::outputs::{Output, Outputs, Target};
+use super::pool::task_error;
 use super::range_deletes::RangeDeletes;
 use super::rate_limiter::RateLimiter;
 use super::retain::Retention;
@@ -48,7 +49,7 @@ where
         write_chunks(chunks, &mut outputs, rate_limiter).await?;
         // The channel also closes if the reader fails, so only its result proves that no row is missing.
         let read = reader.join_next().await.ok_or_else(|| Error::internal("a merge has no reader"))?;
-        read.map_err(|e| Error::internal(format!("the reader of a merge ended early: {e}")))?
+        read.map_err(|e| task_error(&e))?
     };
     let copied = copied.await;
     match copied {

@@ -103,7 +103,7 @@ impl Engine {
             master_time: AtomicI64::new(i64::MAX),
             compactions: Semaphore::new(config.compaction.concurrent.max(1)),
             rate_limiter: RateLimiter::new(config.compaction.bytes_per_second, config.compaction.burst_bytes),
-            // One more, so that a flush need not wait for compactions.
+            // One more for flushes. While there is none, it runs the reading task of a compaction.
             pool: Pool::new(config.threads, config.compaction.concurrent.max(1) + 1)?,
             gc_queue,
             config,

@@ -12,7 +12,7 @@ use crate::window_query::dirty_keys::RefreshPath;
 use common::key::KeyRange;
 use common::time::Micros;
 use common::version::RangeSet;
-use common::{Error, Result};
+use common::{Error, ErrorKind, Result};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
@@ -32,6 +32,7 @@ const MAX_LISTED_SERVERS: usize = 128;
 /// A run that is planned for the stage workers.
 pub struct ParallelRun {
     coordinator: Coordinator,
+    session: SessionState,
     /// The plan of each query.
     plans: Vec<LogicalPlan>,
     /// The windows that each query covers.
@@ -75,7 +76,8 @@ impl ParallelRun {
         }
         let Some(coordinator) = Coordinator::for_plans(sql.cluster(), session, &plans, codec).await? else { return Ok(None) };
         let queried = queries.iter().map(|query| query.windows).collect();
-        Ok(Some(Self { coordinator, plans, queried, windows: work.windows().union(lookback), ranges: path.and_then(RefreshPath::ranges) }))
+        let (windows, ranges) = (work.windows().union(lookback), path.and_then(RefreshPath::ranges));
+        Ok(Some(Self { coordinator, session: session.clone(), plans, queried, windows, ranges }))
     }
 
     /// The windows that it may replace, including its lookback range.
@@ -87,7 +89,13 @@ impl ParallelRun {
     ///
     /// # Errors
     /// `Unavailable` if a worker is lost, and the errors of a run in one process. Some rows may be staged by then.
-    pub async fn execute(self, base: &TargetSnapshot<'_>, work: &RunSpec, boundaries: Vec<Micros>, record: &RunRecord) -> Result<Staged> {
+    pub async fn execute(
+        mut self,
+        base: &TargetSnapshot<'_>,
+        work: &RunSpec,
+        boundaries: Vec<Micros>,
+        record: &RunRecord,
+    ) -> Result<Staged> {
         let job = Arc::new(Job {
             work: RunSpec { inputs: Vec::new(), ..work.clone() },
             run: record.run,
@@ -97,10 +105,21 @@ impl ParallelRun {
             ranges: self.ranges.clone(),
             boundaries,
         });
-        let plan = self.physical_plan(base, &job).await?;
-        let (batches, stages) = self.coordinator.collect(plan).await?;
+        let (batches, stages) = match self.collect(base, &job).await {
+            Err(error) if is_hash_table_overflow(&error) => {
+                tracing::info!(%error, table = %work.table.name, "the run continues with sort-merge joins");
+                self.session.config_mut().options_mut().optimizer.prefer_hash_join = false;
+                self.coordinator = Coordinator::for_plans(base.cluster, &self.session, &self.plans, codec).await?.ok_or(error)?;
+                self.collect(base, &job).await?
+            }
+            collected => collected?,
+        };
         let rows_read = stages.iter().map(|stage| stage.rows_scanned).sum();
         Ok(Staged { summary: total(&batches)?, rows_read, stages: stages.into_iter().map(run_stage).collect() })
+    }
+
+    async fn collect(&self, base: &TargetSnapshot<'_>, job: &Arc<Job>) -> Result<(Vec<RecordBatch>, Vec<StageStats>)> {
+        self.coordinator.collect(self.physical_plan(base, job).await?).await
     }
 
     async fn physical_plan(&self, base: &TargetSnapshot<'_>, job: &Arc<Job>) -> Result<Arc<dyn ExecutionPlan>> {
@@ -120,6 +139,14 @@ impl ParallelRun {
         }
         Ok(Arc::new(CoalescePartitionsExec::new(plan)))
     }
+}
+
+/// Whether the build side of a hash join has exceeded a worker's memory, because its size was underestimated.
+///
+/// The run may then execute again, because nothing is staged yet. A partition stages only after it has sorted all its input, and the
+/// shuffle passes an error of the SQL to every partition.
+fn is_hash_table_overflow(error: &Error) -> bool {
+    error.kind == ErrorKind::ResourceExhausted && error.message.contains(" for HashJoinInput")
 }
 
 /// Whether the planner is asked for the size of a run. It costs a second planning if the run then stays in this process.
@@ -178,7 +205,6 @@ fn run_stage(mut stats: StageStats) -> RunStage {
 mod tests {
     use super::*;
     use crate::compute::parallel::entry::{EntryBuilder, Kind};
-    use common::ErrorKind;
 
     fn total_of(indexes: &[usize]) -> Result<Summary> {
         let mut entries = EntryBuilder::default();

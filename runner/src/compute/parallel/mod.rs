@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The process of the run receives only the summaries. It stages the window records from them, and the run is published as any other.
-//! No task is ever repeated within a run, because a tablet keeps the first part of each number. A lost worker fails the run, its
+//! No task is repeated once rows may be staged, because a tablet keeps the first part of each number. A lost worker fails the run, its
 //! staged rows are dropped, and the scheduler starts a new run.
 //!
 //! - `coordinator` builds the plan and sums the summaries.
