@@ -20,7 +20,7 @@ use datafusion::execution::TaskContext;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, PartitionMode};
+use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, PartitionMode, SortMergeJoinExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
@@ -203,6 +203,9 @@ impl<'a> Splitter<'a> {
                 Layout::Single(_) => return not_impl_err!("the inputs of {} are not partitioned alike", node.name()),
             });
         }
+        if node.is::<SortMergeJoinExec>() {
+            plans = sorted_for(node, plans)?;
+        }
         Ok(Fragment { plan: over(node, plans)?, layout: if is_spread { Layout::Spread } else { Layout::Single(home) } })
     }
 
@@ -269,6 +272,21 @@ impl<'a> Splitter<'a> {
 
 fn over(node: &Plan, inputs: Vec<Plan>) -> Result<Plan> {
     node.clone().replace_children(inputs, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
+}
+
+/// Sorts the inputs that have lost the order that `node` requires. The optimizer plans no sort above the repartition of one ordered
+/// partition, such as a table with one tablet, but a shuffle keeps no order.
+fn sorted_for(node: &Plan, inputs: Vec<Plan>) -> Result<Vec<Plan>> {
+    let mut sorted = Vec::with_capacity(inputs.len());
+    for (input, required) in inputs.into_iter().zip(node.required_input_ordering()) {
+        sorted.push(match required.map(|required| required.into_single()) {
+            Some(order) if !verify::without_inputs(&input)?.equivalence_properties().ordering_satisfy_requirement(order.clone())? => {
+                Arc::new(SortExec::new(order.into(), input).with_preserve_partitioning(true))
+            }
+            _ => input,
+        });
+    }
+    Ok(sorted)
 }
 
 fn coalesced(plan: Plan) -> Plan {

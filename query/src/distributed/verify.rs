@@ -40,7 +40,7 @@ pub(super) fn check_head(plan: &Plan) -> Result<()> {
 }
 
 /// Replaces each network boundary by an empty input with the properties that a worker will see.
-fn without_inputs(plan: &Plan) -> Result<Plan> {
+pub(super) fn without_inputs(plan: &Plan) -> Result<Plan> {
     let replaced = plan.clone().transform_down(|node| {
         if !node.is_network_boundary() {
             return Ok(Transformed::no(node));
