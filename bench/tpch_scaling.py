@@ -93,8 +93,14 @@ def measure(arguments: argparse.Namespace, dataset: Dataset, servers: int) -> Me
             cluster.query(sql)
             meter.sample()
         elapsed, usage = (time.perf_counter() - start) / arguments.passes, meter.average(arguments.passes)
-        reads = measure_reads(cluster, dataset, queries, arguments.read_rate) if servers == arguments.target_servers else {}
-        return Measurement(servers, usage, elapsed, answers, reads, cluster.worker_restarts())
+        measurement = Measurement(servers, usage, elapsed, answers, {}, 0)
+        # Printed at once, so that a later failure does not lose the results of a long run.
+        print_processes(measurement)
+        if servers == arguments.target_servers:
+            measurement.reads = measure_reads(cluster, dataset, queries, arguments.read_rate)
+            print_reads(measurement.reads, arguments.read_rate)
+        measurement.worker_restarts = cluster.worker_restarts()
+        return measurement
 
 
 def print_processes(measurement: Measurement) -> None:
@@ -156,13 +162,9 @@ def main() -> None:
     arguments = parse_arguments()
     dataset = Dataset.open(arguments.data)
     print(f"TPC-H SF{dataset.scale:g} on {report.machine()}.")
-    measurements = []
-    for servers in sorted(set(arguments.servers)):
-        measurements.append(measure(arguments, dataset, servers))
-        print_processes(measurements[-1])
+    measurements = [measure(arguments, dataset, servers) for servers in sorted(set(arguments.servers))]
     print_scaling([measurement.cost() for measurement in measurements], arguments.project_to)
     [target] = [measurement for measurement in measurements if measurement.servers == arguments.target_servers]
-    print_reads(target.reads, arguments.read_rate)
     is_met = report.targets(
         [
             (f"gateway's percentage of the CPU time, {target.servers} servers", target.cost().gateway_share() * 100, MAX_GATEWAY_PERCENT),
