@@ -74,7 +74,7 @@ impl Coordinator {
         }
         let Some(mut coordinator) = Self::for_scans(cluster, session, &scans, Some(extension)).await else { return Ok(None) };
         coordinator.row_bytes = coordinator.row_bytes.max(MIN_RUN_ROW_BYTES);
-        // A run cannot start again with other joins, as a query does.
+        // A hash join that overflows would cost the run a second execution.
         if hashed_bytes / coordinator.placement.tasks().max(1) > MAX_RUN_HASH_TABLE_BYTES {
             coordinator.spill_joins();
         }
