@@ -4,8 +4,12 @@
 
 use crate::{Error, Result};
 use std::future::Future;
+use thread_priority::{ThreadPriority, ThreadPriorityValue, set_current_thread_priority};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
+
+/// From 0 to 99, where 50 is normal. On Linux this is a nice value of 9.
+const LOW_PRIORITY: u8 = 25;
 
 /// Whose threads are used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,6 +54,26 @@ impl Pool {
         Ok(Self { runtime: Some(runtime) })
     }
 
+    /// As [`Self::new`], but its threads give way to those that serve requests. If the system refuses that, they have normal priority.
+    ///
+    /// # Errors
+    /// `Unavailable` if the system gives no more threads.
+    pub fn low_priority(threads: Threads, name: &str, count: usize) -> Result<Self> {
+        if threads == Threads::Callers {
+            return Self::new(threads, name, count);
+        }
+        // Threads inherit the priority of the thread that starts them, and a lowered priority cannot be raised again.
+        let start = || {
+            let _ = ThreadPriorityValue::try_from(LOW_PRIORITY).map(ThreadPriority::Crossplatform).map(set_current_thread_priority);
+            Self::new(threads, name, count)
+        };
+        std::thread::scope(|scope| {
+            let starter = std::thread::Builder::new().spawn_scoped(scope, start);
+            let starter = starter.map_err(|e| Error::unavailable(format!("cannot start the threads for '{name}': {e}")))?;
+            starter.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
+    }
+
     /// Runs `work`, whoever waits for it. Must be called on a runtime.
     pub fn spawn<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
         match &self.runtime {
@@ -81,5 +105,18 @@ mod tests {
         };
         assert_eq!(on(Threads::Callers).await, current().id());
         assert_ne!(on(Threads::Own).await, current().id());
+    }
+
+    #[tokio::test]
+    #[cfg(target_os = "linux")]
+    async fn only_the_threads_of_the_pool_have_a_lower_priority() {
+        let nice_value = || -> i32 {
+            let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+            stat.rsplit_once(") ").unwrap().1.split(' ').nth(16).unwrap().parse().unwrap()
+        };
+        let before = nice_value();
+        let pool = Pool::low_priority(Threads::Own, "test", 1).unwrap();
+        assert!(pool.spawn(async move { nice_value() }).await.unwrap() >= 9);
+        assert_eq!(nice_value(), before);
     }
 }

@@ -6,12 +6,8 @@
 use common::threads::{self, Threads};
 use common::{Error, Result};
 use std::future::Future;
-use thread_priority::{ThreadPriority, ThreadPriorityValue, set_current_thread_priority};
 use tokio::task::{JoinError, JoinHandle};
 use tracing::Instrument;
-
-/// From 0 to 99, where 50 is normal. On Linux this is a nice value of 9.
-const PRIORITY: u8 = 25;
 
 /// The thread pool for flushes and compactions.
 #[derive(Debug)]
@@ -23,21 +19,7 @@ impl Pool {
     /// # Errors
     /// `Unavailable` if the system gives no more threads.
     pub(crate) fn new(threads: Threads, count: usize) -> Result<Self> {
-        // Threads inherit the priority of the thread that starts them, and a lowered priority cannot be raised again.
-        let start = || {
-            // If the system refuses, the pool runs at normal priority.
-            let _ = ThreadPriorityValue::try_from(PRIORITY).map(ThreadPriority::Crossplatform).map(set_current_thread_priority);
-            threads::Pool::new(threads, "stele-merge", count)
-        };
-        let cannot_start = |e| Error::unavailable(format!("cannot start the compaction threads: {e}"));
-        let pool = match threads {
-            Threads::Callers => threads::Pool::new(threads, "stele-merge", count),
-            Threads::Own => std::thread::scope(|scope| {
-                let starter = std::thread::Builder::new().spawn_scoped(scope, start).map_err(cannot_start)?;
-                starter.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-            }),
-        };
-        Ok(Self { pool: pool? })
+        Ok(Self { pool: threads::Pool::low_priority(threads, "stele-merge", count)? })
     }
 
     /// Runs `work` on the pool, whoever waits for it.
@@ -66,24 +48,5 @@ struct Abort<T>(JoinHandle<T>);
 impl<T> Drop for Abort<T> {
     fn drop(&mut self) {
         self.0.abort();
-    }
-}
-
-#[cfg(test)]
-#[cfg(target_os = "linux")]
-mod tests {
-    use super::*;
-
-    fn nice_value() -> i32 {
-        let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
-        stat.rsplit_once(") ").unwrap().1.split(' ').nth(16).unwrap().parse().unwrap()
-    }
-
-    #[tokio::test]
-    async fn only_the_threads_of_the_pool_have_a_lower_priority() {
-        let before = nice_value();
-        let pool = Pool::new(Threads::Own, 1).unwrap();
-        assert!(pool.run(async { Ok(nice_value()) }).await.unwrap() >= 9);
-        assert_eq!(nice_value(), before);
     }
 }
