@@ -14,11 +14,13 @@
 //! - `upload`: sends and retries the requests.
 //! - `rejects`: writes rejected records to a file.
 //! - `lease`: keeps the bulk ingest open.
+//! - `identity`: detects that the table was dropped and recreated.
 //! - `progress`: the progress bar.
 
 mod batch;
 mod check;
 mod files;
+mod identity;
 mod inputs;
 mod lease;
 mod numbers;
@@ -126,6 +128,7 @@ pub async fn run(mut args: IngestArgs) -> Result<ExitCode> {
         Some(spec) => use_table(&args, spec, &mut files)?,
         None => create_table(&client, &args, &mut files).await?,
     };
+    let table_id = identity::table_id(&client, &args.table).await?;
     let numbering = numbering(&args, &spec, number)?;
     let numbered_part = numbering.as_ref().map(|n| n.column.clone()).filter(|column| spec.key.iter().any(|part| part.name == *column));
     let is_partitioned = files.iter().any(|file| !file.partition.is_empty());
@@ -135,6 +138,7 @@ pub async fn run(mut args: IngestArgs) -> Result<ExitCode> {
     let mode = if replaces { WriteMode::Replace } else { WriteMode::Merge };
     let mut job = Upload {
         table: args.table.clone(),
+        table_id,
         parallel: args.parallel.into(),
         total: source.total(),
         unit: Unit::Bytes,

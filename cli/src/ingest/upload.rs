@@ -1,6 +1,7 @@
 //! Sends batches to the gateway under a bulk-load lease, retries on backpressure, and reports failed rows.
 
 use super::batch::{Batch, Batches};
+use super::identity::check_table_id;
 use super::lease::IngestLease;
 use super::numbers::NumberGuard;
 use super::packed::needs_json;
@@ -8,6 +9,7 @@ use super::progress::{Progress, Unit};
 use super::rejects::Rejects;
 use crate::client::{Client, NDJSON, retry_after};
 use anyhow::{Context, Result};
+use common::ids::TableId;
 use common::time::Micros;
 use futures::{StreamExt, TryStreamExt};
 use gateway::api::{Ingested, PackedLayout};
@@ -27,6 +29,8 @@ const BINARY: &str = "application/octet-stream";
 pub struct Upload {
     /// dataset.name
     pub table: String,
+    /// The table's id at the start of the load, if known. The upload fails if the id changes.
+    pub table_id: Option<TableId>,
     /// Requests at a time, at least 1.
     pub parallel: usize,
     /// For the progress bar.
@@ -95,10 +99,13 @@ pub async fn upload(client: &Client, job: &Upload, batches: Batches, stored: imp
     let ended = || format!("the ingest into {} ended after {}", job.table, summary.sentence());
     outcome.with_context(ended)?;
     if let Some(at) = job.complete_until.filter(|_| summary.failed == 0) {
+        check_table_id(client, &job.table, job.table_id).await.with_context(ended)?;
         // Before its readers go on: without a watermark, a table counts as complete up to now.
         set_watermark(client, &job.table, at).await.with_context(ended)?;
     }
     lease.close().await.with_context(ended)?;
+    // Closing the lease brings the gateway's catalog up to date, so this check also sees a drop through another gateway.
+    check_table_id(client, &job.table, job.table_id).await.with_context(ended)?;
     Ok(summary)
 }
 
@@ -136,6 +143,8 @@ async fn attempt(client: &Client, job: &Upload, batch: &Batch) -> Result<Ingeste
             answer => return answer,
         }
     }
+    // The gateway refuses packed rows of another table id, but an NDJSON request carries no id.
+    check_table_id(client, &job.table, job.table_id).await?;
     let request = client.request(Method::POST, &["tables", &job.table, "ingest"]);
     // A gateway of release 0.1.0 rejects the parameter, so the default is not spelled out.
     let request = if job.replaces { request.query(&[("mode", "replace")]) } else { request };

@@ -1,8 +1,10 @@
 //! `stele ingest` and `stele table infer`.
 
 use super::{Loader, gzip};
-use crate::support::Finished;
+use crate::support::{Finished, wait_for};
 use std::fs;
+use std::io::Write;
+use std::process::Stdio;
 
 #[test]
 fn create_infers_a_table_and_can_be_repeated() {
@@ -59,6 +61,32 @@ fn rows_travel_packed_with_the_column_ids_of_the_cluster() {
     assert!(metrics.contains("stele_ingest_rows_total{format=\"packed\",outcome=\"stored\"} 3\n"), "{metrics}");
     let path = "/v1/tables/raw.t/ingest/packed?schema=0.0";
     assert_eq!(loader.cluster.http().request(reqwest::Method::POST, path, "*/*", None).unwrap().0, 409);
+}
+
+#[test]
+fn a_load_fails_if_its_table_is_dropped_and_recreated() {
+    let loader = Loader::new();
+    loader.write("a.csv", "id,n\n1,5\n");
+    // Rows are sent as NDJSON if the table fills one column from another. In the last case, no row follows the drop.
+    let cases = [("raw.packed", "", "id,n\n2,6\n"), ("raw.lines", ", from: {m: n}", "id,n\n2,6\n"), ("raw.ended", "", "id,n\n")];
+    for (table, from, rest) in cases {
+        let spec = format!("{{name: {table}, key: [id: int64], columns: {{n: int64, m: int64}}{from}}}");
+        let count = format!("select count(*) from {table}");
+        loader.create(&spec);
+        // The load stores the row of the file, and then waits for stdin.
+        let mut command = loader.cluster.stele(&["ingest", table, "a.csv", "-", "--batch", "1"]);
+        command.current_dir(loader.dir.path()).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut load = command.spawn().unwrap();
+        wait_for("the first row", || (loader.rows(&count) == "1").then_some(()));
+
+        loader.run(&format!("table delete {table}")).ok();
+        loader.create(&spec);
+        load.stdin.take().unwrap().write_all(rest.as_bytes()).unwrap();
+        let output = load.wait_with_output().unwrap();
+        let (out, err) = (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
+        Finished { code: output.status.code(), out, err }.fails_with(&[table, "dropped and recreated", "load all of the input again"]);
+        assert_eq!(loader.rows(&count), "0", "{table}");
+    }
 }
 
 #[test]
