@@ -125,7 +125,8 @@ impl Cursor {
         let row_limit = if self.left == u64::MAX { 0 } else { self.left };
         let spec = ReadSpec { ranges, row_limit, ..self.spec.clone() };
         let (cluster, table) = (&self.cluster, self.table.id);
-        let request = ReadRequest { target: Some(Target::new(table, tablet)), spec: Some(spec.into()), at: Some(at) };
+        let request =
+            ReadRequest { target: Some(Target::new(table, tablet)), spec: Some(spec.into()), at: Some(at), accepts_packed: false };
         let again = request.clone();
         let first = begin(cluster, cluster.client(table, tablet)?, range.clone(), request);
         let second = || async move { begin(cluster, cluster.spare_client(table, tablet)?, range, again).await };

@@ -313,6 +313,12 @@ impl ReadSpec {
     pub fn range(range: KeyRange) -> Self {
         Self { ranges: vec![range], ..Self::default() }
     }
+
+    /// Whether its rows can be [packed]: each has a cell, and no column has two.
+    #[must_use]
+    pub fn fits_packed_rows(&self) -> bool {
+        self.cells_per_column == 1 && !self.keep_empty_rows
+    }
 }
 
 /// A row that mutations numbered in `(from, to]` touched, as visible at both ends.

@@ -50,7 +50,7 @@ pub use engine::{Engine, EngineUsage, remove_dead_wals};
 pub use failpoints::FAILPOINTS;
 pub use metrics::MetricsSnapshot;
 pub use store_requests::Requests;
-pub use tablet::{ArrowBatches, ChangeBatches, Ingest, KeySample, RequestId, RowBatches, Tablet, TabletOpen, TabletStats};
+pub use tablet::{ArrowBatches, ChangeBatches, Ingest, KeySample, PackedBatches, RequestId, RowBatches, Tablet, TabletOpen, TabletStats};
 pub use wal::fence_log;
 
 #[cfg(test)]

@@ -9,6 +9,9 @@ use common::row::Columns;
 use common::time::Micros;
 use std::cmp::Ordering;
 
+/// The bytes that the size of a row counts for each cell, besides its qualifier and value.
+pub(crate) const CELL_OVERHEAD_BYTES: usize = 24;
+
 /// A version of a cell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RawCell {
@@ -77,7 +80,9 @@ impl RawRow {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.key.len() + self.cells.iter().map(|c| 24 + c.qualifier.len() + c.value.len()).sum::<usize>() + 32 * self.deletes.len()
+        self.key.len()
+            + self.cells.iter().map(|c| CELL_OVERHEAD_BYTES + c.qualifier.len() + c.value.len()).sum::<usize>()
+            + 32 * self.deletes.len()
     }
 }
 

@@ -81,7 +81,8 @@ impl Direct {
     pub fn read(&self, place: &Place, k: i64) -> impl Future<Output = Result<Option<i64>>> + Send + use<> {
         let mut client = TabletsClient::new(self.channel.clone());
         let spec = ReadSpec { ranges: vec![KeyRange::single(&place.key(k))], ..ReadSpec::default() };
-        let request = ReadRequest { target: Some(place.target), spec: Some(spec.into()), at: Some(ReadAt::newest()) };
+        let request =
+            ReadRequest { target: Some(place.target), spec: Some(spec.into()), at: Some(ReadAt::newest()), accepts_packed: false };
         let column = place.table.column("v").unwrap().clone();
         async move {
             let mut rows = client.read(request).await?.into_inner();

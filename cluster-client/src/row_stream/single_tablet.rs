@@ -5,21 +5,22 @@
 use crate::Cluster;
 use crate::call::{Route, is_transient};
 use crate::version;
-use common::Result;
 use common::ids::Seq;
+use common::row::packed::PackedRows;
 use common::row::{ReadSpec, Row};
 use common::schema::{Table, TableKind};
 use common::version::VersionMap;
+use common::{Error, Result};
 use futures::FutureExt;
-use protocol::rpc::local_read::{self, LocalReader, SmallRead, SmallRows};
+use protocol::rpc::local_read::{self, LocalReader, RowBatch, SmallRead, SmallRows};
 use protocol::rpc::tablet::{ReadAt, ReadRequest, Target};
 use std::pin::pin;
 
 /// All rows of a read of one tablet.
 #[derive(Debug)]
-pub struct TabletRows {
-    /// The rows, in the order of the read.
-    pub rows: Vec<Row>,
+pub struct TabletRows<R = Row> {
+    /// The rows or batches, in the order of the read.
+    pub rows: Vec<R>,
     /// The version at which the rest of the read's range can be read. `None` if the server has not reported it.
     pub version: Option<VersionMap>,
 }
@@ -32,13 +33,40 @@ impl Cluster {
     /// # Errors
     /// Those that a retry would not overcome, such as `Corrupt`.
     pub async fn read_small(&self, table: &Table, spec: ReadSpec, max_bytes: usize) -> Result<Option<TabletRows>> {
-        match self.try_read_small(table, spec, max_bytes).await {
+        let Some(found) = self.read_batches(table, spec, max_bytes, false).await? else { return Ok(None) };
+        let mut rows = Vec::new();
+        for batch in found.rows {
+            match batch {
+                RowBatch::Cells(first) if rows.is_empty() => rows = first,
+                RowBatch::Cells(more) => rows.extend(more),
+                RowBatch::Packed(_) => return Err(Error::internal("a tablet server has sent packed rows to a read of cells")),
+            }
+        }
+        Ok(Some(TabletRows { rows, version: found.version }))
+    }
+
+    /// [`Self::read_small`] for a caller that needs no cell timestamps. The server may then pack the rows.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn read_small_values(&self, table: &Table, spec: ReadSpec, max_bytes: usize) -> Result<Option<TabletRows<RowBatch>>> {
+        self.read_batches(table, spec, max_bytes, true).await
+    }
+
+    async fn read_batches(&self, table: &Table, spec: ReadSpec, max_bytes: usize, packed: bool) -> Result<Option<TabletRows<RowBatch>>> {
+        match self.try_read_batches(table, spec, max_bytes, packed).await {
             Err(e) if is_transient(&e) => Ok(None),
             outcome => outcome.inspect_err(|e| self.suspect(table, e)),
         }
     }
 
-    async fn try_read_small(&self, table: &Table, spec: ReadSpec, max_bytes: usize) -> Result<Option<TabletRows>> {
+    async fn try_read_batches(
+        &self,
+        table: &Table,
+        spec: ReadSpec,
+        max_bytes: usize,
+        accepts_packed: bool,
+    ) -> Result<Option<TabletRows<RowBatch>>> {
         let [range] = spec.ranges.as_slice() else { return Ok(None) };
         let view = self.view();
         let tablet = view.tablet_at(table, &range.start)?;
@@ -50,7 +78,7 @@ impl Cluster {
             published = Some(VersionMap::whole(version::published(self, table)?));
             at = Box::pin(version::read_at(self, table, published.as_ref(), range)).await?;
         }
-        let request = SmallRead { target: Target::new(table.id, tablet.id), spec, at, max_bytes };
+        let request = SmallRead { target: Target::new(table.id, tablet.id), spec, at, max_bytes, accepts_packed };
         let address = view.address(table.id, tablet.id)?;
         let reader = self.channels.net().local_services().and_then(|services| services.reader(address));
         // The rarer paths are boxed, because a large future costs every read that moves it.
@@ -61,7 +89,7 @@ impl Cluster {
         };
         self.traffic.add(found.bytes, found.object_requests);
         let version = published.or_else(|| found.seq.map(|seq| VersionMap::from_ranges(vec![(tablet.range.clone(), seq)])));
-        Ok((found.bytes <= max_bytes).then_some(TabletRows { rows: found.rows, version }))
+        Ok((found.bytes <= max_bytes).then_some(TabletRows { rows: found.batches, version }))
     }
 
     async fn read_local(&self, reader: &dyn LocalReader, route: Route, request: SmallRead) -> Result<SmallRows> {
@@ -79,18 +107,23 @@ impl Cluster {
     }
 
     async fn read_remote(&self, request: SmallRead, spare: bool) -> Result<SmallRows> {
-        let SmallRead { target, spec, at, max_bytes } = request;
+        let SmallRead { target, spec, at, max_bytes, accepts_packed } = request;
         let (table, tablet) = (target.table_id(), target.tablet_id());
         let (mut client, route) = if spare { self.spare_client(table, tablet)? } else { self.client(table, tablet)? };
         let limit = if spec.row_limit == 0 { u64::MAX } else { spec.row_limit };
-        let request = ReadRequest { target: Some(target), spec: Some(spec.into()), at: Some(at) };
+        let request = ReadRequest { target: Some(target), spec: Some(spec.into()), at: Some(at), accepts_packed };
         let mut messages = self.answered(route, client.read(request)).await?.into_inner();
-        let mut found = SmallRows::default();
-        while (found.rows.len() as u64) < limit && found.bytes <= max_bytes {
+        let (mut found, mut rows) = (SmallRows::default(), 0);
+        while rows < limit && found.bytes <= max_bytes {
             let Some(message) = self.answered(route, messages.message()).await? else { break };
-            let rows: Vec<Row> = message.rows.into_iter().map(Into::into).collect();
-            let bytes = rows.iter().map(Row::bytes).sum();
-            found.append(rows, bytes);
+            let batch = if message.packed.is_empty() {
+                RowBatch::Cells(message.rows.into_iter().map(Into::into).collect())
+            } else {
+                // A stored row can have more columns than a packed batch may. The caller's retry reads cells.
+                RowBatch::Packed(PackedRows::decode(&message.packed).map_err(|e| Error::unavailable(e.message))?)
+            };
+            rows += batch.len() as u64;
+            found.push(batch);
             found.seq = message.seq.map(Seq);
             found.object_requests += message.object_requests;
         }

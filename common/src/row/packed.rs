@@ -1,6 +1,7 @@
-//! Packed rows: a write batch in one buffer, which passes from a loader to a tablet without an allocation per row or cell.
+//! Packed rows: a batch in one buffer, which passes between a tablet and its clients without an allocation per row or cell.
 //!
-//! A packed row sets one or more cells with one timestamp. It may delete the stored row first.
+//! In a write, a packed row sets one or more cells with one timestamp, and may delete the stored row first. In the result of a read,
+//! it has the newest value of each column, and no timestamp.
 //!
 //! ```text
 //! version   u8, 1
@@ -13,7 +14,7 @@
 //!
 //! Other integers are LEB128 varints.
 
-use super::{Mutation, RowMutation, WEIGHT_OVERHEAD};
+use super::{Mutation, Row, RowMutation, WEIGHT_OVERHEAD};
 use crate::ids::FamilyId;
 use crate::key::check_key;
 use crate::time::Micros;
@@ -80,6 +81,7 @@ pub struct PackedRow<'a> {
 }
 
 impl<'a> PackedRow<'a> {
+    #[inline]
     fn at(data: &'a [u8], extent: &Extent) -> Self {
         let mut input = Input(&data[extent.start..extent.end]);
         // The row was checked when its batch was built or decoded.
@@ -168,6 +170,12 @@ impl PackedRows {
         self.data.len()
     }
 
+    /// Bytes of the keys, qualifiers and values of all rows.
+    #[must_use]
+    pub fn payload(&self) -> usize {
+        self.extents.iter().map(|extent| extent.payload).sum()
+    }
+
     /// The number of mutations of all rows.
     #[must_use]
     pub fn mutation_count(&self) -> usize {
@@ -249,9 +257,29 @@ pub struct PackedBuilder {
     data: Vec<u8>,
     extents: Vec<Extent>,
     weight: usize,
+    /// The column numbers of the last row given to [`Self::push_values`]. The next row probably has the same.
+    last_numbers: Vec<usize>,
 }
 
 impl PackedBuilder {
+    /// Reserves memory for `rows` more rows, whose keys and values have `bytes` and which have `cells` together.
+    pub fn reserve(&mut self, rows: usize, cells: usize, bytes: usize) {
+        self.extents.reserve(rows);
+        self.data.reserve(bytes + 3 * (rows + cells));
+    }
+
+    /// The number of rows.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.extents.len()
+    }
+
+    /// Whether there are no rows.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.extents.is_empty()
+    }
+
     /// The number of a column in this batch. A new column is added.
     pub fn column(&mut self, column: &PackedColumn) -> usize {
         if let Some(number) = self.numbers.get(column) {
@@ -269,7 +297,7 @@ impl PackedBuilder {
     }
 
     /// Adds a row of `count` cells, at least one. They must be in the order of family and qualifier, and within the size limits.
-    pub fn push_row<'v>(&mut self, head: RowHead<'_>, count: usize, cells: impl Iterator<Item = (usize, &'v [u8])>) {
+    pub fn push_row(&mut self, head: RowHead<'_>, count: usize, cells: impl Iterator<Item = (usize, impl AsRef<[u8]>)>) {
         let (start, mut payload) = (self.data.len(), head.key.len());
         put_bytes(&mut self.data, head.key);
         let flags = (usize::from(head.replaces) * REPLACES) | (usize::from(head.timestamp.is_some()) * HAS_TIMESTAMP);
@@ -278,6 +306,7 @@ impl PackedBuilder {
             self.data.extend_from_slice(&timestamp.0.to_le_bytes());
         }
         for (column, value) in cells {
+            let value = value.as_ref();
             payload += self.columns[column].1.len() + value.len();
             put_number(&mut self.data, column);
             put_bytes(&mut self.data, value);
@@ -310,6 +339,20 @@ impl PackedBuilder {
         let numbered: Vec<_> = cells.iter().map(|(column, value)| (self.column(column), *value)).collect();
         self.push_row(RowHead { key: &row.key, timestamp: *first, replaces }, numbered.len(), numbered.into_iter());
         Ok(())
+    }
+
+    /// Adds a row that was read with one cell for each column. It must have a cell.
+    pub fn push_values(&mut self, row: &Row) {
+        let mut numbers = std::mem::take(&mut self.last_numbers);
+        numbers.resize(row.cells.len(), 0);
+        for (number, cell) in numbers.iter_mut().zip(&row.cells) {
+            if !self.columns.get(*number).is_some_and(|(family, qualifier)| *family == cell.family && *qualifier == cell.qualifier) {
+                *number = self.column(&(cell.family, cell.qualifier.clone()));
+            }
+        }
+        let cells = numbers.iter().zip(&row.cells).map(|(number, cell)| (*number, &cell.value));
+        self.push_row(RowHead { key: &row.key, ..RowHead::default() }, numbers.len(), cells);
+        self.last_numbers = numbers;
     }
 
     /// Adds all rows of another batch.
@@ -492,6 +535,20 @@ mod tests {
             builder.append(&selected);
             assert_eq!(builder.finish().mutations(), [sample(), vec![rows[0].clone(), rows[2].clone()]].concat());
         }
+    }
+
+    #[test]
+    fn rows_of_a_read_keep_their_values_when_their_columns_change() {
+        let written = [row("a", None, &[("x", "1"), ("y", "2")]), row("b", None, &[("y", "3")]), row("c", None, &[("w", ""), ("y", "4")])];
+        let mut builder = PackedBuilder::default();
+        for row in &written {
+            let cell = |set: &Mutation| match set.clone() {
+                Mutation::Set { family, qualifier, value, .. } => crate::row::Cell { family, qualifier, timestamp: Micros(5), value },
+                other => panic!("{other:?}"),
+            };
+            builder.push_values(&Row { key: row.key.clone(), cells: row.mutations.iter().map(cell).collect() });
+        }
+        assert_eq!(PackedRows::decode(&builder.finish().encode()).unwrap().mutations(), written);
     }
 
     #[test]

@@ -113,6 +113,12 @@ impl RowQuery {
         Ok(value.as_ref().and_then(instant).is_some_and(|t| filter.range.contains(t)))
     }
 
+    /// Whether the answer has the values that were read, and nothing else of their cells.
+    #[must_use]
+    pub fn returns_read_values(&self) -> bool {
+        self.shape == Shape::Values && self.filter.is_none() && self.projection.is_none()
+    }
+
     /// Whether rows may be left out after they were read.
     #[must_use]
     pub fn filters(&self) -> bool {

@@ -6,6 +6,7 @@ use super::metrics::Call;
 use super::tablet::{ReadAt, Target};
 use common::Result;
 use common::ids::Seq;
+use common::row::packed::PackedRows;
 use common::row::{ReadSpec, Row};
 use futures::future::BoxFuture;
 use std::fmt::Debug;
@@ -22,13 +23,50 @@ pub struct SmallRead {
     pub at: ReadAt,
     /// The read stops when its rows have more bytes than this.
     pub max_bytes: usize,
+    /// Whether the caller needs no cell timestamps, so that the rows may be packed.
+    pub accepts_packed: bool,
+}
+
+/// Consecutive rows of a read.
+#[derive(Debug)]
+pub enum RowBatch {
+    /// Rows with their cells.
+    Cells(Vec<Row>),
+    /// The newest values of rows.
+    Packed(PackedRows),
+}
+
+impl RowBatch {
+    /// The number of rows.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        match self {
+            Self::Cells(rows) => rows.len(),
+            Self::Packed(rows) => rows.len(),
+        }
+    }
+
+    /// Whether there are no rows.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The size of the rows, by [`Row::bytes`].
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Cells(rows) => rows.iter().map(Row::bytes).sum(),
+            Self::Packed(rows) => rows.payload(),
+        }
+    }
 }
 
 /// The result of a [`SmallRead`].
 #[derive(Debug, Default)]
 pub struct SmallRows {
     /// The rows in order. They are incomplete if `bytes` exceeds [`SmallRead::max_bytes`].
-    pub rows: Vec<Row>,
+    pub batches: Vec<RowBatch>,
     /// Their size, by [`Row::bytes`].
     pub bytes: usize,
     /// The seq at which they were read, if the server can tell.
@@ -38,14 +76,10 @@ pub struct SmallRows {
 }
 
 impl SmallRows {
-    /// Appends rows that have `bytes` together.
-    pub fn append(&mut self, mut rows: Vec<Row>, bytes: usize) {
-        self.bytes += bytes;
-        if self.rows.is_empty() {
-            self.rows = rows;
-        } else {
-            self.rows.append(&mut rows);
-        }
+    /// Appends rows.
+    pub fn push(&mut self, batch: RowBatch) {
+        self.bytes += batch.bytes();
+        self.batches.push(batch);
     }
 }
 

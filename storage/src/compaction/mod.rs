@@ -3,13 +3,14 @@
 //! - `strategy`: picks the SSTables to merge, drop or move.
 //! - `snapshot_list`: the seqs that must stay readable.
 //! - `retain`, `aggregates`, `range_deletes`: decide which cells and tombstones to keep.
-//! - `worker`: runs one merge.
+//! - `worker`, `chunk`: run one merge, and pass its rows from the reading task to the writing one.
 //! - `outputs`: writes one series of SSTables per time slice.
 //! - `pool`: the background threads for flushes and compactions.
 //! - `rate_limiter`: bounds compaction throughput.
 //! - `space`: estimates space amplification.
 
 mod aggregates;
+mod chunk;
 mod outputs;
 mod pool;
 mod range_deletes;

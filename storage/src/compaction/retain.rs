@@ -80,6 +80,11 @@ impl Retention {
         self.points.separate(from, to)
     }
 
+    /// Whether a value is certainly kept if it is the only version in its column and no delete covers it.
+    pub(super) fn keeps_only_version(&self, family: FamilyId, timestamp: Micros) -> bool {
+        self.gc.iter().any(|f| f.id == family && !f.rule.condemns(0, self.now.0.saturating_sub(timestamp.0)))
+    }
+
     /// What stays of a row.
     pub(crate) fn apply(&self, mut row: RawRow) -> RawRow {
         let below = (self.below)(&row.key);

@@ -1,5 +1,6 @@
 //! Merging sources into SSTables.
 
+use super::chunk::{Chunk, UnmergedRows};
 use super::outputs::{Output, Outputs, Target};
 use super::pool::task_error;
 use super::range_deletes::RangeDeletes;
@@ -7,11 +8,12 @@ use super::rate_limiter::RateLimiter;
 use super::retain::Retention;
 use crate::memtable::{Flushed, Memtable, MemtableCursor};
 use crate::range_delete::RangeDelete;
-use crate::raw::{RawRow, Scan};
+use crate::raw::Scan;
 use crate::read::{Merge, Sources};
-use crate::sstable::Reader;
+use crate::sstable::{ColumnStats, Reader};
 use common::ids::Seq;
 use common::key::KeyRange;
+use common::time::Micros;
 use common::{Error, Result};
 use futures::TryFutureExt;
 use std::fmt::Debug;
@@ -23,20 +25,10 @@ use tracing::Instrument;
 
 /// Rows after which other tasks get their turn.
 const YIELD_ROWS: usize = 256;
-/// Bytes at which a chunk is sent with fewer rows. A merge holds three chunks at most.
-const CHUNK_BYTES: usize = 1 << 20;
-
-/// Consecutive rows of a merge. Those of which nothing is retained are empty.
-#[derive(Default)]
-struct Chunk {
-    rows: Vec<RawRow>,
-    /// The size of the rows before retention.
-    bytes_read: usize,
-}
 
 /// Writes what `retention` keeps of all `sources` to new SSTables, none if nothing stays.
 ///
-/// One task reads and merges the rows, and the caller's task encodes and writes them.
+/// One task reads and merges the rows, and the caller's task encodes and writes them. They hold three chunks at most.
 pub(crate) async fn merge<R>(sources: Sources<R>, retention: Retention, target: Target, rate_limiter: &RateLimiter) -> Result<Vec<Output>>
 where
     R: Deref<Target = Reader> + Clone + Debug + Send + Sync + 'static,
@@ -102,16 +94,19 @@ where
 {
     let scan = Arc::new(Scan { fill_cache: false, ..Scan::all(vec![KeyRange::ALL], Seq::MAX) });
     let mut ranges = RangeDeletes::new(sources.range_deletes(Seq::MAX).await?);
-    let (mut merge, mut chunk) = (Merge::new(&sources, &scan), Chunk::default());
+    let (mut merge, mut chunk) = (Merge::new(&sources, &scan).with_merge_free_rows(), Chunk::default());
     let send = |chunk: Chunk| chunks.send(chunk).map_err(|_| Error::internal("the writer of a merge has ended"));
-    while let Some(row) = merge.next().await? {
-        chunk.bytes_read += row.bytes();
-        let kept = retention.apply(row);
-        ranges.see(&kept);
-        chunk.rows.push(kept);
-        if chunk.rows.len() == YIELD_ROWS || chunk.bytes_read >= CHUNK_BYTES {
+    let every_cell = |_: &ColumnStats, _: Micros| true;
+    loop {
+        let room = chunk.room();
+        if room == 0 {
             send(std::mem::take(&mut chunk)).await?;
             tokio::task::yield_now().await;
+        } else if merge.merge_free_rows(room, &every_cell, &mut UnmergedRows { chunk: &mut chunk, retention: &retention }).await? == 0 {
+            let Some(row) = merge.next().await? else { break };
+            let (bytes, kept) = (row.bytes(), retention.apply(row));
+            ranges.see(&kept);
+            chunk.push(kept, bytes);
         }
     }
     send(chunk).await?;
@@ -119,11 +114,10 @@ where
 }
 
 async fn write_chunks(mut chunks: mpsc::Receiver<Chunk>, outputs: &mut Outputs, rate_limiter: &RateLimiter) -> Result<()> {
-    while let Some(Chunk { rows, bytes_read }) = chunks.recv().await {
-        for row in rows.into_iter().filter(|row| !row.is_empty()) {
-            outputs.add(row).await?;
-        }
-        rate_limiter.spend(bytes_read).await;
+    while let Some(chunk) = chunks.recv().await {
+        let bytes = chunk.bytes_read;
+        chunk.write(outputs).await?;
+        rate_limiter.spend(bytes).await;
     }
     Ok(())
 }

@@ -42,7 +42,8 @@ impl Batch {
         Self::new(std::iter::repeat(seq), given, Rows::of(rows, given))
     }
 
-    fn new(seqs: impl Iterator<Item = Seq>, given: Micros, rows: Rows) -> Self {
+    /// Rows with these seqs, of a record with this timestamp.
+    pub(crate) fn new(seqs: impl Iterator<Item = Seq>, given: Micros, rows: Rows) -> Self {
         let bytes = rows.weight();
         let (buffer, places) = rows.into_buffer(given);
         let buffer = Arc::new(buffer);

@@ -1,16 +1,17 @@
 //! Merging memtables and SSTables by row key.
 
-use super::mvcc::View;
 use super::range_tombstones::FragmentedTombstones;
 use crate::event_time::EventTimes;
 use crate::memtable::{Memtable, MemtableCursor};
 use crate::range_delete::RangeDelete;
 use crate::raw::{RawRow, Scan, normalize};
-use crate::sstable::{BlockCursor, ColumnPage, ColumnStats, ColumnarBlock, Partitions, Prefetch, Reader, ScanStart, Section, Skip, Window};
+use crate::sstable::{
+    BlockCursor, ColumnPage, ColumnStats, ColumnarBlock, Partitions, Prefetch, Reader, RowOutput, ScanStart, Section, Skip, Window,
+};
 use common::Result;
 use common::ids::Seq;
 use common::key::KeyRange;
-use common::row::Row;
+use common::time::Micros;
 use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -40,6 +41,11 @@ impl<R: Deref<Target = Reader>> Sources<R> {
     }
 }
 
+/// Decides whether a cell is visible that is the only version of its column.
+pub(crate) trait CellFilter: Fn(&ColumnStats, Micros) -> bool + Sync {}
+
+impl<F: Fn(&ColumnStats, Micros) -> bool + Sync> CellFilter for F {}
+
 /// One sorted source of rows.
 #[derive(Debug)]
 pub(crate) enum Source<R> {
@@ -65,11 +71,10 @@ impl<R: Deref<Target = Reader>> Source<R> {
     }
 
     /// See [`BlockCursor::merge_free_rows`].
-    async fn merge_free_rows(&mut self, limit: usize, view: &View, out: &mut Vec<Row>) -> Result<usize> {
-        let shows = |column: &ColumnStats, timestamp| view.shows_alone(column.family, timestamp);
+    async fn merge_free_rows(&mut self, limit: usize, shows: &impl CellFilter, out: &mut dyn RowOutput) -> Result<usize> {
         match self {
             Self::Memtable(_) => Ok(0),
-            Self::Sstable(cursor) => cursor.merge_free_rows(limit, &shows, out).await,
+            Self::Sstable(cursor) => cursor.merge_free_rows(limit, shows, out).await,
         }
     }
 
@@ -212,15 +217,15 @@ impl<R: Deref<Target = Reader> + Clone + Debug> Merge<R> {
     }
 
     /// Enables [`Self::merge_free_rows`].
-    pub(super) fn with_merge_free_rows(mut self) -> Self {
+    pub(crate) fn with_merge_free_rows(mut self) -> Self {
         // Rows of which SSTables were left out are not whole.
         self.merge_free = !self.scan.event_times.as_ref().is_some_and(EventTimes::is_partial);
         self
     }
 
-    /// Appends the next rows as `view` sees them, while they are in one block and need no MVCC resolution.
+    /// Appends the next rows with the cells that `shows` accepts, while they are in one block and need no MVCC resolution.
     /// Returns the number of rows consumed. Zero means that the next row must be read with [`Self::next`].
-    pub(super) async fn merge_free_rows(&mut self, limit: usize, view: &View, out: &mut Vec<Row>) -> Result<usize> {
+    pub(crate) async fn merge_free_rows(&mut self, limit: usize, shows: &impl CellFilter, out: &mut dyn RowOutput) -> Result<usize> {
         self.begin().await?;
         let reverse = self.scan.reverse;
         let Some(((Next::Rows(window), source), others)) = self.heads.split_last_mut() else { return Ok(0) };
@@ -228,7 +233,7 @@ impl<R: Deref<Target = Reader> + Clone + Debug> Merge<R> {
             return Ok(0);
         }
         let limit = limit.min(window.before(others.last().map(|(next, _)| next.key(reverse)), reverse));
-        let passed = if limit == 0 { 0 } else { source.merge_free_rows(limit, view, out).await? };
+        let passed = if limit == 0 { 0 } else { source.merge_free_rows(limit, shows, out).await? };
         window.pass(passed, reverse);
         if window.rows.is_empty() {
             self.renew().await?

@@ -24,7 +24,7 @@ pub(crate) use mvcc::{Deletes, Rules, View, rules};
 pub(crate) use point::{NonBlockingRead, row_now, stored, with_memory};
 pub(crate) use range_tombstones::FragmentedTombstones;
 pub(crate) use segments::{Segment, segments};
-pub(crate) use stream::rows;
+pub(crate) use stream::{RowBatch, rows};
 
 /// Rows of a batch at most.
 pub(crate) const BATCH_ROWS: usize = 1024;

@@ -36,6 +36,8 @@ use std::time::Duration;
 
 /// Rows in batches of at most 1,024 rows and about 1 MiB, in key order.
 pub type RowBatches = BoxStream<'static, Result<Vec<Row>>>;
+/// The newest values of rows in key order, in batches that are never empty.
+pub type PackedBatches = BoxStream<'static, Result<common::row::packed::PackedRows>>;
 /// Columns of rows, in batches of at most as many rows as the scan asks for.
 pub type ArrowBatches = BoxStream<'static, Result<RecordBatch>>;
 /// Changed rows in batches, in key order.
@@ -207,6 +209,14 @@ impl Tablet {
     /// stream also `Corrupt` and `Unavailable`.
     pub fn read(&self, spec: ReadSpec, at: Seq) -> Result<RowBatches> {
         self.inner.read(spec, at)
+    }
+
+    /// [`Self::read`] without cell timestamps. It allocates nothing for a row or a cell that needs no merge.
+    ///
+    /// # Errors
+    /// As for [`Self::read`]; `InvalidArgument` unless `spec` [fits packed rows](ReadSpec::fits_packed_rows).
+    pub fn read_packed(&self, spec: &ReadSpec, at: Seq) -> Result<PackedBatches> {
+        self.inner.read_packed(spec, at)
     }
 
     /// Reads one row as of `at`; `None` if nothing of it is asked for and visible. Of `spec` all but ranges, direction and row

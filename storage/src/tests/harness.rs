@@ -174,3 +174,14 @@ pub(super) async fn values(tablet: &Tablet, at: Seq) -> Vec<String> {
     let text = |b: &Bytes| String::from_utf8(b.to_vec()).unwrap();
     rows.iter().map(|r| format!("{}={}", text(&r.key), text(&r.cells[0].value))).collect()
 }
+
+/// Checks that a packed read has the keys and values of `expected`, or is rejected because `spec` does not fit packed rows.
+pub(super) async fn assert_packed_read(tablet: &Tablet, spec: &ReadSpec, at: Seq, expected: &[Row]) {
+    let Ok(batches) = tablet.read_packed(spec, at) else { return assert!(!spec.fits_packed_rows(), "{spec:?}") };
+    let found: Vec<_> = batches.map_ok(|batch| batch.mutations()).try_concat().await.unwrap();
+    let set =
+        |c: &common::row::Cell| Mutation::Set { family: c.family, qualifier: c.qualifier.clone(), timestamp: None, value: c.value.clone() };
+    let expected: Vec<_> =
+        expected.iter().map(|row| RowMutation { key: row.key.clone(), mutations: row.cells.iter().map(set).collect() }).collect();
+    assert_eq!(found, expected, "{spec:?} at {at}");
+}

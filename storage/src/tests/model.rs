@@ -1,6 +1,6 @@
 //! The engine against a sorted map that keeps every mutation for ever.
 
-use super::harness::{World, changes, family, spec as spec_of_families, without_cache_at_times};
+use super::harness::{World, assert_packed_read, changes, family, spec as spec_of_families, without_cache_at_times};
 use crate::Tablet;
 use crate::compaction::AGE_SLACK;
 use crate::format::{CellKind, Delete, StoredRow};
@@ -514,6 +514,7 @@ impl Run {
         let got: Vec<Row> = self.tablet.read(spec.clone(), at).unwrap().try_concat().await.unwrap();
         let expected = self.model.read(&spec, at, self.world.clock.now());
         assert_eq!(got, expected, "{spec:?} at {at}");
+        assert_packed_read(&self.tablet, &spec, at, &expected).await;
         for key in ["a", "a\0", "b", "bbbbbbbbbbbbbbbb", "none"].map(Bytes::from) {
             let row = self.tablet.read_row(&key, &spec, at).await.unwrap();
             assert_eq!(row, self.model.row(&key, &spec, at, self.world.clock.now()), "{key:?} of {spec:?} at {at}");

@@ -1,7 +1,7 @@
 //! Read misses: finds the requested keys and ranges that returned no row. Each counts as one read in the heat map.
 
 use bytes::Bytes;
-use common::row::{ReadSpec, Row};
+use common::row::ReadSpec;
 
 /// Tracks which ranges of one read have returned a row.
 #[derive(Debug)]
@@ -30,15 +30,15 @@ impl Misses {
         Self { single, many, remaining: if spec.row_limit == 0 { u64::MAX } else { spec.row_limit } }
     }
 
-    /// Notes rows that the read has returned.
-    pub(super) fn found(&mut self, rows: &[Row]) {
-        self.remaining = self.remaining.saturating_sub(rows.len() as u64);
+    /// Notes the keys of rows that the read has returned.
+    pub(super) fn found<'a>(&mut self, keys: impl ExactSizeIterator<Item = &'a [u8]>) {
+        self.remaining = self.remaining.saturating_sub(keys.len() as u64);
         if let Some(single) = &mut self.single {
-            single.found |= !rows.is_empty();
+            single.found |= keys.len() > 0;
             return;
         }
-        for row in rows {
-            if let Some(at) = self.many.partition_point(|range| range.start <= row.key).checked_sub(1) {
+        for key in keys {
+            if let Some(at) = self.many.partition_point(|range| range.start[..] <= *key).checked_sub(1) {
                 self.many[at].found = true;
             }
         }

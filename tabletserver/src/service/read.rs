@@ -4,8 +4,10 @@ use super::misses::Misses;
 use crate::heat::Access;
 use crate::host::Host;
 use crate::load::Meter;
+use bytes::Bytes;
 use common::ids::{RunId, Seq};
 use common::key::KeyRange;
+use common::row::packed::PackedRow;
 use common::row::{Columns, ReadSpec, Row};
 use common::schema::TableKind;
 use common::time::TimeRange;
@@ -13,12 +15,12 @@ use common::{Error, Result, limits};
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, try_unfold};
 use futures::{StreamExt, TryStreamExt};
-use protocol::rpc::local_read::{LocalReader, SmallRead, SmallRows};
+use protocol::rpc::local_read::{LocalReader, RowBatch, SmallRead, SmallRows};
 use protocol::rpc::tablet::{
     ChangedTimes, ChangesRequest, ReadAt, ReadRequest, ReadResponse, StatusRequest, StatusResponse, WireReadSpec, required,
 };
 use std::sync::Arc;
-use storage::{Requests, RowBatches, Tablet};
+use storage::{PackedBatches, Requests, RowBatches, Tablet};
 use tonic::Status;
 use tracing::{Instrument, Span};
 
@@ -26,8 +28,9 @@ use tracing::{Instrument, Span};
 pub async fn read(host: Arc<Host>, request: ReadRequest) -> Result<BoxStream<'static, Result<ReadResponse, Status>>> {
     let tablet = host.tablet(request.target)?;
     let at = version(&host, &tablet, request.at).await?;
-    let spec = clip(&tablet, required(request.spec, "spec")?);
-    let reading = Reading::open(&host, tablet, spec, at)?;
+    let mut spec = clip(&tablet, required(request.spec, "spec")?);
+    simplify(&mut spec);
+    let reading = Reading::open(&host, tablet, spec, at, request.accepts_packed)?;
     // The rows are read while the response is polled, after this function has returned.
     let span = Span::current();
     let next = move |state: StreamState| next_message(state).instrument(span.clone());
@@ -37,9 +40,13 @@ pub async fn read(host: Arc<Host>, request: ReadRequest) -> Result<BoxStream<'st
 type StreamState = (Arc<Host>, Reading);
 
 async fn next_message((host, mut reading): StreamState) -> Result<Option<(ReadResponse, StreamState)>> {
-    let Some((rows, _)) = reading.next(&host).await? else { return Ok(None) };
+    let Some(batch) = reading.next(&host).await? else { return Ok(None) };
     let (object_requests, seq) = (reading.requests.take(), reading.seq.map(|seq| seq.0));
-    Ok(Some((ReadResponse { rows: rows.into_iter().map(Into::into).collect(), object_requests, seq }, (host, reading))))
+    let (rows, packed) = match batch {
+        RowBatch::Cells(rows) => (rows.into_iter().map(Into::into).collect(), Bytes::new()),
+        RowBatch::Packed(rows) => (Vec::new(), rows.encode()),
+    };
+    Ok(Some((ReadResponse { rows, object_requests, seq, packed }, (host, reading))))
 }
 
 impl LocalReader for Host {
@@ -49,7 +56,7 @@ impl LocalReader for Host {
 }
 
 async fn read_local(host: &Host, request: SmallRead) -> Result<SmallRows> {
-    let SmallRead { target, mut spec, at, max_bytes } = request;
+    let SmallRead { target, mut spec, at, max_bytes, accepts_packed } = request;
     let span = tracing::debug_span!(target: "stele_trace", "tablet.read", tablet = target.tablet);
     let tablet = host.tablet(Some(target))?;
     let at = if Seq(at.seq) == Seq::MAX { Seq::MAX } else { Box::pin(version(host, &tablet, Some(at))).await? };
@@ -60,7 +67,7 @@ async fn read_local(host: &Host, request: SmallRead) -> Result<SmallRows> {
         return read_key(host, &tablet, &range.start, &spec, at).instrument(span).await;
     }
     spec.ranges = spec.ranges.iter().filter_map(|range| range.intersect(tablet.range())).collect();
-    collect(host, Reading::open(host, tablet, spec, at)?, max_bytes).instrument(span).await
+    collect(host, Reading::open(host, tablet, spec, at, accepts_packed)?, max_bytes).instrument(span).await
 }
 
 /// A row that exists is not empty if all its cells are wanted. Without `keep_empty_rows`, the engine can skip the merge of most rows.
@@ -79,26 +86,58 @@ async fn read_key(host: &Host, tablet: &Tablet, key: &[u8], spec: &ReadSpec, at:
         record_miss(host, tablet, &meter, key);
         return Ok(SmallRows { object_requests: requests.take(), ..SmallRows::default() });
     };
-    let rows = vec![row];
-    let bytes = release(host, tablet, &meter, &rows)?;
-    Ok(SmallRows { rows, bytes, seq: None, object_requests: requests.take() })
+    release(host, tablet, &meter, &[RowSize::of(&row)])?;
+    Ok(SmallRows { bytes: row.bytes(), batches: vec![RowBatch::Cells(vec![row])], seq: None, object_requests: requests.take() })
 }
 
 async fn collect(host: &Host, mut reading: Reading, max_bytes: usize) -> Result<SmallRows> {
     let mut found = SmallRows { seq: reading.seq, ..SmallRows::default() };
     while found.bytes <= max_bytes
-        && let Some((rows, bytes)) = reading.next(host).await?
+        && let Some(batch) = reading.next(host).await?
     {
-        found.append(rows, bytes);
+        found.push(batch);
     }
     found.object_requests = reading.requests.take();
     Ok(found)
 }
 
+enum Batches {
+    Cells(RowBatches),
+    Packed(PackedBatches),
+}
+
+impl Batches {
+    async fn next(&mut self) -> Result<Option<RowBatch>> {
+        Ok(match self {
+            Self::Cells(batches) => batches.try_next().await?.map(RowBatch::Cells),
+            Self::Packed(batches) => batches.try_next().await?.map(RowBatch::Packed),
+        })
+    }
+}
+
+/// The facts about a row that metering and size limits need.
+#[derive(Clone, Copy)]
+struct RowSize<'a> {
+    key: &'a [u8],
+    /// See [`Row::bytes`].
+    bytes: usize,
+    cells: usize,
+}
+
+impl<'a> RowSize<'a> {
+    fn of(row: &'a Row) -> Self {
+        Self { key: &row.key, bytes: row.bytes(), cells: row.cells.len() }
+    }
+
+    fn of_packed(row: PackedRow<'a>) -> Self {
+        Self { key: row.head.key, bytes: row.payload, cells: row.cell_count() }
+    }
+}
+
 /// A read in progress.
 struct Reading {
     tablet: Tablet,
-    batches: RowBatches,
+    batches: Batches,
     /// The seq of the rows. Unknown if a write became visible while a read of the newest rows began.
     seq: Option<Seq>,
     misses: Misses,
@@ -107,37 +146,41 @@ struct Reading {
 }
 
 impl Reading {
-    /// Begins a read of `spec`, which lies within the tablet's range.
-    fn open(host: &Host, tablet: Tablet, mut spec: ReadSpec, at: Seq) -> Result<Self> {
-        simplify(&mut spec);
+    /// Begins a read of a [simplified](simplify) `spec`, which lies within the tablet's range.
+    fn open(host: &Host, tablet: Tablet, spec: ReadSpec, at: Seq, accepts_packed: bool) -> Result<Self> {
         let (misses, before) = (Misses::new(&spec), tablet.visible());
-        let batches = tablet.read(spec, at).map_err(|e| host.refuse(&tablet, e))?;
+        // Point lookups are faster than a scan of single keys.
+        let is_packed = accepts_packed && spec.fits_packed_rows() && !spec.ranges.iter().all(is_single_key);
+        let batches =
+            if is_packed { tablet.read_packed(&spec, at).map(Batches::Packed) } else { tablet.read(spec, at).map(Batches::Cells) };
+        let batches = batches.map_err(|e| host.refuse(&tablet, e))?;
         let seq = if at == Seq::MAX { (tablet.visible() == before).then_some(before) } else { Some(at) };
         Ok(Self { meter: host.registry.meter(tablet.id()), tablet, batches, seq, misses, requests: Requests::default() })
     }
 
-    /// The next rows and their size. `None` is the end, after which it must not be called again.
-    async fn next(&mut self, host: &Host) -> Result<Option<(Vec<Row>, usize)>> {
-        let batch = self.requests.count(self.batches.next());
-        let Some(batch) = batch.await else {
+    /// The next rows. `None` is the end, after which it must not be called again.
+    async fn next(&mut self, host: &Host) -> Result<Option<RowBatch>> {
+        let Some(batch) = self.requests.count(self.batches.next()).await.map_err(|e| host.refuse(&self.tablet, e))? else {
             self.misses.keys().for_each(|key| record_miss(host, &self.tablet, &self.meter, key));
             return Ok(None);
         };
-        let rows = batch.map_err(|e| host.refuse(&self.tablet, e))?;
-        self.misses.found(&rows);
-        let bytes = release(host, &self.tablet, &self.meter, &rows)?;
-        Ok(Some((rows, bytes)))
+        let rows: Vec<_> = match &batch {
+            RowBatch::Cells(rows) => rows.iter().map(RowSize::of).collect(),
+            RowBatch::Packed(rows) => rows.iter().map(RowSize::of_packed).collect(),
+        };
+        self.misses.found(rows.iter().map(|row| row.key));
+        release(host, &self.tablet, &self.meter, &rows)?;
+        Ok(Some(batch))
     }
 }
 
-/// Counts rows that were read, and checks that they may be returned. Returns their size.
-fn release(host: &Host, tablet: &Tablet, meter: &Meter, rows: &[Row]) -> Result<usize> {
-    meter.read(rows.len(), || rows.get(rows.len() / 2).map(|row| row.key.clone()));
-    host.heat.record(tablet, &meter.traffic, Access::Read, rows.iter().map(|row| (&row.key[..], row.bytes())));
+/// Counts rows that were read, and checks that they may be returned.
+fn release(host: &Host, tablet: &Tablet, meter: &Meter, rows: &[RowSize<'_>]) -> Result<()> {
+    meter.read(rows.len(), || rows.get(rows.len() / 2).map(|row| Bytes::copy_from_slice(row.key)));
+    host.heat.record(tablet, &meter.traffic, Access::Read, rows.iter().map(|row| (row.key, row.bytes)));
     rows.iter().try_for_each(check_row)?;
     // A server that has lost its lease during the read must not return the result.
-    host.lease.check()?;
-    Ok(rows.iter().map(Row::bytes).sum())
+    host.lease.check()
 }
 
 fn record_miss(host: &Host, tablet: &Tablet, meter: &Meter, key: &[u8]) {
@@ -200,10 +243,10 @@ pub(super) fn clip(tablet: &Tablet, spec: WireReadSpec) -> ReadSpec {
 }
 
 /// A row goes in one message.
-fn check_row(row: &Row) -> Result<()> {
+fn check_row(row: &RowSize<'_>) -> Result<()> {
     /// The size of a cell in a message, without its qualifier and value.
     const CELL_OVERHEAD_BYTES: usize = 32;
-    let bytes: usize = row.key.len() + row.cells.iter().map(|c| CELL_OVERHEAD_BYTES + c.qualifier.len() + c.value.len()).sum::<usize>();
+    let bytes = row.bytes + CELL_OVERHEAD_BYTES * row.cells;
     if bytes < limits::MAX_RPC_MESSAGE_BYTES {
         return Ok(());
     }

@@ -289,7 +289,7 @@ pub(super) async fn write(client: &mut Client, table: &Table, rows: Vec<RowMutat
 }
 
 pub(super) async fn read(client: &mut Client, table: &Table, spec: ReadSpec, at: ReadAt) -> Result<Vec<Row>> {
-    let request = ReadRequest { target: target(table), spec: Some(spec.into()), at: Some(at) };
+    let request = ReadRequest { target: target(table), spec: Some(spec.into()), at: Some(at), accepts_packed: false };
     let mut answers = client.read(request).await?.into_inner();
     let mut rows = Vec::new();
     while let Some(answer) = answers.message().await? {

@@ -236,3 +236,24 @@ fn a_page_from_one_call_equals_the_stream_and_keeps_its_version() {
     let rest = http.get(&format!("/v1/tables/raw.flags/rows?flag=true&page_token={}", first["next_page_token"].as_str().unwrap()));
     assert_eq!([first["rows"].as_array().unwrap().clone(), rest["rows"].as_array().unwrap().clone()].concat(), streamed);
 }
+
+#[test]
+fn packed_pages_have_the_bytes_of_the_stream_in_one_process_and_across_processes() {
+    for cluster in [Cluster::up(), Cluster::three()] {
+        let (mut rng, http) = (StdRng::seed_from_u64(3), cluster.http());
+        create(&http, &EVENTS, None);
+        for is_flushed in [true, true, false] {
+            fill(&http, &mut rng, &EVENTS);
+            assert!(!is_flushed || cluster.stele(&["admin", "flush", EVENTS.name]).output().unwrap().status.success());
+            for query in ["", "id=a", "id=a&order=asc", "id=none", "id=a&at=2026-01-01"] {
+                let get = |format: &str| http.request(Method::GET, &format!("/v1/tables/raw.events/rows?{query}"), format, None).unwrap().1;
+                let rows = get("application/x-ndjson").lines().collect::<Vec<_>>().join(",");
+                assert_eq!(get("application/json"), format!("{{\"rows\":[{rows}],\"next_page_token\":null}}"), "{query}");
+            }
+        }
+        let (all, first) = (http.get("/v1/tables/raw.events/rows"), http.get("/v1/tables/raw.events/rows?limit=7"));
+        let rest = http.get(&format!("/v1/tables/raw.events/rows?page_token={}", first["next_page_token"].as_str().unwrap()));
+        let rows = |page: &Value| page["rows"].as_array().unwrap().clone();
+        assert_eq!([rows(&first), rows(&rest)].concat(), rows(&all));
+    }
+}

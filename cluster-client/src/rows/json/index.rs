@@ -27,7 +27,8 @@ pub(super) struct Labels {
     pub(super) columns: Vec<String>,
 }
 
-fn label(name: &str) -> String {
+/// The JSON text in front of the value of a member.
+pub(super) fn label(name: &str) -> String {
     let mut label = String::new();
     write_string(name, &mut label);
     label + ":"
@@ -68,6 +69,11 @@ impl ColumnIndex {
 
     pub(super) fn by_name(&self, name: &str) -> Option<&Column> {
         self.by_name.get_or_init(|| self.build(|column| column.name.clone())).get(name).map(|&position| &self.table.columns[position])
+    }
+
+    /// Whether a key part or a column has this name. It then hides the undeclared attribute of that name.
+    pub(super) fn is_declared(&self, name: &str) -> bool {
+        self.by_name(name).is_some() || self.table.key_part(name).is_some()
     }
 
     /// The column's position in the order of declaration.

@@ -11,7 +11,7 @@
 //! - `input` parses rows, and `output` formats them.
 //! - `change` parses sets and deletes, and `conditional` parses conditional writes.
 //! - `lookup` parses the keys of point lookups.
-//! - `encoder` turns fields and objects into packed rows. `packed` checks and formats such rows.
+//! - `encoder` turns fields and objects into packed rows. `packed` checks such rows, and `packed_output` formats them.
 //! - `index` finds declared columns.
 
 mod change;
@@ -22,6 +22,7 @@ mod input;
 mod lookup;
 mod output;
 mod packed;
+mod packed_output;
 #[cfg(test)]
 mod tests;
 
@@ -29,11 +30,13 @@ pub use change::Change;
 pub use conditional::{Check, ModifyRow};
 pub use encoder::RowEncoder;
 pub use output::Shape;
+pub use packed_output::PackedWriter;
 
 use crate::near;
 use crate::rows::values::shown;
 use bytes::Bytes;
 use common::ids::FamilyId;
+use common::row::packed::PackedRows;
 use common::row::{Columns, Row, RowMutation};
 use common::schema::{StoredQualifier, Table};
 use common::{Error, Result, limits};
@@ -144,6 +147,14 @@ impl JsonRows {
     /// `Corrupt` if key or cells do not decode.
     pub fn write(&self, row: &Row, shape: Shape, out: &mut String) -> Result<()> {
         output::write(&self.index, row, shape, out)
+    }
+
+    /// A writer for the rows of a packed batch. The table must have key parts.
+    ///
+    /// # Errors
+    /// `Corrupt` if a qualifier does not decode.
+    pub fn packed_writer(&self, rows: &PackedRows) -> Result<PackedWriter<'_>> {
+        PackedWriter::new(&self.index, rows)
     }
 
     /// What a read fetches for these names: declared columns, families, undeclared attributes, `family:qualifier`. Key parts are always there.

@@ -20,13 +20,13 @@ pub enum Shape {
 }
 
 /// Appends members to a JSON object.
-struct Members<'a> {
+pub(super) struct Members<'a> {
     out: &'a mut String,
     first: bool,
 }
 
 impl<'a> Members<'a> {
-    fn begin(out: &'a mut String) -> Self {
+    pub(super) fn begin(out: &'a mut String) -> Self {
         out.push('{');
         Self { out, first: true }
     }
@@ -39,7 +39,7 @@ impl<'a> Members<'a> {
     }
 
     /// As [`Self::name`], for a name that is already quoted and followed by its colon.
-    fn label(&mut self, label: &str) -> &mut String {
+    pub(super) fn label(&mut self, label: &str) -> &mut String {
         if !std::mem::take(&mut self.first) {
             self.out.push(',');
         }
@@ -47,7 +47,7 @@ impl<'a> Members<'a> {
         self.out
     }
 
-    fn end(self) {
+    pub(super) fn end(self) {
         self.out.push('}');
     }
 }
@@ -55,7 +55,7 @@ impl<'a> Members<'a> {
 pub(super) fn write(index: &ColumnIndex, row: &Row, shape: Shape, out: &mut String) -> Result<()> {
     let table = index.table();
     let mut members = Members::begin(out);
-    write_key(index, row, &mut members)?;
+    write_key(index, &row.key, &mut members)?;
     match shape {
         Shape::Cells => write_cells(index, row, members.name("cells"))?,
         Shape::Values if table.key.is_empty() => write_families(index, row, &mut members)?,
@@ -65,14 +65,14 @@ pub(super) fn write(index: &ColumnIndex, row: &Row, shape: Shape, out: &mut Stri
     Ok(())
 }
 
-fn write_key(index: &ColumnIndex, row: &Row, members: &mut Members<'_>) -> Result<()> {
+pub(super) fn write_key(index: &ColumnIndex, key: &[u8], members: &mut Members<'_>) -> Result<()> {
     let table = index.table();
     if table.key.is_empty() {
-        write_bytes(&row.key, members.name(Table::ROW_KEY));
+        write_bytes(key, members.name(Table::ROW_KEY));
         return Ok(());
     }
     let mut parts = table.key.iter().zip(&index.labels().parts);
-    table.key_schema().decode_each(&row.key, |value| {
+    table.key_schema().decode_each(key, |value| {
         let Some((_, label)) = parts.next().filter(|(part, _)| !part.hidden) else { return };
         match value {
             Some(value) => write_json(&value, members.label(label)),
@@ -116,8 +116,7 @@ fn write_values(index: &ColumnIndex, row: &Row, members: &mut Members<'_>) -> Re
     for cell in newest(row).filter(|c| Some(c.family) == table.undeclared) {
         if let StoredQualifier::Named(name) = StoredQualifier::decode(&cell.qualifier)? {
             let name = String::from_utf8_lossy(&name);
-            // A column that was declared later hides the attribute of its name.
-            if index.by_name(&name).is_none() && table.key_part(&name).is_none() {
+            if !index.is_declared(&name) {
                 write_attribute(&cell.value, members.name(&name));
             }
         }
@@ -125,12 +124,12 @@ fn write_values(index: &ColumnIndex, row: &Row, members: &mut Members<'_>) -> Re
     Ok(())
 }
 
-fn write_typed(column: &Column, cell: &Bytes, out: &mut String) -> Result<()> {
+pub(super) fn write_typed(column: &Column, cell: &[u8], out: &mut String) -> Result<()> {
     Value::write_cell_json(column.ty, cell, out).map_err(|e| e.context(format!("column '{}'", column.name)))
 }
 
 /// An undeclared attribute as it came in; what some other client wrote as bytes.
-fn write_attribute(value: &Bytes, out: &mut String) {
+pub(super) fn write_attribute(value: &[u8], out: &mut String) {
     match std::str::from_utf8(value) {
         Ok(text) if is_json(text) => write_document(text, out),
         _ => write_bytes(value, out),

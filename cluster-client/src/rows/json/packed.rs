@@ -1,13 +1,11 @@
 //! Packed rows from a client: checks them against the schema, and formats them as NDJSON.
 
-use super::{JsonRows, Shape};
+use super::JsonRows;
 use crate::rows::bounded::check_depth;
 use crate::rows::values::is_json;
 use common::key::PartRef;
-use common::row::packed::{PackedColumn, PackedRow, PackedRows};
-use common::row::{Cell, Row};
+use common::row::packed::{PackedColumn, PackedRows};
 use common::schema::{KeySchema, StoredQualifier};
-use common::time::Micros;
 use common::value::{Value, ValueType};
 use common::{Error, Result};
 
@@ -38,9 +36,9 @@ impl JsonRows {
     /// # Errors
     /// `Corrupt` if a key or a cell does not decode.
     pub fn to_ndjson(&self, rows: &PackedRows) -> Result<String> {
-        let mut text = String::new();
+        let (writer, mut text) = (self.packed_writer(rows)?, String::new());
         for row in rows.iter() {
-            self.write(&as_stored(rows, &row), Shape::Values, &mut text)?;
+            writer.write(&row, &mut text)?;
             text.push('\n');
         }
         Ok(text)
@@ -60,14 +58,6 @@ impl JsonRows {
             }
         }
     }
-}
-
-fn as_stored(rows: &PackedRows, row: &PackedRow<'_>) -> Row {
-    let cell = |(column, value): (usize, &[u8])| {
-        let (family, qualifier) = rows.columns()[column].clone();
-        Cell { family, qualifier, timestamp: Micros(0), value: value.to_vec().into() }
-    };
-    Row { key: row.head.key.to_vec().into(), cells: row.cells().map(cell).collect() }
 }
 
 fn is_cell(ty: Option<ValueType>, cell: &[u8]) -> bool {

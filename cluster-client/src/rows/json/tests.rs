@@ -32,9 +32,32 @@ fn stored(mutation: RowMutation) -> Row {
 }
 
 fn round(rows: &JsonRows, text: &str) -> String {
+    values(rows, &stored(rows.read(text).unwrap()))
+}
+
+/// The row as JSON. A table with key parts must give the same text for the packed row.
+fn values(rows: &JsonRows, row: &Row) -> String {
     let mut out = String::new();
-    rows.write(&stored(rows.read(text).unwrap()), Shape::Values, &mut out).unwrap();
+    rows.write(row, Shape::Values, &mut out).unwrap();
+    if !rows.table().key.is_empty() {
+        let mut packed = common::row::packed::PackedBuilder::default();
+        packed.push_values(row);
+        assert_eq!(rows.to_ndjson(&packed.finish()).unwrap(), format!("{out}\n"));
+    }
     out
+}
+
+#[test]
+fn columns_are_written_in_the_order_of_declaration_and_hide_attributes_of_their_name() {
+    let table = |columns: &[(&str, &str)]| {
+        let columns: Vec<_> =
+            columns.iter().map(|(name, family)| serde_json::json!({"name": name, "type": "int64", "family": family})).collect();
+        rows(&serde_json::json!({"name": "raw.t", "key": [{"k": "int64"}], "columns": columns}).to_string())
+    };
+    let columns = [("a", "y"), ("b", "x"), ("c", "y"), ("d", "y")];
+    let row = stored(table(&columns[..3]).read(r#"{"z":5,"d":4,"c":3,"b":2,"a":1,"k":0}"#).unwrap());
+    assert_eq!(values(&table(&columns[..3]), &row), r#"{"k":0,"a":1,"b":2,"c":3,"d":4,"z":5}"#);
+    assert_eq!(values(&table(&columns), &row), r#"{"k":0,"a":1,"b":2,"c":3,"z":5}"#);
 }
 
 #[test]

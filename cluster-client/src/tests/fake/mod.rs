@@ -222,7 +222,8 @@ impl Tablets for Fake {
             rows.reverse();
         }
         rows.truncate(if spec.row_limit == 0 { usize::MAX } else { spec.row_limit as usize });
-        let mut messages: Vec<_> = rows.into_iter().map(|r| Ok(ReadResponse { rows: vec![r], object_requests: 0, seq: Some(7) })).collect();
+        let mut messages: Vec<_> =
+            rows.into_iter().map(|r| Ok(ReadResponse { rows: vec![r], seq: Some(7), ..ReadResponse::default() })).collect();
         if fault == Some(Fault::Broken) {
             messages.truncate(1);
             messages.push(Err(Status::unavailable("connection lost")));

@@ -16,11 +16,13 @@ use cluster_client::rows::json::JsonRows;
 use cluster_client::rows::merge::{Order, merged};
 use cluster_client::rows::values::write_string;
 use common::key::KeyRange;
+use common::row::packed::PackedRows;
 use common::row::{ReadSpec, Row};
 use common::version::VersionMap;
 use common::{Error, Result};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt};
+use protocol::rpc::local_read::RowBatch;
 use std::sync::Arc;
 
 /// The page size of a request without `limit`.
@@ -30,6 +32,8 @@ const MAX_PAGE_ROWS: usize = 50_000;
 const MAX_PAGE_BYTES: usize = 32 << 20;
 /// The most stored bytes of a page that is read in one call.
 const MAX_SMALL_PAGE_BYTES: usize = 2 << 20;
+/// An estimate of the bytes that JSON adds to a stored value.
+const MEMBER_BYTES: usize = 24;
 
 /// Read one row.
 ///
@@ -78,7 +82,7 @@ async fn codec(app: &App, name: &str) -> Result<Arc<JsonRows>> {
 
 /// An estimate of the size of a row as JSON.
 fn text_bytes(row: &Row) -> usize {
-    row.bytes() + 24 * (row.cells.len() + 2)
+    row.bytes() + MEMBER_BYTES * (row.cells.len() + 2)
 }
 
 fn json_response(text: String) -> Response {
@@ -150,9 +154,21 @@ async fn small_page(app: &App, rows: &JsonRows, query: &RowQuery, params: &RowPa
         return Ok(None);
     }
     let spec = ReadSpec { row_limit: page.limit as u64 + 1, ..query.spec.clone() };
-    let Some(found) = app.cluster.read_small(rows.table(), spec, MAX_SMALL_PAGE_BYTES).await? else { return Ok(None) };
-    page.extend(found.rows)?;
-    match found.version {
+    let version = if query.returns_read_values() && !rows.table().key.is_empty() {
+        let Some(found) = app.cluster.read_small_values(rows.table(), spec, MAX_SMALL_PAGE_BYTES).await? else { return Ok(None) };
+        for batch in found.rows {
+            match batch {
+                RowBatch::Cells(rows) => page.extend(rows)?,
+                RowBatch::Packed(rows) => page.extend_packed(&rows)?,
+            }
+        }
+        found.version
+    } else {
+        let Some(found) = app.cluster.read_small(rows.table(), spec, MAX_SMALL_PAGE_BYTES).await? else { return Ok(None) };
+        page.extend(found.rows)?;
+        found.version
+    };
+    match version {
         None if page.is_full => Ok(None),
         version => page.finish(params, version.unwrap_or_default()).map(Some),
     }
@@ -181,17 +197,42 @@ impl<'a> Page<'a> {
         self.out.reserve(rows.iter().map(text_bytes).sum());
         for row in rows {
             let Some(row) = self.query.select(self.rows.table(), row)? else { continue };
-            if self.count == self.limit || self.out.len() > MAX_PAGE_BYTES {
-                self.is_full = true;
+            if !self.begin_row() {
                 break;
             }
-            if self.count > 0 {
-                self.out.push(',');
-            }
             self.rows.write(&row, self.query.shape, &mut self.out)?;
-            (self.count, self.last_key) = (self.count + 1, row.key);
+            self.last_key = row.key;
         }
         Ok(())
+    }
+
+    /// [`Self::extend`] for a query that [returns the values as read](RowQuery::returns_read_values).
+    fn extend_packed(&mut self, rows: &PackedRows) -> Result<()> {
+        self.out.reserve(rows.payload() + MEMBER_BYTES * (rows.mutation_count() + 2 * rows.len()));
+        let (writer, before) = (self.rows.packed_writer(rows)?, self.count);
+        for row in rows.iter() {
+            if !self.begin_row() {
+                break;
+            }
+            writer.write(&row, &mut self.out)?;
+        }
+        if self.count > before {
+            self.last_key = rows.key(self.count - before - 1);
+        }
+        Ok(())
+    }
+
+    /// Counts a row and writes its separator. Returns false if the page is full.
+    fn begin_row(&mut self) -> bool {
+        self.is_full = self.count == self.limit || self.out.len() > MAX_PAGE_BYTES;
+        if self.is_full {
+            return false;
+        }
+        if self.count > 0 {
+            self.out.push(',');
+        }
+        self.count += 1;
+        true
     }
 
     /// The response. The next page, if there is one, is read at `version`.

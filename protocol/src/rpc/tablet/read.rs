@@ -143,6 +143,9 @@ pub struct ReadRequest {
     /// At which version.
     #[prost(message, optional, tag = "3")]
     pub at: Option<ReadAt>,
+    /// Whether the client needs no cell timestamps, so that the server may answer with packed rows. Release 0.1.0 never does.
+    #[prost(bool, tag = "4")]
+    pub accepts_packed: bool,
 }
 
 /// Some rows, in order.
@@ -157,6 +160,9 @@ pub struct ReadResponse {
     /// The seq at which they were read. Absent if the server cannot tell, and in release 0.1.0.
     #[prost(uint64, optional, tag = "3")]
     pub seq: Option<u64>,
+    /// The rows as [`common::row::packed::PackedRows`], in place of `rows`.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub packed: Bytes,
 }
 
 /// A [`Row`].

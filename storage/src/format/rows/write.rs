@@ -109,8 +109,18 @@ impl RowsBuilder {
 
     /// Adds a row that only sets these cells, whose columns rise.
     pub(crate) fn push_cells(&mut self, key: &[u8], timestamp: Micros, cells: &[EditCell<'_>]) {
+        self.push_values(key, timestamp, cells.iter().map(|cell| (cell.family, cell.qualifier, cell.value)));
+    }
+
+    /// [`Self::push_cells`] for cells that are given as family, qualifier and value.
+    pub(crate) fn push_values<'c, V: AsRef<[u8]>>(
+        &mut self,
+        key: &[u8],
+        timestamp: Micros,
+        cells: impl ExactSizeIterator<Item = (FamilyId, &'c [u8], V)>,
+    ) {
         self.begin(key, Some(timestamp), (cells.len() as u64) << COUNT_SHIFT);
-        cells.iter().for_each(|cell| self.put_cell((cell.family, cell.qualifier), false, None, cell.value));
+        cells.for_each(|(family, qualifier, value)| self.put_cell((family, qualifier), false, None, value.as_ref()));
     }
 
     /// Adds sets of rising columns; `base`: the timestamp of the first, `None` if all get the server's.

@@ -4,16 +4,12 @@
 
 use super::column::{ColumnPage, Values};
 use super::columnar::{ColumnSlot, ColumnarBlock};
+use super::row_output::{CellValue, PageCell, RowOutput};
 use crate::codec::Damaged;
 use crate::sstable::properties::{ColumnStats, Dictionary};
-use bytes::Bytes;
 use common::ids::Seq;
-use common::row::{Cell, Row};
 use common::time::Micros;
 use common::{Error, Result};
-
-/// Larger values are not copied. A reference to such a value keeps its page in memory.
-const MAX_COPIED_BYTES: usize = 4 << 10;
 
 /// Selects the visible cells of a row.
 pub(in crate::sstable) struct RowVisibility<W, S> {
@@ -35,32 +31,20 @@ struct WantedColumn<'a> {
     page: Option<&'a ColumnPage>,
 }
 
-/// A cell's value in a page.
-struct Piece<'a> {
-    /// The row of the block.
-    of: usize,
-    column: &'a ColumnStats,
-    timestamp: i64,
-    page: &'a ColumnPage,
-    /// The row of the page.
-    row: usize,
-    length: usize,
-}
-
 /// The pages of a block's wide columns that hold some rows.
 pub(in crate::sstable) trait WideOfRows {
     /// The page of the slot at this place that holds a row, and the row in it. Pages of wanted columns are there.
     fn wide(&self, at: usize, slot: &ColumnSlot, row: usize) -> Option<(&ColumnPage, usize)>;
 }
 
-/// Appends the visible cells of rows, and omits rows that have none. Keys and values are copied into contiguous memory.
+/// Appends the visible cells of rows, and omits rows that have none.
 /// The result is not valid for rows with overflow cells.
 pub(in crate::sstable) fn merge_free_rows<W, S>(
     (block, rows): (&ColumnarBlock, impl ExactSizeIterator<Item = usize>),
     dictionary: &Dictionary,
     wide: &impl WideOfRows,
     shown: &RowVisibility<W, S>,
-    out: &mut Vec<Row>,
+    out: &mut dyn RowOutput,
 ) -> Result<()>
 where
     W: Fn(u32, &ColumnStats) -> bool,
@@ -73,7 +57,7 @@ where
             columns.push(WantedColumn { at, slot, stats, page: block.page(slot)?.map(AsRef::as_ref) });
         }
     }
-    let (versions, mut pieces) = (block.versions()?, Vec::with_capacity(rows.len() * columns.len()));
+    let (versions, mut cells) = (block.versions()?, Vec::with_capacity(rows.len() * columns.len()));
     // Where all values lie is found out first: none of these steps waits for another.
     for of in rows {
         let own = versions.of(of);
@@ -85,83 +69,30 @@ where
             }
             let (timestamp, seq) = if slot.info.exceptions { page.exception(row).unwrap_or(own) } else { own };
             if seq <= shown.at.0 && (shown.shows)(stats, Micros(timestamp)) {
-                pieces.push(Piece { of, column: stats, timestamp, page, row, length: page.length(row) });
+                cells.push(PageCell {
+                    row: of,
+                    slot: *at,
+                    column: stats,
+                    timestamp: Micros(timestamp),
+                    seq: Seq(seq),
+                    value: page.cell_value(row),
+                });
             }
         }
     }
-    assemble(block, &pieces, out);
+    out.append_cells(block, &cells);
     Ok(())
 }
 
-fn assemble(block: &ColumnarBlock, pieces: &[Piece<'_>], out: &mut Vec<Row>) {
-    let rows = || pieces.chunk_by(|a, b| a.of == b.of);
-    let copied = pieces.iter().filter(|p| p.is_copied()).map(|p| p.length).sum::<usize>();
-    let mut all = Vec::with_capacity(rows().map(|row| block.key(row[0].of).len()).sum::<usize>() + copied);
-    for row in rows() {
-        all.extend_from_slice(block.key(row[0].of));
-        row.iter().filter(|p| p.is_copied()).for_each(|p| p.page.put(p.row, &mut all));
-    }
-    let mut all = Bytes::from(all);
-    out.extend(
-        rows().map(|row| Row {
-            key: all.split_to(block.key(row[0].of).len()),
-            cells: row.iter().map(|piece| piece.cell(&mut all)).collect(),
-        }),
-    );
-}
-
-impl Piece<'_> {
-    fn is_copied(&self) -> bool {
-        self.length <= MAX_COPIED_BYTES
-    }
-
-    /// The cell; its value is the next of `all`, if it is one that is copied.
-    fn cell(&self, all: &mut Bytes) -> Cell {
-        let value = if self.is_copied() { all.split_to(self.length) } else { self.page.slice(self.row) };
-        Cell { family: self.column.family, qualifier: self.column.qualifier.clone(), timestamp: Micros(self.timestamp), value }
-    }
-}
-
 impl ColumnPage {
-    /// Bytes of a row's value.
-    pub(super) fn length(&self, row: usize) -> usize {
-        match &self.values {
-            Values::Fixed8(_) => 8,
-            Values::Bool(_) => 1,
-            Values::Var { offsets, .. } => (offsets[row + 1] - offsets[row]) as usize,
-            Values::Dict { codes, offsets, .. } => {
-                let code = codes[row] as usize;
-                (offsets[code + 1] - offsets[code]) as usize
-            }
-        }
-    }
-
-    /// Appends a row's value as its cell had it.
-    pub(super) fn put(&self, row: usize, out: &mut Vec<u8>) {
-        match &self.values {
-            Values::Fixed8(values) => out.extend_from_slice(&values[row].to_be_bytes()),
-            Values::Bool(values) => out.push(u8::from(values.value(row))),
-            Values::Var { offsets, data } => out.extend_from_slice(&data[offsets[row] as usize..offsets[row + 1] as usize]),
-            Values::Dict { codes, offsets, data } => {
-                let code = codes[row] as usize;
-                out.extend_from_slice(&data[offsets[code] as usize..offsets[code + 1] as usize]);
-            }
-        }
-    }
-
-    /// A row's value, sharing the page's memory where it can.
-    fn slice(&self, row: usize) -> Bytes {
-        match &self.values {
-            Values::Var { offsets, data } => data.slice(offsets[row] as usize..offsets[row + 1] as usize),
-            Values::Dict { codes, offsets, data } => {
-                let code = codes[row] as usize;
-                data.slice(offsets[code] as usize..offsets[code + 1] as usize)
-            }
-            Values::Fixed8(_) | Values::Bool(_) => {
-                let mut out = Vec::new();
-                self.put(row, &mut out);
-                out.into()
-            }
-        }
+    /// A row's value as its cell had it.
+    pub(super) fn cell_value(&self, row: usize) -> CellValue<'_> {
+        let (offsets, data, at) = match &self.values {
+            Values::Fixed8(values) => return CellValue::Word(values[row].to_be_bytes()),
+            Values::Bool(values) => return CellValue::Bool(values.value(row)),
+            Values::Var { offsets, data } => (offsets, data, row),
+            Values::Dict { codes, offsets, data } => (offsets, data, codes[row] as usize),
+        };
+        CellValue::Slice { page: data, value: &data[offsets[at] as usize..offsets[at + 1] as usize] }
     }
 }

@@ -3,7 +3,7 @@
 //! - `columnar`, `header`: a columnar block and its header.
 //! - `keys`, `versions`, `column`, `overflow`: its row keys, timestamps and seqs, column pages, and cells that fit no page.
 //! - `search`, `hash_index`: key comparison and lookup.
-//! - `row`, `merge_free`: build rows from a columnar block.
+//! - `row`, `merge_free`, `row_output`: build rows from a columnar block.
 //! - `rowwise`: a row-major copy of a block for repeated point lookups.
 //! - `keyed`, `items`: a keyed block, and the cells and tombstones in its entries.
 
@@ -17,6 +17,7 @@ mod keys;
 mod merge_free;
 pub(in crate::sstable) mod overflow;
 mod row;
+mod row_output;
 pub(in crate::sstable) mod rowwise;
 mod search;
 mod versions;
@@ -26,6 +27,7 @@ pub(in crate::sstable) use header::{Header, HeaderColumn, HeaderPages, WideRun, 
 pub(in crate::sstable) use keys::KeyCoding;
 pub(in crate::sstable) use merge_free::{RowVisibility, WideOfRows, merge_free_rows};
 pub(in crate::sstable) use row::{Scratch, WidePages, read_row, wide_needed};
+pub(crate) use row_output::{PageCell, RowOutput};
 use std::sync::Arc;
 
 use columnar::ColumnarBlock;

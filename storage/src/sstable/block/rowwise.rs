@@ -257,7 +257,7 @@ impl<'a, P: WideOfRows> Source<'a, P> {
             pieces.push(piece.ok_or_else(|| Error::internal("a wide page was not read before its rows"))?);
         }
         let key = self.block.key(row);
-        let values: usize = pieces.iter().filter(|(page, row)| page.is_present(*row)).map(|(page, row)| page.length(*row)).sum();
+        let values: usize = pieces.iter().filter(|(page, row)| page.is_present(*row)).map(|(page, row)| page.cell_value(*row).len()).sum();
         if values > MAX_VALUES || self.overflow.is_some_and(|overflow| !overflow.of_row(row).is_empty()) {
             out.extend_from_slice(&(UNSURE | key.len() as u16).to_le_bytes());
             out.extend_from_slice(key);
@@ -272,7 +272,10 @@ impl<'a, P: WideOfRows> Source<'a, P> {
             pieces.iter().for_each(|(page, row)| put_version(page.exception(*row).unwrap_or(own), out));
         }
         out.extend_from_slice(key);
-        pieces.iter().filter(|(page, row)| page.is_present(*row)).for_each(|(page, row)| page.put(*row, out));
+        pieces
+            .iter()
+            .filter(|(page, row)| page.is_present(*row))
+            .for_each(|(page, row)| out.extend_from_slice(page.cell_value(*row).as_ref()));
         Ok(true)
     }
 }
@@ -286,7 +289,7 @@ fn put_ends(pieces: &[Piece<'_>], out: &mut Vec<u8>) {
     let mut end = 0;
     for (page, row) in pieces {
         let present = page.is_present(*row);
-        end += if present { page.length(*row) } else { 0 };
+        end += if present { page.cell_value(*row).len() } else { 0 };
         out.extend_from_slice(&if present { end as u16 } else { ABSENT }.to_le_bytes());
     }
 }

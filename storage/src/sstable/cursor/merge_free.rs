@@ -5,16 +5,15 @@
 use super::BlockCursor;
 use super::position::Position;
 use crate::sstable::block::items::CellSelection;
-use crate::sstable::block::{RowVisibility, merge_free_rows};
+use crate::sstable::block::{RowOutput, RowVisibility, merge_free_rows};
 use crate::sstable::properties::ColumnStats;
 use crate::sstable::reader::{Need, Reader, Step, Stop};
 use common::Result;
-use common::row::Row;
 use common::time::Micros;
 use std::ops::Deref;
 
 /// Rows that are built together and share their memory.
-const ROWS_PER_CHUNK: usize = 64;
+const ROWS_PER_CHUNK: usize = 128;
 
 impl<R: Deref<Target = Reader>> BlockCursor<R> {
     /// Appends what is shown of the next rows of the last [window](Self::window), at most `limit` of them, up to the first
@@ -26,7 +25,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         &mut self,
         limit: usize,
         shows: &(impl Fn(&ColumnStats, Micros) -> bool + Sync),
-        out: &mut Vec<Row>,
+        out: &mut dyn RowOutput,
     ) -> Result<usize> {
         loop {
             match self.merge_free_rows_now(limit.min(ROWS_PER_CHUNK), shows, out) {
@@ -37,7 +36,7 @@ impl<R: Deref<Target = Reader>> BlockCursor<R> {
         }
     }
 
-    fn merge_free_rows_now(&mut self, limit: usize, shows: &impl Fn(&ColumnStats, Micros) -> bool, out: &mut Vec<Row>) -> Step<usize> {
+    fn merge_free_rows_now(&mut self, limit: usize, shows: &impl Fn(&ColumnStats, Micros) -> bool, out: &mut dyn RowOutput) -> Step<usize> {
         let meta = self.meta()?;
         let reverse = self.scan.reverse;
         let Some(Position::Columnar(at)) = &mut self.position else { return Ok(0) };

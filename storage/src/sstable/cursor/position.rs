@@ -72,6 +72,10 @@ impl Columnar {
         if self.ready.contains(&row) {
             return Vec::new();
         }
+        if self.wide.is_empty() {
+            self.ready = 0..self.block.rows();
+            return Vec::new();
+        }
         let rows = if reverse {
             (row + 1).saturating_sub(self.window).max(self.rows.start)..row + 1
         } else {

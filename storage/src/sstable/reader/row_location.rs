@@ -130,7 +130,7 @@ impl LocatedRow<'_> {
             return Ok(MergeFreeRead::Unsure);
         }
         let Some(pages) = self.pages(block, row, &shown.wants) else { return Ok(MergeFreeRead::Unsure) };
-        let mut rows = Vec::with_capacity(1);
+        let mut rows: Vec<Row> = Vec::with_capacity(1);
         merge_free_rows((block, std::iter::once(row)), &self.meta.dictionary, &pages, shown, &mut rows)?;
         Ok(MergeFreeRead::Row(rows.pop()))
     }

@@ -5,22 +5,23 @@ use super::scan_parts::part_ranges;
 use crate::arrow::{Plan, ScanSpec, ScanTable, scan, scan_groups};
 use crate::event_time::EventTimes;
 use crate::raw::{Scan, normalize, single_key};
-use crate::read::{KeyTimes, View, changes, rows};
+use crate::read::{KeyTimes, RowBatch, View, changes, rows};
 use crate::sstable::Sstable;
 use crate::tablet::state::inner::Inner;
 use crate::tablet::state::read_view::{SstHandle, State};
 use crate::tablet::state::snapshots::SnapshotGuard;
 use crate::tablet::state::sstable_handle::Sst;
-use crate::tablet::{ArrowBatches, ChangeBatches, RowBatches, TabletStats};
+use crate::tablet::{ArrowBatches, ChangeBatches, PackedBatches, RowBatches, TabletStats};
 use arc_swap::Guard;
 use common::ids::Seq;
 use common::key::KeyRange;
 use common::partial_aggregate::Grouping;
 use common::row::ReadSpec;
+use common::row::packed::PackedBuilder;
 use common::time::TimeRange;
 use common::{Error, Result};
-use futures::StreamExt;
 use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -30,11 +31,22 @@ impl Inner {
         if ranges.iter().all(|range| single_key(range).is_some()) {
             return self.read_keys(ranges, spec, at);
         }
+        self.read_ranges(ranges, &spec, at)
+    }
+
+    pub(crate) fn read_packed(&self, spec: &ReadSpec, at: Seq) -> Result<PackedBatches> {
+        if !spec.fits_packed_rows() {
+            return Err(Error::invalid("packed rows have one cell for each column and are never empty: read cells instead"));
+        }
+        Ok(self.read_ranges(normalize(&spec.ranges, &self.range), spec, at)?.map_ok(PackedBuilder::finish).boxed())
+    }
+
+    fn read_ranges<B: RowBatch>(&self, ranges: Vec<KeyRange>, spec: &ReadSpec, at: Seq) -> Result<BoxStream<'static, Result<B>>> {
         let (at, guard, state) = self.snapshot(at)?;
-        let scan = of_row(&state.known.table, &spec, at);
+        let scan = of_row(&state.known.table, spec, at);
         let prefix = scan.event_times.as_ref().and_then(|times| times.common_prefix(&ranges));
         let scan = Scan { reverse: spec.reverse, ranges, prefix, ..scan };
-        let view = View::new(state.known.rules.clone(), &spec, self.now_for(&state));
+        let view = View::new(state.known.rules.clone(), spec, self.now_for(&state));
         Ok(rows(&state.sources_of(scan.event_times.as_ref()), scan, view, spec.row_limit, self.shared.metrics.clone(), guard))
     }
 

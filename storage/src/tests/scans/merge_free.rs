@@ -1,6 +1,6 @@
 //! Checks that the merge-free fast path returns the same rows as full MVCC resolution.
 
-use crate::tests::harness::{World, bytes, family, read};
+use crate::tests::harness::{World, assert_packed_read, bytes, family, read};
 use bytes::Bytes;
 use common::key::KeyRange;
 use common::row::{Aggregate, Columns, Mutation, ReadSpec, RowMutation};
@@ -134,6 +134,7 @@ proptest! {
                 for _ in 0..2 {
                     assert_eq!(read(&tablet, spec.clone(), at).await, read(&tablet, judged(&spec), at).await, "{spec:?} at {at}");
                 }
+                assert_packed_read(&tablet, &spec, at, &read(&tablet, judged(&spec), at).await).await;
                 // Again and again: then a block's rows are laid out by rows.
                 for n in (0..3).flat_map(|_| (0..330).step_by(7)) {
                     let row = tablet.read_row(&key(n), &spec, at).await.unwrap();
@@ -141,6 +142,20 @@ proptest! {
                     assert_eq!(row, tablet.read_row(&key(n), &spec, at).await.unwrap());
                 }
             }
+        });
+    }
+
+    #[test]
+    fn a_compaction_keeps_every_visible_cell(waves in prop::collection::vec(wave(), 2..9)) {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let (_world, tablet) = run(waves).await;
+            let (all, seqs) = (judged(&ReadSpec { cells_per_column: 0, ..ReadSpec::default() }), [tablet.floor(), tablet.visible()]);
+            tablet.set_pin(Some(seqs[0]));
+            let before = [read(&tablet, all.clone(), seqs[0]).await, read(&tablet, all.clone(), seqs[1]).await];
+            tablet.flush().await.unwrap();
+            tablet.compact().await.unwrap();
+            assert_eq!([read(&tablet, all.clone(), seqs[0]).await, read(&tablet, all, seqs[1]).await], before);
         });
     }
 }
