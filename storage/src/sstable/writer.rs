@@ -4,13 +4,13 @@
 
 mod columnar;
 mod end;
+mod wide;
 
 use super::block::WideRun;
 use super::filter::FilterBuilder;
 use super::index::{BlockKind, Bounds, IndexEntry};
 use super::layout::Layout;
 use super::names::{ColumnIndexes, Names};
-use super::page::PageHead;
 use super::properties::Properties;
 use super::section::{FullBlock, SectionWriter};
 use super::stripe::{Plan, Stripe};
@@ -28,6 +28,7 @@ use common::key::KeyRange;
 use common::store::SharedStore;
 use std::ops::Range;
 use std::sync::Arc;
+use wide::{EncodedPage, EncodedStripe, PendingStripe};
 
 /// A finished SSTable.
 #[derive(Clone, Debug)]
@@ -49,7 +50,9 @@ pub(crate) struct Writer {
     /// Of the rows that come encoded.
     places: ColumnIndexes,
     stripe: Stripe,
-    /// Rows before the stripe.
+    /// The stripe before `stripe`, while its wide pages are encoded.
+    pending: Option<PendingStripe>,
+    /// Rows that were written.
     ordinal: u64,
     cells: SectionWriter,
     cell_index: Vec<IndexEntry>,
@@ -87,6 +90,7 @@ impl Writer {
             names: Names::new(),
             places: ColumnIndexes::default(),
             stripe: Stripe::default(),
+            pending: None,
             ordinal: 0,
             cells: SectionWriter::new(BlockKind::Cells, layout.block_bytes),
             cell_index: Vec::new(),
@@ -109,12 +113,16 @@ impl Writer {
 
     /// Bytes written so far; what waits for a stripe to be full counts as it is.
     pub(crate) fn bytes(&self) -> u64 {
-        self.upload.offset() + self.stripe.bytes() as u64
+        self.upload.offset() + self.stripe_bytes() as u64
     }
 
     /// Bytes of rows that it holds in memory, about.
     pub(crate) fn held(&self) -> usize {
-        self.stripe.bytes() + self.upload.held()
+        self.stripe_bytes() + self.upload.held()
+    }
+
+    fn stripe_bytes(&self) -> usize {
+        self.stripe.bytes() + self.pending.as_ref().map_or(0, |pending| pending.bytes)
     }
 
     /// Adds a row; keys must rise, cells be in order.
@@ -156,7 +164,7 @@ impl Writer {
     }
 
     async fn write_full_stripe(&mut self) -> Result<()> {
-        if self.stripe.bytes() >= self.layout.stripe_bytes { Box::pin(self.write_stripe()).await } else { Ok(()) }
+        if self.stripe.bytes() >= self.layout.stripe_bytes { Box::pin(self.rotate_stripe()).await } else { Ok(()) }
     }
 
     /// Adds a delete of all rows of a range, in any order.
@@ -168,7 +176,7 @@ impl Writer {
 
     /// A row too large for a columnar block.
     async fn add_cells(&mut self, row: &RawRow) -> Result<()> {
-        self.write_stripe().await?;
+        self.write_stripes().await?;
         self.names.begin_row();
         let mut before: Option<(usize, Option<u32>)> = None;
         for (i, cell) in row.cells.iter().enumerate() {
@@ -247,50 +255,49 @@ impl Writer {
         Ok(entry)
     }
 
-    /// Writes what was gathered: each wide column, then the blocks, which say where its pages lie.
-    async fn write_stripe(&mut self) -> Result<()> {
-        if self.stripe.rows() == 0 {
-            return Ok(());
+    /// Starts to encode the full stripe in the background, and writes the one before it.
+    async fn rotate_stripe(&mut self) -> Result<()> {
+        let plan = self.stripe.plan(&self.names, &self.layout);
+        if !plan.wide.contains(&true) {
+            return self.write_stripes().await;
         }
-        let mut stripe = std::mem::take(&mut self.stripe);
-        let plan = stripe.plan(&self.names, &self.layout);
+        let next = PendingStripe::spawn(std::mem::take(&mut self.stripe), plan, self.layout.wide_block_bytes);
+        if let Some(previous) = self.pending.replace(next) {
+            self.stripe = self.write_stripe(previous.join().await?).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes all rows that were gathered.
+    async fn write_stripes(&mut self) -> Result<()> {
+        if let Some(previous) = self.pending.take() {
+            self.write_stripe(previous.join().await?).await?;
+        }
+        if self.stripe.rows() > 0 {
+            let plan = self.stripe.plan(&self.names, &self.layout);
+            let encoded = EncodedStripe::new(std::mem::take(&mut self.stripe), plan, self.layout.wide_block_bytes).await;
+            self.stripe = self.write_stripe(encoded).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes the wide pages, and then the blocks, which say where those lie. Returns the emptied stripe, so that its memory is reused.
+    async fn write_stripe(&mut self, encoded: EncodedStripe) -> Result<Stripe> {
+        let (EncodedStripe { mut stripe, plan, pages, stored }, start) = (encoded, self.upload.offset());
         let mut runs: Vec<Vec<Vec<WideRun>>> = vec![vec![Vec::new(); stripe.columns.len()]; plan.blocks.len()];
-        for number in plan.order.iter().copied().filter(|number| plan.wide[*number]) {
-            for (block, rows) in plan.blocks.iter().enumerate() {
-                runs[block][number] = self.write_wide(&stripe, number, rows).await?;
-            }
+        for EncodedPage { column, block, rows, head, bytes } in pages {
+            let offset = start + bytes.start as u64;
+            runs[block][column].push(WideRun { rows, offset, head });
+            self.warming.iter().for_each(|w| w.page(offset, head, &stored[bytes.clone()], rows));
         }
+        self.upload.write(&stored).await?;
+        drop(stored);
         for (rows, wide) in plan.blocks.iter().zip(&runs) {
             self.write_columnar(&stripe, &plan, rows.clone(), wide).await?;
         }
         self.ordinal += stripe.rows() as u64;
-        // The next one takes its memory over.
         stripe.clear();
-        self.stripe = stripe;
-        Ok(())
-    }
-
-    /// Writes the pages of a wide column for the rows of one block.
-    async fn write_wide(&mut self, stripe: &Stripe, number: usize, rows: &Range<usize>) -> Result<Vec<WideRun>> {
-        let cells = &stripe.columns[number].cells;
-        let entries = cells.entries(rows);
-        let mut runs = Vec::new();
-        let (mut from, mut entry, mut bytes) = (rows.start, entries.start, 0);
-        for i in entries.clone() {
-            bytes += cells.values.len_of(i);
-            let last = i + 1 == entries.end;
-            if bytes >= self.layout.wide_block_bytes || last {
-                let to = if last { rows.end } else { cells.rows[i] as usize + 1 };
-                let (mut page, mut stored) = (Vec::new(), Vec::new());
-                cells.encode(&(from..to), entry..i + 1, &mut page);
-                let head = PageHead::pack(&page, &mut stored);
-                runs.push(WideRun { rows: to - from, offset: self.upload.offset(), head });
-                self.warming.iter().for_each(|w| w.page(self.upload.offset(), head, &stored, to - from));
-                self.upload.write(&stored).await?;
-                (from, entry, bytes) = (to, i + 1, 0);
-            }
-        }
-        Ok(runs)
+        Ok(stripe)
     }
 
     async fn write_columnar(&mut self, stripe: &Stripe, plan: &Plan, rows: Range<usize>, wide: &[Vec<WideRun>]) -> Result<()> {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 impl Writer {
     /// Writes what is left and makes the object durable.
     pub(crate) async fn finish(mut self) -> Result<Finished> {
-        self.write_stripe().await?;
+        self.write_stripes().await?;
         self.end_cells().await?;
         if let Some(block) = self.deletes.finish_block() {
             self.write_deletes(block).await?;
