@@ -41,6 +41,10 @@ pub enum ErrorKind {
     Unimplemented,
     /// A bug of ours.
     Internal,
+    /// The request has no valid credential.
+    Unauthenticated,
+    /// The principal lacks a right that the request needs.
+    PermissionDenied,
 }
 
 /// One row of the status table.
@@ -78,6 +82,8 @@ impl ErrorKind {
             Self::Corrupt => row(500, 15, "stored data is damaged", false),
             Self::Unimplemented => row(501, 12, "not implemented", false),
             Self::Internal => row(500, 13, "internal error", false),
+            Self::Unauthenticated => row(401, 16, "unauthenticated", false),
+            Self::PermissionDenied => row(403, 7, "permission denied", false),
         }
     }
 }
@@ -124,6 +130,8 @@ impl Error {
         corrupt => Corrupt,
         unimplemented => Unimplemented,
         internal => Internal,
+        unauthenticated => Unauthenticated,
+        denied => PermissionDenied,
     }
 
     /// A refusal for load; `retry_after` becomes HTTP `Retry-After`.
