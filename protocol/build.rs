@@ -67,6 +67,7 @@ fn main() {
             Rpc("apply", "Apply", "tablet::ApplyRequest", "tablet::Done", Neither),
             Rpc("drop_staged", "DropStaged", "tablet::DropStagedRequest", "tablet::Done", Neither),
             Rpc("status", "Status", "tablet::StatusRequest", "tablet::StatusResponse", Neither),
+            Rpc("purge", "Purge", "tablet::PurgeRequest", "tablet::PurgeResponse", Neither),
             Rpc("survey", "Survey", "tablet::StatusRequest", "tablet::Done", Server),
         ],
     );

@@ -17,6 +17,7 @@ mod names;
 mod prefix;
 mod spec;
 mod stored;
+mod subject;
 mod table;
 
 pub use crate::value::{arrow_field, arrow_type, is_json, is_uuid};
@@ -29,4 +30,5 @@ pub use limits::{MAX_COLUMNS, MAX_FAMILIES, MAX_GC_RULE_DEPTH, MAX_GC_RULE_SIZE,
 pub use names::check_table_name;
 pub use spec::{ColumnSpec, CompactionKind, DATA_FAMILY, FamilySpec, TableSpec, UNDECLARED_FAMILY, VIEW_KEY_PART};
 pub use stored::{ROW_MARKER, StoredQualifier};
+pub use subject::SubjectSpec;
 pub use table::{Column, Family, Table, TableKind};

@@ -7,12 +7,16 @@
 //! - [`RunRecord`], [`RunStage`] and [`ChangeRecord`]: the rows of the [`system_tables`].
 //! - [`PodResources`]: the pod that a definition asks for.
 //! - [`StageWorker`]: a process that executes query stages. The list of them is soft state of the leader.
+//! - [`Record`]: an entry of the replicated key-value store for tokens, policies and erasures.
+//! - [`erasure`]: the records of erasures that several roles read.
 //! - [`CatalogChanges`]: the delta between two catalog versions.
 
 mod changes;
 mod cost;
+pub mod erasure;
 mod notices;
 mod pod;
+mod records;
 mod refresh_state;
 mod runs;
 mod stage_workers;
@@ -25,10 +29,11 @@ pub use changes::{Author, CHANGES_TABLE, ChangeRecord};
 pub use cost::{Cost, RunStage};
 pub use notices::{Alert, AlertKind, Notice};
 pub use pod::PodResources;
+pub use records::{Record, RecordNote, RecordValue, RecordWrite};
 pub use refresh_state::{ActiveRun, Backfill, FollowedInput, MissingColumns, RefreshState};
 pub use runs::RunRecord;
 pub use stage_workers::{StageWorker, StageWorkerReport, StageWorkerStatus};
-pub use system::{RUNS_TABLE, STAGES_TABLE, system_tables, system_tables_of};
+pub use system::{AUDIT_TABLE, RUNS_TABLE, STAGES_TABLE, audit_table, system_tables, system_tables_of};
 pub use tables::Tables;
 pub use tablets::Tablets;
 pub use wire::CatalogChanges;
@@ -82,11 +87,24 @@ pub struct Catalog {
     pub alerts: OrdMap<(TableId, AlertKind), Arc<Alert>>,
     /// What somebody is yet to be told, by its number: oldest first.
     pub notices: OrdMap<u64, Arc<Notice>>,
+    /// Replicated records by key. They can hold secrets, and must not reach clients.
+    pub records: OrdMap<String, Arc<Record>>,
     /// The stage workers that accept calls, ordered by server. The list is not in Raft, and changes without a new `version`.
     pub stage_workers: Arc<Vec<StageWorker>>,
 }
 
 impl Catalog {
+    /// The record with this key.
+    #[must_use]
+    pub fn record(&self, key: &str) -> Option<&Arc<Record>> {
+        self.records.get(key)
+    }
+
+    /// The records whose keys begin with `prefix`, in key order.
+    pub fn records_under<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<Record>> {
+        self.records.range(prefix.to_owned()..).map(|(_, record)| record).take_while(move |record| record.key.starts_with(prefix))
+    }
+
     /// The table of this name.
     #[must_use]
     pub fn table(&self, name: &str) -> Option<&Arc<Table>> {

@@ -5,6 +5,7 @@ use super::gc::GcRule;
 use super::key_part::KeyPartSpec;
 use super::key_role::{PartRole, Salt};
 use super::names::{check_column_name, check_family_name, check_table_name};
+use super::subject::SubjectSpec;
 use crate::time::parse_duration;
 use crate::value::ValueType;
 use crate::{Error, Result, limits};
@@ -72,6 +73,9 @@ pub struct TableSpec {
     /// How its SSTables are compacted; by default as suits the table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compaction: Option<CompactionKind>,
+    /// Whose data a row is. The compiler infers it for derived tables.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<Box<SubjectSpec>>,
 }
 
 /// The compaction strategy of a table. In a table with time slices, it applies within each slice.
@@ -176,7 +180,7 @@ impl TableSpec {
             let gc = |name: &str| ages(name).then_some(GcRule::MaxAgeSeconds(0));
             let family = |name: String| (name.clone(), FamilySpec { gc: gc(&name), hidden: hidden(&name) });
             let families = spec.family_names().into_iter().map(family);
-            Self { description: None, notes: BTreeMap::new(), families: families.collect(), ..spec.clone() }
+            Self { description: None, subject: None, notes: BTreeMap::new(), families: families.collect(), ..spec.clone() }
         };
         form(self) == form(other)
     }
@@ -184,6 +188,13 @@ impl TableSpec {
     /// The key parts behind its salt; all, if it has none.
     pub fn unsalted_key(&self) -> impl Iterator<Item = &KeyPartSpec> {
         self.key.iter().filter(|part| !matches!(part.role, PartRole::Salt(_)))
+    }
+
+    /// The type of the visible key part or column with this name.
+    #[must_use]
+    pub fn type_of(&self, name: &str) -> Option<ValueType> {
+        let part = self.key.iter().find(|part| part.name == name && !part.hidden).map(|part| part.ty);
+        part.or_else(|| self.columns.iter().find(|column| column.name == name).map(|column| column.ty))
     }
 
     /// Its salt, if it is a raw table with a salted key.
@@ -220,6 +231,7 @@ impl TableSpec {
     pub fn newer_feature(&self) -> Option<String> {
         let mut types = self.key.iter().map(|part| part.ty).chain(self.columns.iter().map(|column| column.ty));
         let of_type = types.find(|ty| !ty.is_basic()).map(|ty| format!("the type {}", ty.name()));
+        let of_type = of_type.or_else(|| self.subject.as_ref().map(|_| "`subject`".to_owned()));
         of_type.or_else(|| self.raw_salt().map(|_| "a salted key".to_owned())).or_else(|| self.is_view().then(|| "`kind: view`".to_owned()))
     }
 
@@ -239,6 +251,7 @@ impl TableSpec {
             append_only: false,
             split_at: Vec::new(),
             compaction: None,
+            subject: None,
         }
     }
 
@@ -301,6 +314,9 @@ impl TableSpec {
         }
         if let Some(name) = self.notes.keys().find(|name| !names.contains(name.as_str())) {
             return Err(format!("notes: '{name}' is neither a key part nor a column"));
+        }
+        if let Some(subject) = &self.subject {
+            subject.check(self.type_of(&subject.column)).map_err(|e| format!("subject: {e}"))?;
         }
         self.check_key()?;
         self.check_from(&names)?;

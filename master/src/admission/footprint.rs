@@ -20,12 +20,17 @@ use std::sync::Arc;
 const MAX_CATALOG_BYTES: usize = 96 << 20;
 /// Table snapshots, with those that schedules will keep, and procedures on tables. Each holds a copy of its table's schema.
 const MAX_SNAPSHOT_BYTES: usize = 256 << 20;
+/// The replicated records of one namespace. Each namespace has its own limit, so that a full one does not block the others.
+const MAX_NAMESPACE_BYTES: usize = 16 << 20;
 
 const _: () = assert!(MAX_CATALOG_BYTES < MAX_RPC_MESSAGE_BYTES);
 const _: () = assert!(MAX_RPC_MESSAGE_BYTES + MAX_SNAPSHOT_BYTES < MAX_RECORD_BYTES);
 
 /// Whether a command can add to the measured parts of the state. Commands that only remove are always admitted.
 pub(super) fn can_grow(command: &Command) -> bool {
+    if matches!(command.without_author(), Command::WriteRecords { .. }) {
+        return true;
+    }
     match command.plain() {
         Command::ApplyDefinitions { sources, put, .. } => !sources.is_empty() || !put.is_empty(),
         Command::CreateTable { .. }
@@ -48,6 +53,8 @@ pub(super) struct Footprint {
     snapshots: usize,
     /// What the schedules take once each keeps all its snapshots.
     scheduled: usize,
+    /// Replicated records by namespace. They count in `catalog` too.
+    namespaces: BTreeMap<String, usize>,
 }
 
 impl Footprint {
@@ -70,6 +77,13 @@ impl Footprint {
                 next.catalog
             )));
         }
+        for (namespace, bytes) in &next.namespaces {
+            if *bytes > self.namespaces.get(namespace).copied().unwrap_or(0).max(MAX_NAMESPACE_BYTES) {
+                return Err(Error::refused(format!(
+                    "the cluster's '{namespace}' records would take {bytes} bytes; at most {MAX_NAMESPACE_BYTES} are allowed: remove some first"
+                )));
+            }
+        }
         let snapshots = next.snapshots + next.scheduled;
         if snapshots > (self.snapshots + self.scheduled).max(MAX_SNAPSHOT_BYTES) {
             return Err(Error::refused(format!(
@@ -86,10 +100,16 @@ impl Footprint {
         catalog = resized(catalog, &old.tablets, &new.tablets, json::size);
         catalog = resized(catalog, &old.definitions, &new.definitions, json::size);
         catalog = resized(catalog, &old.retired, &new.retired, json::size);
+        catalog = resized(catalog, &old.records, &new.records, json::size);
+        let mut namespaces = self.namespaces.clone();
+        for (key, record) in state::differences(&old.records, &new.records) {
+            let bytes = namespaces.entry(key.split('/').next().unwrap_or_default().to_owned()).or_default();
+            *bytes = (*bytes + record.map_or(0, json::size)).saturating_sub(old.records.get(key).map_or(0, json::size));
+        }
         let unscheduled = |snapshot: &Arc<TableSnapshot>| if snapshot.why == WHY_SCHEDULE { 0 } else { json::size(snapshot) };
         let mut snapshots = resized(self.snapshots, &old.snapshots, &new.snapshots, unscheduled);
         snapshots = resized(snapshots, &old.copies, &new.copies, json::size);
-        Self { catalog, snapshots, scheduled: scheduled_bytes(new), state }
+        Self { catalog, snapshots, scheduled: scheduled_bytes(new), namespaces, state }
     }
 }
 

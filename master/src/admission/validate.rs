@@ -5,12 +5,15 @@ use crate::state::{declared_specs, repair_backup};
 use common::limits::MAX_RPC_MESSAGE_BYTES;
 use common::schema::{MAX_GC_RULE_DEPTH, MAX_SPLIT_VALUE_DEPTH};
 use common::{Error, Result};
+use protocol::catalog::RecordWrite;
 use protocol::rpc::master::Command;
 
 /// Bytes of a command as JSON. A log entry is replicated in one RPC message.
 pub(super) const MAX_COMMAND_BYTES: usize = 64 << 20;
 /// Bytes of the author, reason and commit of a change as JSON. They stay in the catalog until `system.changes` has them.
 pub(super) const MAX_AUTHOR_BYTES: usize = 1 << 20;
+/// Bytes of the key of a replicated record.
+const MAX_RECORD_KEY_BYTES: usize = 512;
 /// Levels that the state, the catalog, a heartbeat or a backup may add around a part of a command.
 const DEPTH_MARGIN: usize = 32;
 /// Nested arrays and objects of a command as JSON.
@@ -28,8 +31,18 @@ pub(super) fn validate(mut command: Command) -> Result<Command> {
     if matches!(&command, Command::By { author, .. } if json::exceeds(author, MAX_AUTHOR_BYTES)) {
         return Err(Error::invalid(format!("the author and reason of the change exceed {MAX_AUTHOR_BYTES} bytes: shorten them")));
     }
+    if let Command::WriteRecords { writes, .. } = command.without_author() {
+        writes.iter().try_for_each(check_record)?;
+    }
     repair_backup(&mut command);
     stable_form(command)
+}
+
+fn check_record(write: &RecordWrite) -> Result<()> {
+    if write.key.len() > MAX_RECORD_KEY_BYTES || !write.key.contains('/') {
+        return Err(Error::invalid(format!("a record key must be namespace/name, in at most {MAX_RECORD_KEY_BYTES} bytes")));
+    }
+    Ok(())
 }
 
 /// Parsing can change the last digit of a float. Followers decode an entry more often than the leader, so only a fixed point

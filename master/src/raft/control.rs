@@ -25,7 +25,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The newest log format that this release reads. The variants of [`crate::entry::Change`] that need format 2 say so.
-pub(crate) const LOG_FORMAT: u32 = 2;
+/// Format 3 adds replicated records and erasure.
+pub(crate) const LOG_FORMAT: u32 = 3;
 /// Node ids start at 1, so a vote for this id elects no node.
 const NO_NODE: NodeId = 0;
 /// A log index that no node has.
@@ -59,11 +60,16 @@ impl PeerControl {
         !followers(&self.metrics()).is_empty()
     }
 
-    /// Whether every member is known to read [`LOG_FORMAT`].
+    /// Whether every member is known to read log format 2.
     pub(crate) fn all_upgraded(&self) -> bool {
+        self.all_read(2)
+    }
+
+    /// Whether every member is known to read this log format.
+    pub(crate) fn all_read(&self, needed: u32) -> bool {
         let others = other_members(&self.metrics());
         let formats = self.formats.lock();
-        others.iter().all(|id| formats.get(id).is_some_and(|format| *format >= LOG_FORMAT))
+        others.iter().all(|id| formats.get(id).is_some_and(|format| *format >= needed))
     }
 
     /// Asks each member for its log format. An unreachable member keeps its last answer.

@@ -125,11 +125,21 @@ pub(super) fn procedures(node: &Node) -> Reply {
         let step = if p.error.is_some() { "failed" } else { "done" };
         ProcedureView { step: step.into(), error: p.error.clone(), ended_at: Some(p.ended_at), ..view(p.id, &p.was) }
     });
-    let copies = state.copies.iter().map(|(id, p)| table_view(node, *id, p));
+    let copies = state.copies.iter().map(|(id, p)| match p.new_table().is_some_and(|table| state.is_quarantined(table.id)) {
+        true => ProcedureView { step: "erasing".into(), ended_at: None, ..table_view(node, *id, p) },
+        false => table_view(node, *id, p),
+    });
     let mut all: Vec<_> = past.chain(state.procedures.iter().map(|(id, p)| view(*id, p))).chain(copies).collect();
     all.extend(state.maintenance_views());
     all.sort_by_key(|p| p.id);
     Reply::Procedures { procedures: all }
+}
+
+/// What holds data outside the catalog's tables and the named snapshots.
+pub(super) fn leftovers(node: &Node) -> Reply {
+    let applied = node.state();
+    let stopped_servers = applied.state.servers.iter().filter(|(_, server)| !server.live).map(|(id, _)| *id).collect();
+    Reply::Leftovers { pending: applied.state.pending_leftovers() as u64, stopped_servers }
 }
 
 fn view(id: ProcedureId, under_way: &TabletProcedure) -> ProcedureView {

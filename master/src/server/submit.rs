@@ -45,6 +45,7 @@ pub(super) async fn submit(node: &Arc<Node>, command: Command) -> Result<Reply> 
             admin::telemetry::off_thread(node, move |node| Ok(admin::tablets(node, table, after.as_ref(), limit as usize))).await
         }
         Command::ListProcedures => seen(node, admin::procedures).await,
+        Command::ListLeftovers => seen(node, admin::leftovers).await,
         Command::ListSnapshots => seen(node, admin::snapshots).await,
         Command::RestoreTable { location, name, .. } => {
             node.check_leads()?;
@@ -87,6 +88,7 @@ async fn commit(node: &Node, command: Command) -> Result<Reply> {
     if let Command::BackupTable { location, .. } = command.plain() {
         check_backup(node, location).await?;
     }
+    let writes_records = matches!(command.without_author(), Command::WriteRecords { .. });
     let alters = matches!(
         command.plain(),
         Command::CreateTable { .. }
@@ -96,6 +98,7 @@ async fn commit(node: &Node, command: Command) -> Result<Reply> {
             | Command::ApplyDefinitions { .. }
             | Command::Promote { .. }
             | Command::DropEnvironment { .. }
+            | Command::ReleaseTable { .. }
             | Command::ProtectTable { .. }
             | Command::DropSnapshot { .. }
             | Command::ScheduleSnapshots { .. }
@@ -105,7 +108,7 @@ async fn commit(node: &Node, command: Command) -> Result<Reply> {
     let (index, reply) = node.propose(Operation::Command(AsJson(command))).await?;
     drop(permit);
     node.wake.notify_one();
-    if alters {
+    if alters || writes_records {
         node.checkpointer.wait(index).await?;
     }
     Ok(reply)

@@ -3,9 +3,9 @@
 //! The state's version grows only if the entry changed something.
 
 use super::derived::{change_log, claims, commands, definitions, environments, publishing, retirement, seeds};
-use super::tables::{alerts, ddl, maintenance, snapshots, system, table_procedures, watermarks};
+use super::tables::{alerts, ddl, maintenance, quarantine, snapshots, system, table_procedures, watermarks};
 use super::tablets::{assignment, fences, procedures, servers, tablet_gc};
-use super::{ClusterState, Fence, WHY_SCHEDULE, restored};
+use super::{ClusterState, Fence, WHY_SCHEDULE, records, restored};
 use crate::entry::{Change, Entry, Operation};
 use common::schema::Table;
 use common::time::Micros;
@@ -26,12 +26,15 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
                 Command::By { author, audited, .. } => (author, *audited),
                 _ => (&nobody, false),
             };
+            if let Command::WriteRecords { writes, with: Some(_), .. } = command.0.without_author() {
+                records::write(&mut next, writes, entry.at)?;
+            }
             let reply = match command.0.plain() {
                 // The membership is not in this state. The entry only makes the audit record.
                 Command::RemoveMaster { .. } if audited => done(),
                 plain => run_command(&mut next, plain, entry.at)?,
             };
-            change_log::note(state, &mut next, command.0.plain(), author, audited, entry.at);
+            change_log::note(state, &mut next, command.0.without_author(), author, audited, entry.at);
             // Release 0.1.0 does not do this, and never applies an audited entry. It follows the audit record, which omits repeats.
             if audited {
                 commands::supersede_planned_runs(state, &mut next, command.0.plain());
@@ -53,7 +56,9 @@ pub fn apply(state: &mut ClusterState, entry: &Entry) -> Result<Reply> {
 fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Result<Reply> {
     match command {
         Command::CreateTable { spec } => ddl::create_raw(state, spec).map(|table| shown(&table)),
-        Command::ChangeTable { spec } => ddl::change_raw(state, spec).map(|table| shown(&table)),
+        Command::ChangeTable { spec } => {
+            ddl::check_subject_change(state, spec).and_then(|()| ddl::change_raw(state, spec)).map(|table| shown(&table))
+        }
         Command::CreateSeed { environment, spec } => {
             let table = seeds::create(state, environment, spec, at)?;
             definitions::follow_inputs(state, at);
@@ -101,6 +106,9 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
             state.notices.remove(notice);
             Ok(done())
         }
+        Command::WriteRecords { writes, with: None, .. } => records::write(state, writes, at).map(|()| done()),
+        Command::WriteRecords { .. } => Err(Error::invalid("writes of records cannot be nested")),
+        Command::ReleaseTable { table } => quarantine::release(state, *table, at).map(|()| done()),
         Command::By { .. } => Err(Error::invalid("a command can have only one author")),
         Command::SetWatermark { name, at } => watermarks::set(state, name, *at).map(|()| done()),
         Command::RegisterServer => Ok(Reply::Registered { server: servers::register(state) }),
@@ -160,6 +168,7 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         | Command::ListTablets { .. }
         | Command::ListProcedures
         | Command::ListSnapshots
+        | Command::ListLeftovers
         | Command::ReportPods { .. }
         | Command::ExchangeReports { .. }
         | Command::Telemetry(_)
@@ -202,7 +211,7 @@ fn run_change(state: &mut ClusterState, change: &Change, at: Micros) -> Result<(
         Change::SnapshotPart { procedure, part } => table_procedures::part(state, *procedure, part, at),
         Change::OutlivedSnapshots(outlived) => table_procedures::drop_outlived(state, outlived),
         Change::SnapshotGone(id) => snapshots::gone(state, *id),
-        Change::TableDone { procedure } => table_procedures::done(state, *procedure, at),
+        Change::TableDone { procedure } => quarantine::finish_procedure(state, *procedure, at)?,
         Change::TableFailed { procedure, error } => table_procedures::fail(state, *procedure, error, at),
         Change::TabletsMaintained { procedure, tablets } => maintenance::succeeded(state, *procedure, tablets, at),
         Change::MaintenanceFailed { procedure, error } => maintenance::fail(state, *procedure, error, at),

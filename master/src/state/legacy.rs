@@ -36,7 +36,7 @@ pub fn declared_specs(command: &mut Command) -> Vec<&mut TableSpec> {
     match command {
         Command::CreateTable { spec } | Command::ChangeTable { spec } | Command::CreateSeed { spec, .. } => vec![spec],
         Command::ApplyDefinitions { sources, put, .. } => sources.iter_mut().chain(put.iter_mut().map(|put| &mut put.spec)).collect(),
-        Command::By { what, .. } => declared_specs(what),
+        Command::By { what, .. } | Command::WriteRecords { with: Some(what), .. } => declared_specs(what),
         _ => Vec::new(),
     }
 }

@@ -7,7 +7,8 @@
 //! - `tablets` changes servers, assignments, pins and tablet procedures.
 //! - `tables` changes schemas, snapshots, table procedures, flushes, compactions, watermarks and alerts.
 //! - `derived` changes definitions, environments, claims and refresh state.
-//! - `dispatch` routes each entry to one of those three.
+//! - `records` changes the replicated key-value records.
+//! - `dispatch` routes each entry to one of those four.
 //! - `view` derives what gateways and tablet servers see.
 //! - `upstream_closure` restricts the state to the dependencies of one derived table.
 //! - `restored` brings a checkpoint up to date after a restore.
@@ -19,6 +20,7 @@ mod dispatch;
 pub mod invariants;
 mod legacy;
 mod model;
+mod records;
 mod restored;
 mod tables;
 mod tablets;
@@ -51,7 +53,7 @@ use common::{Error, Result};
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, Vector};
 use model::ids::Ids;
-use protocol::catalog::{Alert, AlertKind, ChangeRecord, Notice, RunRecord};
+use protocol::catalog::{Alert, AlertKind, ChangeRecord, Notice, Record, RunRecord};
 use protocol::rpc::master::Schedule;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -136,6 +138,9 @@ pub struct ClusterState {
     /// The newest flushes and compactions that have ended, in the order of their ends.
     #[serde(default)]
     pub past_maintenance: Vector<(ProcedureId, Arc<MaintenanceProcedure>)>,
+    /// Replicated records by key.
+    #[serde(default, with = "common::delta_sync::as_list", skip_serializing_if = "OrdMap::is_empty")]
+    pub records: OrdMap<String, Record>,
 }
 
 /// Takes out of a map what is not to be kept; a map that keeps everything goes on sharing all of it.

@@ -42,6 +42,7 @@ pub fn catalog_changes(from: Option<&ClusterState>, to: &ClusterState) -> Catalo
         alerts: part(&from.alerts, &to.alerts, |_, alert| Some(alert.clone())),
         notices: part(&from.notices, &to.notices, |_, notice| Some(notice.clone())),
         change_records: (base.is_none() || from.changes != to.changes).then(|| to.changes.iter().cloned().collect()),
+        records: part(&from.records, &to.records, |_, record| Some(record.clone())),
         stage_workers: None,
     }
 }

@@ -1,6 +1,6 @@
 //! The wire format of the catalog: the delta between two catalog versions, which the master sends to gateways.
 
-use super::{Alert, Catalog, ChangeRecord, Definition, Notice, RefreshState, RunRecord, Server, StageWorker, Tablet};
+use super::{Alert, Catalog, ChangeRecord, Definition, Notice, Record, RefreshState, RunRecord, Server, StageWorker, Tablet};
 use common::delta_sync::{Keyed, Part};
 use common::identity::ClusterId;
 use common::ids::{RunId, ServerId, TableId, TabletId};
@@ -65,6 +65,9 @@ pub struct CatalogChanges {
     /// See [`Catalog::notices`].
     #[serde(default, skip_serializing_if = "Part::is_empty")]
     pub notices: Part<Notice>,
+    /// See [`Catalog::records`].
+    #[serde(default, skip_serializing_if = "Part::is_empty")]
+    pub records: Part<Record>,
     /// All of [`Catalog::stage_workers`], if they change. Otherwise the list stays, even if `base` is `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage_workers: Option<Vec<StageWorker>>,
@@ -99,6 +102,7 @@ impl Catalog {
         new.change_records = changes.change_records.map_or(new.change_records, Arc::new);
         change(&mut new.alerts, changes.alerts);
         change(&mut new.notices, changes.notices);
+        change(&mut new.records, changes.records);
         new.stage_workers = changes.stage_workers.map_or_else(|| self.stage_workers.clone(), Arc::new);
         Some(new)
     }
@@ -131,6 +135,7 @@ impl From<Catalog> for CatalogChanges {
             change_records: Some(Arc::unwrap_or_clone(all.change_records)),
             alerts: put(all.alerts.values().map(|a| Alert::clone(a))),
             notices: put(all.notices.values().map(|n| Notice::clone(n))),
+            records: put(all.records.values().map(|r| Record::clone(r))),
             stage_workers: (!all.stage_workers.is_empty()).then(|| all.stage_workers.to_vec()),
         }
     }
@@ -168,6 +173,7 @@ keyed!(
     RefreshState by table: TableId,
     RunRecord by run: RunId,
     Notice by id: u64,
+    Record by key: String,
 );
 
 #[cfg(test)]

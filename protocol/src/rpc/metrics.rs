@@ -37,7 +37,7 @@ enum Traced {
 }
 
 /// The path of each method. The last entry stands for all unknown paths.
-const METHODS: [(&str, Shape, Traced); 21] = [
+const METHODS: [(&str, Shape, Traced); 22] = [
     ("/stele.v1.Tablets/Read", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/Write", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/DeleteRange", Shape::Unary, Traced::Always),
@@ -49,6 +49,7 @@ const METHODS: [(&str, Shape, Traced); 21] = [
     ("/stele.v1.Tablets/Apply", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/DropStaged", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Status", Shape::Unary, Traced::WithParent),
+    ("/stele.v1.Tablets/Purge", Shape::Unary, Traced::WithParent),
     ("/stele.v1.Tablets/Survey", Shape::Stream, Traced::WithParent),
     ("/stele.v1.Master/Submit", Shape::Unary, Traced::WithParent),
     ("/stele.v1.Master/Heartbeat", Shape::Session, Traced::Never),

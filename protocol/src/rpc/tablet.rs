@@ -5,14 +5,17 @@
 //! - `write`: row mutations and range deletes.
 //! - `conditional`: check-and-mutate and read-modify-write.
 //! - `read`: row reads, Arrow scans and change scans.
+//! - `purge`: the physical removal of deleted data.
 //! - `runs`: the output of runs of derived tables.
 
 mod conditional;
+mod purge;
 mod read;
 mod runs;
 mod write;
 
 pub use conditional::{Conditional, ConditionalRequest, ConditionalResponse};
+pub use purge::{PurgeRequest, PurgeResponse};
 pub use read::{
     ArrowChunk, ChangedTimes, ChangesRequest, IMAGE_COLUMN, KeyFilter, NEW_IMAGE, OLD_IMAGE, ReadRequest, ReadResponse, ScanRequest,
     WireCell, WireColumn, WireReadSpec, WireRow,

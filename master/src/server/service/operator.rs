@@ -18,6 +18,9 @@ use std::sync::Arc;
 /// The first RPC version whose tablet servers read every [`TableSpec::newer_feature`].
 const NEWER_SPECS_VERSION: u32 = 2;
 
+/// The first log format with replicated records.
+const RECORDS_FORMAT: u32 = 3;
+
 /// Carries out a client's command.
 ///
 /// # Errors
@@ -28,6 +31,10 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
             "cannot flush or compact: a master runs an older release, or has not answered since the leader started; upgrade, start or \
              remove that master",
         ));
+    }
+    let has_subject = declared_specs(&mut command).iter().any(|spec| spec.subject.is_some());
+    if has_subject || matches!(command.without_author(), Command::WriteRecords { .. }) {
+        check_records_format(node).await?;
     }
     let feature = declared_specs(&mut command).into_iter().find_map(|spec| newer_feature(spec));
     check_releases(node, feature).await?;
@@ -47,6 +54,19 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
     };
     let audited = what.is_recorded() && can_audit(node, &author).await;
     submit::submit(node, Command::By { author, what: Box::new(what), audited }).await
+}
+
+async fn check_records_format(node: &Node) -> Result<()> {
+    if !node.control.all_read(RECORDS_FORMAT) {
+        node.control.refresh_formats().await;
+    }
+    if node.control.all_read(RECORDS_FORMAT) {
+        return Ok(());
+    }
+    Err(Error::refused(
+        "cannot change tokens, policies or subjects: a master runs an older release, or has not answered since the leader started; \
+         upgrade, start or remove that master",
+    ))
 }
 
 fn newer_feature(spec: &TableSpec) -> Option<String> {

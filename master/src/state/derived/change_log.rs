@@ -27,7 +27,7 @@ const MAX_DETAIL_CHARS: usize = 1000;
 
 /// What a command has changed, by the names that are shown.
 struct Changed {
-    kind: &'static str,
+    kind: String,
     /// With their environments' marks.
     tables: BTreeSet<String>,
     windows: RangeSet,
@@ -35,24 +35,26 @@ struct Changed {
 }
 
 impl Changed {
-    fn of(kind: &'static str, tables: impl IntoIterator<Item = String>) -> Self {
-        Self { kind, tables: tables.into_iter().collect(), windows: RangeSet::empty(), detail: None }
+    fn of(kind: &str, tables: impl IntoIterator<Item = String>) -> Self {
+        Self { kind: kind.to_owned(), tables: tables.into_iter().collect(), windows: RangeSet::empty(), detail: None }
     }
 }
 
 /// Notes what a command has changed between two states, if it is of the kind that people ask after. One that changes nothing
 /// (it came twice) is not noted.
 pub(crate) fn note(before: &ClusterState, after: &mut ClusterState, command: &Command, author: &Author, audited: bool, at: Micros) {
+    let of_records = records_written(before, after, command);
+    let command = command.plain();
     let found = match changed(before, after, command).filter(|c| !c.tables.is_empty()) {
         Some(found) if audited => Some(Changed { detail: operations::detail(before, command), ..found }),
         None if audited => administered(before, after, command),
         found => found,
     };
-    let Some(found) = found else { return };
+    let Some(found) = found.or(of_records) else { return };
     let record = ChangeRecord {
         change: before.version + 1,
         at,
-        kind: found.kind.into(),
+        kind: found.kind,
         environment: environment_of(command, &found.tables),
         tables: found.tables.iter().map(|name| environment::split(name).1).collect::<BTreeSet<_>>().into_iter().collect(),
         windows: found.windows,
@@ -66,6 +68,12 @@ pub(crate) fn note(before: &ClusterState, after: &mut ClusterState, command: &Co
     if audited {
         trim_bytes(after);
     }
+}
+
+/// The note of a command that has changed replicated records.
+fn records_written(before: &ClusterState, after: &ClusterState, command: &Command) -> Option<Changed> {
+    let Command::WriteRecords { note: Some(note), .. } = command else { return None };
+    (before.records != after.records).then(|| Changed { detail: Some(note.detail.clone()), ..Changed::of(&note.kind, []) })
 }
 
 /// Drops the oldest records until the queue fits [`MAX_QUEUED_BYTES`]. The newest one always stays.

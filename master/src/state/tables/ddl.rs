@@ -49,6 +49,21 @@ pub(crate) fn change_raw(state: &mut ClusterState, spec: &TableSpec) -> Result<A
     Ok(table)
 }
 
+/// Refuses to change the subject of a table without its readers, whose compiled SQL depends on it.
+///
+/// # Errors
+/// `NotFound`, `FailedPrecondition`.
+pub(crate) fn check_subject_change(state: &ClusterState, spec: &TableSpec) -> Result<()> {
+    let table = state.existing(&spec.name)?;
+    if table.spec.subject != spec.subject && state.definitions.values().any(|d| d.inputs.contains(&spec.name)) {
+        return Err(Error::refused(format!(
+            "derived tables read '{}': change its subject in the project's sources, and run `stele derived apply`",
+            spec.name
+        )));
+    }
+    Ok(())
+}
+
 /// Creates a raw table, or gives the one of this name this spec.
 ///
 /// # Errors

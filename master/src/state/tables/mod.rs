@@ -4,6 +4,7 @@
 //! - `system` maintains the system tables.
 //! - `snapshots` records table snapshots and their schedules.
 //! - `table_procedures` runs snapshots, clones, backups and restores.
+//! - `quarantine` withholds restored and cloned tables until the erasure ledger is applied.
 //! - `maintenance` runs the flushes and compactions that operators request.
 //! - `environment_clones` completes the clone of a production table for an environment.
 //! - `watermarks` records watermarks and open bulk ingests.
@@ -13,6 +14,7 @@ pub(super) mod alerts;
 pub(super) mod ddl;
 pub(super) mod environment_clones;
 pub(super) mod maintenance;
+pub(super) mod quarantine;
 pub(super) mod snapshots;
 pub(super) mod system;
 pub(super) mod table_procedures;

@@ -58,6 +58,7 @@ impl Command {
                 | Self::BackupTable { .. }
                 | Self::RestoreTable { .. }
                 | Self::RemoveMaster { .. }
+                | Self::WriteRecords { .. }
         )
     }
 

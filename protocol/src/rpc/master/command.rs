@@ -5,7 +5,7 @@ use super::telemetry::TelemetryRequest;
 use super::{
     BackupContents, Cutover, InputProgress, Maintenance, PodReport, Procedure, Publish, RunCommand, Schedule, TableReport, TableSource,
 };
-use crate::catalog::{Alert, AlertKind, Author, RunRecord};
+use crate::catalog::{Alert, AlertKind, Author, RecordNote, RecordWrite, RunRecord};
 use bytes::Bytes;
 use common::ids::{ClaimId, Epoch, ProcedureId, RunId, Seq, ServerId, TableId, TabletId};
 use common::objects::{Referrer, SstableName};
@@ -379,13 +379,61 @@ pub enum Command {
         /// The work for each tablet.
         work: Maintenance,
     },
+    /// Writes replicated records, all or none. Needs log format 3.
+    WriteRecords {
+        /// The writes, in order.
+        writes: Vec<RecordWrite>,
+        /// A command that takes effect atomically with the writes, and gives the reply.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        with: Option<Box<Self>>,
+        /// The entry for `system.changes`, unless `with` makes one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        note: Option<RecordNote>,
+    },
+    /// Gives a [quarantined table](crate::catalog::erasure::QuarantinedTable) its name. Any other table is unchanged.
+    ReleaseTable {
+        /// The table.
+        table: TableId,
+    },
+    /// Reads what holds data outside the catalog's tables and the named snapshots.
+    ListLeftovers,
 }
 
 impl Command {
-    /// The command itself, without whose it is.
+    /// The command itself, without its author and the record writes that accompany it.
     #[must_use]
     pub fn plain(&self) -> &Self {
+        match self.without_author() {
+            Self::WriteRecords { with: Some(what), .. } => what,
+            other => other,
+        }
+    }
+
+    /// The command inside [`Self::By`], or this one.
+    #[must_use]
+    pub fn without_author(&self) -> &Self {
         if let Self::By { what, .. } = self { what } else { self }
+    }
+
+    /// A command that only writes records.
+    #[must_use]
+    pub fn write_records(writes: Vec<RecordWrite>) -> Self {
+        Self::WriteRecords { writes, with: None, note: None }
+    }
+
+    /// This command and the writes as one atomic change. Without writes, the command is unchanged.
+    #[must_use]
+    pub fn with_records(self, writes: Vec<RecordWrite>) -> Self {
+        if writes.is_empty() { self } else { Self::WriteRecords { writes, with: Some(Box::new(self)), note: None } }
+    }
+
+    /// Makes a write of records appear in `system.changes`. Other commands are unchanged.
+    #[must_use]
+    pub fn noted(mut self, kind: &str, detail: impl Into<String>) -> Self {
+        if let Self::WriteRecords { note, .. } = &mut self {
+            *note = Some(RecordNote { kind: kind.to_owned(), detail: detail.into() });
+        }
+        self
     }
 }
 

@@ -101,6 +101,13 @@ pub enum Reply {
     },
     /// The reply to a telemetry request.
     Telemetry(TelemetryReply),
+    /// What holds data outside the catalog's tables and the named snapshots.
+    Leftovers {
+        /// Running clones, backups and restores, and the snapshots and unpinned tablets that await deletion.
+        pending: u64,
+        /// The tablet servers that are not running.
+        stopped_servers: Vec<ServerId>,
+    },
 }
 
 /// A master node.

@@ -153,6 +153,9 @@ pub struct DeleteRangeRequest {
     /// The rows; all of it lies in the tablet.
     #[prost(message, optional, tag = "3")]
     pub range: Option<WireRange>,
+    /// Sent by an erasure, which may delete rows of append-only tables.
+    #[prost(bool, tag = "4")]
+    pub erasure: bool,
 }
 
 /// The rows of a range are deleted.

@@ -1,0 +1,78 @@
+//! Quarantine of restored and cloned tables, which may hold rows of erased subjects.
+//!
+//! Such a table appears under a temporary name. A gateway applies the erasure ledger to it, and then releases it.
+
+use super::{ddl, table_procedures};
+use crate::state::{ClusterState, records};
+use common::Result;
+use common::ids::{ProcedureId, TableId};
+use common::schema::{SubjectSpec, Table};
+use common::time::Micros;
+use protocol::catalog::RecordWrite;
+use protocol::catalog::erasure::{LEDGER_KEY, QUARANTINE, QuarantinedTable};
+use protocol::environment::{LOADING, name_in};
+use protocol::rpc::master::SnapshotStage;
+use std::sync::Arc;
+
+/// Ends a table procedure, and quarantines its new raw table if that has a subject and the cluster has erased any.
+pub(crate) fn finish_procedure(state: &mut ClusterState, procedure: ProcedureId, at: Micros) -> Result<()> {
+    let running = state.copies.get(&procedure).filter(|p| p.is_under_way() && p.begins().is_none());
+    let planned = running.and_then(|p| p.new_table()).cloned();
+    table_procedures::done(state, procedure, at);
+    let Some(table) = planned.filter(|table| state.tables.contains_key(&table.id)) else { return Ok(()) };
+    let Some(subject) = table.spec.subject.clone().or_else(|| subject_of_origin(state, &table)) else { return Ok(()) };
+    if let Some(stored) = state.tables.get_mut(&table.id) {
+        Arc::make_mut(stored).spec.subject = Some(subject);
+    }
+    if !state.records.contains_key(LEDGER_KEY) {
+        return Ok(());
+    }
+    ddl::rename(state, table.id, &name_in(&format!("{LOADING}{procedure}"), &table.name));
+    let record = QuarantinedTable { table: table.id, name: table.name.clone(), procedure };
+    records::write(state, &[RecordWrite::put(key(table.id), &record)?], at)
+}
+
+/// A backup or snapshot may be older than the declaration of its table's subject.
+fn subject_of_origin(state: &ClusterState, copy: &Table) -> Option<Box<SubjectSpec>> {
+    let mut origins = copy.origins.iter().filter_map(|name| state.table_named(name));
+    origins.find_map(|origin| origin.spec.subject.clone().filter(|s| copy.spec.type_of(&s.column) == origin.spec.type_of(&s.column)))
+}
+
+/// Gives a quarantined table its name. Its procedure fails if the table was dropped or the name was taken meanwhile.
+pub(crate) fn release(state: &mut ClusterState, table: TableId, at: Micros) -> Result<()> {
+    let Some(record) = state.records.remove(&key(table)) else { return Ok(()) };
+    let QuarantinedTable { name, procedure, .. } = record.parse()?;
+    let error = if !state.tables.contains_key(&table) {
+        Some("the table was dropped".to_owned())
+    } else if state.table_named(&name).is_some() || table_procedures::check_free(state, &name).is_err() {
+        ddl::remove(state, table, at);
+        Some(format!("another table '{name}' was created meanwhile: choose another name"))
+    } else {
+        ddl::rename(state, table, &name);
+        None
+    };
+    if let Some(procedure) = state.copies.get_mut(&procedure).map(Arc::make_mut) {
+        (procedure.ended_at, procedure.error) = (Some(at), error);
+    }
+    Ok(())
+}
+
+fn key(table: TableId) -> String {
+    format!("{QUARANTINE}{table}")
+}
+
+impl ClusterState {
+    /// Whether this table waits for its release.
+    #[must_use]
+    pub fn is_quarantined(&self, table: TableId) -> bool {
+        self.records.contains_key(&key(table))
+    }
+
+    /// The number of running clones, backups and restores, and of the snapshots and unpinned tablets that await deletion.
+    #[must_use]
+    pub fn pending_leftovers(&self) -> usize {
+        let copies = self.copies.values().filter(|p| p.is_under_way()).count();
+        let snapshots = self.snapshots.values().filter(|s| s.stage == SnapshotStage::Dropping).count();
+        copies + snapshots + self.ended.keys().filter(|tablet| !self.pins.hold(**tablet)).count()
+    }
+}

@@ -1,0 +1,22 @@
+//! The replicated records of erasure that the master and the cluster client read.
+
+use common::ids::{ProcedureId, TableId};
+use serde::{Deserialize, Serialize};
+
+/// The record with the secret key of the ledger's hashes. It exists from the first erasure on.
+pub const LEDGER_KEY: &str = "ledger/key";
+/// The prefix of the ledger's entries. A keyed hash of the subject follows, and the value is the id of its erasure.
+pub const LEDGER_ENTRIES: &str = "ledger/s/";
+/// The prefix of the [`QuarantinedTable`] records.
+pub const QUARANTINE: &str = "erasure/quarantine/";
+
+/// A restored or cloned table that has a temporary name until the rows of erased subjects are deleted from it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuarantinedTable {
+    /// The table.
+    pub table: TableId,
+    /// The name that it gets on release.
+    pub name: String,
+    /// The restore or clone.
+    pub procedure: ProcedureId,
+}
