@@ -5,6 +5,7 @@ mod conditional;
 mod derived;
 mod key_filters;
 mod misses;
+mod purge;
 mod read;
 mod sample;
 mod scan;
@@ -17,8 +18,8 @@ use common::threads::Threads;
 use futures::stream::BoxStream;
 use protocol::rpc::tablet::{
     ApplyRequest, ArrowChunk, ChangedTimes, ChangesRequest, ConditionalRequest, ConditionalResponse, DeleteRangeRequest,
-    DeleteRangeResponse, Done, DropStagedRequest, ReadRequest, ReadResponse, ScanRequest, StageRequest, StatusRequest, StatusResponse,
-    WriteRequest, WriteResponse,
+    DeleteRangeResponse, Done, DropStagedRequest, PurgeRequest, PurgeResponse, ReadRequest, ReadResponse, ScanRequest, StageRequest,
+    StatusRequest, StatusResponse, WriteRequest, WriteResponse,
 };
 use protocol::rpc::tablets_service::tablets_server::Tablets;
 use std::sync::Arc;
@@ -37,6 +38,7 @@ macro_rules! tablet_span {
 pub struct TabletsService {
     host: Arc<Host>,
     pool: ScanPool,
+    purges: purge::Purges,
 }
 
 impl TabletsService {
@@ -45,7 +47,7 @@ impl TabletsService {
     /// # Errors
     /// `Unavailable` if there are no threads for scans.
     pub fn new(host: Arc<Host>, threads: Threads) -> Result<Self> {
-        Ok(Self { host, pool: ScanPool::new(threads)? })
+        Ok(Self { host, pool: ScanPool::new(threads)?, purges: purge::Purges::default() })
     }
 }
 
@@ -104,6 +106,10 @@ impl Tablets for TabletsService {
 
     async fn drop_staged(&self, request: Request<DropStagedRequest>) -> Answer<Done> {
         Ok(Response::new(derived::drop_staged(&self.host, request.into_inner()).await?))
+    }
+
+    async fn purge(&self, request: Request<PurgeRequest>) -> Answer<PurgeResponse> {
+        Ok(Response::new(self.purges.poll(&self.host, request.into_inner()).await?))
     }
 
     async fn survey(&self, request: Request<StatusRequest>) -> Answer<Self::SurveyStream> {

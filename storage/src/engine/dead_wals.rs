@@ -1,6 +1,6 @@
 //! Dead WALs in the object store: finds them, and deletes those that no manifest references.
 
-use crate::format::{LogName, names};
+use crate::format::{LogName, Manifest, NO_SEGMENT, names};
 use crate::manifest::ManifestStore;
 use crate::wal::{LogReader, fence_log, remove_objects};
 use common::Result;
@@ -49,11 +49,20 @@ pub(super) async fn stored_wals(store: &SharedStore, server: ServerId) -> Result
 /// The WALs that some manifest references. A tablet may reference a WAL that has none of its records, so all manifests are read.
 /// A closed tablet references its WAL for the request ids in it, until it is open again.
 pub(super) async fn referenced_wals(store: &SharedStore) -> Result<HashSet<LogName>> {
+    wals_of_manifests(store, |manifest| manifest.logs().collect()).await
+}
+
+/// The WALs from which some tablet has yet to recover rows.
+pub(super) async fn unrecovered_wals(store: &SharedStore) -> Result<HashSet<LogName>> {
+    wals_of_manifests(store, |manifest| Vec::from_iter((manifest.log_from != NO_SEGMENT).then_some(manifest.log))).await
+}
+
+async fn wals_of_manifests(store: &SharedStore, wals: fn(&Manifest) -> Vec<LogName>) -> Result<HashSet<LogName>> {
     let mut referenced = HashSet::new();
     let tablets = futures::stream::iter(ManifestStore::tablets(store).await?);
     let mut manifests = tablets.map(|tablet| ManifestStore::newest(store.clone(), tablet)).buffer_unordered(CONCURRENT_MANIFESTS);
     while let Some(newest) = manifests.try_next().await? {
-        referenced.extend(newest.iter().flat_map(|(_, m)| m.logs()));
+        referenced.extend(newest.iter().flat_map(|(_, m)| wals(m)));
     }
     Ok(referenced)
 }

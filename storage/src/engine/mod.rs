@@ -2,11 +2,13 @@
 //!
 //! - `dead_wals`: finds and deletes the WALs of servers that have stopped.
 //! - `maintenance`: background loops that trigger flushes, compactions and WAL trimming.
+//! - `purge`: deletes old WAL segments and empties the disk cache, for erasures.
 //! - `sstable_gc`: deletes obsolete SSTables.
 //! - `wal_recovery`: reads WALs back for replay, and deletes obsolete ones.
 
 mod dead_wals;
 mod maintenance;
+mod purge;
 mod sstable_gc;
 mod wal_recovery;
 
@@ -152,6 +154,9 @@ impl Engine {
         let inner = opened?;
         if self.shared.config.remote_store && self.shared.config.background {
             self.start_loading_indexes(inner.clone());
+        }
+        if inner.table().spec.subject.is_some() {
+            self.start_collecting_orphans(inner.clone());
         }
         Ok(Tablet::new(inner))
     }

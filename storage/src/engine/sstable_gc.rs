@@ -46,7 +46,10 @@ pub(super) async fn run(store: SharedStore, pins: Arc<dyn ObjectPins>, mut retir
 }
 
 async fn delete_all(store: &SharedStore, pins: &dyn ObjectPins, dead: &mut ObsoleteSstables) {
-    for ((tablet, epoch), objects) in std::mem::take(dead) {
+    for ((tablet, epoch), mut objects) in std::mem::take(dead) {
+        // Each erasure queues the pinned ones again.
+        objects.sort_unstable();
+        objects.dedup();
         let left = match give_up(store, pins, (tablet, epoch), &objects).await {
             Ok(left) => left,
             // The next owner, or the tablet's end, decides.

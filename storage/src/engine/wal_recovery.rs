@@ -3,7 +3,7 @@
 //! The WAL may belong to an earlier incarnation of this server or to another server that died. For a tablet that was closed here, it is
 //! the engine's own WAL. One reader per WAL serves all its tablets. A dead WAL is deleted when no manifest references it.
 
-use super::dead_wals::{referenced_wals, stored_wals};
+use super::dead_wals::{referenced_wals, stored_wals, unrecovered_wals};
 use crate::LogConfig;
 use crate::format::{LogBody, LogName, LogRecord, NO_SEGMENT};
 use crate::shared::Shared;
@@ -33,6 +33,8 @@ pub(super) struct WalRecovery {
     fences: Mutex<HashMap<LogName, u64>>,
     /// Whether a manifest may have ceased to name a dead log since the last sweep.
     due: AtomicBool,
+    /// Held while dead WALs are deleted.
+    deleting: tokio::sync::Mutex<()>,
 }
 
 impl WalRecovery {
@@ -41,7 +43,14 @@ impl WalRecovery {
             LogConfig::Disk { dir } => Some((dir.clone(), Arc::new(DurableLocal::open(dir)?) as SharedStore)),
             LogConfig::Object(_) => None,
         };
-        let this = Self { shared, files, logs: Mutex::default(), fences: Mutex::default(), due: AtomicBool::new(true) };
+        let this = Self {
+            shared,
+            files,
+            logs: Mutex::default(),
+            fences: Mutex::default(),
+            due: AtomicBool::new(true),
+            deleting: tokio::sync::Mutex::default(),
+        };
         let found = this.earlier().await.unwrap_or_else(|e| {
             tracing::warn!(error = %e, "failed to list this server's earlier WALs");
             Vec::new()
@@ -183,9 +192,28 @@ impl WalRecovery {
 
     async fn sweep_all(&self) -> Result<()> {
         // Candidates first: a log that dies during the sweep may be named by a manifest newer than the one that was read.
-        let mut logs: Vec<_> = self.logs.lock().keys().copied().collect();
+        let mut logs = self.dead_wals();
         let named = referenced_wals(self.store()).await?;
         logs.retain(|log| !named.contains(log));
+        self.remove_all(logs).await
+    }
+
+    /// The dead WALs that may still exist.
+    pub(super) fn dead_wals(&self) -> Vec<LogName> {
+        self.logs.lock().keys().copied().collect()
+    }
+
+    /// Deletes dead WALs whose request ids have expired, and returns those that still have unflushed rows.
+    pub(super) async fn remove_recovered(&self, logs: Vec<LogName>) -> Result<Vec<LogName>> {
+        let unrecovered = unrecovered_wals(self.store()).await?;
+        let (needed, free) = logs.into_iter().partition(|log| unrecovered.contains(log));
+        self.remove_all(free).await?;
+        Ok(needed)
+    }
+
+    async fn remove_all(&self, mut logs: Vec<LogName>) -> Result<()> {
+        let _one = self.deleting.lock().await;
+        logs.retain(|log| self.logs.lock().contains_key(log));
         for log in logs {
             self.remove(log).await?;
             self.logs.lock().remove(&log);

@@ -94,6 +94,12 @@ impl ManifestStore {
         Ok(())
     }
 
+    /// Deletes old versions. The future does not borrow the store, so that puts need not wait for it.
+    pub(crate) fn trim(&self) -> impl Future<Output = Result<()>> + use<> {
+        let (register, newest) = (self.register.clone(), self.number);
+        async move { register.trim(newest).await }
+    }
+
     /// Starts deleting old versions, unless that is still going on. It takes a round trip per version, which flushes must not wait for.
     fn trim_in_background(&mut self) {
         if self.trimming.as_ref().is_some_and(|task| !task.is_finished()) {

@@ -50,6 +50,13 @@ impl Procedures {
     /// # Errors
     /// `Corrupt`, `Unavailable`.
     pub async fn scrub(&self, tablet: TabletId) -> Result<usize> {
+        let (epoch, orphans) = self.orphans(tablet).await?;
+        let all = orphans.len();
+        Ok(all - self.delete_unheld(tablet, epoch, orphans).await?)
+    }
+
+    /// The manifest's epoch, and the SSTables that [`Self::scrub`] deletes unless they are pinned.
+    pub(crate) async fn orphans(&self, tablet: TabletId) -> Result<(Epoch, Vec<SstableName>)> {
         // The list first: what appears in a manifest later was not an orphan.
         let there = self.objects(tablet).await?;
         let manifest = self.manifest(tablet).await?;
@@ -57,8 +64,20 @@ impl Procedures {
         // Until recovery is done the log of an earlier epoch may name what it ingested.
         let recovered = if manifest.log_from == NO_SEGMENT { manifest.epoch } else { manifest.log_epoch.min(manifest.epoch) };
         let orphans: Vec<_> = there.into_iter().filter(|name| name.epoch < recovered && !named.contains(name)).collect();
-        let all = orphans.len();
-        Ok(all - self.delete_unheld(tablet, manifest.epoch, orphans).await?)
+        Ok((manifest.epoch, orphans))
+    }
+
+    /// The SSTables in a tablet's folder that are neither in its manifest nor pinned.
+    pub(crate) async fn unreferenced(&self, tablet: TabletId) -> Result<Vec<SstableName>> {
+        let mut there = self.objects(tablet).await?;
+        let manifest = self.manifest(tablet).await?;
+        let named: BTreeSet<_> = manifest.named().collect();
+        there.retain(|name| !named.contains(name));
+        let mut free = Vec::new();
+        for batch in there.chunks(PIN_CHECK_BATCH_SIZE) {
+            free.extend(self.pins.deletable(tablet, manifest.epoch, batch).await?);
+        }
+        Ok(free)
     }
 
     /// The SSTables in a tablet's folder.

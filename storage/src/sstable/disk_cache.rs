@@ -10,6 +10,7 @@ mod folder;
 use crate::config::DiskCacheConfig;
 use crate::format::{LogName, SstableName};
 use crate::metrics::Metrics;
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use common::ids::{Epoch, TabletId};
 use common::{Error, Result};
@@ -19,6 +20,7 @@ use foyer::{
 };
 use std::io::{Read, Write};
 use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -67,9 +69,34 @@ fn piece_bytes(capacity: usize) -> usize {
     capacity.div_ceil(MAX_PIECES).next_multiple_of(1 << 20).clamp(PIECE_BYTES, MAX_PIECE_BYTES)
 }
 
+fn cannot_open(path: &Path, error: &dyn std::fmt::Display) -> Error {
+    Error::unavailable(format!("cannot open the cache folder '{}': {error}", path.display()))
+}
+
+async fn build(path: &Path, capacity: usize) -> Result<HybridCache<DiskCacheKey, Bytes>> {
+    let device = FsDeviceBuilder::new(path).with_capacity(capacity).build().map_err(|e| cannot_open(path, &e))?;
+    HybridCacheBuilder::new()
+        .with_name("stele")
+        .with_policy(HybridCachePolicy::WriteOnInsertion)
+        .with_flush_on_close(false)
+        .memory(MEMORY_BYTES)
+        .with_weighter(|_: &DiskCacheKey, stored: &Bytes| stored.len())
+        .storage()
+        .with_io_engine_config(PsyncIoEngineConfig::new())
+        .with_engine_config(BlockEngineConfig::new(device).with_block_size(piece_bytes(capacity)))
+        .with_recover_mode(RecoverMode::Quiet)
+        .build()
+        .await
+        .map_err(|e| cannot_open(path, &e))
+}
+
 /// A secondary cache of stored SSTable bytes on a local disk.
 pub(crate) struct DiskCache {
-    cache: HybridCache<DiskCacheKey, Bytes>,
+    /// `None` while it is closed.
+    cache: ArcSwapOption<HybridCache<DiskCacheKey, Bytes>>,
+    /// Locked during a wipe.
+    folder: tokio::sync::Mutex<PathBuf>,
+    capacity: usize,
     metrics: Arc<Metrics>,
     /// In a row.
     failures: AtomicU64,
@@ -93,23 +120,24 @@ impl DiskCache {
         if *bytes < least {
             return Err(Error::invalid(format!("a disk cache of {bytes} bytes; it needs at least {least}")));
         }
-        let wrong = |e: &dyn std::fmt::Display| Error::unavailable(format!("cannot open the cache folder '{}': {e}", path.display()));
-        metrics.disk_cache_bytes_kept.set(folder::claim(config, user).map_err(|e| wrong(&e))?);
-        let device = FsDeviceBuilder::new(path).with_capacity(capacity).build().map_err(|e| wrong(&e))?;
-        let cache = HybridCacheBuilder::new()
-            .with_name("stele")
-            .with_policy(HybridCachePolicy::WriteOnInsertion)
-            .with_flush_on_close(false)
-            .memory(MEMORY_BYTES)
-            .with_weighter(|_: &DiskCacheKey, stored: &Bytes| stored.len())
-            .storage()
-            .with_io_engine_config(PsyncIoEngineConfig::new())
-            .with_engine_config(BlockEngineConfig::new(device).with_block_size(piece_bytes(capacity)))
-            .with_recover_mode(RecoverMode::Quiet)
-            .build()
-            .await
-            .map_err(|e| wrong(&e))?;
-        Ok(Self { cache, metrics, failures: AtomicU64::new(0) })
+        metrics.disk_cache_bytes_kept.set(folder::claim(config, user).map_err(|e| cannot_open(path, &e))?);
+        let cache = ArcSwapOption::from_pointee(build(path, capacity).await?);
+        Ok(Self { cache, folder: tokio::sync::Mutex::new(path.clone()), capacity, metrics, failures: AtomicU64::new(0) })
+    }
+
+    /// Deletes the cache's files, and starts again with new ones. Removing an entry would leave its bytes on the disk.
+    ///
+    /// # Errors
+    /// `Unavailable`. The cache is then off until a later call succeeds.
+    pub(crate) async fn wipe(&self) -> Result<()> {
+        let path = self.folder.lock().await;
+        self.close().await;
+        let owned = path.clone();
+        let emptied = tokio::task::spawn_blocking(move || folder::empty(&owned)).await;
+        emptied.map_err(|e| cannot_open(&path, &e))?.map_err(|e| cannot_open(&path, &e))?;
+        self.cache.store(Some(Arc::new(build(&path, self.capacity).await?)));
+        self.failures.store(0, Ordering::Relaxed);
+        Ok(())
     }
 
     fn is_off(&self) -> bool {
@@ -132,10 +160,8 @@ impl DiskCache {
 
     /// The entry at `offset`, whatever its length.
     pub(crate) async fn find(&self, name: SstableName, offset: u64) -> Option<Bytes> {
-        if self.is_off() {
-            return None;
-        }
-        let found = match tokio::time::timeout(READ_TIMEOUT, self.cache.get(&DiskCacheKey { name, offset })).await {
+        let cache = self.cache.load_full().filter(|_| !self.is_off())?;
+        let found = match tokio::time::timeout(READ_TIMEOUT, cache.get(&DiskCacheKey { name, offset })).await {
             Ok(Ok(found)) => found,
             Ok(Err(e)) => {
                 self.failed(&e);
@@ -152,40 +178,48 @@ impl DiskCache {
 
     /// Keeps verified bytes of an SSTable. Never waits: what the disk cannot take in time is not kept.
     pub(crate) fn insert(&self, name: SstableName, offset: u64, stored: Bytes) {
-        if stored.len() <= MAX_ENTRY && !self.is_off() {
+        if stored.len() <= MAX_ENTRY
+            && !self.is_off()
+            && let Some(cache) = &*self.cache.load()
+        {
             self.metrics.disk_cache_bytes_written.add(stored.len() as u64);
-            self.cache.insert(DiskCacheKey { name, offset }, stored);
+            cache.insert(DiskCacheKey { name, offset }, stored);
         }
     }
 
     /// What was read from here turned out damaged.
     pub(crate) fn remove(&self, name: SstableName, offset: u64) {
         self.metrics.disk_cache_failures.add(1);
-        self.cache.remove(&DiskCacheKey { name, offset });
+        if let Some(cache) = &*self.cache.load() {
+            cache.remove(&DiskCacheKey { name, offset });
+        }
     }
 
     /// Whether something is here, most likely.
     pub(crate) fn has(&self, name: SstableName, offset: u64) -> bool {
-        !self.is_off() && self.cache.contains(&DiskCacheKey { name, offset })
+        !self.is_off() && self.cache.load().as_ref().is_some_and(|cache| cache.contains(&DiskCacheKey { name, offset }))
     }
 
     /// Writes the pending entries and stops.
     pub(crate) async fn close(&self) {
-        if let Err(e) = self.cache.close().await {
+        if let Some(cache) = self.cache.swap(None)
+            && let Err(e) = cache.close().await
+        {
             tracing::warn!(error = %e, "failed to close the disk cache; its newest entries may be lost");
         }
     }
 
     #[cfg(test)]
     pub(crate) async fn find_for_tests(&self, name: SstableName, offset: u64) -> Option<Bytes> {
-        self.cache.get(&DiskCacheKey { name, offset }).await.unwrap().map(|entry| entry.value().clone())
+        self.cache.load_full()?.get(&DiskCacheKey { name, offset }).await.unwrap().map(|entry| entry.value().clone())
     }
 
     /// Waits for what is on its way to the disk, and forgets what lies before it in memory.
     #[cfg(test)]
     pub(crate) async fn settle_for_tests(&self) {
-        self.cache.storage().wait().await;
-        self.cache.memory().clear();
+        let cache = self.cache.load_full().unwrap();
+        cache.storage().wait().await;
+        cache.memory().clear();
     }
 }
 

@@ -61,6 +61,25 @@ impl Sstable {
         Self::read(bytes).await.map_err(|e| e.context(format!("object '{path}'")))
     }
 
+    /// All decoded row keys, qualifiers and values of an SSTable, including hidden versions and the keys of tombstones.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub async fn contents(bytes: Bytes) -> Result<Vec<Bytes>> {
+        let (_, properties) = ends(&bytes)?;
+        let reader = Arc::new(open(bytes, &properties).await?);
+        let scan = Arc::new(Scan { fill_cache: false, ..Scan::all(vec![KeyRange::ALL], Seq::MAX) });
+        let mut found: Vec<Bytes> = reader.range_deletes().await?.iter().map(|delete| delete.range.start.clone()).collect();
+        for section in [Section::Cells, Section::Deletes] {
+            let mut rows = BlockCursor::new(reader.clone(), section, scan.clone());
+            while let Some(row) = rows.next().await? {
+                found.push(row.key);
+                found.extend(row.cells.into_iter().flat_map(|cell| [cell.qualifier, cell.value]));
+            }
+        }
+        Ok(found)
+    }
+
     /// Reads and verifies a whole SSTable: checksums of everything, that all its bytes belong to something, the order of keys and
     /// cells, that the filter knows every row, that index, dictionary and properties say what is there. Bytes before encoding
     /// and event times are taken as they are said: what they are hangs on the table's schema.

@@ -170,7 +170,15 @@ impl Tablet {
     /// `InvalidArgument` if the range is empty, `NotMine` if it does not lie in the tablet, `FailedPrecondition` for a
     /// derived or an append-only table, and as for [`Self::write`].
     pub async fn delete_range(&self, range: KeyRange, request_id: Option<RequestId>) -> Result<Committed> {
-        self.inner.delete_range(range, request_id).await
+        self.inner.delete_range(range, request_id, false).await
+    }
+
+    /// [`Self::delete_range`] for an erasure, which an append-only table accepts too.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn erase_range(&self, range: KeyRange, request_id: Option<RequestId>) -> Result<Committed> {
+        self.inner.delete_range(range, request_id, true).await
     }
 
     /// Begins an ingest: rows in key order that become SSTables at once, past log and memtable, and rows of the tablet all
@@ -389,6 +397,23 @@ impl Tablet {
     /// As for [`Self::flush`]; `Unavailable` also if the tablet begins to close.
     pub async fn compact(&self) -> Result<()> {
         self.inner.compact_all().await
+    }
+
+    /// Rewrites all SSTables and manifests without the data that was deleted up to `horizon`. Older seqs become unreadable, even if
+    /// they are pinned. Waits for the open reads of the old SSTables.
+    ///
+    /// # Errors
+    /// As for [`Self::compact`].
+    pub async fn purge(&self, horizon: Seq) -> Result<()> {
+        self.inner.purge(horizon).await
+    }
+
+    /// Deletes the unreferenced SSTables of earlier epochs. Returns the paths of the unreferenced ones that remain.
+    ///
+    /// # Errors
+    /// `Fenced`, `Unavailable`.
+    pub async fn sweep(&self) -> Result<Vec<String>> {
+        self.inner.sweep().await
     }
 
     /// Keys along the tablet, ascending, with the bytes before each, and its bytes in all: estimates from indexes and

@@ -14,7 +14,7 @@ use common::{Error, Result};
 use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Instant;
 use tokio::sync::oneshot;
@@ -49,6 +49,8 @@ pub(crate) struct DiskLog {
 struct Shared {
     newest: AtomicU64,
     segments: LiveSegments,
+    /// The next group commit begins a new segment.
+    roll: AtomicBool,
     /// The first failed write. No append succeeds after it.
     failure: OnceLock<Error>,
 }
@@ -96,6 +98,10 @@ impl Log for DiskLog {
             let _ = done.send(Err(closed()));
         }
         durable
+    }
+
+    fn roll(&self) {
+        self.shared.roll.store(true, Ordering::Release);
     }
 
     fn newest(&self) -> u64 {
@@ -195,7 +201,7 @@ impl Writer {
         }
         let started = Instant::now();
         let _span = tracing::debug_span!(target: "stele_trace", parent: None, "wal.commit", bytes = batch.bytes()).entered();
-        if self.written >= self.segment_bytes {
+        if self.shared.roll.swap(false, Ordering::AcqRel) || self.written >= self.segment_bytes {
             self.roll()?;
         }
         let mut index = Index::default();

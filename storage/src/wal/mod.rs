@@ -44,7 +44,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// Younger segments are not deleted, because request ids are deduplicated for this long.
-const MIN_SEGMENT_RETENTION: Duration = Duration::from_secs(60);
+pub(crate) const MIN_SEGMENT_RETENTION: Duration = Duration::from_secs(60);
 
 /// Resolves to the segment that holds the records, once they are durable.
 pub(crate) type Durable = oneshot::Receiver<Result<u64>>;
@@ -64,6 +64,8 @@ pub(crate) trait Log: Send + Sync + fmt::Debug {
     /// Appends encoded records together. Whatever was appended before is durable no later. After a failure
     /// everything fails: what the log holds is then unknown, and only recovery can tell.
     fn append(&self, records: EncodedRecords) -> Durable;
+    /// Makes the next group commit begin a new segment. A WAL in the object store always does.
+    fn roll(&self) {}
     /// The segment that an append beginning now goes to, or a lower one; never above what a fence may be put at.
     fn newest(&self) -> u64;
     /// The first segment to keep so that those kept are at most `segments` and hold at most `bytes`; the newest stays.

@@ -78,7 +78,8 @@ pub async fn delete_range(host: &Host, request: DeleteRangeRequest) -> Result<De
     let meter = host.registry.meter(tablet.id());
     meter.written(1, || Some(range.start.clone()));
     host.heat.record(&tablet, &meter.traffic, Access::Write, std::iter::once((&range.start[..], range.start.len())));
-    let done = tablet.delete_range(range, id).await.map_err(|e| host.refuse(&tablet, e))?;
+    let done = if request.erasure { tablet.erase_range(range, id).await } else { tablet.delete_range(range, id).await };
+    let done = done.map_err(|e| host.refuse(&tablet, e))?;
     Ok(DeleteRangeResponse { seq: done.seq.0, timestamp: done.timestamp.0 })
 }
 

@@ -37,6 +37,12 @@ pub(super) fn claim(config: &DiskCacheConfig, user: LogName) -> io::Result<u64> 
     Ok(found.iter().filter_map(|piece| fs::metadata(piece).ok()).map(|metadata| metadata.blocks() * SECTOR_BYTES).sum())
 }
 
+/// Deletes all cached data.
+pub(super) fn empty(folder: &Path) -> io::Result<()> {
+    pieces(folder)?.iter().try_for_each(fs::remove_file)?;
+    File::open(folder)?.sync_all()
+}
+
 /// A server whose incarnation has not grown was restored from a copy of its volume. Its cluster may then use names a second time.
 fn is_reusable(marker: &str, header: &str, user: LogName) -> bool {
     let last_user = marker.strip_prefix(header).and_then(|rest| rest.strip_suffix('\n')?.split_once(' '));

@@ -151,6 +151,20 @@ impl Inner {
         Ok(())
     }
 
+    /// Merges all SSTables in one compaction. A merge of one slice must keep the tombstones whose keys another slice may have.
+    pub(crate) async fn compact_together(&self) -> Result<()> {
+        let _alone = self.compacting.write().await;
+        let permit = self.permit().await?;
+        let files = entries(&self.state(), |_| true);
+        self.check_serving()?;
+        if files.is_empty() {
+            return Ok(());
+        }
+        let merging = self.strategy().full(&files.iter().collect::<Vec<_>>());
+        let points = self.retained().await;
+        self.compact(merging, points, permit).await.inspect_err(|_| self.count_compaction_failure())
+    }
+
     #[cfg(test)]
     pub(crate) async fn compact_as_chosen_for_tests(&self) -> Result<()> {
         self.compact_as_chosen().await

@@ -3,9 +3,11 @@
 //! - `flush`: writes memtables to SSTables.
 //! - `compact`: runs compactions and installs their results.
 //! - `wal_rewrite`: copies a small tablet's records to the WAL tail, so that old segments can be trimmed.
+//! - `purge`: removes deleted data physically.
 //! - `hooks`: entry points for the engine's background loops.
 
 pub(super) mod compact;
 pub(super) mod flush;
 pub(super) mod hooks;
+pub(super) mod purge;
 pub(super) mod wal_rewrite;

@@ -36,6 +36,8 @@ struct Inner {
     samples: VecDeque<(Duration, Seq)>,
     /// The last of these in each [step](RETENTION_STEPS), back to where changes are no longer kept.
     steps: VecDeque<(Duration, Seq)>,
+    /// No state below it is retained, whoever holds it.
+    horizon: Seq,
 }
 
 impl Snapshots {
@@ -49,6 +51,12 @@ impl Snapshots {
         let inner = &mut self.inner.lock();
         let since = |seq| inner.tail.filter(|(old, _)| *old == seq).map_or(now, |(_, since)| since);
         inner.tail = tail.map(|seq| (seq, since(seq)));
+    }
+
+    /// Gives up all states below `horizon`. Open reads still finish, because they hold their SSTables.
+    pub(crate) fn expire_below(&self, horizon: Seq) {
+        let inner = &mut self.inner.lock();
+        inner.horizon = inner.horizon.max(horizon);
     }
 
     /// Whether some change reader has a cursor here.
@@ -103,7 +111,7 @@ impl Snapshots {
         let pins = inner.pins.iter().filter(|(_, since)| holds(since)).map(|(pin, _)| *pin);
         // The tail itself is a state that its reader goes on from.
         let wanted = pins.chain(inner.open.keys().copied()).chain([tail]);
-        readable.advance(visible.min(by_age).min(tail), wanted)
+        readable.advance(visible.min(by_age.min(tail).max(inner.horizon)), wanted.filter(|seq| *seq >= inner.horizon))
     }
 }
 

@@ -15,13 +15,13 @@ use common::{Error, Result, limits};
 use std::sync::Arc;
 
 impl Inner {
-    pub(crate) async fn delete_range(self: &Arc<Self>, range: KeyRange, request: Option<RequestId>) -> Result<Committed> {
+    pub(crate) async fn delete_range(self: &Arc<Self>, range: KeyRange, request: Option<RequestId>, erasure: bool) -> Result<Committed> {
         self.check_open()?;
         self.check_kind(false)?;
         if let Some(answer) = self.repeated(request) {
             return result(&*answered(answer).await?);
         }
-        self.check_range(&range)?;
+        self.check_range(&range, erasure)?;
         let weight = RangeDelete::weight(&range);
         self.admit(weight).await?;
         let reserved = MemoryReservation::new(&self.shared.memory, weight);
@@ -34,9 +34,9 @@ impl Inner {
         }
     }
 
-    fn check_range(&self, range: &KeyRange) -> Result<()> {
+    fn check_range(&self, range: &KeyRange, erasure: bool) -> Result<()> {
         let table = self.table();
-        if table.spec.append_only {
+        if table.spec.append_only && !erasure {
             return Err(Error::refused(format!("table '{}' is append-only: it takes no deletes", table.name)));
         }
         if range.is_empty() {

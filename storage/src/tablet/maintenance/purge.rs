@@ -1,0 +1,81 @@
+//! Tablet purge: removes deleted rows, their tombstones and their keys from SSTables and manifests.
+
+use crate::format::{SstableName, names};
+use crate::procedures::Procedures;
+use crate::shared::Retired;
+use crate::tablet::state::inner::Inner;
+use crate::tablet::state::sstable_handle::Sst;
+use common::ids::Seq;
+use common::register::RETAINED_VERSIONS;
+use common::{Error, Result};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How often a sweep looks for SSTables that the garbage collector has yet to delete. That checks pins every 30 s.
+const SWEEP_ATTEMPTS: usize = 20;
+const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
+
+impl Inner {
+    pub(crate) async fn purge(&self, horizon: Seq) -> Result<()> {
+        self.flush().await?;
+        if self.manifest.lock().await.current().flushed < horizon {
+            return Err(Error::unavailable(format!("tablet {} has not reached seq {horizon} yet", self.id)));
+        }
+        self.snapshots.expire_below(horizon);
+        let old: Vec<_> = self.state().sstables.iter().map(|sstable| Arc::downgrade(&sstable.0)).collect();
+        self.compact_together().await?;
+        // Manifests have the first and last key of each SSTable. Fencing needs the newest versions, so they are displaced first.
+        for _ in 0..=RETAINED_VERSIONS {
+            self.put_manifest(None, |_| {}, |_| {}).await?;
+        }
+        let trim = self.manifest.lock().await.trim();
+        trim.await?;
+        while self.is_still_read(&old) {
+            self.check_serving()?;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Whether a read still holds one of these SSTables that the tablet has replaced.
+    fn is_still_read(&self, old: &[Weak<Sst>]) -> bool {
+        let state = self.state();
+        old.iter().filter_map(Weak::upgrade).any(|held| !state.sstables.iter().any(|live| Arc::ptr_eq(&live.0, &held)))
+    }
+
+    fn procedures(&self) -> Procedures {
+        Procedures::new(self.shared.config.store.clone(), self.shared.config.pins.clone())
+    }
+
+    /// Passes the obsolete SSTables of earlier owners to the garbage collector, which deletes them once no snapshot pins them.
+    pub(crate) async fn collect_orphans(&self) -> Result<()> {
+        // These may be compacted meanwhile, and then still have readers.
+        let live: Vec<_> = self.state().sstables.iter().map(|sstable| sstable.0.entry.name).collect();
+        let (_, orphans) = self.procedures().orphans(self.id).await?;
+        for name in orphans.into_iter().filter(|name| !live.contains(name)) {
+            // Without a receiver, the engine has stopped.
+            let _ = self.shared.gc_queue.send(Retired { name, tablet: self.id, epoch: self.epoch });
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn sweep(&self) -> Result<Vec<String>> {
+        let procedures = self.procedures();
+        self.collect_orphans().await?;
+        // An unreferenced SSTable of this epoch may be about to enter the manifest, so only the garbage collector deletes it.
+        let newest = (self.epoch, self.next_sstable.load(Ordering::Acquire));
+        let mut left: Vec<SstableName> = procedures.unreferenced(self.id).await?;
+        left.retain(|name| (name.epoch, name.number) < newest);
+        for _ in 0..SWEEP_ATTEMPTS {
+            if left.is_empty() {
+                break;
+            }
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+            let still = procedures.unreferenced(self.id).await?;
+            left.retain(|name| still.contains(name));
+        }
+        Ok(left.iter().map(|name| names::sstable(name).to_string()).collect())
+    }
+}
