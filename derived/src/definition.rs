@@ -130,6 +130,8 @@ pub struct Definition {
     #[serde(default, deserialize_with = "serde_helpers::one_or_more")]
     #[schemars(schema_with = "serde_helpers::one_or_more_schema::<Untag>")]
     pub untag: Vec<Untag>,
+    /// What the table is used for. It includes the opted-out subjects of the sources that list this purpose in `subject.exempt`.
+    pub purpose: Option<String>,
     /// The `SELECT` query, or the name of a `.sql` file in the same folder.
     pub sql: String,
     /// The semantics of the SQL: `2` for PostgreSQL's, or `1` for those of release 0.1.0. Default: the `sql_version` of `stele.yaml`, or

@@ -8,7 +8,7 @@ use super::yaml;
 use serde_yaml_ng::Value;
 
 /// The canonical order of a definition's keys.
-const KEY_ORDER: [&str; 29] = [
+const KEY_ORDER: [&str; 30] = [
     "name",
     "kind",
     "renamed_from",
@@ -18,6 +18,7 @@ const KEY_ORDER: [&str; 29] = [
     "columns",
     "tests",
     "untag",
+    "purpose",
     "strategy",
     "window",
     "time_column",

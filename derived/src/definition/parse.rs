@@ -13,7 +13,7 @@ use serde_yaml_ng::Value;
 const MIN_MEMORY_BYTES: u64 = 256 << 20;
 
 /// The keys that have an effect on a view.
-const VIEW_KEYS: [&str; 9] = ["name", "kind", "renamed_from", "description", "owner", "tags", "columns", "sql", "sql_version"];
+const VIEW_KEYS: [&str; 10] = ["name", "kind", "renamed_from", "description", "owner", "tags", "columns", "purpose", "sql", "sql_version"];
 
 /// Reads one definition.
 ///

@@ -3,7 +3,7 @@
 use super::problem::Problem;
 use super::serde_helpers::{self, ColumnDeclaration};
 use super::yaml;
-use common::schema::{ColumnNote, ColumnSpec, CompactionKind, FamilySpec, KeyPartSpec, TableSpec};
+use common::schema::{ColumnNote, ColumnSpec, CompactionKind, FamilySpec, KeyPartSpec, SubjectSpec, TableSpec};
 use common::time::parse_duration;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -56,6 +56,8 @@ pub struct SourceFile {
     split_at: Vec<Vec<serde_json::Value>>,
     /// The compaction strategy for the table's SSTables. Default: chosen to suit the table.
     compaction: Option<CompactionKind>,
+    /// Whose data a row is. Opt-outs and `stele privacy erase` need it.
+    subject: Option<SubjectSpec>,
 }
 
 /// A table that applications write.
@@ -109,6 +111,7 @@ impl Source {
             append_only: declaration.append_only,
             split_at: declaration.split_at,
             compaction: declaration.compaction,
+            subject: declaration.subject.map(Box::new),
             ..TableSpec::named(declaration.name)
         };
         spec.check().map_err(|e| Problem::at_key(file, text, about(&spec, &e.message), e.message))?;
@@ -124,7 +127,7 @@ pub(super) fn notes(columns: &[ColumnDeclaration]) -> BTreeMap<String, ColumnNot
 
 /// The key of the file that a table's own check is about.
 fn about(spec: &TableSpec, message: &str) -> &'static str {
-    let keys = ["time_column", "lateness", "from", "family", "column", "key part"];
+    let keys = ["subject", "time_column", "lateness", "from", "family", "column", "key part"];
     let said = message.strip_prefix(&format!("table '{}': ", spec.name)).unwrap_or(message);
     match keys.into_iter().find(|key| said.starts_with(key)) {
         Some("family") => "families",

@@ -61,6 +61,7 @@ fn counts_on(artifact: &Artifact, spec: &TableSpec, catalog: &Catalog, compiled:
     let is_source = compiled.sources.iter().any(|source| source.spec.name == spec.name);
     let what = match () {
         () if loses_tag(&table.spec, spec) => "loses a privacy tag",
+        () if table.spec.subject != spec.subject => "has another subject",
         () if is_source && read.any(|c| is_new(&c.column)) => "has changed",
         () => return None,
     };

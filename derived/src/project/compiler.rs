@@ -9,7 +9,7 @@ use super::files::Project;
 use super::graph::Graph;
 use super::nodes::{Compiled, Node, NodeState, Outline};
 use super::sql_versions::{self, Deployed, Resolved, Versions};
-use super::views;
+use super::{opt_out, subject, views};
 use crate::artifact::Artifact;
 use crate::compile::{Draft, InputTable, NewSession, Planner, keeps_rows};
 use crate::definition::Defaults;
@@ -149,6 +149,7 @@ impl Compiler {
             });
         }
         graph.add_cluster(cluster);
+        problems.extend(opt_out::check_sources(&mut graph));
         self.drafts.retain(|(path, _), _| project.file(path).is_some());
         for (path, text) in project.definitions() {
             graph.add(path, text, self.any_draft(project, path, text));
@@ -156,7 +157,10 @@ impl Compiler {
         let (nodes, notes) = self.nodes(project, &mut graph);
         let wrong = nodes.iter().filter(|node| !matches!(node.state, NodeState::Compiled(_)));
         let outlines = wrong.filter_map(|node| Some((node.file.clone(), self.outline(&node.file)?))).collect();
-        Compiled { sources: graph.sources, seeds: graph.seeds, nodes, problems, unknown: graph.unknown, outlines, notes }
+        let mut compiled =
+            Compiled { sources: graph.sources, seeds: graph.seeds, nodes, problems, unknown: graph.unknown, outlines, notes };
+        compiled.problems.extend(super::access_files::problems(project, &compiled));
+        compiled
     }
 
     fn outline(&self, file: &str) -> Option<Outline> {
@@ -218,7 +222,8 @@ impl Compiler {
             }
             let (requested, counterparts) = (draft.definition.sql_version.or(default_version), deployed.counterparts(&draft.definition));
             let mut candidate = Candidate { compiler: &mut *self, project, graph: &*graph, draft: &draft };
-            match sql_versions::select(&draft.parsed.sql, requested, counterparts, &mut candidate) {
+            let selected = sql_versions::select(&draft.parsed.sql, requested, counterparts, &mut candidate);
+            match selected.and_then(|found| opt_out::check_purpose(&draft, &found.0.artifact, graph).map(|()| found)) {
                 Ok((Resolved { artifact, table, .. }, note)) => {
                     graph.known.insert(name.clone(), table);
                     notes.extend(note.map(|note| (name.clone(), note)));
@@ -239,7 +244,8 @@ impl Compiler {
     fn one(&mut self, draft: Arc<Draft>, graph: &Graph, before: Option<CachedArtifact>) -> CachedArtifact {
         let views = views::read_by(&draft, graph);
         let reads: BTreeSet<&String> = views.iter().chain([&draft]).flat_map(|reader| &reader.parsed.reads).collect();
-        let inputs: Vec<_> = reads.into_iter().filter_map(|r| graph.known.get(r).cloned()).collect();
+        let mut inputs: Vec<_> = reads.into_iter().filter_map(|r| graph.known.get(r).cloned()).collect();
+        inputs.extend(opt_out::tables(&inputs, graph));
         let same = |b: &CachedArtifact| {
             let same_views = b.views.iter().map(Arc::as_ptr).eq(views.iter().map(Arc::as_ptr));
             Arc::ptr_eq(&b.draft, &draft) && same_views && b.inputs.len() == inputs.len() && b.inputs.iter().zip(&inputs).all(alike)
@@ -262,10 +268,18 @@ impl Compiler {
     fn resolve(&mut self, draft: &Draft, views: &[Arc<Draft>], graph: &Graph) -> Result<(Arc<Artifact>, Arc<InputTable>), Problem> {
         let inlined = (!views.is_empty()).then(|| views::inline(draft, views, &self.planner)).transpose()?;
         let draft = inlined.as_ref().unwrap_or(draft);
-        let (artifact, tags) = match draft.parsed.reads.contains(&draft.definition.name) {
+        let filtered = opt_out::apply(draft, graph, &self.planner)?;
+        let draft = filtered.as_ref().unwrap_or(draft);
+        let (mut artifact, tags) = match draft.parsed.reads.contains(&draft.definition.name) {
             true => draft.compile_self_referencing(&mut self.planner, &graph.known)?,
             false => draft.compile(&self.planner, &graph.known)?,
         };
+        artifact.warnings.extend(filtered.as_ref().and_then(|_| opt_out::warning(&artifact)));
+        let has_subject = |name: &String| graph.known.get(name).is_some_and(|input| input.table.spec.subject.is_some());
+        if !draft.definition.is_view() && draft.parsed.reads.iter().any(has_subject) {
+            let plans = self.planner.plan(&draft.parsed).map_err(|e| Problem::in_file(&draft.file, e.message))?;
+            artifact.spec.subject = subject::infer(&artifact, &plans.analyzed, graph).map(Box::new);
+        }
         let table =
             Table::create(TableId(0), TableKind::Derived, artifact.spec.clone()).map_err(|e| Problem::in_file(&draft.file, e.message))?;
         // What a merge publishes is folded over windows: its rows lie in none.

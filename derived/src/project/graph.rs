@@ -24,6 +24,8 @@ pub(super) struct Graph {
     pub broken: BTreeMap<String, BTreeSet<String>>,
     /// Tables that definitions read and nobody knows.
     pub unknown: BTreeSet<String>,
+    /// For each derived table, the sources whose opted-out subjects it includes.
+    pub exempt: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Graph {

@@ -36,8 +36,17 @@ fn collect(draft: &Draft, graph: &Graph, seen: &mut BTreeSet<String>, found: &mu
 /// # Errors
 /// The expansion exceeds a limit, or is invalid under the SQL version of `planner`.
 pub(super) fn inline(draft: &Draft, views: &[Arc<Draft>], planner: &Planner) -> Result<Draft, Problem> {
+    let inlined = rewritten(draft, &|sql| expand(sql, views), planner)?;
+    Ok(Draft { views: views.iter().map(|view| view.definition.name.clone()).collect(), ..inlined })
+}
+
+/// The draft with rewritten SQL.
+///
+/// # Errors
+/// The rewrite fails, or its result is invalid.
+pub(super) fn rewritten(draft: &Draft, rewrite: &dyn Fn(&str) -> Result<String>, planner: &Planner) -> Result<Draft, Problem> {
     let invalid = |e: Error| Problem::at_key(&draft.file, &draft.yaml, "sql", format!("sql: {}", e.message));
-    let sql = expand(&draft.parsed.sql, views).map_err(invalid)?;
+    let sql = rewrite(&draft.parsed.sql).map_err(invalid)?;
     Ok(Draft {
         file: draft.file.clone(),
         yaml: draft.yaml.clone(),
@@ -46,8 +55,8 @@ pub(super) fn inline(draft: &Draft, views: &[Arc<Draft>], planner: &Planner) -> 
         lines_before: draft.lines_before,
         source: draft.source.clone(),
         parsed: planner.read(&sql, draft.definition.window.is_some()).map_err(invalid)?,
-        untested: draft.untested.as_deref().map(|sql| expand(sql, views)).transpose().map_err(invalid)?,
-        views: views.iter().map(|view| view.definition.name.clone()).collect(),
+        untested: draft.untested.as_deref().map(rewrite).transpose().map_err(invalid)?,
+        views: draft.views.clone(),
     })
 }
 

@@ -4,6 +4,7 @@
 //! - `evaluate` runs the queries and encodes their output.
 //! - [`parallel`] executes a large run on the stage workers.
 //! - `lookback` finds result rows that are dated before a table's first window.
+//! - `opt_out` fails the runs of a definition that lacks the opt-out of a source.
 //! - `stage_stats` measures the cost of each stage.
 //! - [`worker`] runs the pipeline in child processes with a memory limit.
 //! - [`in_memory`] computes a definition over fixture rows, without a cluster.
@@ -11,6 +12,7 @@
 pub(crate) mod evaluate;
 pub mod in_memory;
 pub(crate) mod lookback;
+mod opt_out;
 pub mod parallel;
 pub(crate) mod pipeline;
 pub(crate) mod stage_stats;

@@ -63,6 +63,7 @@ impl RunPipeline {
             let (name, view) = (&work.table.name, &view.table.name);
             return Err(Error::invalid(format!("table '{name}': its input '{view}' has become a view: apply the project again")));
         }
+        super::opt_out::check(work)?;
         let lookback = record.windows.subtract(&work.windows());
         record.windows = record.windows.subtract(&lookback);
         let pins = work.inputs.iter().map(|i| (i.table.id, i.version.clone())).collect();

@@ -67,6 +67,11 @@ fn changed(source: &Source, table: &Table, options: PlanOptions<'_>) -> Result<O
                 "table '{name}' has privacy tags that this file lacks: `stele derived sources pull`, or apply it to production first"
             )));
         }
+        if table.spec.subject.is_some() && table.spec.subject != spec.subject {
+            return Err(Error::refused(format!(
+                "table '{name}' has another subject than this file: `stele derived sources pull`, or apply it to production first"
+            )));
+        }
         let lacking: Vec<_> = new.columns.iter().map(|c| c.name.as_str()).filter(|name| table.column(name).is_none()).collect();
         return match lacking.join(", ") {
             none if none.is_empty() => Ok(None),
