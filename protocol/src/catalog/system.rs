@@ -13,6 +13,11 @@ pub const RUNS_TABLE: &str = "system.runs";
 /// Name of the table of their stages.
 pub const STAGES_TABLE: &str = "system.run_stages";
 
+/// Name of the audit log.
+pub const AUDIT_TABLE: &str = "system.audit";
+
+/// How long audit events are kept.
+const AUDIT_KEPT_DAYS: u64 = 365;
 /// How long runs and their stages are kept.
 const RUNS_KEPT_DAYS: u64 = 90;
 /// How long changes are: two years.
@@ -120,5 +125,30 @@ fn changes() -> TableSpec {
         families: retained(CHANGES_KEPT_DAYS),
         undeclared: Some("none".into()),
         ..TableSpec::named(CHANGES_TABLE)
+    }
+}
+
+/// The audit log, newest first. Only a cluster that has used authentication has it.
+#[must_use]
+pub fn audit_table() -> TableSpec {
+    let columns = [
+        ("kind", Text),
+        ("principal", Text),
+        ("credential", Text),
+        ("action", Text),
+        ("object", Text),
+        ("columns", Json),
+        ("status", Int64),
+        ("count", Int64),
+        ("address", Text),
+        ("server", Text),
+    ];
+    TableSpec {
+        description: Some("logins, denials, admin actions and reads of tagged columns; kept for one year".into()),
+        key: vec![part("at", Timestamp, true), part("event", Int64, false)],
+        columns: columns.map(column).into(),
+        families: retained(AUDIT_KEPT_DAYS),
+        undeclared: Some("none".into()),
+        ..TableSpec::named(AUDIT_TABLE)
     }
 }

@@ -1,0 +1,52 @@
+//! An index of the tokens and quotas in a catalog, so that a request parses no records.
+
+use crate::identity::Identity;
+use crate::quota::{self, Quota, Scope};
+use crate::secret::TokenHash;
+use crate::tokens::{self, Token};
+use hex::FromHex;
+use protocol::catalog::Catalog;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// The tokens and quotas of one catalog.
+pub struct Directory {
+    /// Has only the records, so that it keeps no other part of an old catalog alive.
+    source: Catalog,
+    tokens: HashMap<TokenHash, Arc<Identity>>,
+    principals: HashMap<String, Quota>,
+    tables: HashMap<String, Quota>,
+}
+
+impl Directory {
+    pub(crate) fn of(catalog: &Catalog) -> Self {
+        let entry = |token: Token| {
+            let identity = Identity::with_roles(token.principal, token.roles, format!("token:{}", token.id), token.expires_at);
+            Some((TokenHash::from_hex(&token.hash).ok()?, Arc::new(identity)))
+        };
+        let quotas = quota::list(catalog).into_iter().map(|quota| (quota.name.clone(), quota));
+        let (principals, tables) = quotas.partition(|(_, quota)| quota.scope == Scope::Principal);
+        let source = Catalog { version: catalog.version, records: catalog.records.clone(), ..Catalog::default() };
+        Self { source, tokens: tokens::list(catalog).into_iter().filter_map(entry).collect(), principals, tables }
+    }
+
+    pub(crate) fn is_current(&self, catalog: &Catalog) -> bool {
+        self.source.version == catalog.version || self.source.records.ptr_eq(&catalog.records)
+    }
+
+    pub(crate) fn token(&self, hash: &TokenHash) -> Option<&Arc<Identity>> {
+        self.tokens.get(hash)
+    }
+
+    /// The quota of a principal: its own, or else the default.
+    #[must_use]
+    pub fn principal_quota(&self, name: &str) -> Option<&Quota> {
+        self.principals.get(name).or_else(|| self.principals.get(quota::DEFAULT_NAME))
+    }
+
+    /// The quotas of tables, by name.
+    #[must_use]
+    pub fn table_quotas(&self) -> &HashMap<String, Quota> {
+        &self.tables
+    }
+}
