@@ -29,6 +29,7 @@ pub fn diff(old: &Catalog, new: &Catalog) -> CatalogChanges {
         change_records: (old.change_records != new.change_records).then(|| new.change_records.to_vec()),
         alerts: entries(&old.alerts, &new.alerts),
         notices: entries(&old.notices, &new.notices),
+        records: entries(&old.records, &new.records),
         stage_workers: (old.stage_workers != new.stage_workers).then(|| new.stage_workers.to_vec()),
     }
 }

@@ -2,6 +2,7 @@
 //! current.
 
 use super::memory::Account;
+use super::quota::QuotaAccounts;
 use super::wire::FromWorker;
 use super::worker::Worker;
 use crate::process::pipe::decode;
@@ -38,6 +39,7 @@ pub struct Exchange<'a> {
     pub memory_bytes: u64,
     /// Whether a worker must be stopped because the pool is out of memory.
     pub must_stop: &'a (dyn Fn(&Account) -> bool + Sync),
+    pub quotas: QuotaAccounts,
 }
 
 impl Exchange<'_> {
@@ -52,12 +54,14 @@ impl Exchange<'_> {
                     () = tokio::time::sleep(interval) => {}
                     _ = self.cluster.catalog_after(sent.catalog_version()) => {}
                 }
-                account.sample();
+                if let Err(e) = self.quotas.charge(account.sample()) {
+                    return e;
+                }
                 if (self.must_stop)(account) {
                     return self.out_of_memory();
                 }
                 // A worker that cannot be written to has exited, which the other branch reports with its cause.
-                let _ = sent.update(&mut child.input, self.cluster.catalog(), account.spill_threshold()).await;
+                let _ = sent.update(&mut child.input, self.cluster.catalog(), self.quotas.spill_threshold(account)).await;
                 let _ = SinkExt::<Bytes>::flush(&mut child.input).await;
             }
         };

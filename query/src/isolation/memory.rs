@@ -21,7 +21,7 @@ pub struct Budget {
 /// One worker's entry in a [`Budget`]. Dropping it removes the entry.
 #[derive(Debug)]
 pub struct Account {
-    budget: Arc<Budget>,
+    pub budget: Arc<Budget>,
     pid: u32,
 }
 
@@ -54,7 +54,7 @@ impl Account {
         bytes
     }
 
-    fn record(&self, bytes: u64) {
+    pub fn record(&self, bytes: u64) {
         self.budget.entries().insert(self.pid, bytes);
     }
 

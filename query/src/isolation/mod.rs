@@ -5,7 +5,7 @@
 //!
 //! - `pool` is the gateway's entry point: it queues a request, picks a worker and streams the response back.
 //! - `exchange` supervises one request: deadline, memory and catalog updates.
-//! - `memory` shares one memory limit among the workers of a pool.
+//! - `memory` shares one memory limit among the workers of a pool. `quota` adds the limits of principals and tables.
 //! - `worker` is the gateway's handle of a process; `serve` is the main loop inside it.
 //! - `wire` and `catalog_diff` define the messages. A worker does not watch the masters: the gateway sends it catalog changes
 //!   with each request, so an idle worker costs no CPU and a query sees everything that its gateway has seen.
@@ -14,9 +14,11 @@ mod catalog_diff;
 mod exchange;
 mod memory;
 mod pool;
+mod quota;
 mod serve;
 mod wire;
 mod worker;
 
 pub use pool::{Limits, QueryWorkers, Workload};
+pub use quota::MemoryQuota;
 pub use serve::serve;

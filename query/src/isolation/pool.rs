@@ -2,6 +2,7 @@
 
 use super::exchange::{Exchange, Piece};
 use super::memory::{Account, Budget};
+use super::quota::{MemoryQuota, QuotaAccounts, QuotaBudgets};
 use super::wire::Setup;
 use super::worker::Worker;
 use axum::body::Body;
@@ -55,6 +56,7 @@ pub struct QueryWorkers {
     /// One permit for each running request.
     slots: Semaphore,
     budget: Arc<Budget>,
+    quotas: QuotaBudgets,
     /// With the time of their last request, oldest first. Held only to add or remove workers.
     idle: Mutex<Vec<(Instant, Worker)>>,
     _reaper: AbortOnDropHandle<()>,
@@ -70,6 +72,7 @@ impl QueryWorkers {
             limits,
             slots: Semaphore::new(limits.workers.clamp(1, Semaphore::MAX_PERMITS)),
             budget: Budget::new(limits.memory_bytes),
+            quotas: QuotaBudgets::default(),
             idle: Mutex::default(),
             _reaper: AbortOnDropHandle::new(tokio::spawn(reap(pool.clone()))),
         })
@@ -111,11 +114,13 @@ impl QueryWorkers {
     async fn serve(&self, request: Request<Bytes>, workload: Workload, pieces: &mpsc::Sender<Piece>) -> Result<()> {
         let _slot = tokio::time::timeout(MAX_QUEUE_TIME, self.slots.acquire()).await.map_err(|_| self.saturated())?;
         let _busy = crate::metrics::BusyWorker::start();
-        let mut worker = self.dispatch(&request, workload).await?;
+        let (mut worker, quotas) = self.dispatch(&request, workload).await?;
         drop(request);
         let must_stop = |account: &Account| self.must_stop(account);
-        let exchange = Exchange { cluster: &self.cluster, memory_bytes: self.limits.memory_bytes, must_stop: &must_stop };
+        let exchange = Exchange { cluster: &self.cluster, memory_bytes: self.limits.memory_bytes, must_stop: &must_stop, quotas };
         exchange.relay(&mut worker, pieces).await?;
+        // Closes the quota accounts before another request can take the worker.
+        drop(exchange);
         worker.has_compiled |= workload == Workload::Compilation;
         if worker.account.sample() <= self.limits.memory_bytes / RETAINED_SHARE {
             self.idle().push((Instant::now(), worker));
@@ -124,18 +129,25 @@ impl QueryWorkers {
     }
 
     /// Sends the request to an idle worker, or else to a new one.
-    async fn dispatch(&self, request: &Request<Bytes>, workload: Workload) -> Result<Worker> {
+    async fn dispatch(&self, request: &Request<Bytes>, workload: Workload) -> Result<(Worker, QuotaAccounts)> {
+        let quotas = request.extensions().get::<Vec<MemoryQuota>>().map_or(&[][..], Vec::as_slice);
         while let Some(mut worker) = self.take_idle(workload) {
+            // The heap that earlier requests have left would count against the quota.
+            if quotas.iter().any(|quota| worker.account.sample() > quota.bytes / 2) {
+                continue;
+            }
+            let accounts = self.quotas.open(quotas, worker.child.pid);
             // A worker that died while it was idle has not seen the request.
-            if worker.child.is_alive() && worker.send(self.cluster.catalog(), request).await.is_ok() {
-                return Ok(worker);
+            if worker.child.is_alive() && worker.send(self.cluster.catalog(), request, &accounts).await.is_ok() {
+                return Ok((worker, accounts));
             }
         }
         let setup = Setup { masters: self.cluster.masters(), memory_bytes: self.limits.memory_bytes };
         let mut worker = Worker::start(setup, &self.budget).await?;
+        let accounts = self.quotas.open(quotas, worker.child.pid);
         // If it has exited already, reading its response reports why.
-        let _ = worker.send(self.cluster.catalog(), request).await;
-        Ok(worker)
+        let _ = worker.send(self.cluster.catalog(), request, &accounts).await;
+        Ok((worker, accounts))
     }
 
     /// The most recently used worker, so that the others time out. Queries spare the compiler's cache if they can.

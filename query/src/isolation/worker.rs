@@ -2,6 +2,7 @@
 
 use super::catalog_diff::diff;
 use super::memory::{Account, Budget};
+use super::quota::QuotaAccounts;
 use super::wire::{Headers, Setup, ToWorker};
 use crate::process::pipe::encode;
 use crate::process::{Child, threads_for};
@@ -44,9 +45,9 @@ impl Worker {
     }
 
     /// Sends the current catalog and a request.
-    pub async fn send(&mut self, catalog: Arc<Catalog>, request: &Request<Bytes>) -> Result<()> {
+    pub async fn send(&mut self, catalog: Arc<Catalog>, request: &Request<Bytes>, quotas: &QuotaAccounts) -> Result<()> {
         let input = &mut self.child.input;
-        self.sent.update(input, catalog, self.account.spill_threshold()).await?;
+        self.sent.update(input, catalog, quotas.spill_threshold(&self.account)).await?;
         let target = request.uri().path_and_query().map_or("/", |target| target.as_str()).to_owned();
         enqueue(input, &ToWorker::Request { target, headers: Headers::of(request.headers()) }).await?;
         input.send(request.body().clone()).await.map_err(closed)
