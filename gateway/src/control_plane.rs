@@ -3,14 +3,17 @@
 //! - `routes` selects those routes, and describes them in OpenAPI.
 //! - `catalog` feeds the cluster client from the master's applied state.
 //! - `limits` bounds the number, size and duration of requests.
+//! - `security` connects the access gate to the catalog.
 //!
 //! Requests are not counted in the `stele_http_*` metrics. Those measure client traffic, and alerts depend on them.
 
 mod catalog;
 mod limits;
 mod routes;
+mod security;
 
 use crate::app::{App, Role};
+use crate::gate::Gate;
 use crate::rest::{self, ApiError};
 use axum::Router;
 use axum::body::Body;
@@ -22,9 +25,11 @@ use cluster_client::Cluster;
 use common::threads::Pool;
 use common::{Error, Result};
 use futures::future::BoxFuture;
+use protocol::config::MasterConfig;
 use protocol::rpc::http_api::{CatalogSource, HttpApi};
 use protocol::runtime::RuntimeEnv;
 use query::Sql;
+use security::FollowedGate;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use tokio_util::task::AbortOnDropHandle;
@@ -40,6 +45,8 @@ const SQL_MEMORY_BYTES: usize = 16 << 20;
 #[derive(Debug)]
 pub struct ControlPlane {
     router: Router,
+    gate: Arc<Gate>,
+    _gate_task: AbortOnDropHandle<()>,
     /// Handlers must never delay Raft or the renewal of leases.
     threads: Pool,
 }
@@ -48,19 +55,30 @@ impl ControlPlane {
     /// The API of the master that listens on `listen` and has the catalog `source`.
     ///
     /// # Errors
-    /// `InvalidArgument` if an entry of `allowed_hosts` is not a host name; `Unavailable` if no threads can be started.
-    pub fn new(listen: SocketAddr, allowed_hosts: &[String], source: Arc<dyn CatalogSource>, env: &RuntimeEnv) -> Result<Self> {
+    /// `InvalidArgument` for `allowed_hosts` or an authentication setting; `Unavailable` if no threads can be started.
+    pub fn new(listen: SocketAddr, config: &MasterConfig, source: Arc<dyn CatalogSource>, env: &RuntimeEnv) -> Result<Self> {
         let (cluster, feed) = Cluster::in_master(&own_address(listen).to_string(), env)?;
         let follower = Arc::new(CatalogFollower::new(source, cluster.clone(), feed));
         let app = App::new(Role::Master, cluster.clone(), Sql::within(cluster, SQL_MEMORY_BYTES)?);
+        let name = config.advertise.clone().unwrap_or_else(|| listen.to_string());
+        let gate = Gate::new(&config.auth, app.cluster.clone(), app.sql.clone(), name)?;
+        let followed = FollowedGate { gate: gate.clone(), follower: follower.clone() };
         let document = routes::document();
         // The last layer runs first.
         let api = rest::api_routes(Arc::new(app), &document)
             .route_layer(from_fn_with_state(follower, catalog::keep_current))
             .route_layer(from_fn_with_state(limits::slots(), limits::enforce))
             .route_layer(from_fn(routes::reject_gateway_routes));
-        let router = rest::guard_unobserved(rest::site(api, document), listen, allowed_hosts)?;
-        Ok(Self { router, threads: Pool::new(env.threads, "control-plane", THREADS)? })
+        let router = rest::guard_unobserved(rest::site(api, document), gate.clone(), listen, &config.allowed_hosts)?;
+        let router = router.layer(from_fn_with_state(followed.clone(), security::prepare));
+        let threads = Pool::new(env.threads, "control-plane", THREADS)?;
+        let token_folder = config.auth.generates_first_token().then(|| config.data_dir.clone());
+        Ok(Self { router, gate, _gate_task: AbortOnDropHandle::new(threads.spawn(followed.run(token_folder))), threads })
+    }
+
+    /// A future that writes the remaining audit events. Await it just before the master stops.
+    pub fn final_audit_flush(&self) -> BoxFuture<'static, ()> {
+        Box::pin(self.gate.clone().flush_audit())
     }
 }
 

@@ -8,6 +8,7 @@
 //! - `control_plane` is the [`ControlPlane`]: the admin console and the REST routes that a master serves.
 //! - `app` is the state that the REST handlers share. `row_codecs` is its cache of JSON row codecs.
 //! - [`api`] exports the REST response types that clients deserialize.
+//! - `gate` authenticates, authorizes and audits requests, and applies quotas.
 //! - `admission` is admission control for writes.
 //! - `observe` measures and traces requests, and `metrics` declares the metrics.
 //! - `telemetry` reports to the master leader and queries it. `queries` tracks running queries.
@@ -21,6 +22,7 @@ pub mod bigtable;
 mod connections;
 mod control_plane;
 mod dag;
+mod gate;
 mod metrics;
 mod observe;
 mod queries;

@@ -4,6 +4,7 @@ use crate::admission::Admission;
 use crate::app::{App, Role};
 use crate::bigtable;
 use crate::connections;
+use crate::gate::Gate;
 use crate::rest::{Routes, router};
 use crate::shutdown_delay::ShutdownDelay;
 use crate::telemetry::Reporter;
@@ -38,6 +39,7 @@ const RUNNER_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Gateway {
     address: SocketAddr,
     cluster: Arc<Cluster>,
+    gate: Arc<Gate>,
     delay: ShutdownDelay,
     stop: CancellationToken,
     server: JoinHandle<()>,
@@ -45,7 +47,7 @@ pub struct Gateway {
     runner: Option<Arc<Runner>>,
     /// Sends telemetry to the master leader. Stops when dropped.
     reporter: Reporter,
-    /// Look after derived tables.
+    /// Background tasks for derived tables and the audit log.
     _guards: Vec<AbortOnDropHandle<()>>,
     /// For requests alone: a small read must not wait until the runner, or a tablet server of this process, has done its next step.
     _threads: Pool,
@@ -79,6 +81,10 @@ impl Gateway {
         let listener = TcpListener::bind(config.listen).await.map_err(unable)?;
         let address = listener.local_addr().map_err(unable)?;
         let name = config.name.unwrap_or_else(|| address.to_string());
+        let gate = Gate::new(&config.auth, cluster.clone(), requests_sql.clone(), name.clone())?;
+        if gate.is_enforced() && !config.auth.is_enabled() && !transport::requires_cluster_certificate() {
+            return Err(Error::invalid("this cluster has authentication on: pass `--auth true`, or `--auth false` to serve without it"));
+        }
         let runner = config.runs.then(|| match config.workers {
             0 => Runner::start_gateway(None, config.pod_runners, cluster.clone(), sql.clone(), name.clone()),
             count => {
@@ -90,6 +96,7 @@ impl Gateway {
             runner.start_alerts(webhook);
         }
         let mut guards = vec![AbortOnDropHandle::new(tokio::spawn(repair_suspects(cluster.clone())))];
+        guards.push(AbortOnDropHandle::new(tokio::spawn(runner::erasure::run(cluster.clone()))));
         guards.extend(config.runs.then(|| AbortOnDropHandle::new(tokio::spawn(verify_daily(cluster.clone())))));
         guards.extend((!config.runs).then(|| AbortOnDropHandle::new(tokio::spawn(runner::drain_changes(cluster.clone())))));
         let admission = Arc::new(Admission::of(config.write_buffer_bytes));
@@ -97,14 +104,15 @@ impl Gateway {
         query::lookup::register_metrics();
         let app = App::new(Role::Gateway, cluster.clone(), requests_sql);
         let app = Arc::new(App { runner: runner.clone(), admission, query_timeout: timeout, ..app });
-        let routes = crate::rest::guard(router(app.clone()).merge(grpc), address, &config.allowed_hosts)?;
-        let routes = Routes::new(delay.announce_in(routes), app.clone(), address, &config.allowed_hosts, delay.flag())?;
+        let routes = crate::rest::guard(router(app.clone()).merge(grpc), gate.clone(), address, &config.allowed_hosts)?;
+        let routes = Routes::new(delay.announce_in(routes), app.clone(), gate.clone(), address, &config.allowed_hosts, delay.flag())?;
         let stop = CancellationToken::new();
         let processors = std::thread::available_parallelism().map_or(MIN_HTTP_THREADS, std::num::NonZero::get);
         let threads = Pool::new(env.threads, "http", processors.max(MIN_HTTP_THREADS))?;
+        guards.push(AbortOnDropHandle::new(threads.spawn(gate.clone().run(None))));
         let server = threads.spawn(connections::serve(listener, routes, stop.clone()));
         let reporter = Reporter::start(app, name, address);
-        Ok(Self { address, cluster, delay, stop, server, runner, reporter, _guards: guards, _threads: threads })
+        Ok(Self { address, cluster, gate, delay, stop, server, runner, reporter, _guards: guards, _threads: threads })
     }
 
     /// Where it listens, for HTTP/1.1 and HTTP/2.
@@ -144,7 +152,9 @@ impl Gateway {
         };
         tokio::join!(stop_serving, stop_runner, self.reporter.leave());
         let abort = self.server.abort_handle();
-        match tokio::time::timeout(DRAIN_TIMEOUT, self.server).await {
+        let drained = tokio::time::timeout(DRAIN_TIMEOUT, self.server).await;
+        self.gate.flush_audit().await;
+        match drained {
             Ok(Ok(())) => Ok(()),
             Ok(Err(e)) => Err(Error::internal(format!("the HTTP server ended: {e}"))),
             // A client that holds its request open cannot hold the process.

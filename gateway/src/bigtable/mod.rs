@@ -39,6 +39,7 @@ mod server {
 }
 
 pub use server::bigtable_client::BigtableClient;
+pub(crate) use status::of_call as status_of_call;
 
 type Answer = axum::http::Response<tonic::body::Body>;
 

@@ -3,6 +3,7 @@ use super::mutations::Rows;
 use super::server::bigtable_server::Bigtable;
 use super::{counts, names, status};
 use crate::admission::write_each;
+use crate::gate;
 use cluster_client::Cluster;
 use common::row::Committed;
 use common::{Error, Result};
@@ -57,7 +58,7 @@ impl Service {
         parse_slot: Option<ParseSlot>,
     ) -> Result<Vec<Result<Committed>>> {
         names::no_view(view)?;
-        let table = self.cluster.find_writable(names::table(table)?).await?;
+        let table = gate::writable_table(&self.cluster, names::table(table)?).await?;
         check(&entries)?;
         let rows = Rows::of(&table);
         let rows: Vec<_> = entries.into_iter().map(|entry| rows.row(entry.row_key, entry.mutations)).collect();

@@ -40,7 +40,7 @@ impl CatalogFollower {
     }
 
     /// Returns once the catalog has everything that the master had applied before this call.
-    async fn catch_up(&self) -> Result<()> {
+    pub(super) async fn catch_up(&self) -> Result<()> {
         let wanted = self.source.version();
         if wanted == 0 {
             return Err(Error::unavailable("this master has no cluster state yet: wait until it reaches a leader, or use another master"));
@@ -67,7 +67,7 @@ impl CatalogFollower {
     }
 
     /// Runs `work` with a current catalog.
-    async fn during<T>(&self, work: impl Future<Output = T>) -> Result<T> {
+    pub(super) async fn during<T>(&self, work: impl Future<Output = T>) -> Result<T> {
         self.catch_up().await?;
         tokio::select! {
             biased;

@@ -9,8 +9,8 @@ use serde_json::Value;
 
 /// Describes the serving process. It needs no catalog and no leader, so it is exempt from all waits and limits.
 pub(super) const PROCESS: &str = "/v1/admin/process";
-/// Masters serve all routes below this path.
-const ADMIN: &str = "/v1/admin/";
+/// Masters serve all routes below these paths.
+const PREFIXES: [&str; 2] = ["/v1/admin/", "/v1/auth/"];
 /// Masters serve only `GET` and `HEAD` of these routes.
 const READS: [&str; 15] = [
     "/v1/changes",
@@ -43,7 +43,7 @@ const ACTIONS: [&str; 7] = [
 /// Whether masters serve `method`, in upper or lower case, of the route with this template.
 fn is_served(method: &str, route: &str) -> bool {
     let is_read = method.eq_ignore_ascii_case("GET") || method.eq_ignore_ascii_case("HEAD");
-    route.starts_with(ADMIN) || ACTIONS.contains(&route) || (is_read && READS.contains(&route))
+    PREFIXES.iter().any(|prefix| route.starts_with(prefix)) || ACTIONS.contains(&route) || (is_read && READS.contains(&route))
 }
 
 /// Middleware that answers all other routes with 421.

@@ -1,14 +1,14 @@
 //! Change attribution: middleware that reads the author headers, so that `system.changes` records who changed what and why.
 
 use super::problem::ApiError;
-
+use crate::gate;
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use common::{Error, Result};
 use protocol::catalog::Author;
 
-/// The header that names the user.
+/// The header that names the user. An authenticated principal overrides it.
 pub const USER_HEADER: &str = "stele-user";
 /// The header that gives the reason for a change.
 pub const MESSAGE_HEADER: &str = "stele-message";
@@ -27,7 +27,7 @@ pub async fn with_author(request: Request, next: Next) -> Response {
 
 fn author(request: &Request) -> Result<Author> {
     Ok(Author {
-        who: header_text(request, USER_HEADER)?,
+        who: gate::principal().map_or_else(|| header_text(request, USER_HEADER), |principal| Ok(principal.name.clone()))?,
         why: header_text(request, MESSAGE_HEADER)?,
         commit: header_text(request, COMMIT_HEADER)?,
     })

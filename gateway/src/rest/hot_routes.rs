@@ -1,14 +1,15 @@
 //! Direct dispatch of row reads and short SQL requests. Each layer of the router costs a request several allocations and copies.
 //!
 //! A request is dispatched here only if no middleware would reject or change it. Any other request goes through the router, to the
-//! same handlers.
+//! same handlers. Both ways lead through the access gate.
 
 use super::author::{COMMIT_HEADER, MESSAGE_HEADER, USER_HEADER};
 use super::deadline::TIMEOUT_HEADER;
 use super::origin::Policy;
 use super::routes::rows;
-use super::{App, isolated, json, problem};
+use super::{App, gated, isolated, json, problem};
 use crate::admission::Admission;
+use crate::gate::Gate;
 use crate::observe::observe_route;
 use axum::Router;
 use axum::body::HttpBody;
@@ -37,6 +38,7 @@ pub(crate) struct Routes {
 
 struct HotRoutes {
     app: Arc<App>,
+    gate: Arc<Gate>,
     policy: Policy,
     budget: Arc<Admission>,
     /// Set during the shutdown delay, which the router announces.
@@ -57,18 +59,27 @@ impl From<Router> for Routes {
 }
 
 impl Routes {
-    /// The routes of a gateway. `router` must be guarded with the same `listen` and `allowed_hosts`.
+    /// The routes of a gateway. `router` must be guarded with the same `gate`, `listen` and `allowed_hosts`.
     ///
     /// # Errors
     /// `InvalidArgument` if an entry of `allowed_hosts` is not a host name.
     pub(crate) fn new(
         router: Router,
         app: Arc<App>,
+        gate: Arc<Gate>,
         listen: SocketAddr,
         allowed_hosts: &[String],
         is_closing: Arc<AtomicBool>,
     ) -> Result<Self> {
-        Ok(Self { router, hot: Some(HotRoutes { app, policy: Policy::new(listen, allowed_hosts)?, budget: json::budget(), is_closing }) })
+        Ok(Self {
+            router,
+            hot: Some(HotRoutes { app, gate, policy: Policy::new(listen, allowed_hosts)?, budget: json::budget(), is_closing }),
+        })
+    }
+
+    /// Whether requests must carry their client's address, for the audit log.
+    pub(crate) fn needs_peer(&self) -> bool {
+        self.hot.as_ref().is_some_and(|hot| hot.gate.is_enforced())
     }
 
     /// Serves one request.
@@ -88,22 +99,37 @@ impl HotRoutes {
     fn respond(&self, route: HotRoute, mut request: Request) -> BoxFuture<'_, Response> {
         let app = &self.app;
         match route {
-            HotRoute::Row => observed("/v1/tables/{table}/row", request, move |request| async move {
+            HotRoute::Row => self.serve("/v1/tables/{table}/row", request, move |request| async move {
                 let (head, _) = request.into_parts();
                 rows::read_one(app, table_name(head.uri.path()), head.uri.query().unwrap_or_default()).await.into_response()
             }),
-            HotRoute::Rows => observed("/v1/tables/{table}/rows", request, move |request| async move {
+            HotRoute::Rows => self.serve("/v1/tables/{table}/rows", request, move |request| async move {
                 let (head, _) = request.into_parts();
                 let (name, query) = (table_name(head.uri.path()), head.uri.query().unwrap_or_default());
                 rows::read_range(app, name, query, &head.headers).await.into_response()
             }),
             HotRoute::Sql => {
                 json::attach_budget(self.budget.clone(), &mut request);
-                observed(isolated::SQL_ROUTE, request, move |request| async move {
+                self.serve(isolated::SQL_ROUTE, request, move |request| async move {
                     problem::normalise(isolated::forward_sql(State(app.clone()), request).await).await
                 })
             }
         }
+    }
+
+    fn serve<'a, F>(
+        &'a self,
+        template: &'static str,
+        request: Request,
+        handler: impl FnOnce(Request) -> F + Send + 'a,
+    ) -> BoxFuture<'a, Response>
+    where
+        F: Future<Output = Response> + Send + 'a,
+    {
+        if self.gate.is_enforced() {
+            return observed(template, request, move |request| gated::serve(&self.gate, Some(template), request, handler));
+        }
+        observed(template, request, handler)
     }
 }
 

@@ -6,6 +6,7 @@ use super::problem::ApiError;
 use super::routes::{definitions, derived, sql};
 use super::{App, author, deadline, extract};
 use crate::admission::offload;
+use crate::gate;
 use crate::queries::Registration;
 use axum::Router;
 use axum::body::HttpBody;
@@ -52,7 +53,7 @@ pub fn forwarding() -> Router<Arc<App>> {
 /// These routes as a query worker serves them.
 pub fn in_worker(app: Arc<App>) -> Router {
     let router = handlers().into_iter().fold(Router::new(), |router, (path, _, handler)| router.route(path, handler));
-    router.with_state(app).layer(from_fn(author::with_author)).layer(map_request(join_trace))
+    router.with_state(app).layer(from_fn(author::with_author)).layer(from_fn(gate::worker::adopt)).layer(map_request(join_trace))
 }
 
 /// Makes the worker's RPCs children of the gateway's span for this request.
@@ -64,6 +65,7 @@ async fn join_trace(request: Request) -> Request {
 /// Forwards a SQL query, which can be listed and cancelled until its response has ended.
 pub(super) async fn forward_sql(State(app): State<Arc<App>>, request: Request) -> Response {
     let user = request.headers().get(author::USER_HEADER).map(|user| String::from_utf8_lossy(user.as_bytes()).into_owned());
+    let user = gate::principal().map(|principal| principal.name.clone()).or(user);
     let registration = app.queries.register(&user.unwrap_or_default(), app.cluster.clock().now());
     let outcome = registration.run(answer_sql(&app, request, &registration)).await;
     let mut response = outcome.unwrap_or_else(|cancelled| Err(ApiError(cancelled))).into_response();
@@ -129,5 +131,5 @@ async fn query_in_worker(app: &App, head: &Parts, body: &Bytes, timeout: Option<
 
 async fn call_worker(app: &App, head: &Parts, body: &Bytes, workload: Workload, timeout: Option<Duration>) -> Result<Response> {
     let workers = app.sql.workers().ok_or_else(|| Error::internal("this gateway has no query workers"))?;
-    workers.call(Request::from_parts(head.clone(), body.clone()), workload, timeout).await
+    gate::worker::delegate(Request::from_parts(head.clone(), body.clone()), |request| workers.call(request, workload, timeout)).await
 }

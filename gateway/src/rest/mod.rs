@@ -6,16 +6,20 @@
 //! - `hot_routes` passes row reads and short SQL requests to their handlers without the router.
 //! - `origin`, `deadline`, `author` and `parameters` are middleware for origin checks, timeouts, attribution and query
 //!   parameters.
+//! - `gated` passes every request through the access gate, if authentication is on. `authorized` has the handlers' checks.
 //! - `extract`, `json`, `json_limits` and `lines` read requests.
 //! - `row_query` parses the parameters of row reads, and `page` encodes page tokens.
 //! - `encode` formats Arrow results as JSON and CSV.
+//! - `authorized` applies the access policy to the tables that handlers read.
 //! - `system_rows` reads system tables without SQL.
 //! - `problem` builds error responses, and `openapi` documents them.
 
 mod author;
+mod authorized;
 mod deadline;
 mod encode;
 mod extract;
+mod gated;
 mod hot_routes;
 pub(crate) mod isolated;
 mod json;
@@ -38,13 +42,14 @@ use axum::http::StatusCode;
 use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::routing::{delete, get, post, put};
 pub(crate) use hot_routes::Routes;
-pub(crate) use origin::guard_unobserved;
-pub use origin::{check_allowed_host, guard};
+pub use origin::check_allowed_host;
+pub(crate) use origin::{guard, guard_unobserved};
 pub(crate) use problem::reject;
 pub use problem::{ApiError, Problem};
+use routes::auth::{audit, quotas, session, tokens};
 use routes::{
     admin, batch, changes, conditional, dag, definitions, delete, derived, environments, health, ingest, metrics, mutate, operations,
-    queries, rows, runs, snapshots, sql, tables, tablets,
+    privacy, queries, roles, rows, runs, snapshots, sql, tables, tablets,
 };
 use std::sync::Arc;
 use utoipa::OpenApi;
@@ -57,7 +62,9 @@ use utoipa_swagger_ui::SwaggerUi;
         Every error is a problem document (RFC 9457). Responses with status 429 or 503 carry `Retry-After`. The header \
         `stele-timeout: 2.5` sets a deadline in seconds, after which the request fails with 504.\n\n\
         The headers `stele-user`, `stele-message` and `stele-commit` give the author, reason and source version of a change to tables \
-        or definitions. `system.changes` records them."),
+        or definitions. `system.changes` records them.\n\n\
+        If authentication is on, every route except the health probes needs `Authorization: Bearer TOKEN`. The author is then the \
+        token's principal."),
     paths(
         tables::create, tables::change, tables::list, tables::get, tables::delete, tables::set_watermark,
         rows::one, rows::range, mutate::mutate, delete::range, conditional::check, conditional::modify, ingest::ingest, ingest::open, ingest::close,
@@ -69,9 +76,11 @@ use utoipa_swagger_ui::SwaggerUi;
         environments::list, environments::promote, environments::diff, environments::discard,
         admin::masters, admin::remove_master, admin::servers, admin::drain, admin::undrain, tablets::list, admin::procedures, admin::begin, admin::cancel,
         snapshots::list, snapshots::take, snapshots::discard, snapshots::schedule, snapshots::unschedule, snapshots::protect,
-        snapshots::unprotect,
+        snapshots::unprotect, privacy::erase, privacy::erasures, privacy::receipt,
         operations::process, operations::overview, operations::history, operations::gateways, operations::tables, operations::table,
         operations::heat_map, operations::hot_keys, queries::list, queries::cancel, changes::list, dag::graph, dag::status, dag::details,
+        session::whoami, session::login, tokens::list_tokens, tokens::issue_token, tokens::rotate_token, tokens::revoke_token,
+        quotas::list_quotas, quotas::set_quota, quotas::remove_quota, audit::list_audit_events, roles::list,
         health::health, health::ready, health::cluster, metrics::scrape,
     ),
     tags(
@@ -80,6 +89,7 @@ use utoipa_swagger_ui::SwaggerUi;
         (name = "sql", description = "Queries over all tables"),
         (name = "derived", description = "Derived tables: incremental materialized views defined by SQL"),
         (name = "admin", description = "Administration of servers, tablets, snapshots and backups"),
+        (name = "auth", description = "Logins, API tokens, roles, quotas and the audit log"),
         (name = "cluster", description = "Health probes, metrics and cluster layout"),
     )
 )]
@@ -87,7 +97,7 @@ struct Api;
 
 /// The OpenAPI document of a gateway.
 pub(crate) fn document() -> serde_json::Value {
-    openapi::with_errors(serde_json::json!(Api::openapi()))
+    openapi::with_security(openapi::with_errors(serde_json::json!(Api::openapi())))
 }
 
 /// All routes of a gateway.
@@ -123,6 +133,8 @@ pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
         .route("/v1/rows:batchGet", post(batch::get))
         .merge(isolated::forwarding())
         .route("/v1/derived", get(derived::list))
+        .route("/v1/privacy/erasures", post(privacy::erase).get(privacy::erasures))
+        .route("/v1/privacy/erasures/{id}", get(privacy::receipt))
         .route("/v1/environments", get(environments::list))
         .route("/v1/environments/{environment}/promote", post(environments::promote))
         .route("/v1/environments/{environment}/diff/{other}", get(environments::diff))
@@ -168,6 +180,15 @@ pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
         .route("/v1/admin/snapshots/{table}/{name}", delete(snapshots::discard))
         .route("/v1/admin/tables/{table}/schedule", put(snapshots::schedule).delete(snapshots::unschedule))
         .route("/v1/admin/tables/{table}/protection", put(snapshots::protect).delete(snapshots::unprotect))
+        .route("/v1/auth/whoami", get(session::whoami))
+        .route("/v1/auth/login", post(session::login))
+        .route("/v1/auth/tokens", get(tokens::list_tokens).post(tokens::issue_token))
+        .route("/v1/auth/tokens/{id}", delete(tokens::revoke_token))
+        .route("/v1/auth/tokens/{id}/rotate", post(tokens::rotate_token))
+        .route("/v1/auth/quotas", get(quotas::list_quotas))
+        .route("/v1/auth/quotas/{scope}/{name}", put(quotas::set_quota).delete(quotas::remove_quota))
+        .route("/v1/auth/audit", get(audit::list_audit_events))
+        .route("/v1/auth/roles", get(roles::list))
         .route("/v1/cluster", get(health::cluster))
         .route("/healthz", get(health::health))
         .route("/readyz", get(health::ready))
@@ -188,7 +209,7 @@ mod tests {
         for path in ["/v1/tables/{table}/rows", "/v1/tables/{table}/ingest", "/v1/sql", "/v1/derived/{table}/backfill", "/readyz"] {
             assert!(paths.contains_key(path), "{path}");
         }
-        assert_eq!(paths.len(), 69);
+        assert_eq!(paths.len(), 80);
         assert!(api["components"]["schemas"]["Problem"]["properties"]["detail"].is_object());
     }
 }

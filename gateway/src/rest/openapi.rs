@@ -1,4 +1,4 @@
-//! Error responses in the OpenAPI document.
+//! Error responses and the security scheme in the OpenAPI document.
 //!
 //! Most errors come from middleware, extractors or the cluster rather than from one handler, so they are added to every operation here.
 
@@ -6,10 +6,11 @@ use super::problem::PROBLEM;
 use serde_json::{Map, Value, json};
 
 /// Any operation can fail in these ways.
-const COMMON: [(&str, &str); 7] = [
+const COMMON: [(&str, &str); 8] = [
     ("400", "a parameter, a header or the body is invalid"),
-    ("403", "a cross-origin write, or a Host header that this server does not accept"),
-    ("429", "the gateway or the cluster is overloaded"),
+    ("401", "the token is missing, unknown or expired"),
+    ("403", "a missing right, a cross-origin write, or a Host header that this server does not accept"),
+    ("429", "the gateway or the cluster is overloaded, or a quota is reached"),
     ("500", "an internal error, or damaged stored data"),
     ("503", "a part of the cluster is unavailable"),
     ("504", "the deadline has passed"),
@@ -31,6 +32,14 @@ pub fn with_errors(mut api: Value) -> Value {
             }
         }
     }
+    api
+}
+
+/// Declares the bearer token. It is optional, because authentication may be off.
+pub fn with_security(mut api: Value) -> Value {
+    api["components"]["securitySchemes"] =
+        json!({ "token": { "type": "http", "scheme": "bearer", "description": "an API token or a JWT" } });
+    api["security"] = json!([{ "token": [] }, {}]);
     api
 }
 

@@ -3,11 +3,13 @@
 //! A web page can send a `POST` to any address without a preflight, so writes from other origins are rejected. A page can also point its
 //! own host name at 127.0.0.1 and then read, so a loopback listener accepts only host names that it knows.
 
+use super::gated;
 use super::problem::reject;
+use crate::gate::Gate;
 use crate::metrics;
 use crate::observe::observe;
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::{MatchedPath, Request, State};
 use axum::http::header::{CONTENT_TYPE, HOST, ORIGIN, X_CONTENT_TYPE_OPTIONS};
 use axum::http::uri::Authority;
 use axum::http::{HeaderValue, StatusCode, Version};
@@ -22,18 +24,24 @@ const PROBES: [&str; 2] = ["/healthz", "/readyz"];
 /// In `allowed_hosts`, turns the `Host` check off. It allows no origin.
 const ANY_HOST: &str = "*";
 
-/// Adds the origin and host checks to all routes of a gateway that listens on `listen`, and observes their requests.
+/// The checks in front of all routes of a listener.
+struct Checks {
+    policy: Policy,
+    gate: Arc<Gate>,
+}
+
+/// Adds the origin and host checks and `gate` to all routes of a gateway that listens on `listen`, and observes their requests.
 ///
 /// # Errors
 /// `InvalidArgument` if an entry of `allowed_hosts` is not a host name.
-pub fn guard(router: Router, listen: SocketAddr, allowed_hosts: &[String]) -> Result<Router> {
+pub(crate) fn guard(router: Router, gate: Arc<Gate>, listen: SocketAddr, allowed_hosts: &[String]) -> Result<Router> {
     metrics::register();
-    Ok(router.layer(from_fn_with_state(Arc::new(Policy::new(listen, allowed_hosts)?), observe_and_enforce)))
+    Ok(router.layer(from_fn_with_state(Arc::new(Checks { policy: Policy::new(listen, allowed_hosts)?, gate }), observe_and_enforce)))
 }
 
 /// As [`guard`], without request metrics and traces.
-pub(crate) fn guard_unobserved(router: Router, listen: SocketAddr, allowed_hosts: &[String]) -> Result<Router> {
-    Ok(router.layer(from_fn_with_state(Arc::new(Policy::new(listen, allowed_hosts)?), only_enforce)))
+pub(crate) fn guard_unobserved(router: Router, gate: Arc<Gate>, listen: SocketAddr, allowed_hosts: &[String]) -> Result<Router> {
+    Ok(router.layer(from_fn_with_state(Arc::new(Checks { policy: Policy::new(listen, allowed_hosts)?, gate }), only_enforce)))
 }
 
 /// Validates one entry of `allowed_hosts`.
@@ -49,17 +57,22 @@ fn parse_allowed_host(host: &str) -> Result<String> {
     host_name(host).filter(|name| !name.contains('*')).ok_or_else(invalid)
 }
 
-async fn only_enforce(State(policy): State<Arc<Policy>>, request: Request, next: Next) -> Response {
-    enforce(policy, request, next).await
+async fn only_enforce(State(checks): State<Arc<Checks>>, request: Request, next: Next) -> Response {
+    enforce(checks, request, next).await
 }
 
 /// One layer does both, because each layer costs several allocations a request.
-async fn observe_and_enforce(State(policy): State<Arc<Policy>>, request: Request, next: Next) -> Response {
-    observe(request, move |request| enforce(policy, request, next)).await
+async fn observe_and_enforce(State(checks): State<Arc<Checks>>, request: Request, next: Next) -> Response {
+    observe(request, move |request| enforce(checks, request, next)).await
 }
 
-async fn enforce(policy: Arc<Policy>, request: Request, next: Next) -> Response {
-    let mut response = match policy.check(&request) {
+async fn enforce(checks: Arc<Checks>, request: Request, next: Next) -> Response {
+    let mut response = match checks.policy.check(&request) {
+        Ok(()) if checks.gate.is_enforced() => {
+            let route = request.extensions().get::<MatchedPath>().cloned();
+            // Boxed, so that a cluster without authentication does not carry this future.
+            Box::pin(gated::serve(&checks.gate, route.as_ref().map(MatchedPath::as_str), request, |request| next.run(request))).await
+        }
         Ok(()) => next.run(request).await,
         Err(detail) => reject(StatusCode::FORBIDDEN, &detail),
     };

@@ -13,10 +13,13 @@
 //! - `admin`, `tablets` and `snapshots` serve operators.
 //! - `operations` summarizes the cluster's state, load and hot keys. `queries` lists and cancels running queries.
 //! - `dag` shows the graph of derived tables, and `changes` the audit log.
+//! - `auth` has logins, tokens, quotas and audit events. `roles` shows the access policy.
+//! - `privacy` erases data subjects.
 //! - `health` has the liveness and readiness probes, and the cluster layout.
 //! - `metrics` serves Prometheus.
 
 pub(crate) mod admin;
+pub(crate) mod auth;
 pub(super) mod batch;
 pub(super) mod changes;
 pub(super) mod conditional;
@@ -30,7 +33,9 @@ pub(crate) mod ingest;
 pub(super) mod metrics;
 pub(super) mod mutate;
 pub(crate) mod operations;
+pub(crate) mod privacy;
 pub(crate) mod queries;
+pub(super) mod roles;
 pub(super) mod rows;
 pub(super) mod runs;
 pub(super) mod snapshots;

@@ -1,0 +1,49 @@
+//! HTTP authentication: reads a token from the `Authorization` header, and tells clients where to get one.
+
+use axum::http::HeaderValue;
+use axum::http::header::CONTENT_SECURITY_POLICY;
+use axum::response::Response;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use common::{Error, Result};
+use protocol::config::AuthConfig;
+use std::borrow::Cow;
+
+/// Makes a browser ask for a password.
+pub(super) const BASIC_CHALLENGE: &str = "Basic realm=\"stele: use a token as the password\"";
+
+/// The token of an `Authorization` header. Browsers repeat Basic credentials by themselves, so only static pages accept those.
+pub(super) fn token(header: Option<&HeaderValue>, accepts_basic: bool) -> Result<Cow<'_, str>> {
+    let missing = "the request has no token: run `stele login`, set STELE_TOKEN, or send the header `Authorization: Bearer TOKEN`";
+    let found = header.and_then(|header| str::from_utf8(header.as_bytes()).ok()?.split_once(' ')).and_then(|(scheme, value)| {
+        if scheme.eq_ignore_ascii_case("bearer") {
+            return Some(value.trim_ascii().into());
+        }
+        (accepts_basic && scheme.eq_ignore_ascii_case("basic")).then(|| basic_password(value))?.map(Cow::from)
+    });
+    found.ok_or_else(|| Error::unauthenticated(missing))
+}
+
+fn basic_password(encoded: &str) -> Option<String> {
+    Some(String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()?.split_once(':')?.1.to_owned())
+}
+
+/// The `WWW-Authenticate` header of a 401. It names the OIDC provider, so that a login needs no public route.
+pub(super) fn bearer_challenge(config: &AuthConfig) -> Result<HeaderValue> {
+    let (Some(issuer), Some(client)) = (&config.oidc_issuer, &config.oidc_client_id) else {
+        return Ok(HeaderValue::from_static("Bearer realm=\"stele\""));
+    };
+    let is_plain = issuer.chars().chain(client.chars()).all(|c| c.is_ascii_graphic() && !matches!(c, '"' | '\\'));
+    let header = format!("Bearer realm=\"stele\", issuer=\"{issuer}\", client_id=\"{client}\"").parse().ok().filter(|_| is_plain);
+    header.ok_or_else(|| Error::invalid("oidc_issuer or oidc_client_id is invalid: write ASCII without spaces, quotes or backslashes"))
+}
+
+/// Lets the console's login page call the OIDC provider at `origin`.
+pub(super) fn allow_provider(response: &mut Response, origin: &str) {
+    if let Some(policy) = response.headers_mut().get_mut(CONTENT_SECURITY_POLICY)
+        && let Ok(text) = policy.to_str()
+        && let Ok(widened) = text.replace("connect-src 'self'", &format!("connect-src 'self' {origin}")).parse()
+    {
+        *policy = widened;
+    }
+}

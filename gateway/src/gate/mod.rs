@@ -1,0 +1,18 @@
+//! The access gate: authenticates each client request, checks its route's rule, applies quotas and audits it.
+//!
+//! - `rules` is the default-deny table of routes, and `route` matches a request with it.
+//! - `credentials` reads the `Authorization` header, and builds the challenge of a 401.
+//! - `state` is the [`Gate`] of one listener, and `pipeline` takes a request through it.
+//! - `context` gives handlers the principal, and collects the tables and tagged columns that they use.
+//! - [`worker`] carries that context to a query worker and back.
+
+mod context;
+mod credentials;
+mod pipeline;
+mod route;
+mod rules;
+mod state;
+pub mod worker;
+
+pub use context::{audit_object, audit_read, identity, principal, use_tables, writable_table};
+pub use state::Gate;

@@ -1,0 +1,176 @@
+//! The request pipeline of a gate: authentication, the route's rule, quotas, the handler, and the audit log, in this order.
+
+use super::context::{Context, Source, Usage, missing_table};
+use super::credentials;
+use super::route::Route;
+use super::rules::Rule;
+use super::state::Gate;
+use auth::audit::{Entry, Event, Kind};
+use auth::{Directory, Identity, Permit};
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::Response;
+use common::{Error, ErrorKind, Result};
+use futures::StreamExt;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::Code;
+
+/// After this wait for its audit row, an admin action runs anyway: it may be the one that repairs the cluster.
+const ACTION_AUDIT_TIMEOUT: Duration = Duration::from_secs(2);
+/// After this wait for its audit row, a read of tagged columns fails.
+const READ_AUDIT_TIMEOUT: Duration = Duration::from_secs(15);
+
+impl Gate {
+    /// Serves a request that has matched the route `template`. The handler does not see the credential.
+    ///
+    /// Rare waits are boxed, so that the future of a row read stays small.
+    ///
+    /// # Errors
+    /// `Unauthenticated`, `PermissionDenied`, `ResourceExhausted` for a quota, and `Unavailable` if a read cannot be audited.
+    pub async fn serve<F>(
+        self: &Arc<Self>,
+        template: Option<&str>,
+        mut request: Request,
+        handler: impl FnOnce(Request) -> F,
+    ) -> Result<Response>
+    where
+        F: Future<Output = Response>,
+    {
+        let route = Route::of(template, &request);
+        let header = request.headers_mut().remove(AUTHORIZATION);
+        if needs_no_principal(route.rule, header.as_ref()) {
+            return self.finish_public(route.rule, handler(request).await);
+        }
+        let directory = self.authenticator.directory(&self.cluster.catalog());
+        let identity = self.authenticate(&route, &directory, header.as_ref()).await?;
+        let context = self.admit(&route, &identity, &directory)?;
+        let action = if route.is_admin_action() { Some(Box::pin(self.begin_action(&route, &identity)).await) } else { None };
+        let response = context.clone().scope(handler(request)).await;
+        let Usage { reads, object, permits, .. } = context.take_usage();
+        self.audit_outcome(&route, &identity, action, object, status_of(&response));
+        if !reads.is_empty() {
+            Box::pin(self.audit_reads(route.event(Kind::Read, Some(&identity), Some(response.status().as_u16())), reads)).await?;
+        }
+        if response.status() == StatusCode::NOT_FOUND && self.must_hide_suggestions(&route, &identity) {
+            return Err(missing_table(&route.table()));
+        }
+        Ok(hold_until_end(response, permits))
+    }
+
+    fn finish_public(&self, rule: Option<Rule>, mut response: Response) -> Result<Response> {
+        match (rule, &self.provider_origin) {
+            (Some(Rule::Probe), _) if response.status().is_server_error() => {
+                return Err(Error::unavailable("not ready: see the server's log"));
+            }
+            (Some(Rule::ConsoleFile), Some(origin)) => credentials::allow_provider(&mut response, origin),
+            _ => {}
+        }
+        Ok(response)
+    }
+
+    async fn authenticate(&self, route: &Route<'_>, directory: &Directory, header: Option<&HeaderValue>) -> Result<Arc<Identity>> {
+        let outcome = match credentials::token(header, route.rule == Some(Rule::ApiDocs)) {
+            Ok(token) => self.authenticator.authenticate(directory, &token).await,
+            Err(e) => Err(e),
+        };
+        let event = match &outcome {
+            Ok(identity) if identity.mark_used() || route.rule == Some(Rule::Login) => route.event(Kind::Login, Some(identity), None),
+            Err(e) if e.kind == ErrorKind::Unauthenticated => route.event(Kind::Denial, None, Some(e.kind.row().http)),
+            _ => return outcome,
+        };
+        self.audit.record(event);
+        outcome
+    }
+
+    fn admit(self: &Arc<Self>, route: &Route<'_>, identity: &Arc<Identity>, directory: &Arc<Directory>) -> Result<Arc<Context>> {
+        let (name, caller) = (&identity.principal.name, || self.sql.caller_for(Some(identity.principal.clone())));
+        route.authorize(caller).inspect_err(|e| self.audit_outcome(route, identity, None, None, e.kind.row().http))?;
+        let context = Context::new(Source::Client { gate: self.clone(), identity: identity.clone(), directory: directory.clone() });
+        if let Some(quota) = directory.principal_quota(name).filter(|_| route.is_metered()) {
+            context.usage.lock().admit(self, quota, name)?;
+        }
+        if !directory.table_quotas().is_empty() && route.uses_rows() {
+            let table = route.table();
+            // A principal must neither notice nor use up the quota of a hidden table.
+            if directory.table_quotas().contains_key(&*table) && (route.rule != Some(Rule::HandlerRows) || caller().sees(&table)) {
+                context.use_tables([&*table])?;
+            }
+        }
+        Ok(context)
+    }
+
+    /// Writes the audit row ahead of an action, so that neither a crash nor a disconnect hides the action.
+    async fn begin_action(&self, route: &Route<'_>, identity: &Identity) -> Box<Entry> {
+        let (entry, ticket) = self.audit.begin(route.event(Kind::Admin, Some(identity), None));
+        if !self.audit.is_durable_within(ticket, ACTION_AUDIT_TIMEOUT).await {
+            let Event { principal, action, object, .. } = &entry.event;
+            tracing::warn!(?principal, ?action, ?object, "an admin action runs before its audit row is durable");
+        }
+        Box::new(entry)
+    }
+
+    fn audit_outcome(&self, route: &Route<'_>, identity: &Identity, action: Option<Box<Entry>>, object: Option<String>, status: u16) {
+        let is_denial = status == StatusCode::FORBIDDEN;
+        if !is_denial && action.is_none() {
+            return;
+        }
+        let mut event = route.event(if is_denial { Kind::Denial } else { Kind::Admin }, Some(identity), Some(status));
+        event.object = object.unwrap_or(event.object);
+        if let Some(mut entry) = action {
+            entry.event = event;
+            self.audit.complete(*entry);
+        } else {
+            self.audit.record(event);
+        }
+    }
+
+    async fn audit_reads(&self, event: Event, reads: Vec<(String, Vec<String>)>) -> Result<()> {
+        let tickets: Vec<_> =
+            reads.into_iter().map(|(object, columns)| self.audit.record(Event { object, columns, ..event.clone() })).collect();
+        for ticket in tickets {
+            if !self.audit.is_durable_within(ticket, READ_AUDIT_TIMEOUT).await {
+                return Err(Error::unavailable("the response has tagged columns, and system.audit cannot be written: retry later"));
+            }
+        }
+        Ok(())
+    }
+
+    /// The handlers of these rules do not know the caller.
+    fn must_hide_suggestions(&self, route: &Route<'_>, identity: &Identity) -> bool {
+        matches!(route.rule, Some(Rule::Table(_) | Rule::Inspect)) && !self.sql.caller_for(Some(identity.principal.clone())).is_admin()
+    }
+}
+
+fn needs_no_principal(rule: Option<Rule>, header: Option<&HeaderValue>) -> bool {
+    match rule {
+        Some(Rule::Probe | Rule::ConsoleFile) => true,
+        Some(Rule::Metrics) => header.is_some_and(|header| transport::is_metrics_token(header.as_bytes())),
+        _ => false,
+    }
+}
+
+fn is_grpc(response: &Response) -> bool {
+    response.headers().get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+}
+
+/// The HTTP status, with 403 for a denied gRPC call.
+fn status_of(response: &Response) -> u16 {
+    let is_denied = |code: &HeaderValue| Code::from_bytes(code.as_bytes()) == Code::PermissionDenied;
+    let is_denied_call = is_grpc(response) && response.headers().get("grpc-status").is_some_and(is_denied);
+    if is_denied_call { StatusCode::FORBIDDEN } else { response.status() }.as_u16()
+}
+
+/// Keeps a streamed response counted as running. The Bigtable API has finished its work before it responds.
+fn hold_until_end(response: Response, permits: Vec<Permit>) -> Response {
+    if permits.is_empty() || is_grpc(&response) || response.body().size_hint().exact().is_some() {
+        return response;
+    }
+    let hold = move |chunk| {
+        let _held = &permits;
+        chunk
+    };
+    response.map(|body| Body::from_stream(body.into_data_stream().map(hold)))
+}

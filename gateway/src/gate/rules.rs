@@ -1,0 +1,213 @@
+//! The access rule of every route. A route without a rule is refused, even to admins.
+
+use access::Right;
+use axum::http::Method;
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+/// What a route requires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rule {
+    /// No credential: a health probe.
+    Probe,
+    /// No credential: the console's static files, which show the login form and hold no cluster state.
+    ConsoleFile,
+    /// Any principal. A browser may send its token as the password of HTTP Basic authentication.
+    ApiDocs,
+    /// Any principal. The request is audited as a login.
+    Login,
+    /// Any principal.
+    Authenticated,
+    /// The handler authorizes the request, or filters its response.
+    Handler,
+    /// As `Handler`, and the request counts against the quota of the table in its path.
+    HandlerRows,
+    /// As `Handler`, and the request is audited.
+    HandlerChange,
+    /// The metrics token, or the `monitor` right.
+    Metrics,
+    /// The `deploy` right on anything. The handler checks the tables of the project.
+    Compile,
+    /// As `Compile`, and the request is audited.
+    Apply,
+    /// A right on the table in the path.
+    Table(Right),
+    /// Unrestricted reading of the table in the path, and of its inputs.
+    Inspect,
+    /// The `admin` right.
+    Admin,
+}
+
+/// Each route is its methods and its template. `GET` includes `HEAD`.
+const RULES: &[(Rule, &[&str])] = &[
+    (Rule::Probe, &["GET /healthz", "GET /readyz"]),
+    (Rule::ConsoleFile, &["GET /", "GET /console", "GET /console/", "GET /console/{*path}"]),
+    (Rule::ApiDocs, &["GET /docs", "GET /docs/", "GET /docs/{*rest}", "GET /openapi.json"]),
+    (Rule::Login, &["POST /v1/auth/login"]),
+    (Rule::Metrics, &["GET /metrics"]),
+    (
+        Rule::Authenticated,
+        &[
+            "GET /v1/auth/whoami",
+            "GET /v1/admin/process",
+            // These only answer that a method is not implemented.
+            "POST /google.bigtable.v2.Bigtable/{method}",
+            "POST /google.bigtable.admin.v2.BigtableTableAdmin/{method}",
+            "POST /google.bigtable.admin.v2.BigtableInstanceAdmin/{method}",
+        ],
+    ),
+    (
+        Rule::Handler,
+        &[
+            "POST /v1/sql",
+            "POST /v1/rows:batchGet",
+            "GET /v1/tables",
+            "GET /v1/tables/{table}",
+            "GET /v1/derived",
+            "GET /v1/derived/sql-versions",
+            "GET /v1/derived/{table}/lineage",
+            "GET /v1/environments",
+            "GET /v1/environments/{environment}/diff/{other}",
+            "POST /google.bigtable.v2.Bigtable/MutateRow",
+            "POST /google.bigtable.v2.Bigtable/MutateRows",
+        ],
+    ),
+    (
+        Rule::HandlerRows,
+        &[
+            "GET /v1/tables/{table}/row",
+            "GET /v1/tables/{table}/rows",
+            "POST /v1/tables/{table}/row/check",
+            "POST /v1/tables/{table}/row/modify",
+        ],
+    ),
+    (
+        Rule::HandlerChange,
+        &[
+            "POST /v1/tables",
+            "PUT /v1/tables/{table}",
+            "POST /v1/environments/{environment}/promote",
+            "DELETE /v1/environments/{environment}",
+        ],
+    ),
+    (
+        Rule::Compile,
+        &[
+            "POST /v1/derived/validate",
+            "POST /v1/derived/plan",
+            "POST /v1/derived/preview",
+            "POST /v1/derived/lint",
+            "POST /v1/derived/bounds",
+            "POST /v1/derived/test",
+        ],
+    ),
+    (Rule::Apply, &["POST /v1/derived/apply"]),
+    (
+        Rule::Table(Right::Write),
+        &[
+            "POST,DELETE /v1/tables/{table}/rows",
+            "POST /v1/tables/{table}/ingest",
+            "GET,POST /v1/tables/{table}/ingest/packed",
+            "PUT,DELETE /v1/tables/{table}/ingests/{ingest}",
+            "PUT /v1/tables/{table}/watermark",
+        ],
+    ),
+    (
+        Rule::Table(Right::Deploy),
+        &[
+            "DELETE /v1/tables/{table}",
+            "POST /v1/derived/{table}/backfill",
+            "POST /v1/derived/{table}/release",
+            "POST /v1/derived/{table}/invalidate",
+            "POST /v1/derived/{table}/cancel",
+            "POST /v1/derived/{table}/pause",
+            "POST /v1/derived/{table}/resume",
+        ],
+    ),
+    (
+        Rule::Inspect,
+        &[
+            "GET /v1/derived/{table}",
+            "GET /v1/derived/{table}/explain",
+            "GET /v1/derived/{table}/render",
+            "GET /v1/derived/{table}/runs",
+            "POST /v1/derived/{table}/verify",
+            "POST /v1/derived/{table}/audit",
+        ],
+    ),
+    (
+        Rule::Admin,
+        &[
+            "GET /v1/cluster",
+            "GET /v1/changes",
+            "GET /v1/dag",
+            "GET /v1/dag/status",
+            "GET /v1/derived/{table}/details",
+            "GET /v1/runs",
+            "GET /v1/runs/{run}",
+            "POST /v1/runs/{run}/cancel",
+            "GET /v1/admin/overview",
+            "GET /v1/admin/history",
+            "GET /v1/admin/gateways",
+            "GET /v1/admin/tables",
+            "GET /v1/admin/tables/{table}",
+            "PUT,DELETE /v1/admin/tables/{table}/schedule",
+            "PUT,DELETE /v1/admin/tables/{table}/protection",
+            "GET /v1/admin/heatmap",
+            "GET /v1/admin/hot-keys",
+            "GET /v1/admin/queries",
+            "DELETE /v1/admin/queries/{query}",
+            "GET /v1/admin/masters",
+            "DELETE /v1/admin/masters/{node}",
+            "GET /v1/admin/servers",
+            "PUT,DELETE /v1/admin/servers/{server}/drain",
+            "GET /v1/admin/tablets",
+            "GET,POST /v1/admin/procedures",
+            "DELETE /v1/admin/procedures/{procedure}",
+            "GET,POST /v1/privacy/erasures",
+            "GET /v1/privacy/erasures/{id}",
+            "GET,POST /v1/admin/snapshots",
+            "DELETE /v1/admin/snapshots/{table}/{name}",
+            "GET,POST /v1/auth/tokens",
+            "DELETE /v1/auth/tokens/{id}",
+            "POST /v1/auth/tokens/{id}/rotate",
+            "GET /v1/auth/quotas",
+            "PUT,DELETE /v1/auth/quotas/{scope}/{name}",
+            "GET /v1/auth/audit",
+            "GET /v1/auth/roles",
+        ],
+    ),
+];
+
+static BY_ROUTE: LazyLock<HashMap<(&str, &str), Rule>> = LazyLock::new(|| entries().collect());
+
+fn entries() -> impl Iterator<Item = ((&'static str, &'static str), Rule)> {
+    let routes = RULES.iter().flat_map(|(rule, routes)| routes.iter().filter_map(|route| Some((route.split_once(' ')?, *rule))));
+    routes.flat_map(|((methods, template), rule)| methods.split(',').map(move |method| ((method, template), rule)))
+}
+
+impl Rule {
+    pub(super) fn of(method: &Method, template: &str) -> Option<Self> {
+        BY_ROUTE.get(&(if method == Method::HEAD { "GET" } else { method.as_str() }, template)).copied()
+    }
+
+    /// Whether requests other than `GET` are audited as admin actions.
+    pub(super) fn is_audited(self) -> bool {
+        matches!(self, Self::Admin | Self::Apply | Self::HandlerChange | Self::Table(Right::Deploy))
+    }
+
+    /// Whether the principal's quota applies. An admin can always remove a quota, and monitoring always works.
+    pub(super) fn is_metered(self) -> bool {
+        !matches!(self, Self::Admin | Self::Metrics | Self::ApiDocs)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_route_has_two_rules() {
+        assert_eq!(entries().count(), BY_ROUTE.len());
+    }
+}

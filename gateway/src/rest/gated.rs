@@ -1,0 +1,29 @@
+//! Passes a request through the access gate, and renders a refusal for REST or gRPC.
+
+use super::problem::ApiError;
+use crate::bigtable;
+use crate::gate::Gate;
+use axum::extract::Request;
+use axum::http::header::WWW_AUTHENTICATE;
+use axum::response::{IntoResponse, Response};
+use common::{Error, ErrorKind};
+use futures::TryFutureExt;
+use std::sync::Arc;
+
+/// Has `handler` serve a request of the route `template`, if an enforced `gate` admits it.
+pub(super) fn serve<F: Future<Output = Response>>(
+    gate: &Arc<Gate>,
+    template: Option<&str>,
+    request: Request,
+    handler: impl FnOnce(Request) -> F,
+) -> impl Future<Output = Response> {
+    gate.serve(template, request, handler).unwrap_or_else(move |error| refusal(gate, template, error))
+}
+
+fn refusal(gate: &Gate, template: Option<&str>, error: Error) -> Response {
+    if template.is_some_and(|template| template.starts_with("/google.bigtable.")) {
+        return bigtable::status_of_call(&error).into_http();
+    }
+    let challenge = (error.kind == ErrorKind::Unauthenticated).then(|| [(WWW_AUTHENTICATE, gate.challenge(template))]);
+    (challenge, ApiError(error)).into_response()
+}
