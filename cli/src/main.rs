@@ -6,6 +6,8 @@
 //! - `table`, `rows`, `ingest`, `sql`: manage, read and load tables.
 //! - `derived`: develops, deploys and operates derived tables.
 //! - `admin`, `inspect`: manage the cluster, and examine stored objects.
+//! - `auth`, `certs`: log in, and manage tokens, quotas and certificates.
+//! - `privacy`: erases data subjects.
 //! - `import`: converts a dbt project.
 //! - `demo`: runs an example project.
 //! - `client`, `project`: the REST client, and the loader of project files.
@@ -15,6 +17,8 @@
 mod terminal;
 
 mod admin;
+mod auth;
+mod certs;
 mod client;
 mod cluster;
 mod config;
@@ -26,6 +30,7 @@ mod ingest;
 mod inspect;
 mod logging;
 mod print;
+mod privacy;
 mod project;
 mod role;
 mod rows;
@@ -44,6 +49,8 @@ use std::process::ExitCode;
 struct Cli {
     #[command(subcommand)]
     command: Command,
+    #[command(flatten)]
+    trust: client::TrustArgs,
 }
 
 #[derive(Debug, Subcommand)]
@@ -77,6 +84,17 @@ enum Command {
     /// Show the available and the effective settings of a role.
     #[command(subcommand)]
     Config(config::ConfigCommand),
+    /// Log in to a cluster, and save the token for later commands.
+    ///
+    /// The variables STELE_TOKEN and STELE_TOKEN_FILE take precedence over a saved login.
+    Login(auth::LoginArgs),
+    /// Delete the saved token of a cluster. This does not revoke the token.
+    Logout(client::UrlArgs),
+    /// Manage API tokens and quotas, and show roles and the audit log.
+    Auth(auth::AuthArgs),
+    /// Create certificates for TLS.
+    #[command(subcommand)]
+    Certs(certs::CertsCommand),
     /// Infer, create, change, list, show and delete tables.
     #[command(subcommand)]
     Table(table::TableCommand),
@@ -96,6 +114,9 @@ enum Command {
     /// Develop, deploy and operate derived tables.
     #[command(subcommand)]
     Derived(derived::DerivedCommand),
+    /// Erase data subjects, and show the receipts.
+    #[command(subcommand)]
+    Privacy(privacy::PrivacyCommand),
     /// Convert a project of another tool into a Stele project.
     #[command(subcommand)]
     Import(import::ImportCommand),
@@ -122,6 +143,7 @@ fn main() -> ExitCode {
 }
 
 fn execute(cli: Cli) -> ExitCode {
+    cli.trust.install();
     // Connections and the disk cache need more than the usual soft limit. Both adapt to the limit that is in force.
     let _ = common::open_files::raise_limit();
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
@@ -175,15 +197,21 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Worker => role::worker().await,
         Command::QueryWorker => {
             logging::start("warn")?;
+            transport::inherit()?;
             ::gateway::query_worker::serve().await?;
             Ok(ExitCode::SUCCESS)
         }
         Command::StageWorker => role::stage_worker().await,
         Command::Cluster(command) => cluster::run(command).await,
         Command::Config(command) => config::run(command),
+        Command::Login(args) => auth::login(args).await,
+        Command::Logout(args) => auth::logout(args).await,
+        Command::Auth(args) => auth::run(args).await,
+        Command::Certs(command) => certs::run(command).await,
         Command::Table(command) => table::run(command).await,
         Command::Rows(command) => rows::run(command).await,
         Command::Ingest(args) => ingest::run(*args).await,
+        Command::Privacy(command) => privacy::run(command).await,
         Command::Import(command) => import::run(command),
         Command::Sql(args) => sql::run(args).await,
         Command::Inspect(command) => inspect::run(command).await,

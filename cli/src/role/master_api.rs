@@ -1,8 +1,10 @@
 //! The admin console and the control-plane routes of `stele master`: connects the `gateway` crate's handlers to a master.
 
 use anyhow::{Context, Result};
+use futures::future::BoxFuture;
 use gateway::ControlPlane;
 use master::Master;
+use protocol::config::MasterConfig;
 use protocol::runtime::RuntimeEnv;
 
 /// Validates the master's `allowed_hosts`, and returns those to use.
@@ -21,10 +23,13 @@ pub fn allowed_hosts(given: &[String], is_variable: bool) -> Result<Vec<String>>
     Ok(valid)
 }
 
-/// Serves the API on the RPC port of `master`, until that stops.
-pub fn serve(master: &Master, allowed_hosts: &[String], env: &RuntimeEnv) -> Result<()> {
-    let api = ControlPlane::new(master.local_addr(), allowed_hosts, master.catalog_source(), env);
-    Ok(master.serve_http(Box::new(api.context("the master cannot serve the console")?))?)
+/// Serves the API on the RPC port of `master`, until that stops. Returns [`ControlPlane::final_audit_flush`].
+pub fn serve(master: &Master, config: &MasterConfig, env: &RuntimeEnv) -> Result<BoxFuture<'static, ()>> {
+    let api =
+        ControlPlane::new(master.local_addr(), config, master.catalog_source(), env).context("the master cannot serve the console")?;
+    let audit_flush = api.final_audit_flush();
+    master.serve_http(Box::new(api))?;
+    Ok(audit_flush)
 }
 
 #[cfg(test)]
