@@ -50,7 +50,8 @@ impl Project {
     pub fn folder(path: &Path) -> Result<Self> {
         anyhow::ensure!(path.is_dir(), "'{}' is not a folder", path.display());
         // One that begins with its sources is no folder of definitions.
-        let whole = path.join("derived").is_dir() || (path.join("sources").is_dir() && !path.ends_with("derived"));
+        let is_without_definitions = path.join("sources").is_dir() || (path.join("access").is_dir() && !holds_definitions(path)?);
+        let whole = path.join("derived").is_dir() || (is_without_definitions && !path.ends_with("derived"));
         if !whole && !holds_definitions(path)? {
             bail!(
                 "'{}' is not a project: it has neither a 'derived' folder nor a definition; create one with `stele derived init FOLDER`",
@@ -89,7 +90,7 @@ impl Project {
 
     /// What says what the derived tables are: `derived/`, `sources/`, `seeds/`, `macros/` and `stele.yaml`.
     pub fn definitions(&self) -> Result<Definitions> {
-        if self.under("derived/").next().is_none() {
+        if self.under("derived/").chain(self.under("access/")).next().is_none() {
             bail!("'{}' has no definitions: add one YAML file per derived table to the 'derived' folder", self.name);
         }
         Ok(self

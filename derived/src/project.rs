@@ -7,6 +7,7 @@
 //! | `derived/*.yaml`, with optional `*.sql` | one derived table each |
 //! | `macros/*.jinja` | macros for SQL |
 //! | `tests/*.yaml` | one unit test each |
+//! | `access/*.yaml` | roles, masks and row policies |
 //! | `stele.yaml` | `variables:` for SQL, `environments:` that override them, `defaults:` by folder, `sql_version:`, and `lint:` settings |
 //!
 //! A broken file fails its own table and blocks that table's dependents. All other tables still compile.
@@ -16,12 +17,16 @@
 //! - `graph`: the dependency graph, with failed and blocked tables.
 //! - `compiler`: incremental compilation.
 //! - `views`: inlines views into their readers.
+//! - `opt_out`, `subject`: exclude opted-out subjects, and infer the subject column of a derived table.
 //! - `sql_versions`: selects the SQL version of each definition.
+//! - `access_files`: reads the access policy. `column_tracer` follows row policies into derived tables.
 //! - `nodes`: the compiled project.
 //! - [`select`]: `--select` expressions.
 //! - [`lint`]: lint rules.
 //! - `deviations`: lint warnings for SQL whose values can differ from PostgreSQL's.
 
+mod access_files;
+mod column_tracer;
 mod compiler;
 mod deviations;
 mod draft;
@@ -29,10 +34,14 @@ mod files;
 mod graph;
 pub mod lint;
 mod nodes;
+mod opt_out;
 pub mod select;
 mod sql_versions;
+mod subject;
 mod views;
 
+pub use access_files::FindTable;
+pub use column_tracer::ColumnTracer;
 pub use compiler::Compiler;
 pub use deviations::deviations;
 pub use files::{FOLDERS, Project, SETTINGS};

@@ -2,11 +2,13 @@
 //!
 //! A session sees the catalog as of its start. An unknown name fails with suggestions of similar names.
 
+use super::authorization::{Caller, ReadLog, ScanGuard};
 use super::error::into_datafusion;
-use super::stored_view::ViewPlanner;
+use super::stored_view::{self, ViewPlanner};
 use super::system;
 use super::table::TabletTable;
 use super::versions::Versions;
+use access::Right;
 use async_trait::async_trait;
 use cluster_client::near;
 use common::Error;
@@ -23,44 +25,57 @@ use std::sync::Arc;
 pub(super) const NO_DATASET: &str = "public";
 
 /// The datasets of the cluster as it was when the session began.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Datasets {
-    catalog: Arc<Catalog>,
-    versions: Arc<Versions>,
-    views: ViewPlanner,
+    pub catalog: Arc<Catalog>,
+    pub versions: Arc<Versions>,
+    pub views: ViewPlanner,
+    pub caller: Caller,
+    pub log: ReadLog,
 }
 
 impl Datasets {
-    pub(super) fn new(catalog: Arc<Catalog>, versions: Arc<Versions>, views: ViewPlanner) -> Self {
-        Self { catalog, versions, views }
+    /// The names of the tables that the caller may read.
+    fn names(&self) -> impl Iterator<Item = &str> {
+        self.catalog.tables.by_name().filter(|table| self.caller.may_read(table)).map(|table| table.name.as_str())
+    }
+
+    /// A table or a view under the caller's access policy. SQL reaches stored rows only through this function.
+    async fn provider(&self, table: &Arc<Table>) -> common::Result<Arc<dyn TableProvider>> {
+        let guard = self.caller.read(table)?.map(|access| ScanGuard { access, log: self.log.clone() });
+        if !table.spec.is_view() {
+            return Ok(Arc::new(TabletTable::new(table.clone(), self.versions.clone(), guard)));
+        }
+        let view = self.views.plan(table, &self.catalog, Arc::new(self.clone())).await?;
+        Ok(Arc::new(match guard {
+            Some(guard) => stored_view::guarded(view, &guard)?,
+            None => view,
+        }))
     }
 }
 
 impl CatalogProvider for Datasets {
     fn schema_names(&self) -> Vec<String> {
-        let names = self.catalog.tables.by_name().filter_map(|t| t.name.split_once('.'));
+        let names = self.names().filter_map(|name| name.split_once('.'));
         let names: BTreeSet<_> = names.map(|(dataset, _)| dataset.to_owned()).collect();
         names.into_iter().collect()
     }
 
     fn schema(&self, name: &str) -> Option<Arc<dyn SchemaProvider>> {
         // An unknown dataset is one without tables, so that a wrong name is met with near ones.
-        let (catalog, versions, views) = (self.catalog.clone(), self.versions.clone(), self.views.clone());
-        Some(Arc::new(Dataset { name: name.to_owned(), catalog, versions, views }))
+        Some(Arc::new(Dataset { name: name.to_owned(), all: self.clone() }))
     }
 }
 
 #[derive(Debug)]
 struct Dataset {
     name: String,
-    catalog: Arc<Catalog>,
-    versions: Arc<Versions>,
-    views: ViewPlanner,
+    all: Datasets,
 }
 
 impl Dataset {
     fn find(&self, name: &str) -> Option<&Arc<Table>> {
-        self.catalog.table(&format!("{}.{name}", self.name))
+        self.all.catalog.table(&format!("{}.{name}", self.name)).filter(|table| self.all.caller.sees(&table.name))
     }
 
     /// The environment whose system tables lie here; `""` is production, whose tables tell of all.
@@ -71,35 +86,36 @@ impl Dataset {
     /// Names of its tables that are not stored.
     fn made(&self) -> impl Iterator<Item = &'static str> + use<> {
         let changes = self.system_of().filter(|environment| !environment.is_empty()).map(|_| system::CHANGES);
+        let changes = changes.filter(|_| self.all.caller.require_on(Right::Read, CHANGES_TABLE).is_ok());
         self.system_of().map(|_| system::NAMES).into_iter().flatten().chain(changes)
     }
 
-    fn make(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, DataFusionError> {
-        let (Some(environment), Some(changes)) = (self.system_of(), self.catalog.table(CHANGES_TABLE)) else { return Ok(None) };
-        Ok(Some(match system::VirtualTable::named(name, environment, self.versions.cluster()).map_err(into_datafusion)? {
-            Some(made) => Arc::new(made),
-            None => Arc::new(system::changes_in(environment, Arc::new(TabletTable::new(changes.clone(), self.versions.clone())))?),
-        }))
+    async fn make(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, DataFusionError> {
+        let (Some(environment), Some(changes)) = (self.system_of(), self.all.catalog.table(CHANGES_TABLE)) else { return Ok(None) };
+        Ok(Some(
+            match system::VirtualTable::named(name, environment, self.all.versions.cluster(), &self.all.caller, &self.all.log)
+                .map_err(into_datafusion)?
+            {
+                Some(made) => Arc::new(made),
+                None => Arc::new(system::changes_in(environment, self.all.provider(changes).await.map_err(into_datafusion)?)?),
+            },
+        ))
     }
 }
 
 #[async_trait]
 impl SchemaProvider for Dataset {
     fn table_names(&self) -> Vec<String> {
-        let mine = self.catalog.tables.by_name().filter_map(|t| t.name.split_once('.')).filter(|(dataset, _)| *dataset == self.name);
+        let mine = self.all.names().filter_map(|name| name.split_once('.')).filter(|(dataset, _)| *dataset == self.name);
         mine.map(|(_, name)| name.to_owned()).chain(self.made().map(str::to_owned)).collect()
     }
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, DataFusionError> {
         if let Some(table) = self.find(name) {
-            if table.spec.is_view() {
-                let tables = Arc::new(Datasets::new(self.catalog.clone(), self.versions.clone(), self.views.clone()));
-                return Ok(Some(Arc::new(self.views.plan(table, &self.catalog, tables).await.map_err(into_datafusion)?)));
-            }
-            return Ok(Some(Arc::new(TabletTable::new(table.clone(), self.versions.clone()))));
+            return self.all.provider(table).await.map(Some).map_err(into_datafusion);
         }
         if self.made().any(|made| made == name)
-            && let Some(made) = self.make(name)?
+            && let Some(made) = self.make(name).await?
         {
             return Ok(Some(made));
         }
@@ -108,7 +124,10 @@ impl SchemaProvider for Dataset {
             return Ok(None);
         }
         let full = if self.name == NO_DATASET { name.to_owned() } else { format!("{}.{name}", self.name) };
-        let near = near(&full, self.catalog.tables.by_name().map(|t| t.name.as_str()));
+        if self.name != NO_DATASET {
+            self.all.caller.require_on(Right::Read, &full).map_err(into_datafusion)?;
+        }
+        let near = near(&full, self.all.names());
         let hint = match near.as_slice() {
             [] if self.name == NO_DATASET => "write dataset.name".to_owned(),
             [] => "`stele table list` shows the tables".to_owned(),

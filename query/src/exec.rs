@@ -1,11 +1,14 @@
 //! The tablet scan operator: a DataFusion execution plan that streams Arrow batches, with one partition per tablet.
 //!
 //! The `hints` module holds its statistics and runtime filters. The `portable` module prepares it for distributed plans.
+//! The `policy_scan` module replaces it where an access policy restricts the table.
 
 mod hints;
+mod policy_scan;
 mod portable;
 
 pub(crate) use hints::{JoinKeys, Publisher, ScanHints};
+pub(crate) use policy_scan::{PolicyScan, PolicyScanExec};
 
 use super::error::into_datafusion;
 use cluster_client::{Cluster, TabletScan};
@@ -37,7 +40,7 @@ use std::sync::Arc;
 pub const ROWS_SCANNED: &str = "rows_scanned";
 
 /// Scans the tablets of a table, one partition a tablet, each in key order.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct TabletScanExec {
     cluster: Arc<Cluster>,
     table: Arc<Table>,
@@ -110,6 +113,13 @@ fn ordering(table: &Table, schema: &SchemaRef) -> Vec<PhysicalSortExpr> {
         at.ok().map(|at| PhysicalSortExpr::new(Arc::new(Column::new(&part.name, at)), options))
     };
     columns.filter_map(sorted).collect()
+}
+
+/// DataFusion prints operators in some errors, so this omits the cluster and its catalog.
+impl fmt::Debug for TabletScanExec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.fmt_as(DisplayFormatType::Default, f)
+    }
 }
 
 impl DisplayAs for TabletScanExec {

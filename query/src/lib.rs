@@ -5,6 +5,7 @@
 //! - `session` sets up sessions and runs statements. `memory` is their memory pool, and `error` translates their errors.
 //! - `catalog` resolves table names, and `versions` fixes the version of each table that a session reads.
 //! - `table` is the table provider, and `exec` is its scan operator. `system` has the virtual system tables.
+//! - [`authorization`] decides which tables, columns and rows a principal may read.
 //! - `stored_view` plans deployed views. `bound_view` lets a query read a view of another SQL version.
 //! - `filter_pushdown`, `row_predicates` and `time_predicates` do predicate pushdown. `residual` restores inexact filters.
 //! - `planner` applies the final rewrites, including `partial_aggregate` and `day_truncation`.
@@ -18,6 +19,7 @@
 //! - [`functions`] adds JSON and time functions.
 //! - [`isolation`] runs user SQL in worker processes, which [`process`] starts and limits.
 
+pub mod authorization;
 mod bound_view;
 mod catalog;
 mod day_truncation;

@@ -4,8 +4,10 @@
 //!
 //! A session has one [`SqlVersion`]. SQL of a definition must run in a session of its artifact's version.
 
+mod analyze;
 mod describe;
 
+use crate::authorization::{Authorizer, Caller, ReadLog};
 use crate::catalog::{Datasets, NO_DATASET};
 use crate::distributed::{Tasks, set_tasks};
 use crate::error::from_datafusion;
@@ -15,6 +17,7 @@ use crate::process::threads_for;
 use crate::stored_view::ViewPlanner;
 use crate::versions::Versions;
 use crate::{distributed, fast_path, functions, planner, spill, wide};
+use access::Principal;
 use cluster_client::Cluster;
 use common::ids::TableId;
 use common::schema::Table;
@@ -114,11 +117,15 @@ pub struct Sql {
     template: Arc<SessionTemplate>,
     /// Keeps what it compiled last, so that the next state of a project costs what differs. A plain lock, held while one
     /// project is compiled, by threads for such work.
-    compiler: Mutex<Option<Compiler>>,
+    compiler: Arc<Mutex<Option<Compiler>>>,
     /// Where user SQL is evaluated; `None` in a worker, which evaluates it itself.
     workers: Option<Arc<QueryWorkers>>,
     /// The setting of new sessions. Held only to read or replace it.
     distribution: Mutex<Tasks>,
+    authorizer: Arc<Authorizer>,
+    /// The rights of its sessions.
+    caller: Caller,
+    log: ReadLog,
 }
 
 impl Sql {
@@ -141,14 +148,53 @@ impl Sql {
     /// SQL over this cluster, whose sessions begin with `template`.
     #[must_use]
     pub fn of(cluster: Arc<Cluster>, template: Arc<SessionTemplate>) -> Arc<Self> {
-        Arc::new(Self { cluster, template, compiler: Mutex::default(), workers: None, distribution: Mutex::new(Tasks::from_env()) })
+        Self::with_workers(cluster, template, None)
     }
 
     /// As [`Self::of`], for a server: it comes with a pool of query workers. Must be called on a runtime.
     #[must_use]
     pub fn isolated(cluster: Arc<Cluster>, template: Arc<SessionTemplate>, limits: Limits) -> Arc<Self> {
         let workers = Some(QueryWorkers::new(cluster.clone(), limits));
-        Arc::new(Self { cluster, template, compiler: Mutex::default(), workers, distribution: Mutex::new(Tasks::from_env()) })
+        Self::with_workers(cluster, template, workers)
+    }
+
+    fn with_workers(cluster: Arc<Cluster>, template: Arc<SessionTemplate>, workers: Option<Arc<QueryWorkers>>) -> Arc<Self> {
+        let (distribution, authorizer) = (Mutex::new(Tasks::from_env()), Arc::new(Authorizer::new(session_without_tables)));
+        let (compiler, caller, log) = Default::default();
+        Arc::new(Self { cluster, template, compiler, workers, distribution, authorizer, caller, log })
+    }
+
+    /// The current rights of a principal. `None` stands for a cluster without authentication.
+    #[must_use]
+    pub fn caller_for(&self, principal: Option<Arc<Principal>>) -> Caller {
+        principal.map(|principal| self.authorizer.caller(principal, self.cluster.catalog())).unwrap_or_default()
+    }
+
+    /// The engine for one request. Its sessions see only what `caller` may read, and it has its own [`Self::log`].
+    #[must_use]
+    pub fn with_caller(&self, caller: Caller) -> Arc<Self> {
+        Arc::new(Self {
+            cluster: self.cluster.clone(),
+            template: self.template.clone(),
+            compiler: self.compiler.clone(),
+            workers: self.workers.clone(),
+            distribution: Mutex::new(self.distribution()),
+            authorizer: self.authorizer.clone(),
+            caller,
+            log: ReadLog::default(),
+        })
+    }
+
+    /// The rights of its sessions.
+    #[must_use]
+    pub fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    /// The reads that its sessions have planned for a principal.
+    #[must_use]
+    pub fn log(&self) -> &ReadLog {
+        &self.log
     }
 
     /// The pool that must evaluate SQL written by users, if this process is a server.
@@ -192,7 +238,8 @@ impl Sql {
         let catalogs = MemoryCatalogProviderList::new();
         let template = self.template.clone();
         let views = ViewPlanner { new_session: Arc::new(move || template.state(version).cloned()), now: self.cluster.clock().now() };
-        catalogs.register_catalog(CATALOG.to_owned(), Arc::new(Datasets::new(self.cluster.catalog(), versions, views)));
+        let (catalog, caller) = (self.caller.catalog().unwrap_or_else(|| self.cluster.catalog()), self.caller.clone());
+        catalogs.register_catalog(CATALOG.to_owned(), Arc::new(Datasets { catalog, versions, views, caller, log: self.log.clone() }));
         let mut session = self.template.state(version)?.clone();
         session.register_catalog_list(Arc::new(catalogs));
         set_tasks(&mut session, self.distribution());
@@ -253,6 +300,7 @@ pub(super) async fn run(mut session: SessionState, sql: &str, params: Vec<Scalar
     let planned = session.statement_to_plan(statement).await.map_err(|e| from_datafusion(&e))?;
     let reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     reads.verify_plan(&planned).map_err(|e| only_reads(from_datafusion(&e)))?;
+    analyze::check(&planned)?;
     let planned = describe::with_table_types(planned, SqlVersion::of(session.config_options())).map_err(|e| from_datafusion(&e))?;
     execute(DataFrame::new(session, planned), params).await
 }

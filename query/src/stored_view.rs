@@ -1,12 +1,15 @@
 //! Deployed views: plans the stored SQL of a view, so that DataFusion inlines it into the query that reads it.
 
+use crate::authorization::ScanGuard;
 use crate::error::from_datafusion;
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Result};
 use datafusion::catalog::{CatalogProvider, CatalogProviderList, MemoryCatalogProviderList};
+use datafusion::common::ScalarValue;
 use datafusion::datasource::ViewTable;
 use datafusion::execution::session_state::SessionState;
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
 use derived::Artifact;
 use derived::sql::at_run_time;
 use protocol::catalog::Catalog;
@@ -42,4 +45,23 @@ impl ViewPlanner {
         let plan = session.statement_to_plan(statement).await.map_err(|e| in_view(from_datafusion(&e)))?;
         Ok(ViewTable::new(plan, Some(artifact.source)))
     }
+}
+
+/// Applies the view's own column grants, and replaces the masked columns that only the view tags by nulls.
+pub(super) fn guarded(view: ViewTable, ScanGuard { access, log }: &ScanGuard) -> Result<ViewTable> {
+    if access.tagged_columns().next().is_some() {
+        log.add(access, |_| true);
+    }
+    if !access.is_restricted() {
+        return Ok(view);
+    }
+    let (plan, mut columns) = (view.logical_plan(), Vec::new());
+    for (relation, field) in plan.schema().iter().filter(|(_, field)| access.is_granted(field.name())) {
+        columns.push(match access.is_clear(field.name()) {
+            true => Expr::from((relation, field)),
+            false => lit(ScalarValue::try_from(field.data_type()).map_err(|e| from_datafusion(&e))?).alias(field.name()),
+        });
+    }
+    let projected = LogicalPlanBuilder::from(plan.clone()).project(columns).and_then(LogicalPlanBuilder::build);
+    Ok(ViewTable::new(projected.map_err(|e| from_datafusion(&e))?, None))
 }

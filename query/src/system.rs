@@ -7,13 +7,16 @@
 //! - `lineage` computes `system.lineage`.
 //! - `constraints` computes `system.tests`.
 //! - `statistics` computes `system.statistics`.
+//! - `visibility` hides the tables and columns that the caller may not see.
 
 mod columns;
 mod constraints;
 mod lineage;
 mod statistics;
 mod tables;
+mod visibility;
 
+use super::authorization::{Caller, ReadLog};
 use super::error::into_datafusion;
 use async_trait::async_trait;
 use cluster_client::Cluster;
@@ -45,11 +48,13 @@ pub(super) struct VirtualTable {
     environment: String,
     schema: SchemaRef,
     cluster: Arc<Cluster>,
+    caller: Caller,
+    log: ReadLog,
 }
 
 impl VirtualTable {
     /// The one of this name, if it is one.
-    pub(super) fn named(name: &str, environment: &str, cluster: &Arc<Cluster>) -> Result<Option<Self>> {
+    pub(super) fn named(name: &str, environment: &str, cluster: &Arc<Cluster>, caller: &Caller, log: &ReadLog) -> Result<Option<Self>> {
         let Some(name) = NAMES.into_iter().find(|n| *n == name) else { return Ok(None) };
         let nothing = match name {
             "tables" => tables::batch(&[]),
@@ -58,7 +63,14 @@ impl VirtualTable {
             "statistics" => statistics::batch(&[]),
             _ => constraints::batch(&[]),
         };
-        Ok(Some(Self { name, environment: environment.to_owned(), schema: nothing?.schema(), cluster: cluster.clone() }))
+        Ok(Some(Self {
+            name,
+            environment: environment.to_owned(),
+            schema: nothing?.schema(),
+            cluster: cluster.clone(),
+            caller: caller.clone(),
+            log: log.clone(),
+        }))
     }
 
     async fn rows(&self, filters: &[Expr]) -> Result<RecordBatch> {
@@ -70,17 +82,22 @@ impl VirtualTable {
     }
 
     async fn all_rows(&self, filters: &[Expr]) -> Result<RecordBatch> {
-        let catalog = self.cluster.catalog();
+        let (caller, catalog) = (&self.caller, self.caller.catalog().unwrap_or_else(|| self.cluster.catalog()));
+        let inspectable = || visibility::visible_catalog(caller, catalog.clone(), |name| caller.require_inspect(name).is_ok());
         match self.name {
-            "tables" => tables::batch(&tables::rows(&catalog)),
-            "columns" => columns::batch(&columns::rows(&catalog)),
-            "lineage" => lineage::batch(&lineage::rows(&catalog)),
+            "tables" => tables::batch(&tables::rows(&inspectable())),
+            "columns" => columns::batch(&columns::rows(&visibility::visible_catalog(caller, catalog.clone(), |_| true))),
+            "lineage" => lineage::batch(&lineage::rows(&catalog, caller)),
             "statistics" => {
-                let mut tables = self.cluster.tables();
+                let mut tables: Vec<_> =
+                    catalog.tables.by_name().filter(|table| caller.require_unrestricted(&table.name).is_ok()).cloned().collect();
                 tables.retain(|table| self.environment.is_empty() || environment::of(&table.name) == self.environment);
-                statistics::batch(&statistics::rows(&self.cluster, tables, filters).await?)
+                tables.retain(|table| statistics::is_wanted(table, filters));
+                // Minimum and maximum are stored values.
+                tables.iter().filter_map(|table| caller.read(table).ok().flatten()).for_each(|access| self.log.add(&access, |_| true));
+                statistics::batch(&statistics::rows(&self.cluster, tables).await?)
             }
-            _ => constraints::batch(&constraints::rows(&self.cluster, &catalog).await?),
+            _ => constraints::batch(&constraints::rows(&self.cluster, &inspectable()).await?),
         }
     }
 }

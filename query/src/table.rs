@@ -1,15 +1,18 @@
 //! The table provider for stored tables: a projection, filters and a limit go in, and a scan of the matching tablets comes out.
 
 use super::error::into_datafusion;
-use super::exec::{ScanHints, TabletScanExec};
+use super::exec::{PolicyScan, PolicyScanExec, ScanHints, TabletScanExec};
 use super::versions::{TabletSizes, Versions};
+use crate::authorization::ScanGuard;
 use crate::filter_pushdown::PushedFilters;
+use access::TableAccess;
 use async_trait::async_trait;
 use cluster_client::{Cluster, TabletScan};
 use common::ids::Seq;
 use common::partial_aggregate::Grouping;
 use common::row::ReadSpec;
 use common::schema::{Table, TableKind};
+use common::version::VersionMap;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::{Statistics, project_schema};
@@ -33,6 +36,8 @@ pub(super) struct TabletTable {
     grouping: Option<Grouping>,
     /// Estimates for the one scan of it in a plan, after that scan's filters and projection.
     estimated: Option<Arc<Statistics>>,
+    /// `None` without authentication, and in runs.
+    guard: Option<ScanGuard>,
 }
 
 /// What a query makes of a table, as far as scans care.
@@ -45,8 +50,35 @@ pub(super) struct Usage {
 }
 
 impl TabletTable {
-    pub(super) fn new(table: Arc<Table>, versions: Arc<Versions>) -> Self {
-        Self { schema: table.arrow_schema(), table, versions, usage: Usage::default(), grouping: None, estimated: None }
+    pub(super) fn new(table: Arc<Table>, versions: Arc<Versions>, guard: Option<ScanGuard>) -> Self {
+        let schema = guard.as_ref().map_or_else(|| table.arrow_schema(), |guard| guard.access.schema().clone());
+        Self { schema, table, versions, usage: Usage::default(), grouping: None, estimated: None, guard }
+    }
+
+    /// The access policy, if it hides anything.
+    pub(super) fn restriction(&self) -> Option<&Arc<TableAccess>> {
+        self.guard.as_ref().map(|guard| &guard.access).filter(|access| access.is_restricted())
+    }
+
+    /// Analyzes the filters. Those on masked columns must see the mask, so a constant that is never pushed down replaces them.
+    fn pushed<'a>(&self, filters: impl Iterator<Item = &'a Expr>) -> PushedFilters {
+        let is_clear =
+            |filter: &Expr| self.restriction().is_none_or(|access| filter.column_refs().iter().all(|column| access.is_clear(&column.name)));
+        let unsupported = Expr::default();
+        PushedFilters::of(&self.table, &filters.map(|filter| if is_clear(filter) { filter } else { &unsupported }).collect::<Vec<_>>())
+    }
+
+    fn log_read(&self, output: &SchemaRef, filters: &[Expr]) {
+        let Some(guard) = &self.guard else { return };
+        let mut read = self.grouping.as_ref().map_or_else(|| names_of(output), Grouping::columns);
+        read.extend(filters.iter().flat_map(Expr::column_refs).map(|column| column.name.clone()));
+        guard.log.add(&guard.access, |name| read.iter().any(|column| column == name));
+    }
+
+    /// The version to read. `None` for a derived table that was never published.
+    async fn version(&self) -> Result<Option<VersionMap>> {
+        let at = self.versions.of(&self.table).await.map_err(into_datafusion)?;
+        Ok((self.table.kind != TableKind::Derived || at.single() != Some(Seq::ZERO)).then_some(at))
     }
 
     /// The one that a plan scans, if it is one.
@@ -56,6 +88,10 @@ impl TabletTable {
 
     /// Its groups; `None` if tablets do not make such ones.
     pub(super) fn grouped(&self, grouping: Grouping) -> Option<Arc<dyn TableSource>> {
+        if self.restriction().is_some_and(|access| !access.is_pushed_down() || !grouping.columns().iter().all(|name| access.is_clear(name)))
+        {
+            return None;
+        }
         let (schema, usage) = (grouping.schema(&self.schema).ok()?, Usage { any_order: true, ..self.usage });
         Some(provider_as_source(Arc::new(Self { schema, usage, grouping: Some(grouping), ..self.clone() })))
     }
@@ -75,6 +111,10 @@ impl TabletTable {
 
     /// The row counts and sizes of its tablets, fetched once a session. `None` if a tablet does not answer.
     pub(super) async fn status(&self) -> Option<TabletSizes> {
+        // Statistics would let hidden rows shape the plan.
+        if self.restriction().is_some() {
+            return None;
+        }
         self.versions.sizes(&self.table).await
     }
 
@@ -96,33 +136,34 @@ impl TableProvider for TabletTable {
     }
 
     fn supports_filters_pushdown(&self, filters: &[&Expr]) -> Result<Vec<TableProviderFilterPushDown>> {
-        Ok(PushedFilters::of(&self.table, filters).support())
+        Ok(self.pushed(filters.iter().copied()).support())
     }
 
     async fn scan(
         &self,
-        _: &dyn Session,
+        session: &dyn Session,
         projection: Option<&Vec<usize>>,
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let schema = project_schema(&self.schema, projection)?;
-        let pushed = PushedFilters::of(&self.table, &filters.iter().collect::<Vec<_>>());
+        self.log_read(&schema, filters);
+        let pushed = self.pushed(filters.iter());
         let ranges = pushed.ranges(&self.table).map_err(into_datafusion)?;
-        let tablets = self.versions.cluster().tablets_in(&self.table, &ranges).map_err(into_datafusion)?;
-        if tablets.is_empty() {
-            return Ok(Arc::new(EmptyExec::new(schema)));
-        }
-        let at = self.versions.of(&self.table).await.map_err(into_datafusion)?;
-        if self.table.kind == TableKind::Derived && at.single() == Some(Seq::ZERO) {
-            // Nothing was ever published.
-            return Ok(Arc::new(EmptyExec::new(schema)));
-        }
         let spec = ReadSpec { ranges, row_limit: limit.map_or(0, |n| n as u64), event_time: pushed.event_time(), ..ReadSpec::default() };
-        let rows = if self.usage.counted { self.count(|tablet| tablets.iter().any(|t| t.id == tablet.id)).await } else { None };
         let (predicates, grouping) = (pushed.predicates(), self.grouping.clone());
         let any_order = self.usage.any_order;
         let wanted = TabletScan { columns: names_of(&schema), spec, predicates, any_order, grouping, ..TabletScan::default() };
+        if let Some(access) = self.restriction().cloned() {
+            access.check_enforceable().map_err(into_datafusion)?;
+            let (cluster, table, at) = (self.cluster().clone(), self.table.clone(), self.version().await?);
+            let scan = PolicyScan { cluster, table, access, wanted, at, schema };
+            return Ok(Arc::new(PolicyScanExec::new(scan, session.config().target_partitions())?));
+        }
+        let tablets = self.versions.cluster().tablets_in(&self.table, &wanted.spec.ranges).map_err(into_datafusion)?;
+        let at = if tablets.is_empty() { None } else { self.version().await? };
+        let Some(at) = at else { return Ok(Arc::new(EmptyExec::new(schema))) };
+        let rows = if self.usage.counted { self.count(|tablet| tablets.iter().any(|t| t.id == tablet.id)).await } else { None };
         let scan = TabletScanExec::new(self.versions.cluster().clone(), self.table.clone(), tablets, wanted, at, schema);
         Ok(Arc::new(scan.of_rows(rows).with_hints(ScanHints::estimated(self.estimated.clone()))))
     }

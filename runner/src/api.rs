@@ -7,6 +7,7 @@ pub use crate::deploy::bounds_check::{BoundsChecked, check_bounds};
 pub use crate::deploy::environments::{EnvironmentTable, EnvironmentView, Promotion, discard, list as environments, promote};
 pub use crate::deploy::lint_and_test::{Linted, Tested, lint, unit_tests};
 pub use crate::deploy::preview::{PreviewOptions, preview};
+pub use crate::deploy::rights::DeployRights;
 pub use crate::ops::audit::{Audited, AuditedTest, audit};
 pub use crate::ops::commands::{UnderWayView, backfill, cancel, invalidate, pause, release, table_of, under_way, under_way_of};
 pub use crate::ops::describe::{Rendered, explain, lineage, render};
@@ -137,7 +138,7 @@ pub async fn verify(cluster: &Arc<Cluster>, name: &str, repair: Repair) -> Resul
 ///
 /// # Errors
 /// `InvalidArgument`, quoting the term that cannot be read or chooses nothing.
-pub fn choose(cluster: &Cluster, select: &str) -> Result<BTreeSet<String>> {
+pub fn choose(cluster: &Cluster, select: &str, is_visible: impl Fn(&str) -> bool) -> Result<BTreeSet<String>> {
     let catalog = cluster.catalog();
     let mut items: Vec<Item> = (catalog.tables.iter())
         .filter(|t| catalog.definition(&t.name).is_none())
@@ -155,6 +156,8 @@ pub fn choose(cluster: &Cluster, select: &str) -> Result<BTreeSet<String>> {
             unread: false,
         });
     }
+    items.retain(|item| is_visible(&item.name));
+    items.iter_mut().for_each(|item| item.inputs.retain(|name| is_visible(name)));
     let wrong = |e: String| Error::invalid(format!("select: {e}"));
     let mut chosen = Selection::parse(select).map_err(wrong)?.choose(&items, None).map_err(wrong)?;
     chosen.retain(|name| catalog.definitions.contains_key(name));

@@ -46,6 +46,9 @@ pub struct Table {
     pub schema_version: SchemaVersion,
     /// What the user declared.
     pub spec: TableSpec,
+    /// The names of the tables that it was cloned or restored from, nearest first. Their access policies apply to it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub origins: Vec<String>,
 }
 
 impl Keyed for Table {
@@ -148,6 +151,7 @@ impl Table {
             time_column: spec.time_column.clone(),
             schema_version: SchemaVersion(1),
             spec,
+            origins: Vec::new(),
         })
     }
 

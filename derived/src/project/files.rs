@@ -21,12 +21,13 @@ pub struct Project {
 }
 
 /// Folders of a project, each with the endings of the files in it that count.
-pub const FOLDERS: [(&str, &[&str]); 5] = [
+pub const FOLDERS: [(&str, &[&str]); 6] = [
     ("sources", &["yaml", "yml"]),
     ("seeds", &["csv", "yaml", "yml"]),
     ("derived", &["yaml", "yml", "sql"]),
     ("macros", &["jinja"]),
     ("tests", &["yaml", "yml"]),
+    ("access", &["yaml", "yml"]),
 ];
 
 /// `stele.yaml`.
@@ -118,7 +119,7 @@ impl Project {
         self.yaml_under("derived/")
     }
 
-    fn yaml_under(&self, folder: &'static str) -> impl Iterator<Item = (&str, &str)> {
+    pub(super) fn yaml_under(&self, folder: &'static str) -> impl Iterator<Item = (&str, &str)> {
         self.files().filter(move |(path, _)| path.starts_with(folder) && (path.ends_with(".yaml") || path.ends_with(".yml")))
     }
 

@@ -1,3 +1,4 @@
+use access::PolicyKey;
 use base64::Engine;
 use base64::engine::GeneralPurpose;
 use base64::engine::general_purpose::NO_PAD;
@@ -31,22 +32,29 @@ impl PageToken {
         Self { table, query: fingerprint(params), version, after }
     }
 
-    /// The text for clients.
+    /// The text for clients. With a key it is encrypted, because its version has tablet boundaries and write counts.
     ///
     /// # Errors
     /// `Internal` if it does not encode.
-    pub fn encode(&self) -> Result<String> {
+    pub fn encode(&self, key: Option<&PolicyKey>) -> Result<String> {
         let json = serde_json::to_vec(self).map_err(|e| Error::internal(format!("a page token does not encode: {e}")))?;
-        Ok(URL_SAFE.encode(json))
+        Ok(URL_SAFE.encode(match key {
+            Some(key) => key.seal(json, rand::random())?,
+            None => json,
+        }))
     }
 
     /// Reads a client's token.
     ///
     /// # Errors
     /// `InvalidArgument` for a text that is none, or is of another read.
-    pub fn decode(text: &str, table: TableId, params: &[(String, Vec<u8>)]) -> Result<Self> {
+    pub fn decode(text: &str, table: TableId, params: &[(String, Vec<u8>)], key: Option<&PolicyKey>) -> Result<Self> {
         let wrong = || Error::invalid("page_token is invalid: pass next_page_token unchanged");
         let json = URL_SAFE.decode(text).map_err(|_| wrong())?;
+        let json = match key {
+            Some(key) => key.open(json).ok_or_else(wrong)?,
+            None => json,
+        };
         let token: Self = serde_json::from_slice(&json).map_err(|_| wrong())?;
         if (token.table, token.query.as_str()) != (table, fingerprint(params).as_str()) {
             return Err(Error::invalid("page_token belongs to another read: repeat the parameters that it came from"));
@@ -79,12 +87,12 @@ mod tests {
         let params = |text: &[(&str, &str)]| text.iter().map(|(n, v)| ((*n).to_owned(), v.as_bytes().to_vec())).collect::<Vec<_>>();
         let read = params(&[("user", "u"), ("from", "2016")]);
         let token = PageToken::new(TableId(3), &read, VersionMap::whole(Seq(9)), Bytes::from_static(&[0, 255]));
-        let text = token.encode().unwrap();
+        let text = token.encode(None).unwrap();
         assert!(text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_')), "{text}");
         let same = params(&[("from", "2016"), ("user", "u")]);
-        assert_eq!(PageToken::decode(&text, TableId(3), &same).unwrap(), token);
-        assert!(PageToken::decode(&text, TableId(4), &same).is_err());
-        assert!(PageToken::decode(&text, TableId(3), &params(&[("user", "v"), ("from", "2016")])).is_err());
-        assert!(PageToken::decode("nonsense!", TableId(3), &same).is_err());
+        assert_eq!(PageToken::decode(&text, TableId(3), &same, None).unwrap(), token);
+        assert!(PageToken::decode(&text, TableId(4), &same, None).is_err());
+        assert!(PageToken::decode(&text, TableId(3), &params(&[("user", "v"), ("from", "2016")]), None).is_err());
+        assert!(PageToken::decode("nonsense!", TableId(3), &same, None).is_err());
     }
 }

@@ -211,7 +211,7 @@ fn restrict_times(wanted: &mut TabletScan, times: TimeRange) {
 }
 
 /// The parts of `ranges` whose leading key part meets the constraint. `None` if they are too many, or a value is not a valid key.
-fn intersection(table: &Table, ranges: &[KeyRange], constraint: KeyPartConstraint) -> Option<Vec<KeyRange>> {
+pub(super) fn intersection(table: &Table, ranges: &[KeyRange], constraint: KeyPartConstraint) -> Option<Vec<KeyRange>> {
     let allowed = key_ranges(table.key_schema(), &[constraint]).ok()?;
     let is_bounded = allowed.len() <= MAX_RANGES && allowed.len() * ranges.len() <= MAX_RANGE_PAIRS;
     is_bounded.then(|| ranges.iter().flat_map(|range| allowed.iter().filter_map(move |other| range.intersect(other))).collect())

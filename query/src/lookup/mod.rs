@@ -21,6 +21,7 @@ mod syntax;
 mod tests;
 
 use crate::ResultForms;
+use crate::authorization::{Caller, ReadLog};
 use cluster_client::Cluster;
 use common::Result;
 use common::ids::Seq;
@@ -71,22 +72,36 @@ pub fn register_metrics() {
 
 impl KeyLookups {
     /// The whole result of `sql` and its forms, or `None` if the statement must be planned. `version` is that of the request.
+    /// `admit` can refuse the read of a principal before it starts.
     ///
     /// # Errors
     /// Those of a read that a retry would not overcome, such as `Corrupt`.
     pub async fn run(
         &self,
         cluster: &Cluster,
+        caller: &Caller,
         version: Option<SqlVersion>,
         sql: &str,
         params: &[ScalarValue],
+        admit: fn(&ReadLog) -> Result<()>,
     ) -> Result<Option<(RecordBatch, ResultForms)>> {
         let Some(lexed) = lexer::lex(sql).filter(|lexed| lexed.uses_each_once(params.len())) else { return Ok(None) };
-        let Some((plan, table)) = self.plan(&lexed, sql, |name| cluster.catalog().table(name).cloned()) else { return Ok(None) };
+        let catalog = caller.catalog().unwrap_or_else(|| cluster.catalog());
+        let Some((plan, table)) = self.plan(&lexed, sql, |name| catalog.table(name).cloned()) else { return Ok(None) };
+        // Cached plans hold no rights. Only the scan operator enforces a policy.
+        let access = match caller.read(&table) {
+            Ok(access) if !access.as_ref().is_some_and(|access| access.is_restricted()) => access,
+            _ => return Ok(None),
+        };
         if version.is_none() && ResultForms::needs_v1_plan(sql, plan.output.schema()) {
             return Ok(None);
         }
         let Some((spec, limit)) = plan.read(&table, &lexed.literals, params) else { return Ok(None) };
+        if let Some(access) = access {
+            let log = ReadLog::default();
+            log.add(&access, |name| table.key_part(name).is_some() || plan.output.schema().fields().find(name).is_some());
+            admit(&log)?;
+        }
         let Ok(_slot) = self.slots.try_acquire() else { return Ok(None) };
         let Some(found) = cluster.read_small(&table, spec, MAX_RESULT_BYTES).await? else { return Ok(None) };
         // A scan of a derived table that was never published does not ask its tablets.
@@ -94,6 +109,7 @@ impl KeyLookups {
             return Ok(None);
         }
         let Some(batch) = plan.result(&table, &found.rows, limit) else { return Ok(None) };
+
         ANSWERED.inc();
         Ok(Some((batch, version.map_or(ResultForms::V2, ResultForms::from))))
     }

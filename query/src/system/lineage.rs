@@ -3,6 +3,7 @@
 //! If `column_name` is null, the input column determines which rows exist.
 
 use super::{definitions, meant, record_batch, texts};
+use crate::authorization::Caller;
 use common::Result;
 use datafusion::arrow::array::RecordBatch;
 use derived::analysis::lineage::ColumnRef;
@@ -15,7 +16,7 @@ pub(super) struct Row {
     input_column: String,
 }
 
-pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
+pub(super) fn rows(catalog: &Catalog, caller: &Caller) -> Vec<Row> {
     let mut rows = Vec::new();
     for (definition, artifact) in definitions(catalog) {
         let mut add = |column: Option<&String>, from: &[ColumnRef]| {
@@ -29,6 +30,9 @@ pub(super) fn rows(catalog: &Catalog) -> Vec<Row> {
         artifact.columns.iter().for_each(|c| add(Some(&c.name), &c.from));
         add(None, &artifact.conditions);
     }
+    let sees_output =
+        |row: &Row| row.column.as_ref().map_or_else(|| caller.sees(&row.table), |column| caller.sees_column(&row.table, column));
+    rows.retain(|row| sees_output(row) && caller.sees_column(&row.input, &row.input_column));
     rows
 }
 

@@ -31,10 +31,13 @@ pub(super) struct Row {
     sampled_at: Option<Micros>,
 }
 
-/// The rows of the tables that may pass the filters.
-pub(super) async fn rows(cluster: &Arc<Cluster>, tables: Vec<Arc<Table>>, filters: &[Expr]) -> Result<Vec<Row>> {
-    let is_wanted = |table: &Arc<Table>| !table.spec.is_view() && filters.iter().all(|filter| may_pass(filter, &table.name));
-    let tables: Vec<_> = tables.into_iter().filter(is_wanted).enumerate().collect();
+/// Whether the rows of a table may pass the filters.
+pub(super) fn is_wanted(table: &Table, filters: &[Expr]) -> bool {
+    !table.spec.is_view() && filters.iter().all(|filter| may_pass(filter, &table.name))
+}
+
+pub(super) async fn rows(cluster: &Arc<Cluster>, tables: Vec<Arc<Table>>) -> Result<Vec<Row>> {
+    let tables: Vec<_> = tables.into_iter().enumerate().collect();
     let mut rows = Vec::new();
     for some in tables.chunks(CONCURRENT_TABLES) {
         let fetches: Vec<_> = some.iter().map(|(at, table)| of_table(cluster, table, *at < MAX_SAMPLED_TABLES)).collect();

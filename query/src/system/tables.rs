@@ -55,7 +55,7 @@ pub(super) fn batch(rows: &[Row<'_>]) -> Result<RecordBatch> {
         ("applied_at", times(rows, |r| Some(r.definition()?.applied_at))),
         ("version", numbers(rows, |r| Some(r.published?.version.0))),
         ("published_at", times(rows, |r| Some(r.published?.published_at))),
-        ("tablets", numbers(rows, |r| Some(r.tablets as u64))),
+        ("tablets", numbers(rows, |r| (r.tablets > 0).then_some(r.tablets as u64))),
     ])
 }
 

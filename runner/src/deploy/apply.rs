@@ -1,8 +1,11 @@
 //! Plan and apply: compiles the files of a project, plans the changes against the catalog, and submits them to the master.
 
+use super::access_policy::PolicyPlan;
 use super::cost_estimate::estimate;
+use super::rights::DeployRights;
 use super::seeds::{self, SeedFinding};
 use crate::states::SeedStatus;
+use access::{PolicyChange, Right};
 use cluster_client::Cluster;
 use common::ids::TableId;
 use common::schema::{Table, TableKind, TableSpec};
@@ -22,6 +25,7 @@ use protocol::catalog::Catalog;
 use protocol::environment;
 use protocol::rpc::master::{Command, PutDefinition};
 use query::Sql;
+use query::authorization::Caller;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -70,6 +74,10 @@ pub struct Findings {
     /// Warnings about changed sources, each starting with the table's name.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The statements that are added to the access policy or removed from it, each with `added` and `statement`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<Object>, required = false)]
+    pub access: Vec<PolicyChange>,
 }
 
 /// A raw table whose spec changes.
@@ -96,7 +104,7 @@ impl From<SourceChange> for SourceView {
 /// What applying a project would change.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub struct PlanView {
-    /// The version of the deployed definitions that the plan is based on. An apply with this value fails if they have changed since.
+    /// The version of the deployed definitions and access policy. An apply with this value fails if they have changed since.
     pub base: u64,
     /// Where; `""` is production.
     pub environment: String,
@@ -113,6 +121,10 @@ pub struct PlanView {
     pub seeds: Vec<SeedFinding>,
     /// Everything that is wrong, each with its file and line; nothing can be applied unless this is empty.
     pub problems: Vec<String>,
+    /// The statements that are added to the access policy or removed from it, each with `added` and `statement`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<Object>, required = false)]
+    pub access: Vec<PolicyChange>,
 }
 
 /// What to apply and where.
@@ -161,16 +173,17 @@ pub async fn show_plan(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOp
         estimate(cluster, &mut planned.plan.entries).await?;
         seeds = planned.compared(cluster, options).await?;
     }
-    let plan = planned.plan;
+    let (base, plan, access) = (planned.base(), planned.plan, planned.policy.changes);
     Ok(PlanView {
-        base: plan.base,
+        base,
         environment: options.environment.clone(),
-        changes: !plan.is_empty() || seeds.iter().any(|s| s.status != SeedStatus::Unchanged),
+        changes: !plan.is_empty() || !access.is_empty() || seeds.iter().any(|s| s.status != SeedStatus::Unchanged),
         create: plan.create.iter().map(|s| s.name.clone()).collect(),
         problems: plan.problems.iter().map(ToString::to_string).collect(),
         change: plan.change.into_iter().map(Into::into).collect(),
         tables: plan.entries,
         seeds,
+        access,
     })
 }
 
@@ -187,25 +200,29 @@ pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
         drop_blocked_entries(&mut planned.plan, &cluster.catalog());
         // What is wrong may, as it serves now, read columns that a seed loses.
         let reshapes = options.environment.is_empty() && planned.seeds.iter().any(|seed| planned.is_apart(seed));
-        if planned.plan.put.is_empty() || reshapes {
+        if planned.plan.put.is_empty() || reshapes || planned.policy.write.is_some() {
             planned.plan.check()?;
         }
     }
     // Before anything is written, so that nothing is half applied for a seed that does not fit.
     let mut found = planned.found(cluster, options).await?;
     let plan = &planned.plan;
-    if let Some(base) = options.base.filter(|base| *base != plan.base) {
-        let now = plan.base;
+    if let Some(base) = options.base.filter(|base| *base != planned.base()) {
+        let now = planned.base();
         return Err(Error::refused(format!("definitions have changed since this was planned (then {base}, now {now}): plan again")));
     }
+    // Rows of seeds must not be readable before their policy is.
+    found.seeds.iter_mut().for_each(|seed| seed.is_small &= planned.policy.write.is_none());
     let beside = load(cluster, options, &planned.seeds, &mut found.seeds).await?;
     let put = plan.put.iter().map(definition).collect::<Result<Vec<_>>>()?;
     // Those of seeds are there by now, or come whole.
     let created = plan.create.iter().filter(|spec| !planned.is_seed(spec));
     let sources = created.chain(plan.change.iter().map(|change| &change.spec)).cloned().collect();
     let remove = plan.remove.clone();
-    if !plan.is_empty() || !beside.is_empty() {
-        cluster.submit(Command::ApplyDefinitions { sources, put, remove, base: Some(plan.base), seeds: beside }).await?;
+    let policy = Vec::from_iter(planned.policy.write.clone());
+    if !plan.is_empty() || !beside.is_empty() || !policy.is_empty() {
+        let command = Command::ApplyDefinitions { sources, put, remove, base: Some(plan.base), seeds: beside };
+        cluster.submit(command.with_records(policy).noted("access", planned.policy.summary())).await?;
     }
     Ok(found)
 }
@@ -233,15 +250,31 @@ struct Planned {
     seeds: Vec<Seed>,
     /// Names of seeds that do not go into production's tables, see [`PlanOptions::seeds`].
     apart: Vec<String>,
+    policy: PolicyPlan,
+    caller: Caller,
 }
 
 impl Planned {
+    /// Both versions only grow, so their sum changes whenever either does.
+    fn base(&self) -> u64 {
+        self.plan.base + self.policy.version
+    }
+
     async fn found(&self, cluster: &Arc<Cluster>, options: &ApplyOptions) -> Result<Findings> {
         let created = self.plan.create.iter().filter(|spec| !self.is_seed(spec)).map(|spec| spec.name.clone()).collect();
         let problems = self.plan.problems.iter().map(ToString::to_string).collect();
         let changed = self.plan.change.iter().map(|change| change.spec.name.clone()).collect();
-        let warnings = self.plan.change.iter().flat_map(|c| c.warnings.iter().map(|w| format!("{}: {w}", c.spec.name))).collect();
-        Ok(Findings { tables: findings(&self.plan), seeds: self.compared(cluster, options).await?, created, changed, problems, warnings })
+        let warnings = self.plan.change.iter().flat_map(|c| c.warnings.iter().map(|w| format!("{}: {w}", c.spec.name)));
+        let (warnings, access) = (warnings.chain(self.policy.warnings.clone()).collect(), self.policy.changes.clone());
+        Ok(Findings {
+            tables: findings(&self.plan),
+            seeds: self.compared(cluster, options).await?,
+            created,
+            changed,
+            problems,
+            warnings,
+            access,
+        })
     }
 
     /// What loading the seeds would do.
@@ -253,6 +286,9 @@ impl Planned {
                 ("", false) | (_, true) => seeds::compare(cluster, seed, &options.environment).await?,
                 (_, false) => seeds::unchanged(seed),
             });
+            if found.last().is_some_and(|found: &SeedFinding| found.status != SeedStatus::Unchanged) {
+                DeployRights { caller: &self.caller, catalog: &cluster.catalog() }.check_table(&seed.spec, &options.environment)?;
+            }
         }
         Ok(found)
     }
@@ -273,7 +309,10 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions)
         return Err(Error::invalid("production cannot be sampled: name an environment for the sample, or omit the sample"));
     }
     let variables_of = options.variables_of.as_ref().unwrap_or(&options.environment);
-    let compiled = compile(cluster, sql, project(&options.files, variables_of), &options.environment).await?;
+    let (caller, project) = (sql.caller().clone(), project(&options.files, variables_of));
+    caller.require_in(Right::Deploy, &options.environment)?;
+    let compiled = compile(cluster, sql, project.clone(), &options.environment).await?;
+    DeployRights { caller: &caller, catalog: &cluster.catalog() }.check_project(&compiled, &options.environment)?;
     let apart = match options.environment.as_str() {
         "" => seeds::reshaped(&cluster.catalog(), &compiled.seeds)?,
         _ => seeds::apart(cluster, &compiled.seeds).await?,
@@ -285,6 +324,8 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions)
     };
     let fixed = fixed(cluster, options, &compiled).await?;
     let (catalog, options, sql) = (cluster.catalog(), options.clone(), sql.clone());
+    // Rights are checked against the catalog that the plan is based on.
+    let catalog = caller.catalog().filter(|_| !caller.is_admin()).unwrap_or(catalog);
     let now = cluster.clock().now();
     // Planning is work for a thread of its own.
     let planned = tokio::task::spawn_blocking(move || {
@@ -298,13 +339,16 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions)
             seeds: &apart,
             fixed: &fixed,
         };
+        let policy = PolicyPlan::of(&project, &compiled, &catalog, &options.environment, &caller)?;
         let compiled = match &select {
             None => compiled,
             Some(select) => selected(&compiled, &catalog, wanted, select, &differing)?,
         };
         let mut plan = plan(&compiled, &catalog, wanted)?;
         plan.verify_additive_changes(&compiled, &catalog, |old, new| sql.keeps_rows(old, new));
-        Ok(Planned { plan, seeds: compiled.seeds, apart })
+        plan.problems.extend(policy.problems.clone());
+        DeployRights { caller: &caller, catalog: &catalog }.check_plan(&mut plan, &compiled)?;
+        Ok(Planned { plan, seeds: compiled.seeds, apart, policy, caller })
     });
     planned.await.map_err(|e| Error::internal(format!("the planning task failed: {e}")))?
 }
@@ -334,8 +378,15 @@ fn selected(compiled: &Compiled, catalog: &Catalog, wanted: PlanOptions<'_>, sel
 
 /// The project of files that were sent, with the variables of an environment.
 pub(crate) fn project(files: &BTreeMap<String, String>, environment: &str) -> Project {
-    let place = |path: &String| if PROJECT_PATHS.iter().any(|p| path.starts_with(p)) { path.clone() } else { format!("derived/{path}") };
-    Project::from_files(files.iter().map(|(path, text)| (place(path), text.clone())).collect()).in_environment(environment)
+    // A definition in `derived/access/` may be sent with its relative path.
+    let is_policy = |path: &str, text: &str| {
+        path.starts_with("access/") && !path.ends_with(".sql") && !text.lines().any(|line| line.starts_with("sql:"))
+    };
+    let place = |path: &String, text: &str| match PROJECT_PATHS.iter().any(|p| path.starts_with(p)) || is_policy(path, text) {
+        true => path.clone(),
+        false => format!("derived/{path}"),
+    };
+    Project::from_files(files.iter().map(|(path, text)| (place(path, text), text.clone())).collect()).in_environment(environment)
 }
 
 /// Compiles a project against the raw tables of the cluster, and the definitions deployed in `environment`.
@@ -343,18 +394,18 @@ pub(crate) fn project(files: &BTreeMap<String, String>, environment: &str) -> Pr
 /// # Errors
 /// `Internal` if no session can be set up.
 pub(crate) async fn compile(cluster: &Arc<Cluster>, sql: &Arc<Sql>, project: Project, environment: &str) -> Result<Compiled> {
-    let (tables, sql, environment) = (raw_tables(cluster), sql.clone(), environment.to_owned());
+    let (tables, sql, environment) = (raw_tables(cluster, sql.caller()), sql.clone(), environment.to_owned());
     // Compiling is work for a thread of its own.
     let compiled = tokio::task::spawn_blocking(move || sql.compile(&project, &tables, &environment));
     compiled.await.map_err(|e| Error::internal(format!("the compilation task failed: {e}")))?
 }
 
 /// The tables that a project may read without declaring them.
-pub(crate) fn raw_tables(cluster: &Cluster) -> Vec<Table> {
+pub(crate) fn raw_tables(cluster: &Cluster, caller: &Caller) -> Vec<Table> {
     let catalog = cluster.catalog();
     // Those of environments are read by the names that they have in production.
     let is_known = |t: &&Arc<Table>| t.kind == TableKind::Raw && !catalog.seeds.contains_key(&t.id);
-    catalog.tables.iter().filter(is_known).map(|t| Table::clone(t)).collect()
+    catalog.tables.iter().filter(is_known).filter_map(|t| caller.redacted(t)).map(Arc::unwrap_or_clone).collect()
 }
 
 fn findings(plan: &Plan) -> Vec<Finding> {

@@ -58,7 +58,7 @@ pub async fn lint(cluster: &Arc<Cluster>, sql: &Arc<Sql>, files: &BTreeMap<Strin
     check_off(&project).map_err(|problem| problem.to_error())?;
     let compiled = compile(cluster, sql, project.clone(), environment).await?;
     let problems = compiled.problems().map(ToString::to_string).collect();
-    let (findings, tables) = (derived::project::lint::lint(&project, &compiled), raw_tables(cluster));
+    let (findings, tables) = (derived::project::lint::lint(&project, &compiled), raw_tables(cluster, sql.caller()));
     let warnings = tokio::task::spawn_blocking(move || deviations(&project, &compiled, &tables, &query::session_without_tables));
     let warnings = warnings.await.map_err(|e| Error::internal(format!("the lint task failed: {e}")))??;
     Ok(Linted { findings, warnings, problems })
@@ -72,7 +72,7 @@ pub async fn unit_tests(cluster: &Arc<Cluster>, sql: &Arc<Sql>, files: &BTreeMap
     let project = project(files, environment);
     let read: Vec<UnitTest> = project.tests().map(|test| test.map_err(|problem| problem.to_error())).collect::<Result<_>>()?;
     let compiled = compile(cluster, sql, project, environment).await?;
-    let (tables, mut tests) = (raw_tables(cluster), Vec::new());
+    let (tables, mut tests) = (raw_tables(cluster, sql.caller()), Vec::new());
     for test in read {
         let found = match find(&compiled, &test.contents.table) {
             Ok(artifact) => faults(&compiled, &tables, artifact, &test).await,

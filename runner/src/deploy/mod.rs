@@ -1,6 +1,7 @@
 //! Deployment: takes the files of a project and plans, applies or tests them.
 //!
 //! - `apply` compiles, plans and applies definitions.
+//! - `access_policy` plans the changes of `access/*.yaml`, and `rights` checks the rights of the author.
 //! - `seeds` loads the project's lookup tables.
 //! - `cost_estimate` adds row and byte counts to a plan.
 //! - `environments` lists, promotes and drops environments.
@@ -9,11 +10,13 @@
 //! - `lint_and_test` lints and unit-tests submitted files.
 //! - [`unit_tests`] runs one unit test without a cluster.
 
+mod access_policy;
 pub(crate) mod apply;
 pub(crate) mod bounds_check;
 pub(crate) mod cost_estimate;
 pub(crate) mod environments;
 pub(crate) mod lint_and_test;
 pub(crate) mod preview;
+pub(crate) mod rights;
 pub(crate) mod seeds;
 pub mod unit_tests;

@@ -23,6 +23,8 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     seeds: Vec<SeedChange>,
     problems: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    access: Vec<access::PolicyChange>,
 }
 
 /// A source whose table gets another spec.
@@ -144,6 +146,8 @@ impl Plan {
         }
         let differing = self.tables.iter().filter(|t| t.change != "unchanged");
         lines.extend(differing.map(|entry| [entry.change.clone(), entry.name.clone(), entry.details()]));
+        let verb = |added| if added { "added" } else { "removed" };
+        lines.extend(self.access.iter().map(|change| [verb(change.added).into(), "(access)".into(), change.statement.clone()]));
         lines
     }
 

@@ -24,6 +24,8 @@ pub struct Findings {
     warnings: Vec<String>,
     #[serde(default)]
     problems: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    access: Vec<access::PolicyChange>,
 }
 
 impl Findings {
@@ -106,6 +108,9 @@ pub fn report(found: &Findings) {
     }
     for source in &found.changed {
         println!("{source}: changed");
+    }
+    for change in &found.access {
+        println!("access: {change}");
     }
     for warning in &found.warnings {
         println!("  warning: {warning}");

@@ -1,13 +1,14 @@
 //! Batch point lookups: the rows of many keys in several tables, in one request. A typical use is fetching features for a model.
 
+use crate::gate;
 use crate::rest::App;
+use crate::rest::authorized::TableReader;
 use crate::rest::extract::{JSON, Json};
 use crate::rest::problem::{ApiError, Problem};
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use cluster_client::Cluster;
 use cluster_client::rows::bounded::list;
 use cluster_client::rows::json::{JsonRows, Shape};
 use cluster_client::rows::projection::Projection;
@@ -74,10 +75,11 @@ pub async fn get(State(app): State<Arc<App>>, Json(batch): Json<Batch>) -> Resul
     if keys > MAX_KEYS {
         return Err(Error::invalid(format!("{keys} keys; at most {MAX_KEYS} may be read in one call")).into());
     }
-    let (schemas, fetched) = (schemas(&app.cluster, &batch).await?, AtomicUsize::new(0));
+    let (schemas, fetched) = (schemas(&app, &batch).await?, AtomicUsize::new(0));
+    gate::use_tables(schemas.keys().copied())?;
     let mut tables = Vec::with_capacity(batch.reads.len());
     for chunk in batch.reads.chunks(MAX_CONCURRENT_READS) {
-        tables.extend(try_join_all(chunk.iter().map(|reads| read(&app.cluster, &schemas[reads.table.as_str()], reads, &fetched))).await?);
+        tables.extend(try_join_all(chunk.iter().map(|reads| read(&app, &schemas[reads.table.as_str()], reads, &fetched))).await?);
     }
     let mut out = String::from("{\"tables\":[");
     for (i, table) in tables.iter().enumerate() {
@@ -88,13 +90,13 @@ pub async fn get(State(app): State<Arc<App>>, Json(batch): Json<Batch>) -> Resul
     Ok(([(CONTENT_TYPE, JSON)], out).into_response())
 }
 
-/// The JSON form of each table that a call reads, by name.
-async fn schemas<'b>(cluster: &Cluster, batch: &'b Batch) -> Result<HashMap<&'b str, JsonRows>> {
+/// The reader of each table that a call reads, by name.
+async fn schemas<'b>(app: &App, batch: &'b Batch) -> Result<HashMap<&'b str, TableReader>> {
     let mut schemas = HashMap::new();
     for reads in &batch.reads {
         let name = reads.table.as_str();
         if !schemas.contains_key(name) {
-            schemas.insert(name, JsonRows::new(cluster.find_table(name).await?));
+            schemas.insert(name, TableReader::open(app, name).await?);
         }
     }
     Ok(schemas)
@@ -111,13 +113,14 @@ struct TableResult<'r> {
 }
 
 /// `fetched` counts the bytes of all reads of the call.
-async fn read<'r>(cluster: &Arc<Cluster>, rows: &'r JsonRows, reads: &TableKeys, fetched: &AtomicUsize) -> Result<TableResult<'r>> {
-    rows.table().spec.check_stores_rows()?;
+async fn read<'r>(app: &App, reader: &'r TableReader, reads: &TableKeys, fetched: &AtomicUsize) -> Result<TableResult<'r>> {
+    let (cluster, rows) = (&app.cluster, reader.rows.as_ref());
     let (table, keys) = (rows.table(), key_ranges(rows, reads)?);
     let (spec, projection) = spec(rows, &keys, &reads.columns)?;
+    reader.audit(&spec.columns);
     let version = cluster.snapshot_in(table, &spec.ranges).await?;
     let (keep_empty, mut by_key) = (spec.keep_empty_rows, BTreeMap::new());
-    let mut found = cluster.read(table, spec, Some(version.clone()));
+    let mut found = reader.read(app, spec, Some(version.clone()));
     while let Some(some) = found.try_next().await? {
         let bytes = some.iter().map(|row| row.bytes() + size_of_val(row.cells.as_slice())).sum();
         check_size(fetched.fetch_add(bytes, Ordering::Relaxed) + bytes)?;
@@ -128,8 +131,10 @@ async fn read<'r>(cluster: &Arc<Cluster>, rows: &'r JsonRows, reads: &TableKeys,
         by_key.extend(some.into_iter().filter_map(project).map(|row| (row.key.clone(), row)));
     }
     let published = (table.kind == TableKind::Derived).then(|| cluster.catalog().published(table.id).map(|p| p.published_at)).flatten();
+    // Versions and publish times count the writes of hidden rows too.
+    let (version, published) = if reader.restriction().is_some() { (0, None) } else { (newest(&version), published) };
     let as_of = published.unwrap_or_else(|| cluster.clock().now()).to_rfc3339();
-    Ok(TableResult { version: newest(&version), as_of, keys, by_key, rows })
+    Ok(TableResult { version, as_of, keys, by_key, rows })
 }
 
 fn key_ranges(rows: &JsonRows, reads: &TableKeys) -> Result<Vec<Vec<KeyRange>>> {

@@ -1,11 +1,15 @@
 //! Atomic single-row writes: check-and-mutate and read-modify-write.
 
+use crate::gate;
 use crate::rest::App;
+use crate::rest::authorized;
 use crate::rest::extract::Json;
 use crate::rest::problem::{ApiError, Problem};
+use access::Right;
 use axum::extract::{Path, State};
 use cluster_client::rows::json::{Check, JsonRows, ModifyRow, Shape};
 use common::row::Row;
+use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Result};
 use protocol::rpc::tablet::{Conditional, ConditionalResponse};
@@ -39,6 +43,16 @@ pub struct Modified {
     timestamp: String,
 }
 
+/// Tablets evaluate these writes on stored values, and the outcome reveals them. So they count as unrestricted reads.
+async fn find(app: &App, name: &str) -> Result<Arc<Table>> {
+    let (caller, table) = authorized::find_table(app, name, |caller| caller.require_on(Right::Write, name)).await?;
+    caller.require_unrestricted(name)?;
+    if let Some(access) = caller.read(&table)? {
+        gate::audit_read(name, access.tagged_columns().cloned().collect());
+    }
+    app.cluster.writable(name)
+}
+
 fn time(response: &ConditionalResponse) -> String {
     Micros(response.timestamp).to_rfc3339()
 }
@@ -57,7 +71,7 @@ pub async fn check(
     Path(name): Path<String>,
     Json(body): Json<Check>,
 ) -> Result<axum::Json<Checked>, ApiError> {
-    let table = app.cluster.find_writable(&name).await?;
+    let table = find(&app, &name).await?;
     let wanted = Conditional::Check(JsonRows::new(table.clone()).check_and_mutate(body)?);
     let done = app.cluster.write_conditionally(&table, &wanted).await?;
     Ok(axum::Json(Checked { matched: done.matched, seq: done.seq, timestamp: done.seq.map(|_| time(&done)) }))
@@ -75,7 +89,7 @@ pub async fn modify(
     Path(name): Path<String>,
     Json(body): Json<ModifyRow>,
 ) -> Result<axum::Json<Modified>, ApiError> {
-    let table = app.cluster.find_writable(&name).await?;
+    let table = find(&app, &name).await?;
     let rows = JsonRows::new(table.clone());
     let wanted = Conditional::Modify(rows.read_modify_write(&body, app.cluster.clock().now())?);
     let done = app.cluster.write_conditionally(&table, &wanted).await?;

@@ -2,11 +2,14 @@
 
 use crate::dag::blocking;
 use crate::rest::App;
+use crate::rest::authorized;
 use crate::rest::extract::{Json, Params};
 use crate::rest::problem::{ApiError, Problem};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use derived::project::Deployed;
+use protocol::catalog::Catalog;
+use query::authorization::Caller;
 use runner::api::{self, BoundsChecked, Linted, Rendered, Tested};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -51,7 +54,9 @@ pub async fn render(State(app): State<Arc<App>>, Path(name): Path<String>, param
     params(("environment" = Option<String>, Query, description = "list this environment's definitions before those of production")),
     responses((status = 200, body = serde_json::Value, description = "`definitions`, by table name")))]
 pub async fn sql_versions(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
-    let (catalog, environment) = (app.cluster.catalog(), params.get("environment").unwrap_or_default().to_owned());
+    let (caller, environment) = (authorized::caller(&app), params.get("environment").unwrap_or_default().to_owned());
+    let mut catalog = Arc::unwrap_or_clone(authorized::catalog(&app, &caller));
+    catalog.definitions = catalog.definitions.into_iter().filter(|(name, _)| caller.require_inspect(name).is_ok()).collect();
     let deployed: Deployed = blocking(move || Ok(Deployed::of(&catalog, &environment))).await?;
     Ok(axum::Json(deployed).into_response())
 }
@@ -66,29 +71,41 @@ pub async fn sql_versions(State(app): State<Arc<App>>, params: Params) -> Result
 pub async fn lineage(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<Response, ApiError> {
     params.only(&["column", "down"])?;
     let (column, down) = (params.get("column").map(str::to_owned), params.flag("down")?);
-    let table = app.cluster.table(&name)?;
+    let (caller, table) = authorized::find_table(&app, &name, |caller| caller.require_visible(&name)).await?;
+    let table = caller.redacted(&table).unwrap_or(table);
     let graph = app.dag.graph(&app.cluster, protocol::environment::of(&name)).await?;
     let cluster = app.cluster.clone();
     let found = blocking(move || {
         let related = graph.find(&name).map(|start| graph.reached(start, down, usize::MAX)).unwrap_or_default();
         let related: Vec<&str> = related.iter().map(|node| graph.nodes[*node].table.as_str()).collect();
-        api::lineage(&cluster.catalog(), &table, &related, column.as_deref(), down)
+        let catalog = cluster.catalog();
+        let mut found = api::lineage(&catalog, &table, &related, column.as_deref(), down)?;
+        let sees = |node: &str| caller.is_admin() || sees_node(&caller, &catalog, protocol::environment::of(&name), node);
+        found.edges.retain(|edge| sees(&edge.from) && sees(&edge.to));
+        Ok(found)
     });
     Ok(axum::Json(found.await?).into_response())
+}
+
+/// Whether the caller sees `dataset.name` or `dataset.name.column`, as an environment resolves it.
+fn sees_node(caller: &Caller, catalog: &Catalog, environment: &str, node: &str) -> bool {
+    let (name, column) = node.match_indices('.').nth(1).map_or((node, None), |(at, _)| (&node[..at], Some(&node[at + 1..])));
+    let Some(table) = catalog.resolve(environment, name) else { return false };
+    column.map_or_else(|| caller.sees(&table.name), |column| caller.sees_column(&table.name, column))
 }
 
 /// Lint a project: report valid constructs that may be mistakes.
 #[utoipa::path(post, path = "/v1/derived/lint", tag = "derived", request_body = ProjectFiles,
     responses((status = 200, body = Linted), (status = 400, body = Problem)))]
 pub async fn lint(State(app): State<Arc<App>>, Json(body): Json<ProjectFiles>) -> Result<axum::Json<Linted>, ApiError> {
-    Ok(axum::Json(api::lint(&app.cluster, &app.sql, &body.files, &body.variables_of).await?))
+    Ok(axum::Json(api::lint(&app.cluster, &authorized::sql(&app), &body.files, &body.variables_of).await?))
 }
 
 /// Run the unit tests of a project, which compare the output for given input rows with the expected rows.
 #[utoipa::path(post, path = "/v1/derived/test", tag = "derived", request_body = ProjectFiles,
     responses((status = 200, body = Tested, description = "the results, including failures"), (status = 400, body = Problem)))]
 pub async fn unit_tests(State(app): State<Arc<App>>, Json(body): Json<ProjectFiles>) -> Result<axum::Json<Tested>, ApiError> {
-    Ok(axum::Json(api::unit_tests(&app.cluster, &app.sql, &body.files, &body.variables_of).await?))
+    Ok(axum::Json(api::unit_tests(&app.cluster, &authorized::sql(&app), &body.files, &body.variables_of).await?))
 }
 
 /// A request to check the declared input bounds of a definition.
@@ -114,5 +131,8 @@ pub struct BoundsRequest {
 #[utoipa::path(post, path = "/v1/derived/bounds", tag = "derived", request_body = BoundsRequest,
     responses((status = 200, body = BoundsChecked, description = "the results, including failures"), (status = 400, body = Problem), (status = 404, body = Problem)))]
 pub async fn bounds(State(app): State<Arc<App>>, Json(body): Json<BoundsRequest>) -> Result<axum::Json<BoundsChecked>, ApiError> {
-    Ok(axum::Json(api::check_bounds(&app.cluster, &app.sql, (&body.files, &body.variables_of), &body.table, body.samples).await?))
+    let sql = authorized::sql(&app);
+    let checked = api::check_bounds(&app.cluster, &sql, (&body.files, &body.variables_of), &body.table, body.samples).await;
+    authorized::report(sql.log())?;
+    Ok(axum::Json(checked?))
 }

@@ -1,6 +1,8 @@
 //! Routes for derived tables (incremental materialized views): status, validate, plan, preview, apply, verify and audit.
 
 use super::sql::answer;
+use crate::gate;
+use crate::rest::authorized;
 use crate::rest::extract::{Json, Params};
 use crate::rest::problem::{ApiError, Problem};
 use crate::rest::system_rows::{MAX_SEARCHED_ROWS, SystemRows};
@@ -14,7 +16,7 @@ use common::{Error, Result};
 use derived::artifact::retained_history::Frozen;
 use derived::deploy::dev_environment::Inputs;
 use protocol::catalog::CHANGES_TABLE;
-use protocol::environment::NEXT;
+use protocol::environment::{NEXT, PRODUCTION};
 use runner::api::{self, ApplyOptions, Audited, DefinitionView, Findings, PlanView, PreviewOptions, Status, TableStatus, Verified};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
@@ -34,7 +36,7 @@ const MAX_PREVIEW_ROWS: usize = 1_000_000;
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Files {
-    /// File contents by path: `derived/*.yaml` and the SQL files that they name, `sources/`, `seeds/`, `macros/` and
+    /// File contents by path: `derived/*.yaml` and the SQL files that they name, `sources/`, `seeds/`, `macros/`, `access/` and
     /// `stele.yaml`.
     #[schema(value_type = Object)]
     files: BTreeMap<String, String>,
@@ -152,8 +154,14 @@ pub async fn list(State(app): State<Arc<App>>, params: Params) -> Result<Respons
     }
     let status = api::status(app.runner.as_ref(), wait.map(|w| w.min(MAX_WAIT))).await?;
     let mut status = Status::clone(&status);
+    let caller = authorized::caller(&app);
+    let is_visible = |name: &str| caller.require_inspect(name).is_ok();
+    if !caller.is_admin() {
+        status.tables.retain(|t| is_visible(&t.table));
+        status.fresh |= status.settled && status.tables.iter().all(|t| t.state == api::TableState::Fresh);
+    }
     if let Some(select) = params.get("select") {
-        let chosen = api::choose(&app.cluster, select)?;
+        let chosen = api::choose(&app.cluster, select, is_visible)?;
         status.tables.retain(|t| chosen.contains(&t.table));
     }
     // Of a thousand tables it is half a megabyte: no small request should wait until that is written down.
@@ -211,14 +219,14 @@ async fn applied_by(app: &App, definition: &DefinitionView) -> Result<Option<Val
 #[utoipa::path(post, path = "/v1/derived/validate", tag = "derived", request_body = Files,
     responses((status = 200, body = Findings), (status = 400, body = Problem, description = "all errors, with file and line")))]
 pub async fn validate(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Result<axum::Json<Findings>, ApiError> {
-    Ok(axum::Json(api::validate(&app.cluster, &app.sql, &body.into()).await?))
+    Ok(axum::Json(api::validate(&app.cluster, &authorized::sql(&app), &body.into()).await?))
 }
 
 /// Show the changes that applying the definitions would make, without applying them.
 #[utoipa::path(post, path = "/v1/derived/plan", tag = "derived", request_body = Files,
     responses((status = 200, body = PlanView), (status = 400, body = Problem)))]
 pub async fn plan(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Result<axum::Json<PlanView>, ApiError> {
-    Ok(axum::Json(api::show_plan(&app.cluster, &app.sql, &body.into()).await?))
+    Ok(axum::Json(api::show_plan(&app.cluster, &authorized::sql(&app), &body.into()).await?))
 }
 
 /// Preview the rows that a definition would produce from the cluster's data.
@@ -234,7 +242,9 @@ pub async fn preview(State(app): State<Arc<App>>, headers: HeaderMap, Json(body)
     let began = app.cluster.clock().monotonic();
     let order =
         PreviewOptions { files: body.files, variables_of: body.variables_of, table: body.table, window: body.window, limit: body.limit };
-    let (batches, version) = api::preview(&app.cluster, &app.sql, &order).await?;
+    let sql = authorized::sql(&app);
+    let (batches, version) = api::preview(&app.cluster, &sql, &order).await?;
+    authorized::report(sql.log())?;
     answer(&app, &headers, batches, version.into(), began).await
 }
 
@@ -245,7 +255,8 @@ pub async fn preview(State(app): State<Arc<App>>, headers: HeaderMap, Json(body)
 #[utoipa::path(post, path = "/v1/derived/apply", tag = "derived", request_body = Files,
     responses((status = 200, body = Findings), (status = 400, body = Problem, description = "all errors, with file and line")))]
 pub async fn apply(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Result<axum::Json<Findings>, ApiError> {
-    Ok(axum::Json(api::apply(&app.cluster, &app.sql, &body.into()).await?))
+    gate::audit_object(if body.environment.is_empty() { PRODUCTION } else { &body.environment });
+    Ok(axum::Json(api::apply(&app.cluster, &authorized::sql(&app), &body.into()).await?))
 }
 
 /// Verify a derived table: read all its rows and compare them with the results that its runs published.
@@ -257,6 +268,9 @@ pub async fn apply(State(app): State<Arc<App>>, Json(body): Json<Files>) -> Resu
     responses((status = 200, body = Verified), (status = 404, body = Problem)))]
 pub async fn verify(State(app): State<Arc<App>>, Path(name): Path<String>, params: Params) -> Result<axum::Json<Verified>, ApiError> {
     params.only(&["repair", "drop_frozen"])?;
+    if params.flag("repair")? {
+        authorized::caller(&app).require_on(access::Right::Deploy, &name)?;
+    }
     let repair = match (params.flag("repair")?, params.flag("drop_frozen")?) {
         (false, _) => api::Repair::No,
         (true, false) => api::Repair::Yes,
@@ -269,5 +283,8 @@ pub async fn verify(State(app): State<Arc<App>>, Path(name): Path<String>, param
 #[utoipa::path(post, path = "/v1/derived/{table}/audit", tag = "derived", params(("table", description = "the table name, as `dataset.name`")),
     responses((status = 200, body = Audited), (status = 404, body = Problem)))]
 pub async fn audit(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<axum::Json<Audited>, ApiError> {
-    Ok(axum::Json(api::audit(&app.cluster, &app.sql, &name).await?))
+    let sql = authorized::sql(&app);
+    let audited = api::audit(&app.cluster, &sql, &name).await;
+    authorized::audit(sql.log());
+    Ok(axum::Json(audited?))
 }

@@ -2,10 +2,12 @@
 //! out.
 
 use crate::rest::App;
+use crate::rest::authorized::TableReader;
 use crate::rest::extract::{JSON, NDJSON, accepted, streamed};
 use crate::rest::page::PageToken;
 use crate::rest::problem::{ApiError, Problem};
 use crate::rest::row_query::{RowParams, RowQuery};
+use access::{PolicyKey, TableAccess};
 use axum::body::Body;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::header::CONTENT_TYPE;
@@ -54,13 +56,16 @@ pub async fn one(State(app): State<Arc<App>>, Path(name): Path<String>, RawQuery
 
 /// [`one`] without extractors.
 pub async fn read_one(app: &App, name: &str, query: &str) -> Result<Response, ApiError> {
-    let rows = codec(app, name).await?;
-    let query = RowQuery::one(&rows, &RowParams::parse(rows.table(), query)?)?;
+    let reader = TableReader::open(app, name).await?;
+    let rows = &reader.rows;
+    let query = RowQuery::one(rows, &RowParams::parse(rows.table(), query)?)?;
+    reader.audit(&query.spec.columns);
     let spec = || ReadSpec { row_limit: 1, ..query.spec.clone() };
     // One row is never too large.
-    let first = match app.cluster.read_small(rows.table(), spec(), usize::MAX).await? {
+    let small = if reader.restriction().is_none() { app.cluster.read_small(rows.table(), spec(), usize::MAX).await? } else { None };
+    let first = match small {
         Some(found) => found.rows.into_iter().next(),
-        None => app.cluster.read(rows.table(), spec(), None).try_next().await?.into_iter().flatten().next(),
+        None => reader.read(app, spec(), None).try_next().await?.into_iter().flatten().next(),
     };
     let Some(row) = first.map(|row| query.select(rows.table(), row)).transpose()?.flatten() else {
         return Err(Error::not_found(format!("table '{name}' has no row of this key")).into());
@@ -68,16 +73,6 @@ pub async fn read_one(app: &App, name: &str, query: &str) -> Result<Response, Ap
     let mut out = String::with_capacity(text_bytes(&row));
     rows.write(&row, query.shape, &mut out)?;
     Ok(json_response(out))
-}
-
-/// The codec of a table that stores rows.
-async fn codec(app: &App, name: &str) -> Result<Arc<JsonRows>> {
-    let table = match app.cluster.table(name) {
-        Ok(table) => table,
-        Err(_) => Box::pin(app.cluster.find_table(name)).await?,
-    };
-    table.spec.check_stores_rows()?;
-    Ok(app.codecs.of(table))
 }
 
 /// An estimate of the size of a row as JSON.
@@ -125,25 +120,30 @@ pub async fn range(
 
 /// [`range`] without extractors.
 pub async fn read_range(app: &Arc<App>, name: &str, query: &str, headers: &HeaderMap) -> Result<Response, ApiError> {
-    let rows = codec(app, name).await?;
+    let reader = TableReader::open(app, name).await?;
+    let rows = &reader.rows;
     let params = RowParams::parse(rows.table(), query)?;
-    let query = RowQuery::parse(&rows, &params)?;
+    let query = RowQuery::parse(rows, &params)?;
+    reader.audit(&query.spec.columns);
     let is_stream = accepted(headers, &[JSON, NDJSON])? == NDJSON;
-    if !is_stream && let Some(page) = small_page(app, &rows, &query, &params).await? {
+    if !is_stream
+        && reader.restriction().is_none()
+        && let Some(page) = small_page(app, rows, &query, &params).await?
+    {
         return Ok(page);
     }
     // Boxed, so that small pages do not carry this future.
-    Box::pin(stream_range(app.clone(), rows, query, params, is_stream)).await
+    Box::pin(stream_range(app.clone(), reader, query, params, is_stream)).await
 }
 
 async fn stream_range(
     app: Arc<App>,
-    rows: Arc<JsonRows>,
+    reader: TableReader,
     query: RowQuery,
     params: RowParams,
     is_stream: bool,
 ) -> Result<Response, ApiError> {
-    let reading = RangeRead::begin(app, rows, query, &params).await?;
+    let reading = RangeRead::begin(app, reader, query, &params).await?;
     if is_stream { streamed(NDJSON, reading.lines()).await } else { Ok(reading.page(&params).await?) }
 }
 
@@ -170,7 +170,7 @@ async fn small_page(app: &App, rows: &JsonRows, query: &RowQuery, params: &RowPa
     };
     match version {
         None if page.is_full => Ok(None),
-        version => page.finish(params, version.unwrap_or_default()).map(Some),
+        version => page.finish(params, version.unwrap_or_default(), None).map(Some),
     }
 }
 
@@ -236,10 +236,10 @@ impl<'a> Page<'a> {
     }
 
     /// The response. The next page, if there is one, is read at `version`.
-    fn finish(mut self, params: &RowParams, version: VersionMap) -> Result<Response> {
+    fn finish(mut self, params: &RowParams, version: VersionMap, key: Option<&PolicyKey>) -> Result<Response> {
         self.out.push_str("],\"next_page_token\":");
         if self.is_full {
-            write_string(&PageToken::new(self.rows.table().id, params.selection(), version, self.last_key).encode()?, &mut self.out);
+            write_string(&PageToken::new(self.rows.table().id, params.selection(), version, self.last_key).encode(key)?, &mut self.out);
         } else {
             self.out.push_str("null");
         }
@@ -251,39 +251,40 @@ impl<'a> Page<'a> {
 /// A range read at a fixed table version.
 struct RangeRead {
     app: Arc<App>,
-    rows: Arc<JsonRows>,
+    reader: TableReader,
     query: RowQuery,
     version: VersionMap,
 }
 
 impl RangeRead {
-    async fn begin(app: Arc<App>, rows: Arc<JsonRows>, mut query: RowQuery, params: &RowParams) -> Result<Self> {
+    async fn begin(app: Arc<App>, reader: TableReader, mut query: RowQuery, params: &RowParams) -> Result<Self> {
+        let (rows, key) = (&reader.rows, reader.restriction().map(TableAccess::key));
         let version = match &query.page_token {
             None => app.cluster.snapshot_in(rows.table(), &query.spec.ranges).await?,
             Some(text) => {
-                let token = PageToken::decode(text, rows.table().id, params.selection())?;
+                let token = PageToken::decode(text, rows.table().id, params.selection(), key)?;
                 query.spec.ranges = behind(&query.spec, &token.after, rows.table().key_schema().bucket_bytes());
                 token.version
             }
         };
-        Ok(Self { app, rows, query, version })
+        Ok(Self { app, reader, query, version })
     }
 
     /// The rows that pass; at most `limit` are read where none can be left out.
     fn read(&self, limit: Option<usize>) -> BoxStream<'static, Result<Vec<Row>>> {
         let pushed = limit.filter(|_| !self.query.filters()).map_or(0, |n| n as u64);
-        let (table, spec) = (self.rows.table(), &self.query.spec);
+        let (table, spec) = (self.reader.rows.table(), &self.query.spec);
         // Each bucket of a salt is in order by itself.
         let order = Order { skip: table.key_schema().bucket_bytes(), reverse: spec.reverse };
         let read = |ranges: &[KeyRange]| {
             let spec = ReadSpec { ranges: ranges.to_vec(), row_limit: pushed, ..spec.clone() };
-            self.app.cluster.read(table, spec, Some(self.version.clone()))
+            self.reader.read(&self.app, spec, Some(self.version.clone()))
         };
         merged(spec.ranges.chunk_by(|a, b| a.start.get(..order.skip) == b.start.get(..order.skip)).map(read).collect(), order)
     }
 
     async fn page(self, params: &RowParams) -> Result<Response> {
-        let mut page = Page::new(&self.rows, &self.query);
+        let mut page = Page::new(&self.reader.rows, &self.query);
         // One more tells whether there is a next page.
         let mut stream = self.read(Some(page.limit + 1));
         while !page.is_full
@@ -291,7 +292,7 @@ impl RangeRead {
         {
             page.extend(rows)?;
         }
-        page.finish(params, self.version.clone())
+        page.finish(params, self.version.clone(), self.reader.restriction().map(TableAccess::key))
     }
 
     fn lines(self) -> impl Stream<Item = Result<Bytes>> + Send + 'static {
@@ -301,9 +302,9 @@ impl RangeRead {
             let mut out = String::new();
             for row in rows {
                 if left > 0
-                    && let Some(row) = self.query.select(self.rows.table(), row)?
+                    && let Some(row) = self.query.select(self.reader.rows.table(), row)?
                 {
-                    self.rows.write(&row, self.query.shape, &mut out)?;
+                    self.reader.rows.write(&row, self.query.shape, &mut out)?;
                     out.push('\n');
                     left -= 1;
                 }

@@ -2,6 +2,7 @@
 
 use crate::queries::SqlPrefix;
 use crate::rest::App;
+use crate::rest::authorized;
 use crate::rest::encode;
 use crate::rest::extract::{JSON, Json, NDJSON, accepted, streamed};
 use crate::rest::json_limits::{self, Content};
@@ -100,12 +101,14 @@ pub(crate) fn statement_of(body: &[u8]) -> SqlPrefix {
         (status = 429, body = Problem, description = "the query needs more memory than is free")))]
 pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): Json<Query>) -> Result<Response, ApiError> {
     let began = app.cluster.clock().monotonic();
-    let batches = app.sql.query(query.sql_version.unwrap_or_default(), &query.query, query.values()?).await?;
+    let sql = authorized::sql(&app);
+    let batches = sql.query(query.sql_version.unwrap_or_default(), &query.query, query.values()?).await?;
+    authorized::report(sql.log())?;
     let schema = batches.schema();
     let forms = match query.sql_version {
         Some(version) => ResultForms::from(version),
         None if ResultForms::needs_v1_plan(&query.query, &schema) => {
-            let v1 = app.sql.session(SqlVersion::V1, HashMap::new())?;
+            let v1 = sql.session(SqlVersion::V1, HashMap::new())?;
             ResultForms::unversioned(&v1, &query.query, query.values()?, &schema).await
         }
         None => ResultForms::V2,
@@ -120,7 +123,8 @@ pub(crate) async fn look_up(app: &App, headers: &HeaderMap, query: &Query, timeo
     let Ok(kind @ (JSON | NDJSON | CSV)) = accepted(headers, &[JSON, NDJSON, CSV, ARROW]) else { return Ok(None) };
     let csv = if kind == CSV { encode::Csv::accepted(headers) } else { Ok(encode::Csv::default()) };
     let (Ok(csv), Ok(params)) = (csv, query.values()) else { return Ok(None) };
-    let lookup = app.lookups.run(&app.cluster, query.sql_version, &query.query, &params);
+    let caller = authorized::caller(app);
+    let lookup = app.lookups.run(&app.cluster, &caller, query.sql_version, &query.query, &params, authorized::report);
     let found = match timeout {
         None => lookup.await?,
         Some(limit) => tokio::time::timeout(limit, lookup).await.map_err(|_| timed_out(limit))??,

@@ -1,6 +1,8 @@
 //! Routes for table schemas: create, change, list, get and drop tables, and set the watermark of a raw table.
 
+use crate::gate;
 use crate::rest::App;
+use crate::rest::authorized;
 use crate::rest::extract::Json;
 use crate::rest::problem::{ApiError, Problem, no_content};
 use axum::extract::{Path, State};
@@ -11,6 +13,7 @@ use common::time::Micros;
 use common::{Error, Result};
 use protocol::catalog::Catalog;
 use protocol::rpc::master::{Command, Reply};
+use query::authorization::Caller;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
@@ -82,6 +85,17 @@ impl TableInfo {
         }
     }
 
+    /// A table as the caller may see it. A restricted table appears as one tablet, because splits depend on hidden rows.
+    fn visible(table: &Arc<Table>, catalog: &Catalog, caller: &Caller) -> Option<Self> {
+        let redacted = caller.redacted(table)?;
+        let info = Self::of(&redacted, catalog);
+        Some(if Arc::ptr_eq(&redacted, table) {
+            info
+        } else {
+            Self { tablets: 1, open: usize::from(info.open == info.tablets), watermark: None, ..info }
+        })
+    }
+
     /// As it is listed among others.
     fn abridged(mut self) -> Self {
         self.split_at_left_out = self.spec.split_at.len().checked_sub(MAX_LISTED_SPLITS).filter(|left_out| *left_out > 0);
@@ -98,6 +112,8 @@ impl TableInfo {
         "columns": {"event_type": "string", "price": "float64"}, "time_column": "at", "lateness": "1h"})),
     responses((status = 201, body = TableInfo), (status = 409, body = Problem, description = "the table exists with a different spec"), (status = 400, body = Problem)))]
 pub async fn create(State(app): State<Arc<App>>, Json(spec): Json<TableSpec>) -> Result<Response, ApiError> {
+    gate::audit_object(&spec.name);
+    authorized::check_deploy(&app, |rights| rights.check_table(&spec, ""))?;
     spec.check()?;
     let Reply::Table { table, .. } = app.cluster.submit(Command::CreateTable { spec }).await? else {
         return Err(Error::internal("unexpected reply from the master to a table creation").into());
@@ -125,6 +141,11 @@ pub async fn change(
         ))
         .into());
     }
+    if !authorized::caller(&app).is_admin() {
+        // The check must see tags that were just added through another gateway.
+        app.cluster.refresh_catalog().await;
+    }
+    authorized::check_deploy(&app, |rights| rights.check_table(&spec, ""))?;
     let warnings = app.cluster.catalog().table(&name).map(|old| old.spec.change_warnings(&spec)).unwrap_or_default();
     let Reply::Table { table, .. } = app.cluster.submit(Command::ChangeTable { spec }).await? else {
         return Err(Error::internal("unexpected reply from the master to a table change").into());
@@ -135,8 +156,10 @@ pub async fn change(
 /// List all tables.
 #[utoipa::path(get, path = "/v1/tables", tag = "tables", responses((status = 200, body = TableList)))]
 pub async fn list(State(app): State<Arc<App>>) -> Result<axum::Json<TableList>, ApiError> {
-    let catalog = app.cluster.catalog();
-    let mut tables: Vec<_> = catalog.tables.iter().map(|t| TableInfo::of(t, &catalog).abridged()).collect();
+    let caller = authorized::caller(&app);
+    let catalog = authorized::catalog(&app, &caller);
+    let mut tables: Vec<_> =
+        catalog.tables.iter().filter_map(|t| TableInfo::visible(t, &catalog, &caller)).map(TableInfo::abridged).collect();
     tables.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(axum::Json(TableList { tables }))
 }
@@ -145,8 +168,9 @@ pub async fn list(State(app): State<Arc<App>>) -> Result<axum::Json<TableList>, 
 #[utoipa::path(get, path = "/v1/tables/{table}", tag = "tables", params(("table", description = "the table name, as `dataset.name`")),
     responses((status = 200, body = TableInfo), (status = 404, body = Problem)))]
 pub async fn get(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<axum::Json<TableInfo>, ApiError> {
-    let table = app.cluster.find_table(&name).await?;
-    Ok(axum::Json(TableInfo::of(&table, &app.cluster.catalog())))
+    let (caller, table) = authorized::find_table(&app, &name, |caller| caller.require_visible(&name)).await?;
+    let catalog = authorized::catalog(&app, &caller);
+    Ok(axum::Json(TableInfo::visible(&table, &catalog, &caller).ok_or_else(|| caller.not_found(&catalog, &name))?))
 }
 
 /// Drop a table and delete its rows.
@@ -156,6 +180,7 @@ pub async fn get(State(app): State<Arc<App>>, Path(name): Path<String>) -> Resul
     responses((status = 204), (status = 404, body = Problem), (status = 409, body = Problem)))]
 pub async fn delete(State(app): State<Arc<App>>, Path(name): Path<String>) -> Result<Response, ApiError> {
     app.cluster.find_table(&name).await?;
+    authorized::check_deploy(&app, |rights| rights.check_drop(&name))?;
     app.cluster.submit(Command::DropTable { name }).await?;
     Ok(no_content())
 }

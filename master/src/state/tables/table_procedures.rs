@@ -182,7 +182,9 @@ fn find_source(state: &mut ClusterState, source: &TableSource, at: Micros) -> Re
 fn copy_of(table: &Table, id: TableId, name: &str) -> Result<Table> {
     let spec = TableSpec { name: name.to_owned(), split_at: Vec::new(), ..table.spec.clone() };
     spec.check_consistency()?;
-    Ok(Table { id, name: name.to_owned(), kind: TableKind::Raw, spec, ..table.clone() })
+    let earlier = table.origins.iter().filter(|origin| **origin != table.name);
+    let origins = std::iter::once(&table.name).chain(earlier).cloned().collect();
+    Ok(Table { id, name: name.to_owned(), kind: TableKind::Raw, spec, origins, ..table.clone() })
 }
 
 /// Notes a procedure that begins.

@@ -1,0 +1,44 @@
+//! Row policy inheritance: finds the column of a deployed table that carries a column of one of its inputs.
+//!
+//! The stored SQL is planned again, so a new policy also reaches tables that were deployed before it.
+
+use crate::analysis::lineage::ColumnRef;
+use crate::analysis::partitioning::carriers;
+use crate::artifact::{Artifact, OutputColumn, Strategy};
+use crate::compile::{NewSession, Planner};
+use common::Result;
+use common::schema::Table;
+
+/// Plans deployed definitions against schemas. It evaluates no expression.
+#[derive(Debug)]
+pub struct ColumnTracer(Planner);
+
+impl ColumnTracer {
+    /// A tracer with the dialect and the functions of these sessions.
+    ///
+    /// # Errors
+    /// `Internal` if no session can be made.
+    pub fn new(new_session: NewSession<'_>) -> Result<Self> {
+        Ok(Self(Planner::new(&new_session()?)))
+    }
+
+    /// The column of `artifact` by which a condition on `source` can filter its rows, if it has one. `inputs` have the names that
+    /// the SQL uses. The thread needs a stack of [`crate::sql::STACK_BYTES`].
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the SQL does not resolve against `inputs`.
+    pub fn carrier(&mut self, artifact: &Artifact, inputs: &[Table], source: &ColumnRef) -> Result<Option<String>> {
+        self.0.select(artifact.sql_version)?;
+        inputs.iter().try_for_each(|table| self.0.register(table))?;
+        let plan = self.0.plan(&self.0.read(&artifact.sql, artifact.window.is_some())?)?.analyzed;
+        let input = inputs.iter().find(|table| table.name == source.table);
+        let ty = input.and_then(|table| {
+            table.key_part(&source.column).map(|(_, part)| part.codec.ty).or_else(|| table.column(&source.column).map(|column| column.ty))
+        });
+        // These strategies combine the result rows of one key.
+        let folds = matches!(artifact.strategy, Strategy::Merge(_) | Strategy::Scd2(_));
+        let is_stored = |column: &&OutputColumn| Some(column.ty) == ty && (!folds || artifact.unique.contains(&column.name));
+        let output = |at: usize| artifact.columns.get(at).filter(|column| column.name == *plan.schema().field(at).name());
+        Ok(carriers(&plan, source).into_iter().flatten().filter_map(output).find(is_stored).map(|column| column.name.clone()))
+    }
+}

@@ -1,0 +1,104 @@
+//! Authorization in REST handlers: finds tables for the request's principal, and reports reads to the audit log and to quotas.
+
+use crate::app::App;
+use crate::gate;
+use access::{Right, TableAccess};
+use cluster_client::rows::json::JsonRows;
+use common::Result;
+use common::row::{Columns, ReadSpec, Row};
+use common::schema::Table;
+use common::version::VersionMap;
+use futures::stream::BoxStream;
+use protocol::catalog::Catalog;
+use query::Sql;
+use query::authorization::{Caller, ReadLog, read_rows};
+use runner::api::DeployRights;
+use std::sync::Arc;
+
+/// The rights of the current request.
+pub fn caller(app: &App) -> Caller {
+    app.sql.caller_for(gate::principal())
+}
+
+/// The catalog on which the caller's rights are based.
+pub fn catalog(app: &App, caller: &Caller) -> Arc<Catalog> {
+    caller.catalog().unwrap_or_else(|| app.cluster.catalog())
+}
+
+/// The SQL engine with the rights of the current request.
+pub fn sql(app: &App) -> Arc<Sql> {
+    app.sql.with_caller(caller(app))
+}
+
+/// Runs a deployment check for the current request.
+pub fn check_deploy(app: &App, check: impl FnOnce(DeployRights<'_>) -> Result<()>) -> Result<()> {
+    let caller = caller(app);
+    check(DeployRights { catalog: &catalog(app, &caller), caller: &caller })
+}
+
+/// Audits the logged reads, and returns the names of their tables.
+pub fn audit(log: &ReadLog) -> Vec<String> {
+    let reads = log.take();
+    reads.iter().for_each(|(table, tagged)| gate::audit_read(table, tagged.iter().cloned().collect()));
+    reads.into_keys().collect()
+}
+
+/// Audits the logged reads, and counts them against the quotas of their tables.
+pub fn report(log: &ReadLog) -> Result<()> {
+    let tables = audit(log);
+    if tables.is_empty() { Ok(()) } else { gate::use_tables(tables.iter().map(String::as_str)) }
+}
+
+/// Finds a table after `check` has passed. The table and the caller are of one catalog version.
+pub async fn find_table(app: &App, name: &str, check: impl Fn(&Caller) -> Result<()>) -> Result<(Caller, Arc<Table>)> {
+    let mut is_refreshed = false;
+    loop {
+        let caller = caller(app);
+        check(&caller)?;
+        let catalog = catalog(app, &caller);
+        match catalog.table(name) {
+            Some(table) => return Ok((caller, table.clone())),
+            None if is_refreshed => return Err(caller.not_found(&catalog, name)),
+            None => Box::pin(app.cluster.refresh_catalog()).await,
+        }
+        is_refreshed = true;
+    }
+}
+
+/// A table whose rows the current request may read.
+pub struct TableReader {
+    /// The codec of the granted columns.
+    pub rows: Arc<JsonRows>,
+    access: Option<Arc<TableAccess>>,
+}
+
+impl TableReader {
+    pub async fn open(app: &App, name: &str) -> Result<Self> {
+        let (caller, table) = find_table(app, name, |caller| caller.require_on(Right::Read, name)).await?;
+        table.spec.check_stores_rows()?;
+        let access = caller.read(&table)?;
+        access.as_ref().map_or(Ok(()), |access| access.check_row_reads())?;
+        let rows = match access.as_ref().filter(|access| access.hides_columns()) {
+            Some(access) => Arc::new(JsonRows::new(access.table().clone())),
+            None => app.codecs.of(table),
+        };
+        Ok(Self { rows, access })
+    }
+
+    /// The policy, if it hides anything. Then [`Self::read`] is the only allowed way to read.
+    pub fn restriction(&self) -> Option<&TableAccess> {
+        self.access.as_deref().filter(|access| access.is_restricted())
+    }
+
+    /// Audits a read of these columns.
+    pub fn audit(&self, columns: &Columns) {
+        if let Some(access) = &self.access {
+            gate::audit_read(&access.table().name, access.tagged_in(columns));
+        }
+    }
+
+    /// The visible rows of `spec`, with masked values.
+    pub fn read(&self, app: &App, spec: ReadSpec, at: Option<VersionMap>) -> BoxStream<'static, Result<Vec<Row>>> {
+        read_rows(&app.cluster, self.rows.table(), self.access.as_ref(), spec, at)
+    }
+}

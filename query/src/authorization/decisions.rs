@@ -1,0 +1,120 @@
+//! Access decisions of one principal at one catalog version. Each table is resolved at its first use.
+
+use super::definitions::Definitions;
+use super::inheritance::{Inheritance, Protection};
+use access::{Condition, Literal, Object, Operator, Principal, Privileges, Restrictions, Right, TableAccess};
+use common::ids::TableId;
+use common::schema::Table;
+use derived::artifact::Input;
+use parking_lot::{Mutex, RwLock};
+use protocol::catalog::{AUDIT_TABLE, Catalog, RUNS_TABLE, STAGES_TABLE};
+use protocol::environment::{self, LOADING, PRODUCTION, is_user_defined, split};
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+pub(super) struct Decisions {
+    pub principal: Arc<Principal>,
+    pub privileges: Privileges,
+    pub catalog: Arc<Catalog>,
+    definitions: Arc<Definitions>,
+    /// Held while the lineage of one table is followed.
+    protections: Mutex<HashMap<TableId, Protection>>,
+    /// Held for one lookup or insertion.
+    tables: RwLock<HashMap<TableId, Arc<TableAccess>>>,
+}
+
+impl std::fmt::Debug for Decisions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Decisions").field("principal", &self.principal.name).finish_non_exhaustive()
+    }
+}
+
+/// The name of an environment in grants. Rebuilds and replaced tables belong to production.
+pub(super) fn granted_environment(environment: &str) -> &str {
+    if is_user_defined(environment) { environment } else { PRODUCTION }
+}
+
+fn is_run_log(plain: &str) -> bool {
+    plain == RUNS_TABLE || plain == STAGES_TABLE
+}
+
+impl Decisions {
+    pub fn new(principal: Arc<Principal>, privileges: Privileges, catalog: Arc<Catalog>, definitions: Arc<Definitions>) -> Self {
+        Self { principal, privileges, catalog, definitions, protections: Mutex::default(), tables: RwLock::default() }
+    }
+
+    /// Whether a grant gives `right` on the table of this name, which need not exist.
+    pub fn has_on(&self, right: Right, name: &str) -> bool {
+        if self.privileges.is_admin() {
+            return true;
+        }
+        let environment = environment::of(name);
+        let table = if environment.is_empty() { Cow::Borrowed(name) } else { Cow::Owned(split(name).1) };
+        if right == Right::Read && is_run_log(&table) {
+            return environment.is_empty() || self.privileges.has_in(right, environment);
+        }
+        // A seed is loaded before the apply that brings its policy.
+        let is_reserved = table == AUDIT_TABLE || environment.starts_with(LOADING);
+        !is_reserved && self.privileges.has_on(right, Object { environment: granted_environment(environment), table: &table })
+    }
+
+    pub fn protection(&self, table: &Table) -> Protection {
+        let known = &mut self.protections.lock();
+        Inheritance { catalog: &self.catalog, definitions: &self.definitions, privileges: &self.privileges, known }.of(table)
+    }
+
+    /// The restrictions on a table of the catalog. The right to read it is checked separately.
+    pub fn access(&self, table: &Arc<Table>) -> Arc<TableAccess> {
+        if let Some(known) = self.tables.read().get(&table.id) {
+            return known.clone();
+        }
+        let (Protection { tags, rows }, (environment, plain)) = (self.protection(table), split(&table.name));
+        let restrictions = Restrictions {
+            columns: self.privileges.columns(Object { environment: granted_environment(environment), table: &plain }),
+            masks: tags.into_iter().map(|(column, tags)| (column, self.privileges.mask(&tags))).collect(),
+            rows: if is_run_log(&plain) && !self.privileges.is_admin() { Some(self.visible_runs()) } else { rows },
+        };
+        let access = Arc::new(TableAccess::new(table.clone(), restrictions, &self.principal.name, &self.privileges.stored().key));
+        self.tables.write().insert(table.id, access.clone());
+        access
+    }
+
+    /// A run's record has row counts, and its error can quote input values.
+    fn visible_runs(&self) -> Condition {
+        let names = self.catalog.definitions.keys().filter(|name| self.may_inspect(name));
+        Condition::any(names.map(|name| Condition::Column("table_name".into(), Operator::In(vec![Literal::Text(name.clone())]))))
+    }
+
+    /// A view runs with the rights of its reader, so the reader needs every column that it reads.
+    pub fn may_read(&self, table: &Arc<Table>) -> bool {
+        let is_granted = |access: &TableAccess, input: &Input| {
+            !access.hides_columns() || input.columns.as_ref().is_some_and(|names| names.iter().all(|name| access.is_granted(name)))
+        };
+        let may_expand = || self.privileges.is_admin() || (!self.access(table).hides_rows() && self.all_inputs(&table.name, is_granted));
+        self.has_on(Right::Read, &table.name) && (!table.spec.is_view() || may_expand())
+    }
+
+    pub fn is_unrestricted(&self, name: &str) -> bool {
+        self.has_on(Right::Read, name) && self.catalog.table(name).is_none_or(|table| !self.access(table).is_restricted())
+    }
+
+    pub fn may_inspect(&self, name: &str) -> bool {
+        let is_defined = self.catalog.definitions.contains_key(name) || self.catalog.retired.contains_key(name);
+        self.is_unrestricted(name) && (!is_defined || self.all_inputs(name, |access, input| sees_all(access, input.columns.as_deref())))
+    }
+
+    fn all_inputs(&self, name: &str, holds: impl Fn(&TableAccess, &Input) -> bool) -> bool {
+        let Some(decoded) = self.definitions.get(&self.catalog, name) else { return false };
+        decoded.artifact.inputs.iter().all(|input| {
+            let table = decoded.input(&self.catalog, &input.name);
+            table.is_some_and(|table| self.has_on(Right::Read, &table.name) && holds(&self.access(table), input))
+        })
+    }
+}
+
+/// Whether nothing is hidden that a definition can see if it reads these columns. `None` stands for all columns.
+pub(super) fn sees_all(access: &TableAccess, columns: Option<&[String]>) -> bool {
+    let are_clear = |names: &[String]| !access.hides_rows() && !access.hides_columns() && names.iter().all(|name| access.is_clear(name));
+    !access.is_restricted() || columns.is_some_and(are_clear)
+}

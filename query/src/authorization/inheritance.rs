@@ -1,0 +1,162 @@
+//! Policy inheritance: a table goes in, and the tags and the row condition that reach it through lineage come out.
+//!
+//! Nothing is copied into tables when they are built. A new tag or row policy therefore applies at once to all descendants, and
+//! no rebuild, promotion or restore can lose it.
+
+use super::definitions::{Decoded, Definitions};
+use access::{Condition, Privileges};
+use common::ids::TableId;
+use common::schema::{Table, TableKind};
+use derived::analysis::lineage::ColumnRef;
+use derived::artifact::Strategy;
+use protocol::catalog::Catalog;
+use protocol::environment::split;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+
+/// Privacy tags by column.
+type Tags = BTreeMap<String, BTreeSet<String>>;
+
+/// The policies that reach one table.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Protection {
+    /// For a view, only the tags that its inputs lack. The scans of its inputs enforce the others.
+    pub tags: Tags,
+    /// `None` if hidden rows cannot be separated from visible ones.
+    pub rows: Option<Condition>,
+}
+
+/// A traversal of lineage for one principal.
+pub(super) struct Inheritance<'a> {
+    pub catalog: &'a Catalog,
+    pub definitions: &'a Definitions,
+    pub privileges: &'a Privileges,
+    pub known: &'a mut HashMap<TableId, Protection>,
+}
+
+impl<'a> Inheritance<'a> {
+    /// Visits the ancestors of `table` first. It does not recurse, because a chain of tables can be long.
+    pub fn of(&mut self, table: &'a Table) -> Protection {
+        let (mut pending, mut entered) = (vec![(table, None)], HashSet::new());
+        while let Some((next, writers)) = pending.pop() {
+            if let Some(writers) = writers {
+                let protection = self.combine(next, writers);
+                self.known.insert(next.id, protection);
+            } else if !self.known.contains_key(&next.id) && entered.insert(next.id) {
+                let writers = self.writers(next);
+                pending.push((next, Some(writers.clone())));
+                for writer in writers.iter().flatten() {
+                    pending.extend(writer.input_names().filter_map(|name| writer.input(self.catalog, name)).map(|input| (&**input, None)));
+                }
+            }
+        }
+        self.known.get(&table.id).cloned().unwrap_or_default()
+    }
+
+    /// The definitions whose rows a table may hold. `None` if one of them does not decode.
+    fn writers(&self, table: &Table) -> Option<Vec<Arc<Decoded>>> {
+        if table.kind != TableKind::Derived {
+            return Some(Vec::new());
+        }
+        let current = self.definitions.get(self.catalog, &table.name)?;
+        let keeps_rows = current.artifact.earlier.is_some() || matches!(current.artifact.strategy, Strategy::Scd2(_));
+        let is_recomputing = self.catalog.published(table.id).is_some_and(|state| !state.forced.intersect(&state.windows).is_empty());
+        if table.spec.is_view() || !(keeps_rows || is_recomputing) {
+            return Some(vec![current]);
+        }
+        // A table that is changed in place, or starts as a clone of production's, serves the earlier rows meanwhile.
+        let plain = split(&table.name).1;
+        let retired = self.catalog.retired.values().filter(|old| old.table == table.id || (keeps_rows && split(&old.name).1 == plain));
+        let earlier = retired.chain(self.catalog.definitions.get(&plain)).filter(|other| other.name != table.name);
+        earlier.map(|other| self.definitions.get(self.catalog, &other.name)).chain([Some(current)]).collect()
+    }
+
+    fn combine(&self, table: &Table, writers: Option<Vec<Arc<Decoded>>>) -> Protection {
+        let Some(writers) = writers else {
+            return Protection { tags: Tags::new(), rows: self.privileges.is_admin().then_some(Condition::TRUE) };
+        };
+        let names: Vec<_> = [&table.name].into_iter().chain(&table.origins).map(|name| split(name).1).collect();
+        let mut tags = Tags::new();
+        for relative in names.iter().filter_map(|name| self.catalog.table(name)).map(AsRef::as_ref).chain([table]) {
+            self.add_declared_tags(relative, &mut tags);
+        }
+        let own_rows = names.iter().find_map(|name| self.privileges.rows(name));
+        if table.spec.is_view() {
+            for (column, inherited) in writers.iter().flat_map(|view| self.inherited_tags(view, &Tags::new())) {
+                tags.entry(column).or_default().retain(|tag| !inherited.contains(tag));
+            }
+            tags.retain(|_, own| !own.is_empty());
+            return Protection { tags, rows: own_rows.or(Some(Condition::TRUE)) };
+        }
+        writers.iter().for_each(|writer| self.add_lineage_tags(writer, &mut tags));
+        add_container_tags(table, &mut tags);
+        let inherited = || writers.iter().map(|writer| self.inherited_rows(writer)).collect::<Option<Vec<_>>>().map(Condition::all);
+        Protection { tags, rows: own_rows.or_else(inherited) }
+    }
+
+    fn add_declared_tags(&self, table: &Table, tags: &mut Tags) {
+        table.spec.notes.iter().for_each(|(column, note)| add(tags, column, &note.tags));
+        if let Some(decoded) = self.definitions.get(self.catalog, &table.name) {
+            decoded.artifact.columns.iter().for_each(|column| add(tags, &column.name, &column.tags));
+        }
+    }
+
+    /// Repeats until nothing changes, because a table that reads itself can move values between its columns.
+    fn add_lineage_tags(&self, writer: &Decoded, tags: &mut Tags) {
+        writer.artifact.columns.iter().for_each(|column| add(tags, &column.name, &column.tags));
+        loop {
+            let before = tags.clone();
+            self.inherited_tags(writer, &before).iter().for_each(|(column, more)| add(tags, column, more));
+            if *tags == before {
+                return;
+            }
+        }
+    }
+
+    fn inherited_tags(&self, writer: &Decoded, own: &Tags) -> Tags {
+        let (artifact, mut tags) = (&writer.artifact, Tags::new());
+        for column in artifact.columns.iter().filter(|column| !artifact.untagged.iter().any(|(name, _)| *name == column.name)) {
+            for source in &column.from {
+                let input =
+                    if source.table == artifact.name { Some(own) } else { self.input(writer, &source.table).map(|input| &input.tags) };
+                add(&mut tags, &column.name, input.and_then(|input| input.get(&source.column)).into_iter().flatten());
+            }
+        }
+        tags
+    }
+
+    fn inherited_rows(&self, writer: &Decoded) -> Option<Condition> {
+        let of_input = |name: &String| {
+            // The input of a retired table may be gone, and its lineage with it.
+            let Some(input) = self.input(writer, name) else { return (!self.privileges.has_hidden_rows()).then_some(Condition::TRUE) };
+            input.rows.as_ref()?.renamed(&|column| {
+                let source = ColumnRef { table: name.clone(), column: column.to_owned() };
+                if writer.artifact.reads_itself() { None } else { self.definitions.carrier(self.catalog, writer, source) }
+            })
+        };
+        writer.input_names().map(of_input).collect::<Option<Vec<_>>>().map(Condition::all)
+    }
+
+    fn input(&self, writer: &Decoded, name: &str) -> Option<&Protection> {
+        self.known.get(&writer.input(self.catalog, name)?.id)
+    }
+}
+
+/// A column that `from` extracts from a nested object is also stored inside that object.
+fn add_container_tags(table: &Table, tags: &mut Tags) {
+    for (column, path) in &table.spec.from {
+        let Some(((root, _), own)) = path.split_once('.').zip(tags.get(column).cloned()) else { continue };
+        let path_of = |name: &String| table.spec.from.get(name).unwrap_or(name).clone();
+        let containers: Vec<_> = table.columns.iter().filter(|other| path.starts_with(&format!("{}.", path_of(&other.name)))).collect();
+        containers.iter().for_each(|container| add(tags, &container.name, &own));
+        if let Some(family) = table.spec.undeclared_family().filter(|_| !containers.iter().any(|other| path_of(&other.name) == root)) {
+            add(tags, family, &own);
+        }
+    }
+}
+
+fn add<'a>(tags: &mut Tags, column: &str, more: impl IntoIterator<Item = &'a String>) {
+    for tag in more {
+        tags.entry(column.to_owned()).or_default().insert(tag.clone());
+    }
+}

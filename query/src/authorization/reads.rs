@@ -1,0 +1,69 @@
+//! Authorized reads: row reads under a policy, and the log from which reads are audited and counted against quotas.
+
+use access::TableAccess;
+use cluster_client::Cluster;
+use common::Result;
+use common::row::{ReadSpec, Row};
+use common::schema::Table;
+use common::version::VersionMap;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
+use std::sync::Arc;
+
+/// The tables that one request reads, each with the tagged columns that it returns or filters by.
+#[derive(Clone, Debug, Default)]
+pub struct ReadLog(Arc<Mutex<BTreeMap<String, BTreeSet<String>>>>);
+
+impl ReadLog {
+    /// Logs a read of the columns that `is_read` accepts.
+    pub fn add(&self, access: &TableAccess, is_read: impl Fn(&str) -> bool) {
+        self.0.lock().entry(access.table().name.clone()).or_default().extend(access.tagged_columns().filter(|name| is_read(name)).cloned());
+    }
+
+    /// Returns and clears the log.
+    #[must_use]
+    pub fn take(&self) -> BTreeMap<String, BTreeSet<String>> {
+        std::mem::take(&mut self.0.lock())
+    }
+}
+
+/// The policy and the log of a table in an authenticated query.
+#[derive(Clone, Debug)]
+pub(crate) struct ScanGuard {
+    pub access: Arc<TableAccess>,
+    pub log: ReadLog,
+}
+
+/// [`Cluster::read`] under the policy from [`super::Caller::read`]. Every API that returns rows to a principal reads them here.
+pub fn read_rows(
+    cluster: &Arc<Cluster>,
+    table: &Arc<Table>,
+    access: Option<&Arc<TableAccess>>,
+    spec: ReadSpec,
+    at: Option<VersionMap>,
+) -> BoxStream<'static, Result<Vec<Row>>> {
+    let Some(access) = access.filter(|access| access.is_restricted()).cloned() else { return cluster.read(table, spec, at) };
+    let stored = match access.stored_read(&spec) {
+        Ok(stored) => cluster.read(table, stored, at),
+        Err(refusal) => return stream::once(ready(Err(refusal))).boxed(),
+    };
+    let limit = usize::try_from(spec.row_limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+    let enforce = move |rows: Result<Vec<Row>>| rows?.into_iter().filter_map(|row| access.enforce_on_row(row, &spec).transpose()).collect();
+    let visible = stored.map(enforce).try_filter(|rows: &Vec<Row>| ready(!rows.is_empty())).boxed();
+    stream::try_unfold((visible, limit), take_batch).boxed()
+}
+
+/// A stream, and the number of rows still wanted from it.
+type Limited = (BoxStream<'static, Result<Vec<Row>>>, usize);
+
+async fn take_batch((mut batches, left): Limited) -> Result<Option<(Vec<Row>, Limited)>> {
+    let next = if left == 0 { None } else { batches.try_next().await? };
+    Ok(next.map(|mut rows| {
+        rows.truncate(left);
+        let left = left - rows.len();
+        (rows, (batches, left))
+    }))
+}

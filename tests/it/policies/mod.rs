@@ -1,0 +1,10 @@
+//! Access policies: grants, masks and row policies, on the project in `examples/access`.
+
+mod cost;
+mod deployment;
+mod grants;
+mod leaks;
+mod lineage;
+mod shop;
+mod stages;
+mod twins;
