@@ -4,6 +4,8 @@ use crate::role::{Field, GatewayArgs, Kind, MasterArgs, RoleConfig, Settings, Ta
 use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
 use protocol::config::{GatewayConfig, MasterConfig, TabletServerConfig};
+use reqwest::Url;
+use serde_yaml_ng::Value;
 use std::fmt::Write;
 use std::process::ExitCode;
 use unicode_width::UnicodeWidthStr;
@@ -60,7 +62,7 @@ pub fn run(command: ConfigCommand) -> Result<ExitCode> {
         ConfigCommand::Show(ShowCommand::Master(settings)) => show(&settings)?,
         ConfigCommand::Show(ShowCommand::Tabletserver(settings)) => show(&settings)?,
         ConfigCommand::Show(ShowCommand::Gateway(settings)) => show(&settings)?,
-        ConfigCommand::Show(ShowCommand::Up(settings)) => serde_yaml_ng::to_string(&UpConfig::of(&settings.layers()?)?.values()?)?,
+        ConfigCommand::Show(ShowCommand::Up(settings)) => redacted(UpConfig::of(&settings.layers()?)?.values()?.into())?,
     };
     print!("{text}");
     Ok(ExitCode::SUCCESS)
@@ -75,7 +77,16 @@ fn of<T>(role: Role, master: fn() -> T, tabletserver: fn() -> T, gateway: fn() -
 }
 
 fn show<T: RoleConfig>(settings: &Settings<T>) -> Result<String> {
-    Ok(serde_yaml_ng::to_string(&settings.config()?)?)
+    redacted(serde_yaml_ng::to_value(settings.config()?)?)
+}
+
+/// The settings as YAML. Secrets are in files, except that the path of a webhook is often its credential.
+fn redacted(mut settings: Value) -> Result<String> {
+    if let Some(Value::String(webhook)) = settings.get_mut("webhook") {
+        let origin = Url::parse(webhook).map(|url| format!("{}/", url.origin().ascii_serialization()));
+        *webhook = format!("{}<redacted>", origin.unwrap_or_default());
+    }
+    Ok(serde_yaml_ng::to_string(&settings)?)
 }
 
 /// Settings that have a default are commented out.

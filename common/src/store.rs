@@ -1,6 +1,7 @@
 //! Object store access. All durable data lives in one store, which is opened from a URL and probed before use.
 //!
 //! - `cloud`, `s3`, `aws_profile`, `gcs`, `azure`, `credentials`: configure the S3, GCS and Azure clients.
+//! - `encryption`: server-side encryption with the customer's key.
 //! - `durable_local`: a local folder as a durable store.
 //! - `timeouts`, `http_errors`, `diagnosis`: HTTP timeouts, and the classification and explanation of failures.
 //! - `create`, `delete`, `suffix`: create-if-absent, batched deletes, and reads of an object's tail.
@@ -18,6 +19,7 @@ mod credentials;
 mod delete;
 mod diagnosis;
 mod durable_local;
+mod encryption;
 mod faulty;
 mod gcs;
 mod hedged_retry;

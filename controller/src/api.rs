@@ -22,25 +22,9 @@ pub struct Kubernetes {
 }
 
 impl Kubernetes {
-    /// A client from `kubeconfig`, or else from the pod's service account. `KUBECONFIG` and the home folder are never read.
+    /// Connects as [`client`] does.
     pub async fn connect(kubeconfig: Option<&Path>, namespace: &str) -> Result<Self> {
-        let mut config = match kubeconfig {
-            Some(path) => {
-                let wrong = |e| Error::invalid(format!("cannot use the kubeconfig '{}': {e}", path.display()));
-                let file = Kubeconfig::read_from(path).map_err(wrong)?;
-                Config::from_custom_kubeconfig(file, &KubeConfigOptions::default()).await.map_err(wrong)?
-            }
-            None => Config::incluster().map_err(|e| {
-                Error::invalid(format!("no in-cluster Kubernetes configuration ({e}): run in a pod with a token, or pass --kubeconfig"))
-            })?,
-        };
-        // The client is built without proxy support, and would refuse to start whenever `HTTPS_PROXY` is set.
-        if config.proxy_url.take().is_some() {
-            tracing::warn!("the proxy setting is ignored: the controller connects to the Kubernetes API directly");
-        }
-        // The next round is the retry.
-        config.default_retry = false;
-        let client = Client::try_from(config).map_err(|e| Error::invalid(format!("cannot create a Kubernetes client: {e}")))?;
+        let client = client(kubeconfig).await?;
         let (pods, config_maps) = (Api::namespaced(client.clone(), namespace), Api::namespaced(client, namespace));
         Ok(Self { pods, config_maps, namespace: namespace.to_owned() })
     }
@@ -100,14 +84,35 @@ impl Kubernetes {
     }
 }
 
-enum CallError {
+/// A client from `kubeconfig`, or else from the pod's service account. `KUBECONFIG` and the home folder are never read.
+pub async fn client(kubeconfig: Option<&Path>) -> Result<Client> {
+    let mut config = match kubeconfig {
+        Some(path) => {
+            let wrong = |e| Error::invalid(format!("cannot use the kubeconfig '{}': {e}", path.display()));
+            let file = Kubeconfig::read_from(path).map_err(wrong)?;
+            Config::from_custom_kubeconfig(file, &KubeConfigOptions::default()).await.map_err(wrong)?
+        }
+        None => Config::incluster().map_err(|e| {
+            Error::invalid(format!("no in-cluster Kubernetes configuration ({e}): run in a pod with a token, or pass --kubeconfig"))
+        })?,
+    };
+    // The client is built without proxy support, and would refuse to start whenever `HTTPS_PROXY` is set.
+    if config.proxy_url.take().is_some() {
+        tracing::warn!("the proxy setting is ignored: the controller connects to the Kubernetes API directly");
+    }
+    // The next round is the retry.
+    config.default_retry = false;
+    Client::try_from(config).map_err(|e| Error::invalid(format!("cannot create a Kubernetes client: {e}")))
+}
+
+pub enum CallError {
     /// The API server answered with an error.
     Status { code: u16, message: String },
     /// There was no usable answer.
     Transport(String),
 }
 
-async fn timed<T>(call: impl Future<Output = Result<T, kube::Error>>) -> Result<T, CallError> {
+pub async fn timed<T>(call: impl Future<Output = Result<T, kube::Error>>) -> Result<T, CallError> {
     match tokio::time::timeout(CALL_TIMEOUT, call).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(kube::Error::Api(status))) => Err(CallError::Status { code: status.code, message: status.message.clone() }),

@@ -8,6 +8,7 @@
 //! - `plan` decides what to create, delete and report. It has no clock and does no I/O.
 //! - `api` calls the Kubernetes API, with timeouts.
 //! - `reconcile` is the loop that connects them to the catalog.
+//! - `secret` creates the Helm chart's generated Secret.
 //! - `metrics` declares the Prometheus metrics.
 
 mod api;
@@ -15,8 +16,10 @@ mod metrics;
 mod observed;
 mod plan;
 mod reconcile;
+mod secret;
 mod template;
 #[cfg(test)]
 mod tests;
 
 pub use reconcile::{Controller, Settings};
+pub use secret::NewSecret;

@@ -1,4 +1,4 @@
-//! Client connections: serves HTTP/1.1, HTTP/2 and gRPC on one port.
+//! Client connections: serves HTTP/1.1, HTTP/2 and gRPC on one port, with or without TLS.
 //!
 //! Each connection has a watchdog that closes it when its client is too slow. Closing a connection drops its handlers and
 //! responses.
@@ -19,7 +19,7 @@ mod socket;
 use crate::rest::{ApiError, Routes};
 use activity::{Activity, Timeouts};
 use axum::body::{Body, HttpBody};
-use axum::extract::Request;
+use axum::extract::{ConnectInfo, Request};
 use axum::http::header::CONNECTION;
 use axum::http::{HeaderValue, Version};
 use axum::response::{IntoResponse, Response};
@@ -29,6 +29,7 @@ use common::Error;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
+use protocol::rpc::caller_check::{TLS_REQUIRED, is_probe};
 use protocol::rpc::channel::MAX_FRAME_BYTES;
 use registry::{Registration, Registry};
 use socket::Socket;
@@ -41,6 +42,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use transport::{Accepted, Caller};
 
 /// Concurrent requests per HTTP/2 connection. Further requests would queue in the client, which cannot tell that from a slow
 /// gateway. Their memory is bounded separately, by the connection window and by admission control.
@@ -102,6 +104,9 @@ async fn serve_within(mut listener: TcpListener, routes: impl Into<Routes>, stop
 async fn connection(stream: TcpStream, registration: Registration, shared: Arc<Shared>) {
     // An answer of several small pieces must not wait for its first one to be confirmed. A socket that refuses is slower.
     let _ = stream.set_nodelay(true);
+    let peer = shared.routes.needs_peer().then(|| stream.peer_addr().ok()).flatten();
+    let stream = Accepted::new(stream);
+    let caller = stream.caller();
     let (socket, activity) = (Socket::new(stream, registration.activity.clone()), &registration.activity);
     let mut http = Builder::new(TokioExecutor::new());
     http.http2()
@@ -110,7 +115,12 @@ async fn connection(stream: TcpStream, registration: Registration, shared: Arc<S
         .max_frame_size(MAX_FRAME_BYTES);
     let service = tower::service_fn({
         let (activity, shared) = (activity.clone(), shared.clone());
-        move |request: axum::http::Request<_>| respond(request.map(Body::new), activity.clone(), shared.clone())
+        move |mut request: axum::http::Request<_>| {
+            if let Some(peer) = peer {
+                request.extensions_mut().insert(ConnectInfo(peer));
+            }
+            respond(request.map(Body::new), caller.get(), activity.clone(), shared.clone())
+        }
     });
     let mut serving = pin!(http.serve_connection(TokioIo::new(socket.clone()), TowerToHyperService::new(service)));
     // The first alarm begins a graceful shutdown, which tells an HTTP/2 client to reconnect. The second one closes the socket.
@@ -144,14 +154,21 @@ async fn watchdog(socket: &Socket, activity: &Activity, timeouts: &Timeouts) -> 
     }
 }
 
-async fn respond(request: Request, activity: Arc<Activity>, shared: Arc<Shared>) -> Result<Response<ResponseBody>, Infallible> {
+async fn respond(
+    request: Request,
+    caller: Caller,
+    activity: Arc<Activity>,
+    shared: Arc<Shared>,
+) -> Result<Response<ResponseBody>, Infallible> {
     let open = Arc::new(activity.begin_request());
     let slot = (activity.requests() > OWN_REQUESTS).then(|| shared.request_slots.clone().try_acquire_owned()).transpose();
     if slot.is_err() {
         crate::metrics::count_unrouted_rejection();
     }
     let (version, is_read) = (request.version(), Arc::new(AtomicBool::new(request.body().is_end_stream())));
+    let lacks_tls = caller == Caller::Plaintext && transport::serves_https() && !is_probe(request.uri().path());
     let mut response = match slot {
+        Ok(_) if lacks_tls => ApiError(Error::invalid(TLS_REQUIRED)).into_response(),
         Ok(_) => shared.routes.respond(request.map(|body| Body::new(RequestBody::new(body, &open, is_read.clone())))).await,
         Err(_) => ApiError(Error::exhausted("this gateway has too many concurrent requests: send fewer at a time", Duration::from_secs(1)))
             .into_response(),

@@ -3,10 +3,15 @@
 //! Each setting is defined only here. Its doc comment, type and default generate the command-line option, the environment variable,
 //! the JSON schema and the commented YAML. Unknown keys are rejected.
 
+mod auth;
+
+pub use auth::AuthConfig;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use transport::TlsSettings;
 
 /// Settings of a master.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -60,6 +65,12 @@ pub struct MasterConfig {
     #[serde(default)]
     #[schemars(example = ["console.stele.example.com"])]
     pub allowed_hosts: Vec<String>,
+    /// Authentication of clients.
+    #[serde(flatten)]
+    pub auth: AuthConfig,
+    /// Certificates.
+    #[serde(flatten)]
+    pub tls: TlsSettings,
 }
 
 fn default_split_bytes() -> u64 {
@@ -95,6 +106,8 @@ impl MasterConfig {
             moves_per_minute: default_moves(),
             procedures_at_once: default_procedures(),
             allowed_hosts: Vec::new(),
+            auth: AuthConfig::default(),
+            tls: TlsSettings::default(),
         }
     }
 }
@@ -175,6 +188,9 @@ pub struct TabletServerConfig {
     /// Disk space in bytes that the stage worker may use in `spill_dir`. A query or run that needs more fails.
     #[serde(default = "default_spill_bytes")]
     pub spill_bytes: u64,
+    /// Certificates.
+    #[serde(flatten)]
+    pub tls: TlsSettings,
 }
 
 const fn local(port: u16) -> SocketAddr {
@@ -215,6 +231,7 @@ impl TabletServerConfig {
             stage_memory_bytes: None,
             spill_dir: None,
             spill_bytes: default_spill_bytes(),
+            tls: TlsSettings::default(),
         }
     }
 
@@ -319,6 +336,12 @@ pub struct GatewayConfig {
     /// all others.
     #[serde(default)]
     pub pod_runners: bool,
+    /// Authentication of clients.
+    #[serde(flatten)]
+    pub auth: AuthConfig,
+    /// Certificates.
+    #[serde(flatten)]
+    pub tls: TlsSettings,
 }
 
 impl GatewayConfig {
@@ -344,6 +367,8 @@ impl GatewayConfig {
             spill_bytes: default_spill_bytes(),
             shutdown_delay_seconds: 0,
             pod_runners: false,
+            auth: AuthConfig::default(),
+            tls: TlsSettings::default(),
         }
     }
 }

@@ -5,6 +5,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod auth;
 mod backups;
 mod cli;
 mod cluster;
@@ -20,9 +21,12 @@ mod import_dbt;
 mod ingest;
 mod masters;
 mod observability;
+mod policies;
+mod privacy;
 mod queries;
 mod reads;
 mod real_data;
 mod requests;
 mod rows;
+mod tls;
 mod types;

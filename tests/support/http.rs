@@ -1,6 +1,6 @@
 use super::process::REQUEST_TIMEOUT;
 use reqwest::Method;
-use reqwest::header::HeaderMap;
+use reqwest::header::{AUTHORIZATION, HeaderMap};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
@@ -14,8 +14,19 @@ pub struct Http {
 impl Http {
     /// A client of the gateway at `base`.
     pub fn new(base: &str) -> Self {
+        Self::with_client(base, reqwest::Client::builder(), None)
+    }
+
+    /// The same, with a bearer token in each request.
+    pub fn with_token(base: &str, token: &str) -> Self {
+        Self::with_client(base, reqwest::Client::builder(), Some(token))
+    }
+
+    /// The same, with other settings of the client.
+    pub fn with_client(base: &str, client: reqwest::ClientBuilder, token: Option<&str>) -> Self {
+        let headers = token.map(|token| (AUTHORIZATION, format!("Bearer {token}").parse().unwrap()));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let client = reqwest::Client::builder().timeout(REQUEST_TIMEOUT).build().unwrap();
+        let client = client.default_headers(headers.into_iter().collect()).timeout(REQUEST_TIMEOUT).build().unwrap();
         Self { base: base.to_owned(), client, runtime }
     }
 

@@ -20,7 +20,8 @@ mod open_bucket;
 mod process;
 mod proxy;
 pub mod stage_workers;
-mod tools;
+pub mod tls;
+pub mod tools;
 mod usage;
 pub mod writers;
 
@@ -34,7 +35,7 @@ pub use minio::Minio;
 pub use ministack::{Bucket, Ministack};
 pub use open_bucket::OpenBucket;
 pub use process::{Finished, Running, children, children_running, signal, stele};
-pub use proxy::{CarelessS3, Mood, Proxy};
+pub use proxy::{CarelessS3, Mood, Proxy, serve};
 pub use usage::Usage;
 
 use std::path::PathBuf;

@@ -142,7 +142,8 @@ async fn careless(State(objects): State<Objects>, request: Request) -> Response 
     }
 }
 
-pub(super) fn serve(router: axum::Router) -> (SocketAddr, Runtime) {
+/// Serves routes on a free loopback port, until the runtime is dropped.
+pub fn serve(router: axum::Router) -> (SocketAddr, Runtime) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
     let address = listener.local_addr().unwrap();

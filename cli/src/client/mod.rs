@@ -1,10 +1,15 @@
 //! The REST client that commands use to call a gateway.
 //!
 //! - `author`: the audit headers of a request.
+//! - `credentials`, `oauth`: find, obtain and renew the token of a request.
 //! - `problem`: converts error responses to errors.
+//! - `trust`: private certificate authorities.
 
 mod author;
+pub mod credentials;
+pub mod oauth;
 mod problem;
+mod trust;
 
 use crate::print::StreamEscaper;
 use anyhow::{Context, Result, anyhow};
@@ -12,7 +17,7 @@ use bytes::Bytes;
 use clap::Args;
 use futures::StreamExt;
 use problem::refusal;
-use reqwest::header::HeaderMap;
+use reqwest::header::{AUTHORIZATION, HeaderMap, WWW_AUTHENTICATE};
 use reqwest::redirect::{Action, Attempt, Policy};
 use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use serde::Serialize;
@@ -22,6 +27,7 @@ use std::time::Duration;
 
 pub use author::{ChangeArgs, made_by};
 pub use problem::ErrorResponse;
+pub use trust::{TrustArgs, trusting};
 
 /// NDJSON, one row a line.
 pub const NDJSON: &str = "application/x-ndjson";
@@ -54,7 +60,7 @@ impl Client {
             "--url '{url}': write http://host:port or https://host"
         );
         // A query may compute long before its first byte; a read timeout still ends a dead connection.
-        let http = reqwest::Client::builder()
+        let http = trusting(reqwest::Client::builder())?
             .connect_timeout(Duration::from_secs(5))
             .read_timeout(Duration::from_secs(600))
             .redirect(Policy::custom(redirect))
@@ -80,15 +86,29 @@ impl Client {
 
     /// Sends, and refuses an answer that is not a success with what the gateway said.
     pub async fn send(&self, request: RequestBuilder) -> Result<Response> {
-        let request = request.build().map_err(|e| self.unreachable(&e))?;
+        let mut request = request.build().map_err(|e| self.unreachable(&e))?;
         let path = request.url().path().strip_prefix(self.base.path()).unwrap_or_default();
         anyhow::ensure!(
             !path.ends_with('/') && !path.contains("//"),
             "a name must not be empty, '.' or '..' (in {})",
             request.url().path()
         );
+        if !request.headers().contains_key(AUTHORIZATION) {
+            let header = credentials::authorization(self.base()).await?;
+            request.headers_mut().extend(header.map(|header| (AUTHORIZATION, header)));
+        }
         let response = self.http.execute(request).await.map_err(|e| self.unreachable(&e))?;
         if response.status().is_success() { Ok(response) } else { Err(refusal(response).await.into()) }
+    }
+
+    /// The server's `WWW-Authenticate` header, or `None` if it needs no login.
+    pub async fn challenge(&self) -> Result<Option<String>> {
+        let response = self.request(Method::GET, &["auth", "whoami"]).send().await.map_err(|e| self.unreachable(&e))?;
+        match response.headers().get(WWW_AUTHENTICATE) {
+            Some(challenge) => Ok(Some(String::from_utf8_lossy(challenge.as_bytes()).into_owned())),
+            None if response.status().is_success() => Ok(None),
+            None => Err(refusal(response).await.into()),
+        }
     }
 
     /// Sends and decodes the JSON answer.
@@ -123,7 +143,7 @@ impl Client {
     fn unreachable(&self, e: &reqwest::Error) -> anyhow::Error {
         if e.is_connect() && self.base.scheme() == "https" {
             let cause = std::iter::successors(Some(e as &dyn std::error::Error), |e| e.source()).last().map(ToString::to_string);
-            let hint = "for a private certificate authority, set SSL_CERT_FILE";
+            let hint = "for a private certificate authority, pass --ca-file, or set STELE_CA_FILE or SSL_CERT_FILE";
             let unreachable = anyhow::Error::new(Unreachable { base: self.base().to_owned() });
             return unreachable.context(format!("the TLS connection failed: {} ({hint})", cause.unwrap_or_default()));
         }

@@ -1,6 +1,7 @@
 //! Starts the processes in order, says when one ends, and ends them in the opposite order.
 
 use super::LocalArgs;
+use super::credentials::{Credentials, TOKEN_FILE};
 use super::layout::{Layout, LayoutSpec, ProcessEntry};
 use super::member::Member;
 use crate::role::{FolderLock, ShutdownSignal, print_status};
@@ -21,10 +22,19 @@ pub async fn run(args: LocalArgs) -> Result<ExitCode> {
     let store = args.store.clone().unwrap_or_else(|| dir.join("bucket").display().to_string());
     let (masters, tabletservers, gateways) = (args.masters, args.tabletservers, args.gateways);
     let layout = Layout::load_and_resize(&dir, &LayoutSpec { store, masters, tabletservers, gateways, listen: args.listen })?;
+    let credentials = Credentials::prepare(&dir, args.auth)?;
+    if !credentials.client_facing.is_empty() {
+        print_status(&format!("authentication is on: the admin token is in {}", dir.join(TOKEN_FILE).display()));
+    } else if !args.listen.ip().is_loopback() {
+        eprintln!(
+            "warning: authentication is off, so anyone who reaches {} can read, change and delete all data: pass --auth",
+            args.listen
+        );
+    }
     let mut signals = ShutdownSignal::listen()?;
     let mut cluster = Local { dir: &dir, layout, members: [Vec::new(), Vec::new(), Vec::new()] };
     let started = tokio::select! {
-        started = cluster.start() => started.map(|()| true),
+        started = cluster.start(&credentials) => started.map(|()| true),
         () = signals.requested() => Ok(false),
     };
     if matches!(started, Ok(true)) {
@@ -48,7 +58,7 @@ struct Local<'a> {
 }
 
 impl Local<'_> {
-    async fn start(&mut self) -> Result<()> {
+    async fn start(&mut self, credentials: &Credentials) -> Result<()> {
         let (dir, store, masters) = (self.dir, self.layout.store.clone(), self.layout.master_addresses());
         let first = self.layout.masters[0].address.to_string();
         let founder = dir.join(&self.layout.masters[0].name);
@@ -61,20 +71,21 @@ impl Local<'_> {
             if n > 0 {
                 arguments.extend(["--masters", &first]);
             }
-            self.members[0].push(start(dir, entry, &arguments).await?);
+            self.members[0].push(start(dir, entry, &arguments, &credentials.client_facing).await?);
         }
         let servers = self.layout.tabletservers.iter_mut().map(|entry| {
             let (store, masters) = (&store, &masters);
             async move {
                 let folder = dir.join(&entry.name).display().to_string();
                 let arguments = ["tabletserver", "--data-dir", &folder, "--store", store, "--masters", masters];
-                start(dir, entry, &[&arguments[..], &["--memtable-bytes", MEMTABLE_BYTES, "--cache-bytes", CACHE_BYTES]].concat()).await
+                let sizes = ["--memtable-bytes", MEMTABLE_BYTES, "--cache-bytes", CACHE_BYTES];
+                start(dir, entry, &[&arguments[..], &sizes].concat(), &credentials.internal).await
             }
         });
         self.members[1] = join_all(servers).await.into_iter().collect::<Result<_>>()?;
         let gateways = self.layout.gateways.iter_mut().map(|entry| {
             let masters = &masters;
-            async move { start(dir, entry, &["gateway", "--masters", masters]).await }
+            async move { start(dir, entry, &["gateway", "--masters", masters], &credentials.client_facing).await }
         });
         self.members[2] = join_all(gateways).await.into_iter().collect::<Result<_>>()?;
         Ok(())
@@ -123,8 +134,9 @@ impl Local<'_> {
     }
 }
 
-async fn start(dir: &Path, entry: &mut ProcessEntry, arguments: &[&str]) -> Result<Member> {
-    let member = Member::start(dir, entry, arguments).await?;
+async fn start(dir: &Path, entry: &mut ProcessEntry, arguments: &[&str], security: &[String]) -> Result<Member> {
+    let arguments: Vec<&str> = arguments.iter().copied().chain(security.iter().map(String::as_str)).collect();
+    let member = Member::start(dir, entry, &arguments).await?;
     print_status(&format!("{:<16} {:<22} process {}", entry.name, entry.address, entry.pid.unwrap_or_default()));
     Ok(member)
 }

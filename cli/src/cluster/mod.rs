@@ -1,9 +1,11 @@
 //! `stele cluster`: a cluster of separate processes on this machine, for experiments and tests.
 //!
 //! - `layout`: the addresses of the processes, stored in a file.
+//! - `credentials`: its certificates and its admin token.
 //! - `member`: starts and stops one process.
 //! - `local`: starts, watches and stops the whole cluster.
 
+mod credentials;
 mod layout;
 mod local;
 mod member;
@@ -47,6 +49,10 @@ pub struct LocalArgs {
     /// The HTTP address of the first gateway. The others use the following ports. Port 0 picks free ports.
     #[arg(long, default_value = "127.0.0.1:8080")]
     listen: SocketAddr,
+    /// Turn on authentication, and mutual TLS between the processes. The admin token is written to `admin-token` in the folder.
+    /// Later starts on that folder keep both on.
+    #[arg(long)]
+    auth: bool,
 }
 
 fn odd(text: &str) -> Result<u16, String> {

@@ -1,5 +1,6 @@
 //! `stele controller`: keeps one Kubernetes pod for each derived table with `runner: pod`.
 
+use super::security::TlsArgs;
 use super::signal::ShutdownSignal;
 use crate::logging;
 use ::controller::{Controller, Settings};
@@ -39,11 +40,14 @@ pub struct ControllerArgs {
     /// The maximum number of pods. Further tables get no pod, and their status says so.
     #[arg(long, env = "STELE_MAX_PODS", default_value_t = 200, value_parser = clap::value_parser!(u16).range(1..=5000))]
     max_pods: u16,
+    #[command(flatten)]
+    tls: TlsArgs,
 }
 
 /// Runs the controller until a signal stops it. The pods keep running.
 pub async fn controller(args: ControllerArgs) -> Result<ExitCode> {
     let _logging = logging::start_role("controller", "info")?;
+    transport::install(&args.tls.config()?, transport::Authentication::Off)?;
     let mut signals = ShutdownSignal::listen()?;
     tokio::select! {
         () = signals.requested() => Ok(ExitCode::SUCCESS),
@@ -52,7 +56,7 @@ pub async fn controller(args: ControllerArgs) -> Result<ExitCode> {
 }
 
 async fn run(args: ControllerArgs) -> Result<ExitCode> {
-    let ControllerArgs { masters, listen, namespace, instance, pod_template, owner, kubeconfig, max_pods } = args;
+    let ControllerArgs { masters, listen, namespace, instance, pod_template, owner, kubeconfig, max_pods, .. } = args;
     let settings = Settings { namespace, instance, pod_template, owner, kubeconfig, max_pods: max_pods.into() };
     let reconciler = Controller::connect(settings).await?;
     let server = probes::serve(listen, reconciler.readiness()).await?;

@@ -2,6 +2,7 @@
 
 use super::fit::{self, Process, Sizes};
 use super::lock::FolderLock;
+use super::security::secure_client_port;
 use super::store_binding::StoreBinding;
 use super::up_settings::UpConfig;
 use anyhow::{Context, Result};
@@ -12,6 +13,7 @@ use protocol::rpc::net::InProcessNet;
 use protocol::runtime::RuntimeEnv;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
+use transport::Authentication;
 
 /// RPC stays on this machine, on a free port.
 const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -31,6 +33,7 @@ impl Local {
     /// Starts the roles. Only the gateway listens on the configured address.
     pub async fn start(config: UpConfig) -> Result<Self> {
         let UpConfig { dir, mut store, mut log, store_is_variable, log_is_variable, master, server, gateway } = config;
+        secure_client_port(&gateway.tls, &gateway.auth, gateway.listen, Authentication::SingleProcess)?;
         let shares = fit::review(Process::Up { runs: gateway.runs }, Sizes::of(Some(&server), Some(&gateway)))?;
         let lock = FolderLock::take(&dir)?;
         check_free(gateway.listen)?;
@@ -66,8 +69,12 @@ impl Local {
         let tabletserver =
             tabletserver::TabletServer::start_in(server_config.clone(), env.clone()).await.context("the tablet server does not start")?;
 
+        let generates_first_token = gateway.auth.generates_first_token();
         let config = GatewayConfig { masters, ..gateway };
         let gateway = gateway::Gateway::start_in(config, &env, shares).await.context("the gateway does not start")?;
+        if generates_first_token {
+            auth::bootstrap::generate_first_token(gateway.cluster(), &dir).await.context("cannot generate the first admin token")?;
+        }
         Ok(Self { master, tabletserver, gateway, server_config, env, _lock: lock })
     }
 

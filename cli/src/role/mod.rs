@@ -10,6 +10,7 @@
 //! - `settings`: merges options, environment variables and the settings file.
 //! - `schema`: lists a role's settings.
 //! - `file`: reads the settings file.
+//! - `security`: loads certificates, and warns about open ports.
 //! - `lock`: locks a data folder.
 //! - `signal`: shutdown signals and graceful shutdown.
 
@@ -20,6 +21,7 @@ mod local;
 mod lock;
 mod master_api;
 mod schema;
+mod security;
 mod settings;
 mod signal;
 mod stage_worker;
@@ -44,7 +46,7 @@ use common::ErrorKind;
 use common::time::SystemClock;
 use fit::{Process, Sizes};
 use master::Report;
-use protocol::config::TabletServerConfig;
+use protocol::config::{MasterConfig, TabletServerConfig};
 use protocol::rpc::net::Tcp;
 use protocol::runtime::RuntimeEnv;
 use stage_worker::{Supervisor, WorkerSettings};
@@ -52,6 +54,7 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
+use transport::Authentication;
 
 /// The default log filter of a role. The `info` messages of openraft are too verbose.
 const ROLE_LOG_FILTER: &str = "info,openraft=warn";
@@ -105,7 +108,9 @@ pub async fn master(args: MasterCommand) -> Result<ExitCode> {
     match args.command {
         None => run_master(args.settings).await,
         Some(MasterVerb::Init(settings)) => {
-            let cluster = master::bootstrap_cluster(&settings.config()?).await.context("cannot bootstrap the cluster")?;
+            let config = settings.config()?;
+            transport::install(&config.tls, Authentication::Off)?;
+            let cluster = master::bootstrap_cluster(&config).await.context("cannot bootstrap the cluster")?;
             let mut out = std::io::stdout().lock();
             writeln!(out, "cluster {cluster} is bootstrapped: start `stele master` with the same settings")?;
             Ok(ExitCode::SUCCESS)
@@ -117,6 +122,7 @@ pub async fn master(args: MasterCommand) -> Result<ExitCode> {
 async fn restore_master(args: &MasterArgs) -> Result<ExitCode> {
     logging::start("warn")?;
     let config = args.config()?;
+    transport::install(&config.tls, Authentication::Off)?;
     let done = master::restore(&config, &Tcp::shared(), SystemClock::shared().now()).await;
     let Report { cluster, node, copied, restored } = done.context("nothing was restored")?;
     let mut out = std::io::stdout().lock();
@@ -139,19 +145,22 @@ async fn restore_master(args: &MasterArgs) -> Result<ExitCode> {
 async fn run_master(args: MasterArgs) -> Result<ExitCode> {
     let _logging = logging::start_role("master", ROLE_LOG_FILTER)?;
     let (config, mut signals) = (args.config()?, ShutdownSignal::listen()?);
+    security::secure_client_port(&config.tls, &config.auth, config.listen, Authentication::On)?;
+    security::warn_if_rpc_is_open(config.listen);
     let allowed_hosts = master_api::allowed_hosts(&config.allowed_hosts, args.is_variable("allowed_hosts"))?;
     let env = RuntimeEnv::machine(SystemClock::shared());
     let starting = async {
         master::check_bootstrapped(&config).await.context("the master does not start")?;
-        master::Master::start_in(config, env.clone()).await.context("the master does not start")
+        master::Master::start_in(config.clone(), env.clone()).await.context("the master does not start")
     };
     let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };
-    master_api::serve(&running, &allowed_hosts, &env)?;
+    let audit_flush = master_api::serve(&running, &MasterConfig { allowed_hosts, ..config }, &env)?;
     announce(running.local_addr());
     tokio::select! {
         () = signals.requested() => {}
         why = running.failed() => return Err(why).context("the master has failed"),
     }
+    audit_flush.await;
     signals.end(async { Ok(running.shutdown().await?) }).await
 }
 
@@ -159,6 +168,8 @@ async fn run_master(args: MasterArgs) -> Result<ExitCode> {
 pub async fn tabletserver(args: TabletServerArgs) -> Result<ExitCode> {
     let _logging = logging::start_role("tabletserver", ROLE_LOG_FILTER)?;
     let (mut config, mut signals) = (args.config()?, ShutdownSignal::listen()?);
+    transport::install(&config.tls, Authentication::Off)?;
+    security::warn_if_rpc_is_open(config.listen);
     fit::review(Process::TabletServer, Sizes::of(Some(&config), None))?;
     let worker_settings = WorkerSettings::of(&config, args.is_variable("spill_dir"))?;
     let (mut announced, mut supervisor) = (false, None);
@@ -202,6 +213,7 @@ async fn start_tabletserver(config: &TabletServerConfig, again: bool) -> Result<
 pub async fn gateway(args: GatewayArgs) -> Result<ExitCode> {
     let _logging = logging::start_role("gateway", ROLE_LOG_FILTER)?;
     let (config, mut signals) = (args.config()?, ShutdownSignal::listen()?);
+    security::secure_client_port(&config.tls, &config.auth, config.listen, Authentication::On)?;
     let shares = fit::review(Process::Gateway { runs: config.runs }, Sizes::of(None, Some(&config)))?;
     let (delay, env) = (Duration::from_secs(config.shutdown_delay_seconds), RuntimeEnv::machine(SystemClock::shared()));
     let starting = async { gateway::Gateway::start_in(config, &env, shares).await.context("the gateway does not start") };
@@ -218,6 +230,7 @@ pub async fn gateway(args: GatewayArgs) -> Result<ExitCode> {
 /// Makes runs for the gateway that has started this process.
 pub async fn worker() -> Result<ExitCode> {
     logging::start("warn")?;
+    transport::inherit()?;
     // On a thread of its connections: each answer of a tablet would else have to wake this one.
     let served = tokio::spawn(runner::compute::worker::serve()).await;
     // Nothing cancels it, and who panics ends the process.
@@ -241,7 +254,8 @@ fn announce(address: SocketAddr) {
 /// Prints the URLs of the console and of the API.
 pub fn print_urls(address: SocketAddr) {
     let urls = [("REST", "/v1/tables"), ("docs", "/docs"), ("OpenAPI", "/openapi.json"), ("console", "/console/")];
-    print_status(&urls.map(|(what, path)| format!("  {what:<8} http://{address}{path}")).join("\n"));
+    let scheme = if transport::serves_https() { "https" } else { "http" };
+    print_status(&urls.map(|(what, path)| format!("  {what:<8} {scheme}://{address}{path}")).join("\n"));
 }
 
 /// Prints a server's status on stdout. A failure does not stop the server: a script may close the pipe after the first line.

@@ -90,9 +90,10 @@ impl Layers {
                 settings.insert(name.into(), value.clone());
             }
         }
-        serde_path_to_error::deserialize(Value::Mapping(settings)).map_err(|e| {
-            let path = e.path().to_string();
-            self.explain(path.split(['.', '[']).next().unwrap_or_default(), &e.into_inner().to_string())
+        serde_path_to_error::deserialize(Value::Mapping(settings.clone())).map_err(|e| {
+            let (path, message) = (e.path().to_string(), e.into_inner().to_string());
+            let name = path.split(['.', '[']).next().filter(|name| !name.is_empty());
+            self.explain(name.or_else(|| flattened_cause::<T>(&settings, &message)).unwrap_or_default(), &message)
         })
     }
 
@@ -112,10 +113,20 @@ impl Layers {
     }
 }
 
+/// An error in a flattened struct has no path. Its cause is the last setting without which the error changes.
+fn flattened_cause<'a, T: RoleConfig>(settings: &'a Mapping, message: &str) -> Option<&'a str> {
+    let (names, mut rest) = (settings.keys().filter_map(Value::as_str).collect::<Vec<_>>(), settings.clone());
+    names.into_iter().rfind(|name| {
+        rest.shift_remove(*name);
+        serde_yaml_ng::from_value::<T>(Value::Mapping(rest.clone())).err().is_none_or(|e| e.to_string() != message)
+    })
+}
+
 fn argument(field: &Field) -> Arg {
     let default = field.default.as_ref().map(shown).filter(|d| !d.is_empty()).map_or_else(String::new, |d| format!(" [default: {d}]"));
     let arg = Arg::new(field.name.clone()).long(field.option()).env(field.variable()).help(format!("{}{default}", field.doc));
-    let arg = arg.value_name(match field.kind {
+    // A value such as the webhook's URL may be a secret.
+    let arg = arg.hide_env_values(field.name == "webhook").value_name(match field.kind {
         Kind::Number => "N",
         Kind::Switch => "true|false",
         _ => "VALUE",

@@ -17,7 +17,19 @@ const DEFAULT_DIR: &str = "./stele-data";
 /// The gateway's name in run records.
 const DEFAULT_NAME: &str = "local";
 /// Settings that only separate processes need.
-const CLUSTER_SETTINGS: [&str; 6] = ["advertise", "masters", "bootstrap", "stage_worker", "stage_listen", "stage_memory_bytes"];
+const CLUSTER_SETTINGS: [&str; 11] = [
+    "advertise",
+    "masters",
+    "bootstrap",
+    "stage_worker",
+    "stage_listen",
+    "stage_memory_bytes",
+    "cluster_ca_file",
+    "cluster_cert_file",
+    "cluster_key_file",
+    "cluster_tls_name",
+    "cluster_tls_mode",
+];
 
 /// The settings of a single-process cluster. The roles' addresses, folders, store and WAL kind are filled in when it starts.
 #[derive(Clone, Debug)]

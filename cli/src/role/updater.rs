@@ -1,6 +1,7 @@
 //! `stele updater`: a process that computes the due windows of one derived table.
 
 use super::fit;
+use super::security::TlsArgs;
 use super::signal::ShutdownSignal;
 use crate::logging;
 use anyhow::{Result, bail};
@@ -49,6 +50,8 @@ pub struct UpdaterArgs {
     /// Disk space in bytes that one run may use in the spill folder.
     #[arg(long, env = "STELE_SPILL_BYTES", default_value_t = 100 << 30)]
     spill_bytes: u64,
+    #[command(flatten)]
+    tls: TlsArgs,
 }
 
 /// The updater's readiness: it has its catalog, and a master leader answers.
@@ -65,6 +68,7 @@ impl Readiness for Connected {
 /// Runs what is due of one derived table, and ends; fails if a run does. It also ends when the table is removed.
 pub async fn updater(args: UpdaterArgs) -> Result<ExitCode> {
     let _logging = logging::start_role("updater", if args.watch { "info" } else { "warn" })?;
+    transport::install(&args.tls.config()?, transport::Authentication::Off)?;
     let mut signals = ShutdownSignal::listen()?;
     let run_memory_bytes = args.run_memory_bytes.map_or_else(fit::updater_run_memory_bytes, Ok)?;
     let shares = fit::updater_shares(run_memory_bytes)?;

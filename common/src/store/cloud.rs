@@ -1,6 +1,7 @@
 //! Opens the S3, GCS and Azure clients with Stele's retries, timeouts and diagnoses.
 
 use super::aws_profile::Settings;
+use super::encryption::{self, GcsKey};
 use super::http_errors::{Connector, Target};
 use super::suffix::SuffixBySize;
 use super::{SharedStore, azure, gcs, s3};
@@ -42,7 +43,7 @@ pub(super) fn open(url: &str) -> Result<SharedStore> {
 fn open_s3(url: &str, env: &Settings) -> Result<SharedStore> {
     let (url, region) = s3::split_region(url)?;
     let s3::Configuration { builder, region, source } = s3::configure(env, region)?;
-    let builder = builder.with_url(url).with_retry(retry());
+    let builder = encryption::configure_s3(builder, env)?.with_url(url).with_retry(retry());
     let mut builder = timeouts().into_iter().fold(builder, |b, (key, text)| b.with_config(AmazonS3ConfigKey::Client(key), text));
     let invalid = |e: object_store::Error| Error::invalid(e.to_string());
     if source.is_fetched {
@@ -65,7 +66,8 @@ fn open_gcs(url: &str) -> Result<SharedStore> {
         builder = builder.with_credentials(source.diagnosed(fetcher.credentials()));
     }
     let target = Target { url: url.to_owned(), source, endpoint_settings: "GOOGLE_BASE_URL", prefix: "GOOGLE", region: None };
-    let store = builder.with_http_connector(Connector::to(target)).build().map_err(invalid)?;
+    let connector = Connector::to(target).with_gcs_key(GcsKey::of(&s3::environment())?);
+    let store = builder.with_http_connector(connector).build().map_err(invalid)?;
     source.log_once(url);
     Ok(with_prefix(Arc::new(store), url))
 }

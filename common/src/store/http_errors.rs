@@ -6,6 +6,7 @@
 
 use super::credentials::Source;
 use super::diagnosis::{Diagnosis, causes, quote, root_cause};
+use super::encryption::GcsKey;
 use super::timeouts::Timeouts;
 use async_trait::async_trait;
 use object_store::ClientOptions;
@@ -28,18 +29,28 @@ pub(super) struct Target {
 #[derive(Debug, Default)]
 pub(super) struct Connector {
     target: Option<Target>,
+    gcs_key: Option<GcsKey>,
 }
 
 impl Connector {
     /// A connector for requests to a store.
     pub(super) fn to(target: Target) -> Self {
-        Self { target: Some(target) }
+        Self { target: Some(target), gcs_key: None }
+    }
+
+    /// Encrypts new objects with this key. The GCS client has no setting for it.
+    pub(super) fn with_gcs_key(self, gcs_key: Option<GcsKey>) -> Self {
+        Self { gcs_key, ..self }
     }
 }
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Client { inner: Timeouts::default().connect(options)?, target: self.target.clone() }))
+        Ok(HttpClient::new(Client {
+            inner: Timeouts::default().connect(options)?,
+            target: self.target.clone(),
+            gcs_key: self.gcs_key.clone(),
+        }))
     }
 }
 
@@ -47,11 +58,15 @@ impl HttpConnector for Connector {
 struct Client {
     inner: HttpClient,
     target: Option<Target>,
+    gcs_key: Option<GcsKey>,
 }
 
 #[async_trait]
 impl HttpService for Client {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if let Some(key) = &self.gcs_key {
+            key.apply(&mut request);
+        }
         let is_bulk_delete = request.method() == "POST" && matches!(request.uri().query(), Some("delete" | "delete="));
         let authority = request.uri().authority().cloned();
         let outcome = self.inner.execute(request).await.map_err(|e| classify(e, is_bulk_delete));

@@ -8,29 +8,29 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
-use tokio::net::TcpStream;
+use transport::Accepted;
 
 /// A handle of a client's socket.
 #[derive(Clone)]
 pub struct Socket {
     /// Only the connection's task takes this lock, and only for one poll.
-    stream: Arc<Mutex<TcpStream>>,
+    stream: Arc<Mutex<Accepted>>,
     activity: Arc<Activity>,
 }
 
 impl Socket {
     /// Wraps an accepted stream.
-    pub fn new(stream: TcpStream, activity: Arc<Activity>) -> Self {
+    pub fn new(stream: Accepted, activity: Arc<Activity>) -> Self {
         Self { stream: Arc::new(Mutex::new(stream)), activity }
     }
 
-    fn stream(&self) -> MutexGuard<'_, TcpStream> {
+    fn stream(&self) -> MutexGuard<'_, Accepted> {
         self.stream.lock()
     }
 
     /// Whether the client has closed its side. Hyper misses that while it has unparsed bytes, such as a pipelined request.
     pub fn is_closed(&self) -> bool {
-        let ready = self.stream().ready(Interest::READABLE).now_or_never();
+        let ready = self.stream().socket().and_then(|socket| socket.ready(Interest::READABLE).now_or_never());
         ready.is_some_and(|ready| ready.is_ok_and(|ready| ready.is_read_closed()))
     }
 }

@@ -8,6 +8,7 @@ use common::grpc_status::not_executed;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
+use protocol::rpc::caller_check;
 use protocol::rpc::net::{Io, Listening};
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -80,8 +81,12 @@ fn log_failure(served: Result<(), tonic::transport::Error>) {
 
 fn respond(request: &Request<Body>, status: &WaitStatus) -> Response<Body> {
     const TEXT: &str = "text/plain; charset=utf-8";
+    if let Some(refusal) = caller_check::reject(request) {
+        return refusal;
+    }
     let mut response = match request.uri().path() {
         "/healthz" => page(StatusCode::OK, TEXT, "ok\n".to_owned()),
+        "/readyz" if !caller_check::may_see_details(request) => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, "not ready\n".to_owned()),
         "/readyz" => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{}\n", status.reason)),
         "/metrics" => page(StatusCode::OK, common::metrics::CONTENT_TYPE, common::metrics::encode()),
         _ if request.version() != Version::HTTP_2 => {
@@ -89,7 +94,8 @@ fn respond(request: &Request<Body>, status: &WaitStatus) -> Response<Body> {
         }
         _ => not_executed(Error::unavailable(status.reason.clone())).into_http(),
     };
-    if let Some(value) = status.claim.and_then(|claim| HeaderValue::from_str(&claim.header_value(&status.address)).ok()) {
+    let claim = status.claim.filter(|_| caller_check::is_trusted(request));
+    if let Some(value) = claim.and_then(|claim| HeaderValue::from_str(&claim.header_value(&status.address)).ok()) {
         response.headers_mut().insert(CLAIM_HEADER, value);
     }
     response

@@ -45,11 +45,16 @@ pub async fn connect(net: &SharedNet, address: &str) -> Result<Channel> {
 fn connector(net: &SharedNet) -> impl Service<Uri, Response = TokioIo<Io>, Error = std::io::Error, Future: Send> + Send + use<> {
     let net = net.clone();
     tower::service_fn(move |to: Uri| {
-        let dialled = net.dial(to.authority().map(ToString::to_string).unwrap_or_default());
+        let address = to.authority().map(ToString::to_string).unwrap_or_default();
+        let dialled = net.dial(address.clone());
         // The timeout is inside the connector, so that tonic reports it as a `ConnectError` like every other failure to connect.
         async move {
             let timed_out = |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "connect timed out");
-            tokio::time::timeout(CONNECT_TIMEOUT, dialled).await.map_err(timed_out)?.map(TokioIo::new)
+            let io = tokio::time::timeout(CONNECT_TIMEOUT, dialled).await.map_err(timed_out)??;
+            match transport::Connector::current() {
+                Some(tls) => tls.connect(&address, io).await.map(Io::new).map(TokioIo::new),
+                None => Ok(TokioIo::new(io)),
+            }
         }
     })
 }

@@ -1,4 +1,4 @@
-//! Middleware on the RPC port of masters and tablet servers: health probes, metrics, and the checks of cluster and RPC version.
+//! Middleware on the RPC port of masters and tablet servers: health probes, metrics, and the checks of caller, cluster and RPC version.
 //!
 //! On a master, it also passes requests that are not RPC calls to an [HTTP API](super::http_api).
 
@@ -6,13 +6,13 @@ use super::http_api::HttpApiSlot;
 use super::metrics::{self, Call};
 use super::peer_check::{self, CLUSTER_HEADER};
 use super::readiness::SharedReadiness;
-use super::{probes, version};
+use super::{caller_check, probes, version};
 use common::identity::ClusterId;
 use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, TryFutureExt};
 use std::task::{Context, Poll};
 use tonic::body::Body;
-use tonic::codegen::http::{HeaderValue, Request, Response, Version, header};
+use tonic::codegen::http::{HeaderValue, Request, Response, Version};
 use tower::{Layer, Service};
 
 /// The start of the path of every RPC method.
@@ -83,7 +83,7 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let cluster = self.cluster_header.clone();
+        let cluster = self.cluster_header.clone().filter(|_| caller_check::is_trusted(&request));
         let stamp = move |mut response: Response<Body>| {
             if let Some(cluster) = cluster {
                 response.headers_mut().insert(CLUSTER_HEADER, cluster);
@@ -91,13 +91,20 @@ where
             version::stamp(response.headers_mut());
             response
         };
-        if let Some(response) = probes::answer(request.uri().path(), &self.layer.readiness) {
+        if let Some(response) = probes::answer(&request, &self.layer.readiness) {
             return response.map(stamp).map(Ok).boxed();
         }
         if let Some(api) = self.http.as_ref().and_then(|slot| slot.get())
             && !is_rpc(&request)
         {
-            return api.serve(request).map(stamp).map(Ok).boxed();
+            // The API authenticates its own requests.
+            return match caller_check::reject_plaintext(&request) {
+                Some(refusal) => ready(Ok(refusal)).boxed(),
+                None => api.serve(request).map(stamp).map(Ok).boxed(),
+            };
+        }
+        if let Some(refusal) = caller_check::reject(&request) {
+            return ready(Ok(refusal)).boxed();
         }
         if request.version() != Version::HTTP_2 {
             return ready(Ok(stamp(probes::not_found()))).boxed();
@@ -115,13 +122,13 @@ where
 
 /// HTTP/1 never carries RPC calls, so a browser cannot send one. A proxy may also use HTTP/2 for the HTTP API.
 fn is_rpc(request: &Request<Body>) -> bool {
-    let is_grpc = || request.headers().get(header::CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
-    request.version() == Version::HTTP_2 && (request.uri().path().starts_with(RPC_PATH_PREFIX) || is_grpc())
+    request.version() == Version::HTTP_2 && (request.uri().path().starts_with(RPC_PATH_PREFIX) || caller_check::is_grpc(request))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tonic::codegen::http::header;
 
     #[test]
     fn only_grpc_over_http_2_is_rpc() {

@@ -5,11 +5,13 @@
 //! - [`net`], [`channel`] and [`in_process`]: the injected network, client channels, and calls within one process.
 //! - [`local_read`]: small row reads within one process, without gRPC.
 //! - [`ingress`]: the middleware of an RPC port. It applies [`peer_check`] and [`version`], the checks of cluster and RPC version.
+//! - [`caller_check`]: refuses callers without a cluster certificate.
 //! - [`stage_server`] and [`stage_access`]: the port of a stage worker, and its access control.
 //! - [`http_api`]: the interfaces of the HTTP API on a master's RPC port.
 //! - [`probes`] and [`readiness`]: `/healthz`, `/readyz` and `/metrics`.
 //! - `metrics` and [`trace_context`]: metrics and spans of served calls, and the propagation of traces.
 
+pub mod caller_check;
 pub mod channel;
 pub mod http_api;
 pub mod in_process;

@@ -13,6 +13,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::server::Connected;
+use transport::{Accepted, CallerSlot};
 
 /// The network of a process.
 pub trait Net: Debug + Send + Sync + 'static {
@@ -50,12 +51,17 @@ pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 /// A connection.
-pub struct Io(Box<dyn Duplex>);
+pub struct Io(Box<dyn Duplex>, CallerSlot);
 
 impl Io {
     /// Of any kind of network.
     pub fn new(duplex: impl Duplex + 'static) -> Self {
-        Self(Box::new(duplex))
+        Self(Box::new(duplex), CallerSlot::default())
+    }
+
+    /// The same for an accepted connection, whose TLS handshake identifies the caller.
+    pub(super) fn with_caller(duplex: impl Duplex + 'static, caller: CallerSlot) -> Self {
+        Self(Box::new(duplex), caller)
     }
 }
 
@@ -121,13 +127,17 @@ impl Net for InProcessNet {
 async fn accept(listener: &TcpListener) -> io::Result<Io> {
     let (stream, _) = listener.accept().await?;
     stream.set_nodelay(true)?;
-    Ok(Io::new(stream))
+    let stream = Accepted::new(stream);
+    let caller = stream.caller();
+    Ok(Io::with_caller(stream, caller))
 }
 
 impl Connected for Io {
-    type ConnectInfo = ();
+    type ConnectInfo = CallerSlot;
 
-    fn connect_info(&self) {}
+    fn connect_info(&self) -> CallerSlot {
+        self.1.clone()
+    }
 }
 
 impl AsyncRead for Io {

@@ -4,7 +4,7 @@
 
 use super::net::{Io, Net, Tcp};
 use super::readiness::SharedReadiness;
-use super::version;
+use super::{caller_check, version};
 use common::grpc_status::not_executed;
 use common::{Error, Result, metrics};
 use futures::future::{BoxFuture, Fuse, FusedFuture};
@@ -21,6 +21,7 @@ use tokio::task::JoinHandle;
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderValue, Request, Response, StatusCode, header};
 use tonic::transport::Server;
+use tonic::transport::server::Connected;
 use tower::Service;
 
 /// How long a connection may stay open after the server was told to stop.
@@ -68,12 +69,15 @@ async fn stopped(mut stop: watch::Receiver<()>) {
     let _ = stop.changed().await;
 }
 
-/// The response to a request for `path`, if that is one of the three paths.
-pub(super) fn answer(path: &str, readiness: &SharedReadiness) -> Option<BoxFuture<'static, Response<Body>>> {
-    match path {
+/// The response to a request, if it is for one of the three paths.
+pub(super) fn answer(request: &Request<Body>, readiness: &SharedReadiness) -> Option<BoxFuture<'static, Response<Body>>> {
+    match request.uri().path() {
         "/healthz" => Some(async { text(StatusCode::OK, "ok") }.boxed()),
-        "/readyz" => Some(ready(readiness.clone()).boxed()),
-        "/metrics" => Some(async { respond(StatusCode::OK, metrics::CONTENT_TYPE, metrics::encode()) }.boxed()),
+        "/readyz" => Some(ready(readiness.clone(), caller_check::may_see_details(request)).boxed()),
+        "/metrics" => {
+            let refusal = caller_check::reject(request);
+            Some(async { refusal.unwrap_or_else(|| respond(StatusCode::OK, metrics::CONTENT_TYPE, metrics::encode())) }.boxed())
+        }
         _ => None,
     }
 }
@@ -83,10 +87,10 @@ pub(super) fn not_found() -> Response<Body> {
     text(StatusCode::NOT_FOUND, "this port serves only /healthz, /readyz and /metrics")
 }
 
-async fn ready(readiness: SharedReadiness) -> Response<Body> {
+async fn ready(readiness: SharedReadiness, gives_reason: bool) -> Response<Body> {
     match readiness.check().await {
         Ok(()) => text(StatusCode::OK, "ready"),
-        Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, &reason.message),
+        Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, if gives_reason { &reason.message } else { "not ready" }),
     }
 }
 
@@ -115,11 +119,13 @@ impl Service<Request<Body>> for Probes {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        if let Some(response) = answer(request.uri().path(), &self.0) {
+        if let Some(response) = answer(&request, &self.0) {
             return response.map(Ok).boxed();
         }
-        let is_grpc = request.headers().get(header::CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
-        let mut response = if is_grpc {
+        if let Some(refusal) = caller_check::reject(&request) {
+            return std::future::ready(Ok(refusal)).boxed();
+        }
+        let mut response = if caller_check::is_grpc(&request) {
             not_executed(Error::unavailable("the process at this address is still starting, or serves no RPC calls")).into_http()
         } else {
             not_found()
@@ -141,7 +147,8 @@ impl Connection {
             stopped(stop).await;
             tokio::time::sleep(CLOSE_TIMEOUT).await;
         };
-        Io::new(Self { io, deadline: deadline.boxed().fuse() })
+        let caller = io.connect_info();
+        Io::with_caller(Self { io, deadline: deadline.boxed().fuse() }, caller)
     }
 
     fn open(&mut self, cx: &mut Context<'_>) -> io::Result<Pin<&mut Io>> {

@@ -1,6 +1,6 @@
 //! The port of a stage worker: serves its gRPC services behind the checks of cluster, RPC version, token and build.
 //!
-//! `/healthz`, `/readyz` and `/metrics` need no token.
+//! `/healthz`, `/readyz` and `/metrics` do not need the worker's token.
 
 use super::channel::MAX_FRAME_BYTES;
 use super::ingress::IngressLayer;

@@ -42,7 +42,8 @@ impl Webhook {
     /// # Errors
     /// `InvalidArgument` if it is none.
     pub fn new(url: &str) -> Result<Self> {
-        let wrong = |why: &str| Error::invalid(format!("webhook '{url}': {why}: write https://host/path"));
+        // The URL may hold a secret.
+        let wrong = |why: &str| Error::invalid(format!("webhook: {why}: write https://host/path"));
         let url = Url::parse(url).map_err(|e| wrong(&e.to_string()))?;
         if !["http", "https"].contains(&url.scheme()) {
             return Err(wrong("its scheme is neither http nor https"));
