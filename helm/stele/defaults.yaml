@@ -49,6 +49,9 @@ sync:
   policy: {}
   approve: ""
   existingSecret: ""
+  tokenSecret: ""
   resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 512Mi}}
 test:
   resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 512Mi}}
+credentials:
+  resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 256Mi}}

@@ -33,6 +33,8 @@ store:
   allowHttp: false
   # The storage account of an az:// URL.
   azureAccount: ""
+  # The key that encrypts new objects: a KMS key for S3 (SSE-KMS), or a Cloud KMS key name for GCS (CMEK).
+  kmsKey: ""
   # A Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   existingSecret: ""
   # A Secret with a Google service account key. Workload identity needs none.
@@ -68,19 +70,58 @@ securityContext:
   capabilities:
     drop: [ALL]
 
+# ---- Authentication and TLS ----
+#
+# Tokens and certificates that you do not provide are generated once, into the Secret NAME-credentials. The pods reload
+# all of them when their Secret changes.
+
+auth:
+  # On by default. An upgrade of a release that runs without authentication must set it, to true or to false.
+  # enabled: true
+
+  # A Secret with the keys `admin-token` (at least 32 characters) and `metrics-token` (at least 16).
+  existingSecret: ""
+  # Single sign-on. These are the `oidc_` settings of docs/guides/authentication.md.
+  oidc:
+    issuer: ""
+    clientId: ""
+    audiences: []
+    userClaim: ""
+    groupsClaim: ""
+    adminGroup: ""
+
+# In both sections, `existingSecret` names a Secret with the keys `tls.crt`, `tls.key` and `ca.crt`. `issuerRef` asks
+# cert-manager for one instead, for example {kind: Issuer, name: stele-ca}.
+tls:
+  # Cluster mode only. Mutual TLS between the roles.
+  cluster:
+    # `disabled`, `accept`, `prefer` or `require`. Default: `require` with authentication, otherwise `disabled`.
+    mode: ""
+    # The DNS name in the roles' certificate. Releases that share a CA need different names.
+    name: stele-cluster
+    existingSecret: ""
+    issuerRef: {}
+  # TLS for clients. The certificate must have the name NAME.NAMESPACE.svc.CLUSTER_DOMAIN.
+  server:
+    enabled: false
+    # More DNS names for a certificate that is generated, or issued by cert-manager.
+    hosts: []
+    existingSecret: ""
+    issuerRef: {}
+
 # ---- Roles ----
 #
 # The role sections are empty here, so that the chart can reject a value that the mode does not use. The comments show
 # the defaults, which are in defaults.yaml. Your values are merged over them.
 #
-# Every role, `controller.updater` and `test` also take:
+# Every role, `controller.updater`, `test` and `credentials` also take:
 #   resources, podAnnotations, podLabels, nodeSelector, tolerations, affinity, priorityClassName
 #   extraEnv                        replaces a variable of the same name
 #   extraVolumes, extraVolumeMounts
 #   initContainers                  one without a securityContext gets the chart's
 #   topologySpreadConstraints       replaces the default, a soft spread over nodes and zones
 #   terminationGracePeriodSeconds   default: 60, plus the shutdown delay
-#   startupProbe, livenessProbe, readinessProbe   each replaces the default, and {} removes it; not for sync and test
+#   startupProbe, livenessProbe, readinessProbe   each replaces the default, and {} removes it; only for roles
 #   serviceAccountName              only for gateway, controller.updater, sync and test
 #
 # `settings` holds the role's settings from docs/reference/settings.md, such as {cache_bytes: 1073741824}. Memory
@@ -145,6 +186,7 @@ controller:
 # Runs `stele derived sync`, which deploys the derived tables of a git repository. `git` is the repository's URL.
 # `existingSecret` has the key `netrc` for HTTPS, or the keys `ssh-privatekey` and `known_hosts` for SSH.
 # `policy` takes `apply`, `max_bytes` and `prune`. `approve` names a commit that is applied regardless of the policy.
+# `tokenSecret` has an API token in the key `token`. Without it, the sync uses the admin token.
 sync:
   enabled: false
   # git: ""
@@ -156,15 +198,20 @@ sync:
   # policy: {}
   # approve: ""
   # existingSecret: ""
+  # tokenSecret: ""
   # resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 512Mi}}
 
 # The pod of `helm test`.
 test: {}
   # resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 512Mi}}
 
+# The Job that creates the Secret NAME-credentials.
+credentials: {}
+  # resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 256Mi}}
+
 # ---- Network ----
 
-# The Service for clients. REST, SQL and the Bigtable API share its port. Stele has no authentication.
+# The Service for clients. REST, SQL and the Bigtable API share its port.
 service:
   type: ClusterIP
   port: 8080
@@ -185,9 +232,7 @@ ingress:
 
 # Cluster mode only. A ClusterIP Service for the admin console on the masters, which works without gateways and
 # without a ready master. Gateways and the standalone pod serve the console through `service` and `ingress`.
-#
-# WARNING: the masters' port also carries their RPC, and nothing on it is authenticated. Anyone who reaches it controls
-# the cluster. Put authentication in front of `console.ingress`.
+# With `auth.enabled: false`, anyone who reaches the masters' port controls the cluster.
 console:
   enabled: true
   service:
@@ -207,7 +252,7 @@ networkPolicy:
   # NetworkPolicy peers that may reach the client port. The default is all pods of the namespace.
   clients:
     - podSelector: {}
-  # Cluster mode only. Peers that may reach the masters' port, for the console. They can also send RPCs to the masters.
+  # Cluster mode only. Peers that may reach the masters' port, for the console.
   console: []
   # Peers that may reach every role, such as Prometheus. A role serves metrics and RPCs on one port. Stage workers are
   # reachable only by the pods of this release.

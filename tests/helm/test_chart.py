@@ -31,13 +31,15 @@ CONSOLE = CLUSTER | {
     "console": {"service": {"port": 80}, "ingress": {"enabled": True, "className": "internal", "hosts": ["console.example.com"]}},
     "ingress": FULL["ingress"],
 }
+OIDC = {"issuer": "https://a.example", "clientId": "c", "audiences": ["a", "b"], "userClaim": "u", "groupsClaim": "g", "adminGroup": "x"}
+SECURE = FULL | {"auth": {"oidc": OIDC}, "tls": {"server": {"enabled": True}}}
 RESTORE = CLUSTER | {"master": {"restore": True}}
 STANDALONE_RESTORE = {"store": CLUSTER["store"], "standalone": {"restore": True}}
 PORTS = {"master": 7700, "tabletserver": 7710, "gateway": 8080, "standalone": 8080, "updater": 7720, "controller": 7730}
 STAGE_PORT = {"name": "stages", "containerPort": 7711}
 COMPONENT = "app.kubernetes.io/component"
 
-SHAPES = {"standalone": {}, "cluster": CLUSTER, "full": FULL, "restore": RESTORE, "standalone-restore": STANDALONE_RESTORE}
+SHAPES = {"standalone": {}, "cluster": CLUSTER, "full": SECURE, "restore": RESTORE, "standalone-restore": STANDALONE_RESTORE}
 every_shape = pytest.mark.parametrize("values", SHAPES.values(), ids=SHAPES.keys())
 
 
@@ -127,7 +129,7 @@ def test_every_pod_meets_the_restricted_standard(values):
         assert spec["securityContext"]["runAsNonRoot"] and spec["securityContext"]["runAsUser"] == 65532
         assert spec["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}
         assert not {"hostNetwork", "hostPID", "hostIPC"} & spec.keys()
-        assert spec["automountServiceAccountToken"] == (component == "controller")
+        assert spec["automountServiceAccountToken"] == (component in ("controller", "credentials"))
         for volume in spec["volumes"]:
             assert volume.keys() - {"name"} <= {"configMap", "downwardAPI", "emptyDir", "persistentVolumeClaim", "secret"}
             assert "emptyDir" not in volume or volume["emptyDir"]["sizeLimit"]
@@ -155,9 +157,9 @@ def test_every_pod_is_limited_and_needs_no_shell(values):
 
 
 @every_shape
-def test_the_only_hook_is_the_test(values):
-    hooks = [manifest["metadata"].get("annotations", {}).get("helm.sh/hook") for manifest in render(values)]
-    assert [hook for hook in hooks if hook] == ["test"]
+def test_the_only_hooks_are_the_credentials_and_the_test(values):
+    hooks = {(m["metadata"]["name"], m["metadata"].get("annotations", {}).get("helm.sh/hook")) for m in render(values)}
+    assert {(name, hook) for name, hook in hooks if hook} == {("stele-credentials", "pre-install,pre-upgrade"), ("stele-test", "test")}
 
 
 @every_shape
@@ -384,6 +386,13 @@ def test_a_network_policy_admits_console_peers_to_the_masters_and_masters_to_tab
     ("base", "bad", "named"),
     [
         ({}, "mode=clustered", "mode"),
+        ({}, "tls.cluster.mode=require", "tls.cluster"),
+        ({}, "tls.server.existingSecret=mine", "tls.server.enabled"),
+        ({}, "auth.oidc.clientId=stele", "auth.oidc.issuer"),
+        ({}, "auth.oidc.issuer=https://login.example.com", "auth.oidc.clientId"),
+        (CLUSTER, "tls.cluster.mode=prefer", "auth.enabled"),
+        (CLUSTER, "tls.cluster.existingSecret=mine,tls.cluster.issuerRef.name=ca", "tls.cluster.issuerRef"),
+        (CLUSTER, "store.url=az://c,store.azureAccount=a,store.kmsKey=k", "store.kmsKey"),
         ({}, "replicas=3", "replicas"),
         ({}, "master.replicas=3", "master.replicas"),
         ({}, "gateway.settings.runs=false", "gateway.settings"),
@@ -459,8 +468,10 @@ def schema_settings(role):
 )
 def test_the_schema_has_every_setting_of_a_role(role, heading, set_by_chart):
     section = (ROOT / "docs" / "reference" / "settings.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    assert schema_settings(role) == set(re.findall(r"(?m)^\| `(\w+)` \|", section)) - set_by_chart
-    assert {f"STELE_{name.upper()}" for name in set_by_chart} <= env(pods(render(CLUSTER))[role]).keys()
+    settings = set(re.findall(r"(?m)^\| `(\w+)` \|", section))
+    set_by_chart = set_by_chart | {name for name in settings if re.match(r"auth$|oidc_|tls_|cluster_|\w+_token_file$", name)}
+    assert schema_settings(role) == settings - set_by_chart
+    assert {f"STELE_{name.upper()}" for name in set_by_chart} <= env(pods(render(SECURE))[role]).keys()
 
 
 def test_the_standalone_settings_are_options_of_stele_up():

@@ -57,13 +57,14 @@ def release():
 
 @pytest.fixture(scope="session")
 def cluster_release(release, minio):
-    """The same, with 3 masters, 3 tablet servers and 2 gateways on MinIO."""
+    """The same, with 3 masters, 3 tablet servers and 2 gateways on MinIO, and with TLS for clients."""
 
     @contextlib.contextmanager
     def create(namespace, changes, secret_key=KEY):
         values = {
             "mode": "cluster",
             "store": {"url": f"s3://stele/{namespace}", "endpoint": ENDPOINT, "allowHttp": True, "existingSecret": "store"},
+            "tls": {"server": {"enabled": True}},
             "master": {"replicas": 3, "resources": resources("512Mi")},
             "tabletserver": {"replicas": 3, "resources": resources("1Gi")},
             "gateway": {"replicas": 2, "resources": resources("2Gi")},

@@ -1,21 +1,29 @@
 """A Helm release of the chart in a namespace of its own, and the commands that tests run against it."""
 
+import base64
 import json
 import os
+import ssl
 import subprocess
+import tempfile
 import time
 import urllib.request
 from pathlib import Path
+from urllib.parse import urlsplit
 
 ROOT = Path(__file__).resolve().parents[2]
 CHART = ROOT / "helm/stele"
 # The node's address in cluster.sh. Pods reach the servers that listen there.
 NODE = "10.244.0.1"
 IMAGE = {"repository": "localhost/stele", "tag": "test", "pullPolicy": "Never"}
+# The admin token of each release, by the host name of its Service.
+TOKENS = {}
+# Trusts the CAs of all releases.
+TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
-def run(*command, stdin=None, cwd=None, timeout=600):
-    done = subprocess.run(command, input=stdin, cwd=cwd, capture_output=True, text=True, timeout=timeout, check=False)
+def run(*command, stdin=None, cwd=None, timeout=600, env=None):
+    done = subprocess.run(command, input=stdin, cwd=cwd, env=env, capture_output=True, text=True, timeout=timeout, check=False)
     assert done.returncode == 0, f"{' '.join(map(str, command))} failed:\n{done.stdout}{done.stderr}"
     return done.stdout
 
@@ -33,9 +41,15 @@ def wait_for(what, condition, seconds=180):
     raise AssertionError(f"waited {seconds} s for {what}; the last result was {last!r}")
 
 
+def authorization(url):
+    token = TOKENS.get(urlsplit(url).hostname)
+    return {"Authorization": f"Bearer {token}"} if token else {}
+
+
 def fetch(url, body=None, headers=None):
     data = None if body is None else json.dumps(body).encode()
-    with urllib.request.urlopen(urllib.request.Request(url, data, headers or {}), timeout=90) as response:
+    request = urllib.request.Request(url, data, authorization(url) | (headers or {}))
+    with urllib.request.urlopen(request, timeout=90, context=TLS) as response:
         return response.read().decode()
 
 
@@ -59,6 +73,9 @@ class Release:
 
     def __init__(self, namespace, values):
         self.namespace, self.values = namespace, merged({"image": IMAGE}, values)
+        self.host, self.temporary = f"stele.{namespace}.svc.cluster.local", tempfile.TemporaryDirectory()
+        # Has a file for each key of the generated Secret.
+        self.credentials = Path(self.temporary.name)
         run("kubectl", "create", "namespace", namespace)
         run("kubectl", "label", "namespace", namespace, "pod-security.kubernetes.io/enforce=restricted")
 
@@ -71,11 +88,22 @@ class Release:
     def deploy(self, changes=None, wait=True):
         self.values = merged(self.values, changes or {})
         flags = ["--wait", "--timeout", "6m"] if wait else []
-        return self.helm("upgrade", "--install", "stele", CHART, "--values", "-", *flags, stdin=json.dumps(self.values))
+        notes = self.helm("upgrade", "--install", "stele", CHART, "--values", "-", *flags, stdin=json.dumps(self.values))
+        self.read_credentials()
+        return notes
+
+    def read_credentials(self):
+        if secret := self.kubectl("get", "secret", "stele-credentials", "--ignore-not-found", "--output", "json").strip():
+            for key, value in json.loads(secret)["data"].items():
+                (self.credentials / key).write_bytes(base64.b64decode(value))
+            token = (self.credentials / "admin-token").read_text()
+            assert TOKENS.setdefault(self.host, token) == token, "an upgrade keeps the Secret"
+            TLS.load_verify_locations(self.credentials / "ca.crt")
 
     def remove(self):
         self.kubectl("delete", "statefulsets,deployments", "--all")
         self.kubectl("delete", "pods", "--all", "--grace-period=1")
+        self.temporary.cleanup()
 
     def pods(self, component=None):
         selector = ["--selector", f"app.kubernetes.io/component={component}"] if component else []
@@ -99,13 +127,15 @@ class Release:
 
     @property
     def url(self):
-        return f"http://stele.{self.namespace}.svc.cluster.local:8080"
+        scheme = "https" if self.values.get("tls", {}).get("server", {}).get("enabled") else "http"
+        return f"{scheme}://{self.host}:8080"
 
     def get(self, path):
         return json.loads(fetch(self.url + path))
 
     def stele(self, *arguments, stdin=None, cwd=None):
-        return run(os.environ["STELE_TEST_BINARY"], *arguments, "--url", self.url, stdin=stdin, cwd=cwd)
+        env = {"STELE_TOKEN": TOKENS[self.host], "STELE_CA_FILE": str(self.credentials / "ca.crt")} if self.host in TOKENS else {}
+        return run(os.environ["STELE_TEST_BINARY"], *arguments, "--url", self.url, stdin=stdin, cwd=cwd, env=os.environ | env)
 
     def masters(self):
         return wait_for("the list of masters", lambda: self.get("/v1/admin/masters")["masters"])

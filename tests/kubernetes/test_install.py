@@ -3,7 +3,8 @@
 import json
 
 import pytest
-from release import CHART, is_ready, merged, sql, wait_for
+from release import CHART, fetch, is_ready, merged, sql, wait_for
+from traffic import Traffic
 
 
 def try_upgrade(stele, changes):
@@ -17,9 +18,17 @@ def assert_refused(stele, changes, message):
         try_upgrade(stele, changes)
 
 
+def assert_needs_a_token(stele):
+    wait_for("the Service", lambda: fetch(f"{stele.url}/v1/tables"))
+    with pytest.raises(OSError, match="401"):
+        fetch(f"{stele.url}/v1/tables", headers={"Authorization": ""})
+
+
 def test_default_values_give_a_stele_that_keeps_its_data(release):
     with release("standalone", {}) as stele:
         assert "select" in stele.deploy().lower(), "the notes show a first query"
+        assert_needs_a_token(stele)
+        assert "2" in stele.kubectl("exec", "statefulset/stele", "--", "/usr/bin/stele", "sql", "select 1 + 1 as two")
         for _ in range(2):
             stele.helm("test", "stele")
         stele.stele("table", "create", "/dev/stdin", stdin="{name: raw.notes, key: [id: int64]}")
@@ -42,6 +51,21 @@ def test_a_standalone_with_a_store_is_restored_after_its_volume_is_lost(cluster_
         stele.kubectl("wait", "--for=condition=complete", "--timeout=2m", "job/stele-restore")
         stele.deploy({"standalone": {"restore": False}})
         assert wait_for("a query", lambda: sql(stele.url, "select id from raw.notes")) == [{"id": 7}]
+
+
+def test_an_open_cluster_is_secured_step_by_step(cluster_release):
+    small = {role: {"replicas": 1, "minReadySeconds": 0} for role in ("master", "tabletserver", "gateway")}
+    with cluster_release("secured", small | {"auth": {"enabled": False}, "tls": {"server": {"enabled": False}}}) as stele:
+        stele.deploy()
+        assert_refused(stele, {"auth": {}}, "set auth.enabled=false to keep it")
+        assert_refused(stele, {"auth": {"enabled": True}}, "one step per upgrade")
+        with Traffic(stele.url):
+            for mode in ("accept", "prefer", "require"):
+                stele.deploy({"tls": {"cluster": {"mode": mode}}})
+                stele.settle()
+            stele.deploy({"auth": {"enabled": True}})
+            stele.settle()
+        assert_needs_a_token(stele)
 
 
 def test_upgrades_that_would_break_a_cluster_are_refused(cluster_release):

@@ -23,7 +23,7 @@ COUNTS = f"{{name: app.counts, key: {{partition: [shard]}}, sql: 'select shard, 
 
 @pytest.mark.skipif(not PREVIOUS, reason="STELE_TEST_PREVIOUS_BINARY is not set")
 def test_a_rolling_upgrade_from_the_previous_release_loses_nothing(cluster_release, tmp_path):
-    with cluster_release("upgrade", {}) as stele:
+    with cluster_release("upgrade", {"auth": {"enabled": False}, "tls": {"server": {"enabled": False}}}) as stele:
         current = stele.values
         first_master = TCP_PROBES | {"replicas": 1, "initContainers": [INIT]}
         stele.deploy({"image": {"tag": "previous"}, "master": first_master, "tabletserver": TCP_PROBES, "gateway": TCP_PROBES})

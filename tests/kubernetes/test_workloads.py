@@ -43,6 +43,9 @@ def prometheus(stele, spawn, tmp_path_factory):
     meta = "__meta_kubernetes_"
     scrape = {
         "job_name": "stele",
+        "scheme": "https",
+        "authorization": {"credentials_file": str(stele.credentials / "metrics-token")},
+        "tls_config": {"ca_file": str(stele.credentials / "ca.crt"), "server_name": stele.host},
         "kubernetes_sd_configs": [{"role": "endpoints", "kubeconfig_file": os.environ["KUBECONFIG"]}],
         "relabel_configs": [
             {"source_labels": [f"{meta}service_label_stele_metrics", f"{meta}endpoint_port_name"], "regex": "true;http", "action": "keep"},

@@ -8,7 +8,7 @@ import threading
 import time
 from urllib.parse import urlsplit
 
-from release import fetch, sql, wait_for
+from release import TLS, authorization, fetch, sql, wait_for
 
 TABLE = "raw.traffic"
 SHARDS, ROWS_PER_WRITE = 6, 12
@@ -56,10 +56,14 @@ class Traffic:
         wait_for("writes to succeed", lambda: len(self.acknowledged) >= count + 10)
 
     def client(self, step, keep_alive, pause):
-        connection = http.client.HTTPConnection(urlsplit(self.url).netloc, timeout=45)
+        url = urlsplit(self.url)
+        if url.scheme == "https":
+            connection = http.client.HTTPSConnection(url.netloc, timeout=45, context=TLS)
+        else:
+            connection = http.client.HTTPConnection(url.netloc, timeout=45)
 
         def request(method, path, body=None):
-            connection.request(method, path, body)
+            connection.request(method, path, body, authorization(self.url))
             response = connection.getresponse()
             text = response.read().decode()
             if response.status != 200:

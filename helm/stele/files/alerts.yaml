@@ -219,3 +219,20 @@ groups:
         annotations:
           summary: "The controller of {{ $labels.job }} cannot reconcile the updater pods."
           runbook_url: docs/guides/runbook.md#stelecontrollerfailing
+
+  - name: stele.security
+    rules:
+      - alert: SteleCertificateExpiring
+        expr: min by (namespace, job, certificate) (stele_tls_certificate_expiry_timestamp_seconds{job!=""}) - time() < 7 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.job }} expires within 7 days."
+          runbook_url: docs/guides/runbook.md#stelecertificateexpiring
+
+      - alert: SteleAuditEventsDropped
+        expr: sum by (namespace, job) (increase(stele_audit_dropped_events_total{job!=""}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The audit log of {{ $labels.job }} is losing events."
+          runbook_url: docs/guides/runbook.md#steleauditeventsdropped

@@ -1,7 +1,7 @@
 {{/* All environment variables of a pod, as a YAML map of strings. Takes the argument of "stele.pod". */}}
 {{- define "stele.env" -}}
 {{- $all := .root.Values -}}
-{{- $env := deepCopy (.env | default dict) -}}
+{{- $env := merge (deepCopy (.env | default dict)) (include "stele.podSecurity" . | fromYaml).env -}}
 {{- $_ := set $env "STELE_LOG_FORMAT" $all.logging.format -}}
 {{- with $all.logging.filter }}{{ $_ := set $env "STELE_LOG" . }}{{ end -}}
 {{- if .port -}}
@@ -49,6 +49,9 @@ STELE_STORE: {{ quote . }}
 {{- end }}
 {{- with .region }}
 AWS_REGION: {{ quote . }}
+{{- end }}
+{{- with .kmsKey }}
+{{ hasPrefix "gs://" $.url | ternary "GOOGLE_KMS_KEY_NAME" "AWS_SSE_KMS_KEY_ID" }}: {{ quote . }}
 {{- end }}
 {{- with .azureAccount }}
 AZURE_STORAGE_ACCOUNT_NAME: {{ quote . }}

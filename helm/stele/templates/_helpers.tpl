@@ -81,9 +81,13 @@ labels:
 {{- join "," $addresses -}}
 {{- end -}}
 
+{{- define "stele.scheme" -}}
+{{- .Values.tls.server.enabled | ternary "https" "http" -}}
+{{- end -}}
+
 {{/* The URL of the client Service. */}}
 {{- define "stele.url" -}}
-{{- printf "http://%s.%s.svc.%s:%d" (include "stele.fullname" .) .Release.Namespace .Values.clusterDomain (int .Values.service.port) -}}
+{{- printf "%s://%s:%d" (include "stele.scheme" .) (include "stele.host" .) (int .Values.service.port) -}}
 {{- end -}}
 
 {{/* Takes a value and prints it as Stele parses it. Helm reads whole numbers as floats, and would print 1e+09. */}}

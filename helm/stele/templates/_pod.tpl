@@ -25,7 +25,7 @@ metadata:
         | toYaml | nindent 4 }}
   {{- $scrape := dict }}
   {{- if and .port $root.Values.monitoring.podAnnotations }}
-  {{- $scrape = dict "prometheus.io/scrape" "true" "prometheus.io/port" (toString .port) "prometheus.io/path" "/metrics" }}
+  {{- $scrape = dict "prometheus.io/scrape" "true" "prometheus.io/port" (toString .port) "prometheus.io/path" "/metrics" "prometheus.io/scheme" (include "stele.scheme" $root) }}
   {{- end }}
   {{- with mergeOverwrite $scrape ($values.podAnnotations | default dict) (.annotations | default dict) }}
   annotations:
@@ -166,7 +166,7 @@ All gateways are unready while the masters elect a leader, so they leave the Ser
 
 {{/* All volumes of the pod, in the form of the argument `volumes`. */}}
 {{- define "stele.volumes" -}}
-{{- $volumes := deepCopy (.volumes | default dict) -}}
+{{- $volumes := merge (deepCopy (.volumes | default dict)) (include "stele.podSecurity" . | fromYaml).volumes -}}
 {{- $_ := set $volumes "tmp" (dict "path" "/tmp" "source" (dict "emptyDir" (dict "sizeLimit" "1Gi"))) -}}
 {{- with .values.spill -}}
 {{- $_ := set $volumes "spill" (dict "path" "/var/spill/stele" "source" (dict "emptyDir" (dict "sizeLimit" .sizeLimit))) -}}

@@ -37,3 +37,20 @@ nothing and change no value, so that `helm template`, which sees no StatefulSets
     {{- fail (printf "tabletserver.replicas cannot go from %d to %d with log=disk, because the tablets of a removed server would be unavailable: run `stele admin drain` for the pods numbered %d and above, wait until it prints that each is empty, then set tabletserver.drainedTo=%d" $from $to $to $to) }}
   {{- end }}
 {{- end }}
+
+{{- /* Authentication is on by default, but an upgrade must not lock out the clients of an open release unasked. */}}
+{{- $security := include "stele.security" . | fromYaml }}
+{{- with $running.master | default $running.standalone }}
+  {{- $env := (first .template.spec.containers).env }}
+  {{- $hasAuth := has (dict "name" "STELE_AUTH" "value" "true") $env }}
+  {{- if and (not $hasAuth) (not (hasKey $.Values.auth "enabled")) }}
+    {{- fail "this release runs without authentication, but the chart's default turns it on: set auth.enabled=false to keep it as it is, or see \"Secure an existing release\" in docs/guides/kubernetes.md" }}
+  {{- end }}
+  {{- /* Only pods of adjacent steps can call each other. Stopped masters need no such care. */}}
+  {{- $steps := dict "disabled" 0 "accept" 1 "prefer" 2 "require" 3 }}
+  {{- $runningMode := regexFind "STELE_CLUSTER_TLS_MODE\",\"value\":\"[a-z]+" (toJson $env) | regexFind "[a-z]*$" | default "disabled" }}
+  {{- $distance := sub ($hasAuth | ternary 4 (get $steps $runningMode)) ($security.auth | ternary 4 (get $steps $security.mode)) }}
+  {{- if and $running.master .replicas (gt (mul $distance $distance) 1) }}
+    {{- fail (printf "old and new pods could not call each other: this release has tls.cluster.mode=%s and auth.enabled=%t; take one step per upgrade, in the order disabled, accept, prefer, require, and then auth.enabled=true" $runningMode $hasAuth) }}
+  {{- end }}
+{{- end }}

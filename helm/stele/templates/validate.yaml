@@ -2,7 +2,7 @@
 {{- $all := .Values }}
 {{- $store := $all.store }}
 {{- $roles := dict }}
-{{- range list "standalone" "master" "tabletserver" "gateway" "controller" "sync" "test" }}
+{{- range list "standalone" "master" "tabletserver" "gateway" "controller" "sync" "test" "credentials" }}
   {{- $_ := set $roles . (include "stele.role" (list $ .) | fromYaml) }}
 {{- end }}
 
@@ -36,7 +36,7 @@
 {{- /* Object store */}}
 {{- $scheme := regexFind "^[a-z0-9]+" $store.url }}
 {{- $given := mergeOverwrite (omit $store "url" "gcsKey" "caBundle") (dict "gcsKey.secret" $store.gcsKey.secret "caBundle.configMap" $store.caBundle.configMap) }}
-{{- $schemes := dict "endpoint" (list "s3" "az") "region" (list "s3") "azureAccount" (list "az") "gcsKey.secret" (list "gs") }}
+{{- $schemes := dict "endpoint" (list "s3" "az") "region" (list "s3") "kmsKey" (list "s3" "gs") "azureAccount" (list "az") "gcsKey.secret" (list "gs") }}
 {{- range $key, $value := $given }}
   {{- if and $value (not $scheme) }}
     {{- fail (printf "store.%s has no effect without store.url: set the URL of the bucket, or remove it" $key) }}
@@ -155,4 +155,29 @@
 {{- end }}
 {{- if and $all.networkPolicy.enabled (not $all.networkPolicy.monitoring) (or $all.monitoring.serviceMonitor.enabled $all.monitoring.podAnnotations) }}
   {{- fail "networkPolicy.monitoring is empty, so Prometheus could not scrape the pods: list the peers that run it" }}
+{{- end }}
+
+{{- /* Authentication and TLS */}}
+{{- $security := include "stele.security" . | fromYaml }}
+{{- if and (eq $all.mode "standalone") (or $all.tls.cluster.mode $all.tls.cluster.existingSecret $all.tls.cluster.issuerRef) }}
+  {{- fail "tls.cluster applies only to a cluster: remove it, because the standalone pod exposes no RPC port" }}
+{{- end }}
+{{- if and (eq $all.mode "cluster") $security.auth (ne $security.mode "require") }}
+  {{- fail (printf "tls.cluster.mode=%s leaves the RPC ports open, which would bypass authentication: use require, or set auth.enabled=false" $security.mode) }}
+{{- end }}
+{{- range $kind, $values := $all.tls }}
+  {{- if and $values.existingSecret $values.issuerRef }}
+    {{- fail (printf "tls.%s.existingSecret and tls.%s.issuerRef exclude each other: remove one" $kind $kind) }}
+  {{- end }}
+  {{- if and (or $values.existingSecret $values.issuerRef $values.hosts) (not (get $security $kind)) }}
+    {{- fail (printf "tls.%s configures a certificate that is not used: set %s" $kind (eq $kind "server" | ternary "tls.server.enabled=true" "tls.cluster.mode")) }}
+  {{- end }}
+{{- end }}
+{{- range $key, $value := $all.auth.oidc }}
+  {{- if and $value (not (and $security.auth $all.auth.oidc.issuer)) }}
+    {{- fail (printf "auth.oidc.%s needs auth.enabled and auth.oidc.issuer: set both, or remove it" $key) }}
+  {{- end }}
+{{- end }}
+{{- if and $all.auth.oidc.issuer (not $all.auth.oidc.clientId) (not $all.auth.oidc.audiences) }}
+  {{- fail "auth.oidc.issuer needs auth.oidc.clientId or auth.oidc.audiences, so that tokens for other services are refused" }}
 {{- end }}

@@ -21,6 +21,18 @@ spec:
       {{- with $monitor.interval }}
       interval: {{ . | quote }}
       {{- end }}
+      {{- $security := include "stele.security" . | fromYaml }}
+      {{- with $security.tokens }}
+      authorization:
+        credentials: {name: {{ quote . }}, key: metrics-token}
+      {{- end }}
+      {{- with $security.server }}
+      scheme: https
+      tlsConfig:
+        serverName: {{ include "stele.host" $ }}
+        ca:
+          secret: {name: {{ quote . }}, key: ca.crt}
+      {{- end }}
       relabelings:
         # The alerts and the dashboard expect one job for all roles.
         - action: replace
