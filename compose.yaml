@@ -113,7 +113,7 @@ services:
     environment:
       STELE_LISTEN: 0.0.0.0:8080
       STELE_MASTERS: master:7700
-    # Stele has no authentication, so the port is published on loopback only.
+    # This example runs without authentication, so the port is published on loopback only.
     ports: ["127.0.0.1:${STELE_PORT:-8080}:8080"]
     depends_on:
       tabletserver: {condition: service_healthy}

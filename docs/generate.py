@@ -180,7 +180,8 @@ def command_blocks(binary: Path, path: tuple[str, ...]) -> Iterator[str]:
     commands = [(name, text) for name, text in sections.pop("Commands", []) if name != "help"]
     yield table(["Command", "Description"], ([link(code(name), f"{title} {name}"), prose(text)] for name, text in commands))
     for heading, entries in sections.items():
-        rows = (option_row(name, text) for name, text in entries if name not in ("-h, --help", "-V, --version"))
+        omitted = ("-h, --help", "-V, --version", *(["--ca-file <FILE>"] if path else []))
+        rows = (option_row(name, text) for name, text in entries if name not in omitted)
         yield table([heading, "Default", "Environment", "Description"], rows)
     yield from paragraphs("\n".join(line for line in rest.splitlines() if not line.startswith(" ") and line[:-1] not in [*sections, "Commands"]))
     for name, _ in commands:
@@ -189,7 +190,7 @@ def command_blocks(binary: Path, path: tuple[str, ...]) -> Iterator[str]:
 
 def cli_page(binary: Path) -> Iterator[str]:
     yield "# Command line reference"
-    yield "This page lists every command of `stele`. Each command also accepts `--help` and `--version`."
+    yield "This page lists every command of `stele`. Each command also accepts `--ca-file`, `--help` and `--version`."
     yield from command_blocks(binary, ())
 
 
