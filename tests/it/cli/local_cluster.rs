@@ -16,8 +16,12 @@ struct Local {
 
 impl Local {
     fn start(dir: &Path) -> Self {
+        Self::start_with(dir, &["--masters", "3", "--tabletservers", "2", "--gateways", "2"])
+    }
+
+    fn start_with(dir: &Path, options: &[&str]) -> Self {
         let mut command = stele();
-        command.args(["cluster", "local", "--masters", "3", "--tabletservers", "2", "--gateways", "2", "--listen", "127.0.0.1:0", "--dir"]);
+        command.args(["cluster", "local"]).args(options).args(["--listen", "127.0.0.1:0", "--dir"]);
         let mut child = command.arg(dir).stdout(Stdio::piped()).spawn().unwrap();
         let stdout = BufReader::new(child.stdout.take().unwrap());
         let (sender, lines) = channel();
@@ -125,4 +129,21 @@ fn what_cannot_be_is_said_before_anything_starts() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
     Finished::of(stele().args(["cluster", "local", "--listen", &address, "--dir"]).arg(dir.path())).fails_with(&[&address, "--listen"]);
+}
+
+#[test]
+fn authentication_stays_on_for_later_starts() {
+    cpu::normal();
+    let dir = tempfile::tempdir().unwrap();
+    let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
+    for flag in [&["--auth"][..], &[]] {
+        let mut local = Local::start_with(dir.path(), &[&["--masters=1", "--tabletservers=1", "--gateways=1"], flag].concat());
+        let layout: Value = serde_json::from_str(&read("cluster.json")).unwrap();
+        let url = format!("http://{}", layout["gateways"][0]["address"].as_str().unwrap());
+        assert_eq!(Http::new(&url).try_get("/v1/tables").unwrap().0, 401);
+        let admin = Http::with_token(&url, read("admin-token").trim());
+        wait_for("a query", || admin.try_sql("select count(*) from system.runs").ok());
+        local.signal("TERM");
+        assert!(local.wait().success());
+    }
 }

@@ -1,8 +1,9 @@
 //! Every RPC of every role refuses a caller without the cluster certificate. Only health probes are open.
 
-use super::harness::{ADMIN_TOKEN, ANY, METRICS_TOKEN, SecureCluster, https, kubeconfig};
+use super::harness::{ADMIN_TOKEN, ANY, Launcher, METRICS_TOKEN, SecureCluster, https, kubeconfig};
 use crate::auth::harness::Secured;
 use crate::support::tls::Certificates;
+use crate::support::tools::lasting_port;
 use crate::support::{Finished, Http, serve, wait_for};
 use futures::future::BoxFuture;
 use protocol::rpc::channel;
@@ -151,4 +152,22 @@ fn the_loopback_ports_of_a_single_process_with_authentication_refuse_other_proce
     }
     // A query worker is another process, which has inherited the certificate.
     assert_eq!(server.admin().number("select count(*) as n from system.runs"), 0);
+}
+
+#[test]
+fn masters_refuse_callers_while_they_wait_and_then_form_a_cluster() {
+    let mut launcher = Launcher::new();
+    launcher.masters = (0..3).map(|_| format!("127.0.0.1:{}", lasting_port())).collect();
+    (launcher.options, launcher.has_auth) = (launcher.certs.cluster_options(), true);
+    let start = |n: usize| launcher.start(&format!("master-new{n}"), &launcher.masters[n], &["--bootstrap=true", "--store=empty"]);
+    let url = format!("http://{}", launcher.masters[0]);
+    let _masters = std::thread::scope(|scope| {
+        let (first, bare) = (scope.spawn(|| start(0)), Http::new(&url));
+        assert_eq!(wait_for("the waiting master", || bare.try_get("/readyz").ok()), (503, json!("not ready\n")));
+        assert_eq!(bare.try_get("/metrics").unwrap().0, 401);
+        assert_refuses_all(&Tcp::shared(), &launcher.masters[0]);
+        [first, scope.spawn(|| start(1)), scope.spawn(|| start(2))].map(|thread| thread.join().unwrap())
+    });
+    let admin = Http::with_token(&url, ADMIN_TOKEN);
+    wait_for("three masters", || (admin.try_get("/v1/admin/masters").ok()?.1["masters"].as_array()?.len() == 3).then_some(()));
 }
