@@ -1,0 +1,10 @@
+//! Authentication, the access rules of routes, the audit log and quotas.
+
+mod audit;
+pub mod harness;
+mod oidc;
+mod provider;
+mod quotas;
+mod routes;
+mod shop;
+mod tokens;
