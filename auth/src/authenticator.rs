@@ -39,7 +39,7 @@ impl Authenticator {
         let oidc = Verifier::new(config)?.map(Arc::new);
         let reloads = [admin_file.clone().map(|file| tokio::spawn(file.watch())), oidc.clone().map(|oidc| tokio::spawn(oidc.watch()))];
         Ok(Self {
-            directory: ArcSwap::from_pointee(Directory::of(&cluster.catalog())),
+            directory: ArcSwap::from_pointee(Directory::of(&cluster.catalog(), None)),
             cluster,
             admin_file,
             admin: Arc::new(Identity::with_roles(ADMIN.into(), vec![ADMIN.into()], "file".into(), None)),
@@ -54,7 +54,7 @@ impl Authenticator {
         if known.is_current(catalog) {
             return known;
         }
-        let current = Arc::new(Directory::of(catalog));
+        let current = Arc::new(Directory::of(catalog, Some(&known)));
         self.directory.store(current.clone());
         current
     }

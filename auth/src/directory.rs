@@ -6,23 +6,27 @@ use crate::secret::TokenHash;
 use crate::tokens::{self, Token};
 use hex::FromHex;
 use protocol::catalog::Catalog;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// The tokens and quotas of one catalog.
 pub struct Directory {
     /// Has only the records, so that it keeps no other part of an old catalog alive.
     source: Catalog,
-    tokens: HashMap<TokenHash, Arc<Identity>>,
+    tokens: BTreeMap<TokenHash, Arc<Identity>>,
     principals: HashMap<String, Quota>,
     tables: HashMap<String, Quota>,
 }
 
 impl Directory {
-    pub(crate) fn of(catalog: &Catalog) -> Self {
+    /// Unchanged tokens keep their identity from `previous`, so that their next use is not audited as a login.
+    pub(crate) fn of(catalog: &Catalog, previous: Option<&Self>) -> Self {
         let entry = |token: Token| {
             let identity = Identity::with_roles(token.principal, token.roles, format!("token:{}", token.id), token.expires_at);
-            Some((TokenHash::from_hex(&token.hash).ok()?, Arc::new(identity)))
+            let hash = TokenHash::from_hex(&token.hash).ok()?;
+            let known = previous.and_then(|previous| previous.token(&hash));
+            let unchanged = known.filter(|known| known.principal == identity.principal && known.expires_at == identity.expires_at);
+            Some((hash, unchanged.cloned().unwrap_or_else(|| Arc::new(identity))))
         };
         let quotas = quota::list(catalog).into_iter().map(|quota| (quota.name.clone(), quota));
         let (principals, tables) = quotas.partition(|(_, quota)| quota.scope == Scope::Principal);

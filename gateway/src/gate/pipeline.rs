@@ -42,7 +42,7 @@ impl Gate {
         let route = Route::of(template, &request);
         let header = request.headers_mut().remove(AUTHORIZATION);
         if needs_no_principal(route.rule, header.as_ref()) {
-            return self.finish_public(route.rule, handler(request).await);
+            return self.finish_public(route.rule, header.as_ref(), handler(request).await);
         }
         let directory = self.authenticator.directory(&self.cluster.catalog());
         let identity = self.authenticate(&route, &directory, header.as_ref()).await?;
@@ -60,10 +60,10 @@ impl Gate {
         Ok(hold_until_end(response, permits))
     }
 
-    fn finish_public(&self, rule: Option<Rule>, mut response: Response) -> Result<Response> {
+    fn finish_public(&self, rule: Option<Rule>, header: Option<&HeaderValue>, mut response: Response) -> Result<Response> {
         match (rule, &self.provider_origin) {
-            (Some(Rule::Probe), _) if response.status().is_server_error() => {
-                return Err(Error::unavailable("not ready: see the server's log"));
+            (Some(Rule::Probe), _) if response.status().is_server_error() && !is_metrics_token(header) => {
+                return Err(Error::unavailable("not ready: send the metrics token to see the reason"));
             }
             (Some(Rule::ConsoleFile), Some(origin)) => credentials::allow_provider(&mut response, origin),
             _ => {}
@@ -147,9 +147,13 @@ impl Gate {
 fn needs_no_principal(rule: Option<Rule>, header: Option<&HeaderValue>) -> bool {
     match rule {
         Some(Rule::Probe | Rule::ConsoleFile) => true,
-        Some(Rule::Metrics) => header.is_some_and(|header| transport::is_metrics_token(header.as_bytes())),
+        Some(Rule::Metrics) => is_metrics_token(header),
         _ => false,
     }
+}
+
+fn is_metrics_token(header: Option<&HeaderValue>) -> bool {
+    header.is_some_and(|header| transport::is_metrics_token(header.as_bytes()))
 }
 
 fn is_grpc(response: &Response) -> bool {

@@ -2,7 +2,6 @@
 
 use access::Right;
 use axum::http::Method;
-use std::collections::HashMap;
 use std::sync::LazyLock;
 
 /// What a route requires.
@@ -179,16 +178,21 @@ const RULES: &[(Rule, &[&str])] = &[
     ),
 ];
 
-static BY_ROUTE: LazyLock<HashMap<(&str, &str), Rule>> = LazyLock::new(|| entries().collect());
+/// A method and a template, with their rule.
+type Entry = ((&'static str, &'static str), Rule);
 
-fn entries() -> impl Iterator<Item = ((&'static str, &'static str), Rule)> {
+/// Searched in order. Data routes come early, and most other templates already differ in length.
+static ENTRIES: LazyLock<Vec<Entry>> = LazyLock::new(|| entries().collect());
+
+fn entries() -> impl Iterator<Item = Entry> {
     let routes = RULES.iter().flat_map(|(rule, routes)| routes.iter().filter_map(|route| Some((route.split_once(' ')?, *rule))));
     routes.flat_map(|((methods, template), rule)| methods.split(',').map(move |method| ((method, template), rule)))
 }
 
 impl Rule {
     pub(super) fn of(method: &Method, template: &str) -> Option<Self> {
-        BY_ROUTE.get(&(if method == Method::HEAD { "GET" } else { method.as_str() }, template)).copied()
+        let method = if method == Method::HEAD { "GET" } else { method.as_str() };
+        ENTRIES.iter().find(|(route, _)| route.1 == template && route.0 == method).map(|(_, rule)| *rule)
     }
 
     /// Whether requests other than `GET` are audited as admin actions.
@@ -208,6 +212,6 @@ mod tests {
 
     #[test]
     fn no_route_has_two_rules() {
-        assert_eq!(entries().count(), BY_ROUTE.len());
+        assert_eq!(entries().collect::<std::collections::HashMap<_, _>>().len(), ENTRIES.len());
     }
 }

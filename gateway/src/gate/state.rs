@@ -88,6 +88,11 @@ impl Gate {
             tokio::time::sleep(WATCH_INTERVAL).await;
             version = self.cluster.catalog_after(version).await.version;
             self.follow_cluster();
+            if !self.follows_cluster && bootstrap::is_enabled(&self.cluster.catalog()) {
+                return tracing::warn!(
+                    "`auth` is false in a cluster that has authentication on: every client of this process has all rights"
+                );
+            }
         }
         tokio::join!(self.audit.run(), self.bootstrap(token_folder.as_deref()));
     }
