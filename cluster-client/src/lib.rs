@@ -15,6 +15,7 @@
 //! - `version` takes MVCC snapshots.
 //! - `row_stream`, `scan` and `changes` read across tablets, using `remaining_ranges` and `ipc`.
 //! - `sample` fetches and caches row samples for statistics.
+//! - [`erasure`] rejects rows of erased subjects, and purges deleted data.
 //! - `corruption` verifies objects and records read failures.
 //! - [`rows`] converts rows, keys and values from and to JSON.
 
@@ -30,6 +31,7 @@ mod channels;
 mod conditional;
 mod corruption;
 mod delete;
+pub mod erasure;
 mod hedge;
 mod ipc;
 mod master;
@@ -350,7 +352,7 @@ impl Cluster {
     /// `NotFound` if the table is gone, `FailedPrecondition` if it takes no deletes, `Unavailable` and others after some parts
     /// may have been deleted: the same again deletes the rest.
     pub async fn delete(&self, table: &Table, ranges: Vec<KeyRange>) -> Result<usize> {
-        delete::delete(self, table, ranges).await
+        delete::delete(self, table, ranges, false).await
     }
 
     /// [`Self::write`] into tables that only Stele writes.

@@ -14,6 +14,7 @@
 
 use super::Cluster;
 use super::call::{RETRY_TIMEOUT, is_transient};
+use super::erasure::ErasedRows;
 use bytes::Bytes;
 use common::backoff::Backoff;
 use common::ids::{Seq, TabletId};
@@ -108,6 +109,9 @@ impl Cluster {
 /// Writes the rows that have no result yet.
 async fn route(cluster: &Cluster, table: &Table, rows: Batch<'_>, mut results: Results, internal: bool) -> Result<Vec<Result<Committed>>> {
     cluster.view().tablets(table)?;
+    if table.spec.subject.is_some() {
+        reject_erased(cluster, table, rows, &mut results);
+    }
     let (mut backoff, mut busy) = (Backoff::with_timeout(RETRY_TIMEOUT), Backoff::with_timeout(OVERLOAD_RETRY_TIMEOUT));
     loop {
         let pieces = cut(cluster, table, rows, &results, internal)?;
@@ -126,6 +130,18 @@ async fn route(cluster: &Cluster, table: &Table, rows: Batch<'_>, mut results: R
             results.iter_mut().for_each(|r| _ = r.get_or_insert_with(|| Err(error.clone())));
             return finish(results);
         }
+    }
+}
+
+/// Gives the rows of erased subjects their error, so that they are never sent.
+fn reject_erased(cluster: &Cluster, table: &Table, rows: Batch<'_>, results: &mut Results) {
+    let Some(mut erased) = ErasedRows::of(&cluster.catalog(), table) else { return };
+    for (index, result) in results.iter_mut().enumerate().filter(|(_, result)| result.is_none()) {
+        let checked = match rows {
+            Batch::Mutations(rows) => erased.check(&rows[index].key, &rows[index].mutations),
+            Batch::Packed(rows) => erased.check_packed(rows, index),
+        };
+        *result = checked.err().map(Err);
     }
 }
 

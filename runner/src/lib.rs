@@ -16,6 +16,7 @@
 //! - `metrics` exports runs and the health of tables to Prometheus.
 //! - `events` writes the run log and delivers webhook notices.
 //! - [`deploy`] plans, applies, previews and tests definitions.
+//! - [`erasure`] removes the data of subjects from all tables and files.
 //! - `ops` holds the operator commands, verification and repair.
 
 pub mod api;
@@ -23,6 +24,7 @@ pub mod compute;
 pub mod deploy;
 pub mod detect;
 pub mod encode;
+pub mod erasure;
 mod events;
 mod execute;
 mod metrics;

@@ -19,4 +19,6 @@ pub struct QuarantinedTable {
     pub name: String,
     /// The restore or clone.
     pub procedure: ProcedureId,
+    /// Whether it comes from a backup or a named snapshot, whose files no erasure has rewritten.
+    pub restored: bool,
 }

@@ -5,11 +5,10 @@
 //! A table with a lost or corrupt object is unreadable, so no run could compute a delta against it. It is rebuilt as a second table,
 //! which then replaces it.
 
-use crate::encode::OutputCell;
 use crate::events::outbox::windows_json;
 use crate::states::VerifyState;
+use crate::target::row_digests::row_digests;
 use crate::target::snapshot::TargetSnapshot;
-use crate::target::stored_row::{StoredRow, checksum};
 use crate::target::window_records::WindowRecord;
 use cluster_client::{Cluster, is_corruption};
 use common::ids::FamilyId;
@@ -214,20 +213,7 @@ impl Sums {
     }
 
     fn add(&mut self, table: &Table, window: Option<&OutputWindow>, parts: Option<FamilyId>, row: Row) -> Result<()> {
-        let stored = StoredRow::of(table, row);
-        let Some(family) = parts else {
-            let time = window.map_or(Ok(Micros::default()), |w| stored.time(table, w))?;
-            self.take(time, checksum(&stored.key, &OutputCell::pack(&stored.shown)));
-            return Ok(());
-        };
-        for part in
-            stored.hidden.iter().filter(|c| c.family == family && c.qualifier != crate::target::merge_delta::qualifier_of(Part::BASE))
-        {
-            self.take(
-                crate::target::merge_delta::window_of(&part.qualifier)?,
-                checksum(&stored.key, &OutputCell::pack(std::slice::from_ref(part))),
-            );
-        }
+        row_digests(table, window, parts, row)?.into_iter().for_each(|digest| self.take(digest.time, digest.checksum));
         Ok(())
     }
 

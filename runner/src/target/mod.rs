@@ -7,7 +7,7 @@
 //! - `scd2_delta` closes and adds the versions of the `scd2` strategy.
 //! - `added_columns` computes the delta for newly added columns.
 //! - `window_records` stores which run produced which windows.
-//! - `tally` sums the rows that a run removes and adds, for those records.
+//! - `tally` sums the rows that a run removes and adds, for those records. `row_digests` gives the share of one stored row.
 //! - `row_checks` and `unique_check` enforce the definition's tests and unique key.
 //! - `test_failures` summarizes the rows that fail a test.
 
@@ -16,6 +16,7 @@ pub(crate) mod delta;
 pub(crate) mod merge_delta;
 pub(crate) mod merge_parts;
 pub(crate) mod row_checks;
+pub(crate) mod row_digests;
 pub(crate) mod scd2_delta;
 pub(crate) mod snapshot;
 pub(crate) mod stored_row;

@@ -110,6 +110,10 @@ impl Fake {
 impl Tablets for Fake {
     type SurveyStream = futures::stream::Empty<Result<Done, Status>>;
 
+    async fn purge(&self, _: Request<PurgeRequest>) -> Result<Response<PurgeResponse>, Status> {
+        Err(Status::unimplemented("the fake cluster stores no files"))
+    }
+
     async fn survey(&self, _: Request<StatusRequest>) -> Result<Response<Self::SurveyStream>, Status> {
         Ok(Response::new(futures::stream::empty()))
     }

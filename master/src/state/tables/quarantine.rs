@@ -17,6 +17,7 @@ use std::sync::Arc;
 /// Ends a table procedure, and quarantines its new raw table if that has a subject and the cluster has erased any.
 pub(crate) fn finish_procedure(state: &mut ClusterState, procedure: ProcedureId, at: Micros) -> Result<()> {
     let running = state.copies.get(&procedure).filter(|p| p.is_under_way() && p.begins().is_none());
+    let restored = running.is_some_and(|p| p.snapshot(procedure) != Some(procedure));
     let planned = running.and_then(|p| p.new_table()).cloned();
     table_procedures::done(state, procedure, at);
     let Some(table) = planned.filter(|table| state.tables.contains_key(&table.id)) else { return Ok(()) };
@@ -28,7 +29,7 @@ pub(crate) fn finish_procedure(state: &mut ClusterState, procedure: ProcedureId,
         return Ok(());
     }
     ddl::rename(state, table.id, &name_in(&format!("{LOADING}{procedure}"), &table.name));
-    let record = QuarantinedTable { table: table.id, name: table.name.clone(), procedure };
+    let record = QuarantinedTable { table: table.id, name: table.name.clone(), procedure, restored };
     records::write(state, &[RecordWrite::put(key(table.id), &record)?], at)
 }
 

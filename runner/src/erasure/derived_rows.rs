@@ -1,0 +1,120 @@
+//! Deletes the rows of erased subjects that no recomputation removes, such as those of frozen windows and of `scd2` histories.
+//!
+//! The deletes are an ordinary run: they are claimed, staged and published, and they correct the window records.
+
+use super::scope::DerivedTable;
+use super::{metrics, raw_rows};
+use crate::execute::claims::{Claim, Claims};
+use crate::target::row_digests::row_digests;
+use crate::target::snapshot::{MAX_KEYS, TargetSnapshot};
+use crate::target::tally::Tallies;
+use crate::target::window_records::{self, Coverage, WindowRecord};
+use bytes::Bytes;
+use cluster_client::erasure::ErasedRows;
+use cluster_client::{Cluster, WriteToken};
+use common::Result;
+use common::edit::RowEdit;
+use common::row::Row;
+use common::version::RangeSet;
+use derived::artifact::Strategy;
+use derived::definition::fold::Part;
+use futures::TryStreamExt;
+use protocol::catalog::RunRecord;
+use protocol::environment;
+use protocol::rpc::master::{Command, Publish};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::task::AbortOnDropHandle;
+
+/// The reason and the runner in `system.runs`.
+const ERASURE: &str = "erasure";
+/// How long a delete waits for a moment at which the table has no other run.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Deletes the rows of the subjects of all erasures up to `erasure`, and returns their number.
+pub(super) async fn delete(cluster: &Arc<Cluster>, derived: &DerivedTable, erasure: u64) -> Result<u64> {
+    let (mut batches, mut keys, mut deleted) = (raw_rows::scan(cluster, &derived.table, erasure), BTreeSet::new(), 0);
+    while let Some(rows) = batches.try_next().await? {
+        keys.extend(rows.into_iter().map(|row| row.key));
+        if keys.len() >= MAX_KEYS {
+            deleted += run(cluster, derived, &std::mem::take(&mut keys)).await?;
+        }
+    }
+    if !keys.is_empty() {
+        deleted += run(cluster, derived, &keys).await?;
+    }
+    Ok(deleted)
+}
+
+async fn run(cluster: &Arc<Cluster>, derived: &DerivedTable, keys: &BTreeSet<Bytes>) -> Result<u64> {
+    let (table, fingerprint) = (&derived.table, &derived.fingerprint);
+    // After the timeout, the claim fails and names the other run.
+    let _ = tokio::time::timeout(IDLE_TIMEOUT, until_idle(cluster, derived)).await;
+    let (claims, started_at) = (Claims::new(cluster.clone()), cluster.clock().now());
+    let _renewal = AbortOnDropHandle::new(tokio::spawn(claims.clone().keep()));
+    let whole =
+        Command::Claim { table: table.id, fingerprint: fingerprint.clone(), windows: RangeSet::all(), whole: true, runner: ERASURE.into() };
+    let claim = claims.claim(table.id, whole).await?;
+    let rows_changed = stage(cluster, derived, &claim, keys).await?;
+    let record = RunRecord {
+        table: table.name.clone(),
+        reason: ERASURE.into(),
+        runner: ERASURE.into(),
+        // Readers infer from these where rows may have changed.
+        windows: cluster.catalog().published(table.id).map(|published| published.windows.clone()).unwrap_or_default(),
+        fingerprint: fingerprint.clone(),
+        started_at,
+        rows_changed,
+        ..RunRecord::default()
+    };
+    let publish = Publish {
+        claim: claim.id,
+        fingerprint: fingerprint.clone(),
+        changed: true,
+        // It computes no window, so due windows stay due.
+        windows: RangeSet::empty(),
+        complete: RangeSet::empty(),
+        inputs: Vec::new(),
+        resumed: None,
+        record: Box::new(record),
+    };
+    cluster.submit(Command::Publish(Box::new(publish))).await?;
+    claim.settle();
+    metrics::ROWS_DELETED.inc_by(rows_changed);
+    Ok(rows_changed)
+}
+
+async fn until_idle(cluster: &Cluster, derived: &DerivedTable) {
+    let mut catalog = cluster.catalog();
+    while catalog.published(derived.table.id).is_some_and(|published| !published.under_way.is_empty()) {
+        catalog = cluster.catalog_after(catalog.version).await;
+    }
+}
+
+/// Stages the deletes of those `keys` that belong to erased subjects at the claim's base version. Returns their number.
+async fn stage(cluster: &Arc<Cluster>, derived: &DerivedTable, claim: &Claim, keys: &BTreeSet<Bytes>) -> Result<u64> {
+    let DerivedTable { table, artifact, fingerprint } = derived;
+    let Some(mut erased) = ErasedRows::of(&cluster.catalog(), table) else { return Ok(0) };
+    let base = TargetSnapshot { cluster, table, version: claim.base };
+    let old = base.records(&RangeSet::all()).await?;
+    let parts = table.family(Part::FAMILY).filter(|_| matches!(artifact.strategy, Strategy::Merge(_))).map(|family| family.id);
+    let (boundaries, mut tallies) = (window_records::boundaries(&old), Tallies::default());
+    let (mut batches, mut deletes, mut count) = (base.rows_of(keys), Vec::new(), 0);
+    while let Some(rows) = batches.try_next().await? {
+        for row in rows.into_iter().filter(|row: &Row| erased.contains(row)) {
+            RowEdit::delete(&row.key).pack(&mut deletes);
+            tallies.add(&boundaries, &row_digests(table, artifact.window.as_ref(), parts, row)?, &[]);
+            count += 1;
+        }
+    }
+    let touched = old.iter().filter(|record| tallies.before(&record.windows).rows > 0);
+    let windows = touched.fold(RangeSet::empty(), |all, record| all.union(&record.windows));
+    let own = WindowRecord::of(claim.run, windows, fingerprint, &[]);
+    let records = window_records::update(old, &tallies, own, Coverage::SomeRowsOfWindows);
+    // Hidden rows sort before all others.
+    let mut edits = window_records::edits(table, records, cluster.clock().now())?;
+    edits.append(&mut deletes);
+    cluster.stage(table, WriteToken { run: claim.run, environment: environment::of(&table.name) }, edits.into()).await?;
+    Ok(count)
+}

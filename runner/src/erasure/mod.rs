@@ -1,0 +1,28 @@
+//! Erasure: removes the data of subjects from all tables, and from the files that held it.
+//!
+//! A request only adds keyed hashes to the ledger. One gateway at a time then executes the procedure, whose steps are idempotent.
+//!
+//! - `request` validates and records a request.
+//! - `receipt` stores the progress and the result of an erasure.
+//! - `worker` elects the executing gateway, and releases quarantined tables.
+//! - `procedure` runs the steps in order.
+//! - `scope` finds the affected tables.
+//! - `raw_rows` and `derived_rows` delete the rows of erased subjects.
+//! - `propagation` waits until a derived table has been recomputed.
+//! - `remains` lists the data that an erasure cannot remove.
+//! - `metrics` exports the state of erasures.
+
+mod derived_rows;
+mod metrics;
+mod procedure;
+mod propagation;
+mod raw_rows;
+mod receipt;
+mod remains;
+mod request;
+mod scope;
+mod worker;
+
+pub use receipt::{ErasedTable, Erasure, ErasureState, Remainder, find, list};
+pub use request::{ErasureRequest, request};
+pub use worker::run;

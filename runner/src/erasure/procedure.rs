@@ -1,0 +1,242 @@
+//! The erasure procedure: delete, recompute, purge, verify.
+//!
+//! An interrupted erasure starts again at the first step, and skips the tables that it has purged. The order matters:
+//!
+//! 1. Derived tables need the old images of deleted rows, so no table is purged before its readers have caught up.
+//! 2. Clones share SSTables, so obsolete files are swept only after all tables are purged.
+//! 3. Reads fill the disk caches, so these are emptied after the old SSTables are out of use.
+
+use super::propagation::{Horizons, Propagation, closed_windows};
+use super::receipt::{self, Erasure, ErasureState};
+use super::remains::{self, Leftovers};
+use super::scope::{DerivedTable, Scope};
+use super::{derived_rows, raw_rows};
+use cluster_client::Cluster;
+use common::ids::ServerId;
+use common::schema::Table;
+use common::version::VersionMap;
+use common::{Error, Result};
+use futures::future::try_join_all;
+use futures::{StreamExt, TryStreamExt, stream};
+use protocol::catalog::Tablet;
+use protocol::rpc::master::{Command, Reply};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The polls after which the receipt shows a wait.
+const POLLS_BEFORE_NOTICE: u64 = 8;
+/// Tablets that are rewritten at once.
+const CONCURRENT_PURGES: usize = 4;
+/// Tablets whose folders are swept at once.
+const CONCURRENT_SWEEPS: usize = 32;
+
+/// One attempt to execute an erasure.
+pub(super) struct Procedure<'a> {
+    cluster: &'a Arc<Cluster>,
+    id: u64,
+}
+
+impl<'a> Procedure<'a> {
+    pub(super) fn new(cluster: &'a Arc<Cluster>, id: u64) -> Self {
+        Self { cluster, id }
+    }
+
+    /// Runs all steps. The erasure stays open if one fails, or if the verification finds new rows or copies.
+    pub(super) async fn execute(&self) -> Result<()> {
+        let outcome = self.steps().await;
+        if let Err(e) = &outcome {
+            self.waiting_for(Some(format!("a retry after this error: {e}"))).await?;
+        }
+        outcome
+    }
+
+    async fn steps(&self) -> Result<()> {
+        self.update(|erasure| erasure.started = true).await?;
+        let scope = self.delete_raw_rows().await?;
+        self.enter(ErasureState::Recomputing).await?;
+        self.drop_environments(&scope).await?;
+        let horizons = self.recompute(&scope).await?;
+        self.enter(ErasureState::Purging).await?;
+        for table in scope.tables() {
+            self.purge_table(&table, &horizons[&table.id]).await?;
+        }
+        // Later copies are made from purged files. Earlier ones have appeared once the master has nothing pending.
+        self.wait_for_master().await?;
+        if !self.covers_all_tables()? {
+            return Ok(());
+        }
+        let leftovers = self.delete_files(&scope).await?;
+        for table in scope.tables() {
+            if self.has_rows(&table).await? {
+                return Ok(());
+            }
+        }
+        self.finish(&scope, &leftovers).await
+    }
+
+    fn erasure(&self) -> Result<Erasure> {
+        receipt::find(&self.cluster.catalog(), self.id)
+    }
+
+    async fn update(&self, change: impl Fn(&mut Erasure)) -> Result<()> {
+        receipt::update(self.cluster, self.id, change).await.map(drop)
+    }
+
+    async fn enter(&self, state: ErasureState) -> Result<()> {
+        self.update(|erasure| (erasure.state, erasure.waiting_for) = (state, None)).await
+    }
+
+    async fn waiting_for(&self, what: Option<String>) -> Result<()> {
+        self.update(|erasure| erasure.waiting_for.clone_from(&what)).await
+    }
+
+    /// Whether a table has rows to delete. All purges are then void, because other tables may be derived from those rows.
+    async fn has_rows(&self, table: &Arc<Table>) -> Result<bool> {
+        let found = self.exists(table) && raw_rows::has_erased(self.cluster, table, self.id).await?;
+        if found {
+            self.update(|erasure| erasure.tables.iter_mut().for_each(|table| table.purged = false)).await?;
+        }
+        Ok(found)
+    }
+
+    fn exists(&self, table: &Table) -> bool {
+        self.cluster.catalog().table_by_id(table.id).is_some()
+    }
+
+    /// The first step. Returns the scope that it has worked on.
+    pub(super) async fn delete_raw_rows(&self) -> Result<Scope> {
+        let scope = Scope::of(&self.cluster.catalog(), &self.erasure()?)?;
+        for table in &scope.raw {
+            if self.has_rows(table).await? {
+                let deleted = raw_rows::delete(self.cluster, table, self.id).await?;
+                self.update(|erasure| erasure.table(table).rows_deleted += deleted).await?;
+            }
+        }
+        Ok(scope)
+    }
+
+    async fn drop_environments(&self, scope: &Scope) -> Result<()> {
+        for environment in &scope.detached {
+            self.update(|erasure| _ = erasure.dropped_environments.insert(environment.clone())).await?;
+            self.cluster.submit(Command::DropEnvironment { environment: environment.clone() }).await?;
+        }
+        Ok(())
+    }
+
+    async fn recompute(&self, scope: &Scope) -> Result<Horizons> {
+        let mut horizons = Horizons::new();
+        for table in &scope.raw {
+            horizons.insert(table.id, self.cluster.snapshot(table).await?);
+        }
+        for derived in &scope.derived {
+            let table = &derived.table;
+            self.wait_for_runs(derived, &horizons).await?;
+            if self.has_rows(table).await? {
+                let deleted = derived_rows::delete(self.cluster, derived, self.id).await?;
+                self.update(|erasure| erasure.table(table).rows_deleted += deleted).await?;
+            }
+            // In a table that reads itself, each run can make the next window due.
+            loop {
+                let version = self.cluster.snapshot(table).await?;
+                if horizons.insert(table.id, version.clone()) == Some(version) || !derived.artifact.reads_itself() {
+                    break;
+                }
+                self.wait_for_runs(derived, &horizons).await?;
+            }
+        }
+        Ok(horizons)
+    }
+
+    async fn wait_for_runs(&self, derived: &DerivedTable, horizons: &Horizons) -> Result<()> {
+        let (name, mut propagation) = (&derived.table.name, Propagation::default());
+        for polls in 0_u64.. {
+            let catalog = self.cluster.catalog();
+            let definition = catalog.definition(name).filter(|d| d.table == derived.table.id && d.fingerprint == derived.fingerprint);
+            let state = definition.and_then(|definition| catalog.published(definition.table));
+            let state = state.ok_or_else(|| Error::refused(format!("the definition of {name} has changed")))?;
+            if propagation.is_done(state, horizons, &closed_windows(&derived.artifact, &catalog, self.cluster.clock().now())) {
+                break;
+            }
+            if polls == POLLS_BEFORE_NOTICE {
+                self.waiting_for(Some(format!("{name} to catch up: see `stele derived status {name}`"))).await?;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        self.waiting_for(None).await
+    }
+
+    /// Rewrites all tablets of a table. The successors of tablets that split or merge meanwhile are rewritten too.
+    async fn purge_table(&self, table: &Table, horizon: &VersionMap) -> Result<()> {
+        if self.erasure()?.table(table).purged {
+            return Ok(());
+        }
+        let mut purged = BTreeSet::new();
+        loop {
+            let mut left = self.cluster.catalog().tablets_of(table.id).to_vec();
+            left.retain(|tablet| purged.insert(tablet.id));
+            if left.is_empty() {
+                return self.update(|erasure| erasure.table(table).purged = true).await;
+            }
+            let purges = stream::iter(left).map(|tablet| self.purge_tablet(tablet, horizon));
+            purges.buffer_unordered(CONCURRENT_PURGES).try_collect::<()>().await?;
+        }
+    }
+
+    async fn purge_tablet(&self, tablet: Tablet, horizon: &VersionMap) -> Result<()> {
+        let overlapping = horizon.entries().iter().filter(|(range, _)| range.intersect(&tablet.range).is_some());
+        let seq = overlapping.map(|(_, seq)| *seq).max().unwrap_or_default();
+        match self.cluster.purge_tablet(&tablet, seq).await {
+            Err(_) if self.cluster.catalog().tablets.get(tablet.id).is_none() => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    /// Whether no affected table or environment has appeared since this attempt began.
+    fn covers_all_tables(&self) -> Result<bool> {
+        let mut erasure = self.erasure()?;
+        let scope = Scope::of(&self.cluster.catalog(), &erasure)?;
+        Ok(scope.detached.is_empty() && scope.tables().iter().all(|table| erasure.table(table).purged))
+    }
+
+    async fn delete_files(&self, scope: &Scope) -> Result<Leftovers> {
+        self.waiting_for(Some("tablet servers to delete old WAL segments and SSTables, which takes about a minute".into())).await?;
+        let servers = self.cluster.catalog().servers.clone();
+        let purges: Vec<_> = servers.values().map(|server| self.cluster.purge_server(server)).collect();
+        let mut files = try_join_all(purges).await?.concat();
+        let catalog = self.cluster.catalog();
+        let tablets: Vec<Tablet> = scope.tables().iter().flat_map(|table| catalog.tablets_of(table.id)).cloned().collect();
+        let sweeps = stream::iter(tablets).map(|tablet| async move { self.cluster.sweep_tablet(&tablet).await });
+        files.extend(sweeps.buffer_unordered(CONCURRENT_SWEEPS).try_concat().await?);
+        let mut missed_servers = self.wait_for_master().await?;
+        missed_servers.extend(self.cluster.catalog().servers.keys());
+        missed_servers.retain(|server| !servers.contains_key(server));
+        Ok(Leftovers { files, missed_servers })
+    }
+
+    /// Waits until no table is being copied, and the master has deleted obsolete tablets. Returns the stopped tablet servers.
+    async fn wait_for_master(&self) -> Result<Vec<ServerId>> {
+        loop {
+            match self.cluster.submit(Command::ListLeftovers).await? {
+                Reply::Leftovers { pending: 0, stopped_servers } => return Ok(stopped_servers),
+                _ => self.waiting_for(Some("running clones and backups, and the deletion of dropped tablets".into())).await?,
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn finish(&self, scope: &Scope, leftovers: &Leftovers) -> Result<()> {
+        let remains = remains::list(self.cluster, scope, leftovers).await?;
+        let (catalog, now) = (self.cluster.catalog(), self.cluster.clock().now());
+        self.update(|erasure| {
+            (erasure.state, erasure.finished_at, erasure.waiting_for) = (ErasureState::Done, Some(now.to_rfc3339()), None);
+            erasure.remains.clone_from(&remains);
+            // A quarantined table has got its name meanwhile.
+            for table in scope.raw.iter().filter_map(|table| catalog.table_by_id(table.id)) {
+                erasure.table(table).table.clone_from(&table.name);
+            }
+        })
+        .await
+    }
+}

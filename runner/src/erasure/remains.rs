@@ -1,0 +1,169 @@
+//! The remains of an erasure: the places that may still hold data of its subjects, and until when.
+//!
+//! The list errs on the side of naming too much. A place is listed if it can hold such data, whether or not it does.
+
+use super::propagation::closed_windows;
+use super::receipt::Remainder;
+use super::scope::{DerivedTable, Scope};
+use cluster_client::Cluster;
+use common::ids::ServerId;
+use common::row::{ReadSpec, Row};
+use common::schema::{GcRule, Table, TableKind};
+use common::time::Micros;
+use common::{Error, Result};
+use derived::artifact::{Input, Strategy};
+use derived::definition::OnChange;
+use futures::TryStreamExt;
+use protocol::catalog::{CHANGES_TABLE, Catalog, RUNS_TABLE};
+use protocol::rpc::master::{Command, Reply};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Entries of one kind. One more entry counts the rest.
+const MAX_PER_KIND: usize = 200;
+/// The heat map keeps 7 days in columns of an hour.
+const HEAT_MAP_RETENTION: Duration = Duration::from_secs((7 * 24 + 2) * 3_600);
+const NEXT_ERASURE: &str = "the next erasure";
+
+/// What the purge could not reach.
+pub(super) struct Leftovers {
+    pub files: Vec<String>,
+    pub missed_servers: Vec<ServerId>,
+}
+
+fn entry(kind: &str, name: impl ToString, detail: impl Into<String>, until: impl ToString) -> Remainder {
+    Remainder { kind: kind.into(), name: name.to_string(), detail: detail.into(), until: until.to_string() }
+}
+
+pub(super) async fn list(cluster: &Arc<Cluster>, scope: &Scope, leftovers: &Leftovers) -> Result<Vec<Remainder>> {
+    let (catalog, now, tables) = (cluster.catalog(), cluster.clock().now(), scope.tables());
+    let (changes, undeclared) = (backups_and_drops(cluster).await?, undeclared(&catalog, scope));
+    let is_affected = |name: &str| tables.iter().any(|table| table.name == name);
+    // Nothing is known of a dropped table, even if another one has its name now.
+    let was_dropped = |name: &str| catalog.table(name).is_none() || changes.iter().any(|c| c.kind == "drop" && c.table == name);
+    let has_copies = |name: &str| is_affected(name) || undeclared.iter().any(|entry| entry.name == name) || was_dropped(name);
+    let backups = changes.iter().filter(|change| change.kind == "backup" && has_copies(&change.table));
+    let mut all: Vec<_> = backups.map(|backup| entry("backup", &backup.table, &backup.detail, "the backup is deleted")).collect();
+    all.extend(snapshots(cluster, &has_copies).await?);
+    all.extend(scope.derived.iter().filter_map(|derived| not_recomputed(derived, &catalog, now, &is_affected)));
+    all.extend(scope.protected.iter().map(|name| entry("environment", name, "all rows: it has a protected table", "it is dropped")));
+    all.extend(undeclared);
+    all.extend(tables.iter().flat_map(|table| in_storage(table, &catalog)));
+    all.extend(leftovers.files.iter().map(|path| entry("file", path, "it could not be deleted", "an erasure after its server restarts")));
+    let server = |id| entry("server", id, "its WAL and disk cache: it was not running", "its volume is deleted, or an erasure reaches it");
+    all.extend(leftovers.missed_servers.iter().map(server));
+    all.push(entry("telemetry", "heat map", "sampled row keys", now.after(HEAT_MAP_RETENTION)));
+    let run_retention = catalog.table(RUNS_TABLE).and_then(|runs| runs.max_age()).filter(|_| !scope.derived.is_empty());
+    all.extend(run_retention.map(|kept| entry("run_errors", RUNS_TABLE, "values quoted by the errors of failed runs", now.after(kept))));
+    all.push(entry("external", "outside Stele", "bucket versions, exports, and errors in process logs", "their own retention ends"));
+    Ok(capped(all))
+}
+
+fn capped(mut all: Vec<Remainder>) -> Vec<Remainder> {
+    let mut counts = BTreeMap::<String, usize>::new();
+    all.retain(|entry| *counts.entry(entry.kind.clone()).and_modify(|count| *count += 1).or_insert(1) <= MAX_PER_KIND);
+    let over = counts.into_iter().filter(|(_, count)| *count > MAX_PER_KIND);
+    all.extend(over.map(|(kind, count)| entry(&kind, format!("{} more", count - MAX_PER_KIND), "not listed", "they are removed")));
+    all
+}
+
+/// An entry of `system.changes`, for one of its tables.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Change {
+    kind: String,
+    table: String,
+    detail: String,
+}
+
+/// Only `system.changes` knows of backups. Stele does not learn when one is deleted.
+async fn backups_and_drops(cluster: &Arc<Cluster>) -> Result<BTreeSet<Change>> {
+    let mut found = BTreeSet::new();
+    let mut add = |kind: String, tables: Vec<String>, detail: String| {
+        if kind == "backup" || kind == "drop" {
+            found.extend(tables.into_iter().map(|table| Change { kind: kind.clone(), table, detail: detail.clone() }));
+        }
+    };
+    // The queue is read first, because records move from it to the table.
+    for queued in cluster.catalog().change_records.iter().cloned() {
+        add(queued.kind, queued.tables, queued.detail.unwrap_or_default());
+    }
+    let changes = cluster.table(CHANGES_TABLE)?;
+    let mut batches = cluster.read(&changes, ReadSpec::default(), None);
+    while let Some(rows) = batches.try_next().await? {
+        for row in &rows {
+            let [kind, tables, detail] = ["kind", "tables", "detail"].map(|column| text(&changes, row, column));
+            add(kind, serde_json::from_str(&tables).unwrap_or_default(), detail);
+        }
+    }
+    Ok(found)
+}
+
+fn text(table: &Table, row: &Row, column: &str) -> String {
+    let cell = table.column(column).and_then(|column| row.cells.iter().find(|cell| cell.qualifier == column.stored()));
+    cell.map(|cell| String::from_utf8_lossy(&cell.value).into_owned()).unwrap_or_default()
+}
+
+async fn snapshots(cluster: &Cluster, is_affected: &(impl Fn(&str) -> bool + Sync)) -> Result<Vec<Remainder>> {
+    let Reply::Snapshots { snapshots, .. } = cluster.submit(Command::ListSnapshots).await? else {
+        return Err(Error::internal("unexpected reply to a request for snapshots"));
+    };
+    let entries = snapshots.into_iter().filter(|snapshot| is_affected(&snapshot.table)).map(|snapshot| {
+        let until = snapshot.expires_at.map_or_else(|| "the snapshot is dropped".to_owned(), |at| at.to_rfc3339());
+        entry("snapshot", format!("{}@{}", snapshot.table, snapshot.name), format!("all rows as of {}", snapshot.begun_at), until)
+    });
+    Ok(entries.collect())
+}
+
+/// The part of a derived table that does not follow deletes in its inputs.
+fn not_recomputed(derived: &DerivedTable, catalog: &Catalog, now: Micros, is_affected: &impl Fn(&str) -> bool) -> Option<Remainder> {
+    let DerivedTable { table, artifact, .. } = derived;
+    let closed = closed_windows(artifact, catalog, now).intersect(&catalog.published(table.id)?.windows);
+    let any_input = |test: &dyn Fn(&Input) -> bool| artifact.inputs.iter().any(|input| is_affected(&input.name) && test(input));
+    let expires = |input: &Input| catalog.table(&input.name).is_some_and(|table| table.max_age().is_some());
+    let (part, newest) = match () {
+        () if matches!(artifact.strategy, Strategy::Scd2(_)) => ("earlier versions".to_owned(), now),
+        () if artifact.driver.is_some() => ("appended rows".to_owned(), now),
+        () if any_input(&|input| input.on_change == OnChange::Ignore) => ("rows from inputs with on_change: ignore".to_owned(), now),
+        () if any_input(&|input| expires(input) && (artifact.window.is_none() || input.time.is_none())) => {
+            ("results of expired rows".to_owned(), now)
+        }
+        () => closed.ranges().last().map(|(_, end)| (format!("windows before {end}"), *end))?,
+    };
+    let holds = match &table.spec.subject {
+        Some(subject) => format!("rows were deleted by {}, but other rows may have values derived from the subjects", subject.column),
+        None => "they have no subject column, and may have the subjects' values or aggregates of them".to_owned(),
+    };
+    let keep = artifact.window.as_ref().and_then(|window| window.keep);
+    let until = keep.map_or_else(|| "the table is rebuilt or dropped".to_owned(), |keep| newest.after(keep).to_rfc3339());
+    Some(entry("derived_rows", &table.name, format!("{part} are not recomputed, in this table and downstream: {holds}"), until))
+}
+
+/// Raw tables without a subject that are opt-out tables, or have a column named like a subject column.
+fn undeclared(catalog: &Catalog, scope: &Scope) -> Vec<Remainder> {
+    let subjects: Vec<_> = scope.raw.iter().filter_map(|table| table.spec.subject.as_deref()).collect();
+    let suspect = |table: &Arc<Table>| {
+        if subjects.iter().any(|subject| subject.opt_out.as_ref() == Some(&table.name)) {
+            return Some(entry("opt_out", &table.name, "the subjects' opt-outs", "an erasure after it declares a subject"));
+        }
+        let column = &subjects.iter().find(|subject| table.spec.type_of(&subject.column).is_some())?.column;
+        Some(entry("table", &table.name, format!("it has a column {column}, but no subject"), "an erasure after it declares a subject"))
+    };
+    catalog.tables.by_name().filter(|table| table.kind == TableKind::Raw && table.spec.subject.is_none()).filter_map(suspect).collect()
+}
+
+/// What a purged table can hold that no scan shows.
+fn in_storage(table: &Table, catalog: &Catalog) -> Vec<Remainder> {
+    let mut found = Vec::new();
+    if catalog.tablets_of(table.id).len() > 1 {
+        found.push(entry("tablet_bounds", &table.name, "a split point can be the start of a row key", "its tablets are merged"));
+    }
+    if table.families.iter().any(|family| family.gc.looks_at_age()) {
+        found.push(entry("expired_rows", &table.name, "rows that expired in the 10 minutes before the purge", NEXT_ERASURE));
+    }
+    let is_in_cell = table.kind == TableKind::Raw && table.spec.subject.as_ref().is_some_and(|s| table.column(&s.column).is_some());
+    if is_in_cell && table.families.iter().any(|family| family.gc != GcRule::MaxVersions(1)) {
+        found.push(entry("old_versions", &table.name, "old cells of rows that now have another subject", "the GC rule drops them"));
+    }
+    found
+}

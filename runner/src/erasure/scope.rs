@@ -1,0 +1,126 @@
+//! The scope of an erasure: the tables with subjects of its kinds, and all that is derived from them in any environment.
+
+use super::receipt::Erasure;
+use common::Result;
+use common::ids::TableId;
+use common::schema::{Table, TableKind};
+use derived::Artifact;
+use protocol::catalog::{Catalog, Definition};
+use protocol::environment;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// A derived table with its definition.
+pub(super) struct DerivedTable {
+    pub table: Arc<Table>,
+    pub artifact: Artifact,
+    pub fingerprint: String,
+}
+
+/// The affected tables.
+#[derive(Default)]
+pub(super) struct Scope {
+    pub raw: Vec<Arc<Table>>,
+    /// Each follows its inputs.
+    pub derived: Vec<DerivedTable>,
+    /// Environments whose affected tables do not follow their inputs: those of rollbacks, and those with fixed inputs.
+    pub detached: BTreeSet<String>,
+    /// The detached environments that have a protected table. They are not in `detached`.
+    pub protected: BTreeSet<String>,
+}
+
+impl Scope {
+    pub(super) fn of(catalog: &Catalog, erasure: &Erasure) -> Result<Self> {
+        let has_kind = |table: &Table| table.spec.subject.as_ref().is_some_and(|subject| erasure.kinds.contains(&subject.kind));
+        let roots: Vec<_> = catalog.tables.iter().filter(|table| has_kind(table) || erasure.copies.contains(&table.id.0)).collect();
+        let mut affected: BTreeSet<TableId> = roots.iter().map(|table| table.id).collect();
+        let mut scope = Self { raw: roots.into_iter().filter(|table| table.kind == TableKind::Raw).cloned().collect(), ..Self::default() };
+        add_readers(catalog, &mut affected)?;
+        for definition in inputs_first(catalog).into_iter().filter(|definition| affected.contains(&definition.table)) {
+            scope.add(catalog, definition, &affected)?;
+        }
+        scope.detached.extend(undo_environments(catalog, &affected)?);
+        scope.derived.retain(|derived| !scope.detached.contains(environment::of(&derived.table.name)));
+        for table in catalog.protected.iter().filter_map(|id| catalog.table_by_id(*id)) {
+            scope.protected.extend(scope.detached.take(environment::of(&table.name)));
+        }
+        Ok(scope)
+    }
+
+    fn add(&mut self, catalog: &Catalog, definition: &Definition, affected: &BTreeSet<TableId>) -> Result<()> {
+        let Some(table) = catalog.table_by_id(definition.table).filter(|table| !table.spec.is_view()) else { return Ok(()) };
+        let mut artifact = Artifact::from_document(&definition.document)?;
+        artifact.name.clone_from(&definition.name);
+        for input in &mut artifact.inputs {
+            if let Some(resolved) = catalog.resolve(definition.environment(), &input.name) {
+                input.name.clone_from(&resolved.name);
+            }
+        }
+        let is_fixed = |input: TableId| affected.contains(&input) && artifact.fixed(input).is_some();
+        if environment::is_user_defined(definition.environment()) && inputs(catalog, definition).any(is_fixed) {
+            self.detached.insert(definition.environment().to_owned());
+        }
+        self.derived.push(DerivedTable { table: table.clone(), artifact, fingerprint: definition.fingerprint.clone() });
+        Ok(())
+    }
+
+    /// The raw and the derived tables.
+    pub(super) fn tables(&self) -> Vec<Arc<Table>> {
+        self.raw.iter().chain(self.derived.iter().map(|derived| &derived.table)).cloned().collect()
+    }
+}
+
+/// Adds all tables that read an affected one, or did so under a definition that can still be rolled back.
+fn add_readers(catalog: &Catalog, affected: &mut BTreeSet<TableId>) -> Result<()> {
+    let mut edges: Vec<_> = catalog.definitions.values().flat_map(|d| inputs(catalog, d).map(|input| (input, d.table))).collect();
+    for retired in catalog.retired.values() {
+        let names = Artifact::from_document(&retired.document)?.dependencies();
+        edges.extend(names.iter().filter_map(|name| catalog.table(name)).map(|input| (input.id, retired.table)));
+    }
+    loop {
+        let readers: Vec<_> = edges.extract_if(.., |(input, _)| affected.contains(input)).map(|(_, reader)| reader).collect();
+        if readers.is_empty() {
+            return Ok(());
+        }
+        affected.extend(readers);
+    }
+}
+
+/// The other tables that a definition reads.
+fn inputs<'a>(catalog: &'a Catalog, definition: &'a Definition) -> impl Iterator<Item = TableId> + 'a {
+    let followed = catalog.published(definition.table).into_iter().flat_map(|published| &published.inputs);
+    followed.map(|followed| followed.input).filter(|input| *input != definition.table)
+}
+
+/// All definitions in topological order.
+fn inputs_first(catalog: &Catalog) -> Vec<&Definition> {
+    let mut waiting: Vec<&Definition> = catalog.definitions.values().map(Arc::as_ref).collect();
+    let mut ordered = Vec::new();
+    loop {
+        let unordered: BTreeSet<TableId> = waiting.iter().map(|definition| definition.table).collect();
+        ordered.extend(waiting.extract_if(.., |definition| !inputs(catalog, definition).any(|input| unordered.contains(&input))));
+        if waiting.len() >= unordered.len() {
+            ordered.append(&mut waiting);
+            return ordered;
+        }
+    }
+}
+
+/// The environments with affected retired tables. These no longer follow inputs, so their dependencies are found by name.
+fn undo_environments(catalog: &Catalog, affected: &BTreeSet<TableId>) -> Result<BTreeSet<String>> {
+    let plain = |name: &str| environment::split(name).1;
+    let mut names: BTreeSet<String> = affected.iter().filter_map(|id| catalog.table_by_id(*id)).map(|table| plain(&table.name)).collect();
+    let mut retired = Vec::new();
+    // The retired definition of an in-place change has no table of its own.
+    for definition in catalog.retired.values().filter(|d| catalog.table(&d.name).is_some_and(|table| !table.spec.is_view())) {
+        retired.push((definition, Artifact::from_document(&definition.document)?.dependencies()));
+    }
+    let mut environments = BTreeSet::new();
+    while let Some(at) = retired.iter().position(|(d, reads)| affected.contains(&d.table) || reads.iter().any(|name| names.contains(name)))
+    {
+        let (definition, _) = retired.swap_remove(at);
+        names.insert(plain(&definition.name));
+        environments.insert(definition.environment().to_owned());
+    }
+    Ok(environments)
+}

@@ -1,0 +1,222 @@
+//! An erasure removes one subject from all tables and files, and nothing of other subjects.
+
+use super::files;
+use super::project::Project;
+use crate::support::wait_for;
+use serde_json::{Value, json};
+use std::path::PathBuf;
+
+/// The erased subject, and a value that only its rows have.
+const SUBJECT: &str = "Zq7xK2mWv9Lp4RtY";
+const SECRET: &str = "Hs8dNb3JcF6gUe1A";
+/// Key compression can omit the first bytes of a marker.
+const MARKERS: [&str; 2] = [SUBJECT.split_at(3).1, SECRET.split_at(3).1];
+
+const EVENTS: &str = "name: raw.events
+key: [user_id: string, at: timestamp]
+columns: {note: string}
+time_column: at
+append_only: true
+subject: {column: user_id}
+";
+const ORDERS: &str = "name: raw.orders\nkey: [id: int64]\ncolumns: {user_id: string, note: string}\n";
+const CLICKS: &str =
+    "name: raw.clicks\nkey: [user_id: string, at: timestamp]\ncolumns: {note: string}\ntime_column: at\nsubject: {column: user_id}\n";
+const NOTES: &str = "name: app.notes\nsql: select user_id, max(note) as note from raw.events group by 1\n";
+const FROZEN: &str = "name: app.frozen
+strategy: {merge: {key: [user_id], columns: {day: max, note: max}}}
+window: {every: day}
+time_column: day
+sql: select user_id, at::date as day, max(note) as note from raw.clicks group by 1, 2
+";
+const DAYS: &str = "name: app.days
+window: {every: day}
+time_column: day
+key: {partition: [day], unique: [day]}
+sql: select at::date as day, count(*) as events, min(note) as note from raw.events group by 1
+";
+const FILES: [(&str, &str); 9] = [
+    ("sources/events.yaml", EVENTS),
+    ("sources/orders.yaml", ORDERS),
+    ("sources/clicks.yaml", CLICKS),
+    ("sources/users.yaml", "name: raw.users\nkey: [user_id: string]\ncolumns: {note: string}\nsubject: {column: user_id}\n"),
+    ("derived/notes.yaml", NOTES),
+    ("derived/frozen.yaml", FROZEN),
+    ("derived/days.yaml", DAYS),
+    (
+        "derived/log.yaml",
+        "name: app.log\nstrategy: append\nkey: {partition: [user_id], cluster: [at]}\nsql: select user_id, at, note from raw.events\n",
+    ),
+    (
+        "derived/history.yaml",
+        "name: app.history\nstrategy: {scd2: {key: [user_id], check: all}}\nsql: select user_id, note from raw.users\n",
+    ),
+];
+const TABLES: [&str; 8] = ["raw.events", "raw.orders", "raw.users", "raw.copy", "app.notes", "app.frozen", "app.log", "app.history"];
+
+fn note(user: &str) -> &'static str {
+    if user == SUBJECT { SECRET } else { "other" }
+}
+
+fn events<'a>(users: &'a [&str], day: &'a str) -> impl Iterator<Item = Value> + 'a {
+    users.iter().map(move |user| json!({ "user_id": user, "at": format!("{day}T12:00:00Z"), "note": note(user) }))
+}
+
+/// The subject is in every kind of table, in a clone, a snapshot, two backups and an undo table, in SSTables and in memtables.
+fn populated(options: &'static [&'static str], users: &[&str]) -> Project {
+    let project = Project::deploy(options, &FILES);
+    for table in ["raw.events", "raw.clicks"] {
+        project.ingest(table, events(users, "2026-01-01").chain(events(users, "2026-02-01")));
+    }
+    project.ingest("raw.users", users.iter().map(|user| json!({ "user_id": user, "note": note(user) })));
+    project.ingest("raw.orders", users.iter().zip(0..).map(|(user, id)| json!({ "id": id, "user_id": user, "note": note(user) })));
+    project.fresh();
+    project.run("admin clone raw.events raw.copy").ok();
+    project.run("admin snapshot create raw.users --name old --expires 7d").ok();
+    for table in ["events", "orders"] {
+        project.run(&format!("admin backup raw.{table} {}", backup(&project, table))).ok();
+    }
+    // The backup of the orders is older than this declaration.
+    project.write("sources/orders.yaml", &format!("{ORDERS}subject: {{column: user_id}}\n"));
+    project.write("sources/clicks.yaml", &format!("{CLICKS}families: {{data: {{gc: {{max_age_seconds: 864000}}}}}}\n"));
+    project.ingest("raw.events", events(users, "2026-02-02"));
+    project.apply("derived/notes.yaml", &format!("{NOTES}key: {{partition: [user_id], unique: [user_id]}}\n"));
+    wait_for("an undo table", || project.run("table list").ok().contains("__undo").then_some(()));
+    project
+}
+
+fn backup(project: &Project, name: &str) -> String {
+    format!("file://{}", project.path("backups").join(name).display())
+}
+
+/// The rows of all tables that satisfy a condition.
+fn contents(project: &Project, condition: &str) -> Vec<Vec<String>> {
+    TABLES.iter().map(|table| project.rows(&format!("select * from {table} where {condition}"))).collect()
+}
+
+/// Restores the backups and the snapshot. No moment passes at which the new tables show the subject.
+fn assert_restores_lack_the_subject(project: &Project, other_users: u64) {
+    for (source, table) in [(backup(project, "events"), "raw.a"), (backup(project, "orders"), "raw.b"), ("raw.users@old".into(), "raw.c")] {
+        project.run(&format!("admin restore {source} {table} --no-wait")).ok();
+        let query = format!("select count(distinct user_id) as users, min(note) as note from {table}");
+        let first_seen = wait_for("the restored table", || project.http.try_sql(&query).ok());
+        assert_eq!(first_seen, [json!({ "users": other_users, "note": "other" })], "{source}");
+    }
+}
+
+#[test]
+fn an_erasure_deletes_one_subject_and_applies_to_late_rows_and_restores() {
+    let (longer, with_zero, lower) = (format!("{SUBJECT}x"), format!("{SUBJECT}\0"), SUBJECT.to_lowercase());
+    let project = populated(&[], &[SUBJECT, &SUBJECT[..15], &longer, &with_zero, &lower]);
+    project.apply("sources/shops.yaml", "name: raw.shops\nkey: [id: string]\nsubject: {column: id, kind: shop}\n");
+    project.ingest("raw.shops", [json!({ "id": SUBJECT })]);
+    let others = contents(&project, &format!("user_id <> '{SUBJECT}'"));
+    assert!(contents(&project, &format!("user_id = '{SUBJECT}'")).iter().all(|rows| !rows.is_empty()));
+
+    project.run(&format!("privacy erase {SUBJECT}")).fails_with(&["give one of shop, user"]);
+    for subjects in [json!([]), json!([""]), json!(vec!["a"; 1001])] {
+        assert_eq!(project.http.post("/v1/privacy/erasures", &json!({ "subjects": subjects, "kind": "user" })).unwrap().0, 400);
+    }
+    for _ in 0..2 {
+        assert!(project.run(&format!("privacy erase {SUBJECT} --kind user --no-wait")).ok().starts_with("erasure 1 of 1 subject"));
+    }
+    let late: Vec<String> = events(&[SUBJECT], "2026-02-03").map(|row| row.to_string()).collect();
+    let (_, answer) = project.http.ingest("raw.events", &late[0]).unwrap();
+    assert!(answer.to_string().contains("was erased"), "{answer}");
+    assert_restores_lack_the_subject(&project, 4);
+
+    let erasure = project.erasure_when(1, |erasure| erasure["state"] == "purging" || erasure["state"] == "done");
+    assert_eq!(contents(&project, "true"), others);
+    assert_eq!(project.rows("select distinct events, note from app.days"), [json!({ "events": 4, "note": "other" }).to_string()]);
+    assert_eq!(project.http.number("select count(*) from raw.shops"), 1, "a shop is another subject");
+    assert!(!project.run("table list").ok().contains("__undo"), "{erasure}");
+    for table in ["app.frozen", "app.log", "app.history"] {
+        project.run(&format!("derived verify {table}")).ok();
+    }
+
+    project.write("late.csv", &format!("id,user_id,note\n100,{SUBJECT},a\n101,new,b\n"));
+    project.run("ingest raw.orders late.csv").fails_with(&["was erased"]);
+    assert_eq!(project.rows("select user_id from raw.orders where id >= 100"), [json!({ "user_id": "new" }).to_string()]);
+}
+
+#[test]
+fn only_a_copy_of_a_subject_column_decides_whose_row_it_is() {
+    let cases = [
+        ("select user_id as who, count(*) as n from raw.events group by 1", json!("who")),
+        ("select user_id as who from raw.events union all select user_id from raw.clicks", json!("who")),
+        ("select user_id as who from raw.events union all select note from raw.clicks", Value::Null),
+        ("select lower(user_id) as who from raw.events", Value::Null),
+        ("select note, max(user_id) as who from raw.events group by 1", Value::Null),
+        ("select o.id, e.user_id as who from raw.orders o left join raw.events e on e.note = o.note", Value::Null),
+        ("select c.user_id as friend, e.user_id as who from raw.events e left join raw.clicks c on c.note = e.note", json!("who")),
+    ];
+    let project = Project::deploy(&[], &FILES[..5]);
+    for (n, (sql, _)) in cases.iter().enumerate() {
+        project.write(&format!("derived/t{n}.yaml"), &format!("name: app.t{n}\nsql: {sql}\n"));
+    }
+    project.run("derived apply --yes").ok();
+    for (n, (sql, column)) in cases.iter().enumerate() {
+        assert_eq!(project.http.get(&format!("/v1/tables/app.t{n}"))["spec"]["subject"]["column"], *column, "{sql}");
+    }
+}
+
+/// The files of the cluster, and its process log, that contain a marker. The backups are left out.
+fn marked_files(project: &Project) -> Vec<PathBuf> {
+    files::containing(&project.path(""), &MARKERS).into_iter().filter(|file| !file.starts_with(project.path("backups"))).collect()
+}
+
+/// The manifests of all snapshots, and the SSTables that they list.
+fn snapshot_files(project: &Project) -> Vec<PathBuf> {
+    let mut found = files::containing(&project.path("data/bucket/snapshots"), &[""]);
+    for manifest in found.clone() {
+        let (_, manifest) = storage::inspect::manifest(&std::fs::read(manifest).unwrap()).unwrap();
+        let paths = manifest.sstables.iter().map(|sstable| storage::format::names::sstable(&sstable.name));
+        found.extend(paths.map(|path| project.path(&format!("data/bucket/{path}"))));
+    }
+    found
+}
+
+fn assert_purged_after_a_kill(options: &'static [&'static str], kill_when: fn(&Value) -> bool) {
+    let mut project = populated(options, &[SUBJECT, "ann", "bob"]);
+    let others = contents(&project, &format!("user_id <> '{SUBJECT}'"));
+    let before = format!("{:?}", marked_files(&project));
+    for place in ["/sst/", "/manifest/", "/log/", "foyer"] {
+        assert!(before.contains(place), "the search finds nothing in {place}: {before}");
+    }
+
+    project.run(&format!("privacy erase {SUBJECT} --no-wait")).ok();
+    assert_ne!(project.erasure_when(1, kill_when)["state"], "done");
+    project.kill_and_restart();
+    let receipt = project.erasure_when(1, |erasure| erasure["state"] == "done");
+
+    let pinned = snapshot_files(&project);
+    let unlisted: Vec<_> = marked_files(&project).into_iter().filter(|file| !pinned.contains(file)).collect();
+    assert!(unlisted.is_empty(), "{unlisted:#?}\n{receipt:#}");
+    let listed = |kind: &str| -> Vec<&str> {
+        let entries = receipt["remains"].as_array().unwrap().iter().filter(|entry| entry["kind"] == kind);
+        entries.map(|entry| entry["name"].as_str().unwrap()).collect()
+    };
+    assert_eq!(listed("snapshot"), ["raw.users@old"]);
+    assert_eq!(listed("backup"), ["raw.events", "raw.orders"]);
+    assert_eq!(listed("derived_rows"), ["app.frozen", "app.history", "app.log"]);
+    assert!(listed("file").is_empty() && listed("server").is_empty(), "{receipt:#}");
+    println!("{}", project.run("privacy receipt 1").ok());
+
+    project.kill_and_restart();
+    assert_eq!(contents(&project, "true"), others);
+    assert_restores_lack_the_subject(&project, 2);
+    project.run("admin snapshot drop raw.users@old").ok();
+    wait_for("the deletion of the snapshot's files", || pinned.iter().all(|file| !file.exists()).then_some(()));
+}
+
+#[test]
+#[ignore = "waits a minute for WAL segments to expire; .ci/long runs it"]
+fn no_file_has_the_marker_after_a_kill_during_the_purge() {
+    assert_purged_after_a_kill(&["--disk-cache-bytes", "67108864"], |erasure| erasure["state"] == "purging");
+}
+
+#[test]
+#[ignore = "waits a minute for WAL segments to expire; .ci/long runs it"]
+fn no_file_has_the_marker_after_a_kill_during_the_deletes_with_an_object_wal() {
+    assert_purged_after_a_kill(&["--disk-cache-bytes", "67108864", "--log", "object"], |erasure| erasure["started"] == true);
+}
