@@ -3,7 +3,9 @@
 import { h, render } from "./lib/dom.js";
 import { Page, Resource } from "./lib/page.js";
 import { currentRoute, href } from "./lib/route.js";
+import { isAdmin, session } from "./lib/session.js";
 import { setting } from "./lib/settings.js";
+import { loginForm, resumeLogin } from "./ui/login.js";
 import { empty, loaded, notice } from "./ui/parts.js";
 import { sidebar, staleBanner } from "./ui/shell.js";
 
@@ -36,13 +38,19 @@ const SECTIONS = [
   },
   { section: "data", title: "Data", list: "data/page.js", icon: "M4 5.5l4.5 4.5L4 14.5M10.5 15H16" },
   { section: "changes", title: "Changes", list: "changes.js", icon: "M10 3a7 7 0 1 0 0 14 7 7 0 0 0 0-14zM10 6v4l2.5 2" },
+  { section: "access", title: "Access", list: "access/page.js", icon: "M4.5 9h11v8h-11zM7 9V6a3 3 0 0 1 6 0v3M10 12v2" },
+  { section: "erasures", title: "Erasures", list: "erasures.js", detail: "erasures.js", icon: "M3.5 6h13M8 6V3.5h4V6M5.5 6l1 11h7l1-11" },
 ];
+/** The only section for principals who are not admins. The others show the whole cluster. */
+const USER_SECTION = "data";
 /** How often the current page checks for data that are due. */
 const TICK_MS = 250;
 
 const root = /** @type {HTMLElement} */ (document.getElementById("app"));
 /** @type {Resource<ProcessInfo>} */
 const process = new Resource(() => "/v1/admin/process", Infinity, draw);
+/** @type {Resource<Identity>} */
+const identity = new Resource(() => "/v1/auth/whoami", Infinity, identified);
 /** @type {{ place: string, page: Page, view: () => import("./lib/dom.js").Child } | null} */
 let current = null;
 
@@ -75,24 +83,48 @@ function unavailable() {
   return () => notice("critical", `This page could not be loaded from ${location.host}. Reload it, or open the console of another server.`);
 }
 
+function identified() {
+  session.identity = identity.data;
+  draw();
+}
+
+function afterLoginAttempt() {
+  if (session.challenge === null) for (const resource of [process, identity]) resource.reload();
+  draw();
+}
+
 function draw() {
+  document.documentElement.dataset.theme = setting("theme");
+  if (session.challenge === null) return drawPage();
+  current?.page.close();
+  [current, process.error, identity.error] = [null, null, null];
+  document.title = "Log in · Stele";
+  render(root, loginForm(afterLoginAttempt));
+}
+
+function drawPage() {
+  const isUser = session.identity !== null && !isAdmin();
+  if (isUser && currentRoute().section !== USER_SECTION) history.replaceState(null, "", href(USER_SECTION));
+  const sections = SECTIONS.filter((candidate) => !isUser || candidate.section === USER_SECTION);
   const { section, name } = currentRoute();
   const entry = SECTIONS.find((candidate) => candidate.section === section);
   const place = `${section}/${name}`;
-  if (process.data && current?.place !== place) void open(place, name ? entry?.detail : entry?.list, new Page(name, process.data, draw));
-  document.documentElement.dataset.theme = setting("theme");
+  if (process.data && session.identity && current?.place !== place)
+    void open(place, name ? entry?.detail : entry?.list, new Page(name, process.data, draw));
   document.title = [name, entry?.title, "Stele"].filter(Boolean).join(" · ");
   current?.page.update();
-  const content = loaded(process, () => current?.view());
+  const content = loaded(process, () => loaded(identity, () => current?.view()));
   const main = h("main", { key: place, tabindex: -1 }, staleBanner(current?.page.resources ?? []), content);
-  render(root, sidebar(SECTIONS, section, process.data, draw), main);
+  render(root, sidebar(sections, section, process.data, draw), main);
 }
 
 function tick() {
   process.update();
+  identity.update();
   current?.page.update();
 }
 
+await resumeLogin();
 addEventListener("hashchange", draw);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", draw);
 setInterval(tick, TICK_MS);

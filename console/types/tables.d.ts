@@ -14,6 +14,7 @@ interface TableSpec {
   lateness: string | null;
   append_only: boolean;
   compaction?: string;
+  subject?: { column: string; kind: string; opt_out?: string | null };
 }
 
 /** GET /v1/tables/{table} */

@@ -1,6 +1,7 @@
 // The REST client. Paths are relative to the console's parent folder, so they work behind a proxy prefix.
 
 import { parse, stringify } from "./json.js";
+import { session } from "./session.js";
 
 /**
  * Null, undefined and empty values are left out.
@@ -48,7 +49,9 @@ export function withQuery(base, query) {
  * @param {Options} [options]
  */
 export async function request(method, url, { body, headers, signal } = {}) {
-  const encoded = Object.entries(headers ?? {}).map(([name, text]) => [name, asHeader(text)]);
+  const { token } = session;
+  const given = { ...(token ? { authorization: `Bearer ${token}` } : {}), ...headers };
+  const encoded = Object.entries(given).map(([name, text]) => [name, asHeader(text)]);
   const response = await fetch(SERVER_URL + url, {
     method,
     signal,
@@ -58,6 +61,7 @@ export async function request(method, url, { body, headers, signal } = {}) {
   }).catch((error) => {
     throw toApiError(error);
   });
+  if (response.status === 401 && token === session.token) session.challenge = response.headers.get("www-authenticate") ?? "";
   if (!response.ok) throw new ApiError(response.status, await detailOf(response));
   return response;
 }

@@ -4,6 +4,7 @@ import { SERVER_URL, call, toApiError } from "../lib/api.js";
 import { h, render, valueOf } from "../lib/dom.js";
 import { option, shell } from "../lib/format.js";
 import { href } from "../lib/route.js";
+import { session } from "../lib/session.js";
 import { saveSetting, setting } from "../lib/settings.js";
 import { commandLine, notice } from "./parts.js";
 
@@ -27,6 +28,7 @@ import { commandLine, notice } from "./parts.js";
  * @property {boolean} [unlogged] The change log does not record the action, so it takes no reason.
  * @property {(values: Values) => (string | Int | false | null)[]} command The CLI's arguments.
  * @property {(values: Values) => { method: string, url: string, body?: unknown }} request May throw an Error to reject the inputs.
+ * @property {(response: unknown) => void} [receive] Gets the response on success.
  * @property {string} [done] The message on success. Without it, the response is a procedure, and the message links to that.
  */
 
@@ -108,7 +110,8 @@ export function openAction(page, action) {
 function authorFields() {
   return [
     { name: "reason", label: "Reason", placeholder: "Optional. It appears on the Changes page." },
-    { name: "user", label: "Your name", value: setting("user"), placeholder: "Optional" },
+    // With authentication, the author is the principal.
+    ...(session.identity?.enabled ? [] : [{ name: "user", label: "Your name", value: setting("user"), placeholder: "Optional" }]),
   ];
 }
 
@@ -146,6 +149,7 @@ async function perform(action, values) {
   const headers = { "stele-user": values("user"), "stele-message": values("reason") };
   try {
     const response = await call(request.method, request.url, { body: request.body, headers, signal: AbortSignal.timeout(TIMEOUT_MS) });
+    action.receive?.(response);
     if (action.done) {
       toast(action.done);
     } else {

@@ -11,6 +11,7 @@ import { hrefWith, setParams } from "../lib/route.js";
  */
 
 const TYPING_PAUSE_MS = 250;
+const PAGE_SIZE = 50;
 
 /** @type {Choices} The time windows of the history and the heat map. */
 export const WINDOWS = ["5m", "15m", "1h", "6h", "1d", "7d"].map((window) => [window, window]);
@@ -100,6 +101,18 @@ export function pager(offset, size, total, param = "offset") {
     pageLink("Previous", offset > 0 && { [param]: Math.max(0, Math.min(offset, total) - size) || null }),
     pageLink("Next", offset + size < total && { [param]: offset + size }),
   );
+}
+
+/**
+ * The current page of a list that is loaded whole, and the links to its other pages.
+ * @template T
+ * @param {Page} page
+ * @param {T[]} all
+ * @param {(some: T[]) => import("../lib/dom.js").Child} view
+ */
+export function paged(page, all, view, param = "offset") {
+  const offset = offsetOf(page, param);
+  return [view(all.slice(offset, offset + PAGE_SIZE)), pager(offset, PAGE_SIZE, all.length, param)];
 }
 
 /**

@@ -3,8 +3,9 @@
 import { h } from "../lib/dom.js";
 import * as format from "../lib/format.js";
 import { href } from "../lib/route.js";
+import { logOut, session } from "../lib/session.js";
 import { THEMES, saveSetting, setting } from "../lib/settings.js";
-import { select } from "./controls.js";
+import { button, select } from "./controls.js";
 import { notice } from "./parts.js";
 
 /** @typedef {{ section: string, title: string, icon: string }} Entry `icon` is an SVG path in a 20 × 20 box. */
@@ -36,6 +37,7 @@ export function sidebar(entries, current, process, redraw) {
     h(
       "footer",
       null,
+      session.identity?.enabled && account(session.identity),
       select(
         "Theme",
         setting("theme") || "auto",
@@ -46,6 +48,16 @@ export function sidebar(entries, current, process, redraw) {
       process && h("span", null, `Version ${process.version}`),
       h("span", null, "Times are in UTC"),
     ),
+  );
+}
+
+/** @param {Identity} identity */
+function account({ principal }) {
+  return h(
+    "div.account",
+    null,
+    h("bdi", null, `Logged in as ${format.visible(principal ?? "")}`),
+    button("Log out", logOut, { class: "small" }),
   );
 }
 

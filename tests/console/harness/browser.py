@@ -84,6 +84,8 @@ def views(table: str, derived: str) -> list[View]:
         View("rows", "data?" + urlencode({"tab": "rows", "table": table}), ".values", needs_gateway=True, reads_tables=True),
         View("queries", "data?tab=queries", "[aria-label='Running queries']"),
         View("changes", "changes", "[aria-label='Change log'] tbody tr", reads_tables=True),
+        View("access", "access", "[aria-label='Access']"),
+        View("erasures", "erasures", "[aria-label='Erasures']", needs_gateway=True),
     ]
 
 

@@ -38,11 +38,12 @@ class Rest:
     """A client of the process at `address`."""
 
     address: str
+    token: str | None = None
 
     def text(self, method: str, path: str, body: str | None = None) -> str:
         connection = http.client.HTTPConnection(self.address, timeout=REQUEST_TIMEOUT_SECONDS)
         try:
-            connection.request(method, path, body and body.encode())
+            connection.request(method, path, body and body.encode(), {"authorization": f"Bearer {self.token}"} if self.token else {})
             response = connection.getresponse()
             text = response.read().decode()
         finally:

@@ -2,6 +2,7 @@
 
 import { h } from "../../lib/dom.js";
 import { href } from "../../lib/route.js";
+import { isAdmin } from "../../lib/session.js";
 import { segmented } from "../../ui/controls.js";
 import { card, empty, pageHeader } from "../../ui/parts.js";
 import { queriesTab } from "./queries.js";
@@ -18,7 +19,8 @@ const TABS = [
 /** @type {import("../../lib/page.js").Mount} */
 export default function data(page) {
   const isGateway = page.process.role === "gateway";
-  const tab = () => page.param("tab", isGateway ? "sql" : "queries");
+  const tabs = TABS.filter(([name]) => name !== "queries" || isAdmin());
+  const tab = () => page.param("tab", isGateway || !isAdmin() ? "sql" : "queries");
   const views = new Map([["queries", queriesTab(page, () => tab() === "queries")]]);
   if (isGateway)
     views.set("sql", sqlTab(page)).set(
@@ -26,7 +28,7 @@ export default function data(page) {
       rowsTab(page, () => tab() === "rows"),
     );
   return () => [
-    pageHeader("Data", { actions: segmented("View", "tab", tab(), TABS) }),
+    pageHeader("Data", { actions: segmented("View", "tab", tab(), tabs) }),
     h("div.stack", { key: tab() }, views.get(tab())?.() ?? gatewaysOnly()),
   ];
 }

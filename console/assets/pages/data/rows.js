@@ -5,6 +5,7 @@ import { h, valueOf } from "../../lib/dom.js";
 import * as format from "../../lib/format.js";
 import { parseValues } from "../../lib/json.js";
 import { currentRoute, href } from "../../lib/route.js";
+import { isAdmin } from "../../lib/session.js";
 import { isView, visibleKeyParts } from "../../lib/spec.js";
 import { tokenPager } from "../../ui/controls.js";
 import { card, commandLine, empty, loaded, notice, queryButton } from "../../ui/parts.js";
@@ -26,7 +27,10 @@ export function rowsTab(page, isShown) {
   const table = () => (isShown() && page.param("table")) || null;
   const tablePath = () => path`/v1/tables/${table() ?? ""}`;
   /** @type {import("../../lib/page.js").Resource<{ tables: TableSummary[] }>} */
-  const suggested = page.poll(() => (isShown() ? withQuery("/v1/admin/tables", { search: typed, limit: SUGGESTIONS }) : null), Infinity);
+  const suggested = page.poll(
+    () => (isShown() && isAdmin() ? withQuery("/v1/admin/tables", { search: typed, limit: SUGGESTIONS }) : null),
+    Infinity,
+  );
   /** @type {import("../../lib/page.js").Resource<TableInfo>} */
   const info = page.poll(() => table() && tablePath(), Infinity);
   const current = () => (info.data?.name === table() ? info.data.spec : null);

@@ -38,6 +38,8 @@ export function schema({ spec, watermark }) {
   const settings = facts([
     ["Row key", keyNote(spec)],
     ["Time column", spec.time_column],
+    ["Subject column", spec.subject && `${spec.subject.column} (${spec.subject.kind})`],
+    ["Opt-out table", spec.subject?.opt_out],
     ["Lateness", spec.lateness],
     ["Watermark", watermark && format.time(watermark)],
     ["Undeclared attributes", spec.undeclared],
