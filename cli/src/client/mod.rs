@@ -3,12 +3,14 @@
 //! - `author`: the audit headers of a request.
 //! - `credentials`, `oauth`: find, obtain and renew the token of a request.
 //! - `problem`: converts error responses to errors.
+//! - `throttle`: retries requests that a quota has rejected.
 //! - `trust`: private certificate authorities.
 
 mod author;
 pub mod credentials;
 pub mod oauth;
 mod problem;
+mod throttle;
 mod trust;
 
 use crate::print::StreamEscaper;
@@ -97,8 +99,7 @@ impl Client {
             let header = credentials::authorization(self.base()).await?;
             request.headers_mut().extend(header.map(|header| (AUTHORIZATION, header)));
         }
-        let response = self.http.execute(request).await.map_err(|e| self.unreachable(&e))?;
-        if response.status().is_success() { Ok(response) } else { Err(refusal(response).await.into()) }
+        Ok(throttle::execute(&self.http, request).await.map_err(|e| self.unreachable(&e))??)
     }
 
     /// The server's `WWW-Authenticate` header, or `None` if it needs no login.
