@@ -50,6 +50,7 @@ impl World {
             master::Master::start(MasterConfig::new(listen, dir.path().join("master"), store.clone()), clock.clone()).await.unwrap();
         let masters = vec![master.local_addr().to_string()];
         let config = TabletServerConfig {
+            tls: transport::TlsSettings::default(),
             listen,
             advertise: None,
             data_dir: dir.path().join("server"),
