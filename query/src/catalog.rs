@@ -48,8 +48,8 @@ impl Datasets {
         }
         let view = self.views.plan(table, &self.catalog, Arc::new(self.clone())).await?;
         Ok(Arc::new(match guard {
-            Some(guard) => stored_view::guarded(view, &guard)?,
-            None => view,
+            Some(guard) if guard.access.hides_columns() => stored_view::granted(view, &guard.access)?,
+            _ => view,
         }))
     }
 }

@@ -1,15 +1,14 @@
 //! Deployed views: plans the stored SQL of a view, so that DataFusion inlines it into the query that reads it.
 
-use crate::authorization::ScanGuard;
 use crate::error::from_datafusion;
+use access::TableAccess;
 use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Result};
 use datafusion::catalog::{CatalogProvider, CatalogProviderList, MemoryCatalogProviderList};
-use datafusion::common::ScalarValue;
 use datafusion::datasource::ViewTable;
 use datafusion::execution::session_state::SessionState;
-use datafusion::logical_expr::{Expr, LogicalPlanBuilder, lit};
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
 use derived::Artifact;
 use derived::sql::at_run_time;
 use protocol::catalog::Catalog;
@@ -47,21 +46,10 @@ impl ViewPlanner {
     }
 }
 
-/// Applies the view's own column grants, and replaces the masked columns that only the view tags by nulls.
-pub(super) fn guarded(view: ViewTable, ScanGuard { access, log }: &ScanGuard) -> Result<ViewTable> {
-    if access.tagged_columns().next().is_some() {
-        log.add(access, |_| true);
-    }
-    if !access.is_restricted() {
-        return Ok(view);
-    }
-    let (plan, mut columns) = (view.logical_plan(), Vec::new());
-    for (relation, field) in plan.schema().iter().filter(|(_, field)| access.is_granted(field.name())) {
-        columns.push(match access.is_clear(field.name()) {
-            true => Expr::from((relation, field)),
-            false => lit(ScalarValue::try_from(field.data_type()).map_err(|e| from_datafusion(&e))?).alias(field.name()),
-        });
-    }
+/// Removes the columns of a view that are not granted.
+pub(super) fn granted(view: ViewTable, access: &TableAccess) -> Result<ViewTable> {
+    let plan = view.logical_plan();
+    let columns = plan.schema().iter().filter(|(_, field)| access.is_granted(field.name())).map(Expr::from);
     let projected = LogicalPlanBuilder::from(plan.clone()).project(columns).and_then(LogicalPlanBuilder::build);
     Ok(ViewTable::new(projected.map_err(|e| from_datafusion(&e))?, None))
 }

@@ -20,7 +20,7 @@ type Tags = BTreeMap<String, BTreeSet<String>>;
 /// The policies that reach one table.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Protection {
-    /// For a view, only the tags that its inputs lack. The scans of its inputs enforce the others.
+    /// A view has none, because the scans of its inputs apply the masks.
     pub tags: Tags,
     /// `None` if hidden rows cannot be separated from visible ones.
     pub rows: Option<Condition>,
@@ -67,7 +67,8 @@ impl<'a> Inheritance<'a> {
         // A table that is changed in place, or starts as a clone of production's, serves the earlier rows meanwhile.
         let plain = split(&table.name).1;
         let retired = self.catalog.retired.values().filter(|old| old.table == table.id || (keeps_rows && split(&old.name).1 == plain));
-        let earlier = retired.chain(self.catalog.definitions.get(&plain)).filter(|other| other.name != table.name);
+        let production = self.catalog.definitions.get(&plain).filter(|_| !self.catalog.retired.contains_key(&table.name));
+        let earlier = retired.chain(production).filter(|other| other.name != table.name);
         earlier.map(|other| self.definitions.get(self.catalog, &other.name)).chain([Some(current)]).collect()
     }
 
@@ -82,11 +83,7 @@ impl<'a> Inheritance<'a> {
         }
         let own_rows = names.iter().find_map(|name| self.privileges.rows(name));
         if table.spec.is_view() {
-            for (column, inherited) in writers.iter().flat_map(|view| self.inherited_tags(view, &Tags::new())) {
-                tags.entry(column).or_default().retain(|tag| !inherited.contains(tag));
-            }
-            tags.retain(|_, own| !own.is_empty());
-            return Protection { tags, rows: own_rows.or(Some(Condition::TRUE)) };
+            return Protection { tags: Tags::new(), rows: own_rows.or(Some(Condition::TRUE)) };
         }
         writers.iter().for_each(|writer| self.add_lineage_tags(writer, &mut tags));
         add_container_tags(table, &mut tags);

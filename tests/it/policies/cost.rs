@@ -28,7 +28,7 @@ fn medians(queries: [(&Http, &str); 3]) -> [f64; 3] {
 
 #[test]
 #[ignore = "benchmark: run it in a release build"]
-fn a_row_policy_costs_at_most_15_percent_of_a_scan() {
+fn a_row_policy_costs_at_most_15_percent_more_than_the_same_filter() {
     cpu::exclusive();
     let files = Files::example().without("derived/").edited(ROWS, "region = 'eu'", "region <> 'us'");
     let shop = Shop::empty(&files.with(ROLES, "  unmasked: {members: ['*'], masks: {'*': clear}}"));

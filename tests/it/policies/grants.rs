@@ -78,14 +78,10 @@ fn sql_and_row_reads_agree_with_the_condition_for_every_type() {
 }
 
 #[test]
-fn a_view_needs_its_inputs_and_applies_its_own_grants_and_tags() {
+fn a_view_needs_its_inputs_and_applies_its_own_column_grants() {
     let files = Files::example().without("derived/");
-    let files = files.with_table(
-        "sums",
-        "kind: view\ncolumns: {twice: {tags: [internal]}}",
-        "select id, amount, amount * 2 as twice from shop.orders",
-    );
+    let files = files.with_table("sums", "kind: view", "select id, amount, amount * 2 as twice from shop.orders");
     let shop = Shop::of(&files.with(ROLES, "  viewer: {grants: [{on: shop.sums, rights: [read], columns: [id, twice]}]}"));
     assert_fails(query(&shop.user("sam", &["viewer"]), "select * from shop.sums"), 403, "and its inputs");
-    assert_eq!(rows(&shop.user("sam", &["viewer", "seller"]), "select * from shop.sums order by id"), json!([[1, null], [2, null]]));
+    assert_eq!(rows(&shop.user("sam", &["viewer", "seller"]), "select * from shop.sums order by id"), json!([[1, 20], [2, 0]]));
 }
