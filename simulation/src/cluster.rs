@@ -66,6 +66,7 @@ async fn tablet_server(world: Arc<World>, n: usize) -> turmoil::Result {
         stage_memory_bytes: None,
         spill_dir: None,
         spill_bytes: 0,
+        tls: Default::default(),
     };
     match TabletServer::start_in(config, world.surroundings(&me)).await {
         Ok(server) => {

@@ -101,6 +101,7 @@ impl World {
                 stage_memory_bytes: None,
                 spill_dir: None,
                 spill_bytes: 0,
+                tls: Default::default(),
             };
             servers.push(tabletserver::TabletServer::start(config, clock.clone()).await.unwrap());
         }

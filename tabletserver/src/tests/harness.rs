@@ -168,6 +168,7 @@ impl World {
             stage_memory_bytes: None,
             spill_dir: None,
             spill_bytes: 0,
+            tls: Default::default(),
         }
     }
 
