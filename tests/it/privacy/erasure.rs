@@ -96,7 +96,7 @@ fn contents(project: &Project, condition: &str) -> Vec<Vec<String>> {
 
 /// Restores the backups and the snapshot. No moment passes at which the new tables show the subject.
 fn assert_restores_lack_the_subject(project: &Project, other_users: u64) {
-    for (source, table) in [(backup(project, "events"), "raw.a"), (backup(project, "orders"), "raw.b"), ("raw.users@old".into(), "raw.c")] {
+    for (source, table) in [("raw.users@old".into(), "raw.c"), (backup(project, "events"), "raw.a"), (backup(project, "orders"), "raw.b")] {
         project.run(&format!("admin restore {source} {table} --no-wait")).ok();
         let query = format!("select count(distinct user_id) as users, min(note) as note from {table}");
         let first_seen = wait_for("the restored table", || project.http.try_sql(&query).ok());
