@@ -197,7 +197,8 @@ impl MultipartUpload for DurableUpload {
         self.offset += data.content_length() as u64;
         Box::pin(async move {
             let Some(staged) = staged else { return Err(upload_ended(&location)) };
-            blocking(&location, move || staged.write_at(offset, &data)).await
+            // Syncing each part keeps the final sync short, which would otherwise delay the WAL's syncs on the same disk.
+            blocking(&location, move || staged.write_at(offset, &data).and_then(|()| staged.sync())).await
         })
     }
 

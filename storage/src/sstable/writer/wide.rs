@@ -33,7 +33,7 @@ impl EncodedStripe {
     /// Cuts each wide column into pages of about `page_bytes` before compression. No page spans two blocks.
     pub(super) async fn new(stripe: Stripe, plan: Plan, page_bytes: usize) -> Self {
         let columns: Vec<usize> = plan.order.iter().copied().filter(|column| plan.wide[*column]).collect();
-        let stored = Vec::with_capacity(if columns.is_empty() { 0 } else { stripe.bytes() });
+        let stored = Vec::with_capacity(if columns.is_empty() { 0 } else { stripe.bytes() / 2 });
         let (mut this, mut scratch) = (Self { stripe, plan, pages: Vec::new(), stored }, Vec::new());
         for column in columns {
             for block in 0..this.plan.blocks.len() {
