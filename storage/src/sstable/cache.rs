@@ -12,8 +12,8 @@ use super::filter::FilterPartition;
 use super::index::IndexEntry;
 use super::page::RawPage;
 use parking_lot::Mutex;
-use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use quick_cache::{OptionsBuilder, Weighter};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -24,6 +24,9 @@ pub(super) type CacheKey = (u64, u64);
 const PARTITIONS_SHARE: u64 = 2;
 /// Bytes of a partition, about.
 const PARTITION_BYTES: u64 = 32 << 10;
+/// The partition cache has one shard for so many bytes.
+const MIN_SHARD_BYTES: u64 = 4 << 20;
+const MAX_SHARDS: u64 = 64;
 /// Rows are told of what partitions leave once it has changed by one in so many of all bytes.
 const STEP: u64 = 64;
 
@@ -116,6 +119,13 @@ impl Weighter<CacheKey, Partition> for Bytes {
     }
 }
 
+/// Each shard evicts by itself, so small shards would evict partitions while the cache still has room.
+fn partition_cache(bytes: u64, items: usize) -> Cache<CacheKey, Partition, Bytes> {
+    let shards = (bytes / MIN_SHARD_BYTES).clamp(1, MAX_SHARDS) as usize;
+    let options = OptionsBuilder::new().weight_capacity(bytes).estimated_items_capacity(items).shards(shards).build();
+    Cache::with_options(options.expect("both capacities are set"), Bytes, Default::default(), Default::default())
+}
+
 /// Shared by all readers of an engine.
 #[derive(Debug)]
 pub(crate) struct BlockCache {
@@ -136,7 +146,7 @@ impl BlockCache {
         Self {
             bytes,
             rows: Cache::with_weighter(items(block_bytes as u64), bytes, Bytes),
-            partitions: Cache::with_weighter(items(PARTITION_BYTES), bytes / PARTITIONS_SHARE, Bytes),
+            partitions: partition_cache(bytes / PARTITIONS_SHARE, items(PARTITION_BYTES)),
             shared: Cache::new(items(BYTES_PER_OVERLAP_ENTRY)),
             told: Mutex::new(0),
             disk: None,
