@@ -5,9 +5,6 @@ use crate::workload_kind::Workload;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-/// A ratio may fall short of its bar by this much: what single runs on a noisy machine differ by.
-const SLACK: f64 = 0.1;
-
 /// The figures of every engine in every workload, one a round.
 #[derive(Debug, Default)]
 pub struct Results {
@@ -71,9 +68,9 @@ impl Bar {
         BARS.into_iter().find(|b| b.workload == workload && b.rival == rival)
     }
 
-    /// Whether a median ratio reaches it, slack allowed.
+    /// Whether a median ratio reaches it.
     fn met(self, ratio: f64) -> bool {
-        if self.workload.larger_is_better() { ratio >= self.factor * (1.0 - SLACK) } else { ratio <= self.factor * (1.0 + SLACK) }
+        if self.workload.larger_is_better() { ratio >= self.factor } else { ratio <= self.factor }
     }
 
     fn text(self, ratio: f64) -> String {
@@ -154,11 +151,11 @@ mod tests {
     }
 
     #[test]
-    fn a_bar_is_missed_by_more_than_a_tenth_only() {
+    fn a_target_allows_no_margin() {
         let rate = bar(Workload::Scan, "rocksdb", 1.0);
-        assert!(rate.met(0.91) && !rate.met(0.89));
+        assert!(rate.met(1.0) && !rate.met(0.99));
         let size = bar(Workload::Bytes, "parquet", 1.25);
-        assert!(size.met(1.37) && !size.met(1.38));
+        assert!(size.met(1.25) && !size.met(1.26));
     }
 
     #[cfg(feature = "peers")]
