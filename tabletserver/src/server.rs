@@ -20,7 +20,7 @@ use common::time::SharedClock;
 use common::{Error, Result, limits};
 use protocol::catalog::StageWorkerReport;
 use protocol::config::{LogKind, TabletServerConfig};
-use protocol::rpc::channel::MAX_FRAME_BYTES;
+use protocol::rpc::channel::{MAX_FRAME_BYTES, STAGE_KEEP_ALIVE_TIMEOUT};
 use protocol::rpc::in_process::LocalService;
 use protocol::rpc::ingress::IngressLayer;
 use protocol::rpc::net::Listening;
@@ -60,7 +60,7 @@ const _: () = {
         + WAL_CLOSE_TIMEOUT.as_secs();
     assert!(steps < SHUTDOWN_GRACE_PERIOD.as_secs());
 };
-/// The interval between pings, and their timeout. The scans of a client that does not answer are ended.
+/// The interval between pings. The scans of a client that does not answer are ended. That client may be a stage worker.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Bytes that all writes of one connection may have in flight.
 const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
@@ -268,7 +268,7 @@ impl Parts {
         let rpc = tokio::spawn(async move {
             let mut server = Server::builder()
                 .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
-                .http2_keepalive_timeout(Some(KEEP_ALIVE_INTERVAL))
+                .http2_keepalive_timeout(Some(STAGE_KEEP_ALIVE_TIMEOUT))
                 .max_frame_size(MAX_FRAME_BYTES)
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
                 .accept_http1(true)

@@ -19,6 +19,8 @@ pub const MAX_FRAME_BYTES: u32 = 256 << 10;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between pings, and the time after which an unanswered ping closes the connection.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
+/// The time that a stage worker has to answer a ping. It runs at a low CPU priority, so it answers late on a busy machine.
+pub const STAGE_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A connection to the role that listens at `address` (`host:port`): made when first used, and again whenever it is lost.
 ///
@@ -28,9 +30,9 @@ pub fn lazy(net: &SharedNet, address: &str) -> Result<Channel> {
     Ok(endpoint(net, address, None)?.connect_with_connector_lazy(connector(net)))
 }
 
-/// As [`lazy`], with more product tokens in the `user-agent` header.
-pub(super) fn lazy_with_agent(net: &SharedNet, address: &str, products: String) -> Result<Channel> {
-    Ok(endpoint(net, address, Some(products))?.connect_with_connector_lazy(connector(net)))
+/// As [`lazy`] for a stage worker, with more product tokens in the `user-agent` header.
+pub(super) fn lazy_to_stage_worker(net: &SharedNet, address: &str, products: String) -> Result<Channel> {
+    Ok(endpoint(net, address, Some(products))?.keep_alive_timeout(STAGE_KEEP_ALIVE_TIMEOUT).connect_with_connector_lazy(connector(net)))
 }
 
 /// A connection to the role that listens at `address`, made now.

@@ -60,7 +60,7 @@ fn hash_executable(hasher: &mut DefaultHasher) -> io::Result<()> {
 /// # Errors
 /// `InvalidArgument` if the worker's address is malformed.
 pub fn connect(net: &SharedNet, worker: &StageWorker) -> Result<Channel> {
-    channel::lazy_with_agent(net, &worker.address, user_agent(build_id(), &worker.token))
+    channel::lazy_to_stage_worker(net, &worker.address, user_agent(build_id(), &worker.token))
 }
 
 fn user_agent(build: &str, token: &str) -> String {

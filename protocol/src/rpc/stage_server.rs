@@ -2,7 +2,7 @@
 //!
 //! `/healthz`, `/readyz` and `/metrics` need no token.
 
-use super::channel::MAX_FRAME_BYTES;
+use super::channel::{MAX_FRAME_BYTES, STAGE_KEEP_ALIVE_TIMEOUT};
 use super::ingress::IngressLayer;
 use super::net::Listening;
 use super::readiness::Readiness;
@@ -16,8 +16,6 @@ use tonic::transport::Server;
 
 /// The interval between pings.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
-/// The calls of a peer that does not answer a ping for this long are cancelled. Peers run at a low CPU priority.
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Bytes that all requests of one connection may have in flight.
 const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 /// A cancelled query resets all its streams at once. Beyond this many, the connection that other queries share is closed.
@@ -41,7 +39,7 @@ impl Readiness for AlwaysReady {
 pub async fn serve(routes: Routes, listening: Listening, cluster: ClusterId, token: &str) -> Result<()> {
     let mut server = Server::builder()
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+        .http2_keepalive_timeout(Some(STAGE_KEEP_ALIVE_TIMEOUT))
         .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
         .max_frame_size(MAX_FRAME_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)

@@ -1,7 +1,7 @@
 //! The stage worker beside a tablet server: supervision, limits, discovery and access control.
 
 use super::{load, probe};
-use crate::support::{Cluster, Http, Role, Running, stage_workers, stele, wait_for};
+use crate::support::{Cluster, Http, Role, Running, signal, stage_workers, stele, wait_for};
 use common::time::SystemClock;
 use serde_json::Value;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -125,4 +125,28 @@ fn a_worker_accepts_only_callers_with_its_token_and_build() {
         assert_eq!(call(stranger).await, Code::Unauthenticated);
         assert_eq!(call(client.stage_channel(&worker.address).await.unwrap()).await, Code::Unavailable);
     });
+}
+
+#[test]
+fn a_call_outlasts_a_worker_that_gets_no_cpu_for_eleven_seconds() {
+    let mut cluster = Cluster::three();
+    let masters = [cluster.address(Role::Master)];
+    stage_workers::wait_until_listed(&cluster.http(), 1);
+    let (pid, runtime) = (stage_workers::started(cluster.pid(Role::TabletServer)), tokio::runtime::Runtime::new().unwrap());
+    let client = runtime.block_on(cluster_client::Cluster::connect(&masters, SystemClock::shared())).unwrap();
+    let worker = wait_for("the worker in the catalog", || client.catalog().stage_workers.first().cloned());
+    runtime.block_on(async {
+        let channel = client.stage_channel(&worker.address).await.unwrap();
+        call(channel.clone()).await;
+        signal(pid, "STOP");
+        wait_for("the worker to stop", || is_stopped(pid).then_some(()));
+        // The connections to other roles close after 10 s without an answer.
+        let ended = tokio::time::timeout(std::time::Duration::from_secs(11), call(channel)).await;
+        signal(pid, "CONT");
+        assert!(ended.is_err(), "the call has ended with {ended:?}");
+    });
+}
+
+fn is_stopped(pid: u32) -> bool {
+    std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap().contains(") T ")
 }
