@@ -70,9 +70,14 @@ impl PartCodec {
     ///
     /// # Errors
     /// `Corrupt` if the bytes are not an encoding of this part.
+    #[inline]
     pub fn decode(&self, key: &mut &[u8]) -> Result<Option<Value>> {
         if self.takes_null(key)? {
             return Ok(None);
+        }
+        // The most common type is decoded without a call.
+        if matches!(self.ty, ValueType::Int64) {
+            return take_i64(key, self.flip()).map(|number| Some(Value::Int64(number)));
         }
         decode_value(self.ty, key, self.flip()).map(Some)
     }
@@ -140,6 +145,7 @@ impl PartCodec {
     }
 
     /// Takes the tag of a nullable part; whether it says null.
+    #[inline]
     fn takes_null(&self, key: &mut &[u8]) -> Result<bool> {
         if !self.nullable {
             return Ok(false);

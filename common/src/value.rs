@@ -13,6 +13,7 @@ mod digits;
 mod fields;
 mod interval;
 mod json;
+pub mod json_bytes;
 mod syntax;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -77,6 +77,7 @@ pub(super) fn complement(bytes: &mut [u8]) {
     }
 }
 
+#[inline]
 pub(super) fn take<const N: usize>(key: &mut &[u8], flip: u8) -> Result<[u8; N]> {
     let (head, rest) =
         key.split_first_chunk::<N>().ok_or_else(|| Error::corrupt(format!("key part: {N} bytes expected, {} left", key.len())))?;
@@ -147,6 +148,7 @@ pub(super) fn take_bool(key: &mut &[u8], flip: u8) -> Result<bool> {
     }
 }
 
+#[inline]
 pub(super) fn take_i64(key: &mut &[u8], flip: u8) -> Result<i64> {
     Ok((u64::from_be_bytes(take::<8>(key, flip)?) ^ 1 << 63) as i64)
 }

@@ -11,25 +11,36 @@ pub fn write_integer(number: i64, out: &mut String) {
 
 /// Appends [`Micros::to_rfc3339`] as a JSON string.
 pub fn write_timestamp(time: Micros, out: &mut String) {
-    let utc = DateTime::from_timestamp_micros(time.0).map(|utc| utc.naive_utc());
-    let Some(utc) = utc.filter(|utc| (0..=9999).contains(&utc.year())) else { return write_string(&time.to_rfc3339(), out) };
+    match timestamp_text(time) {
+        Some((text, length)) => out.push_str(str::from_utf8(&text[..length]).expect("the template and the digits are ASCII")),
+        None => write_string(&time.to_rfc3339(), out),
+    }
+}
+
+/// The quoted text of a time in the years 0 to 9999, and its length.
+#[inline]
+pub(super) fn timestamp_text(time: Micros) -> Option<([u8; 29], usize)> {
+    let utc = DateTime::from_timestamp_micros(time.0).map(|utc| utc.naive_utc()).filter(|utc| (0..=9999).contains(&utc.year()))?;
     let (year, micros) = (utc.year().unsigned_abs(), utc.nanosecond() / 1000);
     let mut text = *b"\"0000-00-00T00:00:00.000000Z\"";
-    let date = [(1, year / 100), (3, year % 100), (6, utc.month()), (9, utc.day())];
-    let clock = [(12, utc.hour()), (15, utc.minute()), (18, utc.second())];
-    let fraction = [(21, micros / 10_000), (23, micros / 100 % 100), (25, micros % 100)];
-    for pairs in [&date[..], &clock, &fraction] {
-        for &(at, pair) in pairs {
-            (text[at], text[at + 1]) = (b'0' + (pair / 10) as u8, b'0' + (pair % 10) as u8);
-        }
-    }
+    let mut put = |at: usize, pair: u32| (text[at], text[at + 1]) = (b'0' + (pair / 10) as u8, b'0' + (pair % 10) as u8);
+    put(1, year / 100);
+    put(3, year % 100);
+    put(6, utc.month());
+    put(9, utc.day());
+    put(12, utc.hour());
+    put(15, utc.minute());
+    put(18, utc.second());
+    put(21, micros / 10_000);
+    put(23, micros / 100 % 100);
+    put(25, micros % 100);
     let end = match micros {
         0 => 20,
         _ if micros.is_multiple_of(1000) => 24,
         _ => 27,
     };
     (text[end], text[end + 1]) = (b'Z', b'"');
-    out.push_str(str::from_utf8(&text[..end + 2]).expect("the template and the digits are ASCII"));
+    Some((text, end + 2))
 }
 
 #[cfg(test)]

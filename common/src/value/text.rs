@@ -114,7 +114,9 @@ pub fn write_float(f: f64, out: &mut String) {
 
 /// Appends a valid JSON document on one line, as NDJSON needs it. A raw line break in a document is only ever white space.
 pub fn write_document(json: &str, out: &mut String) {
-    out.extend(json.split(['\n', '\r']));
+    // Without an early exit, the compiler vectorizes this loop.
+    let has_line_break = json.bytes().fold(false, |found, byte| found | (byte == b'\n') | (byte == b'\r'));
+    if has_line_break { out.extend(json.split(['\n', '\r'])) } else { out.push_str(json) }
 }
 
 /// Appends a JSON string.

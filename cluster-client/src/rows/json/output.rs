@@ -20,13 +20,13 @@ pub enum Shape {
 }
 
 /// Appends members to a JSON object.
-pub(super) struct Members<'a> {
+struct Members<'a> {
     out: &'a mut String,
     first: bool,
 }
 
 impl<'a> Members<'a> {
-    pub(super) fn begin(out: &'a mut String) -> Self {
+    fn begin(out: &'a mut String) -> Self {
         out.push('{');
         Self { out, first: true }
     }
@@ -39,7 +39,7 @@ impl<'a> Members<'a> {
     }
 
     /// As [`Self::name`], for a name that is already quoted and followed by its colon.
-    pub(super) fn label(&mut self, label: &str) -> &mut String {
+    fn label(&mut self, label: &str) -> &mut String {
         if !std::mem::take(&mut self.first) {
             self.out.push(',');
         }
@@ -47,7 +47,7 @@ impl<'a> Members<'a> {
         self.out
     }
 
-    pub(super) fn end(self) {
+    fn end(self) {
         self.out.push('}');
     }
 }
@@ -65,7 +65,7 @@ pub(super) fn write(index: &ColumnIndex, row: &Row, shape: Shape, out: &mut Stri
     Ok(())
 }
 
-pub(super) fn write_key(index: &ColumnIndex, key: &[u8], members: &mut Members<'_>) -> Result<()> {
+fn write_key(index: &ColumnIndex, key: &[u8], members: &mut Members<'_>) -> Result<()> {
     let table = index.table();
     if table.key.is_empty() {
         write_bytes(key, members.name(Table::ROW_KEY));
@@ -124,7 +124,7 @@ fn write_values(index: &ColumnIndex, row: &Row, members: &mut Members<'_>) -> Re
     Ok(())
 }
 
-pub(super) fn write_typed(column: &Column, cell: &[u8], out: &mut String) -> Result<()> {
+fn write_typed(column: &Column, cell: &[u8], out: &mut String) -> Result<()> {
     Value::write_cell_json(column.ty, cell, out).map_err(|e| e.context(format!("column '{}'", column.name)))
 }
 

@@ -36,12 +36,12 @@ impl JsonRows {
     /// # Errors
     /// `Corrupt` if a key or a cell does not decode.
     pub fn to_ndjson(&self, rows: &PackedRows) -> Result<String> {
-        let (writer, mut text) = (self.packed_writer(rows)?, String::new());
+        let (writer, mut text) = (self.packed_writer(rows)?, Vec::new());
         for row in rows.iter() {
             writer.write(&row, &mut text)?;
-            text.push('\n');
+            text.push(b'\n');
         }
-        Ok(text)
+        Ok(String::from_utf8(text).expect("the writer produces UTF-8"))
     }
 
     /// The type of a column's cells, which is `None` for the row marker. The outer `None` means that JSON cannot write the column.

@@ -1,9 +1,10 @@
 //! JSON formatting of packed rows: the same objects as [`Shape::Values`](super::Shape::Values), with each column resolved once per batch.
 
 use super::index::{ColumnIndex, label};
-use super::output::{Members, write_attribute, write_key, write_typed};
+use super::output::write_attribute;
 use common::row::packed::{PackedColumn, PackedRow, PackedRows};
-use common::schema::{Column, StoredQualifier};
+use common::schema::{Column, KeySchema, StoredQualifier};
+use common::value::json_bytes::{write_cell, write_text, write_value};
 use common::{Error, Result};
 
 /// How the cells of a packed column are written.
@@ -47,6 +48,7 @@ impl<'a> Member<'a> {
 /// Writes the rows of one packed batch.
 pub struct PackedWriter<'a> {
     index: &'a ColumnIndex,
+    keys: KeySchema<'a>,
     /// By column number.
     members: Vec<Member<'a>>,
     /// Whether the cells of every row are already in the order of the object.
@@ -62,34 +64,56 @@ impl<'a> PackedWriter<'a> {
         let mut shown: Vec<_> = rows.columns().iter().zip(&members).filter(|(_, member)| !matches!(member, Member::Hidden)).collect();
         shown.sort_unstable_by_key(|(column, _)| *column);
         let is_in_order = shown.is_sorted_by_key(|(_, member)| member.rank());
-        Ok(Self { index, members, is_in_order })
+        Ok(Self { index, keys: index.table().key_schema(), members, is_in_order })
     }
 
-    /// Appends a row of the batch as one JSON object.
+    /// Appends a row of the batch as one JSON object, in UTF-8.
     ///
     /// # Errors
     /// `Corrupt` if its key or a cell does not decode.
-    pub fn write(&self, row: &PackedRow<'_>, out: &mut String) -> Result<()> {
-        let mut object = Members::begin(out);
-        write_key(self.index, row.head.key, &mut object)?;
+    pub fn write(&self, row: &PackedRow<'_>, out: &mut Vec<u8>) -> Result<()> {
+        out.push(b'{');
+        self.write_key(row.head.key, out)?;
         if self.is_in_order {
-            self.write_cells(row.cells(), &mut object)?;
+            self.write_cells(row.cells(), out)?;
         } else {
             let mut cells: Vec<_> = row.cells().collect();
             cells.sort_by_key(|(number, _)| self.members[*number].rank());
-            self.write_cells(cells.into_iter(), &mut object)?;
+            self.write_cells(cells.into_iter(), out)?;
         }
-        object.end();
+        // A comma follows every member.
+        out.pop_if(|last| *last == b',');
+        out.push(b'}');
         Ok(())
     }
 
-    fn write_cells<'v>(&self, cells: impl Iterator<Item = (usize, &'v [u8])>, object: &mut Members<'_>) -> Result<()> {
+    fn write_key(&self, key: &[u8], out: &mut Vec<u8>) -> Result<()> {
+        let mut parts = self.index.table().key.iter().zip(&self.index.labels().parts);
+        self.keys.decode_each(key, |value| {
+            let Some((_, label)) = parts.next().filter(|(part, _)| !part.hidden) else { return };
+            out.extend_from_slice(label.as_bytes());
+            match value {
+                Some(value) => write_value(&value, out),
+                None => out.extend_from_slice(b"null"),
+            }
+            out.push(b',');
+        })
+    }
+
+    fn write_cells<'v>(&self, cells: impl Iterator<Item = (usize, &'v [u8])>, out: &mut Vec<u8>) -> Result<()> {
         for (number, value) in cells {
             match &self.members[number] {
-                Member::Declared { column, label, .. } => write_typed(column, value, object.label(label))?,
-                Member::Attribute { label } => write_attribute(value, object.label(label)),
-                Member::Hidden => {}
+                Member::Declared { column, label, .. } => {
+                    out.extend_from_slice(label.as_bytes());
+                    write_cell(column.ty, value, out).map_err(|e| e.context(format!("column '{}'", column.name)))?;
+                }
+                Member::Attribute { label } => {
+                    out.extend_from_slice(label.as_bytes());
+                    write_text(out, |text| write_attribute(value, text));
+                }
+                Member::Hidden => continue,
             }
+            out.push(b',');
         }
         Ok(())
     }

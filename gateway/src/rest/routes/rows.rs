@@ -85,8 +85,8 @@ fn text_bytes(row: &Row) -> usize {
     row.bytes() + MEMBER_BYTES * (row.cells.len() + 2)
 }
 
-fn json_response(text: String) -> Response {
-    let mut response = Response::new(Body::from(text));
+fn json_response(text: impl Into<Body>) -> Response {
+    let mut response = Response::new(text.into());
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(JSON));
     response
 }
@@ -179,7 +179,7 @@ struct Page<'a> {
     rows: &'a JsonRows,
     query: &'a RowQuery,
     limit: usize,
-    out: String,
+    out: Vec<u8>,
     count: usize,
     last_key: Bytes,
     /// Whether a row was left for the next page.
@@ -189,18 +189,21 @@ struct Page<'a> {
 impl<'a> Page<'a> {
     fn new(rows: &'a JsonRows, query: &'a RowQuery) -> Self {
         let limit = query.limit.unwrap_or(DEFAULT_PAGE_ROWS).min(MAX_PAGE_ROWS);
-        Self { rows, query, limit, out: String::from("{\"rows\":["), count: 0, last_key: Bytes::new(), is_full: false }
+        Self { rows, query, limit, out: Vec::from("{\"rows\":["), count: 0, last_key: Bytes::new(), is_full: false }
     }
 
     /// Writes rows until the page is full.
     fn extend(&mut self, rows: Vec<Row>) -> Result<()> {
         self.out.reserve(rows.iter().map(text_bytes).sum());
+        let mut text = String::new();
         for row in rows {
             let Some(row) = self.query.select(self.rows.table(), row)? else { continue };
             if !self.begin_row() {
                 break;
             }
-            self.rows.write(&row, self.query.shape, &mut self.out)?;
+            text.clear();
+            self.rows.write(&row, self.query.shape, &mut text)?;
+            self.out.extend_from_slice(text.as_bytes());
             self.last_key = row.key;
         }
         Ok(())
@@ -229,7 +232,7 @@ impl<'a> Page<'a> {
             return false;
         }
         if self.count > 0 {
-            self.out.push(',');
+            self.out.push(b',');
         }
         self.count += 1;
         true
@@ -237,13 +240,14 @@ impl<'a> Page<'a> {
 
     /// The response. The next page, if there is one, is read at `version`.
     fn finish(mut self, params: &RowParams, version: VersionMap) -> Result<Response> {
-        self.out.push_str("],\"next_page_token\":");
+        let mut end = String::from("],\"next_page_token\":");
         if self.is_full {
-            write_string(&PageToken::new(self.rows.table().id, params.selection(), version, self.last_key).encode()?, &mut self.out);
+            write_string(&PageToken::new(self.rows.table().id, params.selection(), version, self.last_key).encode()?, &mut end);
         } else {
-            self.out.push_str("null");
+            end.push_str("null");
         }
-        self.out.push('}');
+        end.push('}');
+        self.out.extend_from_slice(end.as_bytes());
         Ok(json_response(self.out))
     }
 }
