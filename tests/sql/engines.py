@@ -112,6 +112,8 @@ def postgres(programs: Path, folder: Path) -> Iterator[Postgres]:
 class Stele:
     def __init__(self, address: str) -> None:
         self.address = address
+        # Precedes every query.
+        self.hint = ""
         self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
     def post(self, path: str, body: str) -> Any:
@@ -130,13 +132,22 @@ class Stele:
             return str(response.read().decode())
 
     def run(self, sql: str) -> Answer:
-        answer = self.post("/v1/sql", json.dumps({"sql": sql, "sql_version": 2}))
+        answer = self.post("/v1/sql", json.dumps({"sql": self.hint + sql, "sql_version": 2}))
         return answer if isinstance(answer, Failure) else list(answer["rows"])
 
-    def load(self) -> None:
+    def wait_for_stage_workers(self, count: int) -> None:
+        deadline = time.monotonic() + DEADLINE_SECONDS
+        while f"stele_stage_workers {count}" not in self.get("/metrics"):
+            if time.monotonic() > deadline:
+                raise RuntimeError(f"the gateway does not list {count} stage workers")
+            time.sleep(0.1)
+
+    def load(self, tablets: int = 1) -> None:
+        splits = [[tables.ROWS * n // tablets] for n in range(1, tablets)]
         columns = {"k": "int64"} | {name: kind for name, kind, _ in tables.COLUMNS.values()}
         for table in "ab":
-            created = self.post("/v1/tables", json.dumps({"name": f"d.{table}", "key": [{"id": "int64"}], "columns": columns}))
+            spec = {"name": f"d.{table}", "key": [{"id": "int64"}], "columns": columns, "split_at": splits}
+            created = self.post("/v1/tables", json.dumps(spec))
             loaded = self.post(f"/v1/tables/d.{table}/ingest", "\n".join(map(json.dumps, tables.rows(table))))
             if self.run(f"select count(*) from d.{table}") != [[tables.ROWS]]:
                 raise RuntimeError(f"Stele did not load d.{table}: {created}, {loaded}")
@@ -168,3 +179,13 @@ def stele_cluster(binary: Path, folder: Path, servers: int) -> Iterator[Stele]:
         for n in range(servers):
             start(f"server{n}", "tabletserver", "--data-dir", f"server{n}", *store, "--masters", master)
         yield Stele(start("gateway", "gateway", "--masters", master))
+
+
+@contextmanager
+def distributed_stele(binary: Path, folder: Path) -> Iterator[Stele]:
+    """As `stele`, but the tables have several tablets, and every query runs in stages if it can."""
+    with stele_cluster(binary, folder, 2) as server:
+        server.wait_for_stage_workers(2)
+        server.load(tablets=4)
+        server.hint = "/*+ tasks(3) */ "
+        yield server

@@ -18,7 +18,8 @@ MAX_REFUSED = 0.03
 MAX_UNANSWERED = 0.25
 
 
-def test_generated_queries_have_the_answers_of_postgresql(tmp_path):
+@pytest.mark.parametrize(("start", "queries"), [(engines.stele, QUERIES), (engines.distributed_stele, QUERIES // 3)])
+def test_generated_queries_have_the_answers_of_postgresql(tmp_path, start, queries):
     programs, binary = engines.postgres_programs(), os.environ.get("STELE")
     if programs is None:
         pytest.skip("needs Debian's postgresql package")
@@ -28,12 +29,13 @@ def test_generated_queries_have_the_answers_of_postgresql(tmp_path):
     with (
         tempfile.TemporaryDirectory() as folder,
         engines.postgres(programs, Path(folder)) as postgres,
-        engines.stele(Path(binary).resolve(), tmp_path) as stele,
+        start(Path(binary).resolve(), tmp_path) as stele,
     ):
         comparison, generator = Comparison(postgres, stele), Generator(SEED)
         report = Path(os.environ.get("STELE_SQL_REPORT", tmp_path / "report.txt"))
+        report = report.with_stem(f"{report.stem}-distributed") if stele.hint else report
         try:
-            while comparison.outcomes.total() < QUERIES:
+            while comparison.outcomes.total() < queries:
                 comparison.run(generator.batch())
         finally:
             report.write_text(f"Seed: {SEED}\n{comparison.report()}")

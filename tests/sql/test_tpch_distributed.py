@@ -5,7 +5,6 @@ import os
 import random
 import signal
 import subprocess
-import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from threading import Event
@@ -82,10 +81,7 @@ def tpch(tmp_path_factory):
     generator = duckdb.connect(config={"autoinstall_known_extensions": False})
     generator.execute(f"call dbgen(sf = {SCALE})")
     with engines.stele_cluster(binary, folder, SERVERS) as stele:
-        deadline = time.monotonic() + engines.DEADLINE_SECONDS
-        while f"stele_stage_workers {SERVERS}" not in stele.get("/metrics"):
-            assert time.monotonic() < deadline, "the stage workers are not listed"
-            time.sleep(0.1)
+        stele.wait_for_stage_workers(SERVERS)
         loaded = Tpch(binary, stele, folder, generator)
         assert {number: rows for number, rows in loaded.expected.items() if isinstance(rows, Failure)} == {}
         assert sum(map(bool, loaded.expected.values())) >= 18, "too few queries have rows at this scale"

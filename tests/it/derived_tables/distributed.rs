@@ -136,3 +136,27 @@ fn a_join_of_four_times_the_memory_of_a_worker_builds_on_four_servers() {
     let bytes_of_user = http.number("select sum(length(note))::bigint as n from app.joined where user_id = 'u7'");
     assert_eq!(bytes_of_user, ROWS.div_ceil(USER_COUNT) * NOTE_BYTES);
 }
+
+#[test]
+fn a_join_whose_hash_table_overflows_runs_again_with_sort_merge_joins() {
+    const ROWS_PER_USER: u64 = 2_000;
+    if !is_long() {
+        return skipped("a_join_whose_hash_table_overflows_runs_again_with_sort_merge_joins", "it needs STELE_TEST_LONG=1");
+    }
+    let (cluster, project) = cluster(2, EVENTS, &[("STELE_TEST_TASKS", "2"), ("STELE_STAGE_MEMORY_BYTES", &(384 << 20).to_string())]);
+    // The planner has no estimate for `unnest`.
+    let definition = format!(
+        "name: app.joined
+key: {{partition: [user_id], unique: [user_id]}}
+sql: |
+  with numbered as (select user_id, unnest(range({ROWS_PER_USER})) as n from raw.users),
+       wide as (select user_id, lpad(user_id || '/' || n, 256, 'x') as id from numbered)
+  select a.user_id, count(*) as pairs from wide a join wide b on a.id = b.id group by a.user_id
+"
+    );
+    apply(&cluster, &project, &[("derived/joined.yaml", &definition)]);
+    assert_eq!(servers_of_first_build(&cluster, Duration::from_secs(1_200)), 2);
+    assert_eq!(cluster.http().number("select sum(pairs)::bigint as n from app.joined"), USER_COUNT * ROWS_PER_USER);
+    let log = std::fs::read_to_string(cluster.server_folder(0).with_file_name("gateway.log")).unwrap();
+    assert!(log.contains("the run continues with sort-merge joins"), "{log}");
+}

@@ -107,7 +107,7 @@ impl ParallelRun {
         });
         let (batches, stages) = match self.collect(base, &job).await {
             Err(error) if is_hash_table_overflow(&error) => {
-                tracing::info!(%error, table = %work.table.name, "the run continues with sort-merge joins");
+                tracing::warn!(%error, table = %work.table.name, "the run continues with sort-merge joins");
                 self.session.config_mut().options_mut().optimizer.prefer_hash_join = false;
                 self.coordinator = Coordinator::for_plans(base.cluster, &self.session, &self.plans, codec).await?.ok_or(error)?;
                 self.collect(base, &job).await?
