@@ -46,7 +46,7 @@ pub(super) async fn list(cluster: &Arc<Cluster>, scope: &Scope, leftovers: &Left
     let backups = changes.iter().filter(|change| change.kind == "backup" && has_copies(&change.table));
     let mut all: Vec<_> = backups.map(|backup| entry("backup", &backup.table, &backup.detail, "the backup is deleted")).collect();
     all.extend(snapshots(cluster, &has_copies).await?);
-    all.extend(scope.derived.iter().filter_map(|derived| not_recomputed(derived, &catalog, now, &is_affected)));
+    all.extend(scope.derived.iter().filter_map(|derived| not_recomputed(derived, &scope.kinds, &catalog, now, &is_affected)));
     all.extend(scope.protected.iter().map(|name| entry("environment", name, "all rows: it has a protected table", "it is dropped")));
     all.extend(undeclared);
     all.extend(tables.iter().flat_map(|table| in_storage(table, &catalog)));
@@ -116,7 +116,13 @@ async fn snapshots(cluster: &Cluster, is_affected: &(impl Fn(&str) -> bool + Syn
 }
 
 /// The part of a derived table that does not follow deletes in its inputs.
-fn not_recomputed(derived: &DerivedTable, catalog: &Catalog, now: Micros, is_affected: &impl Fn(&str) -> bool) -> Option<Remainder> {
+fn not_recomputed(
+    derived: &DerivedTable,
+    kinds: &BTreeSet<String>,
+    catalog: &Catalog,
+    now: Micros,
+    is_affected: &impl Fn(&str) -> bool,
+) -> Option<Remainder> {
     let DerivedTable { table, artifact, .. } = derived;
     let closed = closed_windows(artifact, catalog, now).intersect(&catalog.published(table.id)?.windows);
     let any_input = |test: &dyn Fn(&Input) -> bool| artifact.inputs.iter().any(|input| is_affected(&input.name) && test(input));
@@ -130,9 +136,9 @@ fn not_recomputed(derived: &DerivedTable, catalog: &Catalog, now: Micros, is_aff
         }
         () => closed.ranges().last().map(|(_, end)| (format!("windows before {end}"), *end))?,
     };
-    let holds = match &table.spec.subject {
+    let holds = match table.spec.subject.as_ref().filter(|subject| kinds.contains(&subject.kind)) {
         Some(subject) => format!("rows were deleted by {}, but other rows may have values derived from the subjects", subject.column),
-        None => "they have no subject column, and may have the subjects' values or aggregates of them".to_owned(),
+        None => "they have no subject column of this kind, and may have the subjects' values or aggregates of them".to_owned(),
     };
     let keep = artifact.window.as_ref().and_then(|window| window.keep);
     let until = keep.map_or_else(|| "the table is rebuilt or dropped".to_owned(), |keep| newest.after(keep).to_rfc3339());

@@ -106,13 +106,22 @@ fn validate(catalog: &Catalog, request: &ErasureRequest) -> Result<String> {
         (Some(kind), _) if kinds.contains(&kind) => kind,
         _ => return Err(Error::invalid(format!("kind: give one of {}", kinds.join(", ")))),
     };
-    let fits =
-        |text: &str| declared.iter().any(|(of, ty)| *of == kind && Value::parse(*ty, text).is_ok_and(|value| value.to_text() == text));
-    match request.subjects.iter().position(|subject| subject.is_empty() || !fits(subject)) {
-        None => Ok(kind.to_owned()),
-        Some(at) => Err(Error::invalid(format!(
-            "subject {} is empty or fits no subject column of the kind '{kind}': write it as a query shows it",
-            at + 1
-        ))),
+    let types: Vec<ValueType> = declared.iter().filter(|(of, _)| *of == kind).map(|(_, ty)| *ty).collect();
+    for (number, subject) in (1..).zip(&request.subjects) {
+        check_subject(subject, &types, &request.subjects)
+            .map_err(|why| Error::invalid(format!("subject {number} of the kind '{kind}' {why}")))?;
     }
+    Ok(kind.to_owned())
+}
+
+/// The ledger compares text. A UUID in upper case would match a string column, and silently miss the same subject in a `uuid` column.
+fn check_subject(subject: &str, types: &[ValueType], all: &[String]) -> Result<(), &'static str> {
+    let stored_as = |ty: ValueType| Value::parse(ty, subject).ok().map(|value| value.to_text());
+    if subject.is_empty() || !types.iter().any(|ty| stored_as(*ty).is_some_and(|text| text == subject)) {
+        return Err("is empty or fits no subject column: write it as a query shows it");
+    }
+    if types.contains(&ValueType::Uuid) && stored_as(ValueType::Uuid).is_some_and(|text| !all.contains(&text)) {
+        return Err("would miss the uuid columns: write it in lower case with hyphens, or give both spellings");
+    }
+    Ok(())
 }

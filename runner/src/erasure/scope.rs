@@ -5,9 +5,10 @@ use common::Result;
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
 use derived::Artifact;
+use derived::artifact::Strategy;
 use protocol::catalog::{Catalog, Definition};
 use protocol::environment;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A derived table with its definition.
@@ -20,6 +21,8 @@ pub(super) struct DerivedTable {
 /// The affected tables.
 #[derive(Default)]
 pub(super) struct Scope {
+    /// The kinds of the erased subjects.
+    pub kinds: BTreeSet<String>,
     pub raw: Vec<Arc<Table>>,
     /// Each follows its inputs.
     pub derived: Vec<DerivedTable>,
@@ -35,6 +38,7 @@ impl Scope {
         let roots: Vec<_> = catalog.tables.iter().filter(|table| has_kind(table) || erasure.copies.contains(&table.id.0)).collect();
         let mut affected: BTreeSet<TableId> = roots.iter().map(|table| table.id).collect();
         let mut scope = Self { raw: roots.into_iter().filter(|table| table.kind == TableKind::Raw).cloned().collect(), ..Self::default() };
+        scope.kinds.clone_from(&erasure.kinds);
         add_readers(catalog, &mut affected)?;
         for definition in inputs_first(catalog).into_iter().filter(|definition| affected.contains(&definition.table)) {
             scope.add(catalog, definition, &affected)?;
@@ -77,6 +81,7 @@ fn add_readers(catalog: &Catalog, affected: &mut BTreeSet<TableId>) -> Result<()
         let names = Artifact::from_document(&retired.document)?.dependencies();
         edges.extend(names.iter().filter_map(|name| catalog.table(name)).map(|input| (input.id, retired.table)));
     }
+    edges.extend(inherited_rows(catalog)?);
     loop {
         let readers: Vec<_> = edges.extract_if(.., |(input, _)| affected.contains(input)).map(|(_, reader)| reader).collect();
         if readers.is_empty() {
@@ -84,6 +89,24 @@ fn add_readers(catalog: &Catalog, affected: &mut BTreeSet<TableId>) -> Result<()
         }
         affected.extend(readers);
     }
+}
+
+/// Pairs of a production or retired table and a successor that may have begun with its rows, and never recomputes them.
+fn inherited_rows(catalog: &Catalog) -> Result<Vec<(TableId, TableId)>> {
+    let mut predecessors = BTreeMap::<String, Vec<TableId>>::new();
+    for definition in catalog.definitions.values().filter(|d| d.environment().is_empty()).chain(catalog.retired.values()) {
+        predecessors.entry(environment::split(&definition.name).1).or_default().push(definition.table);
+    }
+    let mut edges = Vec::new();
+    for definition in catalog.definitions.values() {
+        let namesakes = predecessors.get(&environment::split(&definition.name).1).into_iter().flatten();
+        let others: Vec<_> = namesakes.filter(|table| **table != definition.table).collect();
+        let keeps_rows = |artifact: Artifact| artifact.earlier.is_some() || matches!(artifact.strategy, Strategy::Scd2(_));
+        if !others.is_empty() && keeps_rows(Artifact::from_document(&definition.document)?) {
+            edges.extend(others.into_iter().map(|table| (*table, definition.table)));
+        }
+    }
+    Ok(edges)
 }
 
 /// The other tables that a definition reads.

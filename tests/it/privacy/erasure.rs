@@ -220,3 +220,39 @@ fn no_file_has_the_marker_after_a_kill_during_the_purge() {
 fn no_file_has_the_marker_after_a_kill_during_the_deletes_with_an_object_wal() {
     assert_purged_after_a_kill(&["--disk-cache-bytes", "67108864", "--log", "object"], |erasure| erasure["started"] == true);
 }
+
+const MESSAGES: &str = "name: raw.messages\nkey: [id: int64]\ncolumns: {sender: string, receiver: string}\nsubject: {column: sender}\n";
+const SENDERS: &str = "name: app.senders\nstrategy: {scd2: {key: [id], check: all}}\nsql: select id, sender from raw.messages\n";
+
+#[test]
+fn a_restore_uses_the_corrected_subject_column() {
+    let wrong = MESSAGES.replace("column: sender", "column: receiver");
+    let devices = "name: raw.devices\nkey: [owner: uuid]\nsubject: {column: owner}\n";
+    let count = "name: app.devices\nsql: select count(*) as n from raw.devices\n";
+    let project = Project::deploy(&[], &[("sources/messages.yaml", &wrong), ("sources/devices.yaml", devices), ("derived/n.yaml", count)]);
+    project.ingest(
+        "raw.messages",
+        [json!({ "id": 1, "sender": "ann", "receiver": "bob" }), json!({ "id": 2, "sender": "bob", "receiver": "ann" })],
+    );
+    project.run("admin snapshot create raw.messages --name old --expires 7d").ok();
+    project.apply("sources/messages.yaml", MESSAGES);
+    project.run("privacy erase 123E4567-E89B-12D3-A456-426614174000 --no-wait").fails_with(&["would miss the uuid columns"]);
+    project.run("privacy erase ann --no-wait").ok();
+    project.run("admin restore raw.messages@old raw.restored --no-wait").ok();
+    assert_eq!(wait_for("the restored table", || project.http.try_sql("select id from raw.restored").ok()), [json!({ "id": 2 })]);
+}
+
+#[test]
+#[ignore = "an erasure takes over a minute: .ci/long derived"]
+fn a_receipt_lists_history_that_an_environment_has_inherited() {
+    let shops = "name: raw.shops\nkey: [id: int64]\ncolumns: {sender: string}\nsubject: {column: sender, kind: shop}\n";
+    let project = Project::deploy(&[], &[("sources/messages.yaml", MESSAGES), ("sources/shops.yaml", shops), ("derived/s.yaml", SENDERS)]);
+    project.ingest("raw.messages", [json!({ "id": 1, "sender": "ann" })]);
+    project.fresh();
+    project.write("derived/s.yaml", &SENDERS.replace("raw.messages", "raw.shops"));
+    project.run("derived apply --env dev --yes").ok();
+    project.run("privacy erase ann --kind user").ok();
+    let receipt = project.http.get("/v1/privacy/erasures/1");
+    let entry = receipt["remains"].as_array().unwrap().iter().find(|entry| entry["name"] == "app__dev.senders");
+    assert!(entry.is_some_and(|entry| entry["detail"].as_str().unwrap().contains("no subject column of this kind")), "{receipt}");
+}

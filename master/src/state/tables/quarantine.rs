@@ -21,7 +21,7 @@ pub(crate) fn finish_procedure(state: &mut ClusterState, procedure: ProcedureId,
     let planned = running.and_then(|p| p.new_table()).cloned();
     table_procedures::done(state, procedure, at);
     let Some(table) = planned.filter(|table| state.tables.contains_key(&table.id)) else { return Ok(()) };
-    let Some(subject) = table.spec.subject.clone().or_else(|| subject_of_origin(state, &table)) else { return Ok(()) };
+    let Some(subject) = subject_of_origin(state, &table).or_else(|| table.spec.subject.clone()) else { return Ok(()) };
     if let Some(stored) = state.tables.get_mut(&table.id) {
         Arc::make_mut(stored).spec.subject = Some(subject);
     }
@@ -33,7 +33,7 @@ pub(crate) fn finish_procedure(state: &mut ClusterState, procedure: ProcedureId,
     records::write(state, &[RecordWrite::put(key(table.id), &record)?], at)
 }
 
-/// A backup or snapshot may be older than the declaration of its table's subject.
+/// A backup or snapshot may be older than the declaration of its table's subject, or than a correction of it.
 fn subject_of_origin(state: &ClusterState, copy: &Table) -> Option<Box<SubjectSpec>> {
     let mut origins = copy.origins.iter().filter_map(|name| state.table_named(name));
     origins.find_map(|origin| origin.spec.subject.clone().filter(|s| copy.spec.type_of(&s.column) == origin.spec.type_of(&s.column)))
