@@ -65,11 +65,16 @@ pub struct Grant {
     /// The granted rights.
     pub rights: BTreeSet<Right>,
     /// The readable columns. `None` grants all, including later ones.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "listed_columns", skip_serializing_if = "Option::is_none")]
     pub columns: Option<BTreeSet<String>>,
     /// Names of environments, each with an optional `*` at its end.
     #[serde(default = "production")]
     pub environments: BTreeSet<String>,
+}
+
+/// A key without a value is an empty list, which [`Grant::check`] rejects. As `None` it would grant all columns.
+fn listed_columns<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<BTreeSet<String>>, D::Error> {
+    Ok(Some(Option::deserialize(deserializer)?.unwrap_or_default()))
 }
 
 fn production() -> BTreeSet<String> {

@@ -42,7 +42,8 @@ impl Datasets {
 
     /// A table or a view under the caller's access policy. SQL reaches stored rows only through this function.
     async fn provider(&self, table: &Arc<Table>) -> common::Result<Arc<dyn TableProvider>> {
-        let guard = self.caller.read(table)?.map(|access| ScanGuard { access, log: self.log.clone() });
+        let access = self.caller.read(table).inspect_err(|_| self.log.deny(&table.name))?;
+        let guard = access.map(|access| ScanGuard { access, log: self.log.clone() });
         if !table.spec.is_view() {
             return Ok(Arc::new(TabletTable::new(table.clone(), self.versions.clone(), guard)));
         }
@@ -125,7 +126,7 @@ impl SchemaProvider for Dataset {
         }
         let full = if self.name == NO_DATASET { name.to_owned() } else { format!("{}.{name}", self.name) };
         if self.name != NO_DATASET {
-            self.all.caller.require_on(Right::Read, &full).map_err(into_datafusion)?;
+            self.all.caller.require_on(Right::Read, &full).inspect_err(|_| self.all.log.deny(&full)).map_err(into_datafusion)?;
         }
         let near = near(&full, self.all.names());
         let hint = match near.as_slice() {

@@ -81,7 +81,11 @@ pub fn token_from_environment() -> Result<Option<String>> {
 
 /// The `Authorization` header for the first token in `text`.
 pub fn bearer(text: &str) -> Result<HeaderValue> {
-    let header = text.split_whitespace().next().and_then(|token| HeaderValue::try_from(format!("Bearer {token}")).ok());
+    let header = text
+        .trim_start_matches('\u{feff}')
+        .split_whitespace()
+        .next()
+        .and_then(|token| HeaderValue::try_from(format!("Bearer {token}")).ok());
     let mut header = header.context("the token is empty, or has control characters")?;
     header.set_sensitive(true);
     Ok(header)
@@ -91,6 +95,10 @@ pub fn bearer(text: &str) -> Result<HeaderValue> {
 pub(super) async fn authorization(base: &str) -> Result<Option<HeaderValue>> {
     if let Some(token) = token_from_environment()? {
         return bearer(&token).map(Some);
+    }
+    // A script that failed to get a token must not run with the rights of the saved login.
+    if ["STELE_TOKEN", "STELE_TOKEN_FILE"].iter().any(|name| std::env::var_os(name).is_some()) {
+        return Ok(None);
     }
     let login = match saved_logins()?.remove(base) {
         Some(login) if login.due_renewal().is_some() => Box::pin(renew(base)).await?,

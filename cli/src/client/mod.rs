@@ -142,8 +142,10 @@ impl Client {
     }
 
     fn unreachable(&self, e: &reqwest::Error) -> anyhow::Error {
-        if e.is_connect() && self.base.scheme() == "https" {
-            let cause = std::iter::successors(Some(e as &dyn std::error::Error), |e| e.source()).last().map(ToString::to_string);
+        let cause = std::iter::successors(Some(e as &(dyn std::error::Error + 'static)), |e| (*e).source()).last();
+        let io_kind = cause.and_then(|cause| cause.downcast_ref::<std::io::Error>()).map(std::io::Error::kind);
+        if e.is_connect() && self.base.scheme() == "https" && io_kind != Some(std::io::ErrorKind::ConnectionRefused) {
+            let cause = cause.map(ToString::to_string);
             let hint = "for a private certificate authority, pass --ca-file, or set STELE_CA_FILE or SSL_CERT_FILE";
             let unreachable = anyhow::Error::new(Unreachable { base: self.base().to_owned() });
             return unreachable.context(format!("the TLS connection failed: {} ({hint})", cause.unwrap_or_default()));

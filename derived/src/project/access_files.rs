@@ -39,7 +39,7 @@ impl Project {
     /// # Errors
     /// All problems, each with its file and line.
     pub fn access_policy(&self, find: FindTable<'_>) -> Result<Option<Policy>, Vec<Problem>> {
-        let texts: Vec<_> = self.yaml_under("access/").collect();
+        let texts: Vec<_> = self.access_files().collect();
         let bytes: usize = texts.iter().map(|(_, text)| text.len()).sum();
         if bytes > MAX_POLICY_BYTES {
             let message = format!("the files have {bytes} bytes, and the limit is {MAX_POLICY_BYTES}: use groups and patterns");

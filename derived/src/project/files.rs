@@ -27,8 +27,11 @@ pub const FOLDERS: [(&str, &[&str]); 6] = [
     ("derived", &["yaml", "yml", "sql"]),
     ("macros", &["jinja"]),
     ("tests", &["yaml", "yml"]),
-    ("access", &["yaml", "yml"]),
+    ("access", ACCESS_ENDINGS),
 ];
+
+/// Upper case counts too, because an ignored policy file would leave its tables open.
+const ACCESS_ENDINGS: &[&str] = &["yaml", "yml", "YAML", "YML"];
 
 /// `stele.yaml`.
 #[derive(Debug, Default, Deserialize)]
@@ -119,7 +122,12 @@ impl Project {
         self.yaml_under("derived/")
     }
 
-    pub(super) fn yaml_under(&self, folder: &'static str) -> impl Iterator<Item = (&str, &str)> {
+    pub(super) fn access_files(&self) -> impl Iterator<Item = (&str, &str)> {
+        let is_yaml = |path: &str| path.rsplit_once('.').is_some_and(|(_, ending)| ACCESS_ENDINGS.contains(&ending));
+        self.files().filter(move |(path, _)| path.starts_with("access/") && is_yaml(path))
+    }
+
+    fn yaml_under(&self, folder: &'static str) -> impl Iterator<Item = (&str, &str)> {
         self.files().filter(move |(path, _)| path.starts_with(folder) && (path.ends_with(".yaml") || path.ends_with(".yml")))
     }
 

@@ -15,18 +15,35 @@ use std::sync::Arc;
 
 /// The tables that one request reads, each with the tagged columns that it returns or filters by.
 #[derive(Clone, Debug, Default)]
-pub struct ReadLog(Arc<Mutex<BTreeMap<String, BTreeSet<String>>>>);
+pub struct ReadLog(Arc<Mutex<Reads>>);
+
+#[derive(Debug, Default)]
+struct Reads {
+    tables: BTreeMap<String, BTreeSet<String>>,
+    denied: Option<String>,
+}
 
 impl ReadLog {
     /// Logs a read of the columns that `is_read` accepts.
     pub fn add(&self, access: &TableAccess, is_read: impl Fn(&str) -> bool) {
-        self.0.lock().entry(access.table().name.clone()).or_default().extend(access.tagged_columns().filter(|name| is_read(name)).cloned());
+        let columns = access.tagged_columns().filter(|name| is_read(name)).cloned();
+        self.0.lock().tables.entry(access.table().name.clone()).or_default().extend(columns);
     }
 
     /// Returns and clears the log.
     #[must_use]
     pub fn take(&self) -> BTreeMap<String, BTreeSet<String>> {
-        std::mem::take(&mut self.0.lock())
+        std::mem::take(&mut self.0.lock().tables)
+    }
+
+    pub(crate) fn deny(&self, table: &str) {
+        self.0.lock().denied = Some(table.to_owned());
+    }
+
+    /// The last table that the caller was not allowed to read.
+    #[must_use]
+    pub fn denied(&self) -> Option<String> {
+        self.0.lock().denied.clone()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Access policy deployment: compares a project's `access/*.yaml` with the applied policy, and builds the write that replaces it.
 
-use access::{POLICY_RECORD, PolicyChange, PolicyKey, Right, StoredPolicy};
+use access::{POLICY_RECORD, Policy, PolicyChange, PolicyKey, Right, StoredPolicy};
 use common::schema::Table;
 use common::{Error, Result};
 use derived::project::Compiled;
@@ -8,6 +8,7 @@ use derived::{Problem, Project};
 use protocol::catalog::{Catalog, RecordWrite};
 use protocol::environment::split;
 use query::authorization::Caller;
+use std::collections::BTreeSet;
 
 /// The length of the summary in `system.changes`.
 const MAX_SUMMARY_CHARS: usize = 500;
@@ -55,6 +56,7 @@ impl PolicyPlan {
         }
         if !plan.changes.is_empty() {
             caller.require(Right::Admin).map_err(|e| e.context("access/ differs from the applied policy"))?;
+            plan.warnings.extend(unknown_tags(&new, project, compiled, catalog));
             plan.write = Some(RecordWrite::put(POLICY_RECORD, &StoredPolicy { policy: new, key })?.if_version(plan.version));
         }
         Ok(plan)
@@ -63,6 +65,20 @@ impl PolicyPlan {
     pub fn summary(&self) -> String {
         self.changes.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ").chars().take(MAX_SUMMARY_CHARS).collect()
     }
+}
+
+/// Warns about masks for tags that no column has. In a role with a default mask, a misspelled tag may leave its columns readable.
+fn unknown_tags(policy: &Policy, project: &Project, compiled: &Compiled, catalog: &Catalog) -> Vec<String> {
+    let sources: Vec<_> = project.sources().filter_map(|(_, _, source)| source.ok()).collect();
+    let specs = sources.iter().map(|source| &source.spec).chain(catalog.tables.iter().map(|table| &table.spec));
+    let mut known: BTreeSet<&String> = specs.flat_map(|spec| spec.notes.values()).flat_map(|note| &note.tags).collect();
+    known.extend(compiled.artifacts().flat_map(|artifact| &artifact.columns).flat_map(|column| &column.tags));
+    let roles = policy.roles.iter().filter(|(_, role)| role.masks.contains_key("*"));
+    roles
+        .flat_map(|(name, role)| role.masks.keys().map(move |tag| (name, tag)))
+        .filter(|(_, tag)| *tag != "*" && !known.contains(tag))
+        .map(|(name, tag)| format!("access: role '{name}' masks the tag '{tag}', which no column has: check its spelling"))
+        .collect()
 }
 
 /// An unknown name is an error, because a misspelled row policy would leave its table open.

@@ -124,9 +124,11 @@ fn commands_use_a_saved_login_and_its_principal_is_the_author() {
     assert!(changes.contains(r#""apply""#) && changes.contains("for bob"), "{changes}");
     assert_eq!(cluster.admin().get("/v1/changes?who=someone-else")["changes"], json!([]));
 
+    Finished::of(command(&["auth", "whoami"]).env("STELE_TOKEN", "")).fails_with(&["no token"]);
     let other_url = cluster.url().replace("127.0.0.1", "localhost");
     Finished::of(&mut command(&["auth", "whoami", "--url", &other_url])).fails_with(&["no token"]);
     Finished::of(&mut command(&["logout"])).ok();
     Finished::of(&mut command(&["auth", "whoami"])).fails_with(&["no token"]);
+    std::fs::write(&token_file, format!("\u{feff}{}", std::fs::read_to_string(&token_file).unwrap())).unwrap();
     assert!(Finished::of(command(&["auth", "whoami"]).env("STELE_TOKEN_FILE", &token_file)).ok().contains("ann"));
 }

@@ -40,6 +40,7 @@ fn an_invalid_policy_is_reported_with_its_place_and_applies_nothing() {
         (ROLES, "[write]", "[admin]", "whole cluster"),
         (ROLES, "checkout:", "admin:", "built in"),
         (ROLES, "amount, email", "amount, mail", "no column 'mail'"),
+        (ROLES, "[id, amount, email]", "", "columns is empty"),
         (ROLES, "shop.*", "shop", "write dataset.name"),
     ] {
         assert_fails(Files::example().edited(file, old, new).send(&cluster.admin(), "apply", json!({})), 400, words);
@@ -83,4 +84,20 @@ fn deploying_needs_the_environment_the_inputs_and_separate_rights_for_tags_and_p
     assert_fails(releaser.post("/v1/tables", &json!({"name": "hr.pay"})).unwrap(), 403, "'deploy'");
     assert_eq!(shop.admin.post("/v1/tables", &json!({"name": "hr.pay"})).unwrap().0, 201);
     assert_fails(to_dev(files.with_table("probe", "", "select row_key from hr.pay")), 400, "hr.pay");
+}
+
+#[test]
+fn an_upper_case_ending_counts_and_a_misspelled_tag_is_reported() {
+    let (cluster, role) = (Secured::up(), "roles: {typo: {masks: {'*': clear, persnal: null, payment: null}}}");
+    let answer = Files::example().without("derived/").with("access/more.YAML", role).apply(&cluster.admin()).to_string();
+    assert!(answer.contains("masks the tag 'persnal'") && !answer.contains("masks the tag 'payment'"), "{answer}");
+}
+
+#[test]
+fn a_denied_query_is_audited_with_its_table() {
+    let shop = Shop::empty(&Files::example().without("derived/"));
+    for table in ["shop.orders", "shop.missing"] {
+        assert!(shop.user("cat", &["checkout"]).try_sql(&format!("select * from {table}")).is_err());
+        crate::support::wait_for("the denial", || shop.admin.get("/v1/auth/audit?kind=denial").to_string().contains(table).then_some(()));
+    }
 }

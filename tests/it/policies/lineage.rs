@@ -1,6 +1,6 @@
 //! Masks and row policies in derived tables, views, clones and environments.
 
-use super::shop::{Files, MARKER, ORDERS, ROWS, Shop, assert_fails, assert_no_marker, query, rows};
+use super::shop::{Files, MARKER, ORDERS, ROWS, Shop, assert_fails, assert_no_marker, load, orders, query, rows};
 use crate::support::{Http, wait_for};
 use serde_json::json;
 
@@ -119,4 +119,15 @@ fn a_new_table_is_never_readable_before_its_policy() {
         files.with(ROWS, "  shop.leads: {eu_analyst: region = 'eu'}").apply(&shop.admin);
     });
     assert_eq!(shop.admin.number("select count(*) from shop.copy"), 2);
+}
+
+#[test]
+fn a_clone_stays_masked_after_its_origin_is_dropped() {
+    let tagged = Files::example().without("derived/");
+    let shop = Shop::empty(&tagged.edited(ORDERS, ", tags: [personal]", ""));
+    load(&shop.admin, "shop.orders", orders());
+    shop.procedure(&json!({"procedure": "clone", "table": "shop.orders", "name": "shop.clone"}));
+    tagged.apply(&shop.admin);
+    assert_eq!(shop.admin.delete("/v1/tables/shop.orders"), 204);
+    assert_protected(&shop.analyst, "shop.clone");
 }

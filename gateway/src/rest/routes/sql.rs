@@ -102,7 +102,8 @@ pub(crate) fn statement_of(body: &[u8]) -> SqlPrefix {
 pub async fn run(State(app): State<Arc<App>>, headers: HeaderMap, Json(query): Json<Query>) -> Result<Response, ApiError> {
     let began = app.cluster.clock().monotonic();
     let sql = authorized::sql(&app);
-    let batches = sql.query(query.sql_version.unwrap_or_default(), &query.query, query.values()?).await?;
+    let batches = sql.query(query.sql_version.unwrap_or_default(), &query.query, query.values()?).await;
+    let batches = batches.inspect_err(|_| sql.log().denied().iter().for_each(|table| crate::gate::audit_object(table)))?;
     authorized::report(sql.log())?;
     let schema = batches.schema();
     let forms = match query.sql_version {

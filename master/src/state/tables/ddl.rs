@@ -1,6 +1,6 @@
 //! Table DDL: creates, alters, renames, protects and drops tables. Creating or dropping a table includes its tablets.
 
-use super::{alerts, maintenance, snapshots, table_procedures};
+use super::{alerts, copied_tags, maintenance, snapshots, table_procedures};
 use crate::state::ClusterState;
 use crate::state::model::names;
 use crate::state::tablets::{assignment, presplit, procedures, tablet_gc};
@@ -173,7 +173,9 @@ pub(crate) fn remove(state: &mut ClusterState, id: TableId, at: Micros) {
             tablet_gc::add(state, tablet, &was);
         }
     }
-    state.tables.remove(&id);
+    if let Some(table) = state.tables.remove(&id) {
+        copied_tags::pass_on(state, &table);
+    }
     crate::state::retain(&mut state.claims, |_, c| c.table != id);
     state.derived.remove(&id);
     crate::state::retain(&mut state.retired, |_, d| d.table != id);

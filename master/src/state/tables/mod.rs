@@ -5,12 +5,14 @@
 //! - `snapshots` records table snapshots and their schedules.
 //! - `table_procedures` runs snapshots, clones, backups and restores.
 //! - `quarantine` withholds restored and cloned tables until the erasure ledger is applied.
+//! - `copied_tags` passes the privacy tags of a dropped table to its copies.
 //! - `maintenance` runs the flushes and compactions that operators request.
 //! - `environment_clones` completes the clone of a production table for an environment.
 //! - `watermarks` records watermarks and open bulk ingests.
 //! - `alerts` records alerts and queues their notifications.
 
 pub(super) mod alerts;
+mod copied_tags;
 pub(super) mod ddl;
 pub(super) mod environment_clones;
 pub(super) mod maintenance;
