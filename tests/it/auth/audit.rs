@@ -29,7 +29,7 @@ fn events_are_durable_and_hold_no_values() {
         "login ann POST /v1/auth/login",
         "denial GET /v1/tables/{table}/row 401",
         "denial ann DELETE /v1/tables/{table} shop.users 403",
-        "denial ann POST /v1/sql 403",
+        "denial ann POST /v1/sql system.audit 403",
         "denial ann POST /google.bigtable.v2.Bigtable/MutateRow shoq.wages 403",
         "read ann POST /v1/sql shop.users 200",
         "read ann GET /v1/tables/{table}/row shop.users 200",

@@ -56,7 +56,7 @@ impl Secured {
     /// The binary as a client. With an empty token it uses the login that is saved in this cluster's folder.
     pub fn stele(&self, token: &str, arguments: &[&str]) -> Command {
         let mut command = stele();
-        command.args(arguments).env("STELE_URL", self.url()).env("STELE_TOKEN", token);
+        command.args(arguments).env("STELE_URL", self.url()).envs((!token.is_empty()).then_some(("STELE_TOKEN", token)));
         command.env("STELE_CREDENTIALS", self.dir().join("credentials.json"));
         command
     }
