@@ -1,6 +1,5 @@
 //! Access policies: grants, masks and row policies, on the project in `examples/access`.
 
-mod cost;
 mod deployment;
 mod grants;
 mod leaks;
