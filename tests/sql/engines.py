@@ -109,6 +109,9 @@ def postgres(programs: Path, folder: Path) -> Iterator[Postgres]:
         yield server
 
 
+CUT_OFF = Failure(400, "the response was cut off")
+
+
 class Stele:
     def __init__(self, address: str) -> None:
         self.address = address
@@ -125,14 +128,20 @@ class Stele:
             return Failure(error.code, json.loads(error.read())["detail"])
         except (http.client.IncompleteRead, ConnectionResetError):
             # The response is cut off if the query fails after its first rows, sometimes before its header is sent.
-            return Failure(400, "the response was cut off")
+            return CUT_OFF
 
     def get(self, path: str) -> str:
         with self.opener.open(f"http://{self.address}{path}", timeout=DEADLINE_SECONDS) as response:
             return str(response.read().decode())
 
+    def query(self, sql: str) -> Any:
+        return self.post("/v1/sql", json.dumps({"sql": self.hint + sql, "sql_version": 2}))
+
     def run(self, sql: str) -> Answer:
-        answer = self.post("/v1/sql", json.dumps({"sql": self.hint + sql, "sql_version": 2}))
+        answer = self.query(sql)
+        # Another tablet may have answered first. A sort makes the query fail before its first row, with a message.
+        if answer is CUT_OFF and self.hint and isinstance(again := self.query(f"select * from ({sql}) t order by random()"), Failure):
+            return again
         return answer if isinstance(answer, Failure) else list(answer["rows"])
 
     def wait_for_stage_workers(self, count: int) -> None:
