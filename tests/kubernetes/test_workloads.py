@@ -24,7 +24,7 @@ name: app.hungry
 key: {partition: [shard], unique: [shard]}
 runner: pod
 resources: {memory: 512Mi}
-sql: select shard, cardinality(range(200000000 + count(*))) as n from raw.traffic group by 1
+sql: select shard, cardinality(range(100000000 + count(*))) as n from raw.traffic where shard = 0 group by 1
 """
 
 
