@@ -1,0 +1,1 @@
+//! The Bigtable data and table admin APIs.

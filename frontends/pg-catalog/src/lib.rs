@@ -1,0 +1,1 @@
+//! PostgreSQL's system catalogs, for clients that inspect schemas.
