@@ -7,6 +7,7 @@
 //! - `relational`: subqueries, joins, grouping sets, and three-valued logic.
 //! - `functions`: text, JSON, list and aggregate functions, and the function names of other databases.
 //! - `sets`: `ARRAY(SELECT …)`, correlated `VALUES`, sliding frames and `median`.
+//! - `session_values`: `current_user` and the other session information functions.
 //! - `inventory`: lists every function, so that a plan can be sent to another process.
 //! - `written`: the differences from version 1 that show only in the statement as written.
 //! - `deviations`: finds the constructs whose values can still differ from PostgreSQL's, for the linter.
@@ -19,6 +20,7 @@ mod numeric;
 mod parts;
 mod random;
 mod relational;
+mod session_values;
 mod sets;
 mod temporal;
 #[cfg(test)]
@@ -34,6 +36,7 @@ pub use grammar::{WarehouseDialect, syntax_corrections};
 pub use inventory::Inventory;
 pub use numeric::{fixed_type, functions_of_type};
 use parts::Parts;
+pub use session_values::{SessionValues, bind_session};
 use std::collections::BTreeSet;
 pub use version::SqlVersion;
 pub use written::written_corrections;
