@@ -108,7 +108,7 @@ fn show(erasure: &Erasure, json: bool) -> Result<()> {
     println!("{}", status(erasure));
     if !erasure.tables.is_empty() {
         let rows = erasure.tables.iter().map(|t| vec![t.table.clone(), t.rows_deleted.to_string(), t.purged.to_string()]);
-        print_grid(&["table", "rows deleted", "purged"], rows);
+        print_grid(&["table", "rows deleted", "files rewritten"], rows);
     }
     for environment in &erasure.dropped_environments {
         println!("dropped environment {environment}");

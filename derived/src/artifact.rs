@@ -224,6 +224,12 @@ pub struct Query {
 }
 
 impl Artifact {
+    /// Whether the table keeps rows that an earlier definition wrote, and never recomputes them.
+    #[must_use]
+    pub fn keeps_earlier_rows(&self) -> bool {
+        self.earlier.is_some() || matches!(self.strategy, Strategy::Scd2(_))
+    }
+
     /// The document.
     ///
     /// # Errors

@@ -99,6 +99,11 @@ impl ErasedRows {
 
     /// Rejects mutations that store data of an erased subject. Deletes pass.
     pub(crate) fn check(&mut self, key: &[u8], mutations: &[Mutation]) -> Result<()> {
+        for mutation in mutations {
+            if let Mutation::Combine { family, qualifier, .. } = mutation {
+                self.check_computed(*family, qualifier)?;
+            }
+        }
         let stores = mutations.iter().any(|mutation| matches!(mutation, Mutation::Set { .. } | Mutation::Combine { .. }));
         let cells = mutations.iter().filter_map(|mutation| match mutation {
             Mutation::Set { family, qualifier, value, .. } => Some((*family, qualifier, &value[..])),
@@ -119,7 +124,18 @@ impl ErasedRows {
         match write {
             Conditional::Check(check) => self.check(&check.key, &check.then).and_then(|()| self.check(&check.key, &check.otherwise)),
             Conditional::Modify(modify) if self.matches(&modify.key, std::iter::empty()) => Err(self.rejection()),
-            Conditional::Modify(_) => Ok(()),
+            Conditional::Modify(modify) => modify.rules.iter().try_for_each(|rule| self.check_computed(rule.family, &rule.qualifier)),
+        }
+    }
+
+    /// Only the tablet server learns the result of an append or an increment, and it has no ledger.
+    fn check_computed(&self, family: FamilyId, qualifier: &Bytes) -> Result<()> {
+        match &self.place {
+            SubjectPlace::Cell(of, name, _) if *of == family && name == qualifier => Err(Error::refused(format!(
+                "table '{}': a computed value of the subject column cannot be checked against erasures: write the whole value",
+                self.table.name
+            ))),
+            _ => Ok(()),
         }
     }
 

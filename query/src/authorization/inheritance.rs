@@ -8,7 +8,6 @@ use access::{Condition, Privileges};
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
 use derived::analysis::lineage::ColumnRef;
-use derived::artifact::Strategy;
 use protocol::catalog::Catalog;
 use protocol::environment::split;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -59,7 +58,7 @@ impl<'a> Inheritance<'a> {
             return Some(Vec::new());
         }
         let current = self.definitions.get(self.catalog, &table.name)?;
-        let keeps_rows = current.artifact.earlier.is_some() || matches!(current.artifact.strategy, Strategy::Scd2(_));
+        let keeps_rows = current.artifact.keeps_earlier_rows();
         let is_recomputing = self.catalog.published(table.id).is_some_and(|state| !state.forced.intersect(&state.windows).is_empty());
         if table.spec.is_view() || !(keeps_rows || is_recomputing) {
             return Some(vec![current]);

@@ -4,6 +4,7 @@ use super::receipt::{self, Erasure, ErasureState};
 use cluster_client::Cluster;
 use cluster_client::erasure::LedgerKey;
 use common::ids::TableId;
+use common::limits::MAX_KEY_BYTES;
 use common::time::Micros;
 use common::value::{Value, ValueType};
 use common::{Error, Result};
@@ -22,7 +23,7 @@ const LAST_REQUEST: &str = "erasure/last";
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ErasureRequest {
-    /// The values of the subject column, as text. At most 1,000.
+    /// The values of the subject column, as text. At most 1,000, of up to 4,096 bytes each.
     pub subjects: Vec<String>,
     /// The `subject.kind` of the tables. It may be omitted if all tables have the same kind.
     #[serde(default)]
@@ -114,14 +115,33 @@ fn validate(catalog: &Catalog, request: &ErasureRequest) -> Result<String> {
     Ok(kind.to_owned())
 }
 
-/// The ledger compares text. A UUID in upper case would match a string column, and silently miss the same subject in a `uuid` column.
-fn check_subject(subject: &str, types: &[ValueType], all: &[String]) -> Result<(), &'static str> {
+/// The ledger compares text. `007` would match a string column, and silently miss the same subject in an `int64` column.
+fn check_subject(subject: &str, types: &[ValueType], all: &[String]) -> Result<(), String> {
+    if subject.len() > MAX_KEY_BYTES {
+        return Err(format!("is longer than {MAX_KEY_BYTES} bytes: give each identifier separately"));
+    }
     let stored_as = |ty: ValueType| Value::parse(ty, subject).ok().map(|value| value.to_text());
     if subject.is_empty() || !types.iter().any(|ty| stored_as(*ty).is_some_and(|text| text == subject)) {
-        return Err("is empty or fits no subject column: write it as a query shows it");
+        return Err("is empty or fits no subject column: write it as a query shows it".into());
     }
-    if types.contains(&ValueType::Uuid) && stored_as(ValueType::Uuid).is_some_and(|text| !all.contains(&text)) {
-        return Err("would miss the uuid columns: write it in lower case with hyphens, or give both spellings");
+    match types.iter().find(|ty| stored_as(**ty).is_some_and(|text| !all.contains(&text))) {
+        Some(ty) => Err(format!(
+            "would miss the {ty} columns, which spell it differently: give their spelling too, or give those tables another kind"
+        )),
+        None => Ok(()),
     }
-    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_subject_must_match_every_column_type_that_can_hold_it() {
+        let check =
+            |subject: &str, other: &str| check_subject(subject, &[ValueType::String, ValueType::Int64], &[subject.into(), other.into()]);
+        assert!(check("007", "8").unwrap_err().contains("would miss the int64 columns"));
+        assert_eq!([check("007", "7"), check("7", "8"), check("ann", "8")], [Ok(()), Ok(()), Ok(())]);
+        assert!(check(&"a".repeat(MAX_KEY_BYTES + 1), "8").unwrap_err().contains("is longer"));
+    }
 }

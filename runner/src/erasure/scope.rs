@@ -5,7 +5,6 @@ use common::Result;
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
 use derived::Artifact;
-use derived::artifact::Strategy;
 use protocol::catalog::{Catalog, Definition};
 use protocol::environment;
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,8 +100,7 @@ fn inherited_rows(catalog: &Catalog) -> Result<Vec<(TableId, TableId)>> {
     for definition in catalog.definitions.values() {
         let namesakes = predecessors.get(&environment::split(&definition.name).1).into_iter().flatten();
         let others: Vec<_> = namesakes.filter(|table| **table != definition.table).collect();
-        let keeps_rows = |artifact: Artifact| artifact.earlier.is_some() || matches!(artifact.strategy, Strategy::Scd2(_));
-        if !others.is_empty() && keeps_rows(Artifact::from_document(&definition.document)?) {
+        if !others.is_empty() && Artifact::from_document(&definition.document)?.keeps_earlier_rows() {
             edges.extend(others.into_iter().map(|table| (*table, definition.table)));
         }
     }

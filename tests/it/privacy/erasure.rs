@@ -238,6 +238,11 @@ fn a_restore_uses_the_corrected_subject_column() {
     project.apply("sources/messages.yaml", MESSAGES);
     project.run("privacy erase 123E4567-E89B-12D3-A456-426614174000 --no-wait").fails_with(&["would miss the uuid columns"]);
     project.run("privacy erase ann --no-wait").ok();
+    for (column, is_accepted) in [("sender", false), ("receiver", true)] {
+        let modify = json!({ "key": { "id": 3 }, "append": { column: "ann" } });
+        let (status, answer) = project.http.post("/v1/tables/raw.messages/row/modify", &modify).unwrap();
+        assert_eq!(status == 200, is_accepted, "{answer}");
+    }
     project.run("admin restore raw.messages@old raw.restored --no-wait").ok();
     assert_eq!(wait_for("the restored table", || project.http.try_sql("select id from raw.restored").ok()), [json!({ "id": 2 })]);
 }

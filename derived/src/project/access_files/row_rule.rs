@@ -4,10 +4,10 @@ use access::{Condition, Literal, Operator, RowRule};
 use common::predicate::Comparison;
 use common::value::text::shown;
 use common::{Error, Result};
-use datafusion::sql::sqlparser::ast::{BinaryOperator, Expr, UnaryOperator, Value};
-use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
+use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, Expr, UnaryOperator, Value};
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Token;
+use pgsql::{SqlVersion, WarehouseDialect};
 
 const MAX_RULE_BYTES: usize = 4096;
 /// Keeps the stored JSON within its decoder's nesting limit.
@@ -17,7 +17,7 @@ pub(super) fn parse(sql: &str) -> Result<RowRule> {
     if sql.len() > MAX_RULE_BYTES {
         return Err(Error::invalid(format!("the condition has {} bytes, and the limit is {MAX_RULE_BYTES}: shorten it", sql.len())));
     }
-    let parsed = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(MAX_DEPTH).try_with_sql(sql).and_then(|mut parser| {
+    let parsed = Parser::new(&WarehouseDialect(SqlVersion::V2)).with_recursion_limit(MAX_DEPTH).try_with_sql(sql).and_then(|mut parser| {
         let expr = parser.parse_expr()?;
         parser.expect_token(&Token::EOF).map(|_| expr)
     });
@@ -58,6 +58,9 @@ fn test(expr: &Expr) -> Option<Condition> {
         Expr::Between { expr, negated: false, low, high } => {
             Some(Condition::all([compare(expr, Comparison::GtEq, low)?, compare(expr, Comparison::LtEq, high)?]))
         }
+        Expr::Between { expr, negated: true, low, high } => {
+            Some(Condition::any([compare(expr, Comparison::Lt, low)?, compare(expr, Comparison::Gt, high)?]))
+        }
         _ => None,
     }
 }
@@ -89,6 +92,35 @@ fn literal(expr: &Expr) -> Option<Literal> {
             matches!(number.as_ref(), Expr::Value(value) if matches!(value.value, Value::Number(..)))
                 .then(|| Literal::Text(format!("-{number}")))
         }
+        Expr::TypedString(typed) => {
+            let text = typed.value.clone().into_string()?;
+            // The text is read as the column's type, which would keep a time of day that DATE drops.
+            let is_date = typed.data_type == DataType::Date && !text.contains(':');
+            (is_date || matches!(typed.data_type, DataType::Timestamp(None, _) | DataType::Uuid)).then_some(Literal::Text(text))
+        }
         _ => expr.to_string().eq_ignore_ascii_case("current_user").then_some(Literal::CurrentUser),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_spellings_give_the_same_condition() {
+        for (written, plain) in [
+            ("n>-1", "n > '-1'"),
+            ("n<=-1 or n<>-2", "n <= '-1' or n <> '-2'"),
+            ("day >= date '2026-01-31'", "day >= '2026-01-31'"),
+            ("ts < timestamptz '2026-01-31 12:00+02'", "ts < '2026-01-31 12:00+02'"),
+            ("n not between 1 and 5", "n < 1 or n > 5"),
+        ] {
+            assert_eq!(parse(written).unwrap().condition, parse(plain).unwrap().condition, "{written}");
+        }
+        assert!(parse("ts < date '2026-01-31 12:00'").is_err());
+        assert_eq!(
+            parse("owner = current_user").unwrap().condition,
+            Condition::Column("owner".into(), Operator::In(vec![Literal::CurrentUser]))
+        );
     }
 }
