@@ -54,6 +54,12 @@ test_console() {
   STELE_TEST_BINARY="$1" PYTHONDONTWRITEBYTECODE=1 pytest -p no:cacheprovider --verbose --no-header "${@:2}" tests/console
 }
 
+# Runs real clients against a binary. pytest names each test that lacks a program.
+test_clients() {
+  if [ "$(id -u)" -eq 0 ]; then debian_packages postgresql || true; fi
+  tests/clients/run.sh "$1"
+}
+
 summary() {
   echo
   printf '%s\n' "${timings[@]}" "$(timing "$SECONDS" total)"

@@ -4,6 +4,8 @@
 - The children of a module must not import each other in a cycle, except for ALLOWED_CYCLES.
 - A folder has at most 25 .rs files.
 - A production file has at most 500 lines, not counting its inline tests.
+- Only `cli` imports the crates in frontends/, and they do not import each other, except for ALLOWED_FRONTEND_IMPORTS.
+- A front end does not import the servers or the storage engine.
 
 Imports are found as text (`crate::`, `super::`, `self::` and `child::` paths, with `use` trees expanded).
 A name that a parent re-exports is followed to the file that defines it. A method call into an `impl`
@@ -25,6 +27,8 @@ Graph = dict[str, dict[str, set[str]]]
 
 MAX_FILES, MAX_LINES = 25, 500
 ALLOWED_CYCLES = {("storage::sstable", ("cursor", "reader")), ("storage::sstable::encode", ("decimals", "integers"))}
+ALLOWED_FRONTEND_IMPORTS = {("frontends/postgres", "frontends/pg-catalog")}
+SERVER_CRATES = {"master", "tabletserver", "storage"}
 SKIP = {".git", "target", "node_modules"}
 NOISE = re.compile(r"//[^\n]*|/\*.*?\*/|\bb?r(#*)\".*?\"\1|\"(?:\\.|[^\"\\])*\"|'(?:\\.[^']*|[^'\\])'", re.DOTALL)
 TEST_ATTR = r"#\[cfg\((?:test|all\(test[^\]]*)\)\]\s*(?:#\[[^\]]*\]\s*)*(?:pub(?:\([^)]*\))?\s+)?mod\s+"
@@ -155,7 +159,24 @@ def crates() -> list[str]:
     return [os.path.dirname(path) for path in walk("Cargo.toml") if os.path.isdir(os.path.join(os.path.dirname(path) or "-", "src"))]
 
 
+def crate_imports(crate: str) -> set[str]:
+    """The folders of the workspace crates among a crate's production dependencies."""
+    folders = dict(re.findall(r'(?m)^([\w-]+) = \{.*\bpath = "([^"]+)"', read("Cargo.toml")))
+    section = read(f"{crate}/Cargo.toml").partition("\n[dependencies]")[2].partition("\n[")[0]
+    return {folders[name] for name in re.findall(r"(?m)^[\w-]+", section) if name in folders}
+
+
+def layer_violations() -> Iterator[str]:
+    for crate in crates():
+        for imported in sorted(crate_imports(crate)):
+            if imported.startswith("frontends/") and crate != "cli" and (crate, imported) not in ALLOWED_FRONTEND_IMPORTS:
+                yield f"{crate} imports {imported}, but only cli assembles front ends. Move the shared code into gateway or below."
+            if crate.startswith("frontends/") and imported in SERVER_CRATES:
+                yield f"{crate} imports {imported}. Reach it through gateway::frontend or cluster-client."
+
+
 def violations() -> Iterator[str]:
+    yield from layer_violations()
     for crate in crates():
         modules = load_crate(f"{crate}/src")
         for parent, members, edges in cycles(modules):

@@ -50,3 +50,25 @@ python_packages() {
   fi
   PATH="$prefix/bin:$PATH"
 }
+
+# client_tools KIND: installs the clients that tests/clients declares for python, java, go or node into "$tools/clients/KIND".
+client_tools() {
+  local source="$PWD/tests/clients" prefix="$tools/clients/$1" manifests
+  case "$1" in
+    python) manifests=("$source/requirements.txt") ;;
+    java) manifests=("$source/java/pom.xml") ;;
+    go) manifests=("$source"/go/go.{mod,sum}) ;;
+    node) manifests=("$source"/node/package{,-lock}.json) ;;
+  esac
+  mkdir -p "$prefix"
+  (
+    flock 9
+    if cat "${manifests[@]}" | cmp --silent - "$prefix/installed"; then exit; fi
+    cp "${manifests[@]}" "$prefix" && cd "$prefix" && "install_$1_clients" && cat "${manifests[@]}" >installed
+  ) 9>"$prefix/lock"
+}
+
+install_python_clients() { python3 -m venv . && bin/pip install --quiet --no-compile --requirement requirements.txt; }
+install_java_clients() { mvn --batch-mode --quiet dependency:build-classpath dependency:copy; }
+install_go_clients() { go mod download; }
+install_node_clients() { npm ci --silent --ignore-scripts --no-audit --no-fund; }

@@ -93,8 +93,8 @@ class Postgres:
 
 
 @contextmanager
-def postgres(programs: Path, folder: Path) -> Iterator[Postgres]:
-    """A server that listens only on a Unix socket in `folder`. PostgreSQL refuses to run as root, so root runs it as `nobody`."""
+def postgres_server(programs: Path, folder: Path, *overrides: str) -> Iterator[None]:
+    """An empty server with a Unix socket in `folder`. PostgreSQL refuses to run as root, so root runs it as `nobody`."""
     user: dict[str, Any] = {"env": {"LC_ALL": "C"}}
     if os.geteuid() == 0:
         shutil.chown(folder, "nobody")
@@ -102,8 +102,15 @@ def postgres(programs: Path, folder: Path) -> Iterator[Postgres]:
     init = [str(programs / "initdb"), "-D", "data", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync"]
     subprocess.run([*init, "--lc-collate=C", "--lc-ctype=C.UTF-8"], cwd=folder, check=True, capture_output=True, **user)
     settings = ["listen_addresses=", "timezone=UTC", "fsync=off", "jit=off", "log_min_messages=log", "log_min_error_statement=panic"]
-    command = [str(programs / "postgres"), "-D", "data", "-k", str(folder), *(f"--{setting}" for setting in settings)]
+    command = [str(programs / "postgres"), "-D", "data", "-k", str(folder), *(f"--{setting}" for setting in [*settings, *overrides])]
     with running(command, folder / "log", "ready to accept connections", **user):
+        yield
+
+
+@contextmanager
+def postgres(programs: Path, folder: Path) -> Iterator[Postgres]:
+    """A server with the test tables, and without a TCP port."""
+    with postgres_server(programs, folder):
         server = Postgres(programs, folder)
         server.load()
         yield server

@@ -3,7 +3,7 @@
 import os
 import re
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -27,14 +27,14 @@ class Process:
 
     def start(self) -> None:
         with self._log.open("ab") as log:
-            offset = log.tell()
+            self._offset = log.tell()
             # With this variable a role exits when its stdin closes, so it does not outlive a killed test run.
             variables = environment() | {"STELE_END_WITH_STDIN": "1"}
             command = [*self._command, "--listen", self.address]
             self._child = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, env=variables)
 
         def announced() -> re.Match[str] | None:
-            output = self._log.read_bytes()[offset:].decode(errors="replace")
+            output = self.output()
             if not self.is_running():
                 raise AssertionError(f"{command} has exited:\n{output}")
             return re.search(self._ready, output)
@@ -52,6 +52,10 @@ class Process:
     @property
     def rest(self) -> Rest:
         return Rest(self.address)
+
+    def output(self) -> str:
+        """What the process has printed since it last started."""
+        return self._log.read_bytes()[self._offset :].decode(errors="replace")
 
     def is_running(self) -> bool:
         return self._child.poll() is None
@@ -120,7 +124,7 @@ def wait_for_leader(master: Process) -> None:
 
 
 @contextmanager
-def cluster(binary: str, folder: Path, servers: int = 2, log: str = "object") -> Iterator[Cluster]:
+def cluster(binary: str, folder: Path, servers: int = 2, log: str = "object", gateway_options: Sequence[str] = ()) -> Iterator[Cluster]:
     def storage(name: str) -> list[str]:
         return ["--data-dir", str(folder / name), "--store", str(folder / "bucket")]
 
@@ -137,6 +141,6 @@ def cluster(binary: str, folder: Path, servers: int = 2, log: str = "object") ->
         for name in ("master0", "master1", "master2"):
             masters.append(start(name, "master", "--automatic", "false", *storage(name)))
         tablet_servers = [start(f"server{n}", "tabletserver", "--log", log, *storage(f"server{n}")) for n in range(servers)]
-        started = Cluster(masters, tablet_servers, start("gateway", "gateway", "--workers", "2"))
+        started = Cluster(masters, tablet_servers, start("gateway", "gateway", "--workers", "2", *gateway_options))
         started.recover()
         yield started

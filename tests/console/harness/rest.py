@@ -2,9 +2,11 @@
 
 import http.client
 import json
+import ssl
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -39,9 +41,13 @@ class Rest:
 
     address: str
     token: str | None = None
+    ca_file: Path | None = None
 
     def text(self, method: str, path: str, body: str | None = None) -> str:
         connection = http.client.HTTPConnection(self.address, timeout=REQUEST_TIMEOUT_SECONDS)
+        if self.ca_file:
+            context = ssl.create_default_context(cafile=self.ca_file)
+            connection = http.client.HTTPSConnection(self.address, timeout=REQUEST_TIMEOUT_SECONDS, context=context)
         try:
             connection.request(method, path, body and body.encode(), {"authorization": f"Bearer {self.token}"} if self.token else {})
             response = connection.getresponse()

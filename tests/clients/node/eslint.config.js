@@ -1,0 +1,6 @@
+// ESLint's recommended rules, for CommonJS scripts on Node.js.
+
+const js = require("@eslint/js");
+const globals = require("globals");
+
+module.exports = [js.configs.recommended, { languageOptions: { sourceType: "commonjs", globals: globals.node } }];
