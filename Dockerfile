@@ -37,7 +37,7 @@ LABEL org.opencontainers.image.title="Stele" \
 USER 65532:65532
 # Queries spill to /tmp. As a volume, it stays writable under a read-only root.
 VOLUME ["/var/lib/stele", "/tmp"]
-EXPOSE 8080
+EXPOSE 8080 5432
 ENTRYPOINT ["stele"]
 # These are options and not variables, because variables would also override the configuration files of other roles.
-CMD ["up", "--listen", "0.0.0.0:8080", "--dir", "/var/lib/stele"]
+CMD ["up", "--listen", "0.0.0.0:8080", "--pg-listen", "0.0.0.0:5432", "--dir", "/var/lib/stele"]

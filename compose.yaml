@@ -112,9 +112,11 @@ services:
     command: [gateway]
     environment:
       STELE_LISTEN: 0.0.0.0:8080
+      STELE_PG_LISTEN: 0.0.0.0:5432
       STELE_MASTERS: master:7700
-    # This example runs without authentication, so the port is published on loopback only.
-    ports: ["127.0.0.1:${STELE_PORT:-8080}:8080"]
+    # This example runs without authentication, so the ports are published on loopback only.
+    # A PostgreSQL on the host often has port 5432.
+    ports: ["127.0.0.1:${STELE_PORT:-8080}:8080", "127.0.0.1:${STELE_PG_PORT:-15432}:5432"]
     depends_on:
       tabletserver: {condition: service_healthy}
 

@@ -211,7 +211,7 @@ credentials: {}
 
 # ---- Network ----
 
-# The Service for clients. REST, SQL and the Bigtable API share its port.
+# The Service for clients. REST, the Bigtable API and Flight SQL share its port.
 service:
   type: ClusterIP
   port: 8080
@@ -220,6 +220,14 @@ service:
   loadBalancerSourceRanges: []
   annotations: {}
   labels: {}
+
+# The PostgreSQL wire protocol, as a second port of that Service. The password is a token, and TLS follows `tls.server`.
+# An ingress does not carry it. The settings `pg_max_connections` and `pg_idle_transaction_seconds` limit it.
+postgres:
+  enabled: true
+  port: 5432
+  # For the types NodePort and LoadBalancer. 0 lets Kubernetes choose.
+  nodePort: 0
 
 ingress:
   enabled: false
@@ -249,7 +257,7 @@ console:
 # Limits incoming connections. The pods of this release can always reach each other.
 networkPolicy:
   enabled: false
-  # NetworkPolicy peers that may reach the client port. The default is all pods of the namespace.
+  # NetworkPolicy peers that may reach the client ports. The default is all pods of the namespace.
   clients:
     - podSelector: {}
   # Cluster mode only. Peers that may reach the masters' port, for the console.

@@ -37,6 +37,7 @@ RESTORE = CLUSTER | {"master": {"restore": True}}
 STANDALONE_RESTORE = {"store": CLUSTER["store"], "standalone": {"restore": True}}
 PORTS = {"master": 7700, "tabletserver": 7710, "gateway": 8080, "standalone": 8080, "updater": 7720, "controller": 7730}
 STAGE_PORT = {"name": "stages", "containerPort": 7711}
+POSTGRES_PORT = {"name": "postgres", "containerPort": 5432}
 COMPONENT = "app.kubernetes.io/component"
 
 SHAPES = {"standalone": {}, "cluster": CLUSTER, "full": SECURE, "restore": RESTORE, "standalone-restore": STANDALONE_RESTORE}
@@ -150,7 +151,8 @@ def test_every_pod_is_limited_and_needs_no_shell(values):
         assert not {"command", "lifecycle"} & container.keys()
         if component in PORTS:
             stages = [STAGE_PORT] if component == "tabletserver" else []
-            assert container["ports"] == [{"name": "http", "containerPort": PORTS[component]}, *stages]
+            postgres = [POSTGRES_PORT] if component in ("gateway", "standalone") else []
+            assert container["ports"] == [{"name": "http", "containerPort": PORTS[component]}, *postgres, *stages]
             assert env(pod)["STELE_LISTEN"] == f"0.0.0.0:{PORTS[component]}"
             paths = [container[probe]["httpGet"]["path"] for probe in ("startupProbe", "livenessProbe", "readinessProbe")]
             assert paths == ["/healthz", "/healthz", "/readyz"]
@@ -169,7 +171,7 @@ def test_each_serving_pod_is_behind_exactly_one_scraped_service(values):
     assert all(service["metadata"]["labels"]["stele/metrics"] == "true" for service in services)
     for component, pod in pods(manifests).items():
         assert sum(selects(service["spec"]["selector"], pod) for service in services) == (component in PORTS), component
-    assert find(manifests, "Service", "stele")["spec"]["ports"] == [{"name": "http", "port": 8080, "targetPort": "http"}]
+    assert find(manifests, "Service", "stele")["spec"]["ports"][0] == {"name": "http", "port": 8080, "targetPort": "http"}
 
 
 @pytest.mark.parametrize("role", ["master", "tabletserver"])
@@ -321,6 +323,34 @@ def test_a_network_policy_without_clients_admits_only_the_release():
     assert all(selects(policy["podSelector"]["matchLabels"], pod) for pod in pods(render(FULL)).values())
 
 
+@pytest.mark.parametrize(("values", "role"), [({}, "standalone"), (CLUSTER, "gateway")])
+def test_the_postgres_port_is_on_by_default_and_only_where_clients_connect(values, role):
+    manifests = render(values | {"service": {"type": "NodePort"}, "postgres": {"port": 6543, "nodePort": 30432}})
+    assert {name: env(pod)["STELE_PG_LISTEN"] for name, pod in pods(manifests).items() if "STELE_PG_LISTEN" in env(pod)} == {
+        role: "0.0.0.0:5432"
+    }
+    assert find(manifests, "Service", "stele")["spec"]["ports"][1] == {
+        "name": "postgres",
+        "port": 6543,
+        "targetPort": "postgres",
+        "nodePort": 30432,
+    }
+
+
+# `helm upgrade --reuse-values` of an older release has no such section.
+@pytest.mark.parametrize("postgres", [{"enabled": False}, None])
+def test_a_disabled_postgres_port_is_nowhere(postgres):
+    manifests = render({"postgres": postgres, "networkPolicy": {"enabled": True}})
+    assert env(pods(manifests)["standalone"])["STELE_PG_LISTEN"] == "off"
+    assert "5432" not in json.dumps(manifests)
+
+
+@pytest.mark.parametrize("bad", ["postgres.port=8080", "postgres.port=0", "postgres.nodePort=30432"])
+def test_a_bad_postgres_value_fails_with_its_name(bad):
+    done = template({}, "--set", bad)
+    assert done.returncode != 0 and bad.split("=")[0] in done.stderr.replace("/", "."), done.stderr
+
+
 def test_a_stage_worker_has_a_fixed_port_and_a_spill_volume():
     manifests = render(CLUSTER | {"listenAddress": "[::]", "tabletserver": {"spill": {"sizeLimit": "8Gi"}}})
     pod = pods(manifests)["tabletserver"]
@@ -343,7 +373,7 @@ def test_a_network_policy_admits_only_the_release_to_stage_workers():
     own, *others = find(manifests, "NetworkPolicy", "stele")["spec"]["ingress"]
     release = own["from"][0]["podSelector"]["matchLabels"]
     assert "ports" not in own and all(selects(release, pods(manifests)[role]) for role in ("gateway", "updater", "tabletserver"))
-    assert [port["port"] for rule in others for port in rule["ports"]] == [8080, 7700, "http"]
+    assert [port["port"] for rule in others for port in rule["ports"]] == [8080, 5432, 7700, "http"]
 
 
 def test_the_console_service_reaches_unready_masters_and_is_not_scraped():
@@ -463,7 +493,7 @@ def schema_settings(role):
     [
         ("master", "Master", {"listen", "advertise", "masters", "bootstrap", "data_dir", "store"}),
         ("tabletserver", "Tablet server", {"listen", "advertise", "masters", "data_dir", "store", "stage_listen", "spill_dir"}),
-        ("gateway", "Gateway", {"listen", "masters", "name", "spill_dir", "pod_runners"}),
+        ("gateway", "Gateway", {"listen", "masters", "name", "spill_dir", "pod_runners", "pg_listen"}),
     ],
 )
 def test_the_schema_has_every_setting_of_a_role(role, heading, set_by_chart):

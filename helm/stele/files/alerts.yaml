@@ -88,9 +88,9 @@ groups:
       - alert: SteleWritesRejected
         expr: |
           sum by (namespace, job) (rate(stele_http_requests_total{
-            job!="", method!="GET", route=~".*/(rows|ingest|row/check|row/modify)|.*(MutateRows?|WriteRow)", status=~"429|503"}[5m]))
+            job!="", method!="GET", route=~".*/(rows|ingest|row/check|row/modify|write|DoPut)|.*(MutateRows?|WriteRow)", status=~"429|503"}[5m]))
           / sum by (namespace, job) (rate(stele_http_requests_total{
-            job!="", method!="GET", route=~".*/(rows|ingest|row/check|row/modify)|.*(MutateRows?|WriteRow)"}[5m])) > 0.01
+            job!="", method!="GET", route=~".*/(rows|ingest|row/check|row/modify|write|DoPut)|.*(MutateRows?|WriteRow)"}[5m])) > 0.01
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -14,6 +14,9 @@
     {{- $_ := set $env "OTEL_TRACES_SAMPLER_ARG" (toJson $all.tracing.sampleRatio) -}}
   {{- end -}}
 {{- end -}}
+{{- if eq .component (include "stele.clientComponent" .root) -}}
+  {{- $_ := set $env "STELE_PG_LISTEN" (($all.postgres).enabled | default false | ternary (printf "%s:5432" $all.listenAddress) "off") -}}
+{{- end -}}
 {{- with .values.spill -}}
   {{- /* The kubelet evicts a pod whose emptyDir is full. A query that reaches `spill_bytes` fails alone. */ -}}
   {{- $_ := set $env "STELE_SPILL_DIR" "/var/spill/stele" -}}

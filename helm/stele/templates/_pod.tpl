@@ -81,6 +81,10 @@ spec:
       ports:
         - name: http
           containerPort: {{ .port }}
+        {{- if and ($root.Values.postgres).enabled (eq .component (include "stele.clientComponent" $root)) }}
+        - name: postgres
+          containerPort: 5432
+        {{- end }}
         {{- with .stagePort }}
         - name: stages
           containerPort: {{ . }}

@@ -20,9 +20,12 @@ spec:
             matchLabels:
               {{- include "stele.selectorLabels" . | nindent 14 }}
     {{- with .Values.networkPolicy.clients }}
-    # Only gateways and the standalone pod listen on this port.
+    # Only gateways and the standalone pod listen on these ports.
     - ports:
         - port: 8080
+        {{- if ($.Values.postgres).enabled }}
+        - port: 5432
+        {{- end }}
       from:
         {{- toYaml . | nindent 8 }}
     {{- end }}

@@ -26,3 +26,11 @@ spec:
       {{- with .Values.service.nodePort }}
       nodePort: {{ int . }}
       {{- end }}
+    {{- if (.Values.postgres).enabled }}
+    - name: postgres
+      port: {{ int .Values.postgres.port }}
+      targetPort: postgres
+      {{- with .Values.postgres.nodePort }}
+      nodePort: {{ int . }}
+      {{- end }}
+    {{- end }}

@@ -150,6 +150,14 @@
 {{- if and $all.service.nodePort (eq $all.service.type "ClusterIP") }}
   {{- fail "service.nodePort has no effect with service.type=ClusterIP: use the type NodePort or LoadBalancer" }}
 {{- end }}
+{{- with $all.postgres }}
+  {{- if and .nodePort (or (not .enabled) (eq $all.service.type "ClusterIP")) }}
+    {{- fail "postgres.nodePort needs postgres.enabled, and service.type NodePort or LoadBalancer: set both, or remove it" }}
+  {{- end }}
+  {{- if and .enabled (eq (int .port) (int $all.service.port)) }}
+    {{- fail "postgres.port equals service.port, but both are ports of one Service: change one of them" }}
+  {{- end }}
+{{- end }}
 {{- if and $all.service.loadBalancerSourceRanges (ne $all.service.type "LoadBalancer") }}
   {{- fail "service.loadBalancerSourceRanges needs service.type=LoadBalancer: change the type, or remove it" }}
 {{- end }}
