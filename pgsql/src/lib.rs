@@ -8,10 +8,12 @@
 //! - `functions`: text, JSON, list and aggregate functions, and the function names of other databases.
 //! - `sets`: `ARRAY(SELECT …)`, correlated `VALUES`, sliding frames and `median`.
 //! - `session_values`: `current_user` and the other session information functions.
+//! - [`client`]: text forms, session time zones and column types for PostgreSQL clients.
 //! - `inventory`: lists every function, so that a plan can be sent to another process.
 //! - `written`: the differences from version 1 that show only in the statement as written.
 //! - `deviations`: finds the constructs whose values can still differ from PostgreSQL's, for the linter.
 
+pub mod client;
 mod deviations;
 mod functions;
 mod grammar;

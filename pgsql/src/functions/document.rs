@@ -199,6 +199,12 @@ impl Jsonb {
     }
 }
 
+/// A document as PostgreSQL prints a `jsonb`. `None` if it is not a valid `jsonb`.
+#[must_use]
+pub fn jsonb_text(document: &str) -> Option<String> {
+    Jsonb::parse(document).ok().map(|value| value.to_string())
+}
+
 impl fmt::Display for Jsonb {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let separator = |at: usize| if at == 0 { "" } else { ", " };

@@ -37,6 +37,7 @@ use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, Operator, ScalarUDF};
 use datafusion::sql::sqlparser::ast::{Statement, VisitMut};
 pub(crate) use distinct_order::self_sorting_variants;
+pub use document::jsonb_text;
 use row_function::{RowFunction, is_binary, is_list, is_text};
 pub(crate) use set_returning::returns_sets;
 use std::sync::Arc;

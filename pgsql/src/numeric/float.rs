@@ -14,7 +14,7 @@ pub(super) fn to_real(value: f64) -> Option<f64> {
 }
 
 /// Parses a number, `NaN` or `Infinity`. `None` for other text, and on overflow or underflow.
-pub(super) fn parse(text: &str, is_real: bool) -> Option<f64> {
+pub fn parse(text: &str, is_real: bool) -> Option<f64> {
     let text = text.trim_ascii();
     let value = if is_real { f64::from(text.parse::<f32>().ok()?) } else { text.parse::<f64>().ok()? };
     let is_out_of_range = (value == 0.0 || value.is_infinite()) && Digits::parse(text).is_some_and(|digits| !digits.is_zero());
@@ -22,7 +22,7 @@ pub(super) fn parse(text: &str, is_real: bool) -> Option<f64> {
 }
 
 /// The shortest text that parses to the same value, such as `2`, `0.1` or `1e+17`.
-pub(super) fn to_text(value: f64, is_real: bool) -> String {
+pub fn to_text(value: f64, is_real: bool) -> String {
     if value.is_nan() {
         return "NaN".to_owned();
     }

@@ -15,11 +15,21 @@ const WIDEST_ARGUMENT: [&str; 7] = ["abs", "coalesce", "greatest", "least", "mod
 /// Aggregate and window functions whose result has the type of their first argument.
 const FIRST_ARGUMENT: [&str; 8] = ["any_value", "first_value", "lag", "last_value", "lead", "max", "min", "nth_value"];
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum IntegerType {
+/// The type of an integer expression in PostgreSQL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum IntegerType {
+    /// 32 bits.
     Integer,
+    /// 64 bits.
     Bigint,
+    /// A sum of bigints.
     Numeric,
+}
+
+/// The type of an integer column of a plan that has not been analyzed.
+#[must_use]
+pub fn integer_type(plan: &LogicalPlan, column: usize) -> IntegerType {
+    Tracer::default().column(plan, column)
 }
 
 /// Whether an integer expression over these inputs is a `numeric` in PostgreSQL.

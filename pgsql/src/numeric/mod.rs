@@ -37,6 +37,8 @@ mod zeros;
 
 use crate::parts::Parts;
 pub(crate) use corrections::corrections;
+pub use float::{parse as parse_float, to_text as float_text};
+pub use integer_type::{IntegerType, integer_type};
 pub(crate) use internal::internal_functions;
 pub use internal::{fixed_type, functions_of_type};
 use std::sync::Arc;

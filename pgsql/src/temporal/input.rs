@@ -24,7 +24,12 @@ pub(super) fn wall_clock(text: &str) -> Outcome<i64> {
 
 /// Parses a `timestamptz`. Without a zone it is in UTC.
 pub(super) fn instant(text: &str) -> Outcome<i64> {
-    read(text, "timestamp", "2026-01-31 23:00:00+01", |fields| Some(fields.zone.unwrap_or(Zone::UTC).instant(fields.local()?)))
+    instant_in(text, Zone::UTC)
+}
+
+/// Parses a `timestamptz`. Without a zone it is in `zone`.
+pub(super) fn instant_in(text: &str, zone: Zone) -> Outcome<i64> {
+    read(text, "timestamp", "2026-01-31 23:00:00+01", |fields| Some(fields.zone.unwrap_or(zone).instant(fields.local()?)))
 }
 
 /// The position of an English name, or of its first three letters.

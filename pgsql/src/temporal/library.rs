@@ -97,6 +97,11 @@ pub(super) fn series(inclusive: bool) -> Function {
 }
 
 fn steps(a: Row<'_>, inclusive: bool) -> Outcome<Out> {
+    steps_by(a, inclusive, Interval::after)
+}
+
+/// A series in which `advance` adds the step to a timestamp.
+pub(super) fn steps_by(a: Row<'_>, inclusive: bool, advance: impl Fn(Interval, i64) -> Outcome<i64>) -> Outcome<Out> {
     let (mut at, end, step) = (a.int(0), a.int(1), a.interval(2));
     if step.length() == 0 {
         return Err("the step of generate_series must not be zero".to_owned());
@@ -105,7 +110,7 @@ fn steps(a: Row<'_>, inclusive: bool) -> Outcome<Out> {
     // One element more than the limit makes the builder report it.
     while series.len() <= MAX_SERIES_ELEMENTS && (if at == end { inclusive } else { (at < end) == forward }) {
         series.push(at);
-        at = step.after(at)?;
+        at = advance(step, at)?;
     }
     Ok(Out::Series(series))
 }

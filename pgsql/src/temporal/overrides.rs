@@ -13,7 +13,11 @@ use std::sync::Arc;
 
 /// The functions.
 pub(super) fn all() -> Vec<ScalarUDF> {
-    vec![Now(Signature::nullary(Volatility::Stable)).into(), Coalesce(coalesce()).into(), Coalesce(nvl()).into()]
+    vec![now(), Coalesce(coalesce()).into(), Coalesce(nvl()).into()]
+}
+
+pub(super) fn now() -> ScalarUDF {
+    Now(Signature::nullary(Volatility::Stable)).into()
 }
 
 /// The start of the query.

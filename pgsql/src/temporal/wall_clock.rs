@@ -53,6 +53,17 @@ pub(super) fn resolve(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     })
 }
 
+/// Whether a column of a plan that has not been analyzed is a `timestamp` without time zone.
+#[must_use]
+pub fn is_wall_clock(plan: &LogicalPlan, column: usize) -> bool {
+    matches!(Tracer { steps: 0 }.column(plan, column), Ok(Some(Kind::WallClock)))
+}
+
+/// Whether an expression of `node` is a `timestamptz` or a stored timestamp.
+pub(super) fn is_instant(expr: &Expr, node: &LogicalPlan, schema: &DFSchema) -> bool {
+    matches!(Tracer { steps: 0 }.expr(expr, node, schema), Ok(Some(Kind::Zoned | Kind::Stored)))
+}
+
 /// The timestamp whose kind decides the value of an expression.
 fn operand<'a>(expr: &'a Expr, schema: &DFSchema) -> Option<&'a Expr> {
     match expr {

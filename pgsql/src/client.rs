@@ -1,0 +1,8 @@
+//! Support for PostgreSQL clients: the text forms of values, session time zones, and the types that PostgreSQL gives to columns.
+
+pub use crate::functions::jsonb_text;
+pub use crate::numeric::{IntegerType, float_text, integer_type, parse_float};
+pub use crate::temporal::client_text::{
+    SessionZone, date_text, interval_text, parse_date, parse_interval, parse_time, parse_timestamp, time_text, timestamp_text,
+};
+pub use crate::temporal::{is_wall_clock, localize};
