@@ -4,7 +4,7 @@ use axum::http::HeaderValue;
 use axum::http::header::CONTENT_SECURITY_POLICY;
 use axum::response::Response;
 use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
+use base64::prelude::BASE64_STANDARD_NO_PAD;
 use common::{Error, Result};
 use protocol::config::AuthConfig;
 use std::borrow::Cow;
@@ -12,7 +12,7 @@ use std::borrow::Cow;
 /// Makes a browser ask for a password.
 pub(super) const BASIC_CHALLENGE: &str = "Basic realm=\"stele: use a token as the password\"";
 
-/// The token of an `Authorization` header. Browsers repeat Basic credentials by themselves, so only static pages accept those.
+/// The token of an `Authorization` header. Browsers repeat Basic credentials by themselves, so no data route accepts those.
 pub(super) fn token(header: Option<&HeaderValue>, accepts_basic: bool) -> Result<Cow<'_, str>> {
     let missing = "the request has no token: run `stele login`, set STELE_TOKEN, or send the header `Authorization: Bearer TOKEN`";
     let found = header.and_then(|header| str::from_utf8(header.as_bytes()).ok()?.split_once(' ')).and_then(|(scheme, value)| {
@@ -24,8 +24,16 @@ pub(super) fn token(header: Option<&HeaderValue>, accepts_basic: bool) -> Result
     found.ok_or_else(|| Error::unauthenticated(missing))
 }
 
+/// The `Authorization` header that presents `token`.
+pub(super) fn bearer(token: &str) -> Option<HeaderValue> {
+    let mut header = HeaderValue::try_from(format!("Bearer {token}")).ok()?;
+    header.set_sensitive(true);
+    Some(header)
+}
+
+/// Go's Flight client sends no padding.
 fn basic_password(encoded: &str) -> Option<String> {
-    Some(String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()?.split_once(':')?.1.to_owned())
+    Some(String::from_utf8(BASE64_STANDARD_NO_PAD.decode(encoded.trim_end_matches('=')).ok()?).ok()?.split_once(':')?.1.to_owned())
 }
 
 /// The `WWW-Authenticate` header of a 401. It names the OIDC provider, so that a login needs no public route.

@@ -2,18 +2,17 @@
 
 use super::context::{Context, Source, Usage, missing_table};
 use super::credentials;
+use super::held_body::hold_until_end;
 use super::route::Route;
 use super::rules::Rule;
 use super::state::Gate;
 use auth::audit::{Entry, Event, Kind};
-use auth::{Directory, Identity, Permit};
-use axum::body::{Body, HttpBody};
+use auth::{Directory, Identity};
 use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use common::{Error, ErrorKind, Result};
-use futures::StreamExt;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::Code;
@@ -48,7 +47,11 @@ impl Gate {
         let identity = self.authenticate(&route, &directory, header.as_ref()).await?;
         let context = self.admit(&route, &identity, &directory)?;
         let action = if route.is_admin_action() { Some(Box::pin(self.begin_action(&route, &identity)).await) } else { None };
-        let response = context.clone().scope(handler(request)).await;
+        let mut response = context.clone().scope(handler(request)).await;
+        if route.rule == Some(Rule::Handshake) {
+            let bearer = credentials::bearer(&credentials::token(header.as_ref(), true)?);
+            response.headers_mut().extend(bearer.map(|bearer| (AUTHORIZATION, bearer)));
+        }
         let Usage { reads, object, permits, .. } = context.take_usage();
         self.audit_outcome(&route, &identity, action, object, status_of(&response));
         if !reads.is_empty() {
@@ -71,13 +74,20 @@ impl Gate {
         Ok(response)
     }
 
-    async fn authenticate(&self, route: &Route<'_>, directory: &Directory, header: Option<&HeaderValue>) -> Result<Arc<Identity>> {
-        let outcome = match credentials::token(header, route.rule == Some(Rule::ApiDocs)) {
+    pub(super) async fn authenticate(
+        &self,
+        route: &Route<'_>,
+        directory: &Directory,
+        header: Option<&HeaderValue>,
+    ) -> Result<Arc<Identity>> {
+        let outcome = match credentials::token(header, matches!(route.rule, Some(Rule::ApiDocs | Rule::Handshake))) {
             Ok(token) => self.authenticator.authenticate(directory, &token).await,
             Err(e) => Err(e),
         };
         let event = match &outcome {
-            Ok(identity) if identity.mark_used() || route.rule == Some(Rule::Login) => route.event(Kind::Login, Some(identity), None),
+            Ok(identity) if identity.mark_used() || matches!(route.rule, Some(Rule::Login | Rule::Handshake)) => {
+                route.event(Kind::Login, Some(identity), None)
+            }
             Err(e) if e.kind == ErrorKind::Unauthenticated => route.event(Kind::Denial, None, Some(e.kind.row().http)),
             _ => return outcome,
         };
@@ -85,7 +95,7 @@ impl Gate {
         outcome
     }
 
-    fn admit(self: &Arc<Self>, route: &Route<'_>, identity: &Arc<Identity>, directory: &Arc<Directory>) -> Result<Arc<Context>> {
+    pub(super) fn admit(self: &Arc<Self>, route: &Route<'_>, identity: &Arc<Identity>, directory: &Arc<Directory>) -> Result<Arc<Context>> {
         let (name, caller) = (&identity.principal.name, || self.sql.caller_for(Some(identity.principal.clone())));
         route.authorize(caller).inspect_err(|e| self.audit_outcome(route, identity, None, None, e.kind.row().http))?;
         let context = Context::new(Source::Client { gate: self.clone(), identity: identity.clone(), directory: directory.clone() });
@@ -103,7 +113,7 @@ impl Gate {
     }
 
     /// Writes the audit row ahead of an action, so that neither a crash nor a disconnect hides the action.
-    async fn begin_action(&self, route: &Route<'_>, identity: &Identity) -> Box<Entry> {
+    pub(super) async fn begin_action(&self, route: &Route<'_>, identity: &Identity) -> Box<Entry> {
         let (entry, ticket) = self.audit.begin(route.event(Kind::Admin, Some(identity), None));
         if !self.audit.is_durable_within(ticket, ACTION_AUDIT_TIMEOUT).await {
             let Event { principal, action, object, .. } = &entry.event;
@@ -112,7 +122,14 @@ impl Gate {
         Box::new(entry)
     }
 
-    fn audit_outcome(&self, route: &Route<'_>, identity: &Identity, action: Option<Box<Entry>>, object: Option<String>, status: u16) {
+    pub(super) fn audit_outcome(
+        &self,
+        route: &Route<'_>,
+        identity: &Identity,
+        action: Option<Box<Entry>>,
+        object: Option<String>,
+        status: u16,
+    ) {
         let is_denial = status == StatusCode::FORBIDDEN;
         if !is_denial && action.is_none() {
             return;
@@ -127,7 +144,7 @@ impl Gate {
         }
     }
 
-    async fn audit_reads(&self, event: Event, reads: Vec<(String, Vec<String>)>) -> Result<()> {
+    pub(super) async fn audit_reads(&self, event: Event, reads: Vec<(String, Vec<String>)>) -> Result<()> {
         let tickets: Vec<_> =
             reads.into_iter().map(|(object, columns)| self.audit.record(Event { object, columns, ..event.clone() })).collect();
         for ticket in tickets {
@@ -165,16 +182,4 @@ fn status_of(response: &Response) -> u16 {
     let is_denied = |code: &HeaderValue| Code::from_bytes(code.as_bytes()) == Code::PermissionDenied;
     let is_denied_call = is_grpc(response) && response.headers().get("grpc-status").is_some_and(is_denied);
     if is_denied_call { StatusCode::FORBIDDEN } else { response.status() }.as_u16()
-}
-
-/// Keeps a streamed response counted as running. The Bigtable API has finished its work before it responds.
-fn hold_until_end(response: Response, permits: Vec<Permit>) -> Response {
-    if permits.is_empty() || is_grpc(&response) || response.body().size_hint().exact().is_some() {
-        return response;
-    }
-    let hold = move |chunk| {
-        let _held = &permits;
-        chunk
-    };
-    response.map(|body| Body::from_stream(body.into_data_stream().map(hold)))
 }

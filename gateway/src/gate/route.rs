@@ -38,6 +38,11 @@ impl<'a> Route<'a> {
         }
     }
 
+    /// A request without an HTTP route. The audit log calls it `action`.
+    pub fn direct(rule: Rule, action: &'a str, address: Option<IpAddr>) -> Self {
+        Self { rule: Some(rule), template: action, method: Method::POST, uri: Uri::default(), address }
+    }
+
     /// The path parameters, decoded as for the handler.
     fn parameters(&self) -> impl Iterator<Item = (&str, Cow<'_, str>)> {
         let segments = self.template.split('/').zip(self.uri.path().split('/'));
@@ -68,7 +73,7 @@ impl<'a> Route<'a> {
             return Err(Error::denied(format!("no access rule allows {}: see /docs for the methods of this path", self.action())));
         };
         match rule {
-            Rule::Probe | Rule::ConsoleFile | Rule::ApiDocs | Rule::Login | Rule::Authenticated => Ok(()),
+            Rule::Probe | Rule::ConsoleFile | Rule::ApiDocs | Rule::Login | Rule::Handshake | Rule::Authenticated => Ok(()),
             Rule::Handler | Rule::HandlerRows | Rule::HandlerChange => Ok(()),
             Rule::Metrics => caller().require(Right::Monitor),
             Rule::Compile | Rule::Apply => caller().require(Right::Deploy),

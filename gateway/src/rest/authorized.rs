@@ -73,6 +73,7 @@ pub struct TableReader {
 }
 
 impl TableReader {
+    /// Finds the table, and checks that the current request may read its rows.
     pub async fn open(app: &App, name: &str) -> Result<Self> {
         let (caller, table) = find_table(app, name, |caller| caller.require_on(Right::Read, name)).await?;
         table.spec.check_stores_rows()?;

@@ -1,8 +1,8 @@
 //! Passes a request through the access gate, and renders a refusal for REST or gRPC.
 
 use super::problem::ApiError;
-use crate::bigtable;
 use crate::gate::Gate;
+use crate::grpc;
 use axum::extract::Request;
 use axum::http::header::WWW_AUTHENTICATE;
 use axum::response::{IntoResponse, Response};
@@ -21,8 +21,8 @@ pub(super) fn serve<F: Future<Output = Response>>(
 }
 
 fn refusal(gate: &Gate, template: Option<&str>, error: Error) -> Response {
-    if template.is_some_and(|template| template.starts_with("/google.bigtable.")) {
-        return bigtable::status_of_call(&error).into_http();
+    if let Some(status) = template.and_then(|template| grpc::refusal(template, &error)) {
+        return status.into_http();
     }
     let challenge = (error.kind == ErrorKind::Unauthenticated).then(|| [(WWW_AUTHENTICATE, gate.challenge(template))]);
     (challenge, ApiError(error)).into_response()

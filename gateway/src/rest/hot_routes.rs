@@ -29,6 +29,7 @@ use tower::ServiceExt;
 const MIDDLEWARE_HEADERS: [&str; 5] = [TIMEOUT_HEADER, USER_HEADER, MESSAGE_HEADER, COMMIT_HEADER, "content-encoding"];
 /// The largest SQL request that is dispatched here. The budget of JSON bodies does not count a body of this size.
 const MAX_SQL_BODY_BYTES: u64 = 16 << 10;
+const READ_ROWS: &str = "/google.bigtable.v2.Bigtable/ReadRows";
 
 /// Everything that a listener serves.
 pub(crate) struct Routes {
@@ -39,6 +40,8 @@ pub(crate) struct Routes {
 struct HotRoutes {
     app: Arc<App>,
     gate: Arc<Gate>,
+    /// The gRPC services, without middleware.
+    grpc: Router,
     policy: Policy,
     budget: Arc<Admission>,
     /// Set during the shutdown delay, which the router announces.
@@ -50,6 +53,7 @@ enum HotRoute {
     Row,
     Rows,
     Sql,
+    ReadRows,
 }
 
 impl From<Router> for Routes {
@@ -65,6 +69,7 @@ impl Routes {
     /// `InvalidArgument` if an entry of `allowed_hosts` is not a host name.
     pub(crate) fn new(
         router: Router,
+        grpc: Router,
         app: Arc<App>,
         gate: Arc<Gate>,
         listen: SocketAddr,
@@ -73,7 +78,7 @@ impl Routes {
     ) -> Result<Self> {
         Ok(Self {
             router,
-            hot: Some(HotRoutes { app, gate, policy: Policy::new(listen, allowed_hosts)?, budget: json::budget(), is_closing }),
+            hot: Some(HotRoutes { app, gate, grpc, policy: Policy::new(listen, allowed_hosts)?, budget: json::budget(), is_closing }),
         })
     }
 
@@ -108,6 +113,9 @@ impl HotRoutes {
                 let (name, query) = (table_name(head.uri.path()), head.uri.query().unwrap_or_default());
                 rows::read_range(app, name, query, &head.headers).await.into_response()
             }),
+            HotRoute::ReadRows => {
+                self.serve(READ_ROWS, request, |request| self.grpc.clone().oneshot(request).map(IntoResponse::into_response))
+            }
             HotRoute::Sql => {
                 json::attach_budget(self.budget.clone(), &mut request);
                 self.serve(isolated::SQL_ROUTE, request, move |request| async move {
@@ -154,6 +162,8 @@ impl HotRoute {
                 (_, "rows") => Self::Rows,
                 _ => return None,
             }
+        } else if method == Method::POST && uri.path() == READ_ROWS {
+            Self::ReadRows
         } else {
             let is_short = request.body().size_hint().exact().is_some_and(|bytes| bytes <= MAX_SQL_BODY_BYTES);
             (method == Method::POST && uri.path() == isolated::SQL_ROUTE && uri.query().is_none() && is_short).then_some(Self::Sql)?
