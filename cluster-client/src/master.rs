@@ -150,5 +150,6 @@ fn is_idempotent(command: &Command) -> bool {
             | Command::RegisterServer
             | Command::Begin { .. }
             | Command::TakeNotice { .. }
+            | Command::TableAdmin { .. }
     )
 }

@@ -5,9 +5,11 @@
 //! column's data can never come back under a new column of the same name.
 
 mod alter;
+mod change_stream;
 mod column_note;
 mod columnar;
 mod diff;
+mod family_type;
 mod gc;
 mod key_part;
 mod key_role;
@@ -21,14 +23,16 @@ mod subject;
 mod table;
 
 pub use crate::value::{arrow_field, arrow_type, is_json, is_uuid};
+pub use change_stream::ChangeStreamSpec;
 pub use column_note::ColumnNote;
+pub use family_type::FamilyType;
 pub use gc::GcRule;
 pub use key_part::KeyPartSpec;
 pub use key_role::{PartRole, Salt};
 pub use keyspec::{DATA_PREFIX, HIDDEN_PREFIX, KeyPart, KeySchema};
 pub use limits::{MAX_COLUMNS, MAX_FAMILIES, MAX_GC_RULE_DEPTH, MAX_GC_RULE_SIZE, MAX_SPLIT_VALUE_DEPTH};
-pub use names::check_table_name;
+pub use names::{check_family_name, check_table_name};
 pub use spec::{ColumnSpec, CompactionKind, DATA_FAMILY, FamilySpec, TableSpec, UNDECLARED_FAMILY, VIEW_KEY_PART};
 pub use stored::{ROW_MARKER, StoredQualifier};
 pub use subject::SubjectSpec;
-pub use table::{Column, Family, Table, TableKind};
+pub use table::{Column, Family, RestoreOrigin, Table, TableKind};

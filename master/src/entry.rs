@@ -25,6 +25,7 @@ pub struct Entry {
 
 /// The operation in an entry: a client's command or the leader's own change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "entries are decoded and applied in small batches")]
 pub enum Operation {
     /// A client's command, as its JSON document.
     Command(AsJson<Command>),

@@ -19,7 +19,7 @@ const HOURLY_SLICE_AGE: Duration = Duration::from_secs(48 * 3600);
 pub(crate) fn max_age(rule: &GcRule) -> Option<u64> {
     match rule {
         GcRule::KeepAll | GcRule::MaxVersions(_) => None,
-        GcRule::MaxAgeSeconds(s) => Some(*s),
+        GcRule::MaxAgeSeconds(_) | GcRule::MaxAgeMicros(_) => rule.max_age(),
         GcRule::Union(rules) => rules.iter().filter_map(max_age).min(),
         GcRule::Intersection(rules) => rules.iter().map(max_age).collect::<Option<Vec<_>>>()?.into_iter().max(),
     }

@@ -36,19 +36,42 @@ impl Table {
         Ok(Self { families, columns, schema_version: self.schema_version.next(), spec: spec.clone(), ..self.clone() })
     }
 
+    /// Removes a family, which hides its cells. A later family of the same name gets a new id, and so starts empty.
+    ///
+    /// # Errors
+    /// `NotFound`; `FailedPrecondition` if the table is append-only, or its spec needs the family.
+    pub fn drop_family(&mut self, name: &str) -> Result<()> {
+        let id = self.family(name).ok_or_else(|| Error::not_found(format!("table '{}' has no family '{name}'", self.name)))?.id;
+        let refuse = |reason: &str| Err(Error::refused(format!("cannot drop family '{name}' of table '{}': {reason}", self.name)));
+        if self.spec.append_only {
+            return refuse("the table is append-only");
+        }
+        let mut spec = self.spec.clone();
+        spec.families.remove(name);
+        if spec.family_names().iter().any(|needed| needed == name) || (!self.key.is_empty() && id == self.marker_family()) {
+            return refuse("it holds declared columns or attributes; delete its cells instead");
+        }
+        self.spec = spec;
+        self.families.retain(|family| family.id != id);
+        self.last_dropped_family = self.last_dropped_family.max(Some(id));
+        Ok(())
+    }
+
     /// The existing families with the GC rules of `spec`, followed by its new families.
     fn redeclared_families(&self, spec: &TableSpec) -> Vec<Family> {
         let positions: BTreeMap<&str, usize> = self.families.iter().enumerate().map(|(i, f)| (f.name.as_str(), i)).collect();
-        let mut last = self.families.iter().map(|f| f.id.0).max().unwrap_or_default();
+        let mut last = self.last_family_id().0;
         let mut families = self.families.clone();
         for name in spec.family_names() {
             let declared = spec.families.get(&name);
             let (gc, hidden) = declared.map_or((GcRule::default(), false), |f| (f.gc.clone().unwrap_or_default(), f.hidden));
+            let value_type = spec.family_type(&name);
             if let Some(position) = positions.get(name.as_str()) {
                 families[*position].gc = gc;
+                families[*position].value_type = value_type;
             } else {
                 last += 1;
-                families.push(Family { id: FamilyId(last), name, gc, hidden });
+                families.push(Family { id: FamilyId(last), name, gc, hidden, value_type });
             }
         }
         families
@@ -104,6 +127,13 @@ fn hidden_cells(column: &ColumnSpec) -> String {
 fn check_form(old: &TableSpec, new: &TableSpec) -> Result<(), String> {
     let stays =
         |what: &str| Err(format!("its {what} cannot change, as existing rows are stored by it: keep the old one, or create another table"));
+    if old.bigtable != new.bigtable {
+        let remedy = old.bigtable.as_ref().map_or_else(|| "remove it".to_owned(), |name| format!("write `bigtable: {name}`"));
+        return Err(format!("`bigtable` cannot change: {remedy}"));
+    }
+    if let Some(family) = old.family_names().iter().find(|name| old.family_aggregate(name) != new.family_aggregate(name)) {
+        return Err(format!("the aggregate type of family '{family}' cannot change: keep its value_type, or add another family"));
+    }
     if old.key != new.key {
         return stays("key");
     }
@@ -166,6 +196,17 @@ mod tests {
         let log = new.family("log").unwrap();
         assert_eq!((log.id, &log.gc), (new.column("d").unwrap().family, &GcRule::MaxVersions(3)));
         assert!(new.schema_version > old.schema_version && new.spec == wanted && new.id == old.id);
+    }
+
+    #[test]
+    fn the_id_of_a_dropped_family_is_not_reused() {
+        let with_log = spec(json!({"families": {"log": {}}}));
+        let mut table = table().redeclared(&with_log).unwrap();
+        let dropped = table.family("log").unwrap().id;
+        table.drop_family("log").unwrap();
+        assert!(table.family("log").is_none() && table.last_family_id() == dropped);
+        assert!(table.redeclared(&with_log).unwrap().family("log").unwrap().id > dropped);
+        assert!(table.drop_family("data").is_err() && table.drop_family("attrs").is_err());
     }
 
     #[test]

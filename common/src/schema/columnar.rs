@@ -42,7 +42,7 @@ impl Table {
             if Some(family.id) == self.undeclared {
                 fields.push(map_field(&family.name, DataType::Utf8, DataType::Utf8));
             } else if self.key.is_empty() {
-                fields.push(map_field(&family.name, DataType::Binary, DataType::Binary));
+                fields.push(map_field(family.column_name(), DataType::Binary, DataType::Binary));
             }
         }
         if hidden {

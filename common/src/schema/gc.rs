@@ -18,6 +18,8 @@ pub enum GcRule {
     Union(Vec<GcRule>),
     /// Expires a cell only if all of these rules do.
     Intersection(Vec<GcRule>),
+    /// As `max_age_seconds`, in microseconds.
+    MaxAgeMicros(u64),
 }
 
 impl Default for GcRule {
@@ -34,6 +36,7 @@ impl GcRule {
             Self::KeepAll => false,
             Self::MaxVersions(n) => newer >= u64::from(*n),
             Self::MaxAgeSeconds(s) => age_micros > i64::try_from(s.saturating_mul(1_000_000)).unwrap_or(i64::MAX),
+            Self::MaxAgeMicros(micros) => age_micros > i64::try_from(*micros).unwrap_or(i64::MAX),
             Self::Union(rules) => rules.iter().any(|r| r.condemns(newer, age_micros)),
             Self::Intersection(rules) => !rules.is_empty() && rules.iter().all(|r| r.condemns(newer, age_micros)),
         }
@@ -45,6 +48,7 @@ impl GcRule {
         match self {
             Self::KeepAll | Self::MaxVersions(_) => None,
             Self::MaxAgeSeconds(age) => Some(*age),
+            Self::MaxAgeMicros(micros) => Some(micros.div_ceil(1_000_000)),
             Self::Union(rules) => rules.iter().filter_map(Self::max_age).min(),
             Self::Intersection(rules) => rules.iter().map(Self::max_age).collect::<Option<Vec<_>>>()?.into_iter().max(),
         }
@@ -55,7 +59,7 @@ impl GcRule {
     pub fn looks_at_age(&self) -> bool {
         match self {
             Self::KeepAll | Self::MaxVersions(_) => false,
-            Self::MaxAgeSeconds(_) => true,
+            Self::MaxAgeSeconds(_) | Self::MaxAgeMicros(_) => true,
             Self::Union(rules) | Self::Intersection(rules) => rules.iter().any(Self::looks_at_age),
         }
     }
@@ -73,7 +77,7 @@ impl GcRule {
     }
 
     /// An equivalent rule of at most two levels: the disjunctive normal form, with one term for each version count at which the
-    /// maximum age falls. An invalid rule is returned unchanged.
+    /// maximum age falls. Ages are rounded up to whole seconds. An invalid rule is returned unchanged.
     #[must_use]
     pub fn flattened(&self) -> Self {
         if self.check().is_err() {
@@ -96,6 +100,10 @@ impl GcRule {
         if terms.len() > 1 { Self::Union(terms) } else { terms.pop().unwrap_or(Self::KeepAll) }
     }
 
+    pub(super) fn has_micros(&self) -> bool {
+        matches!(self, Self::MaxAgeMicros(_)) || self.operands().iter().any(Self::has_micros)
+    }
+
     fn operands(&self) -> &[Self] {
         match self {
             Self::Union(rules) | Self::Intersection(rules) => rules,
@@ -116,6 +124,7 @@ impl GcRule {
             Self::MaxVersions(n) if newer >= *n => Expiry::Immediately,
             Self::KeepAll | Self::MaxVersions(_) => Expiry::Never,
             Self::MaxAgeSeconds(seconds) => Expiry::AfterSeconds(*seconds),
+            Self::MaxAgeMicros(micros) => Expiry::AfterSeconds(micros.div_ceil(1_000_000)),
             Self::Union(rules) => rules.iter().map(|rule| rule.expiry(newer)).min().unwrap_or(Expiry::Never),
             Self::Intersection(rules) => rules.iter().map(|rule| rule.expiry(newer)).max().unwrap_or(Expiry::Never),
         }

@@ -80,7 +80,10 @@ mod tests {
     use crate::value::ValueType;
 
     fn with_rule(rule: GcRule) -> TableSpec {
-        TableSpec { families: [("f".into(), FamilySpec { gc: Some(rule), hidden: false })].into(), ..TableSpec::named("a.b") }
+        TableSpec {
+            families: [("f".into(), FamilySpec { gc: Some(rule), hidden: false, value_type: None })].into(),
+            ..TableSpec::named("a.b")
+        }
     }
 
     fn nested_rule(depth: usize) -> TableSpec {

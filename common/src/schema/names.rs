@@ -30,7 +30,11 @@ pub(super) fn check_column_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn check_family_name(name: &str) -> Result<(), String> {
+/// Checks the name of a column family.
+///
+/// # Errors
+/// A sentence that says what to write.
+pub fn check_family_name(name: &str) -> Result<(), String> {
     let fits = !name.is_empty() && name.len() <= limits::MAX_FAMILY_NAME_BYTES;
     if fits && name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.')) {
         Ok(())

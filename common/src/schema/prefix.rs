@@ -13,6 +13,7 @@ const MAX_FLOAT_CHARS: usize = 16;
 
 impl Table {
     /// Encodes JSON values of the leading key parts as a row key prefix. A table without key parts takes one string.
+    /// A table of the Bigtable API also takes `{"base64": …}`.
     ///
     /// # Errors
     /// `InvalidArgument`, naming the key part.
@@ -21,6 +22,11 @@ impl Table {
             && !raw.is_empty()
         {
             return Ok(raw.as_bytes().to_vec());
+        }
+        if let ([], [value], Some(_)) = (self.key.as_slice(), values, &self.spec.bigtable)
+            && let Some(raw) = value["base64"].as_str().and_then(|text| BASE64.decode(text).ok()).filter(|raw| !raw.is_empty())
+        {
+            return Ok(raw);
         }
         if self.key.is_empty() {
             return Err(Error::invalid("a table without key parts takes exactly one non-empty string as a row key prefix"));

@@ -1,11 +1,14 @@
 //! What a user declares of a table, as YAML or JSON has it.
 
+use super::change_stream::ChangeStreamSpec;
 use super::column_note::ColumnNote;
+use super::family_type::FamilyType;
 use super::gc::GcRule;
 use super::key_part::KeyPartSpec;
 use super::key_role::{PartRole, Salt};
 use super::names::{check_column_name, check_family_name, check_table_name};
 use super::subject::SubjectSpec;
+use crate::row::Aggregate;
 use crate::time::parse_duration;
 use crate::value::ValueType;
 use crate::{Error, Result, limits};
@@ -76,6 +79,12 @@ pub struct TableSpec {
     /// Whose data a row is. The compiler infers it for derived tables.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<Box<SubjectSpec>>,
+    /// The resource name under which the Bigtable API created the table. Such a table has no implicit families.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bigtable: Option<String>,
+    /// Records the table's mutations for the Bigtable API's `ReadChangeStream`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change_stream: Option<ChangeStreamSpec>,
 }
 
 /// The compaction strategy of a table. In a table with time slices, it applies within each slice.
@@ -102,6 +111,9 @@ pub struct FamilySpec {
     /// Whether the family holds internal data, such as a derived table's merge parts. Hidden families are never shown.
     #[serde(default)]
     pub hidden: bool,
+    /// The type of the family's cells in the Bigtable API. `sum`, `min` and `max` make an aggregate family, and cannot change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_type: Option<FamilyType>,
 }
 
 /// One declared column.
@@ -178,7 +190,8 @@ impl TableSpec {
             let hidden = |name: &str| spec.families.get(name).is_some_and(|f| f.hidden);
             let ages = |name: &str| spec.families.get(name).and_then(|f| f.gc.as_ref()).is_some_and(GcRule::looks_at_age);
             let gc = |name: &str| ages(name).then_some(GcRule::MaxAgeSeconds(0));
-            let family = |name: String| (name.clone(), FamilySpec { gc: gc(&name), hidden: hidden(&name) });
+            let family =
+                |name: String| (name.clone(), FamilySpec { gc: gc(&name), hidden: hidden(&name), value_type: spec.family_type(&name) });
             let families = spec.family_names().into_iter().map(family);
             Self { description: None, subject: None, notes: BTreeMap::new(), families: families.collect(), ..spec.clone() }
         };
@@ -232,7 +245,23 @@ impl TableSpec {
         let mut types = self.key.iter().map(|part| part.ty).chain(self.columns.iter().map(|column| column.ty));
         let of_type = types.find(|ty| !ty.is_basic()).map(|ty| format!("the type {}", ty.name()));
         let of_type = of_type.or_else(|| self.subject.as_ref().map(|_| "`subject`".to_owned()));
+        let of_type = of_type.or_else(|| self.uses_bigtable_settings().then(|| "settings of the Bigtable API".to_owned()));
         of_type.or_else(|| self.raw_salt().map(|_| "a salted key".to_owned())).or_else(|| self.is_view().then(|| "`kind: view`".to_owned()))
+    }
+
+    /// Whether the spec has a setting that needs Raft log format 4.
+    #[must_use]
+    pub fn uses_bigtable_settings(&self) -> bool {
+        let is_newer = |family: &FamilySpec| family.value_type.is_some() || family.gc.as_ref().is_some_and(GcRule::has_micros);
+        self.bigtable.is_some() || self.change_stream.is_some() || self.families.values().any(is_newer)
+    }
+
+    pub(super) fn family_type(&self, family: &str) -> Option<FamilyType> {
+        self.families.get(family)?.value_type
+    }
+
+    pub(super) fn family_aggregate(&self, family: &str) -> Option<Aggregate> {
+        self.family_type(family)?.aggregate()
     }
 
     /// A spec with a name and nothing else.
@@ -252,6 +281,8 @@ impl TableSpec {
             split_at: Vec::new(),
             compaction: None,
             subject: None,
+            bigtable: None,
+            change_stream: None,
         }
     }
 
@@ -318,9 +349,23 @@ impl TableSpec {
         if let Some(subject) = &self.subject {
             subject.check(self.type_of(&subject.column)).map_err(|e| format!("subject: {e}"))?;
         }
+        if let Some(stream) = &self.change_stream {
+            stream.parse_retention().map_err(|e| format!("change_stream: {e}"))?;
+        }
+        self.check_aggregates()?;
         self.check_key()?;
         self.check_from(&names)?;
         self.check_time_column()
+    }
+
+    fn check_aggregates(&self) -> Result<(), String> {
+        let other_types = self.columns.iter().filter(|column| column.ty != ValueType::Int64).map(|column| column.family.as_str());
+        match other_types.chain(self.undeclared_family()).find(|family| self.family_aggregate(family).is_some()) {
+            Some(family) => {
+                Err(format!("family '{family}' is an aggregate: move undeclared attributes and columns other than int64 out of it"))
+            }
+            None => Ok(()),
+        }
     }
 
     fn check_key(&self) -> Result<(), String> {
@@ -380,17 +425,18 @@ impl TableSpec {
         match self.undeclared.as_deref() {
             Some("none") => None,
             Some(name) => Some(name),
-            None => Some(UNDECLARED_FAMILY),
+            None => self.bigtable.is_none().then_some(UNDECLARED_FAMILY),
         }
     }
 
-    /// All families, those of columns and undeclared attributes included; [`DATA_FAMILY`] first.
+    /// All families, those of columns and undeclared attributes included; the implicit [`DATA_FAMILY`] first.
     #[must_use]
     pub fn family_names(&self) -> Vec<String> {
         let more =
             self.columns.iter().map(|c| c.family.as_str()).chain(self.undeclared_family()).chain(self.families.keys().map(String::as_str));
         let mut seen = BTreeSet::new();
-        [DATA_FAMILY].into_iter().chain(more).filter(|name| seen.insert(*name)).map(str::to_owned).collect()
+        let implicit = self.bigtable.is_none().then_some(DATA_FAMILY);
+        implicit.into_iter().chain(more).filter(|name| seen.insert(*name)).map(str::to_owned).collect()
     }
 }
 

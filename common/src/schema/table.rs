@@ -1,3 +1,4 @@
+use super::family_type::FamilyType;
 use super::gc::GcRule;
 use super::keyspec::{KeyPart, KeySchema};
 use super::spec::{ColumnSpec, TableSpec};
@@ -5,11 +6,16 @@ use super::stored::StoredQualifier;
 use crate::delta_sync::Keyed;
 use crate::ids::{ColumnId, FamilyId, SchemaVersion, TableId};
 use crate::key::PartCodec;
+use crate::row::Aggregate;
+use crate::time::Micros;
 use crate::value::ValueType;
 use crate::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// The column of a family that is named like the row key column. No family can have this name.
+const ROW_KEY_FAMILY_COLUMN: &str = "row_key$";
 
 /// Who may write a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +55,27 @@ pub struct Table {
     /// The names of the tables that it was cloned or restored from, nearest first. Their access policies apply to it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<String>,
+    /// The highest id among the dropped families. Files may still hold their cells.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_dropped_family: Option<FamilyId>,
+    /// The backup from which the Bigtable API restored the table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_from: Option<Box<RestoreOrigin>>,
+}
+
+/// A backup of the Bigtable API, as it was when a table was restored from it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreOrigin {
+    /// The resource name of the backup.
+    pub backup: String,
+    /// The resource name of the backup's table.
+    pub source_table: String,
+    /// The resource name of the original, if the backup is a copy.
+    pub source_backup: Option<String>,
+    /// When the backup began.
+    pub begun_at: Micros,
+    /// When the backup was complete.
+    pub taken_at: Option<Micros>,
 }
 
 impl Keyed for Table {
@@ -105,6 +132,23 @@ pub struct Family {
     pub gc: GcRule,
     /// Holds what only Stele reads (merge parts); never shown.
     pub hidden: bool,
+    /// The type of its cells in the Bigtable API.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_type: Option<FamilyType>,
+}
+
+impl Family {
+    /// The function of an aggregate family.
+    #[must_use]
+    pub fn aggregate(&self) -> Option<Aggregate> {
+        self.value_type?.aggregate()
+    }
+
+    /// Its name in SQL and JSON rows, in a table without key parts.
+    #[must_use]
+    pub fn column_name(&self) -> &str {
+        if self.name == Table::ROW_KEY { ROW_KEY_FAMILY_COLUMN } else { &self.name }
+    }
 }
 
 impl Table {
@@ -126,7 +170,7 @@ impl Table {
             .map(|(i, name)| {
                 let declared = spec.families.get(&name);
                 let gc = declared.and_then(|f| f.gc.clone()).unwrap_or_default();
-                Family { id: family_id(i), gc, hidden: declared.is_some_and(|f| f.hidden), name }
+                Family { id: family_id(i), gc, hidden: declared.is_some_and(|f| f.hidden), value_type: spec.family_type(&name), name }
             })
             .collect();
         let by_name: BTreeMap<&str, &Family> = families.iter().map(|f| (f.name.as_str(), f)).collect();
@@ -152,6 +196,8 @@ impl Table {
             schema_version: SchemaVersion(1),
             spec,
             origins: Vec::new(),
+            last_dropped_family: None,
+            restored_from: None,
         })
     }
 
@@ -188,9 +234,10 @@ impl Table {
         self.key.iter().enumerate().find(|(_, p)| p.name == name)
     }
 
-    /// The family of this name.
+    /// The family of this name or [column name](Family::column_name).
     #[must_use]
     pub fn family(&self, name: &str) -> Option<&Family> {
+        let name = if name == ROW_KEY_FAMILY_COLUMN { Self::ROW_KEY } else { name };
         self.families.iter().find(|f| f.name == name)
     }
 
@@ -198,6 +245,18 @@ impl Table {
     #[must_use]
     pub fn family_by_id(&self, id: FamilyId) -> Option<&Family> {
         self.families.iter().find(|f| f.id == id)
+    }
+
+    /// The highest family id that the table has ever had, or 0.
+    #[must_use]
+    pub fn last_family_id(&self) -> FamilyId {
+        self.families.iter().map(|f| f.id).chain(self.last_dropped_family).max().unwrap_or(FamilyId(0))
+    }
+
+    /// How long changes stay readable, if the table has a change stream.
+    #[must_use]
+    pub fn change_stream_retention(&self) -> Option<Duration> {
+        self.spec.change_stream.as_ref()?.parse_retention().ok()
     }
 
     /// The family that holds row markers.

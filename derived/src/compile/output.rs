@@ -107,13 +107,14 @@ pub(super) fn table(definition: &Definition, columns: &[Column]) -> Result<(Tabl
                 spec.columns.push(data(&c.name, ty));
             }
             if definition.window.is_some() {
-                spec.families.insert(Part::FAMILY.into(), FamilySpec { gc: None, hidden: true });
+                spec.families.insert(Part::FAMILY.into(), FamilySpec { gc: None, hidden: true, value_type: None });
             }
         }
         None => {
             let keep = definition.keep.as_deref().and_then(|text| parse_duration(text).ok());
             // Cells then carry the time of their row.
-            spec.families.extend(keep.map(|keep| (DATA_FAMILY.to_owned(), FamilySpec { gc: Some(aged(keep)), hidden: false })));
+            spec.families
+                .extend(keep.map(|keep| (DATA_FAMILY.to_owned(), FamilySpec { gc: Some(aged(keep)), hidden: false, value_type: None })));
             spec.columns = columns.iter().filter(|c| !in_key.contains(&c.name)).map(|c| data(&c.name, c.ty)).collect();
             spec.time_column.clone_from(&definition.time_column);
         }

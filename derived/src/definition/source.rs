@@ -3,7 +3,7 @@
 use super::problem::Problem;
 use super::serde_helpers::{self, ColumnDeclaration};
 use super::yaml;
-use common::schema::{ColumnNote, ColumnSpec, CompactionKind, FamilySpec, KeyPartSpec, SubjectSpec, TableSpec};
+use common::schema::{ChangeStreamSpec, ColumnNote, ColumnSpec, CompactionKind, FamilySpec, KeyPartSpec, SubjectSpec, TableSpec};
 use common::time::parse_duration;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -58,6 +58,10 @@ pub struct SourceFile {
     compaction: Option<CompactionKind>,
     /// Whose data a row is. Opt-outs and `stele privacy erase` need it.
     subject: Option<SubjectSpec>,
+    /// The resource name of a table that the Bigtable API created. Such a table has no implicit families.
+    bigtable: Option<String>,
+    /// Records the table's mutations for the Bigtable API's `ReadChangeStream`.
+    change_stream: Option<ChangeStreamSpec>,
 }
 
 /// A table that applications write.
@@ -112,6 +116,8 @@ impl Source {
             split_at: declaration.split_at,
             compaction: declaration.compaction,
             subject: declaration.subject.map(Box::new),
+            bigtable: declaration.bigtable,
+            change_stream: declaration.change_stream,
             ..TableSpec::named(declaration.name)
         };
         spec.check().map_err(|e| Problem::at_key(file, text, about(&spec, &e.message), e.message))?;

@@ -12,7 +12,7 @@ use common::time::Micros;
 use common::{Error, Result};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use protocol::rpc::master::Command;
+use protocol::rpc::master::{Command, TableAdminCommand};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -33,6 +33,7 @@ pub(super) fn can_grow(command: &Command) -> bool {
     }
     match command.plain() {
         Command::ApplyDefinitions { sources, put, .. } => !sources.is_empty() || !put.is_empty(),
+        Command::TableAdmin { action } => !matches!(action, TableAdminCommand::DeleteBackup(_)),
         Command::CreateTable { .. }
         | Command::ChangeTable { .. }
         | Command::CreateSeed { .. }

@@ -13,7 +13,10 @@ use serde_json::{Value, json};
 
 fn nested_rule(depth: usize) -> TableSpec {
     let gc = (0..depth).fold(GcRule::MaxVersions(3), |rule, _| GcRule::Union(vec![rule]));
-    TableSpec { families: [("f".into(), FamilySpec { gc: Some(gc), hidden: false })].into(), ..TableSpec::named("raw.rule") }
+    TableSpec {
+        families: [("f".into(), FamilySpec { gc: Some(gc), hidden: false, value_type: None })].into(),
+        ..TableSpec::named("raw.rule")
+    }
 }
 
 fn split_at(ty: &str, value: Value) -> TableSpec {

@@ -102,6 +102,7 @@ async fn commit(node: &Node, command: Command) -> Result<Reply> {
             | Command::ProtectTable { .. }
             | Command::DropSnapshot { .. }
             | Command::ScheduleSnapshots { .. }
+            | Command::TableAdmin { .. }
             | Command::RegisterServer
     );
     let (command, permit) = node.admission.admit(command, &node.applied, node.clock.now()).await?;

@@ -3,7 +3,7 @@
 //! The state's version grows only if the entry changed something.
 
 use super::derived::{change_log, claims, commands, definitions, environments, publishing, retirement, seeds};
-use super::tables::{alerts, ddl, maintenance, quarantine, snapshots, system, table_procedures, watermarks};
+use super::tables::{alerts, ddl, maintenance, managed_backups, quarantine, snapshots, system, table_procedures, watermarks};
 use super::tablets::{assignment, fences, procedures, servers, tablet_gc};
 use super::{ClusterState, Fence, WHY_SCHEDULE, records, restored};
 use crate::entry::{Change, Entry, Operation};
@@ -11,7 +11,7 @@ use common::schema::Table;
 use common::time::Micros;
 use common::{Error, Result};
 use protocol::catalog::Author;
-use protocol::rpc::master::{Command, Reply};
+use protocol::rpc::master::{Command, Reply, TableAdminCommand};
 
 /// Runs `entry`: all of it, or on an error nothing.
 ///
@@ -64,6 +64,7 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
             definitions::follow_inputs(state, at);
             Ok(shown(&table))
         }
+        Command::TableAdmin { action } => run_table_admin(state, action, at),
         Command::DropTable { name } => ddl::drop_raw(state, name, at).map(|()| done()),
         Command::ApplyDefinitions { sources, put, remove, base, seeds } => {
             definitions::change(state, &definitions::ApplyRequest { sources, put, remove, base: *base, seeds }, at).map(|()| done())
@@ -173,6 +174,19 @@ fn run_command(state: &mut ClusterState, command: &Command, at: Micros) -> Resul
         | Command::ExchangeReports { .. }
         | Command::Telemetry(_)
         | Command::Deletable { .. } => Err(Error::internal("this command is handled by the leader and must not be in the Raft log")),
+    }
+}
+
+fn run_table_admin(state: &mut ClusterState, command: &TableAdminCommand, at: Micros) -> Result<Reply> {
+    let begun = |procedure| Reply::Begun { procedure };
+    match command {
+        TableAdminCommand::Create { spec, protected } => ddl::create_new(state, spec, *protected).map(|table| shown(&table)),
+        TableAdminCommand::Alter(alteration) => ddl::alter(state, alteration).map(|table| shown(&table)),
+        TableAdminCommand::CreateBackup { table, backup } => managed_backups::create(state, table, backup, at).map(begun),
+        TableAdminCommand::CopyBackup(backup) => managed_backups::copy(state, backup, at).map(begun),
+        TableAdminCommand::UpdateBackup(backup) => managed_backups::update(state, backup, at).map(|()| done()),
+        TableAdminCommand::DeleteBackup(name) => managed_backups::delete(state, name, at).map(|()| done()),
+        TableAdminCommand::Restore { backup, name, resource } => managed_backups::restore(state, backup, name, resource, at).map(begun),
     }
 }
 

@@ -9,7 +9,7 @@ use crate::entry::{Entry, Operation};
 use common::Result;
 use common::schema::{GcRule, MAX_GC_RULE_DEPTH, MAX_SPLIT_VALUE_DEPTH, Table, TableSpec};
 use imbl::OrdMap;
-use protocol::rpc::master::{Command, Reply};
+use protocol::rpc::master::{Command, Reply, TableAdminCommand};
 use std::sync::Arc;
 
 /// As [`super::apply`], for an entry that any release may have written.
@@ -37,6 +37,8 @@ pub fn declared_specs(command: &mut Command) -> Vec<&mut TableSpec> {
         Command::CreateTable { spec } | Command::ChangeTable { spec } | Command::CreateSeed { spec, .. } => vec![spec],
         Command::ApplyDefinitions { sources, put, .. } => sources.iter_mut().chain(put.iter_mut().map(|put| &mut put.spec)).collect(),
         Command::By { what, .. } | Command::WriteRecords { with: Some(what), .. } => declared_specs(what),
+        Command::TableAdmin { action: TableAdminCommand::Create { spec, .. } } => vec![spec.as_mut()],
+        Command::TableAdmin { action: TableAdminCommand::Alter(alteration) } => vec![&mut alteration.spec],
         _ => Vec::new(),
     }
 }

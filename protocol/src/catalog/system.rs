@@ -34,7 +34,7 @@ fn column((name, ty): (&str, ValueType)) -> ColumnSpec {
 /// The family of a system table whose rows end so many days after what they tell of.
 fn retained(days: u64) -> BTreeMap<String, FamilySpec> {
     let gc = GcRule::Union(vec![GcRule::MaxVersions(1), GcRule::MaxAgeSeconds(days * 86_400)]);
-    [(DATA_FAMILY.to_owned(), FamilySpec { gc: Some(gc), hidden: false })].into()
+    [(DATA_FAMILY.to_owned(), FamilySpec { gc: Some(gc), hidden: false, value_type: None })].into()
 }
 
 /// The tables that every cluster has from its birth; only Stele writes them. Clusters that are older get what is new here: a table

@@ -214,7 +214,8 @@ impl World {
     /// Gives events a max age, by which those before this time are gone by now.
     pub(super) async fn keep_events_from(&self, micros: i64) {
         let seconds = self.cluster.clock().now().0.abs_diff(micros) / 1_000_000;
-        let family = common::schema::FamilySpec { gc: Some(common::schema::GcRule::MaxAgeSeconds(seconds)), hidden: false };
+        let family =
+            common::schema::FamilySpec { gc: Some(common::schema::GcRule::MaxAgeSeconds(seconds)), hidden: false, value_type: None };
         let spec = TableSpec { families: [(DATA_FAMILY.to_owned(), family)].into(), ..events_spec() };
         self.cluster.submit(Command::ChangeTable { spec }).await.unwrap();
     }

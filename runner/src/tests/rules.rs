@@ -85,7 +85,7 @@ async fn half_frozen() -> World {
     let age = u64::try_from((world.cluster.clock().now().0 - hour(36).0) / 1_000_000).unwrap();
     let gc = Some(GcRule::Union(vec![GcRule::default(), GcRule::MaxAgeSeconds(age)]));
     let mut spec = world.events.spec.clone();
-    spec.families.insert(DATA_FAMILY.into(), FamilySpec { gc, hidden: false });
+    spec.families.insert(DATA_FAMILY.into(), FamilySpec { gc, hidden: false, value_type: None });
     world.cluster.submit(Command::ChangeTable { spec }).await.unwrap();
     world.fresh().await;
     world

@@ -146,6 +146,7 @@ fn fresh_from(rule: &GcRule, now: Micros) -> Micros {
             let age = i64::try_from(seconds.saturating_mul(1_000_000)).ok().filter(|age| *age < i64::MAX);
             age.map_or(Micros::MIN, |age| Micros(now.0.saturating_sub(age)))
         }
+        GcRule::MaxAgeMicros(age) => i64::try_from(*age).map_or(Micros::MIN, |age| Micros(now.0.saturating_sub(age))),
         // Any rule condemns: the strictest counts; only all together do: the most lenient.
         GcRule::Union(rules) => rules.iter().map(|r| fresh_from(r, now)).max().unwrap_or(Micros::MIN),
         GcRule::Intersection(rules) => rules.iter().map(|r| fresh_from(r, now)).min().unwrap_or(Micros::MIN),

@@ -33,6 +33,8 @@ pub(crate) type Between = Arc<dyn Fn(&[u8], Seq, Seq) -> bool + Send + Sync>;
 #[derive(Clone)]
 pub(crate) struct Retention {
     gc: Vec<Family>,
+    /// The highest family id that the table has had.
+    last_family: FamilyId,
     /// Ages are as of this.
     now: Micros,
     points: SnapshotList,
@@ -61,7 +63,7 @@ impl Retention {
     pub(crate) fn new(table: &Table, now: Micros, points: SnapshotList, below: Below, between: Between) -> Self {
         let family = |id, rule: &GcRule| Family { id, rule: rule.clone(), most: most_versions(rule) };
         let gc = table.families.iter().map(|f| family(f.id, &f.gc)).collect();
-        Self { gc, now: now.before(AGE_SLACK), points, below, between, lowest: Seq::ZERO }
+        Self { gc, last_family: table.last_family_id(), now: now.before(AGE_SLACK), points, below, between, lowest: Seq::ZERO }
     }
 
     /// Nothing outside the merge, wherever that has rows or row-range deletes, is numbered below `lowest`. Without it
@@ -112,7 +114,7 @@ impl Retention {
                 *keep = match walk.family {
                     Some(family) => !family.rule.condemns(newer, self.now.0.saturating_sub(cell.timestamp.0)),
                     // A dropped family; a family that is newer than what we know of the table stays.
-                    None => self.gc.iter().all(|f| f.id < cell.family),
+                    None => self.last_family < cell.family,
                 };
             }
         }
@@ -138,7 +140,7 @@ impl Retention {
 /// The highest number of versions that a rule speaks of.
 fn most_versions(rule: &GcRule) -> usize {
     match rule {
-        GcRule::KeepAll | GcRule::MaxAgeSeconds(_) => 0,
+        GcRule::KeepAll | GcRule::MaxAgeSeconds(_) | GcRule::MaxAgeMicros(_) => 0,
         GcRule::MaxVersions(n) => *n as usize,
         GcRule::Union(rules) | GcRule::Intersection(rules) => rules.iter().map(most_versions).max().unwrap_or(0),
     }

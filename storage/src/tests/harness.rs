@@ -19,7 +19,8 @@ pub(super) const FAMILIES: [&str; 3] = ["all", "two", "young"];
 
 pub(super) fn spec() -> TableSpec {
     let rules = [GcRule::KeepAll, GcRule::MaxVersions(2), GcRule::MaxAgeSeconds(10)];
-    let families = FAMILIES.iter().zip(rules).map(|(name, gc)| ((*name).to_owned(), FamilySpec { gc: Some(gc), hidden: false }));
+    let families =
+        FAMILIES.iter().zip(rules).map(|(name, gc)| ((*name).to_owned(), FamilySpec { gc: Some(gc), hidden: false, value_type: None }));
     let mut spec: TableSpec = serde_json::from_value(serde_json::json!({"name": "test.rows", "undeclared": "none"})).unwrap();
     spec.families = families.collect();
     spec

@@ -155,7 +155,7 @@ fn write_families(index: &ColumnIndex, row: &Row, members: &mut Members<'_>) -> 
         if cells.peek().is_none() {
             continue;
         }
-        let mut columns = Members::begin(members.name(&family.name));
+        let mut columns = Members::begin(members.name(family.column_name()));
         for cell in cells {
             let (name, declared) = qualifier(index, cell)?;
             write_cell(table, cell, declared, columns.name(&String::from_utf8_lossy(&name)))?;

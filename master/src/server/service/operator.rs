@@ -20,6 +20,8 @@ const NEWER_SPECS_VERSION: u32 = 2;
 
 /// The first log format with replicated records.
 const RECORDS_FORMAT: u32 = 3;
+/// The first log format with the commands and table settings of the Bigtable admin API.
+const BIGTABLE_FORMAT: u32 = 4;
 
 /// Carries out a client's command.
 ///
@@ -34,9 +36,15 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
     }
     let has_subject = declared_specs(&mut command).iter().any(|spec| spec.subject.is_some());
     if has_subject || matches!(command.without_author(), Command::WriteRecords { .. }) {
-        check_records_format(node).await?;
+        check_format(node, RECORDS_FORMAT, "change tokens, policies or subjects").await?;
+    }
+    let has_settings = declared_specs(&mut command).iter().any(|spec| spec.uses_bigtable_settings());
+    if has_settings || matches!(command.plain(), Command::TableAdmin { .. }) {
+        check_format(node, BIGTABLE_FORMAT, "use the Bigtable admin API or its table settings").await?;
     }
     let feature = declared_specs(&mut command).into_iter().find_map(|spec| newer_feature(spec));
+    let feature =
+        feature.or_else(|| matches!(command.plain(), Command::TableAdmin { .. }).then(|| "this uses the Bigtable admin API".into()));
     check_releases(node, feature).await?;
     let (author, what) = match command {
         Command::By { author, what, .. } => (author, *what),
@@ -47,6 +55,9 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
         Command::RestoreTable { location, name, .. } => {
             node.check_leads()?;
             let contents = Box::new(backup::read(&location).await?.contents());
+            if contents.table.spec.uses_bigtable_settings() || contents.table.last_dropped_family.is_some() {
+                check_format(node, BIGTABLE_FORMAT, "restore a table with settings of the Bigtable API").await?;
+            }
             check_releases(node, newer_feature(&contents.table.spec)).await?;
             Command::RestoreTable { location, name, contents: Some(contents) }
         }
@@ -56,17 +67,17 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
     submit::submit(node, Command::By { author, what: Box::new(what), audited }).await
 }
 
-async fn check_records_format(node: &Node) -> Result<()> {
-    if !node.control.all_read(RECORDS_FORMAT) {
+async fn check_format(node: &Node, format: u32, action: &str) -> Result<()> {
+    if !node.control.all_read(format) {
         node.control.refresh_formats().await;
     }
-    if node.control.all_read(RECORDS_FORMAT) {
+    if node.control.all_read(format) {
         return Ok(());
     }
-    Err(Error::refused(
-        "cannot change tokens, policies or subjects: a master runs an older release, or has not answered since the leader started; \
-         upgrade, start or remove that master",
-    ))
+    Err(Error::refused(format!(
+        "cannot {action}: a master runs an older release, or has not answered since the leader started; \
+         upgrade, start or remove that master"
+    )))
 }
 
 fn newer_feature(spec: &TableSpec) -> Option<String> {

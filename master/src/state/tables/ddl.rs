@@ -8,6 +8,7 @@ use common::ids::TableId;
 use common::schema::{Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::{Error, Result};
+use protocol::rpc::master::TableAlteration;
 use std::sync::Arc;
 
 /// Creates a raw table, or answers with the one that the same spec has created.
@@ -47,6 +48,47 @@ pub(crate) fn change_raw(state: &mut ClusterState, spec: &TableSpec) -> Result<A
     // Who has planned on the old one has to plan again.
     state.definitions_version += 1;
     Ok(table)
+}
+
+/// Creates a raw table whose name must be free.
+///
+/// # Errors
+/// `InvalidArgument`, `AlreadyExists`.
+pub(crate) fn create_new(state: &mut ClusterState, spec: &TableSpec, protected: bool) -> Result<Arc<Table>> {
+    table_procedures::check_new(state, &spec.name)?;
+    let table = create(state, spec, TableKind::Raw)?;
+    protect(state, &spec.name, protected)?;
+    Ok(table)
+}
+
+/// Drops families, changes the spec and sets the protection of a raw table.
+///
+/// # Errors
+/// As [`change_raw`] and [`drop_families`]; `FailedPrecondition` if the table has changed since the sender read it.
+pub(crate) fn alter(state: &mut ClusterState, alteration: &TableAlteration) -> Result<Arc<Table>> {
+    let TableAlteration { base, dropped_families, spec, protected } = alteration;
+    let table = state.existing(&spec.name)?.clone();
+    if (table.id, table.schema_version) != *base {
+        return Err(Error::refused(format!("table '{}' was changed by another request: try again", spec.name)));
+    }
+    check_subject_change(state, spec)?;
+    if !dropped_families.is_empty() {
+        drop_families(state, Table::clone(&table), dropped_families)?;
+    }
+    if let Some(protected) = protected {
+        protect(state, &spec.name, *protected)?;
+    }
+    change_raw(state, spec)
+}
+
+/// Fails if the table is protected, or if a definition reads it: change detection would not see the cells disappear.
+fn drop_families(state: &mut ClusterState, mut table: Table, families: &[String]) -> Result<()> {
+    check_unprotected(state, table.id).and_then(|()| check_unread(state, &table)).map_err(|e| e.context("cannot drop a family"))?;
+    families.iter().try_for_each(|family| table.drop_family(family))?;
+    table.schema_version = table.schema_version.next();
+    state.tables.insert(table.id, Arc::new(table));
+    state.definitions_version += 1;
+    Ok(())
 }
 
 /// Refuses to change the subject of a table without its readers, whose compiled SQL depends on it.
@@ -150,12 +192,19 @@ pub(crate) fn drop_raw(state: &mut ClusterState, name: &str, at: Micros) -> Resu
         TableKind::System => return Err(Error::invalid(format!("table '{name}' belongs to Stele and cannot be dropped"))),
     }
     check_unprotected(state, table.id)?;
+    check_unread(state, &table)?;
+    remove(state, table.id, at);
+    Ok(())
+}
+
+/// Refuses a table that a definition reads.
+fn check_unread(state: &ClusterState, table: &Table) -> Result<()> {
+    let name = &table.name;
     let follows = |reader: TableId| state.derived.get(&reader).is_some_and(|d| d.inputs.iter().any(|f| f.input == table.id));
     let readers: Vec<_> = state.definitions.iter().filter(|(_, d)| follows(d.table)).map(|(n, _)| n.as_str()).collect();
     if !readers.is_empty() {
         return Err(Error::refused(format!("table '{name}' is read by {}: remove those definitions first", readers.join(", "))));
     }
-    remove(state, table.id, at);
     Ok(())
 }
 

@@ -4,6 +4,7 @@
 //! - `system` maintains the system tables.
 //! - `snapshots` records table snapshots and their schedules.
 //! - `table_procedures` runs snapshots, clones, backups and restores.
+//! - `managed_backups` keeps the backups of the Bigtable API, which refer to snapshots.
 //! - `quarantine` withholds restored and cloned tables until the erasure ledger is applied.
 //! - `copied_tags` passes the privacy tags of a dropped table to its copies.
 //! - `maintenance` runs the flushes and compactions that operators request.
@@ -16,6 +17,7 @@ mod copied_tags;
 pub(super) mod ddl;
 pub(super) mod environment_clones;
 pub(super) mod maintenance;
+pub(super) mod managed_backups;
 pub(super) mod quarantine;
 pub(super) mod snapshots;
 pub(super) mod system;

@@ -11,7 +11,7 @@ use common::objects::Referrer;
 use common::schema::{Table, TableKind};
 use common::time::Micros;
 use common::{Error, Result};
-use protocol::rpc::master::{Schedule, SnapshotPartView, SnapshotStage, SnapshotView};
+use protocol::rpc::master::{ManagedBackup, Schedule, SnapshotPartView, SnapshotStage, SnapshotView};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,6 +46,9 @@ pub struct TableSnapshot {
     pub watermark: Option<Micros>,
     /// In key order, without overlap; once taken they cover all keys.
     pub parts: Vec<SnapshotPartView>,
+    /// The backups of the Bigtable API that refer to it. Some may have expired.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<ManagedBackup>,
 }
 
 impl TableSnapshot {
@@ -119,6 +122,7 @@ pub(crate) fn add(
         expires_at,
         watermark: state.watermarks.get(&table.id).copied(),
         parts: Vec::new(),
+        backups: Vec::new(),
     };
     state.snapshots.insert(id, Arc::new(snapshot));
 }
@@ -252,6 +256,7 @@ impl ClusterState {
                 taken_at: s.taken_at,
                 expires_at: s.expires_at,
                 parts: s.parts.clone(),
+                backups: s.backups.clone(),
             })
         };
         let mut views: Vec<_> = self.snapshots.iter().filter(|(_, s)| s.stage != SnapshotStage::Dropping).filter_map(view).collect();

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 /// Finished procedures that are remembered.
 const MAX_FINISHED_PROCEDURES: usize = 100;
-const OPERATOR: &str = "operator";
+pub(super) const OPERATOR: &str = "operator";
 
 /// The procedure under way that reads this snapshot, other than the one that takes it.
 pub(crate) fn user_of(state: &ClusterState, snapshot: ProcedureId) -> Option<ProcedureId> {
@@ -142,7 +142,7 @@ fn under_way(state: &ClusterState, is: impl Fn(&TableProcedure) -> bool) -> Opti
 }
 
 /// A name that a new table can have.
-fn check_new(state: &ClusterState, name: &str) -> Result<()> {
+pub(super) fn check_new(state: &ClusterState, name: &str) -> Result<()> {
     check_dataset(name)?;
     check_free(state, name)?;
     if state.table_named(name).is_some() {
@@ -180,11 +180,11 @@ fn find_source(state: &mut ClusterState, source: &TableSource, at: Micros) -> Re
 
 /// The same table with another id and name. Files hold the ids of families and columns, so these stay.
 fn copy_of(table: &Table, id: TableId, name: &str) -> Result<Table> {
-    let spec = TableSpec { name: name.to_owned(), split_at: Vec::new(), ..table.spec.clone() };
+    let spec = TableSpec { name: name.to_owned(), split_at: Vec::new(), change_stream: None, ..table.spec.clone() };
     spec.check_consistency()?;
     let earlier = table.origins.iter().filter(|origin| **origin != table.name);
     let origins = std::iter::once(&table.name).chain(earlier).cloned().collect();
-    Ok(Table { id, name: name.to_owned(), kind: TableKind::Raw, spec, origins, ..table.clone() })
+    Ok(Table { id, name: name.to_owned(), kind: TableKind::Raw, spec, origins, restored_from: None, ..table.clone() })
 }
 
 /// Notes a procedure that begins.

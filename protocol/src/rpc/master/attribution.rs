@@ -59,6 +59,7 @@ impl Command {
                 | Self::RestoreTable { .. }
                 | Self::RemoveMaster { .. }
                 | Self::WriteRecords { .. }
+                | Self::TableAdmin { .. }
         )
     }
 

@@ -3,7 +3,8 @@
 
 use super::telemetry::TelemetryRequest;
 use super::{
-    BackupContents, Cutover, InputProgress, Maintenance, PodReport, Procedure, Publish, RunCommand, Schedule, TableReport, TableSource,
+    BackupContents, Cutover, InputProgress, Maintenance, PodReport, Procedure, Publish, RunCommand, Schedule, TableAdminCommand,
+    TableReport, TableSource,
 };
 use crate::catalog::{Alert, AlertKind, Author, RecordNote, RecordWrite, RunRecord};
 use bytes::Bytes;
@@ -397,6 +398,11 @@ pub enum Command {
     },
     /// Reads what holds data outside the catalog's tables and the named snapshots.
     ListLeftovers,
+    /// Changes a table or a backup for the Bigtable admin API. Needs log format 4.
+    TableAdmin {
+        /// The change.
+        action: TableAdminCommand,
+    },
 }
 
 impl Command {

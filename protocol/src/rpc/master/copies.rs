@@ -1,5 +1,6 @@
 //! Messages about snapshots, clones and backups of whole tables.
 
+use super::table_admin::ManagedBackup;
 use common::ids::{ProcedureId, Seq, TabletId};
 use common::key::KeyRange;
 use common::schema::Table;
@@ -84,6 +85,9 @@ pub struct SnapshotView {
     pub expires_at: Option<Micros>,
     /// Its parts in key order.
     pub parts: Vec<SnapshotPartView>,
+    /// The backups of the Bigtable API that refer to it. Some may have expired.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<ManagedBackup>,
 }
 
 /// A part of a snapshot: a tablet at one seq.

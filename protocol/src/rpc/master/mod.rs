@@ -5,6 +5,7 @@
 //! - `heartbeat`: tablet server reports and tablet assignments.
 //! - `admin`: tablet procedures and operator views.
 //! - `copies`: snapshots, clones and backups.
+//! - `table_admin`: the commands behind the Bigtable admin API.
 //! - `runs`: runs of derived tables.
 //! - `reports`: soft state of runners and their pods.
 //! - [`telemetry`]: statistics for the console.
@@ -17,6 +18,7 @@ mod heartbeat;
 mod reply;
 mod reports;
 mod runs;
+mod table_admin;
 pub mod telemetry;
 
 pub use admin::{Procedure, ProcedureView, TabletView};
@@ -26,4 +28,5 @@ pub use heartbeat::{Assignments, DesiredTablet, Maintained, Maintenance, Report,
 pub use reply::{MasterNode, Reply};
 pub use reports::{FailureReport, PodReport, PodState, TableReport, report_message};
 pub use runs::{Cutover, InputProgress, Publish, RunCommand};
+pub use table_admin::{ManagedBackup, TableAdminCommand, TableAlteration};
 pub use telemetry::{Load, ServerView};

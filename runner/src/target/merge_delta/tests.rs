@@ -41,7 +41,7 @@ fn table() -> Table {
     let spec = TableSpec {
         key: vec![part],
         columns: vec![column("sum"), column("even")],
-        families: [(Part::FAMILY.to_owned(), FamilySpec { gc: None, hidden: true })].into(),
+        families: [(Part::FAMILY.to_owned(), FamilySpec { gc: None, hidden: true, value_type: None })].into(),
         undeclared: Some("none".into()),
         ..TableSpec::named("test.table")
     };

@@ -24,7 +24,8 @@ fn table() -> Table {
         GcRule::Union(vec![GcRule::Intersection(vec![GcRule::MaxVersions(1), young]), GcRule::MaxVersions(3)]),
     ];
     let mut spec: TableSpec = serde_json::from_value(serde_json::json!({"name": "test.rows", "undeclared": "none"})).unwrap();
-    spec.families = (0..).zip(rules).map(|(i, gc)| (format!("f{i}"), FamilySpec { gc: Some(gc), hidden: false })).collect();
+    spec.families =
+        (0..).zip(rules).map(|(i, gc)| (format!("f{i}"), FamilySpec { gc: Some(gc), hidden: false, value_type: None })).collect();
     Table::create(common::ids::TableId(1), TableKind::Raw, spec).unwrap()
 }
 

@@ -3,7 +3,7 @@
 use crate::state::tables::maintenance;
 use crate::state::{ClusterState, TableOperation, TableProcedure};
 use common::ids::ProcedureId;
-use protocol::rpc::master::{Command, Procedure, RunCommand, TableSource};
+use protocol::rpc::master::{Command, Procedure, RunCommand, TableAdminCommand, TableAlteration, TableSource};
 
 /// An administrative action.
 pub(super) struct Action {
@@ -42,8 +42,29 @@ pub(super) fn action(before: &ClusterState, command: &Command) -> Option<Action>
         Command::CloneTable { source, name } => clone(source, name),
         Command::BackupTable { source, location } => backup(source, location),
         Command::RestoreTable { location, name, .. } => restore(location, name),
+        Command::TableAdmin { action } => table_admin(before, action),
         _ => return None,
     })
+}
+
+fn table_admin(before: &ClusterState, command: &TableAdminCommand) -> Action {
+    let (kind, table, detail) = match command {
+        TableAdminCommand::Create { spec, .. } => ("create", Some(&spec.name), format!("create table {}", spec.name)),
+        TableAdminCommand::Alter(change) => ("apply", Some(&change.spec.name), alteration(before, change)),
+        TableAdminCommand::CreateBackup { table, backup } => ("snapshot", Some(table), format!("create backup '{}'", backup.name)),
+        TableAdminCommand::CopyBackup(backup) => ("snapshot", None, format!("copy a backup to '{}'", backup.name)),
+        TableAdminCommand::UpdateBackup(backup) => ("snapshot", None, format!("keep backup '{}' until {}", backup.name, backup.expires_at)),
+        TableAdminCommand::DeleteBackup(name) => ("drop_snapshot", None, format!("delete backup '{name}'")),
+        TableAdminCommand::Restore { backup, name, .. } => return restore(backup, name),
+    };
+    Action { kind, tables: table.into_iter().cloned().collect(), detail }
+}
+
+fn alteration(before: &ClusterState, change: &TableAlteration) -> String {
+    let mut parts = before.table_named(&change.spec.name).map(|table| table.spec.differences(&change.spec)).unwrap_or_default();
+    parts.extend(change.dropped_families.iter().map(|family| format!("drop family {family}")));
+    parts.extend(change.protected.map(|protected| if protected { "protect" } else { "unprotect" }.to_owned()));
+    format!("change table {}: {}", change.spec.name, parts.join(", "))
 }
 
 /// The description of a change to a table or its runs, if kind, tables and windows do not say everything.

@@ -1,0 +1,73 @@
+//! Table admin commands: the atomic changes behind the Bigtable admin API. They need log format 4.
+
+use common::ids::{SchemaVersion, TableId};
+use common::schema::TableSpec;
+use common::time::Micros;
+use serde::{Deserialize, Serialize};
+
+/// A change of a raw table or of a managed backup. None is idempotent.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TableAdminCommand {
+    /// Creates a raw table. Fails with `AlreadyExists` even if the existing table has the same spec.
+    Create {
+        /// The table.
+        spec: Box<TableSpec>,
+        /// Whether it is protected from being dropped.
+        protected: bool,
+    },
+    /// Changes a raw table.
+    Alter(Box<TableAlteration>),
+    /// Begins a snapshot that holds a new backup.
+    CreateBackup {
+        /// `dataset.name`.
+        table: String,
+        /// The new backup.
+        backup: ManagedBackup,
+    },
+    /// Adds a backup to the snapshot of its `source_backup`.
+    CopyBackup(ManagedBackup),
+    /// Replaces the settings of the backup with this name.
+    UpdateBackup(ManagedBackup),
+    /// Removes the backup with this name. A snapshot is dropped with its last backup.
+    DeleteBackup(String),
+    /// Begins a clone of a backup's snapshot.
+    Restore {
+        /// The name of the backup.
+        backup: String,
+        /// `dataset.name` of the new table.
+        name: String,
+        /// The resource name of the new table.
+        resource: String,
+    },
+}
+
+/// A compare-and-swap of a table's schema.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TableAlteration {
+    /// The id and schema version that the table must have.
+    pub base: (TableId, SchemaVersion),
+    /// The families to drop first. `spec` may declare them again.
+    pub dropped_families: Vec<String>,
+    /// The whole new spec.
+    pub spec: TableSpec,
+    /// The new drop protection, if it changes.
+    pub protected: Option<bool>,
+}
+
+/// A backup of the Bigtable API: a named, expiring reference to a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ManagedBackup {
+    /// Its resource name, unique in the cluster.
+    pub name: String,
+    /// The resource name of its table.
+    pub source_table: String,
+    /// The name of the original, if it is a copy.
+    pub source_backup: Option<String>,
+    /// From this time on, it does not exist.
+    pub expires_at: Micros,
+    /// Whether the client asked for a hot backup. Both kinds are stored alike.
+    pub hot: bool,
+    /// When a hot backup becomes a standard one.
+    pub hot_until: Option<Micros>,
+}
