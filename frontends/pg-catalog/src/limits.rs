@@ -10,7 +10,7 @@ pub(crate) struct Limit(pub usize, &'static str);
 pub(crate) const STATEMENT_BYTES: Limit = Limit(512 << 10, "bytes in a statement or a parameter");
 pub(crate) const NESTING: Limit = Limit(64, "levels of nesting");
 /// The parser builds a chain of operators in a loop, but the chain is dropped recursively.
-pub(crate) const CHAIN_TOKENS: Limit = Limit(5000, "tokens in one expression");
+pub(crate) const CHAIN_TOKENS: Limit = Limit(10_000, "operators and keywords in one expression");
 pub(crate) const DEPTH: Limit = Limit(500, "nested operations");
 pub(crate) const QUERIES: Limit = Limit(1000, "subqueries");
 pub(crate) const JOINED_RELATIONS: Limit = Limit(64, "relations in one FROM clause");

@@ -1,6 +1,6 @@
-//! Tests of routing, OIDs and limits. `tests/clients/postgres` compares results with PostgreSQL's.
+//! Tests of routing, OIDs and limits. `tests/clients/pg_catalog` compares results with PostgreSQL's.
 
-use crate::error::{FEATURE_NOT_SUPPORTED, INVALID_BINARY, LIMIT_EXCEEDED, QUERY_CANCELED, Result, SYNTAX_ERROR};
+use crate::error::{DATATYPE_MISMATCH, FEATURE_NOT_SUPPORTED, INVALID_BINARY, LIMIT_EXCEEDED, QUERY_CANCELED, Result, SYNTAX_ERROR};
 use crate::types::INT8;
 use crate::{Column, Identity, Parameter, Relation, Session, Snapshot, Value, prepare};
 use std::sync::Arc;
@@ -62,14 +62,15 @@ fn joins_of_thousands_of_tables_use_indexes() {
 fn oversized_queries_fail_with_an_error() {
     let chained_ctes: String = (1..900).map(|at| format!(", c{at} as (select * from c{})", at - 1)).collect();
     for (expr, code) in [
-        (format!("1{}", "+1".repeat(2400)), LIMIT_EXCEEDED),
+        (format!("1{}", "+1".repeat(9900)), LIMIT_EXCEEDED),
         (format!("1{}", "+1".repeat(50_000)), LIMIT_EXCEEDED),
         (format!("{}1{}", "(".repeat(5000), ")".repeat(5000)), LIMIT_EXCEEDED),
         (format!("(select 1{})", " union select 1".repeat(900)), LIMIT_EXCEEDED),
         (format!("(with c0 as (select 1){chained_ctes} select * from c899)"), LIMIT_EXCEEDED),
         (format!("{}1 1{}", "cast(".repeat(40), ")".repeat(40)), SYNTAX_ERROR),
         (format!("{}1", "interval ".repeat(4000)), SYNTAX_ERROR),
-        (format!("null::int{} + true", "[]".repeat(4900)), crate::error::DATATYPE_MISMATCH),
+        (format!("null::int{} + true", "[]".repeat(9900)), DATATYPE_MISMATCH),
+        (format!("{}a", "a.".repeat(50_000)), SYNTAX_ERROR),
         ("repeat('x', 2000000000)".into(), LIMIT_EXCEEDED),
         ("generate_series(1, 9000000000)".into(), LIMIT_EXCEEDED),
         ("(with recursive r(s) as (select 'x' union all select s || s from r) select count(*) from r)".into(), LIMIT_EXCEEDED),

@@ -4,7 +4,7 @@ use super::binder::{Binder, Columns};
 use super::joins::{Join, JoinKind};
 use super::query::renamed;
 use super::scope::{Scope, Visibility};
-use crate::catalog::layout;
+use crate::catalog::layout::{self, Layout};
 use crate::error::{Error, Result, UNDEFINED_COLUMN, UNDEFINED_TABLE};
 use crate::functions::Kind;
 use crate::limits::{FULL_JOINS, JOINED_RELATIONS};
@@ -117,6 +117,10 @@ impl Binder {
             return self.scan(cte.source.clone(), &parts[0], cte.columns.clone(), alias);
         }
         let layout = layout::find(&parts).ok_or_else(|| Error::undefined(UNDEFINED_TABLE, "relation", &parts.join(".")))?;
+        self.catalog(layout, alias)
+    }
+
+    fn catalog(&mut self, layout: &'static Layout, alias: Option<&TableAlias>) -> Result<Bound> {
         let columns = layout.relation.columns.iter().map(|column| (column.name.clone(), column.type_oid)).collect();
         let (join, mut scope) = self.scan(Source::Catalog(layout), &layout.relation.name, columns, alias)?;
         if layout.relation.view_definition.is_none() {
@@ -148,6 +152,9 @@ impl Binder {
         with_ordinality: bool,
         alias: Option<&TableAlias>,
     ) -> Result<Bound> {
+        if let (Some(view), [], false) = (layout::of_function(name), args, with_ordinality) {
+            return self.catalog(view, alias);
+        }
         let argument_lists = if name == "unnest" && args.len() > 1 { args.chunks(1).collect() } else { vec![args] };
         let calls = argument_lists.into_iter().map(|args| self.plain_call(name, args)).collect::<Result<Vec<_>>>()?;
         if matches!(calls[0].op, Op::Call(function) if matches!(function.kind, Kind::Aggregate | Kind::Ranking)) {

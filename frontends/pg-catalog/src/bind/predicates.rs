@@ -22,7 +22,7 @@ impl Binder {
     pub(super) fn predicate(&mut self, expr: &Sql) -> Result<Expr> {
         let (positive, negated) = match expr {
             Sql::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } => (self.logical(expr, op), false),
-            Sql::BinaryOp { left, op, right } => (self.apply(&op.to_string(), &[left, right]), false),
+            Sql::BinaryOp { left, op, right } => (self.binary(left, op, right), false),
             Sql::UnaryOp { op: UnaryOperator::Not, expr } => (self.condition(expr), true),
             Sql::IsNull(x) | Sql::IsUnknown(x) => (self.apply("IS_NULL", &[x]), false),
             Sql::IsNotNull(x) | Sql::IsNotUnknown(x) => (self.apply("IS_NULL", &[x]), true),
@@ -42,6 +42,18 @@ impl Binder {
             _ => return Err(Error::unsupported(expr)),
         };
         if negated { self.call("NOT", vec![positive?]) } else { positive }
+    }
+
+    /// Rows are tested for equality field by field, which gives SQL's rules for NULL and allows hash lookups.
+    fn binary(&mut self, left: &Sql, operator: &BinaryOperator, right: &Sql) -> Result<Expr> {
+        let name = operator.to_string();
+        match (left, operator, right) {
+            (Sql::Tuple(a), BinaryOperator::Eq | BinaryOperator::NotEq, Sql::Tuple(b)) if a.len() == b.len() => {
+                let tests = a.iter().zip(b).map(|(a, b)| self.apply(&name, &[a, b])).collect::<Result<_>>()?;
+                Ok(Expr::new(Op::Logical(if *operator == BinaryOperator::Eq { Quantifier::All } else { Quantifier::Any }), tests, BOOL))
+            }
+            _ => self.apply(&name, &[left, right]),
+        }
     }
 
     /// Flattens a chain of one operator.

@@ -38,6 +38,12 @@ pub(crate) fn is_system_schema(schema: &str) -> bool {
     matches!(schema, PG_CATALOG | INFORMATION_SCHEMA)
 }
 
+/// Finds the view that PostgreSQL defines as the rows of this function.
+pub(crate) fn of_function(name: &str) -> Option<&'static Layout> {
+    let view = if name == "pg_show_all_settings" { "pg_settings" } else { name };
+    find(&[view.to_owned()]).filter(|layout| layout.relation.view_definition.is_some())
+}
+
 /// Finds a catalog relation by the parts of its name.
 pub(crate) fn find(parts: &[String]) -> Option<&'static Layout> {
     let (name, qualifiers) = parts.split_last()?;

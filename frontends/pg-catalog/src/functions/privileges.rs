@@ -5,11 +5,13 @@ use super::oid_aliases;
 use super::signature::{Function, function};
 use crate::catalog::objects::{Class, ROLE};
 use crate::error::{Error, INVALID_SCHEMA_NAME, Result, UNDEFINED_COLUMN, UNDEFINED_OBJECT};
-use crate::types::{ACLITEM_ARRAY, ANY, BOOL, CHAR, OID, Oid, REGCLASS};
+use crate::types::{ACLITEM_ARRAY, ANY, BOOL, CHAR, INT2, INT4, OID, Oid, REGCLASS};
 use crate::value::Value;
 
 /// An optional role, an object and a list of privileges. Roles and objects are names or OIDs.
 const INQUIRY: &[Oid] = &[ANY; 3];
+/// The bits of these two commands in the result of `pg_relation_is_updatable`.
+const INSERT_AND_DELETE: i32 = 8 | 16;
 const LETTERS: [(char, &str); 5] = [('a', "INSERT"), ('r', "SELECT"), ('d', "DELETE"), ('U', "USAGE"), ('c', "CONNECT")];
 
 pub(super) const FUNCTIONS: &[Function] = &[
@@ -22,8 +24,16 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function("has_sequence_privilege has_tablespace_privilege has_server_privilege", INQUIRY, BOOL, |cx, a| on_any_object(cx, a, &[]))
         .requiring(2),
     function("pg_has_role", INQUIRY, BOOL, |cx, a| Ok(is_caller(cx, &without_role(cx, a, 2)?[0]).into())).requiring(2),
+    function("pg_column_is_updatable", &[REGCLASS, INT2, BOOL], BOOL, |cx, a| Ok(is_writable(cx, &a[0]).into())),
+    function("pg_relation_is_updatable", &[REGCLASS, BOOL], INT4, |cx, a| {
+        Ok(if is_writable(cx, &a[0]) { INSERT_AND_DELETE } else { 0 }.into())
+    }),
     function("acldefault", &[CHAR, OID], ACLITEM_ARRAY, |cx, a| Ok(default_acl(cx, a[0].text()))),
 ];
+
+fn is_writable(context: &Context<'_>, table: &Value) -> bool {
+    context.objects.class(table.oid()).is_some_and(|class| class.relation.writable)
+}
 
 fn is_caller(context: &Context<'_>, role: &Value) -> bool {
     role.oid() == ROLE || role.text() == context.objects.identity.user

@@ -78,7 +78,8 @@ impl Visitor for References {
         match factor {
             TableFactor::Table { name, args: None, .. } => self.add_relation(&names::parts(name)),
             TableFactor::Table { name, .. } | TableFactor::Function { name, .. } => {
-                self.calls_system_function |= functions::is_system(&names::unqualified(name));
+                let name = names::unqualified(name);
+                self.calls_system_function |= functions::is_system(&name) || layout::of_function(&name).is_some();
             }
             _ => {}
         }

@@ -73,10 +73,19 @@ fn rewrite(ahead: [&Token; LOOKAHEAD]) -> (usize, Vec<Token>) {
 /// A comma-separated list between brackets.
 #[derive(Default)]
 struct Level {
-    /// The tokens of the current item, and the depth of its deepest inner list.
+    /// The operators and keywords of the current item, and the depth of its deepest inner list.
     tokens: usize,
     inner_depth: usize,
     depth: usize,
+}
+
+/// Names, literals and the branches of `CASE` add no level to the syntax tree.
+fn may_deepen(token: &Token) -> bool {
+    match token {
+        Token::Word(word) => !matches!(word.keyword, Keyword::NoKeyword | Keyword::WHEN | Keyword::THEN),
+        Token::Number(..) | Token::SingleQuotedString(_) | Token::Period => false,
+        _ => true,
+    }
 }
 
 /// Checks an upper bound of the depth of the syntax tree.
@@ -84,7 +93,7 @@ pub(super) fn check_depth(tokens: &[TokenWithSpan]) -> Result<()> {
     QUERIES.check(tokens.iter().filter(|t| matches!(keyword(&t.token), Keyword::UNION | Keyword::INTERSECT | Keyword::EXCEPT)).count())?;
     let (mut level, mut enclosing) = (Level::default(), Vec::new());
     for token in tokens {
-        level.tokens += 1;
+        level.tokens += usize::from(may_deepen(&token.token));
         match token.token {
             Token::Comma => level = Level { depth: level.depth, ..Level::default() },
             Token::LParen | Token::LBracket => enclosing.push(std::mem::take(&mut level)),

@@ -73,8 +73,9 @@ fn encode_numeric(number: f64) -> Vec<u8> {
     let (before, after) = (whole.len().next_multiple_of(4), fraction.len().next_multiple_of(4));
     let padded = format!("{whole:0>before$}{fraction:0<after$}");
     let digits = (0..padded.len()).step_by(4).map(|at| padded[at..at + 4].parse().unwrap_or(0)).skip_while(|digit| *digit == 0);
-    let digits: Vec<i16> = digits.collect();
+    let mut digits: Vec<i16> = digits.collect();
     let weight = if digits.is_empty() { 0 } else { digits.len() as i16 - (after / 4) as i16 - 1 };
+    while digits.pop_if(|digit| *digit == 0).is_some() {}
     let header = [digits.len() as i16, weight, if number < 0.0 { NUMERIC_NEGATIVE } else { 0 }, fraction.len() as i16];
     header.into_iter().chain(digits).flat_map(i16::to_be_bytes).collect()
 }
