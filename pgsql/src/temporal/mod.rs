@@ -4,7 +4,7 @@
 //! - Text: `input`, `interval_text`, `output`, `pattern`, `pattern_input`, `c_format`.
 //! - Functions: `value` and `function` are the frame for `library`, `operators` and `casts`; also `aggregate` and `overrides`.
 //! - Rewrites, in the order in which they run: `syntax`, `wall_clock`, `analyzer`, `lowering`. They share `ordering` and `walk`.
-//! - For PostgreSQL clients: `client_text`, and `session_zone` for other session time zones.
+//! - `client`: text forms and other session time zones, for PostgreSQL clients.
 //! - `corrections`: the differences from V1.
 //!
 //! Incremental analysis matches these function names in analyzed plans: `date_trunc`, `date_bin`, `timezone`, `add_days`,
@@ -15,7 +15,7 @@ mod analyzer;
 mod c_format;
 mod calendar;
 mod casts;
-pub(crate) mod client_text;
+pub(crate) mod client;
 mod corrections;
 mod fields;
 mod function;
@@ -30,7 +30,6 @@ mod output;
 mod overrides;
 mod pattern;
 mod pattern_input;
-mod session_zone;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -41,9 +40,9 @@ mod wall_clock;
 mod zone;
 
 use crate::parts::Parts;
+pub use client::session_zone::localize;
 use datafusion::logical_expr::{AggregateUDF, LogicalPlan, ScalarUDF};
 use datafusion::sql::sqlparser::ast::Statement;
-pub use session_zone::localize;
 use std::sync::Arc;
 pub use wall_clock::is_wall_clock;
 
@@ -59,7 +58,7 @@ pub(crate) fn install(parts: &mut Parts) {
 /// The functions that rewrites put into plans, and that SQL cannot name.
 pub(crate) fn internal_functions() -> Vec<ScalarUDF> {
     let single = vec![library::extract(), library::series(true), library::series(false), wall_clock::to_instant()];
-    [single, operators::functions(), ordering::functions(), casts::functions(), session_zone::functions()]
+    [single, operators::functions(), ordering::functions(), casts::functions(), client::session_zone::functions()]
         .into_iter()
         .flatten()
         .map(ScalarUDF::from)

@@ -2,10 +2,10 @@
 //!
 //! The error of a parser is a message for the user.
 
-use super::interval::Interval;
-use super::unit::{HOUR, MINUTE, Outcome, SECOND};
-use super::zone::Zone;
-use super::{input, output};
+use crate::temporal::interval::Interval;
+use crate::temporal::unit::{HOUR, MINUTE, Outcome, SECOND};
+use crate::temporal::zone::Zone;
+use crate::temporal::{input, output};
 use datafusion::arrow::datatypes::IntervalMonthDayNano;
 
 /// The `TimeZone` setting of a session.
@@ -79,7 +79,7 @@ pub fn parse_timestamp(text: &str) -> Outcome<i64> {
 
 /// Parses an `interval`.
 pub fn parse_interval(text: &str) -> Outcome<IntervalMonthDayNano> {
-    super::interval_text::parse(text)?.to_arrow()
+    crate::temporal::interval_text::parse(text)?.to_arrow()
 }
 
 /// A `date` as text.

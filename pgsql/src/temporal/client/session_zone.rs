@@ -2,15 +2,15 @@
 //!
 //! For example, `at::date` becomes `(at AT TIME ZONE zone)::date`. Stored timestamps count as `timestamptz`.
 
-use super::casts::{INSTANT, WALL_CLOCK};
-use super::client_text::SessionZone;
-use super::function::Function;
-use super::interval::Interval;
-use super::unit::Outcome;
-use super::value::{Out, Type as T};
-use super::walk::{cast, rewrite_expressions, text_of, type_of};
-use super::zone::Zone;
-use super::{input, library, ordering, overrides, wall_clock};
+use super::text::SessionZone;
+use crate::temporal::casts::{INSTANT, WALL_CLOCK};
+use crate::temporal::function::Function;
+use crate::temporal::interval::Interval;
+use crate::temporal::unit::Outcome;
+use crate::temporal::value::{Out, Type as T};
+use crate::temporal::walk::{cast, rewrite_expressions, text_of, type_of};
+use crate::temporal::zone::Zone;
+use crate::temporal::{input, library, ordering, overrides, wall_clock};
 use datafusion::arrow::datatypes::Field;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, DataFusionError, Result};
@@ -38,7 +38,7 @@ pub fn localize(plan: LogicalPlan, zone: &str) -> Result<LogicalPlan> {
 }
 
 /// The functions that [`localize`] puts into plans. The zone is their last argument.
-pub(super) fn functions() -> Vec<Function> {
+pub(in crate::temporal) fn functions() -> Vec<Function> {
     vec![from_zone(), to_zone(), text_in_zone(), add_in_zone(), series_in_zone()]
 }
 
