@@ -35,7 +35,7 @@ pub(crate) use limits::MAX_SQL_BYTES;
 pub use limits::STACK_BYTES;
 pub use messages::refusal;
 pub use pgsql::SqlVersion;
-pub use statement::parse;
+pub use statement::{parse, parse_with};
 pub(crate) use statement::parse_as_written;
 use std::sync::Arc;
 pub use text::{RUN_TIME, WINDOW_END, WINDOW_START, at_run_time, bind, only};

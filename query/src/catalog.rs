@@ -23,6 +23,8 @@ use std::sync::Arc;
 
 /// The default schema, which receives table names without a dataset.
 pub(super) const NO_DATASET: &str = "public";
+/// The default schema of a session that has a search path. No dataset can have this name.
+pub(super) const SEARCH_PATH: &str = "$search_path";
 
 /// The datasets of the cluster as it was when the session began.
 #[derive(Clone, Debug)]
@@ -32,6 +34,7 @@ pub(super) struct Datasets {
     pub views: ViewPlanner,
     pub caller: Caller,
     pub log: ReadLog,
+    pub search_path: Vec<String>,
 }
 
 impl Datasets {
@@ -112,6 +115,11 @@ impl SchemaProvider for Dataset {
     }
 
     async fn table(&self, name: &str) -> Result<Option<Arc<dyn TableProvider>>, DataFusionError> {
+        if self.name == SEARCH_PATH {
+            let dataset = |name: &str| Self { name: name.to_owned(), all: self.all.clone() };
+            let found = self.all.search_path.iter().map(|name| dataset(name)).find(|dataset| dataset.table_exist(name));
+            return found.unwrap_or_else(|| dataset(NO_DATASET)).table(name).await;
+        }
         if let Some(table) = self.find(name) {
             return self.all.provider(table).await.map(Some).map_err(into_datafusion);
         }

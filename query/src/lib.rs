@@ -12,6 +12,7 @@
 //! - `statistics` estimates row counts and orders joins. `runtime_filter` sends join keys to tablet scans.
 //! - [`distributed`] executes statements, and spreads the large ones over the stage workers.
 //! - `fast_path` and `wide` reduce planning time for small runs and for wide tables.
+//! - [`client`] describes and runs the prepared statements of SQL drivers.
 //! - [`lookup`] answers key lookups without planning.
 //! - `result_forms` decides how decimals and intervals of a result are written.
 //! - [`spill`] holds the files of operators that exceed their memory.
@@ -22,6 +23,7 @@
 pub mod authorization;
 mod bound_view;
 mod catalog;
+pub mod client;
 mod day_truncation;
 #[cfg(test)]
 mod dialect_tests;

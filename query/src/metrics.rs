@@ -60,6 +60,11 @@ impl Drop for PendingQuery {
     }
 }
 
+/// Counts a query that has been answered without a response body.
+pub(crate) fn count_success() {
+    QUERIES.ok.inc();
+}
+
 /// Passes on the response to a query, and counts the query when its body ends. A query that is dropped earlier counts as cancelled.
 ///
 /// # Errors

@@ -6,9 +6,11 @@
 
 mod analyze;
 mod describe;
+#[cfg(test)]
+mod tests;
 
 use crate::authorization::{Authorizer, Caller, ReadLog};
-use crate::catalog::{Datasets, NO_DATASET};
+use crate::catalog::{Datasets, NO_DATASET, SEARCH_PATH};
 use crate::distributed::{Tasks, set_tasks};
 use crate::error::from_datafusion;
 use crate::isolation::{Limits, QueryWorkers};
@@ -40,7 +42,7 @@ use derived::project::{Compiled, Compiler, Deployed};
 use derived::sql::SessionFactory;
 use derived::{Artifact, Project};
 use parking_lot::Mutex;
-use pgsql::SqlVersion;
+use pgsql::{SessionValues, SqlVersion};
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
@@ -51,6 +53,8 @@ const QUERY_MEMORY_BYTES: usize = 2 << 30;
 const REPORTED_CONSUMERS: std::num::NonZeroUsize = std::num::NonZeroUsize::new(3).expect("3 is not 0");
 /// Name of the one catalog.
 const CATALOG: &str = "stele";
+/// The session information of a request without authentication.
+const ANONYMOUS: SessionValues<'static> = SessionValues { user: "stele", database: CATALOG, schema: NO_DATASET };
 
 /// What sessions begin with: hundreds of functions, and the memory that all queries share. It knows no cluster, and is made when a first
 /// query wants it: that takes as long as planning several.
@@ -234,13 +238,26 @@ impl Sql {
     /// # Errors
     /// `Internal` if it cannot be set up.
     pub fn session(&self, version: SqlVersion, pins: HashMap<TableId, VersionMap>) -> Result<SessionState> {
-        let versions = Arc::new(Versions::new(self.cluster.clone(), pins));
+        self.session_on(version, Arc::new(Versions::new(self.cluster.clone(), pins)), Vec::new())
+    }
+
+    /// The values of `current_user` and its relatives.
+    pub(super) fn session_values(&self) -> SessionValues<'_> {
+        SessionValues { user: self.caller.principal().map_or(ANONYMOUS.user, |principal| &principal.name), ..ANONYMOUS }
+    }
+
+    /// As [`Self::session`]. Unqualified tables are looked up in the datasets of `search_path` first.
+    pub(super) fn session_on(&self, version: SqlVersion, versions: Arc<Versions>, search_path: Vec<String>) -> Result<SessionState> {
         let catalogs = MemoryCatalogProviderList::new();
         let template = self.template.clone();
         let views = ViewPlanner { new_session: Arc::new(move || template.state(version).cloned()), now: self.cluster.clock().now() };
         let (catalog, caller) = (self.caller.catalog().unwrap_or_else(|| self.cluster.catalog()), self.caller.clone());
-        catalogs.register_catalog(CATALOG.to_owned(), Arc::new(Datasets { catalog, versions, views, caller, log: self.log.clone() }));
         let mut session = self.template.state(version)?.clone();
+        if search_path.iter().any(|dataset| dataset != NO_DATASET) {
+            session.config_mut().options_mut().catalog.default_schema = SEARCH_PATH.to_owned();
+        }
+        let datasets = Datasets { catalog, versions, views, caller, log: self.log.clone(), search_path };
+        catalogs.register_catalog(CATALOG.to_owned(), Arc::new(datasets));
         session.register_catalog_list(Arc::new(catalogs));
         set_tasks(&mut session, self.distribution());
         session.mark_start_execution();
@@ -284,25 +301,40 @@ impl Sql {
     /// # Errors
     /// `InvalidArgument` for SQL that does not parse or resolve, or that would write.
     pub async fn query(&self, version: SqlVersion, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
-        run(self.session(version, HashMap::new())?, sql, params).await
+        run_as(self.session(version, HashMap::new())?, self.session_values(), sql, params).await
     }
 }
 
+#[cfg(test)]
+pub(super) async fn run(session: SessionState, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
+    run_as(session, ANONYMOUS, sql, params).await
+}
+
 /// See [`Sql::query`].
-pub(super) async fn run(mut session: SessionState, sql: &str, params: Vec<ScalarValue>) -> Result<SendableRecordBatchStream> {
+async fn run_as(
+    mut session: SessionState,
+    values: SessionValues<'_>,
+    sql: &str,
+    params: Vec<ScalarValue>,
+) -> Result<SendableRecordBatchStream> {
     if let Some(tasks) = Tasks::from_hint(sql)? {
         set_tasks(&mut session, tasks);
     }
-    let statement = derived::sql::parse(&session, sql)?;
+    let statement = derived::sql::parse_with(&session, sql, |statement| pgsql::bind_session(statement, &values))?;
     if let Some((frame, schema)) = plan_bundled(&session, &statement).await {
         return Ok(wide::unbundle(execute(frame, params).await?, schema));
     }
+    let planned = plan_read(&session, statement).await?;
+    execute(DataFrame::new(session, planned), params).await
+}
+
+/// Plans a statement, and refuses one that would write.
+pub(super) async fn plan_read(session: &SessionState, statement: Statement) -> Result<LogicalPlan> {
     let planned = session.statement_to_plan(statement).await.map_err(|e| from_datafusion(&e))?;
     let reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
     reads.verify_plan(&planned).map_err(|e| only_reads(from_datafusion(&e)))?;
     analyze::check(&planned)?;
-    let planned = describe::with_table_types(planned, SqlVersion::of(session.config_options())).map_err(|e| from_datafusion(&e))?;
-    execute(DataFrame::new(session, planned), params).await
+    describe::with_table_types(planned, SqlVersion::of(session.config_options())).map_err(|e| from_datafusion(&e))
 }
 
 /// The plan of a query that qualifies for [`wide`], and the schema of its result. `None` leaves the query to ordinary planning, which
@@ -416,61 +448,4 @@ fn only_reads(error: Error) -> Error {
         );
     }
     error
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use common::ErrorKind;
-    use datafusion::arrow::util::display::array_value_to_string;
-    use futures::TryStreamExt;
-
-    async fn value(version: SqlVersion, sql: &str) -> Result<String> {
-        let batches = run(standalone_session(version)?.state(), sql, Vec::new()).await?;
-        let batches: Vec<_> = batches.try_collect().await.map_err(|e| from_datafusion(&e))?;
-        Ok(array_value_to_string(batches[0].column(0), 0).unwrap())
-    }
-
-    #[tokio::test]
-    async fn only_version_1_wraps_on_overflow() {
-        let sql = "select n + 1 from (values (9223372036854775807)) v(n)";
-        assert_eq!(value(SqlVersion::V1, sql).await.unwrap(), i64::MIN.to_string());
-        assert_eq!(value(SqlVersion::V2, sql).await.unwrap_err().kind, ErrorKind::InvalidArgument);
-    }
-
-    #[tokio::test]
-    async fn mistakes_in_a_query_are_invalid_arguments_with_plain_messages() {
-        for version in [SqlVersion::V1, SqlVersion::V2] {
-            for (sql, says) in [
-                ("select 1 / n from (values (0)) v(n)", "division by zero"),
-                ("select cast(s as bigint) from (values ('abc')) v(s)", "abc"),
-                ("select sqrt(true, 1)", "sqrt"),
-                ("select cast(1 as no_such_type)", "no_such_type"),
-                ("select coalese(1, 2)", "did you mean 'coalesce'"),
-                ("select frobnicate(1)", "no function has this name"),
-            ] {
-                let error = value(version, sql).await.unwrap_err();
-                let is_plain = !error.message.contains("error: ") && !error.message.contains("DataFusion");
-                assert!(error.kind == ErrorKind::InvalidArgument && error.message.contains(says) && is_plain, "{version}: {sql}: {error}");
-            }
-        }
-    }
-
-    #[tokio::test]
-    async fn a_long_chain_on_the_right_of_a_union_is_rejected() {
-        let sql = format!("select 1 union {}", vec!["select 1"; 2001].join(" intersect "));
-        assert!(value(SqlVersion::V2, &sql).await.unwrap_err().message.contains("more than 2000 queries"));
-    }
-
-    #[tokio::test]
-    async fn queries_of_hundreds_of_parts_fit_on_a_thread() {
-        let session = session_without_tables().unwrap();
-        let union = vec!["select 1 as n"; 500].join(" union all ");
-        let sum = format!("select {} as n", vec!["1"; 200].join(" + "));
-        for (sql, rows) in [(union, 500), (sum, 1)] {
-            let planned = plan(&session.state(), &sql).await.unwrap();
-            let batches = session.execute_logical_plan(planned).await.unwrap().collect().await.unwrap();
-            assert_eq!(batches.iter().map(|b| b.num_rows()).sum::<usize>(), rows);
-        }
-    }
 }

@@ -41,6 +41,11 @@ impl Versions {
         cell.get_or_init(|| async { self.cluster.status(table).await.ok().map(Arc::new) }).await.clone()
     }
 
+    /// The versions that have been taken so far.
+    pub(super) fn taken(&self) -> Vec<(TableId, VersionMap)> {
+        self.taken.lock().iter().filter_map(|(table, cell)| Some((*table, cell.get()?.clone()))).collect()
+    }
+
     pub(super) async fn of(&self, table: &Table) -> Result<VersionMap, Error> {
         if let Some(pin) = self.pins.get(&table.id) {
             return Ok(pin.clone());

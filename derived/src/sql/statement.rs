@@ -16,7 +16,16 @@ use std::ops::ControlFlow;
 /// # Errors
 /// `InvalidArgument`: it does not parse, is not one, or has something that cannot be computed, with what to write instead.
 pub fn parse(state: &SessionState, sql: &str) -> Result<Statement> {
+    parse_with(state, sql, |_| {})
+}
+
+/// As [`parse`]. `prepare` may change the statement as it was written, before any rewrite.
+///
+/// # Errors
+/// As [`parse`].
+pub fn parse_with(state: &SessionState, sql: &str, prepare: impl FnOnce(&mut Statement)) -> Result<Statement> {
     let mut statement = parse_as_written(state, sql)?;
+    prepare(&mut statement);
     if let Some(sql) = inner(&mut statement) {
         if SqlVersion::of(state.config_options()) == SqlVersion::V2 {
             pgsql::rewrite(sql)?;

@@ -29,6 +29,17 @@ pub(super) enum Literal<'a> {
     Parameter(usize),
 }
 
+impl Literal<'_> {
+    pub(super) fn into_owned(self) -> Literal<'static> {
+        match self {
+            Self::Integer(number) => Literal::Integer(number),
+            Self::Text(text) => Literal::Text(Cow::Owned(text.into_owned())),
+            Self::Bool(flag) => Literal::Bool(flag),
+            Self::Parameter(index) => Literal::Parameter(index),
+        }
+    }
+}
+
 /// A statement after lexing.
 #[derive(Debug, Default)]
 pub(super) struct Lexed<'a> {

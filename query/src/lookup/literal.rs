@@ -30,6 +30,8 @@ impl Values<'_> {
             (Literal::Parameter(index), None) => match self.params.get(*index)? {
                 ScalarValue::Int64(Some(number)) => Some(Value::Int64(*number)),
                 ScalarValue::Boolean(Some(flag)) => Some(Value::Bool(*flag)),
+                ScalarValue::Date32(Some(days)) => Some(Value::Date(*days)),
+                ScalarValue::TimestampMicrosecond(Some(micros), _) => Some(Value::Timestamp(Micros(*micros))),
                 ScalarValue::Utf8(Some(text)) => of_text(text, ty),
                 _ => None,
             },

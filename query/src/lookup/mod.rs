@@ -9,6 +9,7 @@
 //!
 //! - `lexer` splits a statement into its shape and its literals.
 //! - `syntax` parses the shape, and `plan` binds it to a table. [`KeyLookups`] caches the plans by shape.
+//! - `prepared` keeps a plan for a prepared statement, whose executions then skip the lexer too.
 //! - `literal` converts literals and parameters to key values.
 //! - `columns` builds the batch from stored rows.
 
@@ -16,6 +17,7 @@ mod columns;
 mod lexer;
 mod literal;
 mod plan;
+mod prepared;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -31,9 +33,11 @@ use common::version::VersionMap;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::ScalarValue;
 use lexer::Lexed;
+use literal::Values;
 use parking_lot::RwLock;
 use pgsql::SqlVersion;
 use plan::Plan;
+pub use prepared::PreparedLookup;
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
@@ -88,30 +92,70 @@ impl KeyLookups {
         let Some(lexed) = lexer::lex(sql).filter(|lexed| lexed.uses_each_once(params.len())) else { return Ok(None) };
         let catalog = caller.catalog().unwrap_or_else(|| cluster.catalog());
         let Some((plan, table)) = self.plan(&lexed, sql, |name| catalog.table(name).cloned()) else { return Ok(None) };
-        // Cached plans hold no rights. Only the scan operator enforces a policy.
-        let access = match caller.read(&table) {
-            Ok(access) if !access.as_ref().is_some_and(|access| access.is_restricted()) => access,
-            _ => return Ok(None),
-        };
         if version.is_none() && ResultForms::needs_v1_plan(sql, plan.output.schema()) {
             return Ok(None);
         }
-        let Some((spec, limit)) = plan.read(&table, &lexed.literals, params) else { return Ok(None) };
+        let batch = self.read(cluster, caller, &plan, &table, Values { literals: &lexed.literals, params }, admit).await?;
+        Ok(batch.map(|batch| (batch, version.map_or(ResultForms::V2, ResultForms::from))))
+    }
+
+    /// Prepares `sql` if it is a key lookup. `find` resolves a table name as it is written, which may lack a dataset.
+    pub fn prepare(&self, caller: &Caller, sql: &str, find: impl Fn(&str) -> Option<Arc<Table>>) -> Option<PreparedLookup> {
+        let lexed = lexer::lex(sql)?;
+        let (plan, table) = self.plan(&lexed, sql, find)?;
+        // The plan may show columns that a policy hides.
+        let is_restricted = caller.read(&table).ok()?.is_some_and(|access| access.is_restricted());
+        if is_restricted { None } else { PreparedLookup::new(lexed, plan, table) }
+    }
+
+    /// As [`Self::run`], and counts the query. The result is also `None` if the table has changed.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn run_prepared(
+        &self,
+        cluster: &Cluster,
+        caller: &Caller,
+        lookup: &PreparedLookup,
+        params: &[ScalarValue],
+        admit: fn(&ReadLog) -> Result<()>,
+    ) -> Result<Option<RecordBatch>> {
+        let catalog = caller.catalog().unwrap_or_else(|| cluster.catalog());
+        let Some(table) = catalog.table_by_id(lookup.table().id).filter(|table| lookup.plan.is_bound_to(table)) else { return Ok(None) };
+        let batch = self.read(cluster, caller, &lookup.plan, table, Values { literals: &lookup.literals, params }, admit).await?;
+        Ok(batch.inspect(|_| crate::metrics::count_success()))
+    }
+
+    async fn read(
+        &self,
+        cluster: &Cluster,
+        caller: &Caller,
+        plan: &Plan,
+        table: &Arc<Table>,
+        values: Values<'_>,
+        admit: fn(&ReadLog) -> Result<()>,
+    ) -> Result<Option<RecordBatch>> {
+        // Cached plans hold no rights. Only the scan operator enforces a policy.
+        let access = match caller.read(table) {
+            Ok(access) if !access.as_ref().is_some_and(|access| access.is_restricted()) => access,
+            _ => return Ok(None),
+        };
+        let Some((spec, limit)) = plan.read(table, values.literals, values.params) else { return Ok(None) };
         if let Some(access) = access {
             let log = ReadLog::default();
             log.add(&access, |name| table.key_part(name).is_some() || plan.output.schema().fields().find(name).is_some());
             admit(&log)?;
         }
         let Ok(_slot) = self.slots.try_acquire() else { return Ok(None) };
-        let Some(found) = cluster.read_small(&table, spec, MAX_RESULT_BYTES).await? else { return Ok(None) };
+        let Some(found) = cluster.read_small(table, spec, MAX_RESULT_BYTES).await? else { return Ok(None) };
         // A scan of a derived table that was never published does not ask its tablets.
         if table.kind == TableKind::Derived && found.version.as_ref().and_then(VersionMap::single) == Some(Seq::ZERO) {
             return Ok(None);
         }
-        let Some(batch) = plan.result(&table, &found.rows, limit) else { return Ok(None) };
+        let Some(batch) = plan.result(table, &found.rows, limit) else { return Ok(None) };
 
         ANSWERED.inc();
-        Ok(Some((batch, version.map_or(ResultForms::V2, ResultForms::from))))
+        Ok(Some(batch))
     }
 
     /// The plan of a statement and its table. A cached plan is used only while the catalog holds the table that it was bound to.

@@ -69,6 +69,19 @@ impl Plan {
         std::ptr::eq(self.table.as_ptr(), Arc::as_ptr(table))
     }
 
+    /// The position of each literal, with the type that it must have.
+    pub(super) fn operand_types(&self, table: &Table) -> Vec<(usize, ValueType)> {
+        let parts = table.key_schema().unsalted();
+        let mut types: Vec<_> = self.equal.iter().zip(parts).map(|(operand, part)| (operand.literal, part.codec.ty)).collect();
+        for bound in [self.lower, self.upper] {
+            if let (Bound::Included(operand) | Bound::Excluded(operand), Some(part)) = (bound, parts.get(self.equal.len())) {
+                types.push((operand.literal, part.codec.ty));
+            }
+        }
+        types.extend(self.limit.map(|operand| (operand.literal, ValueType::Int64)));
+        types
+    }
+
     /// The read for these values, and the `LIMIT` or else `usize::MAX`. `None` if the planner must convert a value.
     pub(super) fn read(&self, table: &Table, literals: &[Literal<'_>], params: &[ScalarValue]) -> Option<(ReadSpec, usize)> {
         let values = Values { literals, params };

@@ -1,7 +1,7 @@
 //! The parser of key lookups: tokens go in, and the names and comparisons of one `SELECT` come out.
 //!
 //! ```text
-//! SELECT { * | column [, …] } FROM dataset.name WHERE condition [AND …] [ORDER BY column [ASC | DESC] [, …]] [LIMIT value] [;]
+//! SELECT { * | column [, …] } FROM [dataset.]name WHERE condition [AND …] [ORDER BY column [ASC | DESC] [, …]] [LIMIT value] [;]
 //! condition: column { = | < | <= | > | >= } value  |  column BETWEEN value AND value
 //! ```
 
@@ -57,9 +57,8 @@ pub(super) fn parse(tokens: &[Token<'_>]) -> Option<Select> {
     cursor.keyword("select").then_some(())?;
     let columns = if cursor.symbol("*") { None } else { Some(cursor.list(Cursor::column)?) };
     cursor.keyword("from").then_some(())?;
-    let dataset = cursor.name()?;
-    cursor.symbol(".").then_some(())?;
-    let table = format!("{dataset}.{}", cursor.name()?);
+    let first = cursor.name().filter(|name| !name.contains('.'))?;
+    let table = if cursor.symbol(".") { format!("{first}.{}", cursor.name()?) } else { first };
     cursor.keyword("where").then_some(())?;
     let mut conditions = cursor.condition()?;
     while cursor.keyword("and") {

@@ -1,0 +1,18 @@
+//! Prepared statements of SQL drivers: describes their parameters and columns, and runs them with a session's settings.
+//!
+//! - `options` holds the settings and the arguments. `types` maps Arrow types to PostgreSQL's.
+//! - `binding` replaces parameters by literals before planning, so a statement gets the plan that it would get with literals.
+//! - `inference` finds the types of parameters.
+//! - `columns` gives result columns the names and types that PostgreSQL gives them.
+//! - `statement` has the entry points. They plan user SQL, so they belong in a query worker.
+
+mod binding;
+mod columns;
+mod inference;
+mod options;
+mod statement;
+mod types;
+
+pub use options::{Argument, Constant, Pins, PostgresOptions, StatementOptions, pins_of};
+pub use statement::Description;
+pub use types::{PgType, Scalar};

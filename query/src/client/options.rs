@@ -1,0 +1,65 @@
+//! Statement options: the state of a client's session that travels to a query worker with each statement.
+
+use super::types::PgType;
+use common::ids::TableId;
+use common::version::VersionMap;
+use datafusion::arrow::datatypes::Schema;
+use serde::{Deserialize, Serialize};
+
+/// Schema metadata with the [`Pins`] that a statement has taken, as JSON.
+pub(super) const PINS_KEY: &str = "stele:pins";
+
+/// The version at which each of these tables is read.
+pub type Pins = Vec<(TableId, VersionMap)>;
+
+/// How a statement is planned. The default is as for REST.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct StatementOptions {
+    /// Present for a client of the PostgreSQL protocol.
+    pub postgres: Option<PostgresOptions>,
+}
+
+/// The settings of a PostgreSQL session, and the arguments of one statement.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct PostgresOptions {
+    /// The value of `current_user`.
+    pub user: String,
+    /// The value of `current_database()`.
+    pub database: String,
+    /// The datasets in which an unqualified table is looked up.
+    pub search_path: Vec<String>,
+    /// A name that `AT TIME ZONE` accepts.
+    pub time_zone: String,
+    /// The versions that a transaction has pinned. If present, the result reports those of other tables: see [`pins_of`].
+    pub pins: Option<Pins>,
+    /// For a description: the types that the client has declared for the first parameters.
+    pub declared: Vec<Option<PgType>>,
+    /// For an execution: the values of all parameters.
+    pub arguments: Vec<Argument>,
+}
+
+/// The value of a parameter.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Argument {
+    /// The type of the parameter.
+    pub ty: PgType,
+    /// A valid value of that type.
+    pub value: Constant,
+}
+
+/// A value in PostgreSQL's text format.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Constant {
+    /// Null.
+    Null,
+    /// A scalar.
+    Text(String),
+    /// The elements of an array.
+    Array(Vec<Option<String>>),
+}
+
+/// The tables that the statement of this result reads and that were not pinned, with their versions.
+#[must_use]
+pub fn pins_of(result: &Schema) -> Pins {
+    result.metadata().get(PINS_KEY).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+}
