@@ -17,6 +17,7 @@ mod configs;
 mod connect;
 mod metrics;
 mod pem;
+mod postgres;
 mod process;
 mod reload;
 mod settings;
@@ -24,6 +25,7 @@ mod settings;
 pub use accept::{Accepted, Caller, CallerSlot};
 pub use authority::{Authority, Issued, Usage};
 pub use connect::Connector;
+pub use postgres::accept_postgres;
 pub use process::{
     Authentication, inherit, install, is_metrics_token, protects_metrics, requires_cluster_certificate, serves_https, worker_variable,
 };

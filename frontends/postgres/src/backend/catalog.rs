@@ -1,0 +1,42 @@
+//! Queries of `pg_catalog` and `information_schema`, which run on blocking threads of the gateway.
+
+use super::client::Backend;
+use crate::error::Result;
+use crate::settings::Values;
+use common::Error;
+use gateway::frontend::{Action, authorized};
+use pg_catalog::{Output, Parameter, Session, Statement};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::Semaphore;
+
+/// Catalog queries that run at once. Further ones wait.
+static THREADS: Semaphore = Semaphore::const_new(16);
+
+/// Stops the thread of a query whose future is dropped.
+struct StopOnDrop(Arc<AtomicBool>);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Backend {
+    pub(crate) async fn query_catalog(&self, statement: Arc<Statement>, parameters: Vec<Parameter>, settings: &Values) -> Result<Output> {
+        let (stop, now_micros) = (StopOnDrop(Arc::default()), self.frontend.cluster().clock().now().0);
+        let session = Session { backend_pid: self.cancel.key.pid, now_micros, settings: settings.all(), cancelled: stop.0.clone() };
+        let (catalogs, user, database) = (self.catalogs.clone(), self.user.clone(), self.database.clone());
+        let work = async {
+            let thread = THREADS.acquire().await;
+            let caller = self.frontend.caller();
+            let catalog = authorized::catalog(self.frontend.app(), &caller);
+            let execute = move || {
+                let _thread = thread;
+                statement.execute(&catalogs.snapshot(&catalog, &caller, user, database), &session, &parameters)
+            };
+            tokio::task::spawn_blocking(execute).await.map_err(|e| Error::internal(format!("a catalog query failed: {e}")))
+        };
+        Ok(self.client.guard(Action::Query, work).await?.0?)
+    }
+}

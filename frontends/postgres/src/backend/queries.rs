@@ -1,0 +1,83 @@
+//! Queries: key lookups in this process, and all others in a query worker.
+
+use super::client::Backend;
+use crate::error::Result;
+use crate::settings::Values;
+use common::schema::{Table, TableKind};
+use datafusion::arrow::array::RecordBatch;
+use datafusion::common::ScalarValue;
+use gateway::frontend::{Action, Protocol, RequestPermit, ResultStream, Statement, authorized};
+use pgsql::client::SessionZone;
+use query::client::{Argument, Description, PgType, Pins, PostgresOptions, StatementOptions};
+use query::lookup::PreparedLookup;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A transaction pins raw tables in advance up to this many tablets, each of which costs one RPC.
+const MAX_PINNED_TABLETS: usize = 256;
+/// A table that is unavailable must not hold up a transaction that never reads it.
+const PIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Backend {
+    fn options(&self, settings: &Values) -> Result<PostgresOptions> {
+        Ok(PostgresOptions {
+            user: self.user.clone(),
+            database: self.database.clone(),
+            search_path: settings.search_path.clone(),
+            time_zone: settings.get("TimeZone")?.to_owned(),
+            ..PostgresOptions::default()
+        })
+    }
+
+    fn statement<'a>(&'a self, sql: &'a str, options: &'a StatementOptions) -> Statement<'a> {
+        Statement { sql, options, protocol: Protocol::Postgres, user: &self.user, tag: Some(&self.cancel.tag), timeout: None }
+    }
+
+    pub(crate) async fn describe(&self, sql: &str, settings: &Values, declared: Vec<Option<PgType>>) -> Result<Description> {
+        let options = StatementOptions { postgres: Some(PostgresOptions { declared, ..self.options(settings)? }) };
+        Ok(Box::pin(self.client.guard(Action::Describe, self.frontend.describe(&self.statement(sql, &options)))).await?.0)
+    }
+
+    pub(crate) async fn run(
+        &self,
+        sql: &str,
+        settings: &Values,
+        arguments: Vec<Argument>,
+        pins: Option<Pins>,
+    ) -> Result<(ResultStream, RequestPermit)> {
+        let options = StatementOptions { postgres: Some(PostgresOptions { arguments, pins, ..self.options(settings)? }) };
+        Ok(Box::pin(self.client.guard(Action::Query, self.frontend.run(&self.statement(sql, &options), Vec::new()))).await?)
+    }
+
+    pub(crate) fn prepare_lookup(&self, sql: &str, settings: &Values) -> Result<Option<PreparedLookup>> {
+        let caller = self.caller()?;
+        let lookup = self.frontend.app().lookups.prepare(&caller, sql, |name| self.resolve(&caller, name, &settings.search_path));
+        Ok(lookup.filter(|lookup| settings.zone == SessionZone::UTC || !lookup.has_timestamp_literal()))
+    }
+
+    /// Whether a table is unchanged. The catalog replaces a table when it changes.
+    pub(crate) fn is_current(&self, table: &Arc<Table>) -> bool {
+        self.frontend.cluster().catalog().table_by_id(table.id).is_some_and(|current| Arc::ptr_eq(current, table))
+    }
+
+    /// `None` leaves the statement to [`Self::run`].
+    pub(crate) async fn look_up(&self, lookup: &PreparedLookup, keys: &[ScalarValue]) -> Result<Option<RecordBatch>> {
+        let app = self.frontend.app();
+        let read = async { app.lookups.run_prepared(&app.cluster, &self.frontend.caller(), lookup, keys, authorized::report).await };
+        Ok(self.client.guard(Action::Query, std::pin::pin!(read)).await?.0)
+    }
+
+    /// The current versions of the readable tables. A table that is left out is pinned by the first query that reads it.
+    pub(crate) async fn pin_tables(&self) -> Result<Pins> {
+        let (caller, cluster) = (self.caller()?, self.frontend.cluster());
+        let (catalog, mut budget, mut snapshots) = (authorized::catalog(self.frontend.app(), &caller), MAX_PINNED_TABLETS, Vec::new());
+        for table in catalog.tables.iter() {
+            let cost = if table.kind == TableKind::Derived { 0 } else { catalog.tablets_of(table.id).len() };
+            if cost <= budget && table.kind != TableKind::System && !table.spec.is_view() && caller.read(table).is_ok() {
+                budget -= cost;
+                snapshots.push(async { Some((table.id, tokio::time::timeout(PIN_TIMEOUT, cluster.snapshot(table)).await.ok()?.ok()?)) });
+            }
+        }
+        Ok(futures::future::join_all(snapshots).await.into_iter().flatten().collect())
+    }
+}

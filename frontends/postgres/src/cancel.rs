@@ -1,0 +1,71 @@
+//! Query cancellation. A cancel request comes on a new connection, which a load balancer may send to any gateway.
+//!
+//! The id of each running query has a hash of its session's key, so another gateway finds it through the master's telemetry.
+
+use gateway::frontend::Frontend;
+use parking_lot::Mutex;
+use sha2::{Digest, Sha256};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Notify, Semaphore};
+
+/// Cancel requests are not authenticated, so only this many may ask the master at once.
+static REMOTE_SEARCHES: Semaphore = Semaphore::const_new(32);
+/// Gateways report once a second, so a query that has just started is not found at once.
+const SEARCH_DELAYS: [Duration; 4] = [Duration::ZERO, Duration::from_millis(500), Duration::from_millis(600), Duration::from_millis(600)];
+
+/// The contents of `BackendKeyData`. Both parts are random.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct CancelKey {
+    pub pid: i32,
+    pub secret: i32,
+}
+
+impl CancelKey {
+    fn tag(self) -> String {
+        hex::encode(&Sha256::digest([self.pid.to_be_bytes(), self.secret.to_be_bytes()].concat())[..8])
+    }
+}
+
+/// The sessions of this gateway. The lock is held for one lookup or change.
+#[derive(Default)]
+pub(crate) struct CancelRegistry(Mutex<HashMap<CancelKey, Arc<Notify>>>);
+
+/// A session's entry in the registry.
+pub(crate) struct CancelHandle {
+    registry: Arc<CancelRegistry>,
+    pub key: CancelKey,
+    /// Marks the session's running queries.
+    pub tag: String,
+    /// Wakes only a statement that is running.
+    pub signal: Arc<Notify>,
+}
+
+impl CancelRegistry {
+    pub(crate) fn register(self: &Arc<Self>) -> CancelHandle {
+        let (key, signal) = (CancelKey { pid: rand::random_range(1..=i32::MAX), secret: rand::random() }, Arc::<Notify>::default());
+        self.0.lock().insert(key, signal.clone());
+        CancelHandle { registry: self.clone(), key, tag: key.tag(), signal }
+    }
+
+    /// The protocol gives the sender no answer, whether or not the key is known.
+    pub(crate) async fn cancel(&self, frontend: &Frontend, key: CancelKey) {
+        if let Some(signal) = self.0.lock().get(&key) {
+            return signal.notify_waiters();
+        }
+        let Ok(_search) = REMOTE_SEARCHES.try_acquire() else { return };
+        for delay in SEARCH_DELAYS {
+            tokio::time::sleep(delay).await;
+            if frontend.cancel_tagged(&key.tag()).await {
+                return;
+            }
+        }
+    }
+}
+
+impl Drop for CancelHandle {
+    fn drop(&mut self) {
+        self.registry.0.lock().remove(&self.key);
+    }
+}

@@ -1,0 +1,138 @@
+//! The reader of `COPY FROM`: chunks that are cut anywhere go in, and rows of fields come out.
+//!
+//! A CSV library would not tell a quoted empty field, which is empty text, from an unquoted one, which is null.
+
+use super::format::{BINARY_HEADER, END_MARKER, Format, Kind};
+use crate::error::{PgError, Result, state};
+use crate::escape::unescape;
+use crate::limits::MAX_MESSAGE_BYTES;
+use bytes::{Buf, BytesMut};
+
+/// The fields of one row. `None` is null.
+pub(crate) type Fields = Vec<Option<Vec<u8>>>;
+
+pub(crate) struct Reader<'a> {
+    format: &'a Format,
+    columns: &'a [String],
+    buffer: BytesMut,
+    /// The bytes of the current row that have been scanned.
+    scanned: usize,
+    /// The positions of the delimiters among them.
+    delimiters: Vec<usize>,
+    is_in_quotes: bool,
+    awaits_binary_header: bool,
+    /// Whether the data has had its end marker.
+    has_ended: bool,
+}
+
+fn malformed(message: &str) -> PgError {
+    PgError::new(state::BAD_COPY_FILE_FORMAT, message)
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(format: &'a Format, columns: &'a [String]) -> Self {
+        let (buffer, delimiters, awaits_binary_header) = (BytesMut::new(), Vec::new(), format.kind == Kind::Binary);
+        Self { format, columns, buffer, scanned: 0, delimiters, is_in_quotes: false, awaits_binary_header, has_ended: false }
+    }
+
+    /// Adds input. All complete rows must have been taken.
+    pub(crate) fn push(&mut self, chunk: &[u8]) -> Result<()> {
+        if self.buffer.len() > MAX_MESSAGE_BYTES {
+            return Err(PgError::limit(format!("a row has more than {MAX_MESSAGE_BYTES} bytes: look for a quote that is not closed")));
+        }
+        self.buffer.extend_from_slice(chunk);
+        Ok(())
+    }
+
+    /// The next complete row. `is_last` says that no more input follows.
+    pub(crate) fn next_row(&mut self, is_last: bool) -> Result<Option<Fields>> {
+        if is_last && self.format.kind != Kind::Binary && self.buffer.last().is_some_and(|byte| *byte != b'\n') {
+            self.buffer.extend_from_slice(b"\n");
+        }
+        let row = match self.format.kind {
+            _ if self.has_ended => None,
+            Kind::Binary => self.binary_row()?,
+            Kind::Text | Kind::Csv => self.line_end()?.and_then(|end| self.take_line(end)),
+        };
+        match (row, self.buffer.is_empty()) {
+            (None, false) if self.has_ended => Err(malformed("data follows the end-of-data marker")),
+            (None, false) if is_last && self.is_in_quotes => Err(malformed("unterminated CSV quoted field")),
+            (None, false) if is_last => Err(malformed("unexpected end of COPY data")),
+            (row, _) => Ok(row),
+        }
+    }
+
+    fn line_end(&mut self) -> Result<Option<usize>> {
+        let (format, is_csv) = (self.format, self.format.kind == Kind::Csv);
+        while let Some(&byte) = self.buffer.get(self.scanned) {
+            let is_escape = if is_csv { self.is_in_quotes && byte == format.escape() && byte != format.quote } else { byte == b'\\' };
+            match byte {
+                _ if is_escape => self.scanned += 1,
+                _ if is_csv && byte == format.quote => self.is_in_quotes = !self.is_in_quotes,
+                _ if self.is_in_quotes => {}
+                b'\n' => return Ok(Some(std::mem::take(&mut self.scanned))),
+                _ if byte != format.delimiter => {}
+                _ if self.delimiters.len() + 1 >= self.columns.len() => return Err(malformed("extra data after last expected column")),
+                _ => self.delimiters.push(self.scanned),
+            }
+            self.scanned += 1;
+        }
+        Ok(None)
+    }
+
+    fn take_line(&mut self, end: usize) -> Option<Fields> {
+        let line = self.buffer[..end].strip_suffix(b"\r").unwrap_or(&self.buffer[..end]);
+        self.has_ended = line == END_MARKER;
+        let (mut fields, mut start) = (Vec::with_capacity(self.columns.len()), 0);
+        for (end, column) in self.delimiters.iter().copied().chain([line.len()]).zip(self.columns) {
+            fields.push(self.field(&line[start..end], column));
+            start = end + 1;
+        }
+        self.delimiters.clear();
+        self.buffer.advance(end + 1);
+        (!self.has_ended).then_some(fields)
+    }
+
+    fn field(&self, raw: &[u8], column: &str) -> Option<Vec<u8>> {
+        let format = self.format;
+        if raw == format.null.as_bytes() {
+            return format.force_not_null.contains(column).then(|| raw.to_vec());
+        }
+        if format.kind == Kind::Text {
+            return unescape(raw, false);
+        }
+        let (mut value, mut bytes, mut is_in_quotes) = (Vec::with_capacity(raw.len()), raw.iter().copied().peekable(), false);
+        while let Some(byte) = bytes.next() {
+            match bytes.next_if(|next| is_in_quotes && byte == format.escape() && [format.quote, format.escape()].contains(next)) {
+                None if byte == format.quote => is_in_quotes = !is_in_quotes,
+                escaped => value.push(escaped.unwrap_or(byte)),
+            }
+        }
+        Some(value).filter(|value| value != format.null.as_bytes() || !format.force_null.contains(column))
+    }
+
+    fn binary_row(&mut self) -> Result<Option<Fields>> {
+        if self.awaits_binary_header {
+            match self.buffer.get(..BINARY_HEADER.len()) {
+                None => return Ok(None),
+                Some(BINARY_HEADER) => self.buffer.advance(BINARY_HEADER.len()),
+                Some(_) => return Err(malformed("COPY file signature not recognized")),
+            }
+            self.awaits_binary_header = false;
+        }
+        let mut rest = &self.buffer[..];
+        let Ok(count) = rest.try_get_i16() else { return Ok(None) };
+        self.has_ended = count == -1;
+        if !self.has_ended && usize::from(count.cast_unsigned()) > self.columns.len() {
+            return Err(malformed("extra data after last expected column"));
+        }
+        let field = |_| match rest.try_get_u32().ok()? {
+            u32::MAX => Some(None),
+            length => rest.split_off(..length as usize).map(Some),
+        };
+        let Some(fields) = (0..count).map(field).collect::<Option<Vec<_>>>() else { return Ok(None) };
+        let (fields, length) = (fields.into_iter().map(|field| field.map(<[u8]>::to_vec)).collect(), self.buffer.len() - rest.len());
+        self.buffer.advance(length);
+        Ok((!self.has_ended).then_some(fields))
+    }
+}

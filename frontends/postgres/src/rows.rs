@@ -1,0 +1,142 @@
+//! A result that is read row by row. It holds one batch at a time, and its query worker waits while the client does.
+
+use crate::copy::{Format, Kind};
+use crate::error::{PgError, Result};
+use crate::limits::MAX_COLUMNS;
+use crate::values::{Column, Datum, Encoder, decode, with_length};
+use bytes::{BufMut, BytesMut};
+use datafusion::arrow::array::ArrayRef;
+use datafusion::arrow::datatypes::Schema;
+use futures::StreamExt;
+use gateway::frontend::{RequestPermit, ResultStream};
+use pgsql::client::SessionZone;
+use pgwire::messages::data::FORMAT_CODE_BINARY;
+use std::sync::Arc;
+
+pub(crate) type Columns = Arc<[Column]>;
+
+pub(crate) fn columns_of(schema: &Schema) -> Result<Columns> {
+    if schema.fields().len() > MAX_COLUMNS {
+        return Err(PgError::limit(format!("a result can have {MAX_COLUMNS} columns: select fewer")));
+    }
+    Ok(schema.fields().iter().map(|field| field.as_ref().into()).collect())
+}
+
+/// The format codes of a `Bind`: none for text, one for all values, or one for each.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Formats(pub Vec<i16>);
+
+impl Formats {
+    pub(crate) fn is_binary(&self, at: usize) -> bool {
+        self.0.get(at).or(self.0.first()) == Some(&FORMAT_CODE_BINARY)
+    }
+
+    pub(crate) fn check(&self, values: usize) -> Result<()> {
+        if (self.0.len() > 1 && self.0.len() != values) || self.0.iter().any(|code| !(0..=FORMAT_CODE_BINARY).contains(code)) {
+            let message = format!("invalid format codes: send one for all {values} values or one for each, as 0 or 1");
+            return Err(PgError::new(crate::error::state::PROTOCOL_VIOLATION, message));
+        }
+        Ok(())
+    }
+}
+
+enum Batch {
+    Arrow(Vec<Encoder>),
+    Catalog(Vec<Vec<pg_catalog::Value>>),
+}
+
+pub(crate) struct Rows {
+    pub columns: Columns,
+    batch: Batch,
+    /// The rows of the batch that have not been read.
+    unread: std::ops::Range<usize>,
+    stream: Option<Box<(ResultStream, RequestPermit)>>,
+}
+
+impl Rows {
+    pub(crate) fn of_stream(columns: Columns, stream: (ResultStream, RequestPermit)) -> Self {
+        Self { columns, batch: Batch::Arrow(Vec::new()), unread: 0..0, stream: Some(Box::new(stream)) }
+    }
+
+    pub(crate) fn of_arrays(columns: Columns, arrays: &[ArrayRef]) -> Result<Self> {
+        Ok(Self { batch: encoders(&columns, arrays)?, columns, unread: 0..arrays.first().map_or(0, |array| array.len()), stream: None })
+    }
+
+    pub(crate) fn of_catalog(columns: Columns, rows: Vec<Vec<pg_catalog::Value>>) -> Self {
+        Self { columns, unread: 0..rows.len(), batch: Batch::Catalog(rows), stream: None }
+    }
+
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.unread.is_empty() && self.stream.is_none()
+    }
+
+    /// The position of the next row in the current batch.
+    pub(crate) fn next_in_batch(&mut self) -> Option<usize> {
+        self.unread.next()
+    }
+
+    /// As [`Self::next_in_batch`], and waits for the next batch if needed.
+    pub(crate) async fn next(&mut self) -> Result<Option<usize>> {
+        while self.unread.is_empty() {
+            self.batch = Batch::Arrow(Vec::new());
+            let Some((stream, permit)) = self.stream.as_deref_mut() else { break };
+            match stream.next().await.transpose().inspect_err(|error| permit.fail(error))? {
+                Some(batch) => (self.batch, self.unread) = (encoders(&self.columns, batch.columns())?, 0..batch.num_rows()),
+                None => self.stream = None,
+            }
+        }
+        Ok(self.unread.next())
+    }
+
+    /// Returns false for null.
+    fn write_field(&self, row: usize, at: usize, is_binary: bool, zone: SessionZone, out: &mut BytesMut) -> Result<bool> {
+        match &self.batch {
+            Batch::Arrow(encoders) => encoders[at].write(row, is_binary, zone, out),
+            Batch::Catalog(rows) => {
+                Ok(rows[row][at].encode(self.columns[at].oid, is_binary).inspect(|bytes| out.put_slice(bytes)).is_some())
+            }
+        }
+    }
+
+    /// The body of a `DataRow`.
+    pub(crate) fn write_row(&self, row: usize, is_binary: impl Fn(usize) -> bool, zone: SessionZone, out: &mut BytesMut) -> Result<()> {
+        out.put_u16(self.columns.len() as u16);
+        (0..self.columns.len()).try_for_each(|at| with_length(out, |out| self.write_field(row, at, is_binary(at), zone, out)))
+    }
+
+    /// A row of `COPY TO`, or its header line for `None`.
+    pub(crate) fn write_copy(&self, row: Option<usize>, format: &Format, zone: SessionZone, out: &mut BytesMut) -> Result<()> {
+        if let (Some(row), Kind::Binary) = (row, format.kind) {
+            return self.write_row(row, |_| true, zone, out);
+        }
+        for (at, column) in self.columns.iter().enumerate() {
+            out.extend((at > 0).then_some(format.delimiter));
+            let start = out.len();
+            match row {
+                Some(row) if self.write_field(row, at, false, zone, out)? => format.quote_field(Some(&column.name), out, start),
+                Some(_) => out.put_slice(format.null.as_bytes()),
+                None => {
+                    out.put_slice(column.name.as_bytes());
+                    format.quote_field(None, out, start);
+                }
+            }
+        }
+        out.put_u8(b'\n');
+        Ok(())
+    }
+
+    /// A row as the input of a write.
+    pub(crate) fn datums(&self, row: usize) -> Result<Vec<Datum>> {
+        let (mut text, zone) = (BytesMut::new(), SessionZone::UTC);
+        let datum = |(at, column): (usize, &Column)| {
+            text.clear();
+            let is_present = self.write_field(row, at, false, zone, &mut text)?;
+            decode(column.ty, is_present.then_some(&text[..]), false, zone)
+        };
+        self.columns.iter().enumerate().map(datum).collect()
+    }
+}
+
+fn encoders(columns: &[Column], arrays: &[ArrayRef]) -> Result<Batch> {
+    columns.iter().zip(arrays).map(|(column, array)| Encoder::new(column.ty, array)).collect::<Result<_>>().map(Batch::Arrow)
+}

@@ -1,0 +1,154 @@
+//! The message loop of a session, and the simple query protocol.
+
+use super::prepare::Purpose;
+use super::state::Session;
+use crate::error::{PgError, Result, state};
+use crate::statement::{Arguments, Portal};
+use crate::syntax::statements;
+use crate::transaction::Status;
+use pgwire::messages::PgWireFrontendMessage as Message;
+use pgwire::messages::response::{EmptyQueryResponse, ErrorResponse, ReadyForQuery, TransactionStatus};
+use pgwire::messages::startup::{BackendKeyData, ParameterStatus, SecretKey};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+impl Session<'_> {
+    /// Serves the client until it leaves. `idle_limit` applies to a transaction. The error is the reason for closing the connection.
+    pub(crate) async fn serve(mut self, idle_limit: Option<Duration>) -> Result<()> {
+        let key = self.backend.cancel.key;
+        self.report_settings()?;
+        self.wire.send(&BackendKeyData::new(key.pid, SecretKey::I32(key.secret)))?;
+        self.ready().await?;
+        // A token of its own, so that sessions do not contend for the lock of the gateway's.
+        let mut stop = pin!(self.backend.frontend.stopping().child_token().cancelled_owned());
+        // After an error, the extended protocol ignores messages up to the next Sync.
+        let mut is_skipping = false;
+        loop {
+            let message = match self.wire.buffered()? {
+                Some(message) => message,
+                None => self.wait(stop.as_mut(), idle_limit).await?,
+            };
+            let (outcome, is_last) = match message {
+                Message::Terminate(_) => return Ok(()),
+                Message::Sync(_) => (self.commit_implicit().await, true),
+                Message::Flush(_) => (self.wire.flush().await, false),
+                // The rest of a COPY that has failed.
+                Message::CopyData(_) | Message::CopyDone(_) | Message::CopyFail(_) => continue,
+                _ if is_skipping => continue,
+                Message::Query(query) => (self.simple_query(&query.query).await, true),
+                Message::Bind(bind) => (self.bind(bind), false),
+                message => {
+                    let (signal, limit) = (&self.backend.cancel.signal, self.settings.current.statement_timeout);
+                    (interruptible(pin!(self.extended(message)), signal, limit).await, false)
+                }
+            };
+            is_skipping = !is_last && (is_skipping || outcome.is_err());
+            outcome.or_else(|error| self.fail(error))?;
+            if is_last {
+                self.ready().await?;
+            } else if is_skipping || self.wire.is_full() {
+                self.wire.flush().await?;
+            }
+        }
+    }
+
+    async fn wait(&mut self, stop: Pin<&mut impl Future<Output = ()>>, idle_limit: Option<Duration>) -> Result<Message> {
+        let is_in_transaction = self.transaction.status != Status::Implicit || self.transaction.writes.rows() > 0;
+        let limit = idle_limit.into_iter().chain(self.settings.current.idle_timeout).min().filter(|_| is_in_transaction);
+        tokio::select! {
+            biased;
+            () = stop => Err(PgError::fatal(state::ADMIN_SHUTDOWN, "terminating connection because the gateway is stopping: connect again")),
+            message = self.wire.receive() => message,
+            () = expiry(limit) => {
+                Err(PgError::fatal(state::IDLE_IN_TRANSACTION_SESSION_TIMEOUT, "terminating connection due to idle-in-transaction timeout"))
+            }
+        }
+    }
+
+    /// Aborts the transaction, and reports an error that is not fatal.
+    fn fail(&mut self, mut error: PgError) -> Result<()> {
+        if let sent @ 1.. = self.transaction.sent {
+            error.detail = Some(format!("Up to {sent} rows were written before the error, and they stay. Repeating the writes is safe."));
+        }
+        match self.transaction.status {
+            Status::Implicit => self.end_transaction(false),
+            Status::Block | Status::Failed => self.transaction.status = Status::Failed,
+        }
+        if error.is_fatal { Err(error) } else { self.wire.send(&ErrorResponse::new(error.fields("ERROR"))) }
+    }
+
+    fn report_settings(&mut self) -> Result<()> {
+        let current = &self.settings.current;
+        if !self.reported.as_ref().is_some_and(|reported| Arc::ptr_eq(reported, current)) {
+            for (name, value) in current.to_report(self.reported.as_deref()) {
+                self.wire.send(&ParameterStatus::new(name.to_owned(), value.to_owned()))?;
+            }
+            self.reported = Some(current.clone());
+        }
+        Ok(())
+    }
+
+    async fn ready(&mut self) -> Result<()> {
+        self.report_settings()?;
+        self.wire.send(&ReadyForQuery::new(match self.transaction.status {
+            Status::Implicit => TransactionStatus::Idle,
+            Status::Block => TransactionStatus::Transaction,
+            Status::Failed => TransactionStatus::Error,
+        }))?;
+        self.wire.flush().await
+    }
+
+    async fn simple_query(&mut self, text: &str) -> Result<()> {
+        self.statements.remove("");
+        self.portals.remove("");
+        let mut statements = statements(text);
+        let mut next = statements.next();
+        if next.is_none() {
+            self.commit_implicit().await?;
+            return self.wire.send(&EmptyQueryResponse::new());
+        }
+        while let Some(sql) = next {
+            next = statements.next();
+            let (signal, limit) = (&self.backend.cancel.signal, self.settings.current.statement_timeout);
+            interruptible(pin!(self.simple_statement(sql, next.is_none())), signal, limit).await?;
+        }
+        Ok(())
+    }
+
+    async fn simple_statement(&mut self, sql: &str, is_last: bool) -> Result<()> {
+        let statement = Arc::new(self.prepare(sql, Vec::new(), Purpose::Simple).await?);
+        let formats = self.cursor_formats(&statement.command).unwrap_or_default();
+        let mut portal = Portal::new(statement, Arguments::default(), formats);
+        if let Some(columns) = self.open(&mut portal).await? {
+            self.send_description(Some(&columns), &portal.formats)?;
+        }
+        let completion = self.execute(&mut portal, u64::MAX).await?;
+        if is_last {
+            self.commit_implicit().await?;
+        }
+        completion.send(self.wire)?;
+        if self.wire.is_full() { self.wire.flush().await } else { Ok(()) }
+    }
+}
+
+async fn expiry(limit: Option<Duration>) {
+    match limit {
+        Some(limit) => tokio::time::sleep(limit).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Ends `work` at a cancel request or at the statement timeout. Work that never waits needs no timer.
+async fn interruptible(work: Pin<&mut impl Future<Output = Result<()>>>, signal: &Notify, limit: Option<Duration>) -> Result<()> {
+    tokio::select! {
+        biased;
+        outcome = work => outcome,
+        () = signal.notified() => Err(PgError::new(state::QUERY_CANCELED, "canceling statement due to user request")),
+        // Work that never blocks uses up the task's budget, without which a timer does not fire.
+        () = tokio::task::unconstrained(expiry(limit)) => {
+            Err(PgError::new(state::QUERY_CANCELED, "canceling statement due to statement timeout"))
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! Transaction control. Writes wait in the gateway until the commit. Only one row is written atomically, so a block takes only one.
+
+use super::state::Session;
+use crate::error::{PgError, Result, state};
+use crate::limits::{MAX_PENDING_BYTES, MAX_SAVEPOINTS};
+use crate::statement::Lifetime;
+use crate::syntax::{Assignment, Command, Control};
+use crate::transaction::{Savepoint, Status, Transaction};
+use common::row::RowMutation;
+use common::schema::Table;
+use std::sync::Arc;
+
+impl Session<'_> {
+    /// Runs a statement, and returns its tag.
+    pub(super) async fn control(&mut self, control: &Control) -> Result<&'static str> {
+        match control {
+            Control::Begin { tag, modes } => self.begin(modes).map(|()| *tag),
+            Control::End { commits, chains } => self.end(*commits && self.transaction.status != Status::Failed, *chains).await,
+            Control::Savepoint(name) => {
+                self.require_block("SAVEPOINT")?;
+                if self.transaction.savepoints.len() >= MAX_SAVEPOINTS {
+                    return Err(PgError::limit(format!("a transaction can have {MAX_SAVEPOINTS} savepoints: RELEASE some")));
+                }
+                let (writes, settings) = (self.transaction.writes.position(), self.settings.clone());
+                self.transaction.savepoints.push(Savepoint { name: name.clone(), writes, settings });
+                Ok("SAVEPOINT")
+            }
+            Control::Release(name) => {
+                let at = self.savepoint(name)?;
+                self.transaction.savepoints.truncate(at);
+                Ok("RELEASE")
+            }
+            Control::RollbackTo(name) => {
+                let (at, Transaction { status, writes, savepoints, .. }) = (self.savepoint(name)?, &mut self.transaction);
+                savepoints.truncate(at + 1);
+                writes.truncate(savepoints[at].writes);
+                (*status, self.settings) = (Status::Block, savepoints[at].settings.clone());
+                Ok("ROLLBACK")
+            }
+        }
+    }
+
+    fn savepoint(&self, name: &str) -> Result<usize> {
+        self.require_block("a savepoint")?;
+        let missing = || PgError::new(state::INVALID_SAVEPOINT_SPECIFICATION, format!("savepoint \"{name}\" does not exist"));
+        self.transaction.savepoints.iter().rposition(|savepoint| savepoint.name == name).ok_or_else(missing)
+    }
+
+    /// As in PostgreSQL, the earlier statements of the implicit transaction become part of the block.
+    fn begin(&mut self, modes: &[Assignment]) -> Result<()> {
+        if self.transaction.status == Status::Block {
+            self.wire.warn(state::ACTIVE_SQL_TRANSACTION, "there is already a transaction in progress")?;
+        }
+        self.check_reversible()?;
+        self.check_atomic()?;
+        self.transaction.status = Status::Block;
+        self.settings.fix_transaction_modes(&self.settings.current.clone())?;
+        self.assign(modes)
+    }
+
+    async fn end(&mut self, commits: bool, chains: bool) -> Result<&'static str> {
+        if chains {
+            self.require_block("AND CHAIN")?;
+        }
+        // A commit that fails ends the block too.
+        if std::mem::take(&mut self.transaction.status) == Status::Implicit {
+            self.wire.warn(state::NO_ACTIVE_SQL_TRANSACTION, "there is no transaction in progress")?;
+        }
+        let modes = self.settings.current.clone();
+        if commits {
+            self.send_writes().await?
+        } else {
+            self.check_reversible()?
+        }
+        self.end_transaction(commits);
+        if chains {
+            self.transaction.status = Status::Block;
+            self.settings.fix_transaction_modes(&modes)?;
+        }
+        Ok(if commits { "COMMIT" } else { "ROLLBACK" })
+    }
+
+    pub(super) fn assign(&mut self, assignments: &[Assignment]) -> Result<()> {
+        assignments.iter().try_for_each(|change| self.settings.set(&change.name, change.value.as_deref(), change.is_local))
+    }
+
+    pub(super) async fn commit_implicit(&mut self) -> Result<()> {
+        if self.transaction.status == Status::Implicit {
+            self.send_writes().await?;
+            self.end_transaction(true);
+        }
+        Ok(())
+    }
+
+    pub(super) fn end_transaction(&mut self, commits: bool) {
+        self.transaction = Transaction::default();
+        self.settings.end_transaction(commits);
+        self.portals.retain(|_, portal| {
+            if commits && portal.lifetime == Lifetime::Holdable {
+                portal.lifetime = Lifetime::Session;
+            }
+            portal.lifetime == Lifetime::Session
+        });
+    }
+
+    pub(super) async fn send_writes(&mut self) -> Result<()> {
+        if self.transaction.writes.rows() == 0 {
+            return Ok(());
+        }
+        let mut writes = std::mem::take(&mut self.transaction.writes);
+        self.backend.write(writes.drain(), &mut self.transaction.sent).await
+    }
+
+    /// Adds a row to the transaction. An implicit transaction sends its rows when the buffer is full.
+    pub(super) async fn write_row(&mut self, table: &Arc<Table>, row: RowMutation) -> Result<()> {
+        self.transaction.writes.push(table.clone(), row);
+        tokio::task::consume_budget().await;
+        match (self.transaction.status, self.transaction.writes.is_full()) {
+            (Status::Implicit, true) => self.send_writes().await,
+            (Status::Implicit, false) => Ok(()),
+            (_, false) => self.check_atomic(),
+            (_, true) => {
+                let limit = MAX_PENDING_BYTES >> 20;
+                Err(PgError::limit(format!(
+                    "the transaction's write buffer of at most {limit} MiB is full: commit more often, or use autocommit"
+                )))
+            }
+        }
+    }
+
+    fn check_atomic(&self) -> Result<()> {
+        if self.transaction.writes.rows() > 1 && !self.settings.current.allows_partial_commit {
+            return Err(PgError::unsupported(
+                "a transaction cannot write more than one row, because writes are not atomic across rows: use autocommit, or SET \
+                 stele.atomicity = 'row' to accept that a failed COMMIT may keep some rows",
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_reversible(&self) -> Result<()> {
+        if self.transaction.sent > 0 {
+            return Err(PgError::unsupported("earlier writes of this batch of statements cannot be rolled back: put BEGIN before them"));
+        }
+        Ok(())
+    }
+
+    pub(super) fn require_block(&self, what: &str) -> Result<()> {
+        if self.transaction.status == Status::Implicit {
+            return Err(PgError::new(state::NO_ACTIVE_SQL_TRANSACTION, format!("{what} can only be used in transaction blocks")));
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_runnable(&self, command: &Command) -> Result<()> {
+        let recovers = matches!(command, Command::Empty | Command::Control(Control::End { .. } | Control::RollbackTo(_)));
+        if self.transaction.status == Status::Failed && !recovers {
+            let message = "current transaction is aborted, commands ignored until end of transaction block";
+            return Err(PgError::new(state::IN_FAILED_SQL_TRANSACTION, message));
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_writable(&self, verb: &str) -> Result<()> {
+        if self.settings.current.is_read_only {
+            return Err(PgError::new(state::READ_ONLY_SQL_TRANSACTION, format!("cannot execute {verb} in a read-only transaction")));
+        }
+        if self.transaction.pins.is_some() {
+            let message = format!("{verb} cannot follow a read of a snapshot, because conflicts are not detected: use READ COMMITTED");
+            return Err(PgError::unsupported(message));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,109 @@
+//! The `COPY` subprotocol, in both directions.
+
+use super::state::Session;
+use crate::copy::{BINARY_HEADER, BINARY_TRAILER, Fields, Format, Header, Kind, Reader};
+use crate::error::{PgError, Result, state};
+use crate::limits::STALL_TIMEOUT;
+use crate::rows::Rows;
+use crate::syntax::CopyFrom;
+use crate::values::decode;
+use crate::write::Target;
+use bytes::{BufMut, Bytes};
+use common::row::RowMutation;
+use common::value::text::shown;
+use pgsql::client::SessionZone;
+use pgwire::messages::PgWireFrontendMessage as Message;
+use pgwire::messages::copy::{CopyData, CopyDone, CopyInResponse, CopyOutResponse, MESSAGE_TYPE_BYTE_COPY_DATA};
+
+/// The arguments of `CopyInResponse` and `CopyOutResponse`.
+fn announce<T>(response: fn(i8, i16, Vec<i16>) -> T, format: &Format, names: &[String]) -> Result<T> {
+    format.check_columns(names)?;
+    let is_binary = format.kind == Kind::Binary;
+    Ok(response(is_binary.into(), names.len() as i16, vec![is_binary.into(); names.len()]))
+}
+
+impl Session<'_> {
+    pub(super) async fn copy_to(&mut self, mut rows: Rows, format: &Format) -> Result<u64> {
+        let (zone, names) = (self.settings.current.zone, rows.columns.iter().map(|column| column.name.clone()).collect::<Vec<_>>());
+        self.wire.send(&announce(CopyOutResponse::new, format, &names)?)?;
+        if format.header != Header::Absent {
+            self.wire.send_with(MESSAGE_TYPE_BYTE_COPY_DATA, |out| rows.write_copy(None, format, zone, out))?;
+        }
+        // Clients expect one row in each message, and the binary header in the first.
+        let (mut header, mut count) = (if format.kind == Kind::Binary { BINARY_HEADER } else { &[] }, 0);
+        while let Some(row) = self.next_row(&mut rows).await? {
+            self.wire.send_with(MESSAGE_TYPE_BYTE_COPY_DATA, |out| {
+                out.put_slice(std::mem::take(&mut header));
+                rows.write_copy(Some(row), format, zone, out)
+            })?;
+            count += 1;
+        }
+        if format.kind == Kind::Binary {
+            self.wire.send(&CopyData::new([header, BINARY_TRAILER].concat().into()))?;
+        }
+        self.wire.send(&CopyDone::new()).map(|()| count)
+    }
+
+    pub(super) async fn copy_from(&mut self, CopyFrom { table, columns, format }: &CopyFrom) -> Result<u64> {
+        self.check_writable("COPY FROM")?;
+        let target = Target::new(self.backend.writable(table, &self.settings.current.search_path).await?, columns.as_deref())?;
+        self.wire.send(&announce(CopyInResponse::new, format, &target.names)?)?;
+        self.wire.flush().await?;
+        let (mut reader, mut line, mut count) = (Reader::new(format, &target.names), 1_u64, 0);
+        let locate = |error: PgError, line: u64| error.at(format_args!("COPY {}, line {line}", target.table().name));
+        loop {
+            let chunk = self.copy_data().await?;
+            reader.push(chunk.as_deref().unwrap_or_default()).map_err(|e| locate(e, line))?;
+            while let Some(fields) = reader.next_row(chunk.is_none()).map_err(|e| locate(e, line))? {
+                let header = if line == 1 { format.header } else { Header::Absent };
+                if let Some(row) =
+                    mutation(&target, &fields, format.kind, header, self.settings.current.zone).map_err(|e| locate(e, line))?
+                {
+                    self.write_row(target.table(), row).await?;
+                    count += 1;
+                }
+                line += 1;
+            }
+            if chunk.is_none() {
+                return Ok(count);
+            }
+        }
+    }
+
+    /// The next chunk, or `None` at the end.
+    async fn copy_data(&mut self) -> Result<Option<Bytes>> {
+        loop {
+            let stalled =
+                |_| PgError::fatal(state::IDLE_IN_TRANSACTION_SESSION_TIMEOUT, "terminating connection because COPY gets no data");
+            return match tokio::time::timeout(STALL_TIMEOUT, self.wire.receive()).await.map_err(stalled)?? {
+                Message::CopyData(message) => Ok(Some(message.data)),
+                Message::CopyDone(_) => Ok(None),
+                Message::CopyFail(fail) => {
+                    Err(PgError::new(state::QUERY_CANCELED, format!("COPY from stdin failed: {}", shown(&fail.message))))
+                }
+                Message::Flush(_) | Message::Sync(_) => continue,
+                _ => Err(PgError::fatal(state::PROTOCOL_VIOLATION, "unexpected message during COPY: send CopyDone or CopyFail first")),
+            };
+        }
+    }
+}
+
+/// The mutation of an input row. A header has none.
+fn mutation(target: &Target, fields: &Fields, kind: Kind, header: Header, zone: SessionZone) -> Result<Option<RowMutation>> {
+    let malformed = |message: String| Err(PgError::new(state::BAD_COPY_FILE_FORMAT, message));
+    let mut named = fields.iter().map(Option::as_deref).zip(&target.names);
+    match header {
+        Header::Present => Ok(None),
+        _ if fields.len() < target.required_fields() => malformed(format!("missing data for column \"{}\"", target.names[fields.len()])),
+        Header::Match => match named.find(|(field, name)| *field != Some(name.as_bytes())) {
+            Some((_, name)) => malformed(format!("column name mismatch in header line: expected \"{name}\"")),
+            None => Ok(None),
+        },
+        Header::Absent => {
+            let values = named.enumerate().map(|(at, (field, name))| {
+                decode(target.wire_type(at), field, kind == Kind::Binary, zone).map_err(|e| e.at(format_args!("column \"{name}\"")))
+            });
+            target.row(values.collect::<Result<_>>()?, zone).map(Some)
+        }
+    }
+}

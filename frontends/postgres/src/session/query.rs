@@ -1,0 +1,131 @@
+//! Starts queries, and sends their rows.
+
+use super::state::Session;
+use crate::error::{PgError, Result};
+use crate::rows::{Formats, Rows, columns_of};
+use crate::settings::spelling;
+use crate::statement::{Arguments, Engine, Lookup, Statement};
+use crate::transaction::Status;
+use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
+use parking_lot::Mutex;
+use pgwire::messages::data::MESSAGE_TYPE_BYTE_DATA_ROW;
+use query::client::pins_of;
+use std::sync::Arc;
+
+impl Session<'_> {
+    /// Starts the query of a statement.
+    pub(super) async fn start_query(&mut self, statement: &Statement, arguments: &Arguments) -> Result<Rows> {
+        self.check_open_results()?;
+        let sql = statement.command.query().unwrap_or_default();
+        match (&statement.engine, statement.columns.get()) {
+            (Engine::Lookup(slot), Some(columns)) if !self.is_repeatable() && self.transaction.writes.rows() == 0 => {
+                if let Some(lookup) = self.current_lookup(statement, slot)? {
+                    let values = arguments.typed.iter().zip(lookup.prepared.parameter_types());
+                    let keys: Vec<_> = values.map(|((_, datum), ty)| datum.key(*ty, lookup.settings.zone)).collect();
+                    if let Some(batch) = Box::pin(self.backend.look_up(&lookup.prepared, &keys)).await? {
+                        return Rows::of_arrays(columns.clone(), batch.columns());
+                    }
+                }
+            }
+            (Engine::Catalog(query), Some(columns)) => {
+                let query = Box::pin(self.backend.query_catalog(query.clone(), arguments.encoded.clone(), &self.settings.current));
+                let output = self.wire.while_connected(query).await?;
+                for change in output.changed_settings {
+                    self.settings.set(&change.name, Some(&change.value), change.is_local)?;
+                }
+                return Ok(Rows::of_catalog(columns.clone(), output.rows));
+            }
+            _ => {}
+        }
+        let mut rows = Box::pin(self.run_in_worker(sql, arguments)).await?;
+        rows.columns = statement.announced(rows.columns)?;
+        Ok(rows)
+    }
+
+    fn is_repeatable(&self) -> bool {
+        self.transaction.pins.is_some() || (self.transaction.status != Status::Implicit && self.settings.current.is_repeatable)
+    }
+
+    /// Prepares a lookup again if its table or the settings have changed. `None` if it is no key lookup any more.
+    fn current_lookup(&self, statement: &Statement, slot: &Mutex<Arc<Lookup>>) -> Result<Option<Arc<Lookup>>> {
+        let (mut lookup, settings) = (slot.lock(), &self.settings.current);
+        let has_same_settings = lookup.settings.zone == settings.zone && lookup.settings.search_path == settings.search_path;
+        if !has_same_settings || !self.backend.is_current(lookup.prepared.table()) {
+            let Some(prepared) = self.backend.prepare_lookup(statement.command.query().unwrap_or_default(), settings)? else {
+                return Ok(None);
+            };
+            statement.announced(columns_of(prepared.schema())?)?;
+            *lookup = Arc::new(Lookup { prepared, settings: settings.clone() });
+        }
+        Ok(Some(lookup.clone()))
+    }
+
+    /// A query cannot see buffered writes. An implicit transaction sends them first, and a block refuses the query.
+    pub(super) async fn run_in_worker(&mut self, sql: &str, arguments: &Arguments) -> Result<Rows> {
+        if self.is_repeatable() && self.transaction.pins.is_none() {
+            self.transaction.pins = Some(self.backend.pin_tables().await?);
+        }
+        loop {
+            let written = self.transaction.writes.tables();
+            let mut pins = self.transaction.pins.clone();
+            if !written.is_empty() {
+                pins.get_or_insert_default().retain(|(table, _)| !written.contains(table));
+            }
+            let stream = self.wire.while_connected(self.backend.run(sql, &self.settings.current, arguments.for_worker(), pins)).await?;
+            let schema = stream.0.schema();
+            let read = pins_of(&schema);
+            if !read.iter().any(|(table, _)| written.contains(table)) {
+                if let Some(pins) = &mut self.transaction.pins {
+                    pins.extend(read);
+                }
+                return Ok(Rows::of_stream(columns_of(&schema)?, stream));
+            }
+            if self.transaction.status != Status::Implicit {
+                return Err(PgError::unsupported("a transaction cannot read a table that it has written: COMMIT first, or use autocommit"));
+            }
+            drop(stream);
+            self.send_writes().await?;
+        }
+    }
+
+    /// The next row of a result. A full output buffer is written first, which bounds its size.
+    pub(super) async fn next_row(&mut self, rows: &mut Rows) -> Result<Option<usize>> {
+        if self.wire.is_full() {
+            self.wire.flush().await?;
+            // Encoding is CPU work on a thread that other connections share.
+            tokio::task::yield_now().await;
+        }
+        match rows.next_in_batch() {
+            None => self.wire.while_connected(rows.next()).await,
+            row => Ok(row),
+        }
+    }
+
+    /// Sends up to `limit` rows, and returns their number. Without formats they are skipped.
+    pub(super) async fn send_rows(&mut self, rows: &mut Rows, formats: Option<&Formats>, limit: u64) -> Result<u64> {
+        let (zone, mut count) = (self.settings.current.zone, 0);
+        while count < limit
+            && let Some(row) = self.next_row(rows).await?
+        {
+            if let Some(formats) = formats {
+                self.wire.send_with(MESSAGE_TYPE_BYTE_DATA_ROW, |out| rows.write_row(row, |at| formats.is_binary(at), zone, out))?;
+            }
+            count += 1;
+        }
+        Ok(count)
+    }
+
+    /// `SHOW` of one setting, or of all.
+    pub(super) fn show(&self, name: Option<&str>) -> Result<Rows> {
+        let array = |texts: Vec<String>| Arc::new(StringArray::from(texts)) as ArrayRef;
+        let batch = match name.map(spelling).transpose()? {
+            Some(name) => RecordBatch::try_from_iter([(&name, array(vec![self.settings.current.get(&name)?.to_owned()]))])?,
+            None => {
+                let (names, values): (Vec<_>, Vec<_>) = self.settings.current.all().into_iter().unzip();
+                let descriptions = array(vec![String::new(); names.len()]);
+                RecordBatch::try_from_iter([("name", array(names)), ("setting", array(values)), ("description", descriptions)])?
+            }
+        };
+        Rows::of_arrays(columns_of(batch.schema_ref())?, batch.columns())
+    }
+}

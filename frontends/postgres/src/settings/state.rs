@@ -1,0 +1,137 @@
+//! The settings of one session. Values are immutable and shared, so a savepoint or a commit copies only pointers.
+
+use super::known::{self, KNOWN, REPORTED};
+use crate::error::{PgError, Result};
+use crate::limits::MAX_SETTINGS_BYTES;
+use pgsql::client::SessionZone;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The values of all settings. Those that every statement needs are parsed.
+#[derive(Debug)]
+pub(crate) struct Values {
+    /// The values that are not defaults, by [`known::spelling`].
+    changed: BTreeMap<String, String>,
+    pub zone: SessionZone,
+    pub search_path: Vec<String>,
+    pub statement_timeout: Option<Duration>,
+    pub idle_timeout: Option<Duration>,
+    pub is_read_only: bool,
+    /// Whether a transaction block pins table versions.
+    pub is_repeatable: bool,
+    /// Whether a transaction block may write several rows.
+    pub allows_partial_commit: bool,
+}
+
+/// A transaction mode that is not set has the session's default.
+fn value<'a>(changed: &'a BTreeMap<String, String>, name: &str) -> Option<&'a str> {
+    let set = changed.get(name).or_else(|| name.starts_with("transaction_").then(|| changed.get(&format!("default_{name}")))?);
+    set.map(String::as_str).or_else(|| known::find(name).map(|(_, default, _)| default))
+}
+
+impl Values {
+    fn new(changed: BTreeMap<String, String>) -> Result<Arc<Self>> {
+        if changed.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > MAX_SETTINGS_BYTES {
+            return Err(PgError::limit(format!("the settings of a session can have {MAX_SETTINGS_BYTES} bytes: RESET some")));
+        }
+        let get = |name| value(&changed, name).unwrap_or_default();
+        let dataset = |name: &str| if name.starts_with('"') { name.trim_matches('"').to_owned() } else { name.to_ascii_lowercase() };
+        let is_dataset = |name: &String| !["", "$user", "pg_catalog"].contains(&name.as_str());
+        let is_read_only = get("transaction_read_only") == "on";
+        Ok(Arc::new(Self {
+            zone: SessionZone::parse(get("TimeZone")).unwrap_or(SessionZone::UTC),
+            search_path: get("search_path").split(',').map(str::trim).map(dataset).filter(is_dataset).collect(),
+            statement_timeout: known::timeout(get("statement_timeout")),
+            idle_timeout: known::timeout(get("idle_in_transaction_session_timeout")),
+            is_read_only,
+            is_repeatable: is_read_only || ["repeatable read", "serializable"].contains(&get("transaction_isolation")),
+            allows_partial_commit: get("stele.atomicity") == "row",
+            changed,
+        }))
+    }
+
+    fn with(&self, name: &str, value: Option<&String>) -> Result<Arc<Self>> {
+        let mut changed = self.changed.clone();
+        match value {
+            Some(value) => changed.insert(name.to_owned(), value.clone()),
+            None => changed.remove(name),
+        };
+        Self::new(changed)
+    }
+
+    /// `name` is spelled as [`known::spelling`] gives it.
+    pub(crate) fn get(&self, name: &str) -> Result<&str> {
+        value(&self.changed, name).ok_or_else(|| known::unknown(name))
+    }
+
+    pub(crate) fn all(&self) -> Vec<(String, String)> {
+        let custom = self.changed.keys().map(String::as_str).filter(|name| known::find(name).is_none());
+        let names = KNOWN.iter().map(|(name, ..)| *name).chain(custom);
+        names.map(|name| (name.to_owned(), self.get(name).unwrap_or_default().to_owned())).collect()
+    }
+
+    /// The settings that a client must be told, if it knows `earlier`.
+    pub(crate) fn to_report(&self, earlier: Option<&Self>) -> Vec<(&'static str, &str)> {
+        let all = REPORTED.into_iter().map(|name| (name, self.get(name).unwrap_or_default()));
+        all.filter(|(name, value)| earlier.is_none_or(|earlier| earlier.get(name) != Ok(*value))).collect()
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Settings {
+    /// For `RESET`.
+    initial: Arc<Values>,
+    /// For a rollback.
+    committed: Arc<Values>,
+    /// For a commit: the current values without those of `SET LOCAL`.
+    lasting: Arc<Values>,
+    pub current: Arc<Values>,
+}
+
+impl Settings {
+    /// `facts` are read-only settings, and `requested` come from the client.
+    pub(crate) fn new(facts: &[(&str, &str)], requested: &[(String, String)]) -> Result<Self> {
+        let mut changed: BTreeMap<_, _> = facts.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        for (name, value) in requested {
+            changed.insert(known::spelling(name)?, known::normalize(name, value)?);
+        }
+        let values = Values::new(changed)?;
+        Ok(Self { initial: values.clone(), committed: values.clone(), lasting: values.clone(), current: values })
+    }
+
+    /// Without a value, the setting is reset.
+    pub(crate) fn set(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<()> {
+        let name = known::spelling(name)?;
+        let value = value.map(|value| known::normalize(&name, value)).transpose()?;
+        let value = value.as_ref().or(self.initial.changed.get(&name));
+        self.current = self.current.with(&name, value)?;
+        if !is_local && !name.starts_with("transaction_") {
+            self.lasting = self.lasting.with(&name, value)?;
+        }
+        Ok(())
+    }
+
+    /// Gives the transaction the modes of `source`, whatever happens to the session's defaults later.
+    pub(crate) fn fix_transaction_modes(&mut self, source: &Values) -> Result<()> {
+        let mut changed = self.current.changed.clone();
+        for name in ["transaction_isolation", "transaction_read_only"] {
+            changed.insert(name.to_owned(), source.get(name)?.to_owned());
+        }
+        self.current = Values::new(changed)?;
+        Ok(())
+    }
+
+    pub(crate) fn reset_all(&mut self) -> Result<()> {
+        self.lasting = self.initial.clone();
+        let before = std::mem::replace(&mut self.current, self.initial.clone());
+        self.fix_transaction_modes(&before)
+    }
+
+    pub(crate) fn end_transaction(&mut self, commits: bool) {
+        if !Arc::ptr_eq(&self.current, &self.committed) {
+            let kept = if commits { self.lasting.clone() } else { self.committed.clone() };
+            (self.committed, self.lasting, self.current) = (kept.clone(), kept.clone(), kept);
+        }
+    }
+}

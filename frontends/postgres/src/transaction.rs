@@ -1,0 +1,34 @@
+//! The state of a transaction.
+//!
+//! Outside a block, the statements up to a `Sync`, or those of one `Query` message, form an implicit transaction.
+
+use crate::settings::Settings;
+use crate::write::PendingWrites;
+use query::client::Pins;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Status {
+    #[default]
+    Implicit,
+    /// After `BEGIN`.
+    Block,
+    /// After an error in a block.
+    Failed,
+}
+
+#[derive(Default)]
+pub(crate) struct Transaction {
+    pub status: Status,
+    pub writes: PendingWrites,
+    /// Rows that have left `writes` for the cluster, and that a rollback therefore cannot undo.
+    pub sent: usize,
+    /// Present from the first query of a block that reads one version of each table.
+    pub pins: Option<Pins>,
+    pub savepoints: Vec<Savepoint>,
+}
+
+pub(crate) struct Savepoint {
+    pub name: String,
+    pub writes: usize,
+    pub settings: Settings,
+}

@@ -1,0 +1,72 @@
+//! Assignment casts: a datum goes in, and a value of a column's type comes out. Numbers are rounded as in PostgreSQL.
+
+use super::datum::{Datum, MICROS_PER_DAY};
+use super::numeric;
+use crate::error::{PgError, Result, state};
+use bigdecimal::{RoundingMode, ToPrimitive};
+use common::time::Micros;
+use common::value::text::shown;
+use common::value::{Value, ValueType};
+use pgsql::client::SessionZone;
+use query::client::PgType;
+
+/// The value to store, or `None` for null.
+pub(crate) fn assign(datum: Datum, ty: ValueType, zone: SessionZone) -> Result<Option<Value>> {
+    Ok(Some(match (datum, ty) {
+        (Datum::Null, _) => return Ok(None),
+        (Datum::Text(text), ValueType::String) => Value::String(text),
+        (Datum::Text(text), _) => match Datum::parse(ty.into(), &text, zone)? {
+            Datum::Text(text) => Value::parse(ty, &text)?,
+            typed => return assign(typed, ty, zone),
+        },
+        (Datum::Int(number), ValueType::Int64) => Value::Int64(number),
+        (Datum::Float(number), ValueType::Float64) => Value::Float64(number),
+        (Datum::Bool(flag), ValueType::Bool) => Value::Bool(flag),
+        (Datum::Bytes(bytes), ValueType::Bytes) => Value::Bytes(bytes.into()),
+        (Datum::Date(days), ValueType::Date) => Value::Date(days as i32),
+        (Datum::Interval(span), ValueType::Interval) => {
+            Value::Interval { months: span.months, days: span.days, micros: span.nanoseconds / 1000 }
+        }
+        (Datum::Array(elements), ValueType::List(element)) => {
+            Value::List(ty, elements.into_iter().map(|datum| assign(datum, *element, zone)).collect::<Result<_>>()?)
+        }
+        (datum, _) => convert(&datum, ty, zone)?,
+    }))
+}
+
+fn convert(datum: &Datum, ty: ValueType, zone: SessionZone) -> Result<Value> {
+    let text = || datum.text(zone).unwrap_or_default();
+    let is_number = matches!(datum, Datum::Int(_) | Datum::Float(_) | Datum::Numeric(_));
+    match (ty, datum.instant(zone)) {
+        (ValueType::String, _) => Ok(Value::String(text())),
+        (ValueType::Timestamp, Some(at)) => Ok(Value::Timestamp(Micros(at))),
+        (ValueType::Date, Some(at)) => Ok(Value::Date(zone.wall_clock(at).div_euclid(MICROS_PER_DAY) as i32)),
+        (ValueType::Int64 | ValueType::Float64 | ValueType::Decimal { .. }, _) if is_number => {
+            let out_of_range = || PgError::new(state::NUMERIC_VALUE_OUT_OF_RANGE, format!("{} is out of range for {ty}", shown(&text())));
+            number(&text(), matches!(datum, Datum::Float(_)), ty).ok_or_else(out_of_range)
+        }
+        _ => Err(PgError::new(state::DATATYPE_MISMATCH, format!("{} is not of type {}: cast it", shown(&text()), PgType::from(ty)))),
+    }
+}
+
+fn number(text: &str, is_float: bool, ty: ValueType) -> Option<Value> {
+    let rounded = |scale: u8, mode| Some(numeric::parse(text)?.with_scale_round(scale.into(), mode));
+    match ty {
+        ValueType::Decimal { scale, .. } => Value::parse(ty, &rounded(scale, RoundingMode::HalfUp)?.to_plain_string()).ok(),
+        ValueType::Int64 => rounded(0, if is_float { RoundingMode::HalfEven } else { RoundingMode::HalfUp })?.to_i64().map(Value::Int64),
+        _ => pgsql::client::parse_float(text, false).map(Value::Float64),
+    }
+}
+
+/// Whether [`assign`] would drop digits of a number, or the time of a timestamp.
+pub(crate) fn is_rounded(datum: &Datum, ty: ValueType, zone: SessionZone) -> bool {
+    let scale = match ty {
+        ValueType::Int64 => 0,
+        ValueType::Decimal { scale, .. } => scale,
+        ValueType::Date if !matches!(datum, Datum::Date(_)) => {
+            return datum.instant(zone).is_some_and(|at| zone.wall_clock(at) % MICROS_PER_DAY != 0);
+        }
+        _ => return false,
+    };
+    datum.text(zone).and_then(|text| numeric::parse(text.trim())).is_some_and(|number| number.with_scale(scale.into()) != number)
+}

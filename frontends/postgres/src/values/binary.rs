@@ -1,0 +1,77 @@
+//! Decoding of parameters and `COPY` fields, with the binary format.
+
+use super::datum::{Datum, MICROS_PER_DAY};
+use super::numeric;
+use super::oid::type_of;
+use crate::error::{PgError, Result, state};
+use crate::limits::MAX_VALUES;
+use bytes::Buf;
+use common::value::Value;
+use datafusion::arrow::datatypes::IntervalMonthDayNano;
+use pgsql::client::SessionZone;
+use postgres_protocol::types as codec;
+use query::client::{PgType, Scalar};
+use std::ops::RangeInclusive;
+
+/// The binary format counts from 2000-01-01.
+pub(super) const EPOCH_DAYS: i64 = 10_957;
+pub(super) const EPOCH_MICROS: i64 = EPOCH_DAYS * MICROS_PER_DAY;
+/// The first byte of a binary `jsonb`.
+pub(super) const JSONB_VERSION: u8 = 1;
+/// The years 1 to 9999, in days from 1970.
+const DAYS: RangeInclusive<i64> = -719_162..=2_932_896;
+
+/// Decodes a value in either format. `None` is null.
+pub(crate) fn decode(ty: PgType, bytes: Option<&[u8]>, is_binary: bool, zone: SessionZone) -> Result<Datum> {
+    let Some(bytes) = bytes else { return Ok(Datum::Null) };
+    if !is_binary || ty == Scalar::Text.into() {
+        let invalid = || PgError::new(state::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\"");
+        return Datum::parse(ty, utf8(bytes).ok_or_else(invalid)?, zone);
+    }
+    let decoded = if ty.is_array { array(ty.scalar, bytes) } else { scalar(ty.scalar, bytes) };
+    decoded.ok_or_else(|| PgError::new(state::INVALID_BINARY_REPRESENTATION, format!("the binary {ty} is invalid or out of range")))
+}
+
+fn utf8(bytes: &[u8]) -> Option<&str> {
+    str::from_utf8(bytes).ok().filter(|_| !bytes.contains(&0))
+}
+
+fn scalar(ty: Scalar, mut bytes: &[u8]) -> Option<Datum> {
+    let timestamp =
+        |bytes| codec::timestamp_from_sql(bytes).ok()?.checked_add(EPOCH_MICROS).filter(|at| DAYS.contains(&at.div_euclid(MICROS_PER_DAY)));
+    Some(match ty {
+        Scalar::Bool => Datum::Bool(codec::bool_from_sql(bytes).ok()?),
+        Scalar::Int2 => Datum::Int(codec::int2_from_sql(bytes).ok()?.into()),
+        Scalar::Int4 => Datum::Int(codec::int4_from_sql(bytes).ok()?.into()),
+        Scalar::Int8 => Datum::Int(codec::int8_from_sql(bytes).ok()?),
+        Scalar::Float4 => Datum::Float(codec::float4_from_sql(bytes).ok()?.into()),
+        Scalar::Float8 => Datum::Float(codec::float8_from_sql(bytes).ok()?),
+        Scalar::Numeric => Datum::Numeric(numeric::decode(bytes)?),
+        Scalar::Text | Scalar::Json => Datum::parse(ty.into(), utf8(bytes)?, SessionZone::UTC).ok()?,
+        Scalar::Jsonb => scalar(Scalar::Json, bytes.strip_prefix(&[JSONB_VERSION])?)?,
+        Scalar::Bytea => Datum::Bytes(bytes.to_vec()),
+        Scalar::Uuid => Datum::Text(Value::Uuid(codec::uuid_from_sql(bytes).ok()?).to_text()),
+        Scalar::Date => Datum::Date(Some(i64::from(codec::date_from_sql(bytes).ok()?) + EPOCH_DAYS).filter(|day| DAYS.contains(day))?),
+        Scalar::Time => Datum::Time(codec::time_from_sql(bytes).ok().filter(|time| (0..MICROS_PER_DAY).contains(time))?),
+        Scalar::Timestamp => Datum::WallClock(timestamp(bytes)?),
+        Scalar::Timestamptz => Datum::Instant(timestamp(bytes)?),
+        Scalar::Interval => {
+            let (micros, days, months) = (bytes.try_get_i64().ok()?, bytes.try_get_i32().ok()?, codec::int4_from_sql(bytes).ok()?);
+            Datum::Interval(IntervalMonthDayNano::new(months, days, micros.checked_mul(1000)?))
+        }
+    })
+}
+
+fn array(ty: Scalar, mut bytes: &[u8]) -> Option<Datum> {
+    let (dimensions, _has_nulls, oid) = (bytes.try_get_u32().ok()?, bytes.try_get_u32().ok()?, bytes.try_get_u32().ok()?);
+    let (count, _lower_bound) = if dimensions == 0 { (0, 1) } else { (bytes.try_get_u32().ok()? as usize, bytes.try_get_i32().ok()?) };
+    if dimensions > 1 || count > MAX_VALUES || (count > 0 && type_of(oid).ok()?? != ty.into()) {
+        return None;
+    }
+    let element = |_| match bytes.try_get_i32().ok()? {
+        -1 => Some(Datum::Null),
+        length => scalar(ty, bytes.split_off(..usize::try_from(length).ok()?)?),
+    };
+    let elements = (0..count).map(element).collect::<Option<_>>()?;
+    bytes.is_empty().then_some(Datum::Array(elements))
+}

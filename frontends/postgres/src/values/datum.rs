@@ -1,0 +1,169 @@
+//! A datum: a value that a client has sent, and its text format.
+
+use super::{array, numeric};
+use crate::error::{PgError, Result, state};
+use bigdecimal::BigDecimal;
+use common::value::text::{is_json, shown};
+use common::value::{Value, ValueType};
+use datafusion::arrow::datatypes::IntervalMonthDayNano;
+use datafusion::common::ScalarValue;
+use pgsql::client::{self, SessionZone};
+use query::client::{Constant, PgType, Scalar};
+use std::num::IntErrorKind;
+
+pub(super) const MICROS_PER_DAY: i64 = 86_400_000_000;
+
+/// A value. Dates count days from 1970, and times count microseconds.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Datum {
+    Null,
+    Bool(bool),
+    Int(i64),
+    Float(f64),
+    Numeric(BigDecimal),
+    /// Also a UUID, a JSON document, or a literal of unknown type.
+    Text(String),
+    Bytes(Vec<u8>),
+    Date(i64),
+    Time(i64),
+    WallClock(i64),
+    Instant(i64),
+    Interval(IntervalMonthDayNano),
+    Array(Vec<Datum>),
+}
+
+impl Datum {
+    /// Reads the text format.
+    pub(crate) fn parse(ty: PgType, text: &str, zone: SessionZone) -> Result<Self> {
+        if ty.is_array {
+            let element = |text: Option<String>| text.map_or(Ok(Self::Null), |text| Self::parse(ty.scalar.into(), &text, zone));
+            return array::split(text).ok_or_else(|| invalid(ty, text))?.into_iter().map(element).collect::<Result<_>>().map(Self::Array);
+        }
+        let temporal = |parsed: Result<Self, String>| parsed.map_err(|message| PgError::new(state::INVALID_DATETIME_FORMAT, message));
+        let parsed = match ty.scalar {
+            Scalar::Int2 | Scalar::Int4 | Scalar::Int8 => return parse_integer(ty, text).map(Self::Int),
+            Scalar::Date => return temporal(client::parse_date(text).map(Self::Date)),
+            Scalar::Time => return temporal(client::parse_time(text).map(Self::Time)),
+            Scalar::Timestamp => return temporal(client::parse_timestamp(text).map(Self::WallClock)),
+            Scalar::Timestamptz => return temporal(zone.parse_instant(text).map(Self::Instant)),
+            Scalar::Interval => return temporal(client::parse_interval(text).map(Self::Interval)),
+            Scalar::Bool => parse_bool(text).map(Self::Bool),
+            Scalar::Float4 | Scalar::Float8 => client::parse_float(text, ty.scalar == Scalar::Float4).map(Self::Float),
+            Scalar::Numeric => numeric::parse(text.trim_ascii()).map(Self::Numeric),
+            Scalar::Text => Some(Self::Text(text.to_owned())),
+            Scalar::Bytea => parse_bytes(text).map(Self::Bytes),
+            Scalar::Uuid => Value::parse(ValueType::Uuid, &text.replace(['{', '}', '-'], "")).ok().map(|uuid| Self::Text(uuid.to_text())),
+            Scalar::Json | Scalar::Jsonb => is_json(text).then(|| Self::Text(text.to_owned())),
+        };
+        parsed.ok_or_else(|| invalid(ty, text))
+    }
+
+    /// The text format, or `None` for null.
+    pub(crate) fn text(&self, zone: SessionZone) -> Option<String> {
+        Some(match self {
+            Self::Null => return None,
+            Self::Bool(flag) => flag.to_string(),
+            Self::Int(number) => number.to_string(),
+            Self::Float(number) => client::float_text(*number, false),
+            Self::Numeric(number) => number.to_plain_string(),
+            Self::Text(text) => text.clone(),
+            Self::Bytes(bytes) => format!("\\x{}", hex::encode(bytes)),
+            Self::Date(days) => client::date_text(*days),
+            Self::Time(micros) => client::time_text(*micros),
+            Self::WallClock(micros) => client::timestamp_text(*micros),
+            Self::Instant(micros) => zone.instant_text(*micros),
+            Self::Interval(interval) => client::interval_text(*interval),
+            Self::Array(elements) => {
+                let quoted = |text: String| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
+                let elements: Vec<_> = elements.iter().map(|element| element.text(zone).map_or_else(|| "NULL".into(), quoted)).collect();
+                format!("{{{}}}", elements.join(","))
+            }
+        })
+    }
+
+    /// Its approximate memory.
+    pub(crate) fn bytes(&self) -> usize {
+        let heap = match self {
+            Self::Text(text) => text.len(),
+            Self::Bytes(bytes) => bytes.len(),
+            Self::Array(elements) => elements.iter().map(Self::bytes).sum(),
+            _ => 0,
+        };
+        size_of::<Self>() + heap
+    }
+
+    /// The argument of a planned query.
+    pub(crate) fn constant(&self) -> Constant {
+        match self {
+            Self::Array(elements) => Constant::Array(elements.iter().map(|element| element.text(SessionZone::UTC)).collect()),
+            scalar => scalar.text(SessionZone::UTC).map_or(Constant::Null, Constant::Text),
+        }
+    }
+
+    /// The argument of a key lookup, for a key part of type `ty`. Null leaves the statement to the planner.
+    pub(crate) fn key(&self, ty: ValueType, zone: SessionZone) -> ScalarValue {
+        match (self, ty) {
+            (_, ValueType::Timestamp) => ScalarValue::TimestampMicrosecond(self.instant(zone), None),
+            (Self::Int(number), _) => (*number).into(),
+            (Self::Text(text), _) => text.as_str().into(),
+            (Self::Bool(flag), _) => (*flag).into(),
+            (Self::Date(days), _) => ScalarValue::Date32(i32::try_from(*days).ok()),
+            _ => ScalarValue::Null,
+        }
+    }
+
+    /// A date or a timestamp as an instant.
+    pub(super) fn instant(&self, zone: SessionZone) -> Option<i64> {
+        match *self {
+            Self::Date(days) => Some(zone.instant(days * MICROS_PER_DAY)),
+            Self::WallClock(local) => Some(zone.instant(local)),
+            Self::Instant(at) => Some(at),
+            _ => None,
+        }
+    }
+}
+
+fn invalid(ty: PgType, text: &str) -> PgError {
+    PgError::new(state::INVALID_TEXT_REPRESENTATION, format!("invalid input syntax for type {ty}: \"{}\"", shown(text)))
+}
+
+fn parse_integer(ty: PgType, text: &str) -> Result<i64> {
+    let parsed = match ty.scalar {
+        Scalar::Int2 => text.trim_ascii().parse::<i16>().map(i64::from),
+        Scalar::Int4 => text.trim_ascii().parse::<i32>().map(i64::from),
+        _ => text.trim_ascii().parse(),
+    };
+    parsed.map_err(|error| match error.kind() {
+        IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => {
+            PgError::new(state::NUMERIC_VALUE_OUT_OF_RANGE, format!("value \"{}\" is out of range for type {ty}", shown(text)))
+        }
+        _ => invalid(ty, text),
+    })
+}
+
+pub(crate) fn parse_bool(text: &str) -> Option<bool> {
+    match text.trim_ascii().to_ascii_lowercase().as_str() {
+        "t" | "true" | "y" | "yes" | "on" | "1" => Some(true),
+        "f" | "false" | "n" | "no" | "off" | "0" => Some(false),
+        _ => None,
+    }
+}
+
+/// Reads the hex format and the escape format of `bytea`.
+fn parse_bytes(text: &str) -> Option<Vec<u8>> {
+    if let Some(digits) = text.strip_prefix("\\x") {
+        return hex::decode(digits.split_ascii_whitespace().collect::<String>()).ok();
+    }
+    let (mut rest, mut bytes) = (text.as_bytes(), Vec::new());
+    loop {
+        let (byte, length) = match rest {
+            [] => return Some(bytes),
+            [b'\\', b'\\', ..] => (b'\\', 2),
+            [b'\\', a @ b'0'..=b'3', b @ b'0'..=b'7', c @ b'0'..=b'7', ..] => (((a & 7) << 6) | ((b & 7) << 3) | (c & 7), 4),
+            [b'\\', ..] => return None,
+            [byte, ..] => (*byte, 1),
+        };
+        bytes.push(byte);
+        rest = &rest[length..];
+    }
+}

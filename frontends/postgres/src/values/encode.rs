@@ -1,0 +1,192 @@
+//! Result encoding: an Arrow array goes in, and its values come out in the text or binary format of the announced type.
+
+use super::binary::{EPOCH_DAYS, EPOCH_MICROS, JSONB_VERSION};
+use super::oid::oid_of;
+use super::{array, json, numeric};
+use crate::error::{PgError, Result};
+use bytes::{BufMut, BytesMut};
+use common::value::{Value, ValueType};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, StringArray};
+use datafusion::arrow::compute::{CastOptions, cast_with_options};
+use datafusion::arrow::datatypes::{
+    ArrowPrimitiveType, DataType, Date32Type, Field, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, IntervalMonthDayNanoType,
+    IntervalUnit, Time64MicrosecondType, TimeUnit, TimestampMicrosecondType,
+};
+use pgsql::client::{self, SessionZone};
+use query::client::{PgType, Scalar};
+use std::sync::Arc;
+
+/// One column of one batch.
+pub(crate) struct Encoder {
+    scalar: Scalar,
+    /// A list array if there are `elements`. Otherwise it has the type that [`conform`] gives.
+    array: ArrayRef,
+    elements: Option<Box<Encoder>>,
+}
+
+/// Writes a value after its length. `write` returns false for null.
+pub(crate) fn with_length(out: &mut BytesMut, write: impl FnOnce(&mut BytesMut) -> Result<bool>) -> Result<()> {
+    out.put_i32(-1);
+    let start = out.len();
+    if write(out)? {
+        let length = (out.len() - start) as u32;
+        out[start - 4..start].copy_from_slice(&length.to_be_bytes());
+    }
+    Ok(())
+}
+
+impl Encoder {
+    pub(crate) fn new(ty: PgType, array: &ArrayRef) -> Result<Self> {
+        if !ty.is_array {
+            return Ok(Self { scalar: ty.scalar, array: conform(ty.scalar, array)?, elements: None });
+        }
+        let array = match array.data_type() {
+            DataType::List(element) | DataType::LargeList(element) | DataType::FixedSizeList(element, _) => {
+                cast(array, &DataType::List(element.clone()))?
+            }
+            DataType::Null => cast(array, &DataType::new_list(DataType::Null, true))?,
+            _ => return Err(PgError::changed_result()),
+        };
+        let elements = Some(Box::new(Self::new(ty.scalar.into(), array.as_list::<i32>().values())?));
+        Ok(Self { scalar: ty.scalar, array, elements })
+    }
+
+    /// Appends a value. Returns false for null.
+    pub(crate) fn write(&self, row: usize, is_binary: bool, zone: SessionZone, out: &mut BytesMut) -> Result<bool> {
+        if self.array.is_null(row) {
+            return Ok(false);
+        }
+        let range = || {
+            let offsets = self.array.as_list::<i32>().value_offsets();
+            offsets[row] as usize..offsets[row + 1] as usize
+        };
+        match (&self.elements, is_binary) {
+            (None, false) => self.text(row, zone, out),
+            (None, true) => self.binary(row, out)?,
+            (Some(elements), false) => elements.text_array(range(), zone, out)?,
+            (Some(elements), true) => elements.binary_array(range(), out)?,
+        }
+        Ok(true)
+    }
+
+    fn value<T: ArrowPrimitiveType>(&self, row: usize) -> T::Native {
+        self.array.as_primitive::<T>().value(row)
+    }
+
+    fn string(&self, row: usize) -> &str {
+        self.array.as_string::<i32>().value(row)
+    }
+
+    fn text(&self, row: usize, zone: SessionZone, out: &mut BytesMut) {
+        let mut put = |text: &str| out.put_slice(text.as_bytes());
+        match self.scalar {
+            Scalar::Bool => put(if self.array.as_boolean().value(row) { "t" } else { "f" }),
+            Scalar::Int2 => put(itoa::Buffer::new().format(self.value::<Int16Type>(row))),
+            Scalar::Int4 => put(itoa::Buffer::new().format(self.value::<Int32Type>(row))),
+            Scalar::Int8 => put(itoa::Buffer::new().format(self.value::<Int64Type>(row))),
+            Scalar::Float4 => put(&client::float_text(self.value::<Float32Type>(row).into(), true)),
+            Scalar::Float8 => put(&client::float_text(self.value::<Float64Type>(row), false)),
+            Scalar::Numeric | Scalar::Text | Scalar::Uuid | Scalar::Json => put(self.string(row)),
+            Scalar::Jsonb => put(client::jsonb_text(self.string(row)).as_deref().unwrap_or(self.string(row))),
+            Scalar::Bytea => put(&format!("\\x{}", hex::encode(self.array.as_binary::<i32>().value(row)))),
+            Scalar::Date => put(&client::date_text(self.value::<Date32Type>(row).into())),
+            Scalar::Time => put(&client::time_text(self.value::<Time64MicrosecondType>(row))),
+            Scalar::Timestamp => put(&client::timestamp_text(self.value::<TimestampMicrosecondType>(row))),
+            Scalar::Timestamptz => put(&zone.instant_text(self.value::<TimestampMicrosecondType>(row))),
+            Scalar::Interval => put(&client::interval_text(self.value::<IntervalMonthDayNanoType>(row))),
+        }
+    }
+
+    fn binary(&self, row: usize, out: &mut BytesMut) -> Result<()> {
+        match self.scalar {
+            Scalar::Bool => out.put_u8(self.array.as_boolean().value(row).into()),
+            Scalar::Int2 => out.put_i16(self.value::<Int16Type>(row)),
+            Scalar::Int4 => out.put_i32(self.value::<Int32Type>(row)),
+            Scalar::Int8 => out.put_i64(self.value::<Int64Type>(row)),
+            Scalar::Float4 => out.put_f32(self.value::<Float32Type>(row)),
+            Scalar::Float8 => out.put_f64(self.value::<Float64Type>(row)),
+            Scalar::Numeric => numeric::encode(self.string(row), out),
+            Scalar::Text | Scalar::Json => out.put_slice(self.string(row).as_bytes()),
+            Scalar::Jsonb => {
+                out.put_u8(JSONB_VERSION);
+                self.text(row, SessionZone::UTC, out);
+            }
+            Scalar::Uuid => out.put_slice(&Value::parse(ValueType::Uuid, self.string(row))?.to_cell()),
+            Scalar::Bytea => out.put_slice(self.array.as_binary::<i32>().value(row)),
+            Scalar::Date => out.put_i32(self.value::<Date32Type>(row).saturating_sub(EPOCH_DAYS as i32)),
+            Scalar::Time => out.put_i64(self.value::<Time64MicrosecondType>(row)),
+            Scalar::Timestamp | Scalar::Timestamptz => {
+                out.put_i64(self.value::<TimestampMicrosecondType>(row).saturating_sub(EPOCH_MICROS))
+            }
+            Scalar::Interval => {
+                let interval = self.value::<IntervalMonthDayNanoType>(row);
+                out.put_i64(interval.nanoseconds / 1000);
+                out.put_i32(interval.days);
+                out.put_i32(interval.months);
+            }
+        }
+        Ok(())
+    }
+
+    fn text_array(&self, rows: std::ops::Range<usize>, zone: SessionZone, out: &mut BytesMut) -> Result<()> {
+        out.put_u8(b'{');
+        for (position, row) in rows.enumerate() {
+            if position > 0 {
+                out.put_u8(b',');
+            }
+            let start = out.len();
+            if self.write(row, false, zone, out)? { array::quote_element(out, start) } else { out.put_slice(b"NULL") }
+        }
+        out.put_u8(b'}');
+        Ok(())
+    }
+
+    fn binary_array(&self, mut rows: std::ops::Range<usize>, out: &mut BytesMut) -> Result<()> {
+        out.put_u32((!rows.is_empty()).into());
+        out.put_u32(rows.clone().any(|row| self.array.is_null(row)).into());
+        out.put_u32(oid_of(self.scalar.into()));
+        if !rows.is_empty() {
+            out.put_u32(rows.len() as u32);
+            out.put_u32(1);
+        }
+        rows.try_for_each(|row| with_length(out, |out| self.write(row, true, SessionZone::UTC, out)))
+    }
+}
+
+fn cast(array: &ArrayRef, to: &DataType) -> Result<ArrayRef> {
+    if array.data_type() == to {
+        return Ok(array.clone());
+    }
+    Ok(cast_with_options(array, to, &CastOptions { safe: false, ..CastOptions::default() })?)
+}
+
+/// Casts an array to the one Arrow type that [`Encoder`] reads for `ty`.
+fn conform(ty: Scalar, array: &ArrayRef) -> Result<ArrayRef> {
+    let to = match ty {
+        Scalar::Json | Scalar::Jsonb if array.data_type().is_nested() => return documents(array),
+        // A literal of more than 38 digits is a float, whose text can have an exponent.
+        Scalar::Numeric if array.data_type().is_floating() => return conform(ty, &cast(array, &DataType::Decimal128(38, 18))?),
+        Scalar::Bool => DataType::Boolean,
+        Scalar::Int2 => DataType::Int16,
+        Scalar::Int4 => DataType::Int32,
+        Scalar::Int8 => DataType::Int64,
+        Scalar::Float4 => DataType::Float32,
+        Scalar::Float8 => DataType::Float64,
+        Scalar::Numeric | Scalar::Text | Scalar::Uuid | Scalar::Json | Scalar::Jsonb => DataType::Utf8,
+        Scalar::Bytea => DataType::Binary,
+        Scalar::Date => DataType::Date32,
+        Scalar::Time => DataType::Time64(TimeUnit::Microsecond),
+        Scalar::Timestamp | Scalar::Timestamptz => DataType::Timestamp(TimeUnit::Microsecond, None),
+        Scalar::Interval => DataType::Interval(IntervalUnit::MonthDayNano),
+    };
+    cast(array, &to)
+}
+
+fn documents(array: &ArrayRef) -> Result<ArrayRef> {
+    let field = Field::new("", array.data_type().clone(), true);
+    let document = |row| {
+        let mut text = String::new();
+        json::write(&field, array, row, &mut text).map(|()| text)
+    };
+    Ok(Arc::new((0..array.len()).map(|row| array.is_valid(row).then(|| document(row)).transpose()).collect::<Result<StringArray>>()?))
+}
