@@ -45,6 +45,8 @@ pub struct App {
     pub lookups: Arc<KeyLookups>,
     /// The time limit of a key lookup whose request has none.
     pub query_timeout: Option<Duration>,
+    /// The port of the PostgreSQL protocol, if this process serves it.
+    pub pg_port: Option<u16>,
 }
 
 impl App {
@@ -62,6 +64,7 @@ impl App {
             codecs: Arc::default(),
             lookups: Arc::default(),
             query_timeout: None,
+            pg_port: None,
         }
     }
 }

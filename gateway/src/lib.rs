@@ -1,10 +1,10 @@
-//! The gateway: serves REST, SQL over HTTP and the Bigtable API on one port, and can host the runner of derived tables.
+//! The gateway: serves REST, SQL over HTTP and gRPC services on one port, and can host the runner of derived tables.
 //!
 //! The modules are:
 //!
 //! - `server` starts and stops a [`Gateway`]. `shutdown_delay` announces its shutdown to clients.
 //! - `connections` accepts client connections and enforces their limits and timeouts.
-//! - [`rest`] and [`bigtable`] implement the two APIs.
+//! - [`rest`] is the REST API. [`frontend`] is what the crates of the other client protocols call, and [`grpc`] has gRPC's conventions.
 //! - `control_plane` is the [`ControlPlane`]: the admin console and the REST routes that a master serves.
 //! - `app` is the state that the REST handlers share. `row_codecs` is its cache of JSON row codecs.
 //! - [`api`] exports the REST response types that clients deserialize.
@@ -18,11 +18,12 @@
 mod admission;
 pub mod api;
 mod app;
-pub mod bigtable;
 mod connections;
 mod control_plane;
 mod dag;
+pub mod frontend;
 mod gate;
+pub mod grpc;
 mod metrics;
 mod observe;
 mod queries;

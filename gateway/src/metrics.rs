@@ -29,7 +29,7 @@ const MAIN_ROUTES: [(&str, Method); 6] = [
 ];
 
 static REQUESTS: LazyLock<Counters<3>> =
-    LazyLock::new(|| counters("stele_http_requests", "REST and Bigtable API requests, by route, method and status"));
+    LazyLock::new(|| counters("stele_http_requests", "Client requests of all protocols, by route, method and status"));
 static DURATIONS: LazyLock<Histograms<2>> =
     LazyLock::new(|| histograms("stele_http_request_duration_seconds", "Time from a request to the end of its response", LATENCY_BUCKETS));
 /// Requests whose response has not ended.
@@ -155,6 +155,7 @@ fn status_label(status: StatusCode) -> &'static str {
 
 /// Creates the known series with the value 0.
 pub fn register() {
+    cluster_client::cdc::register_metrics();
     LazyLock::force(&IN_FLIGHT);
     LazyLock::force(&QUERIES_RUNNING);
     LazyLock::force(&QUERY_CANCELLATIONS);

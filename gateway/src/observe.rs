@@ -1,12 +1,12 @@
-//! Middleware that measures and traces each REST and Bigtable API request, until its response has ended.
+//! Middleware that measures and traces each client request, until its response has ended.
 //!
 //! Spans carry the route template, the method and the status. They carry no keys, SQL text or other user data.
 
 use crate::metrics::{Endpoint, IN_FLIGHT};
 use axum::body::Body;
 use axum::extract::{MatchedPath, Request};
-use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
@@ -36,14 +36,17 @@ where
 {
     let Some(mut exchange) = Exchange::begin(template, &request) else { return handler(request).await };
     let response = trace_context::in_span(&exchange.span, pin!(handler(request))).await;
-    // The Bigtable API has its result before it responds, and a failure is in the headers.
+    // A gRPC call that fails at once has its status in the headers.
     let is_grpc = response.headers().get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
-    let grpc_code = is_grpc.then(|| response.headers().get("grpc-status")).flatten().map(|code| Code::from_bytes(code.as_bytes()));
-    exchange.status = grpc_code.map_or(response.status().as_u16(), http_equivalent);
-    if is_grpc || response.body().size_hint().exact().is_some() {
+    exchange.status = is_grpc.then(|| grpc_status(response.headers())).flatten().unwrap_or(response.status().as_u16());
+    if response.body().size_hint().exact().is_some() {
         return response;
     }
     response.map(|body| Body::new(ObservedBody { body, exchange: Some(exchange) }))
+}
+
+fn grpc_status(headers: &HeaderMap) -> Option<u16> {
+    headers.get("grpc-status").map(|code| http_equivalent(Code::from_bytes(code.as_bytes())))
 }
 
 /// The mapping of `google.rpc.Code`.
@@ -65,11 +68,11 @@ fn http_equivalent(code: Code) -> u16 {
 }
 
 /// A request in flight. It is recorded when dropped.
-struct Exchange {
+pub struct Exchange {
     endpoint: &'static Endpoint,
     began: Instant,
-    span: Span,
-    status: u16,
+    pub span: Span,
+    pub status: u16,
 }
 
 impl Exchange {
@@ -77,7 +80,12 @@ impl Exchange {
         if template.is_some_and(|template| UNOBSERVED.contains(&template)) {
             return None;
         }
-        let endpoint = Endpoint::of(template, request.method());
+        let exchange = Self::of(Endpoint::of(template, request.method()));
+        trace_context::set_parent(&exchange.span, request.headers());
+        Some(exchange)
+    }
+
+    pub fn of(endpoint: &'static Endpoint) -> Self {
         let span = tracing::debug_span!(
             target: "stele_trace",
             "request",
@@ -88,9 +96,8 @@ impl Exchange {
             http.route = endpoint.route,
             http.response.status_code = Empty
         );
-        trace_context::set_parent(&span, request.headers());
         IN_FLIGHT.inc();
-        Some(Self { endpoint, began: Instant::now(), span, status: CLIENT_CLOSED_REQUEST })
+        Self { endpoint, began: Instant::now(), span, status: CLIENT_CLOSED_REQUEST }
     }
 }
 
@@ -127,6 +134,12 @@ impl HttpBody for ObservedBody {
             let _entered = exchange.as_ref().map(|exchange| exchange.span.enter());
             ready!(Pin::new(body).poll_frame(cx))
         };
+        if let Some(Ok(frame)) = &frame
+            && let Some(status) = frame.trailers_ref().and_then(grpc_status)
+            && let Some(mut ended) = exchange.take()
+        {
+            ended.status = status;
+        }
         if !matches!(frame, Some(Ok(_)))
             && let Some(ended) = exchange.take()
             && frame.is_some()

@@ -7,7 +7,7 @@ use crate::metrics::{QUERIES_RUNNING, QUERY_CANCELLATIONS};
 use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
 use common::time::Micros;
-use common::{Error, Result};
+use common::{Error, ErrorKind, Result};
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use protocol::rpc::master::telemetry::RunningQuery;
@@ -21,6 +21,49 @@ use tokio_util::sync::CancellationToken;
 const MAX_SQL_BYTES: usize = 2 << 10;
 /// How much of a user name is kept.
 const MAX_USER_BYTES: usize = 256;
+const CANCELLED: &str = " was cancelled by an operator";
+
+/// The protocol of a query that did not arrive through REST.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    /// The PostgreSQL wire protocol.
+    Postgres,
+    /// Arrow Flight SQL.
+    Flight,
+}
+
+impl Protocol {
+    /// The end of a query id, which is `GATEWAY-NUMBER[-PROTOCOL[-TAG]]`.
+    pub(crate) fn id_suffix(self, tag: Option<&str>) -> String {
+        let name = match self {
+            Self::Postgres => "postgres",
+            Self::Flight => "flight",
+        };
+        tag.map_or_else(|| format!("-{name}"), |tag| format!("-{name}-{tag}"))
+    }
+}
+
+/// The name of the protocol in a query id.
+pub(crate) fn protocol_of(id: &str) -> &str {
+    id.split('-').nth(2).unwrap_or("rest")
+}
+
+/// Whether a query id has this tag.
+pub(crate) fn has_tag(id: &str, tag: &str) -> bool {
+    id.splitn(4, '-').nth(3) == Some(tag)
+}
+
+/// Whether a query has failed because it was cancelled.
+#[must_use]
+pub fn is_cancellation(error: &Error) -> bool {
+    error.kind == ErrorKind::FailedPrecondition && error.message.ends_with(CANCELLED)
+}
+
+/// The error that has ended a response body, with its kind.
+pub(crate) fn body_error(error: &axum::Error) -> Error {
+    let mut causes = std::iter::successors(std::error::Error::source(error), |&cause| cause.source());
+    causes.find_map(|cause| cause.downcast_ref::<Error>().cloned()).unwrap_or_else(|| Error::internal(error.to_string()))
+}
 
 /// The running queries of one gateway. The limit on concurrent requests bounds their number.
 pub struct RunningQueries {
@@ -72,11 +115,16 @@ impl RunningQueries {
 
     /// Registers a query that has just arrived. It is listed until it is cancelled or the result is dropped.
     pub(crate) fn register(self: &Arc<Self>, user: &str, started_at: Micros) -> Registration {
+        self.register_with("", user, started_at)
+    }
+
+    /// As [`Self::register`], with a [`Protocol::id_suffix`].
+    pub(crate) fn register_with(self: &Arc<Self>, id_suffix: &str, user: &str, started_at: Micros) -> Registration {
         let user = prefix(user, MAX_USER_BYTES);
         let mut state = self.state.lock();
         state.last_number += 1;
         let number = state.last_number;
-        let id = format!("{}-{number}", self.gateway_id);
+        let id = format!("{}-{number}{id_suffix}", self.gateway_id);
         let entry = Entry { id, user, started_at, sql: OnceLock::new(), cancelled: CancellationToken::new(), body: Mutex::new(None) };
         let entry = Arc::new(entry);
         state.running.insert(number, entry.clone());
@@ -90,6 +138,11 @@ impl RunningQueries {
         entries.iter().map(|entry| entry.listed()).collect()
     }
 
+    /// The ids of the queries with this tag.
+    pub(crate) fn tagged(&self, tag: &str) -> Vec<String> {
+        self.state.lock().running.values().filter(|entry| has_tag(&entry.id, tag)).map(|entry| entry.id.clone()).collect()
+    }
+
     /// Whether `id` has this gateway's prefix.
     pub(crate) fn is_own(&self, id: &str) -> bool {
         id.split_once('-').is_some_and(|(gateway, _)| gateway == self.gateway_id)
@@ -97,7 +150,7 @@ impl RunningQueries {
 
     /// Stops a query. Returns `false` if it does not run here.
     pub(crate) fn cancel(&self, id: &str) -> bool {
-        let number = id.split_once('-').filter(|_| self.is_own(id)).and_then(|(_, number)| number.parse::<u64>().ok());
+        let number = id.split('-').nth(1).filter(|_| self.is_own(id)).and_then(|number| number.parse::<u64>().ok());
         let Some(entry) = number.and_then(|number| self.remove(number)) else { return false };
         entry.cancelled.cancel();
         entry.drop_body();
@@ -127,12 +180,12 @@ impl Entry {
     fn poll_chunk(&self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>>> {
         let mut slot = self.body.lock();
         let Some(body) = slot.as_mut() else { return Poll::Ready(Err(self.cancellation())) };
-        body.poll_next_unpin(cx).map(|chunk| chunk.transpose().map_err(|e| Error::internal(e.to_string())))
+        body.poll_next_unpin(cx).map(|chunk| chunk.transpose().map_err(|e| body_error(&e)))
     }
 
     /// Its status is 409 without `Retry-After`, so that clients do not send the query again.
     fn cancellation(&self) -> Error {
-        Error::refused(format!("query {} was cancelled by an operator", self.id))
+        Error::refused(format!("query {}{CANCELLED}", self.id))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The entry point of a query worker: the routes that evaluate user SQL, served over a pipe. See [`query::isolation`].
 
 use crate::app::{App, Role};
+use crate::frontend;
 use crate::rest::isolated;
 use common::Result;
 use query::{SessionTemplate, Sql};
@@ -15,7 +16,7 @@ pub async fn serve() -> Result<()> {
     query::isolation::serve(|cluster, spill_at| {
         let sql = Sql::of(cluster.clone(), Arc::new(SessionTemplate::adjustable(spill_at)?));
         let app = App::new(Role::Gateway, cluster, sql.clone());
-        Ok(isolated::in_worker(Arc::new(app)).merge(probe::routes(sql)))
+        Ok(isolated::in_worker(Arc::new(app), frontend::worker_routes()).merge(probe::routes(sql)))
     })
     .await
 }

@@ -1,13 +1,14 @@
-//! Gateway startup and graceful shutdown: wires the cluster client, the SQL engine, the runner and both APIs to one listener.
+//! Gateway startup and graceful shutdown: wires the cluster client, the SQL engine, the runner and the APIs to one listener.
 
 use crate::admission::Admission;
 use crate::app::{App, Role};
-use crate::bigtable;
 use crate::connections;
+use crate::frontend::Frontend;
 use crate::gate::Gate;
 use crate::rest::{Routes, router};
 use crate::shutdown_delay::ShutdownDelay;
 use crate::telemetry::Reporter;
+use axum::Router;
 use cluster_client::Cluster;
 use common::threads::Pool;
 use common::{Error, Result};
@@ -24,7 +25,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::AbortOnDropHandle;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 /// At least two, so that one busy thread does not block all requests.
 const MIN_HTTP_THREADS: usize = 2;
@@ -43,6 +44,9 @@ pub struct Gateway {
     delay: ShutdownDelay,
     stop: CancellationToken,
     server: JoinHandle<()>,
+    frontend: Frontend,
+    /// The servers of protocols that have their own port.
+    other_servers: TaskTracker,
     /// Stops when dropped.
     runner: Option<Arc<Runner>>,
     /// Sends telemetry to the master leader. Stops when dropped.
@@ -50,17 +54,30 @@ pub struct Gateway {
     /// Background tasks for derived tables and the audit log.
     _guards: Vec<AbortOnDropHandle<()>>,
     /// For requests alone: a small read must not wait until the runner, or a tablet server of this process, has done its next step.
-    _threads: Pool,
+    threads: Pool,
 }
 
 impl Gateway {
-    /// Connects to the cluster, listens for REST and the Bigtable API and, if the configuration says so, runs derived tables.
+    /// Connects to the cluster, listens for REST and, if the configuration says so, runs derived tables.
     ///
     /// `shares` bounds the memory of the runner and of the gateway's own queries in a container.
     ///
     /// # Errors
     /// `Unavailable` if no master answers within 30 s or the address is taken; `InvalidArgument` for an invalid setting.
     pub async fn start_in(config: GatewayConfig, env: &RuntimeEnv, shares: Option<MemoryShares>) -> Result<Self> {
+        Self::start_with(config, env, shares, |_| Router::new()).await
+    }
+
+    /// As [`Self::start_in`], and serves the gRPC methods of `services` on the same port. Each method needs an access rule.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn start_with(
+        config: GatewayConfig,
+        env: &RuntimeEnv,
+        shares: Option<MemoryShares>,
+        services: impl FnOnce(&Frontend) -> Router,
+    ) -> Result<Self> {
         if config.query_memory_bytes < MIN_QUERY_MEMORY_BYTES {
             let given = config.query_memory_bytes;
             return Err(Error::invalid(format!("query_memory_bytes is {given}: a query worker needs at least {MIN_QUERY_MEMORY_BYTES}")));
@@ -100,19 +117,39 @@ impl Gateway {
         guards.extend(config.runs.then(|| AbortOnDropHandle::new(tokio::spawn(verify_daily(cluster.clone())))));
         guards.extend((!config.runs).then(|| AbortOnDropHandle::new(tokio::spawn(runner::drain_changes(cluster.clone())))));
         let admission = Arc::new(Admission::of(config.write_buffer_bytes));
-        let grpc = bigtable::routes(cluster.clone(), admission.clone());
+        let pg_port = config.postgres.address().map(|address| address.port());
         query::lookup::register_metrics();
         let app = App::new(Role::Gateway, cluster.clone(), requests_sql);
-        let app = Arc::new(App { runner: runner.clone(), admission, query_timeout: timeout, ..app });
-        let routes = crate::rest::guard(router(app.clone()).merge(grpc), gate.clone(), address, &config.allowed_hosts)?;
-        let routes = Routes::new(delay.announce_in(routes), app.clone(), gate.clone(), address, &config.allowed_hosts, delay.flag())?;
+        let app = Arc::new(App { runner: runner.clone(), admission, query_timeout: timeout, pg_port, ..app });
         let stop = CancellationToken::new();
+        let frontend = Frontend::new(app.clone(), gate.clone(), stop.clone());
+        let grpc = services(&frontend);
+        let routes = crate::rest::guard(router(app.clone()).merge(grpc.clone()), gate.clone(), address, &config.allowed_hosts)?;
+        let routes = Routes::new(delay.announce_in(routes), grpc, app.clone(), gate.clone(), address, &config.allowed_hosts, delay.flag())?;
         let processors = std::thread::available_parallelism().map_or(MIN_HTTP_THREADS, std::num::NonZero::get);
         let threads = Pool::new(env.threads, "http", processors.max(MIN_HTTP_THREADS))?;
         guards.push(AbortOnDropHandle::new(threads.spawn(gate.clone().run(None))));
         let server = threads.spawn(connections::serve(listener, routes, stop.clone()));
         let reporter = Reporter::start(app, name, address);
-        Ok(Self { address, cluster, gate, delay, stop, server, runner, reporter, _guards: guards, _threads: threads })
+        Ok(Self {
+            address,
+            cluster,
+            gate,
+            delay,
+            stop,
+            server,
+            frontend,
+            other_servers: TaskTracker::new(),
+            runner,
+            reporter,
+            _guards: guards,
+            threads,
+        })
+    }
+
+    /// Runs the server of another protocol on the request threads. It must end after [`Frontend::stopping`], and a shutdown waits for it.
+    pub fn spawn<F: Future<Output = ()> + Send + 'static>(&self, serve: impl FnOnce(Frontend) -> F) {
+        self.threads.spawn(self.other_servers.track_future(serve(self.frontend.clone())));
     }
 
     /// Where it listens, for HTTP/1.1 and HTTP/2.
@@ -152,7 +189,8 @@ impl Gateway {
         };
         tokio::join!(stop_serving, stop_runner, self.reporter.leave());
         let abort = self.server.abort_handle();
-        let drained = tokio::time::timeout(DRAIN_TIMEOUT, self.server).await;
+        self.other_servers.close();
+        let drained = tokio::time::timeout(DRAIN_TIMEOUT, async { tokio::join!(self.server, self.other_servers.wait()).0 }).await;
         self.gate.flush_audit().await;
         match drained {
             Ok(Ok(())) => Ok(()),

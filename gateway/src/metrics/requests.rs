@@ -13,7 +13,7 @@ pub static REQUEST_TOTALS: RequestTotals = RequestTotals::new();
 pub enum RequestClass {
     /// A row read.
     Read,
-    /// A row write, through REST or the Bigtable API.
+    /// A row write, through any protocol.
     Write,
     /// A SQL query.
     Query,
@@ -28,7 +28,10 @@ impl RequestClass {
             | ("POST", "/v1/tables/{table}/row/check" | "/v1/tables/{table}/row/modify" | "/v1/tables/{table}/ingest")
             | ("POST", "/v1/tables/{table}/ingest/packed")
             | ("POST", "/google.bigtable.v2.Bigtable/MutateRow" | "/google.bigtable.v2.Bigtable/MutateRows") => Some(Self::Write),
-            ("POST", "/v1/sql") => Some(Self::Query),
+            ("POST", "/google.bigtable.v2.Bigtable/ReadRows") => Some(Self::Read),
+            ("POST", "/google.bigtable.v2.Bigtable/CheckAndMutateRow" | "/google.bigtable.v2.Bigtable/ReadModifyWriteRow")
+            | ("POST", "postgres/write" | "/arrow.flight.protocol.FlightService/DoPut") => Some(Self::Write),
+            ("POST", "/v1/sql" | "postgres/query" | "/arrow.flight.protocol.FlightService/DoGet") => Some(Self::Query),
             _ => None,
         }
     }

@@ -50,9 +50,9 @@ pub fn forwarding() -> Router<Arc<App>> {
     })
 }
 
-/// These routes as a query worker serves them.
-pub fn in_worker(app: Arc<App>) -> Router {
-    let router = handlers().into_iter().fold(Router::new(), |router, (path, _, handler)| router.route(path, handler));
+/// These routes as a query worker serves them, together with the `internal` ones that no client can call.
+pub fn in_worker(app: Arc<App>, internal: Router<Arc<App>>) -> Router {
+    let router = handlers().into_iter().fold(internal, |router, (path, _, handler)| router.route(path, handler));
     router.with_state(app).layer(from_fn(author::with_author)).layer(from_fn(gate::worker::adopt)).layer(map_request(join_trace))
 }
 
@@ -119,7 +119,7 @@ async fn receive(request: Request) -> Result<(Parts, Bytes, Option<Duration>)> {
 }
 
 /// Runs a query again if it names a table that only a newer catalog has.
-async fn query_in_worker(app: &App, head: &Parts, body: &Bytes, timeout: Option<Duration>) -> Result<Response> {
+pub async fn query_in_worker(app: &App, head: &Parts, body: &Bytes, timeout: Option<Duration>) -> Result<Response> {
     let version = app.cluster.catalog().version;
     let response = call_worker(app, head, body, Workload::Query, timeout).await?;
     if response.status() != StatusCode::NOT_FOUND {

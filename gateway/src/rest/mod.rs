@@ -15,7 +15,7 @@
 //! - `problem` builds error responses, and `openapi` documents them.
 
 mod author;
-mod authorized;
+pub mod authorized;
 mod deadline;
 mod encode;
 mod extract;
@@ -48,7 +48,7 @@ pub(crate) use problem::reject;
 pub use problem::{ApiError, Problem};
 use routes::auth::{audit, quotas, session, tokens};
 use routes::{
-    admin, batch, changes, conditional, dag, definitions, delete, derived, environments, health, ingest, metrics, mutate, operations,
+    admin, batch, changes, conditional, dag, definitions, delete, derived, environments, feed, health, ingest, metrics, mutate, operations,
     privacy, queries, roles, rows, runs, snapshots, sql, tables, tablets,
 };
 use std::sync::Arc;
@@ -67,6 +67,7 @@ use utoipa_swagger_ui::SwaggerUi;
         token's principal."),
     paths(
         tables::create, tables::change, tables::list, tables::get, tables::delete, tables::set_watermark,
+        feed::get_feed, feed::post_feed, feed::list_consumers, feed::release_consumer,
         rows::one, rows::range, mutate::mutate, delete::range, conditional::check, conditional::modify, ingest::ingest, ingest::open, ingest::close,
         batch::get, sql::run,
         derived::list, derived::get, derived::validate, derived::plan, derived::preview, derived::apply, derived::verify, derived::audit,
@@ -130,6 +131,9 @@ pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
         .route("/v1/tables/{table}/ingest", post(ingest::ingest))
         .route("/v1/tables/{table}/ingest/packed", get(ingest::packed::layout).post(ingest::packed::write))
         .route("/v1/tables/{table}/ingests/{ingest}", put(ingest::open).delete(ingest::close))
+        .route("/v1/tables/{table}/feed", get(feed::get_feed).post(feed::post_feed))
+        .route("/v1/tables/{table}/feed/consumers", get(feed::list_consumers))
+        .route("/v1/tables/{table}/feed/consumers/{consumer}", delete(feed::release_consumer))
         .route("/v1/rows:batchGet", post(batch::get))
         .merge(isolated::forwarding())
         .route("/v1/derived", get(derived::list))
@@ -209,7 +213,7 @@ mod tests {
         for path in ["/v1/tables/{table}/rows", "/v1/tables/{table}/ingest", "/v1/sql", "/v1/derived/{table}/backfill", "/readyz"] {
             assert!(paths.contains_key(path), "{path}");
         }
-        assert_eq!(paths.len(), 80);
+        assert_eq!(paths.len(), 83);
         assert!(api["components"]["schemas"]["Problem"]["properties"]["detail"].is_object());
     }
 }

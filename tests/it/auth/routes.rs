@@ -9,6 +9,7 @@ use crate::support::tls::Certificates;
 use crate::support::tools::block_on;
 use crate::support::{Cluster, Finished, Http, Running, stele, wait_for};
 use common::time::SystemClock;
+use gateway::frontend::Frontend;
 use gateway::rest::{App, Role};
 use protocol::runtime::RuntimeEnv;
 use reqwest::{Client, Method};
@@ -19,7 +20,8 @@ use tonic::Code;
 /// The probes, and the static files that show the login form.
 const PUBLIC: [&str; 6] = ["/healthz", "/readyz", "/", "/console", "/console/", "/console/{*path}"];
 /// What a principal without any role may do successfully. Its lists are empty.
-const OPEN_TO_PRINCIPALS: [&str; 10] = [
+const OPEN_TO_PRINCIPALS: [&str; 11] = [
+    "/arrow.flight.protocol.FlightService/Handshake",
     "/docs",
     "/docs/",
     "/openapi.json",
@@ -36,7 +38,9 @@ const OPEN_TO_PRINCIPALS: [&str; 10] = [
 fn templates() -> BTreeSet<String> {
     let (cluster, _feed) = cluster_client::Cluster::shown(&RuntimeEnv::machine(SystemClock::shared()));
     let app = Arc::new(App::new(Role::Gateway, cluster.clone(), query::Sql::within(cluster.clone(), 16 << 20).unwrap()));
-    let router = format!("{:?}", gateway::rest::router(app.clone()).merge(gateway::bigtable::routes(cluster, app.admission.clone())));
+    let frontend = Frontend::detached(app.clone()).unwrap();
+    let grpc = bigtable_frontend::routes(frontend.clone()).merge(flight_frontend::routes(frontend));
+    let router = format!("{:?}", gateway::rest::router(app).merge(grpc));
     router.split('"').filter(|text| text.starts_with('/') && !text.contains("__private__")).map(str::to_owned).collect()
 }
 
@@ -91,6 +95,9 @@ fn every_route_of_gateways_and_masters_has_a_rule_and_needs_credentials() {
     let mut routes = block_on(all_routes(&open.url()));
     for documented in open.http().get("/openapi.json")["paths"].as_object().unwrap().keys() {
         assert!(routes.iter().any(|(_, template)| template == documented), "the enumeration misses {documented}");
+    }
+    for method in ["Bigtable/ReadRows", "BigtableTableAdmin/CreateTable", "Operations/GetOperation", "FlightService/DoGet"] {
+        assert!(routes.iter().any(|(_, template)| template.ends_with(method)), "the enumeration misses {method}");
     }
     drop(open);
 

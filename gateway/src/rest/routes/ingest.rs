@@ -154,6 +154,13 @@ pub async fn ingest(
     Ok((status, axum::Json(done)).into_response())
 }
 
+/// Ingests the body of another protocol. `options` are the read options of [`ingest`].
+pub(crate) async fn ingest_body(app: &App, rows: JsonRows, options: &[(&str, &str)], body: Body) -> Result<Ingested> {
+    let params = Params(options.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect());
+    let format = BodyFormat::of(&params, &HeaderMap::new())?;
+    Ingest::new(app, &Arc::new(rows), body).run(format).await
+}
+
 /// Open a bulk ingest, or keep it open for another 10 s.
 ///
 /// Windowed derived tables that read this table wait while a bulk ingest is open.
@@ -184,7 +191,7 @@ fn open_command(name: String, ingest: String) -> Result<Command> {
 }
 
 /// Keeps a bulk ingest open until the handle is dropped, and a little longer.
-async fn hold(app: Arc<App>, name: String, ingest: String) -> Result<AbortOnDropHandle<()>> {
+pub(crate) async fn hold(app: Arc<App>, name: String, ingest: String) -> Result<AbortOnDropHandle<()>> {
     let command = open_command(name, ingest)?;
     app.cluster.submit(command.clone()).await?;
     Ok(AbortOnDropHandle::new(tokio::spawn(async move {

@@ -5,6 +5,7 @@
 //! - `tables` creates, changes and drops tables, and sets watermarks.
 //! - `rows` and `batch` read rows by key, by range and in batches.
 //! - `mutate`, `conditional`, `delete` and `ingest` write and delete rows.
+//! - `feed` serves the change feed of a table.
 //! - `sql` runs queries.
 //! - `derived` plans and applies definitions, and reports their status.
 //! - `definitions` explains, lints and tests definitions.
@@ -28,6 +29,7 @@ pub(super) mod definitions;
 pub(super) mod delete;
 pub(super) mod derived;
 pub(crate) mod environments;
+pub(super) mod feed;
 pub(super) mod health;
 pub(crate) mod ingest;
 pub(super) mod metrics;

@@ -1,6 +1,7 @@
 //! Routes that list and cancel the running SQL queries of all gateways.
 
 use crate::app::{App, Role};
+use crate::queries::protocol_of;
 use crate::rest::problem::{ApiError, Problem, no_content};
 use crate::telemetry::ask;
 use axum::extract::{Path, State};
@@ -22,6 +23,8 @@ pub struct RunningQuery {
     id: String,
     /// The name of the gateway that runs it.
     gateway: String,
+    /// `rest`, `postgres` or `flight`.
+    protocol: String,
     /// The first 2 KiB of the SQL text, without parameter values. Empty until the request body has arrived.
     sql: String,
     /// The `stele-user` header of the request.
@@ -81,7 +84,7 @@ fn not_running(id: &str) -> Error {
     Error::not_found(format!("no running query with id '{id}' is known: it may have ended; list queries with `stele admin queries`"))
 }
 
-async fn reported_gateways(app: &App) -> Result<Vec<GatewayView>> {
+pub(crate) async fn reported_gateways(app: &App) -> Result<Vec<GatewayView>> {
     match ask(&app.cluster, TelemetryRequest::Gateways).await? {
         TelemetryReply::Gateways { gateways } => Ok(gateways),
         _ => Err(Error::internal("the master leader sent an unexpected reply to a request for its gateways")),
@@ -98,6 +101,7 @@ fn describe(gateway: &str, query: &reported::RunningQuery, now: Micros) -> Runni
     RunningQuery {
         id: query.id.clone(),
         gateway: gateway.to_owned(),
+        protocol: protocol_of(&query.id).to_owned(),
         sql: query.sql.clone(),
         user: Some(query.user.clone()).filter(|user| !user.is_empty()),
         started_at: query.started_at.to_rfc3339(),

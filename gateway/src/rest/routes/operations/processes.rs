@@ -19,6 +19,8 @@ pub struct ProcessInfo {
     version: String,
     /// The cluster id. Null until the process has learned it.
     cluster: Option<String>,
+    /// The port of the PostgreSQL protocol. Null if this process does not serve it.
+    pg_port: Option<u16>,
 }
 
 /// The status of a gateway, as of its last report. Rates and latencies cover its last ten seconds.
@@ -86,7 +88,7 @@ impl From<GatewayView> for GatewayStatus {
 #[utoipa::path(get, path = "/v1/admin/process", tag = "admin", responses((status = 200, body = ProcessInfo)))]
 pub async fn process(State(app): State<Arc<App>>) -> axum::Json<ProcessInfo> {
     let cluster = app.cluster.catalog().cluster.as_ref().map(|id| id.as_str().to_owned());
-    axum::Json(ProcessInfo { role: app.role, version: env!("CARGO_PKG_VERSION").to_owned(), cluster })
+    axum::Json(ProcessInfo { role: app.role, version: env!("CARGO_PKG_VERSION").to_owned(), cluster, pg_port: app.pg_port })
 }
 
 /// List gateways with their load, including those that recently stopped reporting.

@@ -1,0 +1,120 @@
+//! SQL statements of drivers: sends them to a query worker, lists them as running queries, and cancels them.
+
+use super::handle::Frontend;
+use super::results::ResultStream;
+use super::wire::{self, Call, broken};
+use crate::gate;
+use crate::queries::{Protocol, Registration, SqlPrefix, body_error, has_tag};
+use crate::rest::isolated::query_in_worker;
+use crate::rest::routes::queries::reported_gateways;
+use crate::telemetry::ask;
+use axum::body::Body;
+use axum::http::Request;
+use axum::response::Response;
+use bytes::Bytes;
+use common::Result;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::common::ScalarValue;
+use protocol::rpc::master::telemetry::TelemetryRequest;
+use protocol::rpc::trace_context;
+use query::client::{Description, StatementOptions};
+use std::time::Duration;
+
+/// The longest time limit that a client can choose, as in REST.
+const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// A read-only SQL statement.
+#[derive(Clone, Copy, Debug)]
+pub struct Statement<'a> {
+    /// The text.
+    pub sql: &'a str,
+    /// The session's settings.
+    pub options: &'a StatementOptions,
+    /// How it has arrived.
+    pub protocol: Protocol,
+    /// The user in the list of running queries, if authentication is off.
+    pub user: &'a str,
+    /// Letters and digits by which [`Frontend::cancel_tagged`] finds it. Admins see them in the query id.
+    pub tag: Option<&'a str>,
+    /// Replaces the gateway's time limit.
+    pub timeout: Option<Duration>,
+}
+
+impl Frontend {
+    /// Plans a statement whose parameters have no values yet.
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub async fn describe(&self, statement: &Statement<'_>) -> Result<Description> {
+        let schemas = self.plan(wire::DESCRIBE_ROUTE, statement, &[]).await?;
+        let mut unread = &schemas[..];
+        Ok(Description { parameters: wire::take_schema(&mut unread)?, columns: wire::take_schema(&mut unread)? })
+    }
+
+    /// The schema that [`Self::run`] returns for these parameters.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn result_schema(&self, statement: &Statement<'_>, parameters: &[ScalarValue]) -> Result<SchemaRef> {
+        let schema = self.plan(wire::SCHEMA_ROUTE, statement, parameters).await?;
+        wire::take_schema(&mut &schema[..])
+    }
+
+    /// Runs a statement with the rights of the current request, and waits for its first batch.
+    ///
+    /// # Errors
+    /// Those of the SQL, of access control and of the query workers' limits.
+    pub async fn run(&self, statement: &Statement<'_>, parameters: Vec<ScalarValue>) -> Result<ResultStream> {
+        let registration = self.register(statement);
+        let call = Box::pin(self.call_worker(wire::RUN_ROUTE, statement, &parameters));
+        let response = registration.run(query::metrics::count_query(call)).await??;
+        ResultStream::open(registration.stream(response.into_body())).await
+    }
+
+    /// Cancels the statements with this tag, and returns whether there was one. Other gateways report theirs once a second.
+    pub async fn cancel_tagged(&self, tag: &str) -> bool {
+        let queries = &self.app().queries;
+        if queries.tagged(tag).iter().filter(|id| queries.cancel(id)).count() > 0 {
+            return true;
+        }
+        let gateways = reported_gateways(self.app()).await.unwrap_or_default();
+        let reported = gateways.into_iter().flat_map(|gateway| gateway.queries).map(|query| query.id);
+        let ids: Vec<_> = reported.filter(|id| has_tag(id, tag) && !queries.is_own(id)).collect();
+        let mut is_cancelled = false;
+        for id in ids {
+            is_cancelled |= ask(self.cluster(), TelemetryRequest::CancelQuery { id }).await.is_ok();
+        }
+        is_cancelled
+    }
+
+    fn register(&self, statement: &Statement<'_>) -> Registration {
+        let principal = gate::principal();
+        let user = principal.as_ref().map_or(statement.user, |principal| &principal.name);
+        let id_suffix = statement.protocol.id_suffix(statement.tag);
+        let registration = self.app().queries.register_with(&id_suffix, user, self.cluster().clock().now());
+        registration.set_sql(SqlPrefix::of(statement.sql));
+        registration
+    }
+
+    async fn plan(&self, route: &str, statement: &Statement<'_>, parameters: &[ScalarValue]) -> Result<Bytes> {
+        let response = self.register(statement).run(Box::pin(self.call_worker(route, statement, parameters))).await??;
+        collect(response.into_body()).await
+    }
+
+    async fn call_worker(&self, route: &str, statement: &Statement<'_>, parameters: &[ScalarValue]) -> Result<Response> {
+        let call = Call::encode(statement.sql, statement.options, parameters)?;
+        let (mut head, body) = Request::post(route).body(call).map_err(broken)?.into_parts();
+        trace_context::inject(&mut head.headers);
+        let response = query_in_worker(self.app(), &head, &body, statement.timeout.map(|limit| limit.min(MAX_TIMEOUT))).await?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        Err(wire::decode_error(&collect(response.into_body()).await?).unwrap_or_else(|| broken(status)))
+    }
+}
+
+/// The worker's memory limit bounds the body.
+async fn collect(body: Body) -> Result<Bytes> {
+    axum::body::to_bytes(body, usize::MAX).await.map_err(|e| body_error(&e))
+}
