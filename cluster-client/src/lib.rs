@@ -14,6 +14,7 @@
 //! - `stage_workers` finds the stage workers that are reachable, and connects to them.
 //! - `version` takes MVCC snapshots.
 //! - `row_stream`, `scan` and `changes` read across tablets, using `remaining_ranges` and `ipc`.
+//! - [`cdc`] reads change streams and change feeds.
 //! - `sample` fetches and caches row samples for statistics.
 //! - [`erasure`] rejects rows of erased subjects, and purges deleted data.
 //! - `corruption` verifies objects and records read failures.
@@ -26,6 +27,7 @@ extern crate self as cluster_client;
 mod author;
 mod call;
 mod catalog_watch;
+pub mod cdc;
 mod changes;
 mod channels;
 mod conditional;
@@ -73,7 +75,7 @@ use protocol::rpc::tablet::{Conditional, ConditionalResponse, StatusResponse};
 use protocol::runtime::RuntimeEnv;
 use refresh::LastRefresh;
 pub use router::fit_one_request;
-pub use row_stream::TabletRows;
+pub use row_stream::{FilteredRead, TabletRows};
 pub use sample::{ColumnSummary, TableSample};
 pub use scan::{TabletScan, is_interrupted_scan};
 pub use stage::WriteToken;
@@ -368,7 +370,15 @@ impl Cluster {
     /// # Errors
     /// The engine's refusals; `NotFound` if the table is gone; `Unavailable` if it is not known whether it was done.
     pub async fn write_conditionally(&self, table: &Table, wanted: &Conditional) -> Result<ConditionalResponse> {
-        conditional::write(self, table, wanted).await
+        conditional::write(self, table, wanted, rand::random()).await
+    }
+
+    /// [`Self::write_conditionally`] under the caller's request id. For a minute, a repetition returns the first result.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn write_once(&self, table: &Table, wanted: &Conditional, request_id: [u8; 16]) -> Result<ConditionalResponse> {
+        conditional::write(self, table, wanted, request_id).await
     }
 
     /// What can be read now: one seq a tablet for raw tables, the published version for derived ones.

@@ -2,10 +2,12 @@
 //!
 //! After a transient failure the read resumes behind the last returned key. The first request to each tablet may be hedged.
 //!
-//! `single_tablet` serves small reads without a stream.
+//! `single_tablet` serves small reads without a stream. `filtered` reads pages through a cell filter.
 
+mod filtered;
 mod single_tablet;
 
+pub use filtered::FilteredRead;
 pub use single_tablet::TabletRows;
 
 use super::Cluster;

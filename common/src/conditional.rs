@@ -2,6 +2,7 @@
 //!
 //! Both are evaluated on the row as all mutations numbered before leave it, and numbered at once.
 
+use crate::cell_filter::Filter;
 use crate::ids::FamilyId;
 use crate::row::{Cell, ColumnRange, Columns, Committed, Mutation, Row};
 use crate::time::{Micros, TimeRange};
@@ -98,6 +99,8 @@ pub enum Predicate {
     OneOf(Vec<Predicate>),
     /// It does not hold.
     Not(Box<Predicate>),
+    /// The filter outputs a cell. The test selects the columns, timestamps and versions that the filter needs.
+    Filter(CellTest, Box<Filter>),
 }
 
 impl Predicate {
@@ -105,16 +108,17 @@ impl Predicate {
     #[must_use]
     pub fn tests(&self) -> Vec<&CellTest> {
         match self {
-            Self::Cell(test) => vec![test],
+            Self::Cell(test) | Self::Filter(test, _) => vec![test],
             Self::All(list) | Self::OneOf(list) => list.iter().flat_map(Self::tests).collect(),
             Self::Not(inner) => inner.tests(),
         }
     }
 
-    /// Whether it holds, `cell` saying it of its tests.
-    pub fn holds(&self, cell: &mut impl FnMut(&CellTest) -> bool) -> bool {
+    /// Whether it holds, `cell` saying it of each test and its filter.
+    pub fn holds(&self, cell: &mut impl FnMut(&CellTest, Option<&Filter>) -> bool) -> bool {
         match self {
-            Self::Cell(test) => cell(test),
+            Self::Cell(test) => cell(test, None),
+            Self::Filter(test, filter) => cell(test, Some(filter)),
             Self::All(list) => list.iter().all(|p| p.holds(cell)),
             Self::OneOf(list) => list.iter().any(|p| p.holds(cell)),
             Self::Not(inner) => !inner.holds(cell),
@@ -140,7 +144,7 @@ impl Predicate {
         let too_deep = || Error::invalid(format!("a predicate nested more than {MAX_PREDICATE_DEPTH} deep"));
         let left = left.checked_sub(1).ok_or_else(too_deep)?;
         match self {
-            Self::Cell(_) => Ok(()),
+            Self::Cell(_) | Self::Filter(..) => Ok(()),
             Self::All(list) | Self::OneOf(list) => list.iter().try_for_each(|p| p.check_depth(left)),
             Self::Not(inner) => inner.check_depth(left),
         }
@@ -185,6 +189,8 @@ pub enum Modify {
         /// The column's scale.
         scale: u8,
     },
+    /// As `Increment`, but an overflow wraps around, as in Bigtable.
+    WrappingIncrement(i64),
 }
 
 impl Modify {
@@ -208,6 +214,10 @@ impl Modify {
                 let overflow = || Error::refused(format!("an increment of {now} by {by} leaves the range of int64"));
                 let sum = now.checked_add(*by).ok_or_else(overflow)?;
                 Ok(Bytes::copy_from_slice(&sum.to_be_bytes()))
+            }
+            Self::WrappingIncrement(by) => {
+                let now = old.map_or(Ok(0), |old| counter(old))?;
+                Ok(Bytes::copy_from_slice(&now.wrapping_add(*by).to_be_bytes()))
             }
             &Self::IncrementDecimal { units, precision, scale } => add_decimal(old, units, precision, scale),
         }
@@ -299,7 +309,7 @@ mod tests {
     #[test]
     fn predicates_are_built_of_tests_of_cells() {
         let test = |value| Predicate::Cell(CellTest { value, ..CellTest::exists() });
-        let holds = |p: &Predicate, value: &[u8]| p.holds(&mut |t: &CellTest| t.value.holds(value));
+        let holds = |p: &Predicate, value: &[u8]| p.holds(&mut |t, _| t.value.holds(value));
         let between = ValueTest::Between(Bound::Excluded("b".into()), Bound::Included("d".into()));
         assert!(!holds(&test(between.clone()), b"b") && holds(&test(between.clone()), b"ba") && !holds(&test(between), b"da"));
         assert!(holds(&test(ValueTest::Int64(-1, 1)), &[0; 8]) && !holds(&test(ValueTest::Int64(-1, 1)), &[0; 7]));

@@ -40,6 +40,13 @@ pub struct Row {
 }
 
 impl Row {
+    /// Whether both rows have the same cells, apart from their timestamps.
+    #[must_use]
+    pub fn has_same_values(&self, other: &Self) -> bool {
+        let is_same = |(a, b): (&Cell, &Cell)| (a.family, &a.qualifier, &a.value) == (b.family, &b.qualifier, &b.value);
+        self.cells.len() == other.cells.len() && self.cells.iter().zip(&other.cells).all(is_same)
+    }
+
     /// Bytes of key, qualifiers and values.
     #[must_use]
     pub fn bytes(&self) -> usize {

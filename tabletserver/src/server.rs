@@ -256,7 +256,7 @@ impl Parts {
         let (stop_reconciler, stop_heartbeat) = (CancellationToken::new(), CancellationToken::new());
         let service = TabletsServer::new(TabletsService::new(host.clone(), threads)?)
             .max_decoding_message_size(limits::MAX_RPC_MESSAGE_BYTES)
-            .max_encoding_message_size(limits::MAX_RPC_MESSAGE_BYTES);
+            .max_encoding_message_size(protocol::rpc::tablet::MAX_PAGE_MESSAGE_BYTES);
         let readiness = Arc::new(ServerReadiness::new(Arc::downgrade(&host), assignments.clone()));
         tokio::spawn(readiness.clone().await_recovery());
         let ingress = IngressLayer { cluster, readiness };

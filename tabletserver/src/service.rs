@@ -1,6 +1,7 @@
 //! `stele.v1.Tablets`: requests in, answers out. Every answer passes the lease once more before it is sent,
 //! except to what has become durable: that is true whoever owns the tablet now.
 
+mod cdc;
 mod conditional;
 mod derived;
 mod key_filters;
@@ -16,10 +17,11 @@ use crate::pool::ScanPool;
 use common::Result;
 use common::threads::Threads;
 use futures::stream::BoxStream;
+use protocol::rpc::tablet::cdc::{ChangeLogRequest, ChangeLogResponse, RowDiffRequest, RowDiffResponse};
 use protocol::rpc::tablet::{
     ApplyRequest, ArrowChunk, ChangedTimes, ChangesRequest, ConditionalRequest, ConditionalResponse, DeleteRangeRequest,
     DeleteRangeResponse, Done, DropStagedRequest, PurgeRequest, PurgeResponse, ReadRequest, ReadResponse, ScanRequest, StageRequest,
-    StatusRequest, StatusResponse, WriteRequest, WriteResponse,
+    StatusRequest, StatusResponse, WirePage, WirePageRead, WriteRequest, WriteResponse,
 };
 use protocol::rpc::tablets_service::tablets_server::Tablets;
 use std::sync::Arc;
@@ -80,6 +82,11 @@ impl Tablets for TabletsService {
         Ok(Response::new(read::read(self.host.clone(), request.into_inner()).instrument(span).await?))
     }
 
+    async fn read_page(&self, request: Request<WirePageRead>) -> Answer<WirePage> {
+        let span = tablet_span!("tablet.read", request);
+        Ok(Response::new(read::read_page(&self.host, request.into_inner().try_into()?).instrument(span).await?.into()))
+    }
+
     async fn scan(&self, request: Request<ScanRequest>) -> Answer<Self::ScanStream> {
         let span = tablet_span!("tablet.scan", request);
         Ok(Response::new(scan::scan(&self.host, &self.pool, request.into_inner()).instrument(span).await?))
@@ -88,6 +95,14 @@ impl Tablets for TabletsService {
     async fn changes(&self, request: Request<ChangesRequest>) -> Answer<Self::ChangesStream> {
         let span = tablet_span!("tablet.changes", request);
         Ok(Response::new(scan::changes(&self.host, &self.pool, request.into_inner()).instrument(span).await?))
+    }
+
+    async fn change_log(&self, request: Request<ChangeLogRequest>) -> Answer<ChangeLogResponse> {
+        Ok(Response::new(cdc::change_log(&self.host, request.into_inner()).await?))
+    }
+
+    async fn row_diff(&self, request: Request<RowDiffRequest>) -> Answer<RowDiffResponse> {
+        Ok(Response::new(cdc::row_diff(&self.host, request.into_inner()).await?))
     }
 
     async fn changed_times(&self, request: Request<ChangesRequest>) -> Answer<ChangedTimes> {

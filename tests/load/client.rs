@@ -2,8 +2,9 @@
 
 use crate::driver::End;
 use crate::events::{Api, TABLE};
+use bigtable_frontend::rpc::{RetryInfo, Status as RpcStatus};
+use bigtable_frontend::v2::MutateRowsResponse;
 use bytes::{BufMut, Bytes};
-use gateway::bigtable::messages::{MutateRowsResponse, RetryInfo, RpcStatus};
 use prost::Message;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -90,8 +91,8 @@ fn meaning(status: &RpcStatus) -> End {
 
 /// After how long to send it again, if it says so.
 fn again(status: &RpcStatus) -> Option<Duration> {
-    let info = status.details.iter().find(|detail| detail.type_url == RetryInfo::TYPE)?;
-    let delay = RetryInfo::decode(info.value.clone()).ok()?.retry_delay?;
+    let info = status.details.iter().find(|detail| detail.type_url.ends_with("/google.rpc.RetryInfo"))?;
+    let delay = RetryInfo::decode(info.value.as_slice()).ok()?.retry_delay?;
     Some(Duration::new(delay.seconds.try_into().ok()?, delay.nanos.try_into().ok()?))
 }
 

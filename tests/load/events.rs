@@ -2,11 +2,12 @@
 //!
 //! They are made once; a request copies one and writes the numbers of its events in, so that the load costs little beside what it loads.
 
+use bigtable_frontend::v2::mutation::{Mutation as Change, SetCell};
+use bigtable_frontend::v2::{MutateRowsRequest, Mutation, mutate_rows_request::Entry};
 use common::ids::TableId;
 use common::schema::{DATA_FAMILY, Table, TableKind, TableSpec};
 use common::time::Micros;
 use common::value::{Value as Cell, ValueType};
-use gateway::bigtable::messages::{Change, MutateRowsRequest, Mutation, RowEntry, SetCell};
 use prost::Message;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -139,8 +140,8 @@ fn message(table: &Table, events: &[Value]) -> Vec<u8> {
             timestamp_micros: -1,
             value: typed(c.ty, &event[&c.name]).to_cell(),
         };
-        let mutations = table.columns.iter().map(|c| Mutation::from(Change::SetCell(cell(c)))).collect();
-        RowEntry { row_key: table.key_schema().encode(&key).unwrap(), mutations }
+        let mutations = table.columns.iter().map(|c| Mutation { mutation: Some(Change::SetCell(cell(c))) }).collect();
+        Entry { row_key: table.key_schema().encode(&key).unwrap(), mutations, idempotency: None }
     };
     let table_name = format!("projects/load/instances/load/tables/{TABLE}");
     MutateRowsRequest { table_name, entries: events.iter().map(entry).collect(), ..Default::default() }.encode_to_vec()

@@ -3,7 +3,7 @@
 //! Such a read has the metrics and the span of the `Read` RPC.
 
 use super::metrics::Call;
-use super::tablet::{ReadAt, Target};
+use super::tablet::{Page, PageRead, ReadAt, Target};
 use common::Result;
 use common::ids::Seq;
 use common::row::packed::PackedRows;
@@ -87,6 +87,9 @@ impl SmallRows {
 pub trait LocalReader: Debug + Send + Sync {
     /// Serves a read on the caller's task. The errors are those of the `Read` RPC.
     fn read_small(&self, request: SmallRead) -> BoxFuture<'_, Result<SmallRows>>;
+
+    /// Serves a `ReadPage` call on the caller's task.
+    fn read_page(&self, request: PageRead) -> BoxFuture<'_, Result<Page>>;
 }
 
 /// A [`LocalReader`] with shared ownership.
@@ -98,4 +101,12 @@ pub type SharedReader = Arc<dyn LocalReader>;
 /// Those of the reader.
 pub async fn read(reader: &dyn LocalReader, request: SmallRead) -> Result<SmallRows> {
     Call::local_read().run(reader.read_small(request)).await
+}
+
+/// As [`read`], for a page of a filtered read.
+///
+/// # Errors
+/// Those of the reader.
+pub async fn read_page(reader: &dyn LocalReader, request: PageRead) -> Result<Page> {
+    Call::local_read().run(reader.read_page(request)).await
 }

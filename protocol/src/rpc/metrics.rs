@@ -37,14 +37,17 @@ enum Traced {
 }
 
 /// The path of each method. The last entry stands for all unknown paths.
-const METHODS: [(&str, Shape, Traced); 22] = [
+const METHODS: [(&str, Shape, Traced); 25] = [
     ("/stele.v1.Tablets/Read", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/Write", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/DeleteRange", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Conditional", Shape::Unary, Traced::Always),
+    ("/stele.v1.Tablets/ReadPage", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Scan", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/Changes", Shape::Stream, Traced::Always),
     ("/stele.v1.Tablets/ChangedTimes", Shape::Unary, Traced::Always),
+    ("/stele.v1.Tablets/ChangeLog", Shape::Unary, Traced::Never),
+    ("/stele.v1.Tablets/RowDiff", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Stage", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/Apply", Shape::Unary, Traced::Always),
     ("/stele.v1.Tablets/DropStaged", Shape::Unary, Traced::Always),

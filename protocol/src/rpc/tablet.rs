@@ -5,16 +5,21 @@
 //! - `write`: row mutations and range deletes.
 //! - `conditional`: check-and-mutate and read-modify-write.
 //! - `read`: row reads, Arrow scans and change scans.
+//! - `filtered`: paged row reads with a cell filter.
+//! - [`cdc`]: change streams and change feeds.
 //! - `purge`: the physical removal of deleted data.
 //! - `runs`: the output of runs of derived tables.
 
+pub mod cdc;
 mod conditional;
+mod filtered;
 mod purge;
 mod read;
 mod runs;
 mod write;
 
 pub use conditional::{Conditional, ConditionalRequest, ConditionalResponse};
+pub use filtered::{MAX_PAGE_MESSAGE_BYTES, Page, PageRead, WirePage, WirePageRead};
 pub use purge::{PurgeRequest, PurgeResponse};
 pub use read::{
     ArrowChunk, ChangedTimes, ChangesRequest, IMAGE_COLUMN, KeyFilter, NEW_IMAGE, OLD_IMAGE, ReadRequest, ReadResponse, ScanRequest,
@@ -193,4 +198,7 @@ pub struct StatusResponse {
     /// The earliest event time that SSTables say they have, µs; rows in memory, and those whose key has none, may be earlier.
     #[prost(sint64, optional, tag = "7")]
     pub earliest: Option<i64>,
+    /// The version of the schema that the tablet applies. Release 0.1.0 does not send it.
+    #[prost(uint64, optional, tag = "12")]
+    pub schema_version: Option<u64>,
 }

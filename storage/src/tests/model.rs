@@ -143,7 +143,7 @@ impl Model {
     }
 
     fn matches(&self, request: &CheckAndMutate, at: Seq, now: Micros) -> bool {
-        request.predicate.holds(&mut |test| {
+        request.predicate.holds(&mut |test, _| {
             let (columns, timestamps, cells_per_column) = (test.columns.clone(), test.timestamps, test.cells_per_column);
             let spec = ReadSpec { columns, timestamps, cells_per_column, ..ReadSpec::default() };
             self.row(&request.key, &spec, at, now).is_some_and(|row| row.cells.iter().any(|c| test.value.holds(&c.value)))

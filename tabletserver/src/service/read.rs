@@ -1,5 +1,9 @@
 //! Reads of cells and a tablet's status.
 
+mod filtered;
+
+pub use filtered::read_page;
+
 use super::misses::Misses;
 use crate::heat::Access;
 use crate::host::Host;
@@ -17,7 +21,7 @@ use futures::stream::{BoxStream, try_unfold};
 use futures::{StreamExt, TryStreamExt};
 use protocol::rpc::local_read::{LocalReader, RowBatch, SmallRead, SmallRows};
 use protocol::rpc::tablet::{
-    ChangedTimes, ChangesRequest, ReadAt, ReadRequest, ReadResponse, StatusRequest, StatusResponse, WireReadSpec, required,
+    ChangedTimes, ChangesRequest, Page, PageRead, ReadAt, ReadRequest, ReadResponse, StatusRequest, StatusResponse, WireReadSpec, required,
 };
 use std::sync::Arc;
 use storage::{PackedBatches, Requests, RowBatches, Tablet};
@@ -52,6 +56,11 @@ async fn next_message((host, mut reading): StreamState) -> Result<Option<(ReadRe
 impl LocalReader for Host {
     fn read_small(&self, request: SmallRead) -> BoxFuture<'_, Result<SmallRows>> {
         Box::pin(read_local(self, request))
+    }
+
+    fn read_page(&self, request: PageRead) -> BoxFuture<'_, Result<Page>> {
+        let span = tracing::debug_span!(target: "stele_trace", "tablet.read", tablet = request.target.tablet);
+        Box::pin(read_page(self, request).instrument(span))
     }
 }
 
@@ -143,6 +152,8 @@ struct Reading {
     misses: Misses,
     meter: Arc<Meter>,
     requests: Requests,
+    /// Whether a row that fits no message is an error.
+    limits_row_size: bool,
 }
 
 impl Reading {
@@ -155,7 +166,15 @@ impl Reading {
             if is_packed { tablet.read_packed(&spec, at).map(Batches::Packed) } else { tablet.read(spec, at).map(Batches::Cells) };
         let batches = batches.map_err(|e| host.refuse(&tablet, e))?;
         let seq = if at == Seq::MAX { (tablet.visible() == before).then_some(before) } else { Some(at) };
-        Ok(Self { meter: host.registry.meter(tablet.id()), tablet, batches, seq, misses, requests: Requests::default() })
+        Ok(Self {
+            meter: host.registry.meter(tablet.id()),
+            tablet,
+            batches,
+            seq,
+            misses,
+            requests: Requests::default(),
+            limits_row_size: true,
+        })
     }
 
     /// The next rows. `None` is the end, after which it must not be called again.
@@ -169,15 +188,23 @@ impl Reading {
             RowBatch::Packed(rows) => rows.iter().map(RowSize::of_packed).collect(),
         };
         self.misses.found(rows.iter().map(|row| row.key));
-        release(host, &self.tablet, &self.meter, &rows)?;
+        if self.limits_row_size {
+            release(host, &self.tablet, &self.meter, &rows)?;
+        } else {
+            count_read(host, &self.tablet, &self.meter, &rows);
+        }
         Ok(Some(batch))
     }
 }
 
-/// Counts rows that were read, and checks that they may be returned.
-fn release(host: &Host, tablet: &Tablet, meter: &Meter, rows: &[RowSize<'_>]) -> Result<()> {
+fn count_read(host: &Host, tablet: &Tablet, meter: &Meter, rows: &[RowSize<'_>]) {
     meter.read(rows.len(), || rows.get(rows.len() / 2).map(|row| Bytes::copy_from_slice(row.key)));
     host.heat.record(tablet, &meter.traffic, Access::Read, rows.iter().map(|row| (row.key, row.bytes)));
+}
+
+/// Counts rows that were read, and checks that they may be returned.
+fn release(host: &Host, tablet: &Tablet, meter: &Meter, rows: &[RowSize<'_>]) -> Result<()> {
+    count_read(host, tablet, meter, rows);
     rows.iter().try_for_each(check_row)?;
     // A server that has lost its lease during the read must not return the result.
     host.lease.check()
@@ -199,6 +226,7 @@ pub fn status(host: &Host, request: StatusRequest) -> Result<StatusResponse> {
         memtable_bytes: stats.memtable_bytes,
         row_estimate: stats.row_estimate,
         earliest: stats.earliest.map(|t| t.0),
+        schema_version: Some(tablet.table().schema_version.0),
     };
     host.lease.check()?;
     Ok(status)

@@ -2,8 +2,8 @@
 
 use crate::support::Http;
 use crate::support::tools::block_on;
-use gateway::bigtable::BigtableClient;
-use gateway::bigtable::messages::{Change, DeleteFromRow, MutateRowRequest};
+use bigtable_frontend::v2::mutation::{DeleteFromRow, Mutation as Change};
+use bigtable_frontend::v2::{self, MutateRowRequest, bigtable_client::BigtableClient};
 use serde_json::json;
 
 const ROLES: &str = "
@@ -33,9 +33,12 @@ pub fn bigtable_delete(url: &str, token: &str, table: &str) -> Result<(), tonic:
     let mut request = tonic::Request::new(MutateRowRequest {
         table_name: format!("projects/p/instances/i/tables/{table}"),
         row_key: vec![0; 8].into(),
-        mutations: vec![Change::DeleteFromRow(DeleteFromRow {}).into()],
+        mutations: vec![v2::Mutation { mutation: Some(Change::DeleteFromRow(DeleteFromRow {})) }],
         ..MutateRowRequest::default()
     });
     request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
-    block_on(async { BigtableClient::connect(url.to_owned()).await.unwrap().mutate_row(request).await.map(drop) })
+    block_on(async {
+        let channel = tonic::transport::Endpoint::new(url.to_owned()).unwrap().connect_lazy();
+        BigtableClient::new(channel).mutate_row(request).await.map(drop)
+    })
 }

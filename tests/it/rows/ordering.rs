@@ -1,11 +1,11 @@
 //! An acknowledged write is visible to the next read, whatever timestamps earlier cells have.
 
 use super::server::Server;
+use bigtable_frontend::v2::mutation::{Mutation as Change, SetCell};
+use bigtable_frontend::v2::{self, MutateRowRequest, bigtable_client::BigtableClient};
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
 use common::time::{Micros, SystemClock};
-use gateway::bigtable::BigtableClient;
-use gateway::bigtable::messages::{Change, MutateRowRequest, SetCell};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -68,11 +68,14 @@ impl Counters {
         let request = MutateRowRequest {
             table_name: format!("projects/p/instances/i/tables/{}", self.name),
             row_key: self.table.key_schema().encode(&parts).unwrap(),
-            mutations: vec![Change::SetCell(cell).into()],
+            mutations: vec![v2::Mutation { mutation: Some(Change::SetCell(cell)) }],
             ..MutateRowRequest::default()
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(async { BigtableClient::connect(server.cluster.url()).await.unwrap().mutate_row(request).await.unwrap() });
+        runtime.block_on(async {
+            let channel = tonic::transport::Endpoint::new(server.cluster.url()).unwrap().connect_lazy();
+            BigtableClient::new(channel).mutate_row(request).await.unwrap()
+        });
     }
 }
 

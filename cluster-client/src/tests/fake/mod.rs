@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use protocol::catalog::{Catalog, CatalogChanges, Server, Tablet};
 use protocol::rpc::Json;
 use protocol::rpc::master_service::master_server::{Master, MasterServer};
+use protocol::rpc::tablet::cdc::{ChangeLogRequest, ChangeLogResponse, RowDiffRequest, RowDiffResponse};
 use protocol::rpc::tablet::*;
 use protocol::rpc::tablets_service::tablets_server::{Tablets, TabletsServer};
 use protocol::runtime::RuntimeEnv;
@@ -112,6 +113,10 @@ impl Tablets for Fake {
 
     async fn purge(&self, _: Request<PurgeRequest>) -> Result<Response<PurgeResponse>, Status> {
         Err(Status::unimplemented("the fake cluster stores no files"))
+    }
+
+    async fn read_page(&self, _: Request<WirePageRead>) -> Answer<WirePage> {
+        Err(Status::unimplemented("the fake cluster applies no filters"))
     }
 
     async fn survey(&self, _: Request<StatusRequest>) -> Result<Response<Self::SurveyStream>, Status> {
@@ -243,6 +248,14 @@ impl Tablets for Fake {
 
     async fn scan(&self, request: Request<ScanRequest>) -> Answer<Self::ScanStream> {
         Ok(Response::new(scans::scan(self, request.into_inner())))
+    }
+
+    async fn change_log(&self, _: Request<ChangeLogRequest>) -> Answer<ChangeLogResponse> {
+        Err(Status::unimplemented("no changes"))
+    }
+
+    async fn row_diff(&self, _: Request<RowDiffRequest>) -> Answer<RowDiffResponse> {
+        Err(Status::unimplemented("no changes"))
     }
 
     async fn changed_times(&self, _: Request<ChangesRequest>) -> Answer<protocol::rpc::tablet::ChangedTimes> {

@@ -156,7 +156,7 @@ impl Inner {
         };
         let last = Seq(numbering.next.0 - 1);
         let timestamp = numbering.timestamp(now);
-        let (matched, row) = match request.evaluate(row, &rules, now, timestamp) {
+        let (matched, row) = match request.evaluate(row, &held.known.table, &rules, now, timestamp) {
             Ok(decided) => decided,
             Err(e) => return Ok(Ok(Decision::Seen(last, Err(e)))),
         };
@@ -285,11 +285,17 @@ impl Request {
     }
 
     /// Whether the predicate holds (of a conditional write), and what is written.
-    fn evaluate(&self, row: RawRow, rules: &Rules, now: Micros, timestamp: Micros) -> Result<(Option<bool>, Option<StoredRow>)> {
+    fn evaluate(
+        &self,
+        row: RawRow,
+        table: &Table,
+        rules: &Rules,
+        now: Micros,
+        timestamp: Micros,
+    ) -> Result<(Option<bool>, Option<StoredRow>)> {
         match self {
             Self::Check(r) => {
-                let mut visible = None;
-                let matched = r.predicate.holds(&mut |test| passes(test, visible_cells(&mut visible, test, &row, rules, now)));
+                let matched = predicate_holds(r, &row, table, rules, now)?;
                 let mutations = if matched { &r.then } else { &r.otherwise };
                 let mutation = || RowMutation { key: r.key.clone(), mutations: mutations.clone() };
                 Ok((Some(matched), (!mutations.is_empty()).then(|| StoredRow::reduce(mutation(), timestamp))))
@@ -299,10 +305,23 @@ impl Request {
     }
 }
 
+fn predicate_holds(request: &CheckAndMutate, row: &RawRow, table: &Table, rules: &Rules, now: Micros) -> Result<bool> {
+    let (mut visible, mut failure) = (None, None);
+    let matched = request.predicate.holds(&mut |test, filter| {
+        let cells = visible_cells(&mut visible, test, row, rules, now);
+        let Some(filter) = filter else { return passes(test, cells) };
+        filter.matches(table, Row { key: request.key.clone(), cells: cells.to_vec() }).unwrap_or_else(|e| {
+            failure = Some(e);
+            false
+        })
+    });
+    failure.map_or(Ok(matched), Err)
+}
+
 fn appended_bytes(rule: &ModifyRule) -> usize {
     match &rule.modify {
         Modify::Append(tail) => tail.len(),
-        Modify::Increment(_) | Modify::IncrementDecimal { .. } => 0,
+        Modify::Increment(_) | Modify::WrappingIncrement(_) | Modify::IncrementDecimal { .. } => 0,
     }
 }
 
