@@ -1,7 +1,9 @@
 //! Duplicate names in a select list. The planner rejects them, so a repeated column gets a suffix: `a`, `a_2`, `a_3`.
 
 use super::build::{normalized, outline, unnested};
-use datafusion::sql::sqlparser::ast::{Expr, GroupByExpr, Ident, OrderBy, OrderByKind, Select, SelectItem, SetExpr, visit_expressions};
+use datafusion::sql::sqlparser::ast::{
+    Expr, GroupByExpr, Ident, OrderBy, OrderByKind, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr, visit_expressions,
+};
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
@@ -32,6 +34,7 @@ pub(super) fn make_unique(select: &mut Select) {
         return;
     }
     let has_all_columns = select.projection.iter().any(|item| matches!(item, SelectItem::Wildcard(o) if o.to_string().is_empty()));
+    let expanded: Vec<_> = select.projection.iter().filter_map(expanded_table).collect();
     let has_one_table = matches!(select.from.as_slice(), [from] if from.joins.is_empty());
     let origins: Vec<_> = select.projection.iter().map(origin).collect();
     let mut taken: HashSet<String> = origins.iter().flatten().map(|(name, _)| name.clone()).collect();
@@ -41,6 +44,8 @@ pub(super) fn make_unique(select: &mut Select) {
         let Some((name, origin)) = found else { continue };
         let (earlier, suffix) = seen.entry(name.clone()).or_insert_with(|| (Vec::new(), 1));
         let in_wildcard = has_all_columns && matches!(&origin, Origin::Column { table, .. } if table.is_none() || has_one_table);
+        let is_expanded = |table: &Option<String>| table.as_ref().map_or(has_one_table && !expanded.is_empty(), |t| expanded.contains(t));
+        let in_wildcard = in_wildcard || matches!(&origin, Origin::Column { table, .. } if is_expanded(table));
         if !in_wildcard && !earlier.iter().any(|other| other.collides(&origin)) {
             earlier.push(origin);
             continue;
@@ -87,6 +92,12 @@ pub(super) fn name_sorted_casts(select: &mut Select, order_by: Option<&OrderBy>)
         };
         *item = SelectItem::ExprWithAlias { expr: cast.clone(), alias: Ident::with_quote('"', alias) };
     }
+}
+
+/// The `t` of `t.*`.
+fn expanded_table(item: &SelectItem) -> Option<String> {
+    let SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), options) = item else { return None };
+    name.0.last()?.as_ident().filter(|_| options.to_string().is_empty()).map(normalized)
 }
 
 fn origin(item: &SelectItem) -> Option<(String, Origin)> {
