@@ -37,6 +37,15 @@ impl Gate {
         self.authenticate(&route, &directory, credential.header.as_ref()).await
     }
 
+    /// Checks the `Authorization` header of an open stream again.
+    ///
+    /// # Errors
+    /// `Unauthenticated` if the token has expired or was revoked.
+    pub async fn reauthenticate(&self, header: Option<&HeaderValue>) -> Result<Arc<Identity>> {
+        let directory = self.authenticator.directory(&self.cluster.catalog());
+        self.authenticator.authenticate(&directory, &credentials::token(header, false)?).await
+    }
+
     /// Runs `work` as [`Self::serve`] runs a handler that authorizes its own request. The permits must outlive the result's delivery.
     ///
     /// # Errors

@@ -22,8 +22,11 @@ const ACTION_AUDIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// After this wait for its audit row, a read of tagged columns fails.
 const READ_AUDIT_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// This call lasts indefinitely, so its handler keeps the credential for [`Gate::reauthenticate`].
+const CHANGE_STREAM: &str = "/google.bigtable.v2.Bigtable/ReadChangeStream";
+
 impl Gate {
-    /// Serves a request that has matched the route `template`. The handler does not see the credential.
+    /// Serves a request that has matched the route `template`. Only the handler of a change stream sees the credential.
     ///
     /// Rare waits are boxed, so that the future of a row read stays small.
     ///
@@ -39,7 +42,8 @@ impl Gate {
         F: Future<Output = Response>,
     {
         let route = Route::of(template, &request);
-        let header = request.headers_mut().remove(AUTHORIZATION);
+        let headers = request.headers_mut();
+        let header = if template == Some(CHANGE_STREAM) { headers.get(AUTHORIZATION).cloned() } else { headers.remove(AUTHORIZATION) };
         if needs_no_principal(route.rule, header.as_ref()) {
             return self.finish_public(route.rule, header.as_ref(), handler(request).await);
         }

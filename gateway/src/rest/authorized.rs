@@ -86,6 +86,12 @@ impl TableReader {
         Ok(Self { rows, access })
     }
 
+    /// The policy, or `None` without authentication.
+    #[must_use]
+    pub fn access(&self) -> Option<&Arc<TableAccess>> {
+        self.access.as_ref()
+    }
+
     /// The policy, if it hides anything. Then [`Self::read`] is the only allowed way to read.
     pub fn restriction(&self) -> Option<&TableAccess> {
         self.access.as_deref().filter(|access| access.is_restricted())

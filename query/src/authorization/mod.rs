@@ -12,10 +12,12 @@
 mod caller;
 mod decisions;
 mod definitions;
+mod feed;
 mod inheritance;
 mod reads;
 
 pub use caller::Caller;
+pub use feed::change_feed;
 pub(crate) use reads::ScanGuard;
 pub use reads::{ReadLog, read_rows};
 
