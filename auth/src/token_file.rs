@@ -57,7 +57,7 @@ fn parse(text: &str) -> Result<Vec<TokenHash>, String> {
         return Err(format!("it is larger than {MAX_FILE_BYTES} bytes"));
     }
     let mut hashes = Vec::new();
-    for (number, token) in (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim)).filter(|(_, line)| !line.is_empty()) {
+    for (number, token) in common::token_text::lines(text) {
         if token.len() < MIN_TOKEN_CHARS || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(format!("line {number} is not a token: {advice}"));
         }

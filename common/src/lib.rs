@@ -2,6 +2,7 @@
 //!
 //! - Data model: [`ids`], [`time`], [`key`], [`value`], [`row`], [`schema`], [`version`] and [`limits`].
 //! - Operations on rows: [`conditional`] writes, the [`edit`]s of a run, and [`predicate`] and [`partial_aggregate`] pushdown.
+//! - The row filters of the Bigtable API: [`cell_filter`].
 //! - Errors: [`error`], its conversion to a [`grpc_status`], retry [`backoff`], and [`suggest`] for "did you mean" hints.
 //! - Object store: [`store`] access, names of [`objects`], the versioned [`register`], the record [`envelope`] and the cluster
 //!   [`identity`].
@@ -9,6 +10,7 @@
 //! - Process resources: [`threads`], the limit of [`open_files`], the [`cgroup`] memory limit, and Prometheus [`metrics`].
 
 pub mod backoff;
+pub mod cell_filter;
 pub mod cgroup;
 pub mod conditional;
 pub mod delta_sync;
@@ -32,6 +34,7 @@ pub mod store;
 pub mod suggest;
 pub mod threads;
 pub mod time;
+pub mod token_text;
 pub mod value;
 pub mod version;
 

@@ -127,8 +127,9 @@ fn activate(server: Option<Reloading<ServerTls, 2>>, source: Source) -> Result<(
 }
 
 fn parse_token([text]: &[String; 1]) -> Result<String> {
-    let token = text.trim_start_matches('\u{feff}').trim();
-    if token.len() < MIN_TOKEN_CHARS || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+    let mut lines = common::token_text::lines(text);
+    let (_, token) = lines.next().unwrap_or_default();
+    if lines.next().is_some() || token.len() < MIN_TOKEN_CHARS || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(Error::invalid(format!("metrics_token_file must hold one word of at least {MIN_TOKEN_CHARS} ASCII characters")));
     }
     Ok(token.to_owned())

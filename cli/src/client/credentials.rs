@@ -52,7 +52,8 @@ impl LoginFile {
     }
 }
 
-fn variable(name: &str) -> Option<String> {
+/// An environment variable, unless it is empty.
+pub fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
@@ -81,10 +82,8 @@ pub fn token_from_environment() -> Result<Option<String>> {
 
 /// The `Authorization` header for the first token in `text`.
 pub fn bearer(text: &str) -> Result<HeaderValue> {
-    let header = text
-        .trim_start_matches('\u{feff}')
-        .split_whitespace()
-        .next()
+    let header = common::token_text::lines(text)
+        .find_map(|(_, line)| line.split_whitespace().next())
         .and_then(|token| HeaderValue::try_from(format!("Bearer {token}")).ok());
     let mut header = header.context("the token is empty, or has control characters")?;
     header.set_sensitive(true);
