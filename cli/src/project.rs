@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, anyhow, bail};
 use common::schema::TableSpec;
 use derived::definition::Source;
+use derived::definition::file_ending::{YAML, has_ending};
 use derived::project::{FOLDERS, SETTINGS};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -79,7 +80,7 @@ impl Project {
 
     /// The tables of `sources/`.
     pub fn sources(&self) -> Result<Vec<TableSpec>> {
-        let yaml = self.files.iter().filter(|(path, _)| path.starts_with("sources/") && path.ends_with(".yaml"));
+        let yaml = self.files.iter().filter(|(path, _)| path.starts_with("sources/") && has_ending(path, YAML));
         yaml.map(|(path, text)| Ok(Source::parse(path, text).map_err(|e| anyhow!("{e}"))?.spec)).collect()
     }
 
@@ -130,7 +131,7 @@ fn holds_definitions(folder: &Path) -> Result<bool> {
     }
     for entry in std::fs::read_dir(folder).with_context(cannot)? {
         let path = entry?.path();
-        let is_yaml = path.extension().is_some_and(|e| e == "yaml" || e == "yml");
+        let is_yaml = has_ending(&path.to_string_lossy(), YAML);
         if is_yaml && std::fs::read_to_string(&path).is_ok_and(|text| text.lines().any(|line| line.starts_with("sql:"))) {
             return Ok(true);
         }
@@ -146,7 +147,7 @@ fn read_folder(folder: &Path, prefix: &str, endings: &[&str], files: &mut BTreeM
         let name = format!("{prefix}{}", path.file_name().unwrap_or_default().to_string_lossy());
         if path.is_dir() {
             read_folder(&path, &format!("{name}/"), endings, files)?;
-        } else if path.extension().is_some_and(|e| endings.iter().any(|known| e == *known)) {
+        } else if has_ending(&name, endings) {
             files.insert(name, read(&path)?);
         }
     }

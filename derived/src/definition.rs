@@ -17,6 +17,7 @@
 //! - `serde_helpers`: deserializers for keys that have several forms.
 //! - `unsupported`: known keys that are rejected.
 
+pub mod file_ending;
 pub mod floats;
 pub mod fold;
 pub mod formatter;

@@ -5,6 +5,7 @@
 mod plain;
 mod sheet;
 
+use super::file_ending::{CSV, strip_ending};
 use super::problem::Problem;
 use super::serde_helpers::{self, ColumnDeclaration};
 use super::source::notes;
@@ -113,7 +114,7 @@ impl Seed {
 /// `seeds/countries.csv`: `seeds.countries`; `seeds/core.countries.csv`: `core.countries`.
 fn default_name(file: &str) -> String {
     let name = file.rsplit('/').next().unwrap_or(file);
-    let stem = name.strip_suffix(".csv").unwrap_or(name);
+    let stem = strip_ending(name, CSV).unwrap_or(name);
     if stem.contains('.') { stem.to_owned() } else { format!("{DEFAULT_DATASET}.{stem}") }
 }
 

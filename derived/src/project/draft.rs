@@ -2,6 +2,7 @@
 
 use super::files::Project;
 use crate::compile::{Draft, Planner, check_text, sql_problem, test_problem, with_expectation_columns, with_reference_columns};
+use crate::definition::file_ending::{SQL, has_ending};
 use crate::definition::problem::Problem;
 use crate::definition::template::{Origin, Renderer};
 use crate::definition::{self, Defaults};
@@ -54,7 +55,7 @@ impl Project {
 /// The path of the file, if `sql` names one.
 pub(super) fn sql_file(file: &str, sql: &str) -> Option<String> {
     let sql = sql.trim();
-    let is_name = sql.ends_with(".sql") && !sql.contains(char::is_whitespace);
+    let is_name = has_ending(sql, SQL) && !sql.contains(char::is_whitespace);
     is_name.then(|| file.rsplit_once('/').map_or_else(|| sql.to_owned(), |(folder, _)| format!("{folder}/{sql}")))
 }
 

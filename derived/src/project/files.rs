@@ -1,5 +1,6 @@
 //! Project loading: reads a project's folder into memory, and gives access to its files by kind and to `stele.yaml`.
 
+use crate::definition::file_ending::{CSV, YAML, has_ending, strip_ending};
 use crate::definition::problem::Problem;
 use crate::definition::template::Templates;
 use crate::definition::unit_test::UnitTest;
@@ -22,16 +23,13 @@ pub struct Project {
 
 /// Folders of a project, each with the endings of the files in it that count.
 pub const FOLDERS: [(&str, &[&str]); 6] = [
-    ("sources", &["yaml", "yml"]),
+    ("sources", YAML),
     ("seeds", &["csv", "yaml", "yml"]),
     ("derived", &["yaml", "yml", "sql"]),
     ("macros", &["jinja"]),
-    ("tests", &["yaml", "yml"]),
-    ("access", ACCESS_ENDINGS),
+    ("tests", YAML),
+    ("access", YAML),
 ];
-
-/// Upper case counts too, because an ignored policy file would leave its tables open.
-const ACCESS_ENDINGS: &[&str] = &["yaml", "yml", "YAML", "YML"];
 
 /// `stele.yaml`.
 #[derive(Debug, Default, Deserialize)]
@@ -123,12 +121,18 @@ impl Project {
     }
 
     pub(super) fn access_files(&self) -> impl Iterator<Item = (&str, &str)> {
-        let is_yaml = |path: &str| path.rsplit_once('.').is_some_and(|(_, ending)| ACCESS_ENDINGS.contains(&ending));
-        self.files().filter(move |(path, _)| path.starts_with("access/") && is_yaml(path))
+        self.yaml_under("access/")
+    }
+
+    /// The file whose path differs from `path` only in having one of these endings.
+    fn sibling(&self, path: &str, endings: &[&str]) -> Option<(&str, &str)> {
+        let (stem, _) = path.rsplit_once('.')?;
+        let candidates = self.files.range(format!("{stem}.")..format!("{stem}/"));
+        candidates.map(|(path, text)| (path.as_str(), text.as_str())).find(|(path, _)| strip_ending(path, endings) == Some(stem))
     }
 
     fn yaml_under(&self, folder: &'static str) -> impl Iterator<Item = (&str, &str)> {
-        self.files().filter(move |(path, _)| path.starts_with(folder) && (path.ends_with(".yaml") || path.ends_with(".yml")))
+        self.files().filter(move |(path, _)| path.starts_with(folder) && has_ending(path, YAML))
     }
 
     /// Raw tables, each with its file: as declared, or what is wrong with the file.
@@ -138,18 +142,16 @@ impl Project {
 
     /// Lookup tables, each with its CSV file and the text that may name it.
     pub fn seeds(&self) -> impl Iterator<Item = (&str, &str, Result<Seed, Problem>)> {
-        let sheets = self.files().filter(|(path, _)| path.starts_with("seeds/") && path.ends_with(".csv"));
+        let sheets = self.files().filter(|(path, _)| path.starts_with("seeds/") && has_ending(path, CSV));
         sheets.map(|(path, text)| {
-            let stem = path.trim_end_matches(".csv");
-            let beside = ["yaml", "yml"].iter().find_map(|e| self.files.get_key_value(&format!("{stem}.{e}")));
-            let beside = beside.map(|(path, text)| (path.as_str(), text.as_str()));
+            let beside = self.sibling(path, YAML);
             (path, beside.map_or("", |(_, text)| text), Seed::parse(path, text, beside))
         })
     }
 
     /// YAML files of `seeds/` without a CSV file.
     pub(super) fn stray_seeds(&self) -> impl Iterator<Item = Problem> {
-        let stray = |path: &&str| !self.files.contains_key(&format!("{}.csv", path.trim_end_matches(".yml").trim_end_matches(".yaml")));
+        let stray = |path: &&str| self.sibling(path, CSV).is_none();
         let message = "there is no CSV file of the same name in this folder: rename or remove it";
         self.yaml_under("seeds/").map(|(path, _)| path).filter(stray).map(move |path| Problem::in_file(path, message))
     }
@@ -222,7 +224,7 @@ fn read_folder(root: &Path, folder: &str, endings: &[&str], files: &mut BTreeMap
         let inside = format!("{folder}/{name}");
         if entry.is_dir() {
             read_folder(root, &inside, endings, files)?;
-        } else if endings.iter().any(|e| entry.extension().is_some_and(|x| x == *e)) {
+        } else if has_ending(&inside, endings) {
             files.insert(inside, read(&entry)?);
         }
     }

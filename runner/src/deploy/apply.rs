@@ -15,6 +15,7 @@ use common::{Error, Result};
 use derived::Project;
 use derived::artifact::retained_history::Frozen;
 use derived::definition::Seed;
+use derived::definition::file_ending::{SQL, has_ending};
 use derived::deploy::dev_environment::Inputs;
 use derived::deploy::partial_apply::drop_blocked_entries;
 use derived::deploy::plan::{Change, Entry, Plan, PlanOptions, Put, SourceChange, plan};
@@ -380,7 +381,7 @@ fn selected(compiled: &Compiled, catalog: &Catalog, wanted: PlanOptions<'_>, sel
 pub(crate) fn project(files: &BTreeMap<String, String>, environment: &str) -> Project {
     // A definition in `derived/access/` may be sent with its relative path.
     let is_policy = |path: &str, text: &str| {
-        path.starts_with("access/") && !path.ends_with(".sql") && !text.lines().any(|line| line.starts_with("sql:"))
+        path.starts_with("access/") && !has_ending(path, SQL) && !text.lines().any(|line| line.starts_with("sql:"))
     };
     let place = |path: &String, text: &str| match PROJECT_PATHS.iter().any(|p| path.starts_with(p)) || is_policy(path, text) {
         true => path.clone(),

@@ -4,6 +4,7 @@ use crate::exit::CHANGES;
 use crate::project::Project;
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use derived::definition::file_ending::{SQL, has_ending};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -29,7 +30,7 @@ pub fn run(args: &FmtArgs) -> Result<ExitCode> {
     let project = files.all();
     let (mut changed, mut problems) = (Vec::new(), Vec::new());
     for (path, text) in project.files().filter(|(path, _)| path.starts_with("derived/")) {
-        let laid = match path.ends_with(".sql") {
+        let laid = match has_ending(path, SQL) {
             true => derived::definition::formatter::sql(text),
             false => match derived::definition::formatter::definition(path, text) {
                 Ok(laid) => laid,
