@@ -39,7 +39,7 @@ mod table;
 
 use ::derived::sql::STACK_BYTES;
 use anyhow::Result;
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use runner::compute::worker::{BLOCKING_THREADS, WorkerPriority, lower_priority};
 use std::process::ExitCode;
 
@@ -103,7 +103,7 @@ enum Command {
     Rows(rows::RowsCommand),
     /// Load CSV, JSON, Parquet or Arrow files into a table.
     Ingest(Box<ingest::IngestArgs>),
-    /// Run a SQL query.
+    /// Run a SQL query, or start an interactive shell.
     Sql(sql::SqlArgs),
     /// Verify a stored object, and show its contents.
     #[command(subcommand)]
@@ -120,6 +120,13 @@ enum Command {
     /// Convert a project of another tool into a Stele project.
     #[command(subcommand)]
     Import(import::ImportCommand),
+    /// Print the script with which a shell completes commands and options.
+    ///
+    /// For example, add `source <(stele completions bash)` to ~/.bashrc.
+    Completions {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
 }
 
 /// Planning and running small queries is a good deal of `malloc`: with glibc's it was 15 % of what it took to build 1,000 derived tables.
@@ -217,7 +224,18 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Inspect(command) => inspect::run(command).await,
         Command::Admin(command) => admin::run(command).await,
         Command::Derived(command) => derived::run(command).await,
+        Command::Completions { shell } => print_completions(shell),
     }
+}
+
+fn print_completions(shell: clap_complete::Shell) -> Result<ExitCode> {
+    // The generator would offer hidden commands, and panics if it cannot write.
+    let (all, mut script) = (Cli::command(), Vec::new());
+    let visible = all.get_subcommands().filter(|command| !command.is_hide_set());
+    let mut command = clap::Command::new("stele").version(env!("CARGO_PKG_VERSION")).args(all.get_arguments()).subcommands(visible);
+    clap_complete::generate(shell, &mut command, "stele", &mut script);
+    terminal::write(&String::from_utf8(script)?);
+    Ok(ExitCode::SUCCESS)
 }
 
 fn is_broken_pipe(e: &anyhow::Error) -> bool {
@@ -227,7 +245,6 @@ fn is_broken_pipe(e: &anyhow::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
 
     #[test]
     fn the_commands_are_consistent() {

@@ -115,6 +115,16 @@ impl Grid {
         out
     }
 
+    /// Renders each row as a block with one line per column.
+    pub fn render_expanded(&self) -> String {
+        let record = |(number, row): (usize, &Vec<Option<String>>)| {
+            let mut grid = Self::with(&[&format!("row {number}"), ""]);
+            grid.rows = self.columns.iter().zip(row).map(|((name, _), cell)| vec![Some(name.clone()), cell.clone()]).collect();
+            grid.render("", usize::MAX)
+        };
+        (1..).zip(&self.rows).map(record).collect::<Vec<_>>().join("\n")
+    }
+
     fn line(&self, indent: &str, cells: &[String], widths: &[usize], out: &mut String) {
         let mut line = indent.to_owned();
         for ((cell, width), (_, right)) in cells.iter().zip(widths).zip(&self.columns) {
@@ -132,7 +142,7 @@ fn headings(schema: &SchemaRef) -> Vec<(String, bool)> {
 }
 
 /// ISO 8601, as in the other formats; `None` if the array holds no intervals.
-fn interval_text(array: &arrow::array::ArrayRef, row: usize) -> Option<String> {
+pub fn interval_text(array: &arrow::array::ArrayRef, row: usize) -> Option<String> {
     let parts = array.as_primitive_opt::<IntervalMonthDayNanoType>()?.value(row);
     Some(common::value::Value::Interval { months: parts.months, days: parts.days, micros: parts.nanoseconds / 1_000 }.to_text())
 }

@@ -118,7 +118,8 @@ pub async fn spec(client: &Client, table: &str) -> Result<TableSpec> {
     serde_json::from_value(spec.clone()).with_context(|| format!("the gateway's description of table '{table}'"))
 }
 
-async fn list(client: &Client) -> Result<Grid> {
+/// The tables that the caller may see.
+pub async fn list(client: &Client) -> Result<Grid> {
     let found: Value = client.get(&["tables"]).await?;
     let mut grid = Grid::with(&["table", "kind", ">tablets", "complete until", "key"]);
     for table in found["tables"].as_array().into_iter().flatten() {

@@ -34,7 +34,10 @@ def test_a_result_of_any_size_streams_to_stdout(stele, tmp_path, rows):
     assert pq.read_table(tmp_path / "out")["n"].sort().to_pylist() == list(range(1, rows + 1))
 
 
-@pytest.mark.parametrize("query", ["select nothing", "select 1 as a, 2 as a", "select 1 / (90000 - n) from generate_series(1, 90000) t(n)"])
+@pytest.mark.parametrize(
+    "query",
+    ["select nothing", "select * from (select 1 a) x, (select 2 a) y", "select 1 / (90000 - n) from generate_series(1, 90000) t(n)"],
+)
 def test_a_failed_query_leaves_the_file_alone(stele, tmp_path, query):
     (tmp_path / "out.parquet").write_text("earlier")
     with pytest.raises(AssertionError, match="exited with 1"):

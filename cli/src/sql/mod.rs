@@ -1,0 +1,79 @@
+//! `stele sql`: runs a query, or an interactive shell.
+//!
+//! - `output`: sends a query, and writes its result in a format.
+//! - `parquet_writer`: converts a result to Parquet.
+//! - `shell`: the interactive loop and its backslash commands.
+//! - `statements`, `completion`: find the end of a statement, and complete its words.
+
+mod completion;
+mod output;
+mod parquet_writer;
+mod shell;
+mod statements;
+
+pub use output::grid;
+
+use crate::client::{Client, UrlArgs};
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use output::{Format, Output};
+use std::io::IsTerminal;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// Options of `stele sql`.
+#[derive(Debug, Args)]
+pub struct SqlArgs {
+    /// The query. Without it or --file, the query is read from stdin, or an interactive shell starts if stdin is a terminal.
+    #[arg(conflicts_with = "file")]
+    query: Option<String>,
+    /// Read the query from this file.
+    #[arg(short, long)]
+    file: Option<PathBuf>,
+    /// The output format. `table` buffers the whole result in memory, and the others stream it. Default: the format that the ending of
+    /// --output names, or else `table`.
+    #[arg(long, value_enum)]
+    format: Option<Format>,
+    /// Write the result to this file. It is replaced only if the query succeeds.
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    /// With --format csv: put `'` before text that a spreadsheet would run as a formula.
+    #[arg(long)]
+    escape_formulas: bool,
+    /// The SQL semantics: 2 for PostgreSQL's, or 1 for the results and result types of release 0.1.0. The default is as 2, except
+    /// that a decimal which release 0.1.0 printed as a JSON string stays a string.
+    #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u8).range(1..=2))]
+    sql_version: Option<u8>,
+    #[command(flatten)]
+    url: UrlArgs,
+}
+
+/// Runs the command.
+pub async fn run(args: SqlArgs) -> Result<ExitCode> {
+    let format = args.format.or_else(|| Format::of_file(args.output.as_deref()?)).unwrap_or(Format::Table);
+    ensure!(!args.escape_formulas || format == Format::Csv, "--escape-formulas applies to CSV only: add --format csv");
+    let output = Output { format, escape_formulas: args.escape_formulas, sql_version: args.sql_version, timing: true, expanded: false };
+    let (query, client) = (args.text()?, Client::new(&args.url.url)?);
+    match (query, &args.output) {
+        (Some(query), Some(path)) => output.save(&client, &query, path).await?,
+        (Some(query), None) => output.print(&client, &query).await?,
+        (None, path) => {
+            ensure!(path.is_none() && format != Format::Parquet, "no query: give it as an argument, in a file with -f, or on stdin");
+            shell::run(client, output).await?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+impl SqlArgs {
+    /// The query, or `None` if it would have to come from a terminal.
+    fn text(&self) -> Result<Option<String>> {
+        if let Some(path) = &self.file {
+            return std::fs::read_to_string(path).map(Some).with_context(|| format!("cannot read '{}'", path.display()));
+        }
+        if self.query.is_some() || std::io::stdin().is_terminal() {
+            return Ok(self.query.clone());
+        }
+        std::io::read_to_string(std::io::stdin()).map(Some).context("cannot read the query from stdin")
+    }
+}

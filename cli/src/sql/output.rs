@@ -1,0 +1,141 @@
+//! Sends a query, and writes its result to stdout or to a file.
+
+use super::parquet_writer::ParquetWriter;
+use crate::client::{ARROW, Client, NDJSON, pipe};
+use crate::print::{Grid, count, time};
+use anyhow::{Context, Result, bail};
+use clap::ValueEnum;
+use reqwest::header::ACCEPT;
+use reqwest::{Method, Response};
+use std::fs::{File, Permissions};
+use std::io::{IsTerminal, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::time::Instant;
+
+const INTERRUPTED: &str = "the response was interrupted";
+/// A table is written in pieces of this size, between which the shell notices Ctrl-C.
+const PIECE_BYTES: usize = 64 << 10;
+
+/// An output format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    /// Aligned columns.
+    Table,
+    /// Comma-separated, with a header.
+    Csv,
+    /// One JSON document.
+    Json,
+    /// One JSON object per row.
+    Ndjson,
+    /// A Parquet file, compressed with Zstandard.
+    Parquet,
+}
+
+impl Format {
+    /// The format that a file's ending names.
+    pub fn of_file(path: &Path) -> Option<Self> {
+        let ending = path.extension()?.to_str()?;
+        if ending.eq_ignore_ascii_case("jsonl") { Some(Self::Ndjson) } else { Self::from_str(ending, true).ok() }
+    }
+}
+
+/// How results are requested and written.
+#[derive(Clone, Copy, Debug)]
+pub struct Output {
+    pub format: Format,
+    pub escape_formulas: bool,
+    pub sql_version: Option<u8>,
+    /// Whether a table's footer has the elapsed time.
+    pub timing: bool,
+    /// Whether a table has one line per value.
+    pub expanded: bool,
+}
+
+impl Output {
+    /// Writes the result of a query to stdout.
+    pub async fn print(self, client: &Client, query: &str) -> Result<()> {
+        match self.format {
+            Format::Parquet if std::io::stdout().is_terminal() => bail!("Parquet is binary: add --output FILE, or redirect stdout"),
+            Format::Table | Format::Parquet => self.write(client, query, std::io::stdout()).await,
+            Format::Csv | Format::Json | Format::Ndjson => pipe(self.send(client, query).await?).await,
+        }
+    }
+
+    /// Writes the result of a query to a file. A regular file is replaced atomically.
+    pub async fn save(self, client: &Client, query: &str, path: &Path) -> Result<()> {
+        let cannot = || format!("cannot write '{}'", path.display());
+        let existing = path.metadata().ok();
+        if existing.as_ref().is_some_and(|found| !found.is_file()) {
+            return self.write(client, query, File::create(path).with_context(cannot)?).await;
+        }
+        let target = path.canonicalize().or_else(|_| std::path::absolute(path)).with_context(cannot)?;
+        let permissions = existing.map_or_else(|| Permissions::from_mode(0o666), |found| found.permissions());
+        let file =
+            tempfile::Builder::new().permissions(permissions).tempfile_in(target.parent().with_context(cannot)?).with_context(cannot)?;
+        tokio::select! {
+            written = self.write(client, query, file.as_file()) => written?,
+            // Returning removes the temporary file.
+            _ = tokio::signal::ctrl_c() => bail!("the query was cancelled, and '{}' is unchanged", path.display()),
+        }
+        file.persist(&target).map(drop).with_context(cannot)
+    }
+
+    async fn send(self, client: &Client, query: &str) -> Result<Response> {
+        let (accept, default_version) = match self.format {
+            Format::Table => (ARROW, None),
+            // No earlier release wrote Parquet, so there are no older result types to keep.
+            Format::Parquet => (ARROW, Some(2)),
+            Format::Csv if self.escape_formulas => ("text/csv; formulas=escape", None),
+            Format::Csv => ("text/csv", None),
+            Format::Json => ("application/json", None),
+            Format::Ndjson => (NDJSON, None),
+        };
+        let mut body = serde_json::json!({ "query": query });
+        // A gateway of release 0.1.0 rejects the field.
+        if let Some(version) = self.sql_version.or(default_version) {
+            body["sql_version"] = version.into();
+        }
+        client.send(client.request(Method::POST, &["sql"]).header(ACCEPT, accept).json(&body)).await
+    }
+
+    async fn write(self, client: &Client, query: &str, mut out: impl Write) -> Result<()> {
+        let began = Instant::now();
+        let mut response = self.send(client, query).await?;
+        match self.format {
+            Format::Table => {
+                let text = self.table(&response.bytes().await.context(INTERRUPTED)?, began)?;
+                for piece in text.as_bytes().chunks(PIECE_BYTES) {
+                    tokio::task::yield_now().await;
+                    out.write_all(piece)?;
+                }
+            }
+            Format::Parquet => {
+                let mut writer = ParquetWriter::default();
+                while let Some(chunk) = response.chunk().await.context(INTERRUPTED)? {
+                    out.write_all(&writer.push(chunk)?)?;
+                }
+                out.write_all(&writer.finish()?)?;
+            }
+            Format::Csv | Format::Json | Format::Ndjson => {
+                while let Some(chunk) = response.chunk().await.context(INTERRUPTED)? {
+                    out.write_all(&chunk)?;
+                }
+            }
+        }
+        Ok(out.flush()?)
+    }
+
+    fn table(self, ipc: &[u8], began: Instant) -> Result<String> {
+        let elapsed = if self.timing { format!(", {}", time(began.elapsed())) } else { String::new() };
+        let grid = if self.sql_version == Some(1) { Grid::from_v1_ipc(ipc)? } else { Grid::from_ipc(ipc)? };
+        let text = if self.expanded { grid.render_expanded() } else { grid.render("", usize::MAX) };
+        Ok(text + &format!("({}{elapsed})\n", count(grid.rows.len() as u64, "row")))
+    }
+}
+
+/// A query's answer as text, for people and for picking values.
+pub async fn grid(client: &Client, query: &str) -> Result<Grid> {
+    let response = client.sql(query, ARROW).await?;
+    Grid::from_ipc(&response.bytes().await.context(INTERRUPTED)?)
+}
