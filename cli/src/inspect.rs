@@ -146,6 +146,7 @@ fn manifest(page: &mut Page, epoch: Option<u64>, m: &Manifest) {
     page.field("applied version", m.applied);
     page.field("next SSTable", m.next_sstable);
     let sets = [("live".to_owned(), &m.sstables)].into_iter().chain(m.staged.iter().map(|s| (format!("run {}", s.run), &s.sstables)));
+    let sets = sets.chain(m.change_log.iter().map(|log| ("change log".to_owned(), &log.files)));
     let headings = ["set", "SSTable", ">level", ">bytes", ">rows", ">cells", ">deletes", "seqs", "keys"];
     let mut grid = Grid::with(&headings);
     sets.for_each(|(set, sstables)| sstables.iter().for_each(|s| grid.push(sstable_row(&set, s))));

@@ -4,8 +4,10 @@
 //! the JSON schema and the commented YAML. Unknown keys are rejected.
 
 mod auth;
+mod postgres;
 
 pub use auth::AuthConfig;
+pub use postgres::{PgListen, PostgresConfig};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -261,7 +263,7 @@ fn default_cache_bytes() -> u64 {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GatewayConfig {
-    /// Address on which the gateway serves both REST and the Bigtable API. Port 0 picks a free port.
+    /// Address on which the gateway serves REST, the Bigtable API and Flight SQL. Port 0 picks a free port.
     #[serde(default = "gateway_listen")]
     pub listen: SocketAddr,
     /// RPC addresses of the masters, as `host:port`. List all of them, so that one can be reached when another is down.
@@ -336,6 +338,9 @@ pub struct GatewayConfig {
     /// all others.
     #[serde(default)]
     pub pod_runners: bool,
+    /// The PostgreSQL port.
+    #[serde(flatten)]
+    pub postgres: PostgresConfig,
     /// Authentication of clients.
     #[serde(flatten)]
     pub auth: AuthConfig,
@@ -367,6 +372,7 @@ impl GatewayConfig {
             spill_bytes: default_spill_bytes(),
             shutdown_delay_seconds: 0,
             pod_runners: false,
+            postgres: PostgresConfig::default(),
             auth: AuthConfig::default(),
             tls: TlsSettings::default(),
         }

@@ -199,9 +199,10 @@ fn render_hot_keys(document: &Value) -> String {
 }
 
 fn render_queries(document: &Value) -> String {
-    grid(&document["queries"], "no query is running", &["id", "gateway", "user", ">elapsed", "sql"], |query| {
+    grid(&document["queries"], "no query is running", &["id", "gateway", "user", "protocol", ">elapsed", "sql"], |query| {
         let sql = text(&query["sql"]).split_whitespace().collect::<Vec<_>>().join(" ");
-        vec![text(&query["id"]), text(&query["gateway"]), text(&query["user"]), milliseconds(&query["elapsed_ms"]), sql]
+        let [id, gateway, user, protocol] = ["id", "gateway", "user", "protocol"].map(|name| text(&query[name]));
+        vec![id, gateway, user, protocol, milliseconds(&query["elapsed_ms"]), sql]
     })
 }
 

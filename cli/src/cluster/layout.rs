@@ -103,7 +103,7 @@ fn entries(role: &str, requested: u16, known: &[ProcessEntry], held: &mut Vec<Tc
     let entry = |n: usize| -> Result<ProcessEntry> {
         let address = match known.get(n) {
             Some(entry) => entry.address,
-            None => free(LOOPBACK, held)?,
+            None => free(LOOPBACK, "--listen", held)?,
         };
         Ok(ProcessEntry { name: format!("{role}-{}", n + 1), address, pid: None })
     };
@@ -111,19 +111,24 @@ fn entries(role: &str, requested: u16, known: &[ProcessEntry], held: &mut Vec<Tc
 }
 
 fn gateways(requested: &LayoutSpec, held: &mut Vec<TcpListener>) -> Result<Vec<ProcessEntry>> {
-    let entry = |n: u16| -> Result<ProcessEntry> {
-        let port = if requested.listen.port() == 0 { 0 } else { requested.listen.port().checked_add(n).context("no port above 65535")? };
-        let address = free(SocketAddr::new(requested.listen.ip(), port), held)?;
-        Ok(ProcessEntry { name: format!("gateway-{}", n + 1), address, pid: None })
+    let entry = |(n, address): (u16, SocketAddr)| ProcessEntry { name: format!("gateway-{n}"), address, pid: None };
+    Ok((1..).zip(consecutive(requested.listen, requested.gateways, "--listen", held)?).map(entry).collect())
+}
+
+/// `count` free addresses from `first` on, which is the value of `option`.
+pub fn consecutive(first: SocketAddr, count: u16, option: &str, held: &mut Vec<TcpListener>) -> Result<Vec<SocketAddr>> {
+    let address = |n: u16| {
+        let port = if first.port() == 0 { 0 } else { first.port().checked_add(n).context("no port above 65535")? };
+        free(SocketAddr::new(first.ip(), port), option, held)
     };
-    (0..requested.gateways).map(entry).collect()
+    (0..count).map(address).collect()
 }
 
 /// The address, or with port 0 a free one.
-fn free(address: SocketAddr, held: &mut Vec<TcpListener>) -> Result<SocketAddr> {
+fn free(address: SocketAddr, option: &str, held: &mut Vec<TcpListener>) -> Result<SocketAddr> {
     let taken = || {
         format!(
-            "cannot listen on {address}: stop the process that uses it, or choose another address with --listen (port 0 picks a free port)"
+            "cannot listen on {address}: stop the process that uses it, or choose another address with {option} (port 0 picks a free port)"
         )
     };
     let chosen = if address.port() == 0 { bind_random_port(address.ip()) } else { None };

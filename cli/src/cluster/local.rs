@@ -2,12 +2,13 @@
 
 use super::LocalArgs;
 use super::credentials::{Credentials, TOKEN_FILE};
-use super::layout::{Layout, LayoutSpec, ProcessEntry};
+use super::layout::{Layout, LayoutSpec, ProcessEntry, consecutive};
 use super::member::Member;
-use crate::role::{FolderLock, ShutdownSignal, print_status};
+use crate::role::{FolderLock, PgPort, ShutdownSignal, print_status};
 use anyhow::{Context, Result};
 use futures::future::{join_all, select_all};
 use protocol::config::MasterConfig;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -22,17 +23,15 @@ pub async fn run(args: LocalArgs) -> Result<ExitCode> {
     let store = args.store.clone().unwrap_or_else(|| dir.join("bucket").display().to_string());
     let (masters, tabletservers, gateways) = (args.masters, args.tabletservers, args.gateways);
     let layout = Layout::load_and_resize(&dir, &LayoutSpec { store, masters, tabletservers, gateways, listen: args.listen })?;
+    let pg_addresses = args.pg_listen.map_or(Ok(Vec::new()), |first| consecutive(first, gateways, "--pg-listen", &mut Vec::new()))?;
     let credentials = Credentials::prepare(&dir, args.auth)?;
     if !credentials.client_facing.is_empty() {
         print_status(&format!("authentication is on: the admin token is in {}", dir.join(TOKEN_FILE).display()));
-    } else if !args.listen.ip().is_loopback() {
-        eprintln!(
-            "warning: authentication is off, so anyone who reaches {} can read, change and delete all data: pass --auth",
-            args.listen
-        );
+    } else if let Some(open) = std::iter::once(args.listen).chain(args.pg_listen).find(|address| !address.ip().is_loopback()) {
+        eprintln!("warning: authentication is off, so anyone who reaches {open} can read, change and delete all data: pass --auth");
     }
     let mut signals = ShutdownSignal::listen()?;
-    let mut cluster = Local { dir: &dir, layout, members: [Vec::new(), Vec::new(), Vec::new()] };
+    let mut cluster = Local { dir: &dir, layout, pg_addresses, members: [Vec::new(), Vec::new(), Vec::new()] };
     let started = tokio::select! {
         started = cluster.start(&credentials) => started.map(|()| true),
         () = signals.requested() => Ok(false),
@@ -53,6 +52,8 @@ pub async fn run(args: LocalArgs) -> Result<ExitCode> {
 struct Local<'a> {
     dir: &'a Path,
     layout: Layout,
+    /// One for each gateway, or none.
+    pg_addresses: Vec<SocketAddr>,
     /// Masters, tablet servers, gateways.
     members: [Vec<Member>; 3],
 }
@@ -83,9 +84,9 @@ impl Local<'_> {
             }
         });
         self.members[1] = join_all(servers).await.into_iter().collect::<Result<_>>()?;
-        let gateways = self.layout.gateways.iter_mut().map(|entry| {
-            let masters = &masters;
-            async move { start(dir, entry, &["gateway", "--masters", masters], &credentials.client_facing).await }
+        let gateways = self.layout.gateways.iter_mut().enumerate().map(|(n, entry)| {
+            let (masters, pg_listen) = (&masters, self.pg_addresses.get(n).map_or_else(|| "off".to_owned(), ToString::to_string));
+            async move { start(dir, entry, &["gateway", "--masters", masters, "--pg-listen", &pg_listen], &credentials.client_facing).await }
         });
         self.members[2] = join_all(gateways).await.into_iter().collect::<Result<_>>()?;
         Ok(())
@@ -99,6 +100,8 @@ impl Local<'_> {
         lines.extend(
             gateways.iter().chain(masters).map(|entry| format!("  console of {} at http://{}/console/", entry.name, entry.address)),
         );
+        lines
+            .extend(self.pg_addresses.iter().filter_map(|address| PgPort::Open(*address).describe()).map(|url| format!("  psql at {url}")));
         print_status(&format!("{}\nready", lines.join("\n")));
         Ok(())
     }

@@ -49,6 +49,9 @@ pub struct LocalArgs {
     /// The HTTP address of the first gateway. The others use the following ports. Port 0 picks free ports.
     #[arg(long, default_value = "127.0.0.1:8080")]
     listen: SocketAddr,
+    /// The PostgreSQL address of the first gateway, with ports as for --listen. Default: none.
+    #[arg(long)]
+    pg_listen: Option<SocketAddr>,
     /// Turn on authentication, and mutual TLS between the processes. The admin token is written to `admin-token` in the folder.
     /// Later starts on that folder keep both on.
     #[arg(long)]

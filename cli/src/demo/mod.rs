@@ -23,6 +23,7 @@ use crate::{derived, logging, print, table};
 use anyhow::{Context, Result};
 use checkpoint::Checkpoint;
 use clap::Args;
+use protocol::config::PgListen;
 use screen::Screen;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -44,6 +45,9 @@ pub struct DemoArgs {
     /// The HTTP address. Port 0 picks a free port.
     #[arg(long, default_value = "127.0.0.1:8080")]
     listen: SocketAddr,
+    /// The address for PostgreSQL clients, or `off`. Default: 127.0.0.1:5432, if that is free.
+    #[arg(long)]
+    pg_listen: Option<PgListen>,
     /// Exit after the last step instead of continuing to serve.
     #[arg(long)]
     exit: bool,
@@ -61,7 +65,9 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     let screen = Screen::new();
 
     let began = Instant::now();
-    let mut local = Local::start(UpConfig::new(&args.dir, args.listen)?).await?;
+    let mut config = UpConfig::new(&args.dir, args.listen)?;
+    config.gateway.postgres.pg_listen = args.pg_listen;
+    let mut local = Local::start(config).await?;
     let mut signals = ShutdownSignal::listen()?;
     let demo = Demo { project, script, screen, client: Client::new(&format!("http://{}", reachable(local.address())))? };
     demo.screen.title(&demo.script.title)?;
@@ -75,7 +81,7 @@ pub async fn run(args: DemoArgs) -> Result<ExitCode> {
     };
     if !args.exit && code == ExitCode::SUCCESS {
         demo.screen.section("Next steps")?;
-        print_urls(reachable(local.address()));
+        print_urls(reachable(local.address()), local.pg_port());
         demo.screen.text(&format!("stele sql --url {} \"select * from system.runs limit 5\"", demo.client.base()))?;
         demo.screen.text("Press Ctrl-C to stop.")?;
         tokio::select! {

@@ -1,6 +1,7 @@
 //! The single-process cluster of `stele up` and `stele demo`.
 
 use super::fit::{self, Process, Sizes};
+use super::frontends::{Frontends, PgPort};
 use super::lock::FolderLock;
 use super::security::secure_client_port;
 use super::store_binding::StoreBinding;
@@ -23,6 +24,7 @@ pub struct Local {
     master: master::Master,
     tabletserver: tabletserver::TabletServer,
     gateway: gateway::Gateway,
+    pg_port: PgPort,
     /// For restarts of the tablet server.
     server_config: TabletServerConfig,
     env: RuntimeEnv,
@@ -37,6 +39,7 @@ impl Local {
         let shares = fit::review(Process::Up { runs: gateway.runs }, Sizes::of(Some(&server), Some(&gateway)))?;
         let lock = FolderLock::take(&dir)?;
         check_free(gateway.listen)?;
+        let frontends = Frontends::bind_local(&gateway)?;
         let dir = dir.canonicalize().with_context(|| format!("cannot resolve the folder '{}'", dir.display()))?;
         // The release that created such a folder did not read these variables, so they are meant for other processes.
         let is_unrecorded = StoreBinding::is_unrecorded(&dir);
@@ -71,16 +74,21 @@ impl Local {
 
         let generates_first_token = gateway.auth.generates_first_token();
         let config = GatewayConfig { masters, ..gateway };
-        let gateway = gateway::Gateway::start_in(config, &env, shares).await.context("the gateway does not start")?;
+        let (pg_port, gateway) = (frontends.pg_port, frontends.start(config, &env, shares).await?);
         if generates_first_token {
             auth::bootstrap::generate_first_token(gateway.cluster(), &dir).await.context("cannot generate the first admin token")?;
         }
-        Ok(Self { master, tabletserver, gateway, server_config, env, _lock: lock })
+        Ok(Self { master, tabletserver, gateway, pg_port, server_config, env, _lock: lock })
     }
 
     /// Where HTTP listens.
     pub fn address(&self) -> SocketAddr {
         self.gateway.local_addr()
+    }
+
+    /// The state of the PostgreSQL port.
+    pub fn pg_port(&self) -> PgPort {
+        self.pg_port
     }
 
     /// Resolves when a role has failed for good, for example on a full disk. A tablet server that was declared dead is restarted.

@@ -2,6 +2,7 @@
 //!
 //! - `local`: the single-process cluster of `stele up`.
 //! - `up_settings`, `store_binding`: its settings, and the record of its folder's object store.
+//! - `frontends`: assembles a gateway with the Bigtable, PostgreSQL and Flight SQL front ends.
 //! - `master_api`: the admin console on a master's port.
 //! - `stage_worker`: the child process of a tablet server that executes query stages, and its supervisor.
 //! - `updater`: the process that maintains one derived table.
@@ -17,6 +18,7 @@
 mod controller;
 mod file;
 mod fit;
+mod frontends;
 mod local;
 mod lock;
 mod master_api;
@@ -30,6 +32,7 @@ mod up_settings;
 mod updater;
 
 pub use controller::{ControllerArgs, controller};
+pub use frontends::PgPort;
 pub use local::Local;
 pub use lock::FolderLock;
 pub use schema::{Field, Kind, RoleConfig, fields, schema};
@@ -45,6 +48,7 @@ use clap::{Args, Subcommand};
 use common::ErrorKind;
 use common::time::SystemClock;
 use fit::{Process, Sizes};
+use frontends::Frontends;
 use master::Report;
 use protocol::config::{MasterConfig, TabletServerConfig};
 use protocol::rpc::net::Tcp;
@@ -72,7 +76,7 @@ pub async fn up(args: UpArgs) -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     };
     announce(local.address());
-    print_urls(local.address());
+    print_urls(local.address(), local.pg_port());
     tokio::select! {
         () = signals.requested() => {}
         why = local.failed() => return Err(why),
@@ -216,10 +220,12 @@ pub async fn gateway(args: GatewayArgs) -> Result<ExitCode> {
     security::secure_client_port(&config.tls, &config.auth, config.listen, Authentication::On)?;
     let shares = fit::review(Process::Gateway { runs: config.runs }, Sizes::of(None, Some(&config)))?;
     let (delay, env) = (Duration::from_secs(config.shutdown_delay_seconds), RuntimeEnv::machine(SystemClock::shared()));
-    let starting = async { gateway::Gateway::start_in(config, &env, shares).await.context("the gateway does not start") };
+    let frontends = Frontends::bind(&config)?;
+    let (pg_port, starting) = (frontends.pg_port, frontends.start(config, &env, shares));
     let Some(running) = unless_shutdown(&mut signals, starting).await? else { return Ok(ExitCode::SUCCESS) };
     let _metrics = stage_worker::export_usable_workers(running.cluster());
     announce(running.local_addr());
+    print_pg_port(pg_port);
     tokio::select! {
         () = signals.requested() => {}
         why = running.cluster().rejected() => return Err(why).context("the gateway has lost its cluster"),
@@ -251,11 +257,21 @@ fn announce(address: SocketAddr) {
     print_status(&format!("listening on {address}"));
 }
 
-/// Prints the URLs of the console and of the API.
-pub fn print_urls(address: SocketAddr) {
+/// Prints the URLs of the console and of each protocol.
+pub fn print_urls(address: SocketAddr, pg_port: PgPort) {
     let urls = [("REST", "/v1/tables"), ("docs", "/docs"), ("OpenAPI", "/openapi.json"), ("console", "/console/")];
-    let scheme = if transport::serves_https() { "https" } else { "http" };
+    let (scheme, grpc) = if transport::serves_https() { ("https", "grpc+tls") } else { ("http", "grpc") };
     print_status(&urls.map(|(what, path)| format!("  {what:<8} {scheme}://{address}{path}")).join("\n"));
+    // Google's clients use no TLS with this variable.
+    let variable = if transport::serves_https() { "" } else { "BIGTABLE_EMULATOR_HOST=" };
+    print_status(&format!("  Bigtable {variable}{address}\n  Flight   {grpc}://{address}"));
+    print_pg_port(pg_port);
+}
+
+fn print_pg_port(port: PgPort) {
+    if let Some(text) = port.describe() {
+        print_status(&format!("  psql     {text}"));
+    }
 }
 
 /// Prints a server's status on stdout. A failure does not stop the server: a script may close the pipe after the first line.

@@ -33,8 +33,14 @@ impl RoleConfig for TlsSettings {
 /// Secures a process that serves clients at `listen`. `when_enabled` applies if `auth` turns authentication on.
 pub fn secure_client_port(tls: &TlsSettings, auth: &AuthConfig, listen: SocketAddr, when_enabled: Authentication) -> Result<()> {
     transport::install(tls, if auth.is_enabled() { when_enabled } else { Authentication::Off })?;
+    warn_if_client_port_is_open(auth, listen);
+    Ok(())
+}
+
+/// Warns if a client port is open to the network without authentication or without TLS.
+pub fn warn_if_client_port_is_open(auth: &AuthConfig, listen: SocketAddr) {
     if listen.ip().is_loopback() {
-        return Ok(());
+        return;
     }
     if !auth.is_enabled() {
         tracing::warn!(
@@ -45,7 +51,6 @@ pub fn secure_client_port(tls: &TlsSettings, auth: &AuthConfig, listen: SocketAd
     } else if !transport::serves_https() {
         tracing::warn!(%listen, "tokens reach this port unencrypted: set tls_cert_file and tls_key_file, unless the network encrypts them");
     }
-    Ok(())
 }
 
 /// Warns if the RPC port of a master or a tablet server is open to the network.

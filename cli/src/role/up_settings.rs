@@ -1,6 +1,7 @@
 //! The settings of `stele up`: those of all three roles in one list, without the ones that connect processes.
 
 use super::fit::{self, Process, UP_BUFFER_BYTES};
+use super::frontends::LOCAL_PG_ADDRESS;
 use super::schema::{Field, Kind, SettingList, fields};
 use super::settings::{FILE, Layers, Settings};
 use anyhow::{Result, ensure};
@@ -17,19 +18,7 @@ const DEFAULT_DIR: &str = "./stele-data";
 /// The gateway's name in run records.
 const DEFAULT_NAME: &str = "local";
 /// Settings that only separate processes need.
-const CLUSTER_SETTINGS: [&str; 11] = [
-    "advertise",
-    "masters",
-    "bootstrap",
-    "stage_worker",
-    "stage_listen",
-    "stage_memory_bytes",
-    "cluster_ca_file",
-    "cluster_cert_file",
-    "cluster_key_file",
-    "cluster_tls_name",
-    "cluster_tls_mode",
-];
+const CLUSTER_SETTINGS: [&str; 6] = ["advertise", "masters", "bootstrap", "stage_worker", "stage_listen", "stage_memory_bytes"];
 
 /// The settings of a single-process cluster. The roles' addresses, folders, store and WAL kind are filled in when it starts.
 #[derive(Clone, Debug)]
@@ -127,6 +116,7 @@ fn with_own_default(mut field: Field) -> Field {
     match field.name.as_str() {
         "memtable_bytes" | "write_buffer_bytes" => field.default = Some(UP_BUFFER_BYTES.into()),
         "name" => (field.doc, field.default) = ("Name of the gateway in run records.".to_owned(), Some(DEFAULT_NAME.into())),
+        "pg_listen" => field.doc = field.doc.replace("Default: `off`", &format!("Default: {LOCAL_PG_ADDRESS}, if that is free")),
         "log" => {
             field.default = None;
             field.doc = "Where the write-ahead log (WAL) is stored. With `object`, a commit costs one put. With `disk`, it costs one \
