@@ -29,6 +29,7 @@ interface ProcessInfo {
   role: "master" | "gateway";
   version: string;
   cluster: string | null;
+  pg_port?: number | null;
 }
 
 interface Attention {
@@ -153,6 +154,7 @@ interface GatewayStatus {
 /** GET /v1/admin/queries, in `queries` */
 interface RunningQuery {
   id: string;
+  protocol?: string;
   gateway: string;
   sql: string;
   user: string | null;

@@ -1,6 +1,7 @@
 // Table specs, snapshots and rows, as the REST API returns them.
 
-type GcRule = "keep_all" | { max_versions?: number; max_age_seconds?: Int; union?: GcRule[]; intersection?: GcRule[] };
+type GcRule =
+  "keep_all" | { max_versions?: number; max_age_seconds?: Int; max_age_micros?: Int; union?: GcRule[]; intersection?: GcRule[] };
 
 interface TableSpec {
   description: string | null;
@@ -8,12 +9,14 @@ interface TableSpec {
   key: Record<string, string>[];
   columns: { name: string; type: string; family: string }[];
   notes?: Record<string, { description?: string | null; tags?: string[] }>;
-  families: Record<string, { gc: GcRule | null; hidden: boolean }>;
+  families: Record<string, { gc: GcRule | null; hidden: boolean; value_type?: string }>;
   time_column: string | null;
   undeclared: string | null;
   lateness: string | null;
   append_only: boolean;
   compaction?: string;
+  bigtable?: string;
+  change_stream?: { retention: string };
   subject?: { column: string; kind: string; opt_out?: string | null };
 }
 

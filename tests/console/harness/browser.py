@@ -83,6 +83,7 @@ def views(table: str, derived: str) -> list[View]:
         View("sql", "data?tab=sql", "textarea", needs_gateway=True),
         View("rows", "data?" + urlencode({"tab": "rows", "table": table}), ".values", needs_gateway=True, reads_tables=True),
         View("queries", "data?tab=queries", "[aria-label='Running queries']"),
+        View("clients", "data?tab=clients", "[aria-label='Traffic by protocol'] tbody tr", needs_gateway=True),
         View("changes", "changes", "[aria-label='Change log'] tbody tr", reads_tables=True),
         View("access", "access", "[aria-label='Access']"),
         View("erasures", "erasures", "[aria-label='Erasures']", needs_gateway=True),

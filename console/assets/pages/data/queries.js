@@ -3,6 +3,7 @@
 import { path } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import * as format from "../../lib/format.js";
+import { protocolName } from "../../lib/protocols.js";
 import { actionButton } from "../../ui/action.js";
 import { grid } from "../../ui/grid.js";
 import { card, empty, loaded, notice } from "../../ui/parts.js";
@@ -22,6 +23,7 @@ export function queriesTab(page, isShown) {
       [
         { title: "Query", kind: "text", cell: (q) => h("div.running-sql", null, sqlBlock(format.visible(q.sql))) },
         { title: "User", cell: (q) => (q.user ? format.visible(q.user) : format.NONE) },
+        { title: "Protocol", cell: (q) => protocolName(q.protocol) },
         { title: "Gateway", cell: (q) => [q.gateway, h("small", null, `query ${q.id}`)] },
         { title: "Running for", kind: "number", cell: (q) => format.duration(q.elapsed_ms) },
         { title: "Actions", kind: "actions", cell: (q) => actionButton(page, "Cancel", cancel(q), { class: "small" }) },

@@ -20,14 +20,17 @@ export function schema({ spec, watermark }) {
     ],
   );
   if (isView(spec)) return card("Columns", {}, columns);
-  // A spec lists only the families that it configures.
+  // A spec lists only the families that it configures. A table of the Bigtable API has no others.
   const implied = [...spec.columns.map((column) => column.family), spec.undeclared ?? "attrs"].filter((name) => name !== "none");
   /** @type {TableSpec["families"]} */
-  const all = { ...Object.fromEntries(implied.map((name) => [name, { gc: null, hidden: false }])), ...spec.families };
+  const all = {
+    ...Object.fromEntries((spec.bigtable ? [] : implied).map((name) => [name, { gc: null, hidden: false }])),
+    ...spec.families,
+  };
   const families = grid(
     Object.entries(all).filter(([, family]) => !family.hidden),
     [
-      { title: "Family", kind: "text", cell: ([name]) => literal(name) },
+      { title: "Family", kind: "text", cell: ([name, { value_type }]) => [literal(name), value_type && h("small", null, value_type)] },
       {
         title: "GC rule",
         kind: "text",
@@ -45,6 +48,8 @@ export function schema({ spec, watermark }) {
     ["Undeclared attributes", spec.undeclared],
     ["Append only", spec.append_only ? "yes" : "no"],
     ["Compaction", spec.compaction ?? "default"],
+    ["Bigtable name", spec.bigtable && literal(spec.bigtable)],
+    ["Change stream", spec.change_stream && `kept for ${spec.change_stream.retention}`],
   ]);
   return h(
     "div.columns",
@@ -63,6 +68,7 @@ function describe(rule, isNested = false) {
   if (rule === "keep_all") return "never";
   if (rule.max_versions !== undefined) return `beyond the newest ${rule.max_versions === 1 ? "version" : `${rule.max_versions} versions`}`;
   if (rule.max_age_seconds !== undefined) return `older than ${exactAge(Number(rule.max_age_seconds))}`;
+  if (rule.max_age_micros !== undefined) return `older than ${Number(rule.max_age_micros) / 1e6} s`;
   const text = (rule.union ?? rule.intersection ?? []).map((inner) => describe(inner, true)).join(rule.union ? " or " : " and ");
   return isNested ? `(${text})` : text;
 }
