@@ -58,6 +58,8 @@ def go(package: str | Path, *arguments: str, env: Variables = None, stdin: str =
 
 @functools.cache
 def cbt() -> Path:
+    if found := shutil.which("cbt"):
+        return Path(found)
     folder = installed("go") / "bin"
     if not (folder / "cbt").exists():
         run("go", "install", CBT, env=os.environ | {"GOBIN": str(folder)})
