@@ -34,6 +34,12 @@ fn is_document(expr: &Expr, schema: &DFSchema) -> bool {
     field_of(expr, schema).is_some_and(|field| is_json(&field) && is_text(field.data_type()))
 }
 
+/// Whether this is the type of a column family, which maps binary qualifiers to values.
+fn has_binary_keys(ty: &DataType) -> bool {
+    let DataType::Map(entry, _) = ty else { return false };
+    matches!(entry.data_type(), DataType::Struct(fields) if fields.first().is_some_and(|key| *key.data_type() == DataType::Binary))
+}
+
 fn is_id(expr: &Expr, schema: &DFSchema) -> bool {
     field_of(expr, schema).is_some_and(|field| is_uuid(&field) && is_text(field.data_type()))
 }
@@ -133,6 +139,9 @@ impl ExprPlanner for TypedRewrites {
         let field_access = match field_access {
             GetFieldAccess::NamedStructField { name } if document => {
                 return Ok(PlannerResult::Planned(self.call("json_get", vec![expr, lit(name)])?));
+            }
+            GetFieldAccess::NamedStructField { name } if has_binary_keys(&type_of(&expr, schema)) => {
+                GetFieldAccess::NamedStructField { name: name.cast_to(&DataType::Binary)? }
             }
             GetFieldAccess::ListIndex { key } if document => return Ok(PlannerResult::Planned(self.call("json_get", vec![expr, *key])?)),
             GetFieldAccess::ListIndex { key } if list => GetFieldAccess::ListIndex { key: Box::new(self.subscript(*key, 0)?) },
