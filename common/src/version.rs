@@ -1,4 +1,8 @@
-//! Versions across tablets, and sets of time ranges.
+//! Versions across tablets, positions in change logs, and sets of time ranges.
+
+mod change_position;
+
+pub use change_position::{ChangePosition, LoggedChange};
 
 use crate::ids::Seq;
 use crate::key::KeyRange;

@@ -9,11 +9,13 @@
 //! - [`StageWorker`]: a process that executes query stages. The list of them is soft state of the leader.
 //! - [`Record`]: an entry of the replicated key-value store for tokens, policies and erasures.
 //! - [`erasure`]: the records of erasures that several roles read.
+//! - [`feed_holds`]: the records that keep history for change feeds.
 //! - [`CatalogChanges`]: the delta between two catalog versions.
 
 mod changes;
 mod cost;
 pub mod erasure;
+pub mod feed_holds;
 mod notices;
 mod pod;
 mod records;

@@ -12,11 +12,13 @@
 //! - `read`: merging iterators and MVCC visibility.
 //! - [`mod@arrow`]: scans that return Arrow record batches.
 //! - `compaction`: picks and runs compactions.
+//! - `change_log`: mutations in commit order, for change streams.
 //! - [`procedures`]: snapshots, clones, splits and merges.
 //! - [`mod@format`]: object names and codecs of durable data.
 //! - [`inspect`]: verifies and describes stored objects.
 
 pub mod arrow;
+mod change_log;
 mod codec;
 mod compaction;
 mod config;
@@ -50,7 +52,9 @@ pub use engine::{Engine, EngineUsage, remove_dead_wals};
 pub use failpoints::FAILPOINTS;
 pub use metrics::MetricsSnapshot;
 pub use store_requests::Requests;
-pub use tablet::{ArrowBatches, ChangeBatches, Ingest, KeySample, PackedBatches, RequestId, RowBatches, Tablet, TabletOpen, TabletStats};
+pub use tablet::{
+    ArrowBatches, ChangeBatches, ChangePage, Ingest, KeySample, PackedBatches, RequestId, RowBatches, Tablet, TabletOpen, TabletStats,
+};
 pub use wal::fence_log;
 
 #[cfg(test)]

@@ -68,6 +68,12 @@ impl TableAccess {
         Ok((wanted.keep_empty_rows || !row.cells.is_empty()).then_some(row))
     }
 
+    /// A text that differs between policies under which [`Self::enforce_on_row`] gives different results.
+    #[must_use]
+    pub fn fingerprint(&self) -> String {
+        format!("{:?}", (&self.granted, &self.masks, &self.filter))
+    }
+
     /// Masks a cell in place. `None` if it must be dropped.
     fn mask_cell(&self, cell: &mut Cell) -> Option<()> {
         let Some(id) = StoredQualifier::declared_id(&cell.qualifier) else {

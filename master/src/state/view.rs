@@ -4,9 +4,9 @@ use super::{ByTable, ClusterState, DerivedState, Step, Tablet, TabletProcedure, 
 use crate::entry::WHY_LOAD;
 use common::delta_sync::Part;
 use common::ids::{Incarnation, ProcedureId, Seq, ServerId, TableId, TabletId};
-use common::version::RangeSet;
+use common::version::{RangeSet, VersionMap};
 use imbl::OrdMap;
-use protocol::catalog::{self, Catalog, CatalogChanges, RefreshState};
+use protocol::catalog::{self, Catalog, CatalogChanges, RefreshState, feed_holds};
 use protocol::rpc::master::{DesiredTablet, SplitBy};
 use std::collections::BTreeSet;
 
@@ -166,6 +166,7 @@ pub fn touched(from: &ClusterState, to: &ClusterState, by_table: &ByTable) -> BT
     }
     let refresh_state: Vec<_> = tables.iter().flat_map(|id| from.derived.get(id).into_iter().chain(to.derived.get(id))).collect();
     tables.extend(refresh_state.iter().flat_map(|d| &d.inputs).map(|f| f.input));
+    tables.extend(differences(&from.records, &to.records).filter_map(|(key, _)| feed_holds::table_of(key)));
     touched.extend(tables.iter().flat_map(|table| by_table.tablets(*table)));
     for (id, _) in differences(&from.maintenance, &to.maintenance) {
         let procedure = to.maintenance.get(id).or_else(|| from.maintenance.get(id));
@@ -202,11 +203,14 @@ fn fences(state: &ClusterState, tablet: &Tablet) -> Vec<(ServerId, Incarnation, 
     ends.collect()
 }
 
-/// The oldest seq of a tablet that somebody still reads changes from: a follower of the table, or a run
+/// The oldest seq of a tablet that somebody still reads changes from: a follower of the table, a feed consumer, or a run
 /// that takes its difference against an older version of the table it writes.
 fn pin(state: &ClusterState, by_table: &ByTable, tablet: &Tablet) -> Option<Seq> {
     let followers = by_table.followers(tablet.table).filter_map(|id| state.derived.get(&id)).flat_map(|d| &d.inputs);
     let cursors = followers.filter(|f| f.input == tablet.table).map(|f| f.cursor.lowest(&tablet.range));
     let bases = state.claims.values().filter(|c| c.table == tablet.table).map(|c| c.base);
-    cursors.chain(bases).min()
+    let prefix = feed_holds::prefix_of(tablet.table);
+    let holds = state.records.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
+    let held = holds.filter_map(|(_, hold)| hold.parse::<VersionMap>().ok()).map(|version| version.lowest(&tablet.range));
+    cursors.chain(bases).chain(held).min()
 }

@@ -38,6 +38,7 @@ pub(super) async fn run(shared: Arc<Shared>, tablets: Arc<Tablets>) {
         if now.saturating_sub(looked) >= PERIODIC_COMPACTION_INTERVAL {
             looked = now;
             round += 1;
+            open_tablets(&tablets).iter().for_each(|t| t.trim_change_log_in_background());
             open_tablets(&tablets).iter().filter(|t| t.may_have_aged(round)).for_each(|t| t.compact_in_background());
         }
     }

@@ -8,12 +8,15 @@ use common::ids::{Epoch, FamilyId, Incarnation, RunId, SchemaVersion, Seq, Serve
 use common::key::KeyRange;
 use common::objects::SstableName;
 use common::time::Micros;
+use common::version::ChangePosition;
 use serde::{Deserialize, Serialize};
 
 /// Kind of a manifest.
 pub const MANIFEST_MAGIC: Magic = *b"STLM";
 /// Format version of manifests.
 pub const MANIFEST_FORMAT: u16 = 4;
+/// Format version of manifests that have a change log.
+const CHANGE_LOG_FORMAT: u16 = 5;
 
 /// `log_from` of a tablet that ended cleanly, with everything flushed.
 pub const NO_SEGMENT: u64 = u64::MAX;
@@ -139,6 +142,34 @@ pub struct StagedRef {
     pub sstables: Vec<SstableRef>,
 }
 
+/// The flushed part of a tablet's change log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeLogRef {
+    /// The files have every flushed change from this position on.
+    pub complete_from: ChangePosition,
+    /// SSTables whose keys are encoded positions, in any order.
+    pub files: Vec<SstableRef>,
+}
+
+impl ChangeLogRef {
+    pub(crate) fn empty(complete_from: ChangePosition) -> Self {
+        Self { complete_from, files: Vec::new() }
+    }
+
+    /// The union of two logs. It is complete where both are.
+    pub(crate) fn join(mut self, other: Self) -> Self {
+        self.files.extend(other.files);
+        self.files.sort_by_key(|file| file.name);
+        self.files.dedup_by_key(|file| file.name);
+        Self { complete_from: self.complete_from.max(other.complete_from), files: self.files }
+    }
+
+    /// The log as a manifest stores it. A table without a change stream keeps the older format.
+    pub(crate) fn stored(self, has_stream: bool) -> Option<Self> {
+        (has_stream || !self.files.is_empty()).then_some(self)
+    }
+}
+
 /// One version of a tablet's manifest.
 ///
 /// Invariants: `points` rise, `points < floor ≤ flushed`, `applied ≤ flushed`, `log_epoch ≤ epoch`; the seqs of all
@@ -184,6 +215,9 @@ pub struct Manifest {
     pub next_sstable: u64,
     /// Live SSTables, in any order.
     pub sstables: Vec<SstableRef>,
+    /// The change log of a table with a change stream. Format 5 appends it to the fields of format 4.
+    #[serde(skip)]
+    pub change_log: Option<ChangeLogRef>,
 }
 
 impl Manifest {
@@ -192,7 +226,10 @@ impl Manifest {
     /// # Errors
     /// `Internal` if it cannot be encoded.
     pub fn encode(&self) -> Result<Vec<u8>> {
-        envelope::encode(MANIFEST_MAGIC, MANIFEST_FORMAT, self)
+        match &self.change_log {
+            None => envelope::encode(MANIFEST_MAGIC, MANIFEST_FORMAT, self),
+            Some(log) => envelope::encode(MANIFEST_MAGIC, CHANGE_LOG_FORMAT, &(self, log)),
+        }
     }
 
     /// Reads a manifest.
@@ -200,7 +237,12 @@ impl Manifest {
     /// # Errors
     /// `Corrupt`, naming what does not fit.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
-        let manifest: Self = envelope::decode(MANIFEST_MAGIC, MANIFEST_FORMAT, bytes)?;
+        let manifest = if envelope::open(MANIFEST_MAGIC, bytes)?.0 == CHANGE_LOG_FORMAT {
+            let (manifest, log): (Self, ChangeLogRef) = envelope::decode(MANIFEST_MAGIC, CHANGE_LOG_FORMAT, bytes)?;
+            Self { change_log: Some(log), ..manifest }
+        } else {
+            envelope::decode(MANIFEST_MAGIC, MANIFEST_FORMAT, bytes)?
+        };
         manifest.check()?;
         Ok(manifest)
     }
@@ -211,9 +253,15 @@ impl Manifest {
         self.log_epoch > Epoch(0)
     }
 
-    /// All SSTables that it names: the live ones, and those of runs.
+    /// Its change log, or an empty one that begins after all flushed writes.
+    pub(crate) fn change_log_or_empty(&self) -> ChangeLogRef {
+        self.change_log.clone().unwrap_or_else(|| ChangeLogRef::empty(ChangePosition::after_commit(self.highest_timestamp, self.flushed)))
+    }
+
+    /// All SSTables that it names: the live ones, those of runs, and those of the change log.
     pub(crate) fn named(&self) -> impl Iterator<Item = SstableName> {
-        self.sstables.iter().chain(self.staged.iter().flat_map(|run| &run.sstables)).map(|s| s.name)
+        let changes = self.change_log.iter().flat_map(|log| &log.files);
+        self.sstables.iter().chain(self.staged.iter().flat_map(|run| &run.sstables)).chain(changes).map(|s| s.name)
     }
 
     /// All places where requests of this tablet are remembered.

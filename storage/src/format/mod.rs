@@ -15,7 +15,7 @@ mod rows;
 mod slice;
 
 pub use common::objects::SstableName;
-pub use manifest::{LogName, LogPart, MANIFEST_FORMAT, MANIFEST_MAGIC, Manifest, NO_SEGMENT, SstableRef, StagedRef};
+pub use manifest::{ChangeLogRef, LogName, LogPart, MANIFEST_FORMAT, MANIFEST_MAGIC, Manifest, NO_SEGMENT, SstableRef, StagedRef};
 pub use record::{DedupEntry, LogBody, LogRecord, Outcome, RECORD_FORMAT, RECORD_MAGIC};
 pub use row::{CellKind, Delete, StoredCell, StoredRow};
 pub(crate) use row::{combine, integer, integer_bytes, joined};

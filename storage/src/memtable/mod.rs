@@ -10,8 +10,10 @@
 //! - `entry`: row mutations with their seqs, and batches of them.
 //! - `versions`: the mutations of one row.
 //! - `cursor`: iterates in key order.
+//! - `commits`: the mutations in commit order, for a change stream.
 //! - `times`: the event times and seqs that were written.
 
+mod commits;
 mod cursor;
 mod entry;
 mod key;
@@ -19,6 +21,7 @@ mod row_map;
 mod times;
 mod versions;
 
+pub(crate) use commits::{Commit, Commits};
 pub(crate) use cursor::{Flushed, MemtableCursor};
 pub(crate) use entry::{Batch, Entry};
 pub(crate) use times::WrittenTimes;
@@ -52,6 +55,8 @@ pub(crate) struct Memtable {
     ranges: AtomicUsize,
     /// Held while a batch is noted, or the minutes are looked through.
     times: Mutex<WrittenTimes>,
+    /// Held while a batch is added, or one commit is read.
+    commits: Mutex<Commits>,
     bytes: AtomicUsize,
     count: AtomicUsize,
     first: AtomicU64,
@@ -70,6 +75,7 @@ impl Memtable {
             range_deletes: RwLock::default(),
             ranges: AtomicUsize::new(0),
             times: Mutex::default(),
+            commits: Mutex::default(),
             bytes: AtomicUsize::new(0),
             count: AtomicUsize::new(0),
             first: AtomicU64::new(u64::MAX),
@@ -136,6 +142,10 @@ impl Memtable {
     /// As far as its tablet has noted them, before it made the rows visible.
     pub(crate) fn times(&self) -> MutexGuard<'_, WrittenTimes> {
         self.times.lock()
+    }
+
+    pub(crate) fn commits(&self) -> MutexGuard<'_, Commits> {
+        self.commits.lock()
     }
 
     pub(crate) fn has_range_deletes(&self) -> bool {

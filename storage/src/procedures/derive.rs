@@ -107,7 +107,8 @@ impl Procedures {
     async fn begin_part(&self, parent: TabletId, part: &NewTablet, parts: &[NewTablet]) -> Result<()> {
         let found = self.pinned(&Referrer::Tablet(part.tablet), &Source::Tablet(parent)).await?;
         check_parts(&found, parts)?;
-        self.begin(Manifest { requests_from: found.remembering(), staged: staged_within(&found, &part.range), ..child(&found, part) }).await
+        let (staged, change_log) = (staged_within(&found, &part.range), found.change_log.clone());
+        self.begin(Manifest { requests_from: found.remembering(), staged, change_log, ..child(&found, part) }).await
     }
 
     /// Makes one tablet of two closed neighbours, given in key order, each with the epoch that ends its last owner. It
@@ -168,6 +169,7 @@ fn child(of: &Manifest, new: &NewTablet) -> Manifest {
         log_from: NO_SEGMENT,
         requests_from: Vec::new(),
         staged: Vec::new(),
+        change_log: None,
         next_sstable: 1,
         sstables: of.sstables.iter().filter_map(|s| s.within(&new.range)).collect(),
         ..of.clone()
@@ -201,7 +203,9 @@ fn joined(left: &Manifest, right: &Manifest, into: &NewTablet) -> Result<Manifes
     }
     let points = |m: &Manifest| SnapshotList::new(m.points.clone(), m.floor);
     let readable = points(left).meet(&points(right));
+    let has_change_log = left.change_log.is_some() || right.change_log.is_some();
     Ok(Manifest {
+        change_log: has_change_log.then(|| left.change_log_or_empty().join(right.change_log_or_empty())),
         flushed: left.flushed.max(right.flushed),
         floor: readable.floor(),
         points: readable.kept().to_vec(),

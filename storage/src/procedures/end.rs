@@ -31,7 +31,7 @@ impl Procedures {
             return Err(Error::fenced(format!("tablet {tablet}: epoch {epoch} is not above {}", found.epoch)));
         }
         if found.named().next().is_some() || found.epoch < epoch {
-            let empty = Manifest { epoch, sstables: Vec::new(), staged: Vec::new(), ..found };
+            let empty = Manifest { epoch, sstables: Vec::new(), staged: Vec::new(), change_log: None, ..found };
             ManifestStore::take(self.store.clone(), number, empty).await?;
         }
         self.pins.narrow(&Referrer::Tablet(tablet), &[]).await?;

@@ -22,7 +22,7 @@ impl Procedures {
         let referrer = Referrer::Snapshot { name: name.to_owned(), tablet };
         let source = self.pinned(&referrer, &Source::Tablet(tablet)).await?;
         // What no run has published is no part of any state.
-        let manifest = Manifest { staged: Vec::new(), ..source };
+        let manifest = Manifest { staged: Vec::new(), change_log: None, ..source };
         let path = names::snapshot(name, tablet);
         let kept = match create_if_absent(&self.store, &path, manifest.encode()?.into()).await? {
             Creation::Created => manifest,

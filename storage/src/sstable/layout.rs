@@ -89,6 +89,11 @@ impl Layout {
         }
     }
 
+    /// The same sizes, for opaque keys and values.
+    pub(crate) fn untyped(&self) -> Self {
+        Self { kinds: Arc::default(), keys: KeyParts::default(), ..*self }
+    }
+
     /// Small blocks and no declared columns.
     #[cfg(test)]
     pub(crate) fn small(block_bytes: usize) -> Self {

@@ -12,6 +12,7 @@ mod read;
 mod state;
 mod write;
 
+pub use read::change_log::ChangePage;
 pub use read::key_samples::KeySample;
 pub(crate) use state::inner::Inner;
 pub use write::ingest::Ingest;

@@ -132,6 +132,7 @@ fn manifest_bytes_are_as_released() {
         deletes: 1,
     };
     let manifest = Manifest {
+        change_log: None,
         table: TableId(5),
         tablet: TabletId(9),
         range: KeyRange::new("a", None),

@@ -15,10 +15,13 @@ use crate::format::{LogBody, LogName, LogPart, LogRecord, Manifest, NO_SEGMENT, 
 use crate::manifest::ManifestStore;
 use crate::memtable::Memtable;
 use crate::procedures::{self, Referrer};
+use crate::read::Sources;
 use crate::shared::Shared;
 use crate::slice::Slicer;
 use crate::sstable::Layout;
 use crate::tablet::TabletOpen;
+use crate::tablet::maintenance::change_log::flush_changes;
+use crate::tablet::state::change_files::ChangeFiles;
 use crate::tablet::state::commit_queue::CommitQueue;
 use crate::tablet::state::hot_rows::HotRows;
 use crate::tablet::state::inner::{Inner, Status};
@@ -106,7 +109,7 @@ async fn replay(shared: &Shared, logs: &dyn LogSource, open: &TabletOpen, taken:
         let LogPart { log, tablet, epoch } = *part;
         inherited.push(logs.records(LogNeed { log, part: (tablet, epoch), from: NO_SEGMENT, fence: None }).await?);
     }
-    Replayed::read(taken, records, inherited, shared.config.clock.as_ref()).await
+    Replayed::read(taken, records, inherited, shared.config.clock.as_ref(), open.table.spec.change_stream.is_some()).await
 }
 
 /// Deletes the request ids that the previous owner saved. This server's WAL has them now. What stays is deleted with the tablet.
@@ -154,6 +157,7 @@ fn first_manifest(shared: &Shared, open: &TabletOpen) -> Manifest {
         staged: Vec::new(),
         next_sstable: 1,
         sstables: Vec::new(),
+        change_log: None,
     }
 }
 
@@ -192,8 +196,13 @@ fn check_taking(shared: &Shared, open: &TabletOpen, found: &Manifest) -> Result<
 /// Runs steps 3 to 5 of the takeover.
 async fn start_serving(shared: &Arc<Shared>, open: &TabletOpen, mut manifest: ManifestStore, mut replayed: Replayed) -> Result<Arc<Inner>> {
     let mut next = manifest_for_own_wal(shared, open, manifest.current(), &mut replayed);
-    let flushed = flush(shared, open, &replayed.memtable, &mut next).await?;
+    let numbers = Arc::new(AtomicU64::new(next.next_sstable));
+    let flushed = flush(shared, open, &replayed.memtable, target(shared, open, &next, &numbers)).await?;
     next.sstables.extend(flushed.into_iter().chain(std::mem::take(&mut replayed.ingested)));
+    let inputs = || (Sources { memtables: Vec::new(), sstables: open_sstables(shared, &next) }, target(shared, open, &next, &numbers));
+    let changes = flush_changes(shared, &open.table, &replayed.memtable, inputs).await?;
+    next.change_log = manifest.current().change_log_or_empty().join(changes).stored(open.table.spec.change_stream.is_some());
+    next.next_sstable = numbers.load(Ordering::Acquire);
     let carried = carried_over(open, &mut replayed)?;
     if carried.count > 0 {
         shared.log.append(carried).await.map_err(|_| Error::unavailable("the log has ended"))??;
@@ -256,11 +265,14 @@ fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, repla
     let snapshots = Snapshots::new(config.snapshot_retention, config.change_retention);
     snapshots.set_tail(now, open.pin);
     snapshots.note(now, visible);
+    let mut change_files = ChangeFiles::default();
+    change_files.update(shared, &current.change_log_or_empty());
     let state = State {
         generation: 0,
         active: Memtable::new(),
         frozen: Vec::new(),
-        sstables: current.sstables.iter().map(|entry| SstHandle(Sst::open(shared, entry.clone()))).collect(),
+        sstables: open_sstables(shared, current),
+        change_files,
         readable: SnapshotList::new(current.points.clone(), current.floor),
         known: open.table.clone().into(),
     };
@@ -282,6 +294,7 @@ fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, repla
         hot: HotRows::default(),
         snapshots,
         flushing: tokio::sync::Mutex::default(),
+        trimming: tokio::sync::Mutex::default(),
         compacting: tokio::sync::RwLock::default(),
         building: tokio::sync::RwLock::default(),
         compacted: Mutex::default(),
@@ -299,22 +312,27 @@ fn begin(shared: &Arc<Shared>, open: &TabletOpen, manifest: ManifestStore, repla
     })
 }
 
-/// Writes what was replayed; counts the names on.
-async fn flush(shared: &Arc<Shared>, open: &TabletOpen, table: &Arc<Memtable>, next: &mut Manifest) -> Result<Vec<SstableRef>> {
-    if table.is_empty() {
-        return Ok(Vec::new());
-    }
-    let (home, epoch) = (open.tablet, open.epoch);
-    let number = Arc::new(AtomicU64::new(next.next_sstable));
-    let counter = number.clone();
+fn open_sstables(shared: &Shared, manifest: &Manifest) -> Vec<SstHandle> {
+    manifest.sstables.iter().map(|entry| SstHandle(Sst::open(shared, entry.clone()))).collect()
+}
+
+/// The target of the SSTables that recovery writes. They take their numbers from `numbers`.
+fn target(shared: &Shared, open: &TabletOpen, next: &Manifest, numbers: &Arc<AtomicU64>) -> Target {
+    let (home, epoch, counter) = (open.tablet, open.epoch, numbers.clone());
     let names: Names = Arc::new(move || SstableName { home, epoch, number: counter.fetch_add(1, Ordering::AcqRel) });
     let days_from = compaction::months_until(next.sstables.iter().map(|s| &s.slice));
     let slicer = Slicer::new(&open.table, shared.config.clock.now(), days_from);
     let (store, layout) = (shared.config.store.clone(), Arc::new(Layout::new(&shared.config, &open.table)));
-    let target = Target { store, layout, names, slicer, file_bytes: u64::MAX, warm: None };
+    Target { store, layout, names, slicer, file_bytes: u64::MAX, warm: None }
+}
+
+/// Writes the replayed rows.
+async fn flush(shared: &Arc<Shared>, open: &TabletOpen, table: &Arc<Memtable>, target: Target) -> Result<Vec<SstableRef>> {
+    if table.is_empty() {
+        return Ok(Vec::new());
+    }
     let table = table.clone();
     let made = shared.pool.run(async move { compaction::flush(&table, target).await }).await?;
-    next.next_sstable = number.load(Ordering::Acquire);
     let bytes = made.iter().map(|o| o.finished.size).sum();
     shared.metrics.flushes.add(1);
     shared.metrics.flush_bytes_written.add(bytes);

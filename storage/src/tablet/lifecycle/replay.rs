@@ -28,6 +28,7 @@ pub(crate) struct Replayed {
     pub(crate) visible: Seq,
     pub(crate) highest: Micros,
     pub(crate) shapes: Shapes,
+    has_change_stream: bool,
 }
 
 impl Replayed {
@@ -41,8 +42,9 @@ impl Replayed {
         mut records: RecordStream,
         inherited: Vec<RecordStream>,
         clock: &dyn Clock,
+        has_change_stream: bool,
     ) -> Result<Self> {
-        let mut this = Self::of(manifest);
+        let mut this = Self::of(manifest, has_change_stream);
         while let Some((segment, record)) = records.try_next().await? {
             this.record(manifest, segment, record);
         }
@@ -57,7 +59,7 @@ impl Replayed {
         Ok(this)
     }
 
-    fn of(manifest: &Manifest) -> Self {
+    fn of(manifest: &Manifest, has_change_stream: bool) -> Self {
         Self {
             memtable: Memtable::new(),
             ingested: Vec::new(),
@@ -68,13 +70,14 @@ impl Replayed {
             visible: manifest.flushed,
             highest: manifest.highest_timestamp,
             shapes: Shapes::default(),
+            has_change_stream,
         }
     }
 
     /// Forgets everything but request ids.
     fn restart(&mut self, manifest: &Manifest) {
         let (remembered, highest) = (std::mem::take(&mut self.remembered), self.highest);
-        *self = Self { remembered, highest, ..Self::of(manifest) };
+        *self = Self { remembered, highest, ..Self::of(manifest, self.has_change_stream) };
     }
 
     fn stage(&mut self, run: RunId, part: u32, content: Part, segment: u64) {
@@ -82,6 +85,11 @@ impl Replayed {
             self.staged_bytes += content.weight();
             self.staged_bytes -= self.staged.add(run, part, content, segment).map_or(0, |replaced| replaced.weight());
         }
+    }
+
+    fn insert(&self, batch: Batch, time: Micros, segment: u64) {
+        self.memtable.commits().add_rows(time, &batch, self.has_change_stream);
+        self.memtable.insert(batch, segment);
     }
 
     fn record(&mut self, manifest: &Manifest, segment: u64, record: LogRecord) {
@@ -93,27 +101,30 @@ impl Replayed {
                 // A batch enters a memtable whole: it is flushed whole or not at all.
                 if above {
                     rows.share(&self.shapes);
-                    self.memtable.insert(Batch::rising(record.first, timestamp, rows), segment);
+                    self.insert(Batch::rising(record.first, timestamp, rows), timestamp, segment);
                     self.visible = record.last;
                 }
             }
             LogBody::Conditional { timestamp, row, .. } => {
                 self.highest = self.highest.max(timestamp);
                 if let Some(row) = row.filter(|_| above) {
-                    self.memtable.insert(Batch::at(record.last, &[row]), segment);
+                    self.insert(Batch::at(record.last, &[row]), timestamp, segment);
                     self.visible = record.last;
                 }
             }
             LogBody::DeleteRange { timestamp, range, .. } => {
                 self.highest = self.highest.max(timestamp);
                 if above {
-                    self.memtable.insert_range_delete(RangeDelete { range, seq: record.last }, segment);
+                    let delete = RangeDelete { range, seq: record.last };
+                    self.memtable.commits().add_range(timestamp, &delete, self.has_change_stream);
+                    self.memtable.insert_range_delete(delete, segment);
                     self.visible = record.last;
                 }
             }
             LogBody::Ingest { timestamp, sstables, .. } => {
                 self.highest = self.highest.max(timestamp);
                 if above {
+                    self.memtable.commits().skip(self.highest, record.last);
                     self.ingested.extend(sstables.into_iter().map(|s| s.numbered(record.last)));
                     self.visible = record.last;
                 }

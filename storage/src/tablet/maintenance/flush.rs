@@ -6,8 +6,9 @@
 //! 2. The manifest references it before the memtable is dropped and the WAL may be trimmed.
 //! 3. An SSTable is deleted only when no manifest references it.
 
+use super::change_log::flush_changes;
 use crate::compaction::{self, Output, SnapshotList};
-use crate::format::{Manifest, NO_SEGMENT};
+use crate::format::{ChangeLogRef, Manifest, NO_SEGMENT};
 use crate::memtable::Memtable;
 use crate::metrics::FLUSH_SECONDS;
 use crate::sstable::Warm;
@@ -56,10 +57,13 @@ impl Inner {
         let started = Instant::now();
         let warm = Warm { cache: self.shared.reader.cache.clone(), rows: true, partitions: true };
         let outputs = self.write_table(&frozen.table, Some(warm)).await?;
+        let inputs = || (self.state().sources_of(None), self.target(u64::MAX, None));
+        let changes = flush_changes(&self.shared, &self.table(), &frozen.table, inputs).await?;
         let new = self.open_outputs(&outputs, 0);
         let entries: Vec<_> = new.iter().map(|sst| sst.entry.clone()).collect();
         self.shared.metrics.flush_bytes_written.add(entries.iter().map(|e| e.size).sum());
         let edit = |m: &mut Manifest| {
+            m.change_log = Some(m.change_log_or_empty().join(changes));
             m.sstables.extend(entries);
             m.sstables.extend(frozen.ingested().iter().cloned());
             m.flushed = m.flushed.max(frozen.upto);
@@ -136,7 +140,11 @@ impl Inner {
         let mut store = self.manifest.lock().await;
         self.check_serving()?;
         let mut next = store.current().clone();
+        // The read view knows where the log is complete even if no manifest has stored that yet.
+        next.change_log.get_or_insert_with(|| ChangeLogRef::empty(self.state().change_files.complete_from.clone()));
         edit(&mut next);
+        let change_log = next.change_log_or_empty();
+        next.change_log = change_log.clone().stored(self.state().has_change_stream());
         next.log_from = self.log_needed(flushing);
         next.highest_timestamp = self.numbering.lock().highest;
         next.schema_version = self.table().schema_version;
@@ -160,6 +168,7 @@ impl Inner {
         self.log_from.store(log_from, Ordering::Release);
         self.change_state(|state| {
             state.readable = readable;
+            state.change_files.update(&self.shared, &change_log).iter().for_each(|file| file.0.retire(self.id, self.epoch));
             install(state);
         });
         self.update_level0_count();

@@ -3,9 +3,11 @@
 //! - `flush`: writes memtables to SSTables.
 //! - `compact`: runs compactions and installs their results.
 //! - `wal_rewrite`: copies a small tablet's records to the WAL tail, so that old segments can be trimmed.
+//! - `change_log`: writes, merges and expires the files of the change log.
 //! - `purge`: removes deleted data physically.
 //! - `hooks`: entry points for the engine's background loops.
 
+pub(super) mod change_log;
 pub(super) mod compact;
 pub(super) mod flush;
 pub(super) mod hooks;

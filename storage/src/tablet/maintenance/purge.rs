@@ -23,6 +23,7 @@ impl Inner {
         if self.manifest.lock().await.current().flushed < horizon {
             return Err(Error::unavailable(format!("tablet {} has not reached seq {horizon} yet", self.id)));
         }
+        self.purge_change_log(horizon).await?;
         self.snapshots.expire_below(horizon);
         let old: Vec<_> = self.state().sstables.iter().map(|sstable| Arc::downgrade(&sstable.0)).collect();
         self.compact_together().await?;

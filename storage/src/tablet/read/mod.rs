@@ -4,9 +4,11 @@
 //! - `scan`: scans at a snapshot, and reads of changes.
 //! - `scan_parts`: the key ranges of a parallel scan.
 //! - `preload`: loads indexes and filters before reads need them.
+//! - `change_log`: pages of the change log.
 //! - `changed_times`: the event-time ranges that changed.
 //! - `key_samples`: the distribution of bytes over keys.
 
+pub(super) mod change_log;
 pub(super) mod changed_times;
 pub(super) mod key_samples;
 pub(super) mod point;

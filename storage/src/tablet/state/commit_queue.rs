@@ -6,6 +6,7 @@ use crate::memtable::{Batch, Entry, Versions};
 use crate::range_delete::RangeDelete;
 use bytes::Bytes;
 use common::ids::{RunId, Seq};
+use common::time::Micros;
 use std::collections::{HashMap, VecDeque, hash_map};
 
 /// Runs published together, and their version.
@@ -42,6 +43,7 @@ pub(crate) struct Pending {
     pub(crate) ticket: u64,
     /// The log holds it in this segment or a later one.
     pub(crate) log_from: u64,
+    pub(crate) commit_time: Micros,
     pub(crate) effect: Effect,
     /// Bytes taken from the budget (memtables for a write, staged rows for a stage).
     pub(crate) reserved: usize,
@@ -76,14 +78,14 @@ impl CommitQueue {
         self.staged_bytes
     }
 
-    pub(crate) fn push(&mut self, log_from: u64, effect: Effect, reserved: usize) -> u64 {
+    pub(crate) fn push(&mut self, log_from: u64, commit_time: Micros, effect: Effect, reserved: usize) -> u64 {
         self.next_ticket += 1;
         if let (Some(index), Effect::Write(batch)) = (&mut self.by_key, &effect) {
             batch.entries.iter().for_each(|entry| add(index, entry));
         }
         self.ranges += usize::from(matches!(effect, Effect::DeleteRange(_)));
         self.ingests += usize::from(matches!(effect, Effect::Ingest { .. }));
-        self.pending.push_back(Pending { ticket: self.next_ticket, log_from, effect, reserved });
+        self.pending.push_back(Pending { ticket: self.next_ticket, log_from, commit_time, effect, reserved });
         self.next_ticket
     }
 

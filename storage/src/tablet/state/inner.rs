@@ -1,7 +1,7 @@
 //! Shared state of an open tablet, and the locks that guard it.
 //!
 //! The synchronous locks are taken in the order `numbering`, `queue`, `changing`, and are never held across an await.
-//! The async locks are taken before those, in the order `building`, `flushing`, `compacting`, `manifest`.
+//! The async locks are taken before those, in the order `building`, `flushing`, `trimming`, `compacting`, `manifest`.
 
 use super::commit_queue::CommitQueue;
 use super::hot_rows::HotRows;
@@ -65,6 +65,8 @@ pub(crate) struct Inner {
     pub(crate) hot: HotRows,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) flushing: tokio::sync::Mutex<()>,
+    /// Held while files of the change log are replaced.
+    pub(crate) trimming: tokio::sync::Mutex<()>,
     /// Shared by compactions of single slices; whoever needs all of them at rest holds it alone.
     pub(crate) compacting: tokio::sync::RwLock<()>,
     /// Shared by ingests while they write; who closes the tablet holds it alone, so that none writes after.

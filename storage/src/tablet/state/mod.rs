@@ -3,6 +3,7 @@
 //! - `inner`: owns the state and defines the lock order.
 //! - `read_view`: the current memtables, SSTables and schema.
 //! - `sstable_handle`: reference-counted SSTables.
+//! - `change_files`: the open files of the change log.
 //! - `sequencer`, `visible_seq`: assign seqs and timestamps, and publish the newest readable seq.
 //! - `snapshots`: the seqs that readers still use.
 //! - `commit_queue`: WAL appends that are not yet applied.
@@ -12,6 +13,7 @@
 //! - `memory_reservation`: memory held by writes in progress.
 //! - `validate`: checks the rows of a write.
 
+pub(super) mod change_files;
 pub(super) mod commit_queue;
 pub(super) mod hot_rows;
 pub(super) mod inner;

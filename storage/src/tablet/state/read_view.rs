@@ -1,18 +1,17 @@
 //! Read view, like RocksDB's `SuperVersion`: the memtables, SSTables and table schema as one immutable value that is replaced atomically.
 
-use super::sstable_handle::Sst;
+use super::change_files::ChangeFiles;
+pub(crate) use super::sstable_handle::SstHandle;
 use crate::arrow::ProjectionCache;
 use crate::compaction::SnapshotList;
 use crate::event_time::EventTimes;
 use crate::format::{SstableName, SstableRef};
 use crate::memtable::Memtable;
 use crate::read::{Rules, Sources, rules};
-use crate::sstable::Reader;
 use common::ids::Seq;
 use common::schema::Table;
 use common::time::Micros;
 use std::borrow::Cow;
-use std::ops::Deref;
 use std::sync::Arc;
 
 /// The table's schema and the data derived from it. It is replaced together with the read view.
@@ -74,32 +73,18 @@ pub(crate) struct State {
     pub(crate) frozen: Vec<Frozen>,
     /// In any order; those too that were ingested after some frozen memtable, and are listed with it.
     pub(crate) sstables: Vec<SstHandle>,
+    pub(crate) change_files: ChangeFiles,
     /// Which seqs can be read.
     pub(crate) readable: SnapshotList,
     /// The table as last set.
     pub(crate) known: TableInfo,
 }
 
-/// An SSTable as a source of reads.
-#[derive(Clone, Debug)]
-pub(crate) struct SstHandle(pub(crate) Arc<Sst>);
-
-impl Deref for SstHandle {
-    type Target = Reader;
-
-    fn deref(&self) -> &Reader {
-        &self.0
-    }
-}
-
-impl SstHandle {
-    /// Whether a row with this event time may lie in it.
-    pub(crate) fn may_hold(&self, time: Micros) -> bool {
-        self.0.entry.event_times.is_none_or(|(low, high)| low <= time && time <= high)
-    }
-}
-
 impl State {
+    pub(crate) fn has_change_stream(&self) -> bool {
+        self.known.table.spec.change_stream.is_some()
+    }
+
     /// Those that rows of these event times may lie in.
     pub(crate) fn sources_of(&self, times: Option<&EventTimes>) -> Sources<SstHandle> {
         let sstables = self.sstables.iter().filter(|s| times.is_none_or(|times| times.meet(s.0.entry.event_times)));

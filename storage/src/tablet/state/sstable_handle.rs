@@ -6,6 +6,7 @@ use crate::shared::{Retired, Shared};
 use crate::sstable::{Fresh, Reader};
 use common::ids::{Epoch, TabletId};
 use common::key::KeyRange;
+use common::time::Micros;
 use std::collections::HashMap;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -80,11 +81,30 @@ impl Drop for Sst {
     }
 }
 
+/// An SSTable as a source of reads.
+#[derive(Clone, Debug)]
+pub(crate) struct SstHandle(pub(crate) Arc<Sst>);
+
+impl Deref for SstHandle {
+    type Target = Reader;
+
+    fn deref(&self) -> &Reader {
+        &self.0
+    }
+}
+
+impl SstHandle {
+    /// Whether a row with this event time may lie in it.
+    pub(crate) fn may_hold(&self, time: Micros) -> bool {
+        self.0.entry.event_times.is_none_or(|(low, high)| low <= time && time <= high)
+    }
+}
+
 /// What the manifest says of a new SSTable.
 pub(crate) fn reference(output: &Output, level: u32, range: &KeyRange) -> SstableRef {
     let (finished, p) = (&output.finished, &output.finished.properties);
     // An upper bound above the last event time tells writers that a cell of this SSTable may shadow theirs.
-    let marker = output.event_times.filter(|_| output.late_cells).map(|(_, last)| common::time::Micros(last.0.saturating_add(1)));
+    let marker = output.event_times.filter(|_| output.late_cells).map(|(_, last)| Micros(last.0.saturating_add(1)));
     SstableRef {
         name: finished.name,
         level: if output.low { 0 } else { level },

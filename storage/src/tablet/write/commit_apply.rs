@@ -10,6 +10,7 @@ use crate::tablet::state::sstable_handle::FreshSstables;
 use crate::tablet::state::staging::Taken;
 use crate::wal::{Durable, EncodedRecords};
 use common::ids::{RunId, Seq};
+use common::time::Micros;
 use common::{Error, Result};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -77,9 +78,9 @@ fn outcome<T, E>(durable: std::result::Result<Result<T>, E>) -> Result<()> {
 
 impl Inner {
     /// Hands records to the log. Under the numbering lock, so that the log's order is the queue's.
-    pub(crate) fn submit(&self, _: &mut Sequencer, records: EncodedRecords, effect: Effect, reserved: usize) -> (u64, Durable) {
+    pub(crate) fn submit(&self, numbering: &mut Sequencer, records: EncodedRecords, effect: Effect, reserved: usize) -> (u64, Durable) {
         let log_from = self.shared.log.newest();
-        let ticket = self.queue.lock().push(log_from, effect, reserved);
+        let ticket = self.queue.lock().push(log_from, numbering.highest, effect, reserved);
         (ticket, self.shared.log.append(records))
     }
 
@@ -131,7 +132,8 @@ impl Inner {
     }
 
     fn take_effect(&self, queue: &mut CommitQueue, pending: Pending) {
-        let Pending { log_from, effect, reserved, .. } = pending;
+        let Pending { log_from, commit_time, effect, reserved, .. } = pending;
+        self.log_change(commit_time, &effect);
         match effect {
             Effect::Write(batch) => {
                 let (last, bytes) = (batch.last().unwrap_or_default(), batch.bytes);
@@ -163,6 +165,17 @@ impl Inner {
                 self.show_versions(queue, &versions, log_from);
                 queue.logged = versions.last().map_or(queue.logged, |(_, version)| *version);
             }
+        }
+    }
+
+    /// Adds a durable write to the change log. The caller holds the queue's lock, so the memtable is not frozen meanwhile.
+    fn log_change(&self, time: Micros, effect: &Effect) {
+        let state = self.state.load();
+        match effect {
+            Effect::Write(batch) => state.active.commits().add_rows(time, batch, state.has_change_stream()),
+            Effect::DeleteRange(delete) => state.active.commits().add_range(time, delete, state.has_change_stream()),
+            Effect::Ingest { seq, .. } => state.active.commits().skip(time, *seq),
+            Effect::Note | Effect::Stage { .. } | Effect::Drop { .. } | Effect::Apply { .. } => {}
         }
     }
 
