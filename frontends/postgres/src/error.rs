@@ -54,17 +54,16 @@ pub(crate) mod state {
 }
 
 /// The engine reports every mistake in a query as `InvalidArgument`. The first phrase in its message decides the SQLSTATE.
-const PHRASES: [(&str, &[&str]); 16] = [
+const PHRASES: [(&str, &[&str]); 18] = [
     (state::SYNTAX_ERROR, &["syntax error", "exactly one statement", "different number of columns"]),
     (state::UNDEFINED_COLUMN, &["no field named"]),
     (state::UNDEFINED_PARAMETER, &["placeholder"]),
     (state::UNDEFINED_OBJECT, &["unsupported sql type"]),
     ("42702", &["ambiguous reference"]),
     ("42803", &["group by", "aggregate function"]),
-    (
-        "42883",
-        &["invalid function", "no function matches", "operator does not exist", "cannot coerce", "cannot infer common", "does not take"],
-    ),
+    ("42883", &["invalid function", "no function matches", "does not exist", "cannot coerce", "cannot infer common"]),
+    (state::DATATYPE_MISMATCH, &["non-boolean predicate"]),
+    ("42P10", &["column out of bounds"]),
     ("21000", &["more than one row"]),
     ("22012", &["division by zero"]),
     ("2201B", &["regular expression"]),

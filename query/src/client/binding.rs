@@ -1,6 +1,6 @@
 //! Parameter binding: replaces the placeholders of a syntax tree by typed literals. Values never pass through the SQL parser.
 
-use super::options::{Argument, Constant};
+use super::options::{Argument, Constant, PostgresOptions};
 use super::types::{PgType, Scalar};
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{
@@ -39,25 +39,27 @@ pub(super) fn bind(statement: &mut Statement, arguments: &[Option<Argument>]) {
     }
 }
 
-/// Rewrites two forms that PostgreSQL's drivers send: `'\x00'::bytea`, and functions qualified with `pg_catalog`.
-pub(super) fn rewrite_driver_syntax(statement: &mut Statement) {
+/// Replaces `version()` and `current_setting('name')` by their values.
+pub(super) fn bind_server_functions(statement: &mut Statement, options: &PostgresOptions) {
     let Some(query) = query_of(statement) else { return };
     let ControlFlow::<Infallible>::Continue(()) = ast::visit_expressions_mut(query, |expr| {
-        match expr {
-            Expr::Function(call) if matches!(&call.name.0[..], [schema, _] if schema.to_string() == "pg_catalog") => {
-                call.name.0.remove(0);
-            }
-            Expr::Cast { expr: operand, data_type: DataType::Bytea, .. } => {
-                if let Expr::Value(ast::ValueWithSpan { value: Value::SingleQuotedString(text), .. }) = &**operand
-                    && text.starts_with("\\x")
-                {
-                    **operand = scalar(Scalar::Bytea, Some(text));
-                }
-            }
-            _ => {}
+        if let Some(value) = server_value(expr, options) {
+            *expr = Expr::value(Value::SingleQuotedString(value));
         }
         ControlFlow::Continue(())
     });
+}
+
+fn server_value(expr: &Expr, options: &PostgresOptions) -> Option<String> {
+    let Expr::Function(ast::Function { name, args: ast::FunctionArguments::List(list), .. }) = expr else { return None };
+    match (name.to_string().to_ascii_lowercase().as_str(), list.args.as_slice()) {
+        ("version", []) => Some(options.version.clone()),
+        ("current_setting", [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(Expr::Value(setting))), ..]) => {
+            let setting = setting.value.clone().into_string()?;
+            options.settings.iter().find(|(name, _)| name.eq_ignore_ascii_case(&setting)).map(|(_, value)| value.clone())
+        }
+        _ => None,
+    }
 }
 
 struct Binder<'a>(&'a [Option<Argument>]);
@@ -115,7 +117,7 @@ fn literal(Argument { ty, value }: &Argument) -> Expr {
 }
 
 /// Text and small integers have no cast, because some functions take only a plain literal.
-fn scalar(ty: Scalar, text: Option<&str>) -> Expr {
+pub(super) fn scalar(ty: Scalar, text: Option<&str>) -> Expr {
     let Some(text) = text else { return cast(Expr::value(Value::Null), sql_type(ty)) };
     let (number, string) = (|| Expr::value(Value::Number(text.to_owned(), false)), || Expr::value(Value::SingleQuotedString(text.into())));
     match ty {

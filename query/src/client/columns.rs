@@ -21,7 +21,21 @@ pub(super) struct Label {
 pub(super) fn labels(statement: &Statement) -> Vec<Option<Label>> {
     let Statement::Statement(statement) = statement else { return Vec::new() };
     let ast::Statement::Query(query) = &**statement else { return Vec::new() };
-    select_list(&query.body).iter().map(label).collect()
+    match function_column(&query.body) {
+        Some(name) => vec![Some(Label { name, written: None, is_computed: true })],
+        None => select_list(&query.body).iter().map(label).collect(),
+    }
+}
+
+/// The column of `SELECT * FROM f(…)` has the function's name, if it is the only one.
+fn function_column(body: &SetExpr) -> Option<String> {
+    let select = body.as_select()?;
+    let ([SelectItem::Wildcard(_)], [from]) = (&select.projection[..], &select.from[..]) else { return None };
+    match &from.relation {
+        ast::TableFactor::Table { name, args: Some(_), alias: None, .. } => name.0.last()?.as_ident().map(normalized),
+        ast::TableFactor::UNNEST { alias: None, .. } => Some("unnest".to_owned()),
+        _ => None,
+    }
 }
 
 fn select_list(mut body: &SetExpr) -> &[SelectItem] {
@@ -44,6 +58,11 @@ fn label(item: &SelectItem) -> Option<Label> {
     Some(Label { name, written: written_type(expr), is_computed: !matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_)) })
 }
 
+/// The name of a column, or `None` for a wildcard.
+pub(super) fn item_name(item: &SelectItem) -> Option<String> {
+    label(item).map(|label| label.name)
+}
+
 fn written_type(expr: &Expr) -> Option<PgType> {
     match expr {
         Expr::Cast { data_type, .. } => PgType::named(&data_type.to_string()),
@@ -52,7 +71,7 @@ fn written_type(expr: &Expr) -> Option<PgType> {
     }
 }
 
-fn normalized(name: &Ident) -> String {
+pub(super) fn normalized(name: &Ident) -> String {
     if name.quote_style.is_some() { name.value.clone() } else { name.value.to_ascii_lowercase() }
 }
 
@@ -93,7 +112,7 @@ fn fallback_name(expr: &Expr) -> String {
     match expr {
         Expr::Nested(expr) => fallback_name(expr),
         Expr::Cast { data_type, .. } | Expr::TypedString(ast::TypedString { data_type, .. }) => {
-            let written = without_modifier(&data_type.to_string()).replace("[]", "");
+            let written = without_modifier(&data_type.to_string()).replace("[]", "").replace("pg_catalog.", "");
             let known = PgType::named(&written).filter(|ty| ty.scalar != Scalar::Text);
             known.map_or(written, |ty| format!("{:?}", ty.scalar)).to_lowercase()
         }

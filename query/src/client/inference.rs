@@ -89,6 +89,7 @@ impl Inference {
                     self.assign(operand, operand_type(*op, type_of(other, schema)));
                 }
             }
+            Expr::Cast(cast) => self.assign(&cast.expr, Some(PgType::of_field(&cast.field))),
             Expr::Between(range) => self.unify([&*range.expr, &*range.low, &*range.high], schema),
             Expr::InList(list) => self.unify([&*list.expr].into_iter().chain(&list.list), schema),
             Expr::InSubquery(search) => {
@@ -118,6 +119,10 @@ impl Inference {
             (name, args) if UNIFORM_FUNCTIONS.contains(&name) => self.unify(args, schema),
             ("array_has" | "array_position" | "array_append" | "array_remove", [list, element]) => {
                 self.assign(element, type_of(list, schema).map(|ty| ty.scalar.into()));
+            }
+            ("jsonb_contains", documents) => documents.iter().for_each(|document| self.assign(document, Some(Scalar::Jsonb.into()))),
+            ("json_get_path" | "json_get_path_text" | "jsonb_exists_any" | "jsonb_exists_all" | "jsonb_delete_path", [_, names]) => {
+                self.assign(names, Some(PgType { scalar: Scalar::Text, is_array: true }));
             }
             ("date_bin" | "time_bucket", [width, times @ ..]) => {
                 self.assign(width, Some(Scalar::Interval.into()));
@@ -194,8 +199,6 @@ fn operand_type(op: Operator, other: Option<PgType>) -> Option<PgType> {
     let scalar = match (op, other.map(|other| other.scalar)) {
         (Operator::And | Operator::Or, _) => Scalar::Bool,
         (Operator::StringConcat, _) => Scalar::Text,
-        (Operator::Plus, Some(Scalar::Timestamp | Scalar::Timestamptz | Scalar::Time)) => Scalar::Interval,
-        (Operator::Plus, Some(Scalar::Date)) => Scalar::Int4,
         (Operator::Multiply | Operator::Divide, Some(Scalar::Interval)) => Scalar::Float8,
         _ => return other,
     };

@@ -2,16 +2,19 @@
 //!
 //! - `options` holds the settings and the arguments. `types` maps Arrow types to PostgreSQL's.
 //! - `binding` replaces parameters by literals before planning, so a statement gets the plan that it would get with literals.
+//! - `driver_syntax` and `untyped` adapt what drivers generate to the planner.
 //! - `inference` finds the types of parameters.
 //! - `columns` gives result columns the names and types that PostgreSQL gives them.
 //! - `statement` has the entry points. They plan user SQL, so they belong in a query worker.
 
 mod binding;
 mod columns;
+mod driver_syntax;
 mod inference;
 mod options;
 mod statement;
 mod types;
+mod untyped;
 
 pub use options::{Argument, Constant, Pins, PostgresOptions, StatementOptions, pins_of};
 pub use statement::Description;

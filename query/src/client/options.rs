@@ -26,6 +26,10 @@ pub struct PostgresOptions {
     pub user: String,
     /// The value of `current_database()`.
     pub database: String,
+    /// The value of `version()`.
+    pub version: String,
+    /// The names and values for `current_setting`.
+    pub settings: Vec<(String, String)>,
     /// The datasets in which an unqualified table is looked up.
     pub search_path: Vec<String>,
     /// A name that `AT TIME ZONE` accepts.

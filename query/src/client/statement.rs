@@ -1,10 +1,11 @@
 //! The entry points that describe and run a driver's statement.
 
-use super::binding;
 use super::columns::{self, Label};
 use super::inference::Inference;
 use super::options::{Argument, Constant, PINS_KEY, PostgresOptions, StatementOptions};
 use super::types::{PgType, Scalar};
+use super::untyped::UntypedOperands;
+use super::{binding, driver_syntax};
 use crate::distributed::{self, Tasks, set_tasks};
 use crate::error::from_datafusion;
 use crate::session::{Sql, plan_read};
@@ -13,6 +14,7 @@ use common::{Error, ErrorKind, Result};
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::common::ScalarValue;
+use datafusion::execution::FunctionRegistry;
 use datafusion::execution::session_state::SessionState;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::SendableRecordBatchStream;
@@ -130,14 +132,16 @@ impl<'a> Planner<'a> {
         }
         let mut values = engine.session_values();
         if let Some(PostgresOptions { user, database, search_path, .. }) = postgres {
+            session.register_expr_planner(Arc::new(UntypedOperands)).map_err(|e| from_datafusion(&e))?;
             values = SessionValues { user, database, schema: search_path.first().map_or(values.schema, String::as_str) };
         }
         Ok(Self { sql, session, versions, values, postgres })
     }
 
     fn bind(&self, statement: &mut Statement, arguments: &[Option<Argument>]) {
-        if self.postgres.is_some() {
-            binding::rewrite_driver_syntax(statement);
+        if let Some(postgres) = self.postgres {
+            driver_syntax::rewrite(statement, &postgres.database);
+            binding::bind_server_functions(statement, postgres);
         }
         binding::bind(statement, arguments);
         pgsql::bind_session(statement, &self.values);

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Semaphore;
 
 /// Catalog queries that run at once. Further ones wait.
-static THREADS: Semaphore = Semaphore::const_new(16);
+static THREADS: Semaphore = Semaphore::const_new(8);
 
 /// Stops the thread of a query whose future is dropped.
 struct StopOnDrop(Arc<AtomicBool>);

@@ -1,6 +1,7 @@
 //! The calls of a session to its gateway. Each call that reads or writes rows checks the token, the rights and the quotas.
 //!
-//! `client` has the identity and resolves names. `queries`, `catalog` and `writes` make the calls. `relations` lists tables for the catalogs.
+//! `client` has the identity and resolves names. `queries`, `catalog` and `writes` make the calls.
+//! `relations` lists tables for the catalogs.
 
 mod catalog;
 mod client;

@@ -23,6 +23,8 @@ impl Backend {
         Ok(PostgresOptions {
             user: self.user.clone(),
             database: self.database.clone(),
+            version: pg_catalog::version(),
+            settings: settings.all(),
             search_path: settings.search_path.clone(),
             time_zone: settings.get("TimeZone")?.to_owned(),
             ..PostgresOptions::default()

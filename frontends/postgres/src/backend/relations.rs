@@ -45,10 +45,14 @@ fn relation(catalog: &Catalog, caller: &Caller, table: &Arc<Table>) -> Option<Re
     let writable = table.kind == TableKind::Raw && caller.require_on(Right::Write, &table.name).is_ok();
     let visible = caller.redacted(table).filter(|_| writable || caller.read(table).is_ok())?;
     let (schema, name) = table.name.split_once('.')?;
-    let fields = visible.arrow_schema().fields().clone();
+    let artifact = catalog.definition(&table.name).and_then(|definition| Artifact::from_document(&definition.document).ok());
+    let (sql, descriptions) = artifact.map(|artifact| (artifact.sql, artifact.column_descriptions)).unwrap_or_default();
+    let access = caller.read(table).ok().flatten();
+    let fields = access.map_or_else(|| visible.arrow_schema(), |access| access.schema().clone()).fields().clone();
     let columns = fields.iter().map(|field| {
         let Column { name, oid, modifier, .. } = field.as_ref().into();
         let comment = visible.spec.notes.get(&name).and_then(|note| note.description.clone());
+        let comment = comment.or_else(|| descriptions.iter().find(|(column, _)| *column == name).map(|(_, text)| text.clone()));
         pg_catalog::Column { name, type_oid: oid, type_modifier: modifier, not_null: !field.is_nullable(), comment }
     });
     // With a hidden key part, the visible ones are not unique.
@@ -56,15 +60,10 @@ fn relation(catalog: &Catalog, caller: &Caller, table: &Arc<Table>) -> Option<Re
     Some(Relation {
         schema: schema.to_owned(),
         name: name.to_owned(),
-        view_definition: table.spec.is_view().then(|| view_sql(catalog, caller, table).unwrap_or_default()),
+        view_definition: table.spec.is_view().then(|| caller.require_inspect(&table.name).map(|()| sql).unwrap_or_default()),
         comment: visible.spec.description.clone(),
         columns: columns.collect(),
         primary_key: if table.key.is_empty() { vec![0] } else { parts.unwrap_or_default() },
         writable,
     })
-}
-
-fn view_sql(catalog: &Catalog, caller: &Caller, view: &Table) -> Option<String> {
-    caller.require_inspect(&view.name).ok()?;
-    Some(Artifact::from_document(&catalog.definition(&view.name)?.document).ok()?.sql)
 }
