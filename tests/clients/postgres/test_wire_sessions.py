@@ -137,3 +137,24 @@ def test_connection_limit_idle_transactions_and_shutdown(binary: str, tmp_path: 
         for connection in (idle, abandoned, busy):
             connection.close()
         wait_for("the exit", lambda: not server.process.is_running())
+
+
+def test_a_writer_without_read_access_learns_nothing(secured: Stele) -> None:
+    table = create(secured)
+    secured.apply({"access/wire.yaml": f"roles: {{wire_writer: {{grants: [{{on: {table}, rights: [write]}}]}}}}"})
+    with connect(secured.pg_as(secured.token("walt", "wire_writer"))) as db:
+        db.execute(f"insert into {table} (id) values (1), (2)")
+        assert db.execute(f"delete from {table} where id in (1, 98, 99)").rowcount == 3
+        for query in (f"select n from {table} where id = 2", f"insert into {table} values ((select count(*) from crm.users))"):
+            assert failure(db, query) == "42501", query
+    assert secured.rest.sql(f"select id from {table}") == [[2]]
+
+
+def test_lookups_are_audited_and_count_against_quotas(secured: Stele) -> None:
+    lookup = "select card from crm.users where id = 'ann'"
+    secured.rest.call("PUT", "/v1/auth/quotas/principal/quinn", {"concurrency": 1})
+    with connect(secured.pg_as(secured.token("quinn", "admin"))) as db:
+        db.execute(lookup)
+        assert secured.rest.sql("select object from system.audit where principal = 'quinn' and kind = 'read'") == [["crm.users"]]
+        db.execute("begin; declare c cursor for select * from generate_series(1, 100000000000); fetch c")
+        assert failure(db, lookup) == "53000"
