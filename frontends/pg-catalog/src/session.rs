@@ -8,6 +8,12 @@ pub const SERVER_VERSION: &str = "15.0";
 /// [`SERVER_VERSION`] in the form of the setting `server_version_num`.
 pub const SERVER_VERSION_NUM: &str = "150000";
 
+/// The value of `version()`. Clients parse the first two words.
+#[must_use]
+pub fn version() -> String {
+    format!("PostgreSQL {SERVER_VERSION} (Stele {}) on {}, {}-bit", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH, usize::BITS)
+}
+
 /// The state of a connection when a statement starts.
 #[derive(Clone, Debug, Default)]
 pub struct Session {

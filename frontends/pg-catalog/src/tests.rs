@@ -32,6 +32,7 @@ fn other_statements_are_left_to_the_query_engine() {
         "select 'from pg_class' from shop.orders where day > date '2026-01-01'",
         "with pg_class as (select 1) select * from pg_class",
         "select current_user, date_trunc('day', now())",
+        "select current_user, now()::date",
         "insert into shop.orders values (current_user)",
     ] {
         assert!(prepare(sql, &[]).is_none(), "{sql}");

@@ -10,15 +10,11 @@ from support.programs import run
 
 
 def _install(script: str) -> str:
-    return run(
-        "bash", "-ec", f"source .ci/tools.sh; {script}", env=os.environ, cwd=ROOT
-    )
+    return run("bash", "-ec", f"source .ci/tools.sh; {script}", env=os.environ, cwd=ROOT)
 
 
 def newest_psql() -> Path:
-    return Path(
-        _install("conda_packages psql postgresql=18 >&2; command -v psql").strip()
-    )
+    return Path(_install("conda_packages psql postgresql=18 >&2; command -v psql").strip())
 
 
 def old_jdbc_driver() -> Path:
@@ -33,15 +29,5 @@ def superset_python() -> Path:
     if not folder.exists():
         run(sys.executable, "-m", "venv", folder)
     requirements = Path(__file__).with_name("superset-requirements.txt")
-    run(
-        folder / "bin/python",
-        "-m",
-        "pip",
-        "install",
-        "--quiet",
-        "--no-compile",
-        "--requirement",
-        requirements,
-        env=os.environ,
-    )
+    run(folder / "bin/python", "-m", "pip", "install", "--quiet", "--no-compile", "--requirement", requirements, env=os.environ)
     return folder / "bin/python"

@@ -30,7 +30,7 @@ columns:
 """,
     "sources/order.yaml": "{name: shop.order, key: [user: string], columns: {Mixed Case: int64}}",
     "sources/staff.yaml": "{name: hr.staff, key: [id: int64], columns: {name: string}}",
-    "models/paid.yaml": "{name: shop.paid, kind: view, sql: 'select id, total from shop.orders where paid'}",
+    "derived/paid.yaml": "{name: shop.paid, kind: view, sql: 'select id, total from shop.orders where paid'}",
 }
 
 DDL = """
@@ -38,11 +38,11 @@ create schema shop;
 create schema hr;
 create table shop.orders (
     region text, id bigint, total numeric(12, 2), weight float8, paid boolean, placed timestamptz, due date, receipt bytea,
-    details jsonb, token uuid, delay interval, labels text[], scores float8[], primary key (region, id));
+    details jsonb, token uuid, delay interval, labels text[], scores float8[], attrs jsonb, primary key (region, id));
 comment on table shop.orders is 'One row for each order';
 comment on column shop.orders.total is 'Gross, in the buyer''s currency';
-create table shop."order" ("user" text primary key, "Mixed Case" bigint);
-create table hr.staff (id bigint primary key, name text);
+create table shop."order" ("user" text primary key, "Mixed Case" bigint, attrs jsonb);
+create table hr.staff (id bigint primary key, name text, attrs jsonb);
 create view shop.paid as select id, total from shop.orders where paid;
 """
 
@@ -57,10 +57,6 @@ class Twins:
     def same(self, observe: Callable[[Postgres], Result]) -> Result:
         """Asserts that both servers give one result, and returns it."""
         expected, actual = observe(self.postgres), observe(self.stele)
-        lines = [
-            pformat(result, width=1000).splitlines() for result in (expected, actual)
-        ]
-        assert actual == expected, "\n".join(
-            unified_diff(lines[0], lines[1], "PostgreSQL", "Stele", n=1)
-        )
+        lines = [pformat(result, width=1000).splitlines() for result in (expected, actual)]
+        assert actual == expected, "\n".join(unified_diff(lines[0], lines[1], "PostgreSQL", "Stele", n=1))
         return expected

@@ -11,9 +11,7 @@ from support.postgres import Postgres
 
 
 @pytest.fixture(scope="session")
-def shop(
-    binary: str, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[servers.Stele]:
+def shop(binary: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[servers.Stele]:
     with servers.up(binary, tmp_path_factory.mktemp("catalog")) as server:
         server.apply(PROJECT)
         yield server
@@ -23,9 +21,7 @@ def shop(
 def twins(shop: servers.Stele, postgres: Postgres) -> Twins:
     with psycopg.connect(postgres.url, autocommit=True) as connection:
         connection.execute("create role stele superuser login")
-        connection.execute(
-            "create database stele owner stele template template0 locale 'C'"
-        )
+        connection.execute("create database stele owner stele template template0 locale 'C'")
     twin = replace(postgres, user="stele", database="stele")
     with psycopg.connect(twin.url) as connection:
         connection.execute(DDL)

@@ -119,3 +119,6 @@ from (values (array['', 'NULL', null, 'q"\'])) v(a);
 
 -- arithmetic
 select current_user, (786438 - 4) >> 16 & 65535, -7 / 2, 7 % 3, 2.5, -0.00125, 1.5::float8 * 2, abs(-3), 3000000000 + 1, '1'::bool;
+
+-- system functions beside a table
+select split_part(version(), ' ', 1), current_setting('max_index_keys'), current_database()::text, count(*) from hr.staff;

@@ -57,37 +57,21 @@ def test_psql_prints_the_same_descriptions(twins: Twins, psql: Path) -> None:
 
 
 def test_the_other_psql_commands_succeed(twins: Twins, psql: Path) -> None:
-    commands = [
-        *OTHER_COMMANDS.split(),
-        "dt+ shop.*",
-        "d+ shop.paid",
-        "sv shop.paid",
-        "d pg_class",
-    ]
-    output = run_script(
-        psql, twins.stele, "".join(f"\\{command}\n" for command in commands)
-    )
+    commands = [*OTHER_COMMANDS.split(), "dt+ shop.*", "d+ shop.paid", "sv shop.paid", "d pg_class"]
+    output = run_script(psql, twins.stele, "".join(f"\\{command}\n" for command in commands))
     assert "One row for each order" in output
     assert "CREATE OR REPLACE VIEW shop.paid" in output
 
 
 @pytest.mark.parametrize("driver", ["psycopg", "psycopg2"])
 def test_sqlalchemy_2_reflects(twins: Twins, driver: str) -> None:
-    facts = twins.same(
-        lambda server: reflect(
-            server.url.replace("postgresql:", f"postgresql+{driver}:")
-        )
-    )
+    facts = twins.same(lambda server: reflect(server.url.replace("postgresql:", f"postgresql+{driver}:")))
     assert "NUMERIC(precision=12, scale=2)" in "".join(facts)
 
 
 @pytest.mark.long
 def test_sqlalchemy_1_reflects(twins: Twins) -> None:
-    assert "orders_pkey" in twins.same(
-        lambda server: run(
-            superset_python(), Path(__file__).with_name("reflect.py"), server.url
-        )
-    )
+    assert "orders_pkey" in twins.same(lambda server: run(superset_python(), Path(__file__).with_name("reflect.py"), server.url))
 
 
 @pytest.mark.long
@@ -96,11 +80,7 @@ def test_jdbc_metadata(twins: Twins, driver: str) -> None:
     source = ROOT / "tests/clients/java/CatalogMetadata.java"
 
     def metadata(server: Postgres) -> str:
-        return (
-            java(source, server.jdbc_url)
-            if driver == "current"
-            else run("java", "-cp", old_jdbc_driver(), source, server.jdbc_url)
-        )
+        return java(source, server.jdbc_url) if driver == "current" else run("java", "-cp", old_jdbc_driver(), source, server.jdbc_url)
 
     assert "COLUMN_NAME=id KEY_SEQ=2 PK_NAME=orders_pkey" in twins.same(metadata)
 
@@ -108,17 +88,10 @@ def test_jdbc_metadata(twins: Twins, driver: str) -> None:
 def test_psycopg_fetches_types(twins: Twins) -> None:
     def fetch(server: Postgres) -> list[object]:
         with psycopg.connect(server.url) as connection:
-            types = [
-                TypeInfo.fetch(connection, name)
-                for name in ["hstore", "double precision", "jsonb"]
-            ]
+            types = [TypeInfo.fetch(connection, name) for name in ["hstore", "double precision", "jsonb"]]
             row_type = CompositeInfo.fetch(connection, "hr.staff")
             assert row_type
-            return [
-                *(info and (info.oid, info.array_oid, info.regtype) for info in types),
-                row_type.field_names,
-                row_type.field_types,
-            ]
+            return [*(info and (info.oid, info.array_oid, info.regtype) for info in types), row_type.field_names, row_type.field_types]
 
     assert twins.same(fetch)[0] is None
 
@@ -126,9 +99,7 @@ def test_psycopg_fetches_types(twins: Twins) -> None:
 def test_asyncpg_introspects_array_types(twins: Twins) -> None:
     async def fetch(server: Postgres) -> list[object]:
         connection = await asyncpg.connect(server.url)
-        await connection.set_type_codec(
-            "money", schema="pg_catalog", encoder=str, decoder=str
-        )
+        await connection.set_type_codec("money", schema="pg_catalog", encoder=str, decoder=str)
         sql = "select conkey, $2::float8[], null::inet[] from pg_constraint where conname = any($1) order by conname limit $3"
         statement = await connection.prepare(sql)
         rows = await statement.fetch(["orders_pkey", "staff_pkey"], [1.5, None], 1)
@@ -136,8 +107,4 @@ def test_asyncpg_introspects_array_types(twins: Twins) -> None:
         await connection.close()
         return [*map(tuple, rows), *described]
 
-    assert twins.same(lambda server: asyncio.run(fetch(server)))[0] == (
-        [1, 2],
-        [1.5, None],
-        None,
-    )
+    assert twins.same(lambda server: asyncio.run(fetch(server)))[0] == ([1, 2], [1.5, None], None)

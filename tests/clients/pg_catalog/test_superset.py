@@ -15,41 +15,11 @@ WTF_CSRF_ENABLED = False
 TALISMAN_ENABLED = False
 """
 ORDERS = [
-    {
-        "region": "eu",
-        "id": 1,
-        "total": "10.50",
-        "paid": True,
-        "placed": "2026-01-05T10:00:00Z",
-    },
-    {
-        "region": "eu",
-        "id": 2,
-        "total": "20.25",
-        "paid": True,
-        "placed": "2026-01-20T10:00:00Z",
-    },
-    {
-        "region": "eu",
-        "id": 3,
-        "total": "99.00",
-        "paid": False,
-        "placed": "2026-01-21T10:00:00Z",
-    },
-    {
-        "region": "us",
-        "id": 4,
-        "total": "5.00",
-        "paid": True,
-        "placed": "2026-02-01T00:00:00Z",
-    },
-    {
-        "region": "us",
-        "id": 5,
-        "total": "7.00",
-        "paid": True,
-        "placed": "2025-12-31T23:59:59Z",
-    },
+    {"region": "eu", "id": 1, "total": "10.50", "paid": True, "placed": "2026-01-05T10:00:00Z"},
+    {"region": "eu", "id": 2, "total": "20.25", "paid": True, "placed": "2026-01-20T10:00:00Z"},
+    {"region": "eu", "id": 3, "total": "99.00", "paid": False, "placed": "2026-01-21T10:00:00Z"},
+    {"region": "us", "id": 4, "total": "5.00", "paid": True, "placed": "2026-02-01T00:00:00Z"},
+    {"region": "us", "id": 5, "total": "7.00", "paid": True, "placed": "2025-12-31T23:59:59Z"},
 ]
 
 
@@ -58,38 +28,16 @@ def epoch_millis(day: str) -> float:
 
 
 @pytest.mark.long
-def test_superset_lists_tables_and_runs_a_chart_query(
-    shop: Stele, tmp_path: Path
-) -> None:
+def test_superset_lists_tables_and_runs_a_chart_query(shop: Stele, tmp_path: Path) -> None:
     shop.rest.ingest("shop.orders", ORDERS)
     (tmp_path / "config.py").write_text(CONFIG)
-    env = {
-        "SUPERSET_HOME": str(tmp_path),
-        "SUPERSET_CONFIG_PATH": str(tmp_path / "config.py"),
-    }
-    seen = json.loads(
-        run(
-            superset_python(),
-            Path(__file__).with_name("superset_session.py"),
-            shop.pg.url,
-            env=env,
-        ).splitlines()[-1]
-    )
+    env = {"SUPERSET_HOME": str(tmp_path), "SUPERSET_CONFIG_PATH": str(tmp_path / "config.py")}
+    seen = json.loads(run(superset_python(), Path(__file__).with_name("superset_session.py"), shop.pg.url, env=env).splitlines()[-1])
     assert {"shop", "hr"} <= set(seen["schemas"])
     assert seen["tables"] == {"order": "table", "orders": "table", "paid": "view"}
-    assert seen["key"] == ["region", "id"]
+    assert seen["columns"][:3] == [["region", "TEXT"], ["id", "BIGINT"], ["total", "NUMERIC(12, 2)"]]
     assert seen["chart"] == [
-        {
-            "month": epoch_millis("2026-01-01"),
-            "region": "eu",
-            "revenue": 30.75,
-            "count": 2,
-        },
-        {
-            "month": epoch_millis("2026-02-01"),
-            "region": "us",
-            "revenue": 5.0,
-            "count": 1,
-        },
+        {"month": epoch_millis("2026-01-01"), "region": "eu", "revenue": 30.75, "count": 2},
+        {"month": epoch_millis("2026-02-01"), "region": "us", "revenue": 5.0, "count": 1},
     ]
     assert seen["sql_lab"] == [{"n": 5}]

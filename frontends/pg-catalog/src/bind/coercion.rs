@@ -53,6 +53,10 @@ impl Binder {
         Ok(match &expr.op {
             _ if is_identity(expr.ty, ty) => Expr { ty, ..expr },
             Op::Constant(value) if !needs_context => Expr::constant(casts::to_scalar(value, ty)?, ty),
+            // Failing now, not during execution, lets the query engine take `select current_user, now()::date`.
+            Op::Call(_) if expr.ty == types::TIMESTAMPTZ && !types::is_string(ty) => {
+                return Err(Error::unsupported("a cast of a timestamp"));
+            }
             _ => Expr::new(Op::Cast, vec![expr], ty),
         })
     }

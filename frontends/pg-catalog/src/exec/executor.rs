@@ -23,8 +23,8 @@ pub(crate) struct Executor<'a> {
     pub(super) current: Vec<Option<Row>>,
     /// By query, for those that read no outer slot.
     pub(super) results: Vec<Option<Arc<Table>>>,
-    /// The results of casts that read no slot, by the address of their operand in the plan.
-    pub(super) constant_casts: HashMap<usize, Value>,
+    /// The results of costly expressions that read no slot, by their address in the plan.
+    pub(super) constants: HashMap<usize, Value>,
     pub(super) catalogs: HashMap<Oid, Arc<Table>>,
     pub(super) working_tables: HashMap<Slot, Arc<Table>>,
     depth: usize,
@@ -33,8 +33,8 @@ pub(crate) struct Executor<'a> {
 impl<'a> Executor<'a> {
     pub(crate) fn new(plan: &'a Plan, snapshot: &'a Snapshot, context: Context<'a>, parameters: Vec<Value>) -> Self {
         let (current, results) = (vec![None; plan.slot_count], vec![None; plan.queries.len()]);
-        let (constant_casts, catalogs, working_tables) = Default::default();
-        Self { context, plan, snapshot, parameters, current, results, constant_casts, catalogs, working_tables, depth: 0 }
+        let (constants, catalogs, working_tables) = Default::default();
+        Self { context, plan, snapshot, parameters, current, results, constants, catalogs, working_tables, depth: 0 }
     }
 
     /// Runs one level of recursion within the limits of depth and time.

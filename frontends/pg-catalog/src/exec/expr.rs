@@ -30,7 +30,7 @@ impl Executor<'_> {
             Op::Parameter(index) => Ok(this.parameters[*index].clone()),
             Op::Column(slot, index) => Ok(this.current[*slot].as_ref().map_or(Value::Null, |row| row[*index].clone())),
             Op::Call(function) => this.eval_all(args).and_then(|values| function.call(&mut this.context, &values)),
-            Op::Cast => this.cast(expr),
+            Op::Cast => this.once(expr, |this| this.eval(&args[0]).and_then(|value| casts::cast(&mut this.context, &value, expr.ty))),
             Op::Logical(quantifier) => combine(*quantifier, args.iter().map(|arg| this.eval(arg))),
             Op::Case => this.case(args),
             Op::Coalesce => {
@@ -39,7 +39,7 @@ impl Executor<'_> {
             Op::Record(names) => Ok(Value::Record(Arc::new((names.clone(), this.eval_row(args)?.to_vec())))),
             Op::Field(index) => Ok(this.eval(&args[0])?.items().get(*index).into()),
             Op::Quantified(function, quantifier) => this.quantified(function, *quantifier, args),
-            Op::Subquery(kind, query) => this.subquery(*kind, *query, args),
+            Op::Subquery(kind, query) => this.once(expr, |this| this.subquery(*kind, *query, args)),
         })
     }
 
@@ -64,14 +64,14 @@ impl Executor<'_> {
         Ok(true)
     }
 
-    /// An array literal or a `regclass` constant is parsed once, not for each row.
-    fn cast(&mut self, cast: &Expr) -> Result<Value> {
-        let key = cast.reads.is_empty().then(|| cast.args.as_ptr().addr());
-        if let Some(known) = key.and_then(|key| self.constant_casts.get(&key)) {
+    /// Reuses the value of an expression that reads no slot, such as an array literal or a `regclass` constant.
+    fn once(&mut self, expr: &Expr, compute: impl FnOnce(&mut Self) -> Result<Value>) -> Result<Value> {
+        let key = expr.reads.is_empty().then(|| std::ptr::from_ref(expr).addr());
+        if let Some(known) = key.and_then(|key| self.constants.get(&key)) {
             return Ok(known.clone());
         }
-        let value = self.eval(&cast.args[0]).and_then(|value| casts::cast(&mut self.context, &value, cast.ty))?;
-        self.constant_casts.extend(key.map(|key| (key, value.clone())));
+        let value = compute(self)?;
+        self.constants.extend(key.map(|key| (key, value.clone())));
         Ok(value)
     }
 

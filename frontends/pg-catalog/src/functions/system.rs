@@ -5,7 +5,7 @@ use super::signature::{Function, function};
 use crate::catalog::objects::ROLE;
 use crate::error::{Error, Result, UNDEFINED_OBJECT};
 use crate::limits::SETTING_CHANGES;
-use crate::session::{SERVER_VERSION, SettingChange};
+use crate::session::{SettingChange, version};
 use crate::types::{ANY, BOOL, FLOAT8, INET, INT4, INT8, NAME, NAME_ARRAY, OID, REGCLASS, TEXT, TIMESTAMPTZ, VOID};
 use crate::value::Value;
 use std::time::{Duration, Instant};
@@ -49,11 +49,6 @@ pub(super) const FUNCTIONS: &[Function] = &[
 
 fn unknown(_: &mut Context<'_>, _: &[Value]) -> Result<Value> {
     Ok(Value::Null)
-}
-
-/// Clients parse the first two words.
-fn version() -> String {
-    format!("PostgreSQL {SERVER_VERSION} (Stele {}) on {}, {}-bit", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH, usize::BITS)
 }
 
 fn current_setting(context: &mut Context<'_>, arguments: &[Value]) -> Result<Value> {
