@@ -2,7 +2,9 @@
 """Compares the time to read a table into pandas: from Stele by Flight SQL, and from PostgreSQL by psycopg.
 
 Both servers hold the same rows and listen on loopback TCP. psycopg uses its C extension and binary results, and the garbage collector
-is off, which favours it. The two data frames are compared. Run it with the Python of tests/clients, which has the drivers.
+is off, which favours it. PostgreSQL's rows are frozen, and Stele's are compacted. The two data frames are compared.
+
+Run it with the Python of tests/clients, which has the drivers.
 """
 
 import argparse
@@ -115,6 +117,8 @@ def main() -> None:
             flush=True,
         )
         load_postgres(connection, table)
+        measure("Stele, before compaction", lambda: pd.read_sql(SELECT, adbc), 1)
+        stele.cli("admin", "compact", "public.events")
         ours, our_frame = measure(
             "Stele, Flight SQL", lambda: pd.read_sql(SELECT, adbc), options.rounds
         )

@@ -5,10 +5,12 @@
 //!
 //! - `handle` is the [`Frontend`], and `client` authenticates sessions.
 //! - `statements` describes, runs and cancels SQL. `worker` is its counterpart in a query worker, and `wire` has their messages.
-//! - `plain_types` converts results to Arrow types that all clients read, and `results` decodes them in the gateway.
+//! - `plain_types` converts results to Arrow types that all clients read, and `coalesce` joins their small batches.
+//! - `results` decodes them in the gateway.
 //! - `writes` writes rows.
 
 mod client;
+mod coalesce;
 mod handle;
 mod plain_types;
 mod results;

@@ -1,5 +1,6 @@
 //! The routes of a query worker that plan and run the statements of drivers, with the rights of the gateway's client.
 
+use super::coalesce::coalesce;
 use super::plain_types::{plain_batch, plain_schema};
 use super::wire::{self, Call, broken};
 use crate::app::App;
@@ -63,11 +64,12 @@ async fn run(sql: Arc<Sql>, call: Call) -> Result<Body> {
 fn encode(batches: SendableRecordBatchStream) -> Result<impl Stream<Item = Result<Bytes>> + Send> {
     let schema = plain_schema(&batches.schema());
     let mut writer = StreamWriter::try_new(Vec::new(), &schema).map_err(broken)?;
+    let batches = coalesce(batches.map(move |batch| plain_batch(&batch.map_err(|e| from_datafusion(&e))?, &schema)).boxed());
     let mut last_length = 0;
     Ok(batches.map(Some).chain(stream::iter([None])).map(move |batch| {
         writer.get_mut().reserve(last_length);
         match batch {
-            Some(batch) => writer.write(&plain_batch(&batch.map_err(|e| from_datafusion(&e))?, &schema)?).map_err(broken)?,
+            Some(batch) => writer.write(&batch?).map_err(broken)?,
             None => writer.finish().map_err(broken)?,
         }
         last_length = writer.get_ref().len();
