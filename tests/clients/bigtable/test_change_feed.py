@@ -12,51 +12,26 @@ from support.servers import Stele
 
 def create(server: Stele, name: str, rows: int = 0) -> str:
     table = f"feed.{name}"
-    server.apply(
-        {
-            f"sources/feed_{name}.yaml": f"{{name: {table}, key: [id: int64], columns: {{n: int64}}}}"
-        }
-    )
+    server.rest.post("/v1/tables", {"name": table, "key": [{"id": "int64"}], "columns": {"n": "int64"}})
     server.rest.ingest(table, [{"id": number, "n": 0} for number in range(rows)])
     return table
 
 
-def test_a_snapshot_is_of_one_version_and_later_passes_have_net_changes(
-    stele: Stele,
-) -> None:
+def test_a_snapshot_is_of_one_version_and_later_passes_have_net_changes(stele: Stele) -> None:
     table, rest = create(stele, "net", 2500), stele.rest
     feed = FeedReplica(rest, table, limit=1100)
     first = feed.read_page()
-    assert (len(first["changes"]), first["snapshot"], first["consistent"]) == (
-        1100,
-        True,
-        False,
-    )
-    rest.ingest(
-        table,
-        [
-            {"id": 1, "n": 0},
-            {"id": 2000, "n": 1},
-            {"id": 2000, "n": 2},
-            {"id": 9000, "n": 1},
-        ],
-    )
+    assert (len(first["changes"]), first["snapshot"], first["consistent"]) == (1100, True, False)
+    rest.ingest(table, [{"id": 1, "n": 0}, {"id": 2000, "n": 1}, {"id": 2000, "n": 2}, {"id": 9000, "n": 1}])
     rest.call("DELETE", f"/v1/tables/{table}/rows?from=2499&to=9999")
-    assert feed.finish_pass() == [
-        ("upsert", {"id": number, "n": 0}) for number in range(1100, 2500)
-    ]
-    assert feed.finish_pass() == [
-        ("upsert", {"id": 2000, "n": 2}),
-        ("delete", {"id": 2499}),
-    ]
+    assert feed.finish_pass() == [("upsert", {"id": number, "n": 0}) for number in range(1100, 2500)]
+    assert feed.finish_pass() == [("upsert", {"id": 2000, "n": 2}), ("delete", {"id": 2499})]
     assert feed.finish_pass() == []
     rest.call("DELETE", f"/v1/tables/{table}/rows?from=0&to=9999")
     assert len(feed.finish_pass()) == 2499 and not feed.rows
 
 
-def test_a_request_waits_for_a_change_and_its_page_can_be_repeated(
-    stele: Stele,
-) -> None:
+def test_a_request_waits_for_a_change_and_its_page_can_be_repeated(stele: Stele) -> None:
     table, rest = create(stele, "waits", 1), stele.rest
     path = f"/v1/tables/{table}/feed"
     start = rest.get(f"{path}?cursor=now")
@@ -70,24 +45,17 @@ def test_a_request_waits_for_a_change_and_its_page_can_be_repeated(
     assert rest.get(f"{path}?cursor={page['retry_cursor']}") == page
 
 
-def test_a_derived_table_gives_the_difference_between_published_versions(
-    stele: Stele,
-) -> None:
+def test_a_derived_table_gives_the_difference_between_published_versions(stele: Stele) -> None:
     table, rest = create(stele, "input", 3), stele.rest
     rest.ingest(table, [{"id": 1, "n": 1}, {"id": 2, "n": 2}])
     model = f"name: feed.counts\nstrategy: replace\nkey: {{unique: [n]}}\nsql: select n, count(*) as total from {table} group by n"
-    stele.apply({"models/feed_counts.yaml": model})
-    wait_for(
-        "the first version", lambda: len(rest.sql("select * from feed.counts")) == 3
-    )
+    stele.apply({"derived/feed_counts.yaml": model})
+    wait_for("the first version", lambda: len(rest.sql("select * from feed.counts")) == 3)
     feed = FeedReplica(rest, "feed.counts")
     first = feed.read_page()
     assert list(feed.rows.values()) == [{"n": n, "total": 1} for n in range(3)]
     rest.ingest(table, [{"id": 2, "n": 1}])
-    assert wait_for("the next version", feed.finish_pass) == [
-        ("upsert", {"n": 1, "total": 2}),
-        ("delete", {"n": 2}),
-    ]
+    assert wait_for("the next version", feed.finish_pass) == [("upsert", {"n": 1, "total": 2}), ("delete", {"n": 2})]
     assert feed.read_page()["version"] > first["version"]
 
 
@@ -101,32 +69,18 @@ row_policies: {feed.cards: {follower: "region = 'eu'"}}
     admin, fay = secured.rest, secured.rest_as(secured.token("fay", "follower"))
 
     def write(card: str, **regions: str) -> None:
-        admin.ingest(
-            "feed.cards",
-            [
-                {"id": key, "region": region, "card": card}
-                for key, region in regions.items()
-            ],
-        )
+        admin.ingest("feed.cards", [{"id": key, "region": region, "card": card} for key, region in regions.items()])
 
     write("11111142", stays="eu", leaves="eu", enters="us", hidden="us", deleted="us")
     feed = FeedReplica(fay, "feed.cards", limit=1, consumer="copy")
-    assert [row for _, row in feed.finish_pass()] == fay.get(
-        "/v1/tables/feed.cards/rows"
-    )["rows"]
+    assert [row for _, row in feed.finish_pass()] == fay.get("/v1/tables/feed.cards/rows")["rows"]
     write("22222242", stays="eu", leaves="us", enters="eu", hidden="us")
     admin.call("DELETE", "/v1/tables/feed.cards/rows?id=deleted")
-    assert feed.finish_pass() == [
-        ("upsert", fay.get("/v1/tables/feed.cards/row?id=enters")),
-        ("delete", {"id": "leaves"}),
-    ]
+    assert feed.finish_pass() == [("upsert", fay.get("/v1/tables/feed.cards/row?id=enters")), ("delete", {"id": "leaves"})]
     unrestricted = admin.get(f"{feed.path}?consumer=other")["cursor"]
     assert fay.get(f"{feed.path}/consumers")["consumers"] == ["copy@fay"]
     with pytest.raises(RestError, match="404"):
-        fay.call(
-            "DELETE",
-            f"{feed.path}/consumers/{admin.get(f'{feed.path}/consumers')['consumers'][1]}",
-        )
+        fay.call("DELETE", f"{feed.path}/consumers/{admin.get(f'{feed.path}/consumers')['consumers'][1]}")
     with pytest.raises(RestError, match="410"):
         fay.get(f"{feed.path}?cursor={unrestricted}")
     with pytest.raises(RestError, match="403"):
@@ -141,15 +95,7 @@ def test_bad_parameters_and_outdated_cursors_are_refused(stele: Stele) -> None:
     instance.create("t", "f", "g")
     path = f"/v1/tables/{instance.dataset}.t/feed"
     cursor = stele.rest.get(f"{path}?consumer=a")["cursor"]
-    for query in (
-        "limit=0",
-        "limit=x",
-        "wait=99",
-        "consumer=a/b",
-        "since=1",
-        "cursor=",
-        f"cursor={cursor[:-4]}",
-    ):
+    for query in ("limit=0", "limit=x", "wait=99", "consumer=a/b", "since=1", "cursor=", f"cursor={cursor[:-4]}"):
         with pytest.raises(RestError, match="returned 400"):
             stele.rest.get(f"{path}?{query}")
     stele.rest.call("DELETE", f"{path}/consumers/a")
@@ -166,10 +112,7 @@ def test_bad_parameters_and_outdated_cursors_are_refused(stele: Stele) -> None:
 @pytest.mark.long
 def test_only_a_named_consumer_outlasts_the_snapshot_retention(stele: Stele) -> None:
     tables, rest = [create(stele, "held", 1), create(stele, "unheld", 1)], stele.rest
-    held, unheld = (
-        FeedReplica(rest, tables[0], consumer="slow"),
-        FeedReplica(rest, tables[1]),
-    )
+    held, unheld = (FeedReplica(rest, tables[0], consumer="slow"), FeedReplica(rest, tables[1]))
     assert held.finish_pass() == unheld.finish_pass()
 
     def has_expired() -> bool:

@@ -23,34 +23,13 @@ from support.servers import Cluster
 
 
 def random_mutation(rng: random.Random) -> dict[str, Any]:
-    column = {
-        "family_name": rng.choice("fg"),
-        "column_qualifier": rng.choice([b"a", b"b", b"c"]),
-    }
+    column = {"family_name": rng.choice("fg"), "column_qualifier": rng.choice([b"a", b"b", b"c"])}
     time = rng.randrange(4) * 1000
-    counter = {
-        "family_name": "sum",
-        "column_qualifier": {"raw_value": b"n"},
-        "timestamp": {"raw_timestamp_micros": 0},
-    }
+    counter = {"family_name": "sum", "column_qualifier": {"raw_value": b"n"}, "timestamp": {"raw_timestamp_micros": 0}}
     kinds: list[dict[str, Any]] = [
-        {
-            "set_cell": {
-                **column,
-                "timestamp_micros": rng.choice([time, -1]),
-                "value": rng.randbytes(rng.randrange(200)),
-            }
-        },
+        {"set_cell": {**column, "timestamp_micros": rng.choice([time, -1]), "value": rng.randbytes(rng.randrange(200))}},
         {"add_to_cell": {**counter, "input": {"int_value": rng.randrange(1, 100)}}},
-        {
-            "delete_from_column": {
-                **column,
-                "time_range": {
-                    "start_timestamp_micros": time,
-                    "end_timestamp_micros": time * 2,
-                },
-            }
-        },
+        {"delete_from_column": {**column, "time_range": {"start_timestamp_micros": time, "end_timestamp_micros": time * 2}}},
         {"delete_from_family": {"family_name": column["family_name"]}},
         {"delete_from_row": {}},
     ]
@@ -62,23 +41,13 @@ def write_randomly(instance: Instance, rng: random.Random) -> None:
         return b"%03d" % rng.randrange(300)
 
     table = {"table_name": instance.path("t")}
-    entries = [
-        {
-            "row_key": key(),
-            "mutations": [random_mutation(rng) for _ in range(rng.randint(1, 3))],
-        }
-        for _ in range(10)
-    ]
+    entries = [{"row_key": key(), "mutations": [random_mutation(rng) for _ in range(rng.randint(1, 3))]} for _ in range(10)]
     append = {"family_name": "f", "column_qualifier": b"log", "append_value": b"x"}
     list(instance.data.mutate_rows({**table, "entries": entries}))
     instance.data.read_modify_write_row({**table, "row_key": key(), "rules": [append]})
-    instance.data.check_and_mutate_row(
-        {**table, "row_key": key(), "true_mutations": [random_mutation(rng)]}
-    )
+    instance.data.check_and_mutate_row({**table, "row_key": key(), "true_mutations": [random_mutation(rng)]})
     if rng.random() < 0.3:
-        instance.admin.drop_row_range(
-            {"name": instance.path("t"), "row_key_prefix": key()[:2]}
-        )
+        instance.admin.drop_row_range({"name": instance.path("t"), "row_key_prefix": key()[:2]})
 
 
 def faults(cluster: Cluster, table: str) -> list[Callable[[], None]]:
@@ -99,12 +68,8 @@ def faults(cluster: Cluster, table: str) -> list[Callable[[], None]]:
     ]
 
 
-@pytest.mark.parametrize(
-    "seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 6))]
-)
-def test_replays_equal_the_table_after_splits_moves_merges_and_kills(
-    cluster: Cluster, seed: int
-) -> None:
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 6))])
+def test_replays_equal_the_table_after_splits_moves_merges_and_kills(cluster: Cluster, seed: int) -> None:
     instance, rng = Instance(cluster), random.Random(seed)
     instance.create("t", column_families=FAMILIES, change_stream_config=ONE_DAY)
     table = f"{instance.dataset}.t"
@@ -128,7 +93,4 @@ def test_replays_equal_the_table_after_splits_moves_merges_and_kills(
     assert late.changes == eager.changes > 300
     feed.finish_pass()
     feed.finish_pass()
-    assert (
-        sorted(feed.rows.values(), key=lambda row: row["row_key"])
-        == cluster.rest.get(f"/v1/tables/{table}/rows")["rows"]
-    )
+    assert sorted(feed.rows.values(), key=lambda row: row["row_key"]) == cluster.rest.get(f"/v1/tables/{table}/rows")["rows"]

@@ -2,7 +2,7 @@
 
 use super::partitions::token_text;
 use crate::admin::wire::timestamp;
-use crate::v2::mutation::{AddToCell, DeleteFromColumn, DeleteFromFamily, DeleteFromRow, Mutation as Wire, SetCell};
+use crate::v2::mutation::{AddToCell, DeleteFromColumn, DeleteFromFamily, Mutation as Wire, SetCell};
 use crate::v2::read_change_stream_response::data_change::Type;
 use crate::v2::read_change_stream_response::mutation_chunk::ChunkInfo;
 use crate::v2::read_change_stream_response::{DataChange, MutationChunk};
@@ -24,7 +24,10 @@ const CLUSTER_ID: &str = "stele";
 /// The messages of one change. There are none if it touches only dropped or internal columns.
 pub fn messages(table: &Table, change: LoggedChange, cursor: &StreamCursor) -> Vec<DataChange> {
     let (mut messages, mut bytes) = (Vec::<DataChange>::new(), 0);
-    for chunk in change.mutations.into_iter().filter_map(|mutation| convert(table, mutation)).flat_map(chunks) {
+    // Google's Java client rejects `DeleteFromRow` in a stream, so a row delete becomes a delete of each family.
+    let deleted = if change.mutations.contains(&Mutation::DeleteRow) { &table.families[..] } else { &[] };
+    let mutations = deleted.iter().map(|family| Mutation::DeleteFamily { family: family.id }).chain(change.mutations);
+    for chunk in mutations.filter_map(|mutation| convert(table, mutation)).flat_map(chunks) {
         let size = chunk.encoded_len();
         match messages.last_mut() {
             Some(message) if bytes < CHUNK_BYTES => message.chunks.push(chunk),
@@ -94,7 +97,7 @@ fn convert(table: &Table, mutation: Mutation) -> Option<Wire> {
             })
         }
         Mutation::DeleteFamily { family } => Wire::DeleteFromFamily(DeleteFromFamily { family_name: name(family)? }),
-        Mutation::DeleteRow => Wire::DeleteFromRow(DeleteFromRow {}),
+        Mutation::DeleteRow => return None,
     })
 }
 
