@@ -10,7 +10,18 @@ from typing import Any
 
 import grpc
 import pytest
-from data_support import Cell, Message, Table, add, aggregate, chain, int64, interleave, put, rule
+from data_support import (
+    Cell,
+    Message,
+    Table,
+    add,
+    aggregate,
+    chain,
+    int64,
+    interleave,
+    put,
+    rule,
+)
 from support.programs import go_binary
 from support.servers import Stele
 
@@ -109,8 +120,8 @@ def emulator() -> Iterator[Any]:
 
 
 def comparable(cells: list[Cell]) -> object:
-    """The order of the cells, and their contents regardless of the order among copies."""
-    return [cell[:4] for cell in cells], sorted(cells)
+    """The order of the rows, the order within each family, and the contents. The API leaves the order of families open."""
+    return [cell.key for cell in cells], [cell[:4] for cell in sorted(cells, key=lambda cell: cell.family)], sorted(cells)
 
 
 @pytest.mark.parametrize("seed", range(8))

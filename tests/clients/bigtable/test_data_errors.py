@@ -9,7 +9,17 @@ from typing import Any
 
 import grpc
 import pytest
-from data_support import Message, Table, add, aggregate, chain, fails, interleave, put, rule
+from data_support import (
+    Message,
+    Table,
+    add,
+    aggregate,
+    chain,
+    fails,
+    interleave,
+    put,
+    rule,
+)
 from harness.rest import wait_for
 from support.servers import Stele, up
 

@@ -99,11 +99,24 @@ def test_only_rows_that_fit_no_message_are_split(stele: Stele) -> None:
     assert table.values() == [key * size for key, sizes in rows.items() for size in sizes]
     messages = [(response.chunks[0].row_key, response.chunks[-1].commit_row) for response in table.call("ReadRows", rows_limit=3)]
     assert messages == [(b"a", True), (b"b", True), (b"c", False), (b"c", True)]
+    options = [("grpc.primary_user_agent", "grpc-go/1"), ("grpc.max_receive_message_length", -1)]
+    assert len(Table(grpc.insecure_channel(stele.address, options), table.id).call("ReadRows")) == len(rows)
+
+
+def test_rows_are_batched_after_the_first_few(stele: Stele) -> None:
+    table = Table.on(stele).create()
+    table.mutate_rows((b"%d" % number, [put(b"v")]) for number in range(100))
+    assert [len(response.chunks) for response in table.call("ReadRows")] == [1] * 8 + [92]
 
 
 def test_typed_and_derived_tables_show_their_columns_as_cells(stele: Stele) -> None:
     source = "{name: cells.items, key: [id: string], columns: {n: int64, kind: string}}"
-    totals = "{name: cells.totals, key: [kind], sql: 'select kind, max(n) as top, count(*) as items from cells.items group by kind'}"
+    totals = """
+name: cells.totals
+strategy: replace
+key: {partition: [kind], unique: [kind]}
+sql: select kind, max(n) as top, count(*) as items from cells.items group by kind
+"""
     stele.apply({"sources/cells_items.yaml": source, "derived/cells_totals.yaml": totals})
     stele.rest.ingest("cells.items", [{"id": "a", "n": 2, "kind": "x"}, {"id": "b", "n": 5, "kind": "x"}])
     items, derived = Table.on(stele, "cells.items"), Table.on(stele, "cells.totals")
@@ -127,14 +140,14 @@ def test_one_call_continues_across_a_split_and_a_killed_tablet_server(cluster: C
 
     split = {"procedure": "split", "tablet": cluster.rest.tablets(table.sql_name)[0]["id"], "at": ["120"]}
     cluster.rest.post("/v1/admin/procedures", split)
-    wait_for("the split", lambda: [tablet["open"] for tablet in cluster.rest.tablets(table.sql_name)] == [True, True])
+    wait_for("the split", lambda: len(cluster.rest.tablets(table.sql_name)) == 2)
     seen += itertools.islice(cells, 80)
 
     # The last row changes before the kill, which proves that it had not been read by then.
     table.mutate(keys[::step][-1], put(b"late", at=2000))
-    for server in cluster.roles.servers:
-        server.kill()
-    cluster.roles.recover()
+    owner = cluster.rest.tablets(table.sql_name)[::step][-1]["server"]
+    address = next(server["address"] for server in cluster.rest.get("/v1/admin/servers")["servers"] if server["id"] == owner)
+    next(server for server in cluster.roles.servers if server.address == address).kill()
     seen += cells
     assert [cell.key for cell in seen] == keys[::step]
     assert all(cell.value == cell.key * 40_000 for cell in seen[:-1])

@@ -1,7 +1,7 @@
 //! Chunk encoding: rows become `ReadRowsResponse` messages below gRPC's default limit of 4 MiB.
 //!
-//! The Go client refuses a message that ends inside a row, so a row is split only if it fits no message. It is then split
-//! between cells, and each message repeats the key, as the Python client requires. Only a cell that fits no message is split.
+//! A row that fits no message is split between cells, and each message repeats its key. Only a cell that fits no message is split
+//! itself. No one encoding of such rows suits all clients, so it depends on the [`Dialect`].
 
 use crate::v2::ReadRowsResponse;
 use crate::v2::read_rows_response::CellChunk;
@@ -15,11 +15,36 @@ use prost::Message;
 const TARGET_MESSAGE_BYTES: usize = 256 << 10;
 /// Leaves room below 4 MiB for a key and a qualifier.
 const MAX_MESSAGE_BYTES: usize = (4 << 20) - (32 << 10);
+/// The first rows of a stream get a message each, as from the emulator. A client can use them before it has decoded a full message.
+const UNBATCHED_ROWS: usize = 8;
+
+/// What a client requires of large rows, beyond the API's definition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Dialect {
+    Standard,
+    /// Go refuses a message that ends inside a row.
+    WholeRows,
+    /// After the first row, Python's data client needs a key at the start of every message. Others refuse one inside a cell.
+    KeyInEveryMessage,
+}
+
+impl Dialect {
+    fn of(headers: &HeaderMap) -> Self {
+        let has = |name: &str, word: &str| headers.get(name).and_then(|value| value.to_str().ok()).is_some_and(|text| text.contains(word));
+        if has("x-goog-api-client", "gl-python/") && has("x-goog-api-client", "-data") {
+            Self::KeyInEveryMessage
+        } else if has("user-agent", "grpc-go/") {
+            Self::WholeRows
+        } else {
+            Self::Standard
+        }
+    }
+}
 
 /// Encodes the rows of one response stream.
 pub struct ChunkEncoder {
-    is_python_data_client: bool,
-    has_sent_row: bool,
+    dialect: Dialect,
+    rows_sent: usize,
     messages: Vec<ReadRowsResponse>,
     chunks: Vec<CellChunk>,
     /// The size of `chunks`.
@@ -28,9 +53,7 @@ pub struct ChunkEncoder {
 
 impl ChunkEncoder {
     pub fn for_client(headers: &HeaderMap) -> Self {
-        let client = headers.get("x-goog-api-client").and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let is_python_data_client = client.contains("gl-python/") && client.contains("-data");
-        Self { is_python_data_client, has_sent_row: false, messages: Vec::new(), chunks: Vec::new(), bytes: 0 }
+        Self { dialect: Dialect::of(headers), rows_sent: 0, messages: Vec::new(), chunks: Vec::new(), bytes: 0 }
     }
 
     pub fn encode(&mut self, rows: Vec<NamedRow>) -> Vec<ReadRowsResponse> {
@@ -48,12 +71,12 @@ impl ChunkEncoder {
 
     fn push_row(&mut self, row: &NamedRow) {
         let weight = row.weight();
-        if self.bytes + weight > TARGET_MESSAGE_BYTES {
+        if self.rows_sent <= UNBATCHED_ROWS || self.bytes + weight > TARGET_MESSAGE_BYTES {
             self.flush();
         }
         let cells = row.cells.iter().enumerate();
         let chunks = cells.map(|(at, cell)| (cell, chunk(&row.key, at.checked_sub(1).map(|before| &row.cells[before]), cell)));
-        if weight <= TARGET_MESSAGE_BYTES {
+        if weight <= TARGET_MESSAGE_BYTES || self.dialect == Dialect::WholeRows {
             self.chunks.extend(chunks.map(|(_, chunk)| chunk));
             self.bytes += weight;
         } else {
@@ -62,7 +85,7 @@ impl ChunkEncoder {
         if let Some(last) = self.chunks.last_mut() {
             last.row_status = Some(RowStatus::CommitRow(true));
         }
-        self.has_sent_row = true;
+        self.rows_sent += 1;
     }
 
     /// Adds a cell of a large row, in a new message if the current one is full.
@@ -75,8 +98,7 @@ impl ChunkEncoder {
             let value = next.value.split_off(MAX_MESSAGE_BYTES);
             self.chunks.push(CellChunk { value_size: cell.value.len() as i32, ..next });
             self.flush();
-            // After the first row, Python's data client needs a key at the start of every message. Others refuse one inside a cell.
-            let row_key = if self.is_python_data_client && self.has_sent_row { key.clone() } else { Bytes::new() };
+            let row_key = if self.dialect == Dialect::KeyInEveryMessage && self.rows_sent > 0 { key.clone() } else { Bytes::new() };
             next = CellChunk { row_key, value, ..Default::default() };
         }
         self.bytes += encoded_bytes(&next);
