@@ -110,20 +110,21 @@ def test_rows_are_batched_after_the_first_few(stele: Stele) -> None:
 
 
 def test_typed_and_derived_tables_show_their_columns_as_cells(stele: Stele) -> None:
-    source = "{name: cells.items, key: [id: string], columns: {n: int64, kind: string}}"
     totals = """
 name: cells.totals
 strategy: replace
 key: {partition: [kind], unique: [kind]}
 sql: select kind, max(n) as top, count(*) as items from cells.items group by kind
 """
-    stele.apply({"sources/cells_items.yaml": source, "derived/cells_totals.yaml": totals})
+    stele.rest.post("/v1/tables", {"name": "cells.items", "key": [{"id": "string"}], "columns": {"n": "int64", "kind": "string"}})
     stele.rest.ingest("cells.items", [{"id": "a", "n": 2, "kind": "x"}, {"id": "b", "n": 5, "kind": "x"}])
+    stele.apply({"derived/cells_totals.yaml": totals})
     items, derived = Table.on(stele, "cells.items"), Table.on(stele, "cells.totals")
     cells = items.read(rows={"row_keys": [b"a\0\1"]})
     assert [(cell.family, cell.qualifier, cell.value) for cell in cells] == [("data", b"kind", b"x"), ("data", b"n", int64(2))]
     assert items.values({"column_qualifier_regex_filter": b"n"}, reversed=True) == [int64(5), int64(2)]
-    wait_for("the derived row", lambda: derived.values() == [int64(2), int64(5)])
+    wait_for("the derived row", lambda: stele.rest.get("/v1/tables/cells.totals/rows")["rows"])
+    assert [(cell.qualifier, cell.value) for cell in derived.read()] == [(b"items", int64(2)), (b"top", int64(5))]
     with fails("FAILED_PRECONDITION", "derived"):
         derived.mutate(b"x\0\1", {"delete_from_row": {}})
 

@@ -15,6 +15,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use cluster_client::FilteredRead;
 use common::cell_filter::{Filter, ReadStats};
+use common::key::KeyRange;
 use common::row::{ReadSpec, Row};
 use common::schema::Table;
 use common::time::TimeRange;
@@ -51,6 +52,12 @@ pub async fn read_rows(frontend: Frontend, request: Request) -> Result<Response>
 
 fn framed(messages: Vec<ReadRowsResponse>) -> impl Iterator<Item = Bytes> {
     messages.into_iter().map(|message| grpc::frame(&message))
+}
+
+/// The ranges without the rows in which a derived table records its windows.
+fn visible(table: &Table, ranges: Vec<KeyRange>) -> Vec<KeyRange> {
+    let data = table.key_schema().data_range();
+    if data == KeyRange::ALL { ranges } else { ranges.iter().filter_map(|range| range.intersect(&data)).collect() }
 }
 
 /// A call in progress.
@@ -115,7 +122,7 @@ enum Source {
 
 impl Source {
     fn open(frontend: &Frontend, readable: Readable, request: ReadRowsRequest, filter: Filter) -> Result<Self> {
-        let (ranges, reverse) = (ranges::of_row_set(request.rows.unwrap_or_default())?, request.reversed);
+        let (ranges, reverse) = (visible(&readable.table, ranges::of_row_set(request.rows.unwrap_or_default())?), request.reversed);
         let rows_left = match request.rows_limit {
             0 => u64::MAX,
             limit => u64::try_from(limit).map_err(|_| Error::invalid(format!("rows_limit is {limit}: it must not be negative")))?,

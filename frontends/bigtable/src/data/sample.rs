@@ -23,10 +23,11 @@ pub async fn sample_row_keys(frontend: Frontend, request: Request) -> Result<Res
     }
     // Boundaries and sizes would reveal hidden rows.
     let tablets = if readable.restriction().is_some() { Vec::new() } else { frontend.cluster().status(&readable.table).await? };
+    let data = readable.table.key_schema().data_range();
     let (mut samples, mut offset_bytes) = (Vec::new(), 0);
     for (tablet, status) in tablets.into_iter().filter(|(tablet, _)| tablet.range.intersect(&range).is_some()) {
         offset_bytes += (status.stored_bytes + status.memtable_bytes) as i64;
-        let boundary = tablet.range.end.filter(|end| last.is_empty() || *end < last);
+        let boundary = tablet.range.end.filter(|end| data.contains(end) && (last.is_empty() || *end < last));
         samples.extend(boundary.map(|row_key| SampleRowKeysResponse { row_key, offset_bytes }));
     }
     samples.push(SampleRowKeysResponse { row_key: last, offset_bytes });
