@@ -221,6 +221,7 @@ def test_an_erasure_reaches_live_readers_and_removes_the_history(binary: str, tm
         server.cli("privacy", "erase", subject, "--no-wait")
         delete = next(data_changes(live))
         assert subject.encode() in delete.row_key and "delete_from_family" in delete.chunks[0].mutation
+        wait_for("the purge", lambda: server.rest.get("/v1/privacy/erasures/1")["state"] == "purging")
         server.rest.ingest("cdc.users", [{"id": "carl", "n": 3}])
         server.cli("privacy", "receipt", "1", "--wait")
         wait_for("no file to have the subject", lambda: not files_with(server, subject.encode()))
