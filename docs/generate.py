@@ -27,6 +27,7 @@ ROLES = {"master": "Master", "tabletserver": "Tablet server", "gateway": "Gatewa
 FILE_KINDS = {
     "definition": "Definitions (`derived/*.yaml`)",
     "source": "Sources (`sources/*.yaml`)",
+    "connector": "Sources with a connection (`sources/*.yaml`)",
     "seed": "Seeds (`seeds/*.yaml`)",
     "test": "Unit tests (`tests/*.yaml`)",
 }

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 /// The tokens and quotas of one catalog.
+#[derive(Clone)]
 pub struct Directory {
     /// Has only the records, so that it keeps no other part of an old catalog alive.
     source: Catalog,
@@ -21,6 +22,9 @@ pub struct Directory {
 impl Directory {
     /// Unchanged tokens keep their identity from `previous`, so that their next use is not audited as a login.
     pub(crate) fn of(catalog: &Catalog, previous: Option<&Self>) -> Self {
+        if let Some(same) = previous.and_then(|previous| previous.carried_to(catalog)) {
+            return same;
+        }
         let entry = |token: Token| {
             let identity = Identity::with_roles(token.principal, token.roles, format!("token:{}", token.id), token.expires_at);
             let hash = TokenHash::from_hex(&token.hash).ok()?;
@@ -36,6 +40,13 @@ impl Directory {
 
     pub(crate) fn is_current(&self, catalog: &Catalog) -> bool {
         self.source.version == catalog.version || self.source.records.ptr_eq(&catalog.records)
+    }
+
+    /// The same index for a catalog whose tokens and quotas are unchanged. Connectors change other records many times a second.
+    fn carried_to(&self, catalog: &Catalog) -> Option<Self> {
+        let versions = |catalog| Catalog::records_under(catalog, "auth/").map(|record| record.version);
+        let source = Catalog { version: catalog.version, records: catalog.records.clone(), ..Catalog::default() };
+        versions(&self.source).eq(versions(catalog)).then(|| Self { source, ..self.clone() })
     }
 
     pub(crate) fn token(&self, hash: &TokenHash) -> Option<&Arc<Identity>> {

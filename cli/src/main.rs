@@ -5,6 +5,7 @@
 //! - `role`, `cluster`, `config`: run and configure servers.
 //! - `table`, `rows`, `ingest`, `sql`: manage, read and load tables.
 //! - `derived`: develops, deploys and operates derived tables.
+//! - `connector`: discovers and operates sources and exports.
 //! - `admin`, `inspect`: manage the cluster, and examine stored objects.
 //! - `auth`, `certs`: log in, and manage tokens, quotas and certificates.
 //! - `privacy`: erases data subjects.
@@ -22,6 +23,7 @@ mod certs;
 mod client;
 mod cluster;
 mod config;
+mod connector;
 mod demo;
 mod derived;
 mod exit;
@@ -67,6 +69,8 @@ enum Command {
     Gateway(role::GatewayArgs),
     /// Compute the due windows of one derived table.
     Updater(role::UpdaterArgs),
+    /// Run sources and exports in a process of their own.
+    Connector(role::ConnectorArgs),
     /// Keep a Kubernetes pod for each derived table with `runner: pod`.
     Controller(role::ControllerArgs),
     /// Execute runs for the parent process.
@@ -114,6 +118,9 @@ enum Command {
     /// Develop, deploy and operate derived tables.
     #[command(subcommand)]
     Derived(derived::DerivedCommand),
+    /// Replicate tables from PostgreSQL, MySQL, MariaDB, MongoDB and Kafka.
+    #[command(subcommand)]
+    Source(connector::SourceCommand),
     /// Erase data subjects, and show the receipts.
     #[command(subcommand)]
     Privacy(privacy::PrivacyCommand),
@@ -151,6 +158,7 @@ fn main() -> ExitCode {
 
 fn execute(cli: Cli) -> ExitCode {
     cli.trust.install();
+    runner::deploy::connectors::set_driver_check(connector_drivers::check);
     // Connections and the disk cache need more than the usual soft limit. Both adapt to the limit that is in force.
     let _ = common::open_files::raise_limit();
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
@@ -200,6 +208,8 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Tabletserver(args) => role::tabletserver(args).await,
         Command::Gateway(args) => role::gateway(args).await,
         Command::Updater(args) => role::updater(args).await,
+        Command::Connector(args) => role::connector(args).await,
+        Command::Source(command) => connector::source(command).await,
         Command::Controller(args) => role::controller(args).await,
         Command::Worker => role::worker().await,
         Command::QueryWorker => {

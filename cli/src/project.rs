@@ -91,7 +91,8 @@ impl Project {
 
     /// What says what the derived tables are: `derived/`, `sources/`, `seeds/`, `macros/` and `stele.yaml`.
     pub fn definitions(&self) -> Result<Definitions> {
-        if self.under("derived/").chain(self.under("access/")).next().is_none() {
+        let connectors = self.under("sources/").filter(|(_, text)| text.contains("connection"));
+        if self.under("derived/").chain(self.under("access/")).chain(connectors).next().is_none() {
             bail!("'{}' has no definitions: add one YAML file per derived table to the 'derived' folder", self.name);
         }
         Ok(self

@@ -28,15 +28,23 @@ impl Cluster {
     /// # Errors
     /// As there.
     pub async fn erase_ranges(&self, table: &Table, ranges: Vec<KeyRange>) -> Result<()> {
-        delete(self, table, ranges, true).await.map(drop)
+        delete(self, table, ranges, &DeleteRangeRequest { erasure: true, ..Default::default() }).await.map(drop)
+    }
+
+    /// Deletes all rows of a captured table under a writer epoch.
+    ///
+    /// # Errors
+    /// As [`Self::fence`].
+    pub async fn truncate_fenced(&self, table: &Table, writer_epoch: u64) -> Result<()> {
+        delete(self, table, vec![KeyRange::ALL], &DeleteRangeRequest { writer_epoch, ..Default::default() }).await.map(drop)
     }
 }
 
 /// Deletes all rows of these ranges; how many parts of tablets that was.
-pub(super) async fn delete(cluster: &Cluster, table: &Table, mut left: Vec<KeyRange>, erasure: bool) -> Result<usize> {
+pub(super) async fn delete(cluster: &Cluster, table: &Table, mut left: Vec<KeyRange>, template: &DeleteRangeRequest) -> Result<usize> {
     let (mut backoff, mut done) = (Backoff::with_timeout(RETRY_TIMEOUT), 0);
     loop {
-        let parts = parts(cluster, table, &left, erasure)?;
+        let parts = parts(cluster, table, &left, template)?;
         let mut sent = stream::iter(parts).map(|part| deliver(cluster, table, part)).buffer_unordered(MAX_CONCURRENT_WRITES);
         left.clear();
         let mut refused = None;
@@ -67,13 +75,13 @@ fn some_are_deleted(e: Error, parts: usize) -> Error {
 }
 
 /// The ranges cut by tablets, each part under a new request id.
-fn parts(cluster: &Cluster, table: &Table, ranges: &[KeyRange], erasure: bool) -> Result<Vec<Part>> {
+fn parts(cluster: &Cluster, table: &Table, ranges: &[KeyRange], template: &DeleteRangeRequest) -> Result<Vec<Part>> {
     let view = cluster.view();
     let tablets = view.tablets(table)?;
     let cut = ranges.iter().flat_map(|range| tablets.iter().filter_map(|t| Some((t.id, t.range.intersect(range)?))));
     let part = |(tablet, range): (TabletId, KeyRange)| {
         let (target, request_id) = (Some(Target::new(table.id, tablet)), rand::random::<[u8; 16]>().to_vec().into());
-        Part { tablet, request: DeleteRangeRequest { target, request_id, range: Some(range.clone().into()), erasure }, range }
+        Part { tablet, request: DeleteRangeRequest { target, request_id, range: Some(range.clone().into()), ..*template }, range }
     };
     Ok(cut.map(part).collect())
 }

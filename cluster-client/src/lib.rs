@@ -70,6 +70,7 @@ use futures::stream::BoxStream;
 use hedge::Hedge;
 use master::MasterClient;
 use protocol::catalog::{Catalog, Cost, Tablet};
+use protocol::connectors::captured::Owner;
 use protocol::rpc::master::{Command, Reply};
 use protocol::rpc::tablet::{Conditional, ConditionalResponse, StatusResponse};
 use protocol::runtime::RuntimeEnv;
@@ -285,7 +286,12 @@ impl Cluster {
     pub fn writable(&self, name: &str) -> Result<Arc<Table>> {
         let table = self.table(name)?;
         match table.kind {
-            TableKind::Raw => Ok(table),
+            TableKind::Raw => match Owner::of(&self.catalog(), name) {
+                Some(Owner { source, .. }) => {
+                    Err(Error::refused(format!("only the source '{source}' writes '{name}': write to its database")))
+                }
+                None => Ok(table),
+            },
             TableKind::Derived => {
                 Err(Error::refused(format!("'{name}' is a derived table: only its runs write it; write to its inputs instead")))
             }
@@ -354,7 +360,7 @@ impl Cluster {
     /// `NotFound` if the table is gone, `FailedPrecondition` if it takes no deletes, `Unavailable` and others after some parts
     /// may have been deleted: the same again deletes the rest.
     pub async fn delete(&self, table: &Table, ranges: Vec<KeyRange>) -> Result<usize> {
-        delete::delete(self, table, ranges, false).await
+        delete::delete(self, table, ranges, &Default::default()).await
     }
 
     /// [`Self::write`] into tables that only Stele writes.
@@ -381,7 +387,7 @@ impl Cluster {
         conditional::write(self, table, wanted, request_id).await
     }
 
-    /// What can be read now: one seq a tablet for raw tables, the published version for derived ones.
+    /// What can be read now: one seq a tablet for raw tables, the published version for derived and captured ones.
     ///
     /// # Errors
     /// `NotFound` if the table is gone, `Unavailable` if a tablet stays unreachable.

@@ -12,6 +12,8 @@
 //!
 //! Packed rows travel as they are. A server of the previous release ignores them, and then receives the same piece as mutations.
 
+mod fenced;
+
 use super::Cluster;
 use super::call::{RETRY_TIMEOUT, is_transient};
 use super::erasure::ErasedRows;
@@ -41,6 +43,13 @@ const OVERLOAD_RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 const _: () = assert!(MAX_PIECE_BYTES + limits::MAX_CELL_BYTES < limits::MAX_RPC_MESSAGE_BYTES);
 
 type Results = Vec<Option<Result<Committed>>>;
+
+/// The fields of a [`WriteRequest`] that identify its sender.
+#[derive(Clone, Copy, Default)]
+struct Writer {
+    internal: bool,
+    epoch: u64,
+}
 
 /// The rows of a write.
 #[derive(Clone, Copy)]
@@ -93,7 +102,7 @@ type PieceOutcome = (Piece, Result<WriteResponse>);
 
 pub(super) async fn write(cluster: &Cluster, table: &Table, rows: Vec<RowMutation>, internal: bool) -> Result<Vec<Result<Committed>>> {
     let results = rows.iter().map(|r| r.check().err().map(Err)).collect();
-    route(cluster, table, Batch::Mutations(&rows), results, internal).await
+    route(cluster, table, Batch::Mutations(&rows), results, Writer { internal, epoch: 0 }).await
 }
 
 impl Cluster {
@@ -102,19 +111,19 @@ impl Cluster {
     /// # Errors
     /// As [`Self::write`].
     pub async fn write_packed(&self, table: &Table, rows: &PackedRows) -> Result<Vec<Result<Committed>>> {
-        route(self, table, Batch::Packed(rows), vec![None; rows.len()], false).await
+        route(self, table, Batch::Packed(rows), vec![None; rows.len()], Writer::default()).await
     }
 }
 
 /// Writes the rows that have no result yet.
-async fn route(cluster: &Cluster, table: &Table, rows: Batch<'_>, mut results: Results, internal: bool) -> Result<Vec<Result<Committed>>> {
+async fn route(cluster: &Cluster, table: &Table, rows: Batch<'_>, mut results: Results, writer: Writer) -> Result<Vec<Result<Committed>>> {
     cluster.view().tablets(table)?;
     if table.spec.subject.is_some() {
         reject_erased(cluster, table, rows, &mut results);
     }
     let (mut backoff, mut busy) = (Backoff::with_timeout(RETRY_TIMEOUT), Backoff::with_timeout(OVERLOAD_RETRY_TIMEOUT));
     loop {
-        let pieces = cut(cluster, table, rows, &results, internal)?;
+        let pieces = cut(cluster, table, rows, &results, writer)?;
         let sent = stream::iter(pieces)
             .map(|p| deliver_in_order(cluster, table, rows, p))
             .buffer_unordered(MAX_CONCURRENT_WRITES)
@@ -150,7 +159,7 @@ fn finish(results: Results) -> Result<Vec<Result<Committed>>> {
 }
 
 /// The rows without a result, by tablet and cut by size, under new request ids.
-fn cut(cluster: &Cluster, table: &Table, rows: Batch<'_>, results: &Results, internal: bool) -> Result<Vec<Vec<Piece>>> {
+fn cut(cluster: &Cluster, table: &Table, rows: Batch<'_>, results: &Results, writer: Writer) -> Result<Vec<Vec<Piece>>> {
     let view = cluster.view();
     let mut by_tablet: BTreeMap<TabletId, Vec<usize>> = BTreeMap::new();
     let mut last: Option<&Tablet> = None;
@@ -170,7 +179,8 @@ fn cut(cluster: &Cluster, table: &Table, rows: Batch<'_>, results: &Results, int
         request: WriteRequest {
             target: Some(Target::new(table.id, tablet)),
             request_id: rand::random::<[u8; 16]>().to_vec().into(),
-            internal,
+            internal: writer.internal,
+            writer_epoch: writer.epoch,
             ..rows.request(indices)
         },
     };

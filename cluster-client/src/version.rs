@@ -12,6 +12,7 @@ use common::version::VersionMap;
 use common::{Error, ErrorKind, Result};
 use futures::future::try_join_all;
 use protocol::catalog::Tablet;
+use protocol::connectors::captured::Versions;
 use protocol::rpc::tablet::{ReadAt, RunVersion, StatusRequest, StatusResponse};
 
 /// The maximum number of tablets that are called concurrently.
@@ -59,6 +60,23 @@ pub(super) async fn snapshot_of(cluster: &Cluster, table: &Table, ranges: &[KeyR
     if table.kind == TableKind::Derived {
         return Ok(VersionMap::whole(published(cluster, table)?));
     }
+    match Versions::of(&cluster.catalog(), &table.name).published {
+        Some(published) => Ok(published),
+        None => visible(cluster, table, ranges).await,
+    }
+}
+
+impl Cluster {
+    /// The version of a raw table with all acknowledged writes, also those that its source has not published.
+    ///
+    /// # Errors
+    /// As [`Self::snapshot`].
+    pub async fn latest_version(&self, table: &Table) -> Result<VersionMap> {
+        visible(self, table, &[KeyRange::ALL]).await
+    }
+}
+
+async fn visible(cluster: &Cluster, table: &Table, ranges: &[KeyRange]) -> Result<VersionMap> {
     let tablets = status_of(cluster, table, ranges).await?;
     let range = |t: &Tablet, s: StatusResponse| (s.range.map_or_else(|| t.range.clone(), Into::into), Seq(s.visible_seq));
     Ok(VersionMap::from_ranges(tablets.into_iter().map(|(t, s)| range(&t, s)).collect()))

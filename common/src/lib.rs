@@ -6,6 +6,7 @@
 //! - Errors: [`error`], its conversion to a [`grpc_status`], retry [`backoff`], and [`suggest`] for "did you mean" hints.
 //! - Object store: [`store`] access, names of [`objects`], the versioned [`register`], the record [`envelope`] and the cluster
 //!   [`identity`].
+//! - The settings of a [`connection`] to another database.
 //! - Replication of keyed lists: [`delta_sync`].
 //! - Process resources: [`threads`], the limit of [`open_files`], the [`cgroup`] memory limit, and Prometheus [`metrics`].
 
@@ -13,6 +14,7 @@ pub mod backoff;
 pub mod cell_filter;
 pub mod cgroup;
 pub mod conditional;
+pub mod connection;
 pub mod delta_sync;
 pub mod edit;
 pub mod envelope;

@@ -3,6 +3,7 @@
 //! - `types` defines [`ValueType`] and interns nested types. `syntax` parses type names and serializes types.
 //! - `cell` has the cell encodings, which `storage/FORMAT.md` specifies.
 //! - [`text`] and `json` parse and format values. `decimal`, `uuid` and `interval` have the details of those types.
+//! - [`pg_array`] parses PostgreSQL's array literals.
 //! - `digits` writes integers and timestamps without allocation.
 //! - `fields` maps types to Arrow fields and back, and `arrays` does the same for values.
 
@@ -14,6 +15,7 @@ mod fields;
 mod interval;
 mod json;
 pub mod json_bytes;
+pub mod pg_array;
 mod syntax;
 #[cfg(test)]
 pub(crate) mod tests;

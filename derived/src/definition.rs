@@ -5,7 +5,7 @@
 //!
 //! - `parse`: reads a definition and runs the checks that do not need its SQL.
 //! - `placement`: the keys `runner` and `resources`, and their defaults.
-//! - `source`, `seed`, [`unit_test`]: the other kinds of project file.
+//! - `source`, `connector`, `seed`, [`unit_test`]: the other kinds of project file.
 //! - [`yaml`], `positions`, [`problem`]: strict YAML reading, with errors at a line and column.
 //! - `template`: Jinja rendering of SQL.
 //! - [`fold`]: the merge strategy.
@@ -17,6 +17,7 @@
 //! - `serde_helpers`: deserializers for keys that have several forms.
 //! - `unsupported`: known keys that are rejected.
 
+mod connector;
 pub mod file_ending;
 pub mod floats;
 pub mod fold;
@@ -36,6 +37,7 @@ pub mod unit_test;
 mod unsupported;
 pub mod yaml;
 
+pub use connector::{ConnectorFile, identifier, parse_sources};
 pub use json_schema::{Format, json_schema};
 pub use parse::parse;
 pub use placement::{Resources, RunnerKind};
@@ -43,6 +45,7 @@ pub use scd2::{CheckedColumns, Scd2Spec};
 pub use seed::{Seed, SeedFile};
 pub use source::{Source, SourceFile};
 
+pub(crate) use connector::with_deployed_columns;
 pub(crate) use parse::{apply_defaults, memory, schedule};
 pub(crate) use placement::Defaults;
 

@@ -2,7 +2,7 @@
 //!
 //! | File | Contents |
 //! |---|---|
-//! | `sources/*.yaml` | one raw table each |
+//! | `sources/*.yaml` | one raw table each, or a connection with its tables |
 //! | `seeds/*.csv`, with optional `*.yaml` | one lookup table each, with its rows |
 //! | `derived/*.yaml`, with optional `*.sql` | one derived table each |
 //! | `macros/*.jinja` | macros for SQL |

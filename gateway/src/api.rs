@@ -2,6 +2,7 @@
 
 pub use crate::rest::routes::admin::StartedProcedure;
 pub use crate::rest::routes::auth::session::CallerInfo;
+pub use crate::rest::routes::connectors::Connectors;
 pub use crate::rest::routes::environments::{Diff, Environments};
 pub use crate::rest::routes::ingest::packed::PackedLayout;
 pub use crate::rest::routes::ingest::{Ingested, LineError};

@@ -4,9 +4,11 @@
 //! the JSON schema and the commented YAML. Unknown keys are rejected.
 
 mod auth;
+mod connectors;
 mod postgres;
 
 pub use auth::AuthConfig;
+pub use connectors::ConnectorConfig;
 pub use postgres::{PgListen, PostgresConfig};
 
 use schemars::JsonSchema;
@@ -341,6 +343,9 @@ pub struct GatewayConfig {
     /// The PostgreSQL port.
     #[serde(flatten)]
     pub postgres: PostgresConfig,
+    /// Sources and exports.
+    #[serde(flatten)]
+    pub connector: ConnectorConfig,
     /// Authentication of clients.
     #[serde(flatten)]
     pub auth: AuthConfig,
@@ -373,6 +378,7 @@ impl GatewayConfig {
             shutdown_delay_seconds: 0,
             pod_runners: false,
             postgres: PostgresConfig::default(),
+            connector: ConnectorConfig::default(),
             auth: AuthConfig::default(),
             tls: TlsSettings::default(),
         }

@@ -1,5 +1,6 @@
 //! The contracts between Stele's roles: master, tablet server and gateway.
 //!
+//! - [`connectors`]: the records of sources and exports.
 //! - [`catalog`]: the cluster metadata that the master publishes to gateways.
 //! - [`config`]: the settings of each role.
 //! - [`environment`]: table names in development and internal environments.
@@ -8,6 +9,7 @@
 
 pub mod catalog;
 pub mod config;
+pub mod connectors;
 pub mod environment;
 pub mod rpc;
 pub mod runtime;

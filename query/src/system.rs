@@ -4,12 +4,14 @@
 //!
 //! - `tables` computes `system.tables`.
 //! - `columns` computes `system.columns`.
+//! - `connectors` computes `system.connectors`.
 //! - `lineage` computes `system.lineage`.
 //! - `constraints` computes `system.tests`.
 //! - `statistics` computes `system.statistics`.
 //! - `visibility` hides the tables and columns that the caller may not see.
 
 mod columns;
+mod connectors;
 mod constraints;
 mod lineage;
 mod statistics;
@@ -38,7 +40,7 @@ use std::sync::Arc;
 /// In the system dataset of an environment: its part of production's table of this name.
 pub(super) const CHANGES: &str = "changes";
 /// Their names, in the datasets of those that runs write.
-pub(super) const NAMES: [&str; 5] = ["tables", "columns", "lineage", "statistics", "tests"];
+pub(super) const NAMES: [&str; 6] = ["tables", "columns", "connectors", "lineage", "statistics", "tests"];
 
 /// One virtual system table.
 #[derive(Debug)]
@@ -59,6 +61,7 @@ impl VirtualTable {
         let nothing = match name {
             "tables" => tables::batch(&[]),
             "columns" => columns::batch(&[]),
+            "connectors" => connectors::batch(&[]),
             "lineage" => lineage::batch(&[]),
             "statistics" => statistics::batch(&[]),
             _ => constraints::batch(&[]),
@@ -87,6 +90,7 @@ impl VirtualTable {
         match self.name {
             "tables" => tables::batch(&tables::rows(&inspectable())),
             "columns" => columns::batch(&columns::rows(&visibility::visible_catalog(caller, catalog.clone(), |_| true))),
+            "connectors" => connectors::batch(&connectors::rows(&catalog, caller, self.cluster.clock().now())),
             "lineage" => lineage::batch(&lineage::rows(&catalog, caller)),
             "statistics" => {
                 let mut tables: Vec<_> =

@@ -6,10 +6,11 @@ use common::ids::TableId;
 use common::schema::Table;
 use common::version::VersionMap;
 use parking_lot::Mutex;
-use protocol::catalog::Tablet;
+use protocol::catalog::{Catalog, Tablet};
+use protocol::connectors::captured;
 use protocol::rpc::tablet::StatusResponse;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::OnceCell;
 
 /// The tablets of a table in key order, each with its row count and size.
@@ -20,6 +21,8 @@ pub(super) type TabletSizes = Arc<Vec<(Tablet, StatusResponse)>>;
 pub(super) struct Versions {
     cluster: Arc<Cluster>,
     pins: HashMap<TableId, VersionMap>,
+    /// The catalog at the first use of any table. All tables of a source are read at its checkpoint in it.
+    catalog: OnceLock<Arc<Catalog>>,
     /// A plain lock for finding the cell; taking the snapshot waits on the cell alone.
     taken: Mutex<HashMap<TableId, Arc<OnceCell<VersionMap>>>>,
     /// Locked like `taken`.
@@ -28,7 +31,7 @@ pub(super) struct Versions {
 
 impl Versions {
     pub(super) fn new(cluster: Arc<Cluster>, pins: HashMap<TableId, VersionMap>) -> Self {
-        Self { cluster, pins, taken: Mutex::default(), sizes: Mutex::default() }
+        Self { cluster, pins, catalog: OnceLock::new(), taken: Mutex::default(), sizes: Mutex::default() }
     }
 
     pub(super) fn cluster(&self) -> &Arc<Cluster> {
@@ -51,6 +54,9 @@ impl Versions {
             return Ok(pin.clone());
         }
         let cell = self.taken.lock().entry(table.id).or_default().clone();
+        if let Some(published) = captured::Versions::of(self.catalog.get_or_init(|| self.cluster.catalog()), &table.name).published {
+            return Ok(cell.get_or_init(|| async { published }).await.clone());
+        }
         cell.get_or_try_init(|| self.cluster.snapshot(table)).await.cloned()
     }
 }

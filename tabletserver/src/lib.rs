@@ -5,7 +5,7 @@
 //! - `heartbeat`, `lease`: report to the master leader and receive assignments. The server serves only while it holds a lease.
 //! - `reconcile_plan`, `reconciler`: decide and execute the steps that make the local tablets match the assignments.
 //! - `registry`, `host`: the state of each local tablet, and the state that all parts share.
-//! - `service`: handles requests.
+//! - `service`: handles requests. `writer_fence` rejects those of a replaced source instance.
 //! - `pool`, `ipc`: run scans on dedicated threads, and encode their results as Arrow IPC streams.
 //! - `load`: measures the load of each tablet, for splits and placement.
 //! - `heat`, `telemetry`: sample the traffic by key, and summarize it with the server's statistics for the console.
@@ -36,6 +36,7 @@ mod service;
 mod telemetry;
 #[cfg(test)]
 mod tests;
+mod writer_fence;
 
 pub use identity::Identity;
 pub use server::TabletServer;

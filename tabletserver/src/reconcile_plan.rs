@@ -145,6 +145,7 @@ mod tests {
             flush: None,
             manifest_epoch: None,
             maintenance: None,
+            writer_epoch: None,
         };
         (tablet, AssignedTablet { desired, table })
     }

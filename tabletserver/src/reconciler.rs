@@ -60,6 +60,7 @@ fn start(host: &Arc<Host>, assigned: &AssignedTablets, jobs: &mut JoinSet<()>, s
             Action::Open(id) => {
                 let Some(assigned) = assigned.get(&id).cloned() else { continue };
                 host.registry.begin_open(assigned.desired.tablet, assigned.desired.epoch);
+                host.registry.set_fence(assigned.desired.tablet, assigned.desired.writer_epoch.unwrap_or(0));
                 jobs.spawn(async move {
                     let _slot = slots.acquire().await;
                     open(&host, &assigned).await;

@@ -2,6 +2,7 @@
 
 use crate::load::Meter;
 use crate::reconcile_plan::{AssignedTablet, AssignedTablets, LocalState, LocalTablet};
+use crate::writer_fence::WriterFence;
 use common::backoff::exponential_delay;
 use common::delta_sync::VersionedMap;
 use common::ids::{Epoch, ProcedureId, RunId, Seq, TabletId};
@@ -67,6 +68,7 @@ struct Slot {
     /// The result of the last one that has ended.
     maintained: Option<Maintained>,
     meter: Arc<Meter>,
+    fence: WriterFence,
 }
 
 #[derive(Debug)]
@@ -123,6 +125,20 @@ impl Registry {
     #[must_use]
     pub fn meter(&self, id: TabletId) -> Arc<Meter> {
         self.read().get(&id).map(|slot| slot.meter.clone()).unwrap_or_default()
+    }
+
+    /// The writer fence of the open tablet that a request names.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn fence(&self, target: &Target) -> Result<WriterFence> {
+        self.open(target)?;
+        Ok(self.read().get(&target.tablet_id()).map(|slot| slot.fence.clone()).unwrap_or_default())
+    }
+
+    /// Sets the writer epoch of a tablet that is being opened.
+    pub fn set_fence(&self, id: TabletId, writer_epoch: u64) {
+        self.change(id, |slot| slot.fence = WriterFence::at(writer_epoch));
     }
 
     /// What the server holds, as the reconciler sees it against `assigned`.
@@ -359,6 +375,7 @@ impl Slot {
             maintenance: None,
             maintained: None,
             meter: Arc::default(),
+            fence: WriterFence::default(),
         }
     }
 

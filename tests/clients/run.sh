@@ -8,5 +8,5 @@ source .ci/tools.sh
 client_tools python
 export STELE_TEST_BINARY STELE_TEST_TOOLS="$tools" PYTHONPYCACHEPREFIX="$tools/clients/pycache"
 unset PYTHONDONTWRITEBYTECODE
-cd tests/clients
+cd "tests/${STELE_TEST_SUITE:-clients}"
 exec "$tools/clients/python/bin/python" -m pytest "${@:2}"

@@ -69,12 +69,13 @@ impl Frontends {
         if let PgPort::Open(address) = self.pg_port {
             config.postgres.pg_listen = Some(PgListen::At(address));
         }
-        let settings = config.postgres.clone();
+        let (settings, name, connectors) = (config.postgres.clone(), config.name.clone(), config.connector.clone());
         let grpc = |frontend: &Frontend| bigtable_frontend::routes(frontend.clone()).merge(flight_frontend::routes(frontend.clone()));
         let gateway = Gateway::start_with(config, env, shares, grpc).await.context("the gateway does not start")?;
         if let Some(listener) = self.listener {
             gateway.spawn(move |frontend| postgres_frontend::serve(frontend, listener, settings));
         }
+        super::connector::start_in(&gateway, name, connectors);
         Ok(gateway)
     }
 }

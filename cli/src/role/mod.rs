@@ -12,9 +12,11 @@
 //! - `schema`: lists a role's settings.
 //! - `file`: reads the settings file.
 //! - `security`: loads certificates, and warns about open ports.
+//! - `connector`: runs sources and exports, alone or in a gateway.
 //! - `lock`: locks a data folder.
 //! - `signal`: shutdown signals and graceful shutdown.
 
+mod connector;
 mod controller;
 mod file;
 mod fit;
@@ -31,6 +33,7 @@ mod store_binding;
 mod up_settings;
 mod updater;
 
+pub use connector::{ConnectorArgs, connector};
 pub use controller::{ControllerArgs, controller};
 pub use frontends::PgPort;
 pub use local::Local;

@@ -54,14 +54,14 @@ pub struct UpdaterArgs {
     tls: TlsArgs,
 }
 
-/// The updater's readiness: it has its catalog, and a master leader answers.
+/// The readiness of an updater or a connector: it has its catalog, and a master leader answers.
 #[derive(Debug, Default)]
-struct Connected(OnceLock<Arc<Cluster>>);
+pub(super) struct Connected(pub OnceLock<Arc<Cluster>>);
 
 #[async_trait::async_trait]
 impl Readiness for Connected {
     async fn check(&self) -> common::Result<()> {
-        self.0.get().ok_or_else(|| common::Error::unavailable("the updater is connecting to the masters"))?.check_ready().await
+        self.0.get().ok_or_else(|| common::Error::unavailable("the process is connecting to the masters"))?.check_ready().await
     }
 }
 

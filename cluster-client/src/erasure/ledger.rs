@@ -156,7 +156,8 @@ impl ErasedRows {
         }
     }
 
-    fn is_erased(&mut self, subject: Value) -> bool {
+    /// Whether a subject is erased. Its type does not matter, only its text.
+    pub fn is_erased(&mut self, subject: Value) -> bool {
         if let Some((_, erased)) = self.last.as_ref().filter(|(last, _)| *last == subject) {
             return *erased;
         }

@@ -4,6 +4,7 @@ use super::Artifact;
 use crate::analysis::lineage::ColumnRef;
 use common::schema::Table;
 use common::{Error, Result};
+use protocol::connectors::Connector;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,6 +52,16 @@ pub fn columns<'a>(artifacts: impl Iterator<Item = &'a Artifact>) -> Edges {
         for column in &artifact.columns {
             let of = ColumnRef { table: artifact.name.clone(), column: column.name.clone() };
             edges.insert(of.to_string(), column.from.iter().map(ToString::to_string).collect());
+        }
+    }
+    edges
+}
+
+/// Adds the remote tables of sources and exports to the edges between tables.
+pub fn with_connectors(mut edges: Edges, connectors: impl Iterator<Item = Connector>) -> Edges {
+    for connector in connectors {
+        for (from, to) in connector.tables.iter().map(|link| connector.edge(link)) {
+            edges.entry(to).or_default().insert(from);
         }
     }
     edges

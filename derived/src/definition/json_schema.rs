@@ -1,7 +1,7 @@
 //! JSON Schemas of the project files, for editors. They are generated from the types that deserialize the files.
 
 use super::unit_test::UnitTestFile;
-use super::{Definition, SeedFile, SourceFile};
+use super::{ConnectorFile, Definition, SeedFile, SourceFile};
 use schemars::schema_for;
 use serde_json::Value;
 
@@ -12,6 +12,8 @@ pub enum Format {
     Definition,
     /// `sources/*.yaml`.
     Source,
+    /// `sources/*.yaml` with a connection.
+    Connector,
     /// `seeds/*.yaml`.
     Seed,
     /// `tests/*.yaml`.
@@ -24,6 +26,7 @@ pub fn json_schema(format: Format) -> Value {
     match format {
         Format::Definition => schema_for!(Definition),
         Format::Source => schema_for!(SourceFile),
+        Format::Connector => schema_for!(ConnectorFile),
         Format::Seed => schema_for!(SeedFile),
         Format::Test => schema_for!(UnitTestFile),
     }

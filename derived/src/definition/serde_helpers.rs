@@ -123,6 +123,26 @@ pub(super) fn typed<'de, D: Deserializer<'de>, T: Deserialize<'de> + From<ValueT
     Ok(BTreeMap::<String, TypeOr<T>>::deserialize(d)?.into_iter().map(|(name, body)| (name, body.0)).collect())
 }
 
+/// As [`typed`], in the order of the file.
+pub(super) fn typed_in_order<'de, D: Deserializer<'de>, T: Deserialize<'de> + From<ValueType>>(d: D) -> Result<Vec<(String, T)>, D::Error> {
+    struct Entries<T>(Vec<(String, T)>);
+    impl<'de, T: Deserialize<'de> + From<ValueType>> Visitor<'de> for Entries<T> {
+        type Value = Vec<(String, T)>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a map of column name to type, or to a map")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self::Value, A::Error> {
+            while let Some((name, TypeOr(body))) = map.next_entry()? {
+                self.0.push((name, body));
+            }
+            Ok(self.0)
+        }
+    }
+    d.deserialize_map(Entries(Vec::new()))
+}
+
 pub(super) fn typed_schema<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
     let (ty, body) = (generator.subschema_for::<ValueType>(), generator.subschema_for::<T>());
     json_schema!({ "type": "object", "additionalProperties": { "oneOf": [ty, body] } })

@@ -5,9 +5,11 @@ use super::serde_helpers::{self, ColumnDeclaration};
 use super::yaml;
 use common::schema::{ChangeStreamSpec, ColumnNote, ColumnSpec, CompactionKind, FamilySpec, KeyPartSpec, SubjectSpec, TableSpec};
 use common::time::parse_duration;
+use protocol::connectors::Connector;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The declaration of a source: a raw table that applications write.
@@ -77,6 +79,8 @@ pub struct Source {
     pub tags: Vec<String>,
     /// How long it may be without a new row.
     pub freshness: Option<Duration>,
+    /// The connector that writes it, if its file has a connection.
+    pub connector: Option<Arc<Connector>>,
 }
 
 impl Source {
@@ -85,6 +89,9 @@ impl Source {
     /// # Errors
     /// What is wrong, with line and column.
     pub fn parse(file: &str, text: &str) -> Result<Self, Problem> {
+        if yaml::parse(file, text)?.get("connection").is_some() {
+            return Err(Problem::at_key(file, text, "connection", "a source with a connection is deployed by `stele derived apply`"));
+        }
         let declaration: SourceFile = yaml::read(file, text)?;
         let at = |key: &str, message: String| Problem::at_key(file, text, key, message);
         let freshness =
@@ -121,7 +128,7 @@ impl Source {
             ..TableSpec::named(declaration.name)
         };
         spec.check().map_err(|e| Problem::at_key(file, text, about(&spec, &e.message), e.message))?;
-        Ok(Self { file: file.into(), spec, owner: declaration.owner, tags: declaration.tags, freshness })
+        Ok(Self { file: file.into(), spec, owner: declaration.owner, tags: declaration.tags, freshness, connector: None })
     }
 }
 

@@ -33,7 +33,10 @@ pub fn only(compiled: &Compiled, catalog: &Catalog, options: PlanOptions<'_>, se
     out.problems.extend(outdated);
     let read: BTreeSet<String> = out.artifacts().flat_map(|a| &a.inputs).map(|i| i.name.clone()).collect();
     let needed = |name: &str, is_there: bool| chosen.contains(name) || (read.contains(name) && !is_there);
-    out.sources.retain(|s| needed(&s.spec.name, catalog.table(&s.spec.name).is_some()));
+    // The tables of a connector are deployed together.
+    let files: BTreeSet<_> =
+        compiled.sources.iter().filter(|s| needed(&s.spec.name, catalog.table(&s.spec.name).is_some())).map(|s| &s.file).collect();
+    out.sources.retain(|s| files.contains(&s.file));
     out.seeds.retain(|s| needed(&s.spec.name, catalog.table(&s.spec.name).is_some_and(|table| s.fits(table))));
     Ok(out)
 }

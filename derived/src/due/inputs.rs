@@ -8,6 +8,7 @@ use common::schema::Table;
 use common::time::{Micros, TimeRange};
 use common::version::RangeSet;
 use protocol::catalog::{Catalog, RefreshState};
+use protocol::connectors::captured;
 use std::collections::BTreeMap;
 
 /// The inputs of one table at one snapshot.
@@ -159,6 +160,7 @@ impl Inputs<'_> {
             Some(state) if !state.published && input.need != Need::Complete => Some(format!("{} has no version yet", input.name)),
             None if input.derived => Some(format!("the definition of {} does not decode", input.name)),
             None if self.facts.catalog.table(&input.name).is_none() => Some(format!("table {} does not exist", input.name)),
+            None if captured::awaits_snapshot(self.facts.catalog, &input.name) => Some(format!("{} awaits its snapshot", input.name)),
             _ => None,
         })
     }
@@ -277,9 +279,13 @@ impl Inputs<'_> {
     }
 }
 
-/// The time before which a raw table is complete: what its loader has set, else its lateness behind the clock.
+/// The time before which a raw table is complete: its lateness behind its source's commit time, else what its loader has set,
+/// else its lateness behind the clock.
 #[must_use]
 pub fn watermark(catalog: &Catalog, table: &Table, now: Micros) -> Micros {
+    if let Some(committed) = captured::watermark(catalog, &table.name) {
+        return committed.before(table.lateness());
+    }
     catalog.watermarks.get(&table.id).copied().unwrap_or_else(|| now.before(table.lateness()))
 }
 

@@ -12,9 +12,9 @@ use super::sql_versions::{self, Deployed, Resolved, Versions};
 use super::{opt_out, subject, views};
 use crate::artifact::Artifact;
 use crate::compile::{Draft, InputTable, NewSession, Planner, keeps_rows};
-use crate::definition::Defaults;
 use crate::definition::problem::Problem;
 use crate::definition::template::{Renderer, Templates};
+use crate::definition::{Defaults, with_deployed_columns};
 use common::Result as CommonResult;
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
@@ -132,7 +132,7 @@ impl Compiler {
         }
         for (_, text, source) in project.sources() {
             problems.extend(match source {
-                Ok(source) => graph.add_source(source),
+                Ok(source) => graph.add_source(with_deployed_columns(source, cluster)),
                 Err(problem) => {
                     graph.broken_source(text);
                     Some(problem)

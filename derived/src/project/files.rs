@@ -5,7 +5,7 @@ use crate::definition::problem::Problem;
 use crate::definition::template::Templates;
 use crate::definition::unit_test::UnitTest;
 use crate::definition::yaml;
-use crate::definition::{Defaults, Seed, Source};
+use crate::definition::{Defaults, Seed, Source, parse_sources};
 use common::{Error, Result};
 use pgsql::SqlVersion;
 use protocol::environment::{self, PRODUCTION};
@@ -137,7 +137,10 @@ impl Project {
 
     /// Raw tables, each with its file: as declared, or what is wrong with the file.
     pub fn sources(&self) -> impl Iterator<Item = (&str, &str, Result<Source, Problem>)> {
-        self.yaml_under("sources/").map(|(path, text)| (path, text, Source::parse(path, text)))
+        self.yaml_under("sources/").flat_map(|(path, text)| {
+            let sources = parse_sources(path, text).map_or_else(|problem| vec![Err(problem)], |all| all.into_iter().map(Ok).collect());
+            sources.into_iter().map(move |source| (path, text, source))
+        })
     }
 
     /// Lookup tables, each with its CSV file and the text that may name it.

@@ -10,7 +10,7 @@ use serde_json::Value;
 /// Describes the serving process. It needs no catalog and no leader, so it is exempt from all waits and limits.
 pub(super) const PROCESS: &str = "/v1/admin/process";
 /// Masters serve all routes below these paths.
-const PREFIXES: [&str; 2] = ["/v1/admin/", "/v1/auth/"];
+const PREFIXES: [&str; 3] = ["/v1/admin/", "/v1/auth/", "/v1/connectors"];
 /// Masters serve only `GET` and `HEAD` of these routes.
 const READS: [&str; 15] = [
     "/v1/changes",

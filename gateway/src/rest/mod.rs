@@ -48,8 +48,8 @@ pub(crate) use problem::reject;
 pub use problem::{ApiError, Problem};
 use routes::auth::{audit, quotas, session, tokens};
 use routes::{
-    admin, batch, changes, conditional, dag, definitions, delete, derived, environments, feed, health, ingest, metrics, mutate, operations,
-    privacy, queries, roles, rows, runs, snapshots, sql, tables, tablets,
+    admin, batch, changes, conditional, connectors, dag, definitions, delete, derived, environments, feed, health, ingest, metrics, mutate,
+    operations, privacy, queries, roles, rows, runs, snapshots, sql, tables, tablets,
 };
 use std::sync::Arc;
 use utoipa::OpenApi;
@@ -74,6 +74,8 @@ use utoipa_swagger_ui::SwaggerUi;
         definitions::sql_versions,
         definitions::explain, definitions::render, definitions::lineage, definitions::lint, definitions::unit_tests, definitions::bounds,
         runs::list, runs::get, runs::cancel, runs::of_table, runs::backfill, runs::release, runs::invalidate, runs::cancel_all, runs::pause, runs::resume,
+        connectors::list_connectors, connectors::get_connector, connectors::pause_connector, connectors::resume_connector,
+        connectors::resnapshot_connector, connectors::remove_connector,
         environments::list, environments::promote, environments::diff, environments::discard,
         admin::masters, admin::remove_master, admin::servers, admin::drain, admin::undrain, tablets::list, admin::procedures, admin::begin, admin::cancel,
         snapshots::list, snapshots::take, snapshots::discard, snapshots::schedule, snapshots::unschedule, snapshots::protect,
@@ -139,6 +141,11 @@ pub(crate) fn api_routes(app: Arc<App>, api: &serde_json::Value) -> Router {
         .route("/v1/derived", get(derived::list))
         .route("/v1/privacy/erasures", post(privacy::erase).get(privacy::erasures))
         .route("/v1/privacy/erasures/{id}", get(privacy::receipt))
+        .route("/v1/connectors", get(connectors::list_connectors))
+        .route("/v1/connectors/{kind}/{name}", get(connectors::get_connector).delete(connectors::remove_connector))
+        .route("/v1/connectors/{kind}/{name}/pause", post(connectors::pause_connector))
+        .route("/v1/connectors/{kind}/{name}/resume", post(connectors::resume_connector))
+        .route("/v1/connectors/{kind}/{name}/resnapshot", post(connectors::resnapshot_connector))
         .route("/v1/environments", get(environments::list))
         .route("/v1/environments/{environment}/promote", post(environments::promote))
         .route("/v1/environments/{environment}/diff/{other}", get(environments::diff))

@@ -57,7 +57,7 @@ fn failed_recently(state: &ClusterState, tablet: TabletId, now: Now) -> bool {
 pub(super) fn merges(state: &ClusterState, soft_state: &SoftState, policy: &MasterConfig, now: Now) -> Vec<Proposal> {
     let created_with = |table: TableId| state.tables.get(&table).map_or(0, |t| t.spec.initial_tablets() as u64);
     let sizes = soft_state.index.table_sizes().map(|(table, count)| (table, count.saturating_sub(created_with(table))));
-    let mut spare: BTreeMap<TableId, u64> = sizes.filter(|(_, spare)| *spare > 0).collect();
+    let mut spare: BTreeMap<TableId, u64> = sizes.filter(|(table, spare)| *spare > 0 && state.owner_of(*table).is_none()).collect();
     let of_tables = spare.keys().flat_map(|table| soft_state.index.of_table(*table));
     let mut by_key: Vec<_> = of_tables.map(|(id, t)| (t.table, &t.range.start, id, t)).collect();
     by_key.sort_unstable_by(|a, b| (a.0, a.1).cmp(&(b.0, b.1)));

@@ -6,6 +6,8 @@ use common::envelope::AsJson;
 use common::ids::{ClaimId, TableId};
 use common::schema::TableKind;
 use common::{Error, Result};
+use protocol::catalog::RecordWrite;
+use protocol::connectors::PROGRESS;
 use protocol::rpc::master::{Command, INGEST_TTL, Reply};
 use std::sync::Arc;
 
@@ -88,7 +90,8 @@ async fn commit(node: &Node, command: Command) -> Result<Reply> {
     if let Command::BackupTable { location, .. } = command.plain() {
         check_backup(node, location).await?;
     }
-    let writes_records = matches!(command.without_author(), Command::WriteRecords { .. });
+    let is_progress = |write: &RecordWrite| write.key.starts_with(PROGRESS);
+    let writes_records = matches!(command.without_author(), Command::WriteRecords { writes, .. } if !writes.iter().all(is_progress));
     let alters = matches!(
         command.plain(),
         Command::CreateTable { .. }

@@ -17,6 +17,7 @@ pub fn upstream_state(state: &ClusterState, name: &str) -> ClusterState {
         }
     }
     let is_wanted = |id: &TableId| wanted.contains(id);
+    let keys = wanted.iter().filter_map(|id| state.captured_keys(*id)).flatten();
     ClusterState {
         version: state.version,
         tables: wanted.iter().filter_map(|id| Some((*id, state.tables.get(id)?.clone()))).collect(),
@@ -28,6 +29,7 @@ pub fn upstream_state(state: &ClusterState, name: &str) -> ClusterState {
         claims: state.claims.iter().filter(|(_, c)| is_wanted(&c.table)).map(|(id, c)| (*id, c.clone())).collect(),
         watermarks: state.watermarks.iter().filter(|(id, _)| is_wanted(id)).map(|(id, at)| (*id, *at)).collect(),
         ingesting: state.ingesting.iter().filter(|id| is_wanted(id)).copied().collect(),
+        records: keys.filter_map(|key| state.records.get(&key).map(|record| (key, record.clone()))).collect(),
         ..ClusterState::default()
     }
 }

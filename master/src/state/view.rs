@@ -7,6 +7,7 @@ use common::ids::{Incarnation, ProcedureId, Seq, ServerId, TableId, TabletId};
 use common::version::{RangeSet, VersionMap};
 use imbl::OrdMap;
 use protocol::catalog::{self, Catalog, CatalogChanges, RefreshState, feed_holds};
+use protocol::connectors::captured;
 use protocol::rpc::master::{DesiredTablet, SplitBy};
 use std::collections::BTreeSet;
 
@@ -148,6 +149,7 @@ pub fn desired_tablet(state: &ClusterState, by_table: &ByTable, id: TabletId, ow
         flush: flush(state, tablet),
         manifest_epoch: tablet.manifest_epoch,
         maintenance: state.maintenance_of(tablet.table, &tablet.range),
+        writer_epoch: state.owner_of(tablet.table).map(|owner| owner.epoch),
     })
 }
 
@@ -167,6 +169,8 @@ pub fn touched(from: &ClusterState, to: &ClusterState, by_table: &ByTable) -> BT
     let refresh_state: Vec<_> = tables.iter().flat_map(|id| from.derived.get(id).into_iter().chain(to.derived.get(id))).collect();
     tables.extend(refresh_state.iter().flat_map(|d| &d.inputs).map(|f| f.input));
     tables.extend(differences(&from.records, &to.records).filter_map(|(key, _)| feed_holds::table_of(key)));
+    let checkpointed: BTreeSet<_> = differences(&from.records, &to.records).filter_map(|(key, _)| captured::table_of(key)).collect();
+    tables.extend(to.tables.values().filter(|table| checkpointed.contains(table.name.as_str())).take(checkpointed.len()).map(|t| t.id));
     touched.extend(tables.iter().flat_map(|table| by_table.tablets(*table)));
     for (id, _) in differences(&from.maintenance, &to.maintenance) {
         let procedure = to.maintenance.get(id).or_else(|| from.maintenance.get(id));
@@ -203,7 +207,7 @@ fn fences(state: &ClusterState, tablet: &Tablet) -> Vec<(ServerId, Incarnation, 
     ends.collect()
 }
 
-/// The oldest seq of a tablet that somebody still reads changes from: a follower of the table, a feed consumer, or a run
+/// The oldest seq of a tablet that somebody still reads changes from: a follower of the table, a feed consumer, its source, or a run
 /// that takes its difference against an older version of the table it writes.
 fn pin(state: &ClusterState, by_table: &ByTable, tablet: &Tablet) -> Option<Seq> {
     let followers = by_table.followers(tablet.table).filter_map(|id| state.derived.get(&id)).flat_map(|d| &d.inputs);
@@ -212,5 +216,5 @@ fn pin(state: &ClusterState, by_table: &ByTable, tablet: &Tablet) -> Option<Seq>
     let prefix = feed_holds::prefix_of(tablet.table);
     let holds = state.records.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
     let held = holds.filter_map(|(_, hold)| hold.parse::<VersionMap>().ok()).map(|version| version.lowest(&tablet.range));
-    cursors.chain(bases).chain(held).min()
+    cursors.chain(bases).chain(held).chain(state.checkpoint_pin(tablet.table, &tablet.range)).min()
 }

@@ -15,6 +15,8 @@ pub enum AlertKind {
     Failed,
     /// Something is due, and no run was published for longer than the declared `freshness`; of a source: no row has come for so long.
     Stale,
+    /// The table's source, or one of its exports, makes no progress.
+    Connector,
 }
 
 /// Something that is wrong with a derived table or a source; one a table and trouble.

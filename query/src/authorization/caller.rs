@@ -6,6 +6,7 @@ use cluster_client::near;
 use common::schema::Table;
 use common::{Error, Result};
 use protocol::catalog::Catalog;
+use protocol::connectors::ConnectorStatus;
 use std::sync::Arc;
 
 const TABLE_RIGHTS: [Right; 3] = [Right::Read, Right::Write, Right::Deploy];
@@ -111,6 +112,12 @@ impl Caller {
     #[must_use]
     pub fn sees(&self, table: &str) -> bool {
         self.limited().is_none_or(|decisions| TABLE_RIGHTS.iter().any(|right| decisions.has_on(*right, table)))
+    }
+
+    /// The part of a connector's status that the caller may see.
+    #[must_use]
+    pub fn connector(&self, status: ConnectorStatus) -> Option<ConnectorStatus> {
+        if self.is_admin() { Some(status) } else { status.restricted(|table| self.sees(table)) }
     }
 
     /// Whether listings show a column.

@@ -8,6 +8,8 @@ use common::Result;
 use datafusion::arrow::array::RecordBatch;
 use derived::analysis::lineage::ColumnRef;
 use protocol::catalog::Catalog;
+use protocol::connectors::Connector;
+use protocol::connectors::source::SourceSettings;
 
 pub(super) struct Row {
     table: String,
@@ -33,6 +35,18 @@ pub(super) fn rows(catalog: &Catalog, caller: &Caller) -> Vec<Row> {
     let sees_output =
         |row: &Row| row.column.as_ref().map_or_else(|| caller.sees(&row.table), |column| caller.sees_column(&row.table, column));
     rows.retain(|row| sees_output(row) && caller.sees_column(&row.input, &row.input_column));
+    rows.extend(Connector::all(catalog).flat_map(|connector| captured_columns(&connector)).filter(sees_output));
+    rows
+}
+
+/// The declared columns of a source.
+fn captured_columns(connector: &Connector) -> Vec<Row> {
+    let (mut rows, settings) = (Vec::new(), connector.settings::<SourceSettings>());
+    for (link, rules) in connector.tables.iter().zip(settings.map(|settings| settings.tables).unwrap_or_default()) {
+        for (name, rule) in rules.columns {
+            rows.push(Row { table: link.table.clone(), column: Some(name), input: connector.node(link), input_column: rule.from });
+        }
+    }
     rows
 }
 

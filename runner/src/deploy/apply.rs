@@ -1,6 +1,7 @@
 //! Plan and apply: compiles the files of a project, plans the changes against the catalog, and submits them to the master.
 
 use super::access_policy::PolicyPlan;
+use super::connectors::{ConnectorChange, ConnectorPlan};
 use super::cost_estimate::estimate;
 use super::rights::DeployRights;
 use super::seeds::{self, SeedFinding};
@@ -79,6 +80,9 @@ pub struct Findings {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<Object>, required = false)]
     pub access: Vec<PolicyChange>,
+    /// The sources and exports that change.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub connectors: Vec<ConnectorChange>,
 }
 
 /// A raw table whose spec changes.
@@ -126,6 +130,9 @@ pub struct PlanView {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<Object>, required = false)]
     pub access: Vec<PolicyChange>,
+    /// The sources and exports that change.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub connectors: Vec<ConnectorChange>,
 }
 
 /// What to apply and where.
@@ -175,16 +182,21 @@ pub async fn show_plan(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOp
         seeds = planned.compared(cluster, options).await?;
     }
     let (base, plan, access) = (planned.base(), planned.plan, planned.policy.changes);
+    let connectors = planned.connectors.changes;
     Ok(PlanView {
         base,
         environment: options.environment.clone(),
-        changes: !plan.is_empty() || !access.is_empty() || seeds.iter().any(|s| s.status != SeedStatus::Unchanged),
+        changes: !plan.is_empty()
+            || !access.is_empty()
+            || !connectors.is_empty()
+            || seeds.iter().any(|s| s.status != SeedStatus::Unchanged),
         create: plan.create.iter().map(|s| s.name.clone()).collect(),
         problems: plan.problems.iter().map(ToString::to_string).collect(),
         change: plan.change.into_iter().map(Into::into).collect(),
         tables: plan.entries,
         seeds,
         access,
+        connectors,
     })
 }
 
@@ -201,7 +213,7 @@ pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
         drop_blocked_entries(&mut planned.plan, &cluster.catalog());
         // What is wrong may, as it serves now, read columns that a seed loses.
         let reshapes = options.environment.is_empty() && planned.seeds.iter().any(|seed| planned.is_apart(seed));
-        if planned.plan.put.is_empty() || reshapes || planned.policy.write.is_some() {
+        if planned.plan.put.is_empty() || reshapes || planned.policy.write.is_some() || !planned.connectors.writes.is_empty() {
             planned.plan.check()?;
         }
     }
@@ -220,10 +232,11 @@ pub async fn apply(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOption
     let created = plan.create.iter().filter(|spec| !planned.is_seed(spec));
     let sources = created.chain(plan.change.iter().map(|change| &change.spec)).cloned().collect();
     let remove = plan.remove.clone();
-    let policy = Vec::from_iter(planned.policy.write.clone());
-    if !plan.is_empty() || !beside.is_empty() || !policy.is_empty() {
+    let records: Vec<_> = planned.policy.write.iter().chain(&planned.connectors.writes).cloned().collect();
+    if !plan.is_empty() || !beside.is_empty() || !records.is_empty() {
         let command = Command::ApplyDefinitions { sources, put, remove, base: Some(plan.base), seeds: beside };
-        cluster.submit(command.with_records(policy).noted("access", planned.policy.summary())).await?;
+        let (kind, detail) = planned.connectors.log_entry(planned.policy.summary());
+        cluster.submit(command.with_records(records).noted(kind, detail)).await?;
     }
     Ok(found)
 }
@@ -252,13 +265,14 @@ struct Planned {
     /// Names of seeds that do not go into production's tables, see [`PlanOptions::seeds`].
     apart: Vec<String>,
     policy: PolicyPlan,
+    connectors: ConnectorPlan,
     caller: Caller,
 }
 
 impl Planned {
-    /// Both versions only grow, so their sum changes whenever either does.
+    /// Changes with the definitions, the policy and the connectors.
     fn base(&self) -> u64 {
-        self.plan.base + self.policy.version
+        self.plan.base + self.policy.version + self.connectors.version
     }
 
     async fn found(&self, cluster: &Arc<Cluster>, options: &ApplyOptions) -> Result<Findings> {
@@ -266,7 +280,8 @@ impl Planned {
         let problems = self.plan.problems.iter().map(ToString::to_string).collect();
         let changed = self.plan.change.iter().map(|change| change.spec.name.clone()).collect();
         let warnings = self.plan.change.iter().flat_map(|c| c.warnings.iter().map(|w| format!("{}: {w}", c.spec.name)));
-        let (warnings, access) = (warnings.chain(self.policy.warnings.clone()).collect(), self.policy.changes.clone());
+        let (warnings, access) =
+            (warnings.chain(self.policy.warnings.clone()).chain(self.connectors.warnings.clone()).collect(), self.policy.changes.clone());
         Ok(Findings {
             tables: findings(&self.plan),
             seeds: self.compared(cluster, options).await?,
@@ -275,6 +290,7 @@ impl Planned {
             problems,
             warnings,
             access,
+            connectors: self.connectors.changes.clone(),
         })
     }
 
@@ -347,9 +363,10 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions)
         };
         let mut plan = plan(&compiled, &catalog, wanted)?;
         plan.verify_additive_changes(&compiled, &catalog, |old, new| sql.keeps_rows(old, new));
-        plan.problems.extend(policy.problems.clone());
+        let connectors = ConnectorPlan::of(&compiled, &catalog, &options.environment, options.prune, &caller)?;
+        plan.problems.extend(policy.problems.iter().chain(&connectors.problems).cloned());
         DeployRights { caller: &caller, catalog: &catalog }.check_plan(&mut plan, &compiled)?;
-        Ok(Planned { plan, seeds: compiled.seeds, apart, policy, caller })
+        Ok(Planned { plan, seeds: compiled.seeds, apart, policy, connectors, caller })
     });
     planned.await.map_err(|e| Error::internal(format!("the planning task failed: {e}")))?
 }

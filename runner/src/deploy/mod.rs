@@ -2,6 +2,7 @@
 //!
 //! - `apply` compiles, plans and applies definitions.
 //! - `access_policy` plans the changes of `access/*.yaml`, and `rights` checks the rights of the author.
+//! - [`connectors`] plans the changes of sources and exports.
 //! - `seeds` loads the project's lookup tables.
 //! - `cost_estimate` adds row and byte counts to a plan.
 //! - `environments` lists, promotes and drops environments.
@@ -13,6 +14,7 @@
 mod access_policy;
 pub(crate) mod apply;
 pub(crate) mod bounds_check;
+pub mod connectors;
 pub(crate) mod cost_estimate;
 pub(crate) mod environments;
 pub(crate) mod lint_and_test;

@@ -12,6 +12,7 @@ use common::time::Micros;
 use common::version::VersionMap;
 use futures::{StreamExt, TryStreamExt, stream};
 use protocol::catalog::{Catalog, Tablet};
+use protocol::connectors::captured::{Owner, Versions};
 use protocol::rpc::tablet::StatusResponse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -31,6 +32,8 @@ struct PolledInput {
     stale: bool,
     /// See [`InputVersions::is_expired`].
     expired: bool,
+    /// Whether `pin` is not the published checkpoint of its source. The source's other tables may then be pinned at another one.
+    unaligned: bool,
     /// At most at `pin`; `Some` if somebody had yet to learn where to begin then.
     rows: Option<u64>,
     /// Monotonic.
@@ -96,9 +99,10 @@ impl InputVersions {
     }
 
     /// Whether the cached version of a table predates a request to compute one of its readers. No run may read it until the next poll.
+    /// The same holds for a captured table that is not at its source's checkpoint.
     #[must_use]
     pub fn is_expired(&self, table: TableId) -> bool {
-        self.seen.get(&table).is_some_and(|l| l.expired)
+        self.seen.get(&table).is_some_and(|l| l.expired || l.unaligned)
     }
 
     /// Expires the raw inputs of those `readers` that were backfilled, invalidated, resumed or redefined between two catalogs.
@@ -128,18 +132,26 @@ impl InputVersions {
         let watermark = derived::due::watermark(catalog, table, cluster.clock().now());
         let loading = |catalog: &Catalog| (catalog.watermarks.get(&table.id).copied(), catalog.ingesting.contains(&table.id));
         let load_state = loading(catalog);
+        // A captured table has the empty version until its first snapshot is published.
+        let checkpoint = Owner::of(catalog, &table.name).map(|_| Versions::of(catalog, &table.name).published.unwrap_or_default());
+        let unaligned = checkpoint.as_ref().is_some_and(VersionMap::is_empty);
+        let first = first && !unaligned;
+        if let Some((polled, checkpoint)) = self.seen.get_mut(&table.id).zip(checkpoint.as_ref()) {
+            polled.unaligned |= polled.pin != *checkpoint;
+        }
         let known = self.seen.get(&table.id);
         let is_raw = table.kind != TableKind::Derived;
         if is_raw
             && first
-            && !self.is_expired(table.id)
+            && known.is_some_and(|l| !l.expired)
             && known.is_some_and(|l| l.earliest.is_some() && l.load_state == load_state && at < l.at + FIRST_BUILD_POLL_INTERVAL)
         {
             return Ok(false);
         }
-        let pin = match is_raw {
-            true => cluster.snapshot(table).await?,
-            false => VersionMap::whole(catalog.published(table.id).map(|p| p.version).unwrap_or_default()),
+        let pin = match checkpoint {
+            Some(checkpoint) => checkpoint,
+            None if is_raw => cluster.snapshot(table).await?,
+            None => VersionMap::whole(catalog.published(table.id).map(|p| p.version).unwrap_or_default()),
         };
         // A load began after `catalog` was read. Its rows may be in the snapshot, and must not count as complete up to the wall clock.
         if load_state == (None, false) && loading(&cluster.catalog()) != load_state {
@@ -154,7 +166,7 @@ impl InputVersions {
         }
         let is_same = known.is_some_and(|l| l.pin == pin && l.earliest == earliest);
         let stale = known.is_some_and(|l| l.stale);
-        self.seen.insert(table.id, PolledInput { pin, earliest, stale, expired: false, rows, at, load_state });
+        self.seen.insert(table.id, PolledInput { pin, earliest, stale, expired: false, unaligned, rows, at, load_state });
         self.watermarks.extend(is_raw.then_some((table.id, watermark)));
         Ok(!is_same)
     }

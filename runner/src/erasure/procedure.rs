@@ -11,6 +11,7 @@ use super::receipt::{self, Erasure, ErasureState};
 use super::remains::{self, Leftovers};
 use super::scope::{DerivedTable, Scope};
 use super::{derived_rows, raw_rows};
+use crate::detect::input_tracker::is_older;
 use cluster_client::Cluster;
 use common::ids::ServerId;
 use common::schema::Table;
@@ -128,7 +129,7 @@ impl<'a> Procedure<'a> {
     async fn recompute(&self, scope: &Scope) -> Result<Horizons> {
         let mut horizons = Horizons::new();
         for table in &scope.raw {
-            horizons.insert(table.id, self.cluster.snapshot(table).await?);
+            horizons.insert(table.id, self.raw_horizon(table).await?);
         }
         for derived in &scope.derived {
             let table = &derived.table;
@@ -147,6 +148,16 @@ impl<'a> Procedure<'a> {
             }
         }
         Ok(horizons)
+    }
+
+    /// A version of a raw table after the deletes. The source of a captured table must publish it first.
+    async fn raw_horizon(&self, table: &Table) -> Result<VersionMap> {
+        let horizon = self.cluster.latest_version(table).await?;
+        while is_older(&self.cluster.snapshot(table).await?, &horizon) {
+            self.waiting_for(Some(format!("the source of {} to publish a checkpoint: see `stele source list`", table.name))).await?;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(horizon)
     }
 
     async fn wait_for_runs(&self, derived: &DerivedTable, horizons: &Horizons) -> Result<()> {

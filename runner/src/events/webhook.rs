@@ -134,19 +134,15 @@ fn body(cluster: &Cluster, notice: &Notice) -> Value {
 
 fn document(notice: &Notice, owner: Option<String>) -> Value {
     let alert = &notice.alert;
-    let trouble = match alert.trouble {
-        AlertKind::Failed => "failed",
-        AlertKind::Stale => "stale",
+    let (trouble, predicate) = match alert.trouble {
+        AlertKind::Failed => ("failed", "has failed"),
+        AlertKind::Stale => ("stale", "is stale"),
+        AlertKind::Connector => ("disconnected", "has a failing connector"),
     };
     let (environment, table) = environment::split(&notice.name);
     let text = match notice.over {
         true => format!("{} is well again: it was {trouble} since {}", notice.name, alert.since),
-        false => format!(
-            "{} {}: {}",
-            notice.name,
-            if alert.trouble == AlertKind::Failed { "has failed" } else { "is stale" },
-            chat_text(&alert.error)
-        ),
+        false => format!("{} {}: {}", notice.name, predicate, chat_text(&alert.error)),
     };
     json!({
         "id": notice.id,

@@ -8,6 +8,7 @@ use common::schema::Table;
 use derived::artifact::Artifact;
 use derived::artifact::ancestry::{self, Ancestry, Edges};
 use protocol::catalog::Catalog;
+use protocol::connectors::Connector;
 use protocol::environment::split;
 use serde::Serialize;
 use serde_json::Value;
@@ -56,7 +57,7 @@ pub fn lineage(catalog: &Catalog, table: &Table, related: &[&str], column: Optio
         Some(column) => (ancestry::columns(artifacts.iter()), ancestry::column(&plain, Some(table), column)?),
         None => (artifacts.into_iter().map(|a| (a.name, a.inputs.into_iter().map(|i| i.name).collect())).collect(), plain),
     };
-    Ok(Ancestry::of(&edges, &root, !down, down))
+    Ok(Ancestry::of(&ancestry::with_connectors(edges, Connector::all(catalog)), &root, !down, down))
 }
 
 /// A definition with the tables that it finds in its environment.

@@ -83,6 +83,7 @@ impl AlertMonitor {
             }
         }
         commands.extend(self.sources(facts));
+        commands.extend(super::connector_alerts::check(facts.catalog, facts.now));
         commands
     }
 
@@ -178,6 +179,7 @@ fn is_over(facts: &AlertInputs<'_>, definition: &Definition, alert: &Alert, is_s
     let left = decision.due.intersect(&alert.windows);
     let computed_since = || match alert.trouble {
         AlertKind::Stale => facts.catalog.published(alert.table).is_some_and(|p| p.published_at > alert.since),
+        AlertKind::Connector => false,
         AlertKind::Failed => !is_seen && facts.last.get(&definition.name).is_some_and(|run| has_mended(run, alert, &left)),
     };
     left.is_empty() || computed_since()

@@ -1,5 +1,6 @@
 //! Runner status: the state that the scheduler maintains and the API reads.
 //!
+//! - `connector_alerts` has the alert rule of sources and exports.
 //! - `shared_state` is the handle that both sides hold.
 //! - `report` builds the status of each table.
 //! - `failure_bisect` records failed runs and isolates the failing windows.
@@ -12,6 +13,7 @@
 
 pub(crate) mod alerts;
 pub(crate) mod backfill_progress;
+mod connector_alerts;
 pub(crate) mod exchange;
 pub(crate) mod failure_bisect;
 pub(crate) mod feed;

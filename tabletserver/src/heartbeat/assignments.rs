@@ -164,6 +164,7 @@ mod tests {
             flush: None,
             manifest_epoch: None,
             maintenance: None,
+            writer_epoch: None,
         }
     }
 

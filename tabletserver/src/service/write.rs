@@ -10,10 +10,19 @@ use common::row::{Committed, Mutation, RowMutation};
 use common::schema::{Table, TableKind};
 use common::{Error, Result, limits};
 use protocol::rpc::tablet::{DeleteRangeRequest, DeleteRangeResponse, RowResult, WriteRequest, WriteResponse, required};
+use std::sync::Arc;
 use storage::Tablet;
 
 /// Writes rows; the results are in the order of the request.
-pub async fn write(host: &Host, request: WriteRequest) -> Result<WriteResponse> {
+pub async fn write(host: &Arc<Host>, request: WriteRequest) -> Result<WriteResponse> {
+    if request.writer_epoch == 0 {
+        return write_admitted(host, request).await;
+    }
+    let (fence, host) = (host.registry.fence(&required(request.target, "target")?)?, host.clone());
+    Box::pin(fence.admit(request.writer_epoch, async move { write_admitted(&host, request).await })).await
+}
+
+async fn write_admitted(host: &Host, request: WriteRequest) -> Result<WriteResponse> {
     let tablet = host.tablet(request.target)?;
     let table = tablet.table();
     check_writer(&table, request.internal)?;
@@ -71,7 +80,15 @@ async fn write_rows(
 }
 
 /// Deletes the rows of a range.
-pub async fn delete_range(host: &Host, request: DeleteRangeRequest) -> Result<DeleteRangeResponse> {
+pub async fn delete_range(host: &Arc<Host>, request: DeleteRangeRequest) -> Result<DeleteRangeResponse> {
+    if request.writer_epoch == 0 {
+        return delete_admitted(host, request).await;
+    }
+    let (fence, host) = (host.registry.fence(&required(request.target, "target")?)?, host.clone());
+    fence.admit(request.writer_epoch, async move { delete_admitted(&host, request).await }).await
+}
+
+async fn delete_admitted(host: &Host, request: DeleteRangeRequest) -> Result<DeleteRangeResponse> {
     let tablet = host.tablet(request.target)?;
     check_writer(&tablet.table(), false)?;
     let (range, id) = (KeyRange::from(required(request.range, "range")?), request_id(&request.request_id)?);

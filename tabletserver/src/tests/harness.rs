@@ -250,6 +250,7 @@ pub(super) fn desired(table: &Table, epoch: u64) -> DesiredTablet {
         flush: None,
         manifest_epoch: None,
         maintenance: None,
+        writer_epoch: None,
     }
 }
 

@@ -5,6 +5,7 @@ use crate::derived::support::offline::{LoadedProject, load};
 use anyhow::{Result, anyhow};
 use clap::Args;
 use derived::artifact::ancestry::{self, Ancestry, Edges, reversed};
+use runner::deploy::connectors;
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
@@ -55,7 +56,8 @@ pub async fn run(args: LineageArgs) -> Result<ExitCode> {
 }
 
 fn tables(loaded: &LoadedProject) -> Edges {
-    loaded.compiled.items().into_iter().map(|i| (i.name, i.inputs.into_iter().collect())).collect()
+    let edges = loaded.compiled.items().into_iter().map(|i| (i.name, i.inputs.into_iter().collect())).collect();
+    ancestry::with_connectors(edges, connectors::declared(&loaded.compiled).into_iter().map(|(_, connector)| connector))
 }
 
 /// A name that was shown before is not followed again.

@@ -70,6 +70,8 @@ pub enum Kind {
     Definition,
     /// sources/*.yaml
     Source,
+    /// sources/*.yaml with a connection
+    Connector,
     /// seeds/*.yaml
     Seed,
     /// tests/*.yaml
@@ -81,6 +83,7 @@ pub fn schema(kind: Kind) -> Value {
     json_schema(match kind {
         Kind::Definition => Format::Definition,
         Kind::Source => Format::Source,
+        Kind::Connector => Format::Connector,
         Kind::Seed => Format::Seed,
         Kind::Test => Format::Test,
     })

@@ -1,13 +1,16 @@
 //! `status`: prints the state and freshness of deployed tables. Other commands use this module to wait for freshness.
 
 use crate::client::{Client, UrlArgs};
+use crate::connector::operate;
 use crate::derived::support::applied::TablesArgs;
 use crate::print::{self, Grid};
 use crate::sql;
 use anyhow::{Result, bail};
 use clap::Subcommand;
+use gateway::api::Connectors;
 use indicatif::{ProgressBar, ProgressStyle};
 use protocol::catalog::RUNS_TABLE;
+use protocol::connectors::{ConnectorKind, ConnectorState, ConnectorStatus};
 use protocol::environment::system_for;
 use reqwest::Method;
 use runner::api::{PodStatus, Status, TableState, TableStatus};
@@ -170,15 +173,48 @@ async fn status(client: &Client, tables: &[String], wait: Option<Duration>) -> R
     Ok(all)
 }
 
+/// The sources and exports of these tables, or of all. A gateway of an earlier release has no such route.
+async fn connectors(client: &Client, tables: &[String]) -> Vec<ConnectorStatus> {
+    let Connectors { mut connectors } = client.get(&["connectors"]).await.unwrap_or_default();
+    connectors.retain(|status| tables.is_empty() || status.tables.iter().any(|link| tables.contains(&link.table)));
+    connectors
+}
+
+/// Waits for the sources upstream of these tables, or for all. Paused ones are left out.
+async fn wait_for_sources(client: &Client, tables: &[String]) -> Result<()> {
+    let mut sources = connectors(client, &[]).await;
+    sources.retain(|status| {
+        status.id.kind == ConnectorKind::Source && !matches!(status.state, ConnectorState::Paused | ConnectorState::Removing)
+    });
+    let mut upstream = Vec::new();
+    for table in tables.iter().filter(|_| !sources.is_empty()) {
+        let lineage: Value = client.get(&["derived", table, "lineage"]).await?;
+        upstream.extend(lineage["edges"].as_array().into_iter().flatten().map(|edge| edge["from"].clone()));
+    }
+    for source in
+        sources.iter().filter(|s| tables.is_empty() || s.tables.iter().any(|link| upstream.iter().any(|name| *name == link.table)))
+    {
+        operate::catch_up(client, ConnectorKind::Source, Some(&source.id.name)).await?;
+    }
+    Ok(())
+}
+
 async fn show_status(client: &Client, tables: &[String], wait: bool, json: bool) -> Result<ExitCode> {
     let began = Instant::now();
+    if wait {
+        wait_for_sources(client, tables).await?;
+    }
     let failed = if wait { wait_fresh(client, tables).await? } else { None };
+    let connectors = connectors(client, tables).await;
     if json {
         // Refuses names that are none.
         status(client, tables, None).await?;
         let mut all: Value = client.get(&["derived"]).await?;
         if let Some(found) = all["tables"].as_array_mut() {
             found.retain(|t| tables.is_empty() || tables.iter().any(|name| t["table"] == name.as_str()));
+        }
+        if !connectors.is_empty() {
+            all["connectors"] = serde_json::to_value(connectors)?;
         }
         println!("{}", serde_json::to_string_pretty(&all)?);
         return failed.map_or(Ok(ExitCode::SUCCESS), |sentence| bail!(sentence));
@@ -188,6 +224,9 @@ async fn show_status(client: &Client, tables: &[String], wait: bool, json: bool)
         grid.push(vec![t.table.clone(), t.state.to_string(), t.version.to_string(), t.watermark.clone().unwrap_or_default(), details(&t)]);
     }
     print!("{}", grid.render("", 160));
+    if !connectors.is_empty() {
+        print!("\n{}", operate::render(&connectors));
+    }
     if wait {
         println!("(waited {})", print::time(began.elapsed()));
     }

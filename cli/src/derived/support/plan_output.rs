@@ -5,6 +5,7 @@ use super::upload::DeployRequest;
 use crate::print::{self, Grid};
 use anyhow::{Context, Result, bail};
 use runner::api::SeedStatus;
+use runner::deploy::connectors::ConnectorChange;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 
@@ -25,6 +26,8 @@ pub struct Plan {
     problems: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     access: Vec<access::PolicyChange>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    connectors: Vec<ConnectorChange>,
 }
 
 /// A source whose table gets another spec.
@@ -114,7 +117,8 @@ impl Plan {
     /// Whether the plan has a breaking change, rebuilds a seed, or retires a table.
     pub fn is_breaking(&self) -> bool {
         let is_rebuilt = self.seeds.iter().any(|s| s.status == SeedStatus::Rebuilt);
-        is_rebuilt || self.tables.iter().any(|t| matches!(t.change.as_str(), "breaking" | "removed"))
+        let mut changes = self.tables.iter().map(|t| &t.change).chain(self.connectors.iter().map(|c| &c.change));
+        is_rebuilt || changes.any(|change| matches!(change.as_str(), "breaking" | "removed"))
     }
 
     /// How each table, source and seed differs, with its name.
@@ -122,6 +126,7 @@ impl Plan {
         let created = self.created().map(|name| ("created", name.as_str()));
         let seeds = self.seeds.iter().map(|s| (s.status.as_str(), s.name.as_str()));
         let sources = self.change.iter().map(|s| (s.change.as_str(), s.name.as_str()));
+        let sources = sources.chain(self.connectors.iter().map(|c| (c.change.as_str(), c.name.as_str())));
         created.chain(sources).chain(seeds).chain(self.tables.iter().map(|t| (t.most_severe_change(), t.name.as_str())))
     }
 
@@ -146,6 +151,7 @@ impl Plan {
         }
         let differing = self.tables.iter().filter(|t| t.change != "unchanged");
         lines.extend(differing.map(|entry| [entry.change.clone(), entry.name.clone(), entry.details()]));
+        lines.extend(self.connectors.iter().map(|c| [c.change.clone(), c.name.clone(), c.detail.clone()]));
         let verb = |added| if added { "added" } else { "removed" };
         lines.extend(self.access.iter().map(|change| [verb(change.added).into(), "(access)".into(), change.statement.clone()]));
         lines

@@ -7,6 +7,7 @@ use anyhow::{Result, bail};
 use common::time::Micros;
 use derived::deploy::dev_environment::Inputs;
 use reqwest::Method;
+use runner::deploy::connectors::ConnectorChange;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -26,6 +27,8 @@ pub struct Findings {
     problems: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     access: Vec<access::PolicyChange>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    connectors: Vec<ConnectorChange>,
 }
 
 impl Findings {
@@ -108,6 +111,9 @@ pub fn report(found: &Findings) {
     }
     for source in &found.changed {
         println!("{source}: changed");
+    }
+    for connector in &found.connectors {
+        println!("{}: {}", connector.name, connector.change);
     }
     for change in &found.access {
         println!("access: {change}");

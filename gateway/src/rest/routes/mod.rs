@@ -10,6 +10,7 @@
 //! - `derived` plans and applies definitions, and reports their status.
 //! - `definitions` explains, lints and tests definitions.
 //! - `runs` lists and controls the runs of derived tables.
+//! - `connectors` lists and controls sources and exports.
 //! - `environments` lists, compares, promotes and drops environments.
 //! - `admin`, `tablets` and `snapshots` serve operators.
 //! - `operations` summarizes the cluster's state, load and hot keys. `queries` lists and cancels running queries.
@@ -24,6 +25,7 @@ pub(crate) mod auth;
 pub(super) mod batch;
 pub(super) mod changes;
 pub(super) mod conditional;
+pub(crate) mod connectors;
 pub(super) mod dag;
 pub(super) mod definitions;
 pub(super) mod delete;

@@ -12,6 +12,7 @@ use crate::state::declared_specs;
 use common::schema::TableSpec;
 use common::{Error, Result};
 use protocol::catalog::Author;
+use protocol::connectors::DEFINITIONS;
 use protocol::rpc::master::{Command, Reply};
 use std::sync::Arc;
 
@@ -37,6 +38,10 @@ pub(super) async fn execute(node: &Arc<Node>, mut command: Command) -> Result<Re
     let has_subject = declared_specs(&mut command).iter().any(|spec| spec.subject.is_some());
     if has_subject || matches!(command.without_author(), Command::WriteRecords { .. }) {
         check_format(node, RECORDS_FORMAT, "change tokens, policies or subjects").await?;
+    }
+    if matches!(command.without_author(), Command::WriteRecords { writes, .. } if writes.iter().any(|w| w.key.starts_with(DEFINITIONS))) {
+        check_format(node, BIGTABLE_FORMAT, "deploy sources or exports").await?;
+        check_releases(node, Some("this uses connectors".into())).await?;
     }
     let has_settings = declared_specs(&mut command).iter().any(|spec| spec.uses_bigtable_settings());
     if has_settings || matches!(command.plain(), Command::TableAdmin { .. }) {

@@ -1,5 +1,6 @@
 //! Data model of the cluster state. Serialized field and variant names, and their order, are a stored format.
 //!
+//! - `captured` reads the owners and checkpoints of the tables that sources write.
 //! - `records` defines tablets, servers, definitions, refresh state and claims.
 //! - `table_procedure` defines snapshot, clone, backup and restore procedures.
 //! - `ids` allocates ids.
@@ -9,6 +10,7 @@
 //! - `names` protects the `system` dataset.
 
 pub(super) mod by_table;
+mod captured;
 pub(super) mod graph;
 pub(super) mod ids;
 pub(super) mod names;

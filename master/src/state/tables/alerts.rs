@@ -18,8 +18,8 @@ const MAX_QUEUED_NOTICES: usize = 1_000;
 /// `NotFound` if a definition neither makes nor reads it any more.
 pub(crate) fn raise(state: &mut ClusterState, alert: &Alert, at: Micros) -> Result<()> {
     let name = state.tables.get(&alert.table).map(|t| &t.name);
-    let is_made = name.is_some_and(|name| state.definitions.contains_key(name));
-    if !is_made && !state.definitions.values().any(|d| d.inputs.iter().any(|input| Some(input) == name)) {
+    let is_watched = name.is_some_and(|name| alert.trouble == AlertKind::Connector || state.definitions.contains_key(name));
+    if !is_watched && !state.definitions.values().any(|d| d.inputs.iter().any(|input| Some(input) == name)) {
         return Err(Error::not_found(format!("no definition makes or reads table {}", alert.table)));
     }
     if !state.alerts.contains_key(&alert.key()) {
@@ -62,7 +62,7 @@ pub(crate) fn take(state: &mut ClusterState, notice: u64, taken: Option<Micros>,
 
 /// Forgets what is wrong with a table that serves no more: nobody waits for it to be well again.
 pub(crate) fn forget(state: &mut ClusterState, table: TableId) {
-    for trouble in [AlertKind::Failed, AlertKind::Stale] {
+    for trouble in [AlertKind::Failed, AlertKind::Stale, AlertKind::Connector] {
         state.alerts.remove(&(table, trouble));
     }
 }

@@ -191,6 +191,12 @@ pub(crate) fn drop_raw(state: &mut ClusterState, name: &str, at: Micros) -> Resu
         }
         TableKind::System => return Err(Error::invalid(format!("table '{name}' belongs to Stele and cannot be dropped"))),
     }
+    if let Some(owner) = state.owner_of(table.id) {
+        return Err(Error::refused(format!(
+            "the source '{}' writes table '{name}': remove the table from that source first",
+            owner.source
+        )));
+    }
     check_unprotected(state, table.id)?;
     check_unread(state, &table)?;
     remove(state, table.id, at);

@@ -175,6 +175,10 @@ fn check_cut(state: &ClusterState, tablet: TabletId, key: &[u8]) -> Result<()> {
 
 fn check_neighbours(state: &ClusterState, [lower, upper]: [TabletId; 2]) -> Result<()> {
     let (Some(a), Some(b)) = (state.tablets.get(&lower), state.tablets.get(&upper)) else { return Err(gone(lower)) };
+    // A merged tablet cannot be read at the two seqs of a source's checkpoint.
+    if let Some(owner) = state.owner_of(a.table) {
+        return Err(Error::refused(format!("the source '{}' writes the table of tablet {lower}, so it cannot be merged", owner.source)));
+    }
     if a.table != b.table || a.range.end.as_ref() != Some(&b.range.start) {
         return Err(Error::invalid(format!(
             "tablet {upper} does not begin where tablet {lower} ends: specify adjacent tablets, the lower one first"

@@ -183,6 +183,9 @@ pub struct DesiredTablet {
     /// The flush or compaction that an operator has requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maintenance: Option<(ProcedureId, Maintenance)>,
+    /// The writer epoch of a captured table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer_epoch: Option<u64>,
 }
 
 /// Work on a tablet's LSM tree that an operator can request.

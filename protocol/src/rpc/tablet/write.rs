@@ -131,6 +131,9 @@ pub struct WriteRequest {
     /// The rows as [`common::row::packed::PackedRows`], instead of `rows`. A server of RPC version 1 ignores them, and returns no results.
     #[prost(bytes = "bytes", tag = "5")]
     pub packed: Bytes,
+    /// The epoch of the source that writes a captured table, or else 0.
+    #[prost(uint64, tag = "8")]
+    pub writer_epoch: u64,
 }
 
 /// One result a row, in the order of the request.
@@ -156,6 +159,9 @@ pub struct DeleteRangeRequest {
     /// Sent by an erasure, which may delete rows of append-only tables.
     #[prost(bool, tag = "4")]
     pub erasure: bool,
+    /// The epoch of the source that writes a captured table, or else 0.
+    #[prost(uint64, tag = "8")]
+    pub writer_epoch: u64,
 }
 
 /// The rows of a range are deleted.

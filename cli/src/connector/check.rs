@@ -1,0 +1,64 @@
+//! `stele source check`: runs the setup checks of a source file from this machine.
+
+use super::secrets::SecretArgs;
+use crate::print::count;
+use anyhow::{Context, Result, anyhow, ensure};
+use clap::Args;
+use common::ids::TableId;
+use common::schema::{Table, TableKind};
+use connector_api::{Connection, Finding, Secrets};
+use connector_drivers as drivers;
+use derived::definition::parse_sources;
+use protocol::connectors::Connector;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// Options of `stele source check`.
+#[derive(Debug, Args)]
+pub struct CheckArgs {
+    /// A file of `sources/` with a connection. Its secrets are read on this machine.
+    file: PathBuf,
+    #[command(flatten)]
+    secrets: SecretArgs,
+}
+
+/// A parsed source file.
+pub(super) struct SourceFile {
+    connector: Arc<Connector>,
+    tables: Vec<Arc<Table>>,
+}
+
+impl SourceFile {
+    pub fn parse(file: &str, text: &str) -> Result<Self> {
+        let sources = parse_sources(file, text.trim_start_matches('\u{feff}')).map_err(|problem| problem.to_error())?;
+        let connector = sources.first().and_then(|source| source.connector.clone()).with_context(|| format!("{file} has no connection"))?;
+        drivers::check(&connector).map_err(|why| anyhow!("{file}: {why}"))?;
+        let tables = sources.into_iter().map(|source| Table::create(TableId(0), TableKind::Raw, source.spec).map(Arc::new));
+        Ok(Self { connector, tables: tables.collect::<Result<_, _>>()? })
+    }
+
+    /// Prints the findings, and returns the number of errors.
+    pub async fn check(&self, connection: &Connection) -> Result<u64> {
+        let checked = drivers::SOURCES.check(&self.connector, &self.tables, connection.clone()).await;
+        let mut errors = 0;
+        for finding in checked.map_err(|failure| connection.redact(failure))? {
+            match finding {
+                Finding::Warning(text) => eprintln!("warning: {text}"),
+                Finding::Error(text) => {
+                    eprintln!("problem: {text}");
+                    errors += 1;
+                }
+            }
+        }
+        Ok(errors)
+    }
+}
+
+pub(super) async fn run(args: CheckArgs) -> Result<()> {
+    let name = args.file.display().to_string();
+    let file = SourceFile::parse(&name, &std::fs::read_to_string(&args.file).with_context(|| format!("cannot read '{name}'"))?)?;
+    let errors = file.check(&Secrets::from(args.secrets).resolve(&file.connector.connection)?).await?;
+    ensure!(errors == 0, "{name}: the source has {}", count(errors, "problem"));
+    println!("{name}: {} can be captured", count(file.tables.len() as u64, "table"));
+    Ok(())
+}

@@ -1,0 +1,163 @@
+//! `stele source discover`: a database URL goes in, and a source file comes out.
+
+use super::check::SourceFile;
+use crate::print::count;
+use anyhow::{Context, Error, Result, bail, ensure};
+use clap::Args;
+use common::connection::Address;
+use connector_api::{Connection, DiscoveredTable, SourceConfig, Tls};
+use connector_drivers as drivers;
+use derived::definition::identifier;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use protocol::config::ConnectorConfig;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.');
+
+/// Options of `stele source discover`.
+#[derive(Debug, Args)]
+pub struct DiscoverArgs {
+    /// The database, such as postgres://USER@HOST/DATABASE. A password in it is used, but is not written to the file.
+    url: String,
+    /// The source's name, and the dataset of its tables. Default: the database's name.
+    #[arg(long)]
+    name: Option<String>,
+    /// Capture only these tables, collections or topics. A trailing `*` matches any ending.
+    #[arg(long, alias = "table", value_delimiter = ',')]
+    tables: Vec<String>,
+    /// The environment variable with the password. Default: STELE_SECRET_ and the source's name in capitals, if that is set.
+    #[arg(long, value_name = "VARIABLE")]
+    password_env: Option<String>,
+    /// Connect with TLS.
+    #[arg(long)]
+    tls: bool,
+    /// Connect with TLS, and trust the certificates in this file.
+    #[arg(long, value_name = "FILE")]
+    tls_ca: Option<PathBuf>,
+    /// The file to write, or `-` for standard output. Default: sources/NAME.yaml.
+    #[arg(long, short, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Overwrite an existing file.
+    #[arg(long)]
+    force: bool,
+}
+
+pub(super) async fn run(args: DiscoverArgs) -> Result<()> {
+    let (address, password) = Address::parse(&args.url).map_err(Error::msg)?;
+    drivers::source(&address.scheme).and_then(|driver| drivers::check_options(&address, driver.options())).map_err(Error::msg)?;
+    let name =
+        args.name.clone().unwrap_or_else(|| identifier(if address.database.is_empty() { &address.scheme } else { &address.database }));
+    let path = args.out.clone().unwrap_or_else(|| format!("sources/{name}.yaml").into());
+    ensure!(args.force || !path.exists(), "'{}' exists: pass --force to overwrite it, or --out for another file", path.display());
+    let variable = args.password_env.clone().unwrap_or_else(|| format!("{}{}", ConnectorConfig::SECRET_PREFIX, name.to_uppercase()));
+    let password = password.or_else(|| std::env::var(&variable).ok());
+    ensure!(password.is_some() || args.password_env.is_none(), "the variable {variable} is not set");
+    let connection = Connection { address, password: password.map(Into::into), tls: args.tls()? };
+
+    let tables = args.choose(list_tables(&connection).await.map_err(|failure| connection.redact(failure))?)?;
+    let mut lines = vec![format!("name: {}", scalar(&name))];
+    lines.extend(args.connection_lines(&connection, &variable));
+    lines.push("tables:".into());
+    let mut names = BTreeSet::new();
+    lines.extend(tables.iter().flat_map(|table| table_lines(&name, table, &mut names)));
+    let text = lines.join("\n") + "\n";
+    SourceFile::parse(&path.display().to_string(), &text)?.check(&connection).await?;
+    if connection.password.is_some() {
+        eprintln!("note: set {variable} to the password for the process that runs the source");
+    }
+    write(&path, &text, tables.len())
+}
+
+async fn list_tables(connection: &Connection) -> connector_api::Result<Vec<DiscoveredTable>> {
+    let config = SourceConfig { id: "stele_discover".into(), connection: connection.clone(), tables: Vec::new() };
+    drivers::SOURCES.open(config).await?.discover().await
+}
+
+fn write(path: &Path, text: &str, tables: usize) -> Result<()> {
+    if path == Path::new("-") {
+        print!("{text}");
+        return Ok(());
+    }
+    let written = path.parent().map_or(Ok(()), std::fs::create_dir_all).and_then(|()| std::fs::write(path, text));
+    written.with_context(|| format!("cannot write '{}'", path.display()))?;
+    println!("{}: {}", path.display(), count(tables as u64, "table"));
+    Ok(())
+}
+
+impl DiscoverArgs {
+    fn tls(&self) -> Result<Option<Tls>> {
+        let read = |path: &PathBuf| std::fs::read_to_string(path).with_context(|| format!("cannot read '{}'", path.display()));
+        let ca = self.tls_ca.as_ref().map(read).transpose()?;
+        Ok((self.tls || ca.is_some()).then(|| Tls { ca: ca.map(Into::into), identity: None }))
+    }
+
+    fn choose(&self, mut tables: Vec<DiscoveredTable>) -> Result<Vec<DiscoveredTable>> {
+        let matches = |pattern: &str, table: &DiscoveredTable| {
+            let names = [table.name.as_str(), last_part(&table.name)];
+            names.iter().any(|name| pattern.strip_suffix('*').map_or(pattern == *name, |start| name.starts_with(start)))
+        };
+        if let Some(pattern) = self.tables.iter().find(|pattern| !tables.iter().any(|table| matches(pattern, table))) {
+            bail!("--tables '{pattern}' matches no table that the user can read");
+        }
+        tables.retain(|table| self.tables.is_empty() || self.tables.iter().any(|pattern| matches(pattern, table)));
+        tables.retain(|table| {
+            let obstacle = table.obstacle.as_deref().or(table.key.is_empty().then_some("it has no primary key"));
+            obstacle.inspect(|why| eprintln!("warning: {} is left out: {why}", table.name)).is_none()
+        });
+        ensure!(!tables.is_empty(), "the database has no table that can be captured: check the URL's database and the user's grants");
+        Ok(tables)
+    }
+
+    fn connection_lines(&self, connection: &Connection, variable: &str) -> Vec<String> {
+        let address = &connection.address;
+        let login = address.user.as_ref().map(|user| format!("{}@", utf8_percent_encode(user, RESERVED))).unwrap_or_default();
+        let url = Address { database: utf8_percent_encode(&address.database, RESERVED).to_string(), ..address.clone() }.to_string();
+        let mut lines = vec!["connection:".into(), format!("  url: {}", url.replacen("://", &format!("://{login}"), 1))];
+        lines.extend(connection.password.as_ref().map(|_| format!("  password: {{env: {}}}", scalar(variable))));
+        let ca =
+            self.tls_ca.as_ref().and_then(|path| path.file_name()).map(|file| format!("ca: {{file: {}}}", scalar(&file.to_string_lossy())));
+        lines.extend(connection.tls.as_ref().map(|_| format!("  tls: {{{}}}", ca.unwrap_or_default())));
+        lines.extend((!address.options.is_empty()).then(|| format!("  options: {}", serde_json::json!(address.options))));
+        lines
+    }
+}
+
+fn table_lines(dataset: &str, table: &DiscoveredTable, table_names: &mut BTreeSet<String>) -> Vec<String> {
+    let short = identifier(last_part(&table.name));
+    let name = unique(if table_names.contains(&short) { identifier(&table.name) } else { short }, table_names);
+    let (mut key, mut columns, mut names) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for (from, ty) in &table.columns {
+        let (name, ty) = (scalar(&unique(from.replace(['.', '"'], "_"), &mut names)), scalar(&ty.to_string()));
+        let (place, from) = (table.key.iter().position(|part| part == from), scalar(from));
+        key.extend(place.map(|place| (place, format!("{name}: {ty}"))));
+        match (place, name == from) {
+            (Some(_), true) => {}
+            (Some(_), false) => columns.push(format!("      {name}: {{from: {from}}}")),
+            (None, true) => columns.push(format!("      {name}: {ty}")),
+            (None, false) => columns.push(format!("      {name}: {{type: {ty}, from: {from}}}")),
+        }
+    }
+    key.sort();
+    let key = key.into_iter().map(|(_, part)| part).collect::<Vec<_>>().join(", ");
+    let head = [format!("  - from: {}", scalar(&table.name)), format!("    name: {dataset}.{name}"), format!("    key: [{key}]")];
+    head.into_iter().chain((!columns.is_empty()).then(|| "    columns:".into())).chain(columns).collect()
+}
+
+fn last_part(name: &str) -> &str {
+    name.rsplit('.').next().unwrap_or(name)
+}
+
+fn unique(mut name: String, taken: &mut BTreeSet<String>) -> String {
+    while !taken.insert(name.clone()) {
+        name.push('_');
+    }
+    name
+}
+
+/// A YAML scalar that is safe in any position.
+fn scalar(text: &str) -> String {
+    let is_word = text.chars().all(|c| c.is_ascii_alphanumeric() || "_.".contains(c));
+    let is_plain = is_word && serde_yaml_ng::from_str::<serde_yaml_ng::Value>(text).is_ok_and(|value| value.is_string());
+    if is_plain { text.to_owned() } else { serde_json::json!(text).to_string() }
+}

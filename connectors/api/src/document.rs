@@ -1,0 +1,233 @@
+//! JSON documents: path lookup, path removal, typed values and type inference. Numbers keep all their digits.
+//!
+//! The wrappers of MongoDB's Extended JSON, such as `{"$oid": "…"}`, count as scalars.
+
+use base64::Engine;
+use common::time::Micros;
+use common::value::text::{BASE64, write_string};
+use common::value::{Value, ValueType};
+use common::{Error, Result};
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde_json::value::RawValue;
+use std::fmt;
+
+/// The levels of nested objects whose members are inferred as columns.
+const MAX_INFERRED_DEPTH: usize = 3;
+const MAX_INFERRED_COLUMNS: usize = 200;
+/// The deepest nesting of a document, as in MongoDB.
+pub const MAX_DEPTH: usize = 100;
+
+/// The members of a JSON object, in order.
+#[derive(Debug, Default)]
+pub struct Object<'a>(Vec<(String, &'a RawValue)>);
+
+impl<'de> Deserialize<'de> for Object<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self::default())
+    }
+}
+
+impl<'de> Visitor<'de> for Object<'de> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some(member) = map.next_entry()? {
+            self.0.push(member);
+        }
+        Ok(self)
+    }
+}
+
+impl<'a> Object<'a> {
+    /// `None` unless the text is a JSON object.
+    #[must_use]
+    pub fn parse(json: &'a str) -> Option<Self> {
+        json.trim_start().starts_with('{').then(|| serde_json::from_str(json).ok())?
+    }
+
+    /// The value at a non-empty path of member names.
+    #[must_use]
+    pub fn find(&self, path: &[impl AsRef<str>]) -> Option<&'a RawValue> {
+        let (first, rest) = path.split_first()?;
+        let value = self.0.iter().rfind(|(name, _)| name == first.as_ref())?.1;
+        if rest.is_empty() { Some(value) } else { Self::parse(value.get())?.find(rest) }
+    }
+}
+
+/// A path to remove from a document.
+#[derive(Clone, Copy, Debug)]
+pub struct Removal<'a> {
+    /// Member names.
+    pub path: &'a [String],
+    /// Whether the path also continues in each element of an array.
+    pub in_arrays: bool,
+}
+
+/// A document without some paths.
+///
+/// # Errors
+/// `InvalidArgument` if it is malformed or nested too deeply.
+pub fn without(json: &str, removals: &[Removal<'_>]) -> Result<String> {
+    let mut out = String::with_capacity(json.len());
+    let written = write_without(json.trim(), removals, MAX_DEPTH, &mut out);
+    written.map(|()| out).ok_or_else(|| Error::invalid(format!("the document is not valid JSON of at most {MAX_DEPTH} levels")))
+}
+
+fn write_without(json: &str, removals: &[Removal<'_>], depth: usize, out: &mut String) -> Option<()> {
+    let depth = depth.checked_sub(1)?;
+    let close = match json.bytes().next().filter(|_| !removals.is_empty()) {
+        Some(b'{') => {
+            out.push('{');
+            for (name, value) in Object::parse(json)?.0 {
+                let matching = removals.iter().filter(|removal| removal.path.first() == Some(&name));
+                let inner: Vec<_> = matching.map(|removal| Removal { path: &removal.path[1..], ..*removal }).collect();
+                if inner.iter().all(|removal| !removal.path.is_empty()) {
+                    write_string(&name, out);
+                    out.push(':');
+                    write_without(value.get(), &inner, depth, out)?;
+                    out.push(',');
+                }
+            }
+            '}'
+        }
+        Some(b'[') => {
+            out.push('[');
+            let inner: Vec<_> = removals.iter().filter(|removal| removal.in_arrays).copied().collect();
+            for element in serde_json::from_str::<Vec<&RawValue>>(json).ok()? {
+                write_without(element.get(), &inner, depth, out)?;
+                out.push(',');
+            }
+            ']'
+        }
+        _ => {
+            out.push_str(json);
+            return Some(());
+        }
+    };
+    out.truncate(out.trim_end_matches(',').len());
+    out.push(close);
+    Some(())
+}
+
+/// Converts a JSON value to a column's type, without rounding. A string column takes any value as text.
+///
+/// # Errors
+/// `InvalidArgument`, quoting the value.
+pub fn typed(ty: ValueType, json: &RawValue) -> Result<Option<Value>> {
+    if let Some((_, text)) = (ty != ValueType::Json).then(|| unwrap(json)).flatten() {
+        return Value::parse(ty, &text).map(Some);
+    }
+    match (ty, json.get().bytes().next()) {
+        (ValueType::String, Some(first)) if !matches!(first, b'"' | b'n') => Ok(Some(Value::String(json.get().to_owned()))),
+        (ValueType::List(element), Some(b'[')) => {
+            let elements: Vec<&RawValue> = serde_json::from_str(json.get()).map_err(|e| Error::invalid(e.to_string()))?;
+            Ok(Some(Value::List(ty, elements.into_iter().map(|json| typed(*element, json)).collect::<Result<_>>()?)))
+        }
+        _ => Value::from_json(ty, json),
+    }
+}
+
+/// The type and the text of an Extended JSON scalar.
+fn unwrap(json: &RawValue) -> Option<(ValueType, String)> {
+    let object = Object::parse(json.get())?;
+    let [(wrapper, _)] = object.0.as_slice() else { return None };
+    let text = |path: &[&str]| serde_json::from_str::<String>(object.find(path)?.get()).ok();
+    let ty = match wrapper.as_str() {
+        "$oid" => ValueType::String,
+        "$numberInt" | "$numberLong" => ValueType::Int64,
+        "$numberDouble" => ValueType::Float64,
+        "$numberDecimal" => ValueType::Decimal { precision: 38, scale: 9 },
+        "$uuid" => ValueType::Uuid,
+        "$date" => match text(&["$date", "$numberLong"]) {
+            Some(millis) => return Some((ValueType::Timestamp, Micros(millis.parse::<i64>().ok()?.checked_mul(1000)?).to_rfc3339())),
+            None => ValueType::Timestamp,
+        },
+        "$binary" if text(&["$binary", "subType"])? == "04" => {
+            let bytes = BASE64.decode(text(&["$binary", "base64"])?).ok()?;
+            return Some((ValueType::Uuid, Value::Uuid(bytes.try_into().ok()?).to_text()));
+        }
+        "$binary" => return Some((ValueType::Bytes, text(&["$binary", "base64"])?)),
+        _ => return None,
+    };
+    Some((ty, text(&[wrapper])?))
+}
+
+/// Dotted paths with types that hold the values of all sample documents. Arrays and paths of mixed types are JSON.
+pub fn infer<'a>(documents: impl IntoIterator<Item = &'a str>) -> Vec<(String, ValueType)> {
+    let mut columns = Vec::new();
+    for object in documents.into_iter().filter_map(Object::parse) {
+        infer_members(&object, "", MAX_INFERRED_DEPTH, &mut columns);
+    }
+    let parents: Vec<_> = columns.iter().map(|(path, _)| path.clone()).collect();
+    for (path, ty) in &mut columns {
+        if parents.iter().any(|other| other.strip_prefix(path.as_str()).is_some_and(|rest| rest.starts_with('.'))) {
+            *ty = ValueType::Json;
+        }
+    }
+    columns
+}
+
+fn infer_members(object: &Object<'_>, prefix: &str, depth: usize, columns: &mut Vec<(String, ValueType)>) {
+    let is_addressable = |name: &str| !name.is_empty() && !name.contains('.') && !name.starts_with('$');
+    for (name, value) in object.0.iter().filter(|(name, value)| is_addressable(name) && value.get() != "null") {
+        let (path, ty) = (format!("{prefix}{name}"), type_of(value));
+        if let Some(inner) = Object::parse(value.get()).filter(|_| ty == ValueType::Json && depth > 1) {
+            infer_members(&inner, &format!("{path}."), depth - 1, columns);
+        } else if let Some((_, known)) = columns.iter_mut().find(|(known, _)| *known == path) {
+            *known = common_type(*known, ty);
+        } else if columns.len() < MAX_INFERRED_COLUMNS {
+            columns.push((path, ty));
+        }
+    }
+}
+
+/// The narrowest type of a JSON value.
+#[must_use]
+pub fn type_of(json: &RawValue) -> ValueType {
+    if let Some((ty, text)) = unwrap(json) {
+        return if Value::parse(ty, &text).is_ok() { ty } else { ValueType::String };
+    }
+    let text = json.get();
+    match text.bytes().next() {
+        Some(b'"') if text.contains('T') && Micros::parse_iso(text.trim_matches('"')).is_some() => ValueType::Timestamp,
+        Some(b'"') => ValueType::String,
+        Some(b't' | b'f') => ValueType::Bool,
+        Some(b'-' | b'0'..=b'9') if text.parse::<i64>().is_ok() => ValueType::Int64,
+        Some(b'-' | b'0'..=b'9') if text.contains(['.', 'e', 'E']) => ValueType::Float64,
+        _ => ValueType::Json,
+    }
+}
+
+fn common_type(a: ValueType, b: ValueType) -> ValueType {
+    use ValueType::{Decimal, Float64, Int64, Json, String, Timestamp};
+    match (a, b) {
+        _ if a == b => a,
+        (Int64, wider @ (Float64 | Decimal { .. })) | (wider @ (Float64 | Decimal { .. }), Int64) => wider,
+        (String, Timestamp | Decimal { .. }) | (Timestamp | Decimal { .. }, String) => String,
+        _ => Json,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removal_keeps_digits_and_enters_arrays_only_on_request() {
+        let json = r#"{"n":1.00000000000000000001,"a":[{"b":1,"c":","}],"a":{"b":2}}"#;
+        let path = ["a".to_owned(), "b".to_owned()];
+        let rest = |in_arrays| without(json, &[Removal { path: &path, in_arrays }]).unwrap();
+        assert_eq!(rest(true), r#"{"n":1.00000000000000000001,"a":[{"c":","}],"a":{}}"#);
+        assert_eq!(rest(false), r#"{"n":1.00000000000000000001,"a":[{"b":1,"c":","}],"a":{}}"#);
+    }
+
+    #[test]
+    fn inference_unwraps_extended_json_and_widens() {
+        let columns = infer([r#"{"a":{"at":{"$date":{"$numberLong":"-1"}}},"n":1,"x":1}"#, r#"{"n":1.5,"x":"y"}"#]);
+        assert_eq!(columns, [("a.at".into(), ValueType::Timestamp), ("n".into(), ValueType::Float64), ("x".into(), ValueType::Json)]);
+    }
+}

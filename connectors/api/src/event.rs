@@ -1,0 +1,66 @@
+//! The events of a snapshot or a change stream. A table is identified by its index in the source's list of tables.
+
+use crate::layout::Layout;
+use crate::row::Row;
+use common::time::Micros;
+
+/// A place between two transactions of the source's log. Only the driver interprets it. The status shows it.
+pub type Position = String;
+
+/// A change of one row.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// A row whose key did not exist before.
+    Insert(Row),
+    /// A row that replaces any row of its key.
+    Update {
+        /// The previous row, if the key may have changed. It needs only the key columns.
+        old: Option<Row>,
+        /// The complete new row.
+        new: Row,
+    },
+    /// A deleted row. It needs only the key columns.
+    Delete(Row),
+    /// A row that the driver cannot decode. It becomes a dead letter.
+    Invalid {
+        /// The columns that are known.
+        row: Row,
+        /// The reason, without values.
+        reason: String,
+    },
+}
+
+/// One event, in commit order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// A change of a committed transaction.
+    Change(usize, Change),
+    /// All rows of a table were deleted.
+    Truncate(usize),
+    /// The table's later rows have this layout. Only the names and types of its columns count.
+    Layout(usize, Box<Layout>),
+    /// A table has changed in a way that the log does not describe, so it must be copied again.
+    Resnapshot(usize),
+    /// The end of a transaction, or a heartbeat between two transactions.
+    Commit {
+        /// A stream from here delivers exactly the later events.
+        position: Position,
+        /// All transactions that committed before this time, by the source's clock, have been sent.
+        time: Option<Micros>,
+    },
+}
+
+impl Event {
+    /// The approximate bytes of memory that it holds.
+    pub(crate) fn weight(&self) -> usize {
+        let size = |row: &Row| row.as_bytes().len();
+        let payload = match self {
+            Self::Change(_, Change::Insert(row) | Change::Delete(row) | Change::Invalid { row, .. }) => size(row),
+            Self::Change(_, Change::Update { old, new }) => old.as_ref().map_or(0, size) + size(new),
+            Self::Commit { position, .. } => position.len(),
+            Self::Layout(_, layout) => size_of_val(layout.columns.as_slice()),
+            Self::Truncate(_) | Self::Resnapshot(_) => 0,
+        };
+        size_of::<Self>() + payload
+    }
+}

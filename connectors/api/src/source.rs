@@ -1,0 +1,137 @@
+//! The traits of a source driver.
+//!
+//! The runtime opens a source, checks it, describes its tables, copies those that need it, and then streams. After any failure it starts
+//! again with a new [`Source`], so a driver never retries. Any call can be cancelled by dropping its future.
+
+use crate::connection::Connection;
+use crate::event::Position;
+use crate::failure::Result;
+use crate::layout::{DiscoveredTable, Layout};
+use crate::queue::EventSender;
+use async_trait::async_trait;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The longest time between two commit events of an idle stream.
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// One kind of source database.
+#[async_trait]
+pub trait SourceDriver: Send + Sync {
+    /// The names of its connection options. A plan rejects all others.
+    fn options(&self) -> &'static [&'static str];
+
+    /// Connects, and changes nothing at the source.
+    async fn open(&self, config: SourceConfig) -> Result<Arc<dyn Source>>;
+}
+
+/// What a driver knows of a source file.
+#[derive(Clone, Debug)]
+pub struct SourceConfig {
+    /// A stable name for objects at the source, such as a replication slot. It is unique across clusters, and has at most 55 lower-case
+    /// letters, digits and underscores.
+    pub id: String,
+    /// How to connect.
+    pub connection: Connection,
+    /// The captured tables, without duplicates. Discovery has none.
+    pub tables: Vec<SourceTable>,
+}
+
+/// A captured table, collection or topic.
+#[derive(Clone, Debug)]
+pub struct SourceTable {
+    /// Its name, as in [`DiscoveredTable::name`]. Users may omit a default schema.
+    pub name: String,
+    /// The source columns or paths of the declared key.
+    pub key: Vec<String>,
+    /// The excluded columns and paths. The driver may send null for them.
+    pub excluded: Vec<String>,
+}
+
+/// The result of a setup check that did not pass. The text names what is missing, and the statement or setting that adds it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Finding {
+    /// The source cannot start.
+    Error(String),
+    /// The source works, with a limit.
+    Warning(String),
+}
+
+/// A connected source. Its methods are called concurrently.
+#[async_trait]
+pub trait Source: Send + Sync {
+    /// Lists the tables that the user can read.
+    async fn discover(&self) -> Result<Vec<DiscoveredTable>>;
+
+    /// Checks settings, grants and tables, and changes nothing.
+    async fn check(&self) -> Result<Vec<Finding>>;
+
+    /// The present layout of each captured table. It is polled every few seconds. A missing table is an incompatible change.
+    async fn describe(&self) -> Result<Vec<Layout>>;
+
+    /// Begins a snapshot of the tables with these indexes.
+    ///
+    /// Without `resume`, the stream will begin at [`Snapshot::start`], so the driver sets up log retention afresh. With it, the stream
+    /// will continue at that position, and must include any added tables from the start of the snapshot.
+    async fn snapshot(&self, tables: &[usize], resume: Option<&Position>) -> Result<Arc<dyn Snapshot>>;
+
+    /// Sends all events after `request.from`, and ends only with a failure.
+    ///
+    /// It fails with `HistoryLost` unless it can begin exactly there. The position may be of another server, or older than one that was
+    /// confirmed. An event that it does not understand is an incompatible change.
+    async fn stream(&self, request: StreamRequest, events: &mut EventSender) -> Result<()>;
+
+    /// Whether a stream at `position` has sent everything up to `target`.
+    fn has_reached(&self, position: &str, target: &str) -> bool;
+
+    /// Whether the source has only a log, as Kafka does.
+    ///
+    /// Its snapshots have no chunks and delete no rows. The stream always continues at [`Snapshot::start`], which is `resume` with the
+    /// snapshot's tables rewound.
+    fn is_log(&self) -> bool {
+        false
+    }
+
+    /// Drops what the driver has created at the source. It is idempotent.
+    async fn teardown(&self) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// A snapshot of some tables.
+#[async_trait]
+pub trait Snapshot: Send + Sync {
+    /// A position whose earlier transactions are all in the snapshot.
+    fn start(&self) -> Position;
+
+    /// Divides a table into at most 1,024 key ranges that cover all possible keys. After a failure, a later snapshot reads the rest.
+    async fn chunks(&self, table: usize, layout: &Layout) -> Result<Vec<String>>;
+
+    /// Sends the rows of a chunk as inserts in this layout. Several chunks are read at once.
+    async fn read(&self, table: usize, layout: &Layout, chunk: &str, events: &mut EventSender) -> Result<()>;
+
+    /// A position that includes every transaction which the reads have seen. An idle stream must reach it. It equals
+    /// [`Self::start`] if all chunks were read at exactly that position.
+    async fn end(&self) -> Result<Position>;
+}
+
+/// The parameters of a stream.
+#[derive(Clone, Debug)]
+pub struct StreamRequest {
+    /// The position of the last checkpoint.
+    pub from: Position,
+    /// One entry for each captured table.
+    pub tables: Vec<StreamTable>,
+    /// The newest durable position. The source may discard its log up to there, and no further.
+    pub confirmed: watch::Receiver<Position>,
+}
+
+/// The state of one table at the start of a stream.
+#[derive(Clone, Debug)]
+pub struct StreamTable {
+    /// The layout of its rows until the first layout event.
+    pub layout: Layout,
+    /// The start of its snapshot. The driver omits the table's changes, truncates and resnapshot events before this position.
+    pub copied_at: Option<Position>,
+}

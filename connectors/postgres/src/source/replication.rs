@@ -1,0 +1,193 @@
+//! Replication connections. `tokio-postgres` has neither their startup parameter nor their two-way `COPY`.
+
+use super::position;
+use super::values::SESSION_SETTINGS;
+use crate::connect::{self, Socket};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use connector_api::{Connection, Failure, Result, Secret};
+use postgres_protocol::authentication::md5_hash;
+use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use postgres_protocol::message::backend::{COPY_DATA_TAG, ErrorResponseBody, Header, Message};
+use postgres_protocol::message::frontend;
+use std::io;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio_postgres::error::SqlState;
+use tokio_postgres::fallible_iterator::FallibleIterator;
+use tokio_postgres::types::PgLsn;
+
+const COPY_BOTH_TAG: u8 = b'W';
+const HEADER_BYTES: usize = 5;
+const READ_BYTES: usize = 128 << 10;
+
+pub(super) struct Replication {
+    reader: Reader,
+    writer: Writer,
+    /// The server's system identifier and timeline.
+    pub history: String,
+}
+
+pub(super) struct Reader {
+    socket: ReadHalf<Box<dyn Socket>>,
+    buffer: BytesMut,
+}
+
+pub(super) struct Writer(WriteHalf<Box<dyn Socket>>);
+
+impl Replication {
+    pub async fn connect(connection: &Connection) -> Result<Self> {
+        connect::in_time(async {
+            let (socket, writer) = tokio::io::split(connect::socket(connection).await?);
+            let mut this = Self { reader: Reader { socket, buffer: BytesMut::new() }, writer: Writer(writer), history: String::new() };
+            this.log_in(connection).await?;
+            this.command::<0>(SESSION_SETTINGS).await?;
+            this.history = this.command::<2>("IDENTIFY_SYSTEM").await?.join("/");
+            Ok(this)
+        })
+        .await
+    }
+
+    async fn log_in(&mut self, connection: &Connection) -> Result<()> {
+        let (user, password) = (connect::user(connection)?, connection.password.as_ref().map_or("", Secret::expose).as_bytes());
+        let parameters = [
+            ("user", user),
+            ("database", connect::database(connection)?),
+            ("replication", "database"),
+            ("client_encoding", "UTF8"),
+            ("application_name", connect::APPLICATION_NAME),
+        ];
+        self.writer.send(|out| frontend::startup_message(parameters, out)).await?;
+        let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
+        loop {
+            match self.reader.message().await? {
+                Message::AuthenticationCleartextPassword => self.writer.send(|out| frontend::password_message(password, out)).await?,
+                Message::AuthenticationMd5Password(body) => {
+                    let hash = md5_hash(user.as_bytes(), password, body.salt());
+                    self.writer.send(|out| frontend::password_message(hash.as_bytes(), out)).await?;
+                }
+                Message::AuthenticationSasl(_) => {
+                    self.writer.send(|out| frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), out)).await?
+                }
+                Message::AuthenticationSaslContinue(body) => {
+                    scram.update(body.data())?;
+                    self.writer.send(|out| frontend::sasl_response(scram.message(), out)).await?;
+                }
+                Message::AuthenticationSaslFinal(body) => scram.finish(body.data())?,
+                Message::AuthenticationOk | Message::BackendKeyData(_) | Message::ParameterStatus(_) | Message::NoticeResponse(_) => {}
+                Message::ReadyForQuery(_) => return Ok(()),
+                _ => return Err(Failure::transient("the server's authentication method is not supported: use scram-sha-256 or cert")),
+            }
+        }
+    }
+
+    /// The LSN of a stored position, which must be of this server.
+    pub fn locate(&self, stored: &str) -> Result<PgLsn> {
+        match position::parse(stored)? {
+            (lsn, history) if history == self.history => Ok(lsn),
+            _ => Err(Failure::history_lost("the server was replaced, restored or promoted")),
+        }
+    }
+
+    /// Runs a command, and returns the first `N` values of its result.
+    pub async fn command<const N: usize>(&mut self, command: &str) -> Result<[String; N]> {
+        self.writer.send(|out| frontend::query(command, out)).await?;
+        let mut values = Vec::new();
+        loop {
+            match self.reader.message().await? {
+                Message::DataRow(row) => {
+                    values = row
+                        .ranges()
+                        .take(N)
+                        .map(|at| Ok(String::from_utf8_lossy(&row.buffer()[at.unwrap_or_default()]).into_owned()))
+                        .collect()?;
+                }
+                Message::ReadyForQuery(_) => return values.try_into().map_err(|_| Failure::transient(format!("{command} has no result"))),
+                _ => {}
+            }
+        }
+    }
+
+    /// Sends a `START_REPLICATION` command, and waits for the stream to begin.
+    pub async fn start(mut self, command: &str) -> Result<(Reader, Writer)> {
+        self.writer.send(|out| frontend::query(command, out)).await?;
+        self.reader.body_of(COPY_BOTH_TAG).await?;
+        Ok((self.reader, self.writer))
+    }
+}
+
+impl Reader {
+    /// The next message of the stream.
+    pub async fn next(&mut self) -> Result<Bytes> {
+        self.body_of(COPY_DATA_TAG).await
+    }
+
+    async fn body_of(&mut self, tag: u8) -> Result<Bytes> {
+        loop {
+            let length = self.fill().await?;
+            if self.buffer[0] == tag {
+                self.buffer.advance(HEADER_BYTES);
+                return Ok(self.buffer.split_to(length - HEADER_BYTES).freeze());
+            }
+            if !matches!(self.message().await?, Message::NoticeResponse(_) | Message::ParameterStatus(_)) {
+                return Err(closed());
+            }
+        }
+    }
+
+    async fn message(&mut self) -> Result<Message> {
+        self.fill().await?;
+        match Message::parse(&mut self.buffer)?.ok_or_else(closed)? {
+            Message::ErrorResponse(body) => Err(reported(&body)),
+            message => Ok(message),
+        }
+    }
+
+    /// Reads until the buffer starts with a whole message, and returns its length.
+    async fn fill(&mut self) -> Result<usize> {
+        loop {
+            if let Some(length) = Header::parse(&self.buffer)?.map(|header| header.len() as usize + 1)
+                && length <= self.buffer.len()
+            {
+                return Ok(length);
+            }
+            self.buffer.reserve(READ_BYTES);
+            if self.socket.read_buf(&mut self.buffer).await? == 0 {
+                return Err(closed());
+            }
+        }
+    }
+}
+
+impl Writer {
+    /// Lets the server discard its WAL before `lsn`, and asks it for a keepalive.
+    pub async fn confirm(&mut self, lsn: PgLsn) -> Result<()> {
+        let mut status = vec![b'r'];
+        // The written, flushed and applied positions, and the client's time, which is optional.
+        for field in [lsn.into(), lsn.into(), lsn.into(), 0] {
+            status.put_u64(field);
+        }
+        status.put_u8(1);
+        self.send(|out| frontend::CopyData::new(status.as_slice()).map(|message| message.write(out))).await
+    }
+
+    async fn send(&mut self, encode: impl FnOnce(&mut BytesMut) -> io::Result<()>) -> Result<()> {
+        let mut out = BytesMut::new();
+        encode(&mut out)?;
+        self.0.write_all(&out).await?;
+        Ok(self.0.flush().await?)
+    }
+}
+
+fn closed() -> Failure {
+    Failure::transient("PostgreSQL has closed the replication connection")
+}
+
+fn reported(body: &ErrorResponseBody) -> Failure {
+    let field = |kind: u8| {
+        let found = body.fields().find(|field| Ok(field.type_() == kind)).ok().flatten();
+        found.map(|field| String::from_utf8_lossy(field.value_bytes()).into_owned()).unwrap_or_default()
+    };
+    let message = format!("PostgreSQL: {}", field(b'M'));
+    // The slot, the publication or a WAL segment is missing.
+    let is_lost = [SqlState::UNDEFINED_OBJECT, SqlState::UNDEFINED_FILE].contains(&SqlState::from_code(&field(b'C')));
+    if is_lost { Failure::history_lost(message) } else { Failure::transient(message) }
+}

@@ -1,0 +1,19 @@
+//! The connector runtime: runs sources and exports, each in one process at a time. `docs/design/connectors.md` has the protocol.
+//!
+//! - `supervisor` claims the deployed connectors, and `worker` runs one with retries.
+//! - `claim` is a connector's exclusive claim, through which it stores its state and its status.
+//! - `dead_letters` stores the rows that cannot be converted.
+//! - [`source`] is the worker of sources.
+//! - `metrics` exports the status to Prometheus.
+
+mod claim;
+mod dead_letters;
+mod metrics;
+pub mod source;
+mod supervisor;
+mod worker;
+
+pub use claim::Claim;
+pub use dead_letters::{DeadLetter, DeadLetters};
+pub use supervisor::{Scope, Supervisor};
+pub use worker::{Context, Worker, within};

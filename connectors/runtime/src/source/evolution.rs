@@ -1,0 +1,177 @@
+//! Schema evolution: compares a source table with its file and with its last known columns. It is a pure function.
+//!
+//! The result is the columns to add, whether to copy the table again, or an incompatible change.
+
+use super::binding::{Binding, Place, bind};
+use common::schema::{ColumnSpec, DATA_FAMILY, Table, TableSpec};
+use common::value::ValueType;
+use connector_api::{Failure, Layout, Result, SourceColumn};
+use protocol::connectors::source::{ColumnRule, NewColumns, TableRules};
+use ring::{digest, hmac};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The columns of a source table when it was last compared, by name.
+pub(super) type KnownColumns = BTreeMap<String, KnownColumn>;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct KnownColumn {
+    role: Role,
+    ty: ValueType,
+    revision: String,
+    /// A hash of how its values are stored. `None` if they are not.
+    usage: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Role {
+    Declared,
+    /// Stored under its own name, without being in the file.
+    Added,
+    Excluded,
+    /// Left out by `new_columns: ignore`.
+    Ignored,
+    /// Removed from the file. It is not added again, because it may have been hashed.
+    Retired,
+}
+
+/// The inputs of a comparison.
+pub(super) struct Schemas<'a> {
+    pub table: &'a Table,
+    pub rules: &'a TableRules,
+    pub layout: &'a Layout,
+    pub new_columns: NewColumns,
+    pub hash_key: Option<&'a hmac::Key>,
+}
+
+pub(super) struct Evolution {
+    /// The table's spec with the added columns.
+    pub spec: TableSpec,
+    /// The file's rules with the added columns.
+    pub rules: TableRules,
+    pub columns: KnownColumns,
+    /// Whether stored rows may differ from what a snapshot would give.
+    pub needs_copy: bool,
+}
+
+/// The source columns or paths of a table's key parts.
+pub(super) fn key_origins(table: &Table, rules: &TableRules) -> Vec<String> {
+    table.spec.unsalted_key().filter_map(|part| rules.columns.get(&part.name)).map(|rule| rule.from.clone()).collect()
+}
+
+impl Schemas<'_> {
+    pub fn evolve(&self, known: &KnownColumns) -> Result<Evolution> {
+        self.compare(known).map_err(|message| Failure::incompatible(message).context(&self.table.name))
+    }
+
+    fn compare(&self, known: &KnownColumns) -> Result<Evolution, String> {
+        self.check_missing(known)?;
+        self.check_key()?;
+        let roles = self.layout.columns.iter().map(|column| self.role(column, known)).collect::<Result<Vec<_>, _>>()?;
+        let (mut spec, mut rules) = (self.table.spec.clone(), self.rules.clone());
+        for (column, _) in self.layout.columns.iter().zip(&roles).filter(|(_, role)| **role == Role::Added) {
+            add_column(column, &mut spec, &mut rules)?;
+        }
+        let table = spec.check().and_then(|()| self.table.redeclared(&spec)).map_err(|e| format!("{e}; exclude the new column"))?;
+        let (bindings, mut columns) = (bind(&table, &rules, self.layout), KnownColumns::new());
+        let mut needs_copy = known.iter().any(|(name, old)| old.usage.is_some() && !self.has(name));
+        for (at, (column, role)) in self.layout.columns.iter().zip(roles).enumerate() {
+            let readers: Vec<_> = bindings.iter().filter(|binding| binding.place.column == at).collect();
+            let new = KnownColumn { role, ty: column.ty, revision: column.revision.clone(), usage: self.usage(&readers) };
+            needs_copy |= match known.get(&column.name) {
+                None => new.usage.is_some() && column.backfilled,
+                Some(old) if old.usage != new.usage => true,
+                Some(old) if old.ty != new.ty => check_types(column, &readers).map(|()| new.usage.is_some())?,
+                Some(old) => new.usage.is_some() && old.revision != new.revision,
+            };
+            columns.insert(column.name.clone(), new);
+        }
+        Ok(Evolution { spec, rules, columns, needs_copy })
+    }
+
+    fn has(&self, name: &str) -> bool {
+        Place::find(self.layout, name).is_some()
+    }
+
+    fn check_missing(&self, known: &KnownColumns) -> Result<(), String> {
+        if let Some((name, rule)) = self.rules.columns.iter().find(|(_, rule)| !self.has(&rule.from)) {
+            return Err(format!("the source has no column '{}': remove '{name}' from the source file, or correct its `from`", rule.from));
+        }
+        let is_mentioned = |name: &String| self.rules.exclude.contains(name) || self.rules.columns.contains_key(name);
+        if let Some((name, _)) = known.iter().find(|(name, old)| old.role == Role::Added && !self.has(name) && !is_mentioned(name)) {
+            return Err(format!("column '{name}' was dropped or renamed at the source: add it to `exclude` to continue without it"));
+        }
+        // An exclusion that stops matching would let private values through, under another name or as text.
+        let was_known = |name: &str| known.get(name).is_some_and(|old| old.role == Role::Excluded);
+        let has_new = self.layout.columns.iter().any(|column| !known.contains_key(&column.name));
+        let is_in_column = |name: &str| name.split_once('.').is_some_and(|(column, _)| self.has(column));
+        match self
+            .rules
+            .exclude
+            .iter()
+            .find(|name| !self.has(name) && (known.is_empty() || (has_new && was_known(name)) || is_in_column(name)))
+        {
+            Some(name) => Err(format!("`exclude` has '{name}', which is no column or JSON path at the source: correct or remove it")),
+            None => Ok(()),
+        }
+    }
+
+    fn check_key(&self) -> Result<(), String> {
+        let (declared, actual) = (key_origins(self.table, self.rules), &self.layout.key);
+        if actual.is_empty() || BTreeSet::from_iter(&declared) == BTreeSet::from_iter(actual) {
+            return Ok(());
+        }
+        let (declared, actual) = (declared.join(", "), actual.join(", "));
+        Err(format!("the key is ({actual}) at the source, and ({declared}) in the file: declare the source's key, under a new table name"))
+    }
+
+    fn role(&self, column: &SourceColumn, known: &KnownColumns) -> Result<Role, String> {
+        let name = &column.name;
+        Ok(match (known.get(name).map(|old| old.role), self.new_columns) {
+            _ if self.rules.exclude.contains(name) => Role::Excluded,
+            _ if self.rules.columns.values().any(|rule| rule.from == *name) => Role::Declared,
+            (Some(Role::Declared | Role::Retired), _) => Role::Retired,
+            (Some(Role::Added), _) | (_, NewColumns::Add) => Role::Added,
+            (_, NewColumns::Ignore) => Role::Ignored,
+            (_, NewColumns::Pause) => return Err(format!("the source has the undeclared column '{name}': declare or exclude it")),
+        })
+    }
+
+    fn usage(&self, readers: &[&Binding]) -> Option<String> {
+        let key_id = |binding: &Binding| self.hash_key.filter(|_| binding.hash).map(|key| hex::encode(hmac::sign(key, b"")));
+        let described: Vec<_> = readers.iter().map(|b| json!([b.name, b.ty, b.place.path, b.removals, key_id(b)])).collect();
+        let digest = digest::digest(&digest::SHA256, json!(described).to_string().as_bytes());
+        (!readers.is_empty()).then(|| hex::encode(&digest.as_ref()[..8]))
+    }
+}
+
+fn add_column(column: &SourceColumn, spec: &mut TableSpec, rules: &mut TableRules) -> Result<(), String> {
+    let SourceColumn { name, ty, .. } = column;
+    if rules.columns.insert(name.clone(), ColumnRule { from: name.clone(), hash: false }).is_some() {
+        return Err(format!("the name of the source's column '{name}' is taken: declare it under another name, or exclude it"));
+    }
+    match spec.type_of(name) {
+        None => spec.columns.push(ColumnSpec { name: name.clone(), ty: *ty, family: DATA_FAMILY.into(), qualifier: None }),
+        Some(stored) if holds(stored, *ty) => {}
+        Some(stored) => return Err(changed_type(column, stored)),
+    }
+    Ok(())
+}
+
+fn check_types(column: &SourceColumn, readers: &[&Binding]) -> Result<(), String> {
+    readers.iter().find(|binding| !holds(binding.ty, column.ty)).map_or(Ok(()), |binding| Err(changed_type(column, binding.ty)))
+}
+
+fn holds(stored: ValueType, source: ValueType) -> bool {
+    source.widens_to(stored) || stored == ValueType::String
+}
+
+fn changed_type(SourceColumn { name, ty, .. }: &SourceColumn, stored: ValueType) -> String {
+    let remedy = match stored.widens_to(*ty) {
+        true => format!("declare it as {ty}"),
+        false => format!("replace it in the source file by a new column with `{{type: \"{ty}\", from: {name}}}`"),
+    };
+    format!("column '{name}' has become {ty} at the source, and is stored as {stored}: {remedy}")
+}

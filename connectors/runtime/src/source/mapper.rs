@@ -1,0 +1,218 @@
+//! Row mapping: a source row goes in, and a row key with a stored row, or a dead letter, comes out.
+
+use super::binding::{Binding, Removals, bind};
+use super::target::stored_columns;
+use crate::dead_letters::DeadLetter;
+use bytes::Bytes;
+use cluster_client::rows::bounded::check_depth;
+use common::limits::MAX_CELL_BYTES;
+use common::schema::Table;
+use common::value::text::{is_json, write_string};
+use common::value::{Value, ValueType};
+use connector_api::document::{self, Object};
+use connector_api::{DOCUMENT_COLUMN, Datum, Layout, Row};
+use protocol::connectors::source::TableRules;
+use ring::hmac;
+use serde_json::value::RawValue;
+use std::sync::Arc;
+
+/// The result of a conversion. The error is the reason of a dead letter, and quotes no value.
+pub(super) type Converted<T> = Result<T, String>;
+
+/// The columns of one source row.
+pub(super) struct Fields<'a> {
+    datums: Vec<Datum<'a>>,
+    /// The JSON column that was parsed last.
+    parsed: Option<(usize, Object<'a>)>,
+}
+
+impl<'a> Fields<'a> {
+    /// Takes unchanged values from the old row, as far as it has them.
+    pub fn complete(&mut self, old: &'a Row) {
+        for (new, old) in self.datums.iter_mut().zip(old.iter()).filter(|(new, old)| **new == Datum::Unchanged && *old != Datum::Null) {
+            *new = old;
+        }
+    }
+
+    fn get(&self, column: usize) -> Datum<'a> {
+        self.datums.get(column).copied().unwrap_or(Datum::Null)
+    }
+
+    /// The value at a binding's path. The outer `None` means malformed JSON.
+    fn find(&mut self, binding: &Binding, json: &'a str) -> Option<Option<&'a RawValue>> {
+        let place = &binding.place;
+        if place.path.is_empty() {
+            return serde_json::from_str(json).ok().map(Some);
+        }
+        if self.parsed.as_ref().is_none_or(|(column, _)| *column != place.column) {
+            self.parsed = Some((place.column, Object::parse(json).or_else(|| is_json(json).then(Object::default))?));
+        }
+        Some(self.parsed.as_ref()?.1.find(&place.path).filter(|value| value.get() != "null"))
+    }
+}
+
+/// Converts the rows of one layout.
+pub(super) struct Mapper {
+    table: Arc<Table>,
+    rules: TableRules,
+    pub layout: Layout,
+    hash_key: Option<hmac::Key>,
+    /// One entry for each key part but the salt.
+    key: Vec<Option<Binding>>,
+    /// One entry for each stored column.
+    cells: Vec<Option<Binding>>,
+}
+
+impl Mapper {
+    pub fn new(table: Arc<Table>, rules: TableRules, layout: Layout, hash_key: Option<hmac::Key>) -> Self {
+        let bindings = bind(&table, &rules, &layout);
+        let named = |name: &str| bindings.iter().find(|binding| binding.name == name).cloned();
+        let key = table.spec.unsalted_key().map(|part| named(&part.name)).collect();
+        let cells = stored_columns(&table).into_iter().map(|column| named(&column.name)).collect();
+        Self { table, rules, layout, hash_key, key, cells }
+    }
+
+    /// The same mapping for rows with other columns. Those that it lacks are null.
+    pub fn with_columns(&self, other: Layout) -> Self {
+        Self::new(self.table.clone(), self.rules.clone(), Layout { columns: other.columns, ..self.layout.clone() }, self.hash_key.clone())
+    }
+
+    /// Whether key values must stay out of the catalog. A numeric range bound identifies nobody.
+    pub fn has_private_key(&self) -> bool {
+        self.key.iter().flatten().any(|part| part.is_private || (self.table.spec.subject.is_some() && part.ty != ValueType::Int64))
+    }
+
+    pub fn fields<'a>(&self, row: &'a Row) -> Fields<'a> {
+        let mut datums = Vec::with_capacity(self.layout.columns.len());
+        datums.extend(row.iter());
+        Fields { datums, parsed: None }
+    }
+
+    pub fn key(&self, fields: &mut Fields<'_>) -> Converted<Bytes> {
+        let mut values = Vec::with_capacity(self.key.len());
+        for (binding, part) in self.key.iter().zip(self.table.spec.unsalted_key()) {
+            let value = binding.as_ref().map(|binding| self.value(binding, fields)).transpose()?.flatten();
+            if value.is_none() && !part.nullable {
+                return Err(format!("key part '{}' has no value", part.name));
+            }
+            values.push(value);
+        }
+        self.table.key_schema().encode_unsalted(&values).map_err(|e| e.message)
+    }
+
+    /// The stored row, in which unchanged values remain [`Datum::Unchanged`]. `bytes` is its expected size.
+    pub fn cells(&self, fields: &mut Fields<'_>, bytes: usize) -> Converted<Row> {
+        let mut row = Row::with_capacity(0, bytes);
+        for binding in &self.cells {
+            let Some(binding) = binding else {
+                row.push(Datum::Null);
+                continue;
+            };
+            match fields.get(binding.place.column) {
+                datum @ (Datum::Null | Datum::Unchanged) => row.push(datum),
+                Datum::Cell(cell) if binding.ty == binding.source_type && binding.ty != ValueType::Json && !binding.hash => {
+                    Value::check_cell(binding.ty, cell).map_err(|_| misfit(binding))?;
+                    row.push(Datum::Cell(cell));
+                }
+                _ => match self.value(binding, fields)? {
+                    Some(value) => row.push_value(&value),
+                    None => row.push(Datum::Null),
+                },
+            }
+        }
+        match row.as_bytes().len() {
+            size if size > MAX_CELL_BYTES => Err(format!("the row has {size} bytes; at most {MAX_CELL_BYTES} are allowed")),
+            _ => Ok(row),
+        }
+    }
+
+    fn value(&self, binding: &Binding, fields: &mut Fields<'_>) -> Converted<Option<Value>> {
+        let value = match (fields.get(binding.place.column), binding.source_type) {
+            (Datum::Null | Datum::Unchanged, _) => None,
+            (Datum::Text(json), ValueType::Json) => self.json_value(binding, fields, json.as_bytes())?,
+            (Datum::Cell(json), ValueType::Json) => self.json_value(binding, fields, json)?,
+            (Datum::Text(text), _) => Some(cast(Value::String(text.to_owned()), binding)?),
+            (Datum::Cell(cell), ty) => Some(cast(Value::from_slice(ty, cell).map_err(|_| misfit(binding))?, binding)?),
+        };
+        if let Some(Value::Json(json)) = &value {
+            check_depth(json).map_err(|message| format!("column '{}': {message}", binding.name))?;
+        }
+        if !binding.hash {
+            return Ok(value);
+        }
+        let key = self.hash_key.as_ref().ok_or("the source has no hash_key")?;
+        Ok(value.map(|value| Value::String(hex::encode(hmac::sign(key, value.to_text().as_bytes())))))
+    }
+
+    fn json_value<'a>(&self, binding: &Binding, fields: &mut Fields<'a>, json: &'a [u8]) -> Converted<Option<Value>> {
+        let malformed = || match self.layout.columns[binding.place.column].name.as_str() {
+            DOCUMENT_COLUMN => "the document is not valid JSON".to_owned(),
+            name => format!("the source's column '{name}' is not valid JSON"),
+        };
+        let Some(found) = str::from_utf8(json).ok().and_then(|json| fields.find(binding, json)).ok_or_else(malformed)? else {
+            return Ok(None);
+        };
+        let removals = binding.removals.list();
+        if removals.is_empty() && binding.ty != ValueType::Json {
+            return document::typed(binding.ty, found).map_err(|_| misfit(binding));
+        }
+        let rest = document::without(found.get(), &removals).map_err(|e| e.message)?;
+        if binding.ty == ValueType::Json {
+            return Ok(Some(Value::Json(rest)));
+        }
+        document::typed(binding.ty, &RawValue::from_string(rest).map_err(|_| malformed())?).map_err(|_| misfit(binding))
+    }
+
+    fn bindings(&self) -> impl Iterator<Item = &Binding> {
+        self.key.iter().chain(&self.cells).flatten()
+    }
+
+    /// The dead letter of a source row. It has the source columns that the table stores in the clear.
+    pub fn dead_letter(&self, row: &Row, reason: String) -> DeadLetter {
+        let (mut fields, mut json) = (self.fields(row), String::from("{"));
+        for (at, column) in self.layout.columns.iter().enumerate() {
+            let Some(value) = self.shown(at, fields.get(at)) else { continue };
+            write_string(&column.name, &mut json);
+            json.push(':');
+            value.write_json(&mut json);
+            json.push(',');
+        }
+        let subject = self.table.spec.subject.as_ref().and_then(|subject| self.bindings().find(|binding| binding.name == subject.column));
+        let subject = subject.and_then(|binding| self.value(binding, &mut fields).ok()?).map(|value| value.to_text());
+        let (identity, row) = (row.as_bytes().to_vec(), format!("{}}}", json.trim_end_matches(',')));
+        DeadLetter { table: self.table.clone(), identity, reason, row, subject }
+    }
+
+    fn shown(&self, column: usize, datum: Datum<'_>) -> Option<Value> {
+        let whole = || self.bindings().filter(|binding| binding.place.column == column && binding.place.path.is_empty());
+        let binding = whole().next().filter(|_| whole().all(|binding| !binding.is_private))?;
+        let value = match datum {
+            Datum::Null | Datum::Unchanged => return None,
+            Datum::Text(text) => Value::String(text.to_owned()),
+            Datum::Cell(cell) => Value::from_slice(binding.source_type, cell).unwrap_or_else(|_| Value::Bytes(cell.to_vec().into())),
+        };
+        let private = Removals { extracted: Vec::new(), ..binding.removals.clone() };
+        match value {
+            Value::Json(json) if is_json(&json) => {
+                let rest = document::without(&json, &private.list()).ok()?;
+                Some(if check_depth(&rest).is_ok() { Value::Json(rest) } else { Value::String(rest) })
+            }
+            other => private.private.is_empty().then_some(other),
+        }
+    }
+}
+
+/// Converts a value to its declared type, through its text.
+fn cast(value: Value, binding: &Binding) -> Converted<Value> {
+    match (value, binding.ty) {
+        (value, ty) if value.ty() == ty => Ok(value),
+        (Value::Int64(flag @ (0 | 1)), ValueType::Bool) => Ok(Value::Bool(flag == 1)),
+        (Value::String(text), ValueType::Bytes) => Ok(Value::Bytes(text.into())),
+        (Value::Bytes(bytes), ValueType::Uuid) => Value::from_slice(ValueType::Uuid, &bytes).map_err(|_| misfit(binding)),
+        (value, ty) => Value::parse(ty, &value.to_text()).map_err(|_| misfit(binding)),
+    }
+}
+
+fn misfit(binding: &Binding) -> String {
+    format!("the value of '{}' does not fit the type {}", binding.name, binding.ty)
+}

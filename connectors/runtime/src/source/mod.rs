@@ -1,0 +1,112 @@
+//! The worker of sources: change data capture from a driver into raw tables.
+//!
+//! - `ledger` holds the checkpoint, and recovers the tables to it. `target` reads and writes one table.
+//! - `evolution` compares the source's schema with the file, `binding` resolves columns and paths, and `mapper` converts rows.
+//! - `session` is one attempt. `snapshot` copies tables, and `stream` follows the log.
+//! - `buffer` folds changes into one write for each row.
+
+mod binding;
+mod buffer;
+mod evolution;
+mod ledger;
+mod mapper;
+mod session;
+mod snapshot;
+mod stream;
+mod target;
+
+use crate::worker::{Context, Worker, within};
+use async_trait::async_trait;
+use common::schema::Table;
+use connector_api::{Connection, DOCUMENT_COLUMN, Failure, FailureKind, Finding, Result, Source, SourceConfig, SourceDriver, SourceTable};
+use ledger::Ledger;
+use protocol::connectors::source::{SourceSettings, TableRules};
+use protocol::connectors::{Connector, Link};
+use session::{CALL_TIMEOUT, Session};
+use std::sync::Arc;
+
+/// Finds the driver of a URL scheme, or says why there is none.
+pub type FindDriver = fn(&str) -> Result<&'static dyn SourceDriver, String>;
+
+/// Runs sources.
+pub struct SourceWorker(pub FindDriver);
+
+impl SourceWorker {
+    /// Connects to a source.
+    ///
+    /// # Errors
+    /// If there is no driver, or it cannot connect in time.
+    pub async fn open(&self, config: SourceConfig) -> Result<Arc<dyn Source>> {
+        let address = config.connection.address.clone();
+        let driver = self.0(&address.scheme).map_err(Failure::incompatible)?;
+        within(CALL_TIMEOUT, driver.open(config)).await.map_err(|failure| failure.context(address))
+    }
+
+    /// Runs the setup checks of a source file whose tables are `tables`, and compares its columns with the source's.
+    ///
+    /// # Errors
+    /// If the source does not answer.
+    pub async fn check(&self, connector: &Connector, tables: &[Arc<Table>], connection: Connection) -> Result<Vec<Finding>> {
+        let settings: SourceSettings = connector.settings()?;
+        let config = SourceConfig { id: "stele_check".into(), connection, tables: source_tables(connector, tables)? };
+        let source = self.open(config).await?;
+        let mut findings = within(CALL_TIMEOUT, source.check()).await?;
+        if findings.iter().all(|finding| matches!(finding, Finding::Warning(_))) {
+            let layouts = within(CALL_TIMEOUT, source.describe()).await?;
+            for ((table, rules), layout) in tables.iter().zip(&settings.tables).zip(&layouts) {
+                let schemas = evolution::Schemas { table, rules, layout, new_columns: settings.new_columns, hash_key: None };
+                findings.extend(schemas.evolve(&Default::default()).err().map(|failure| Finding::Error(failure.message)));
+            }
+        }
+        Ok(findings)
+    }
+
+    async fn connect(&self, context: &Context, tables: &[Arc<Table>]) -> Result<Arc<dyn Source>> {
+        let cluster = context.cluster.catalog().cluster.as_ref().map(ToString::to_string).unwrap_or_default();
+        let digest = ring::digest::digest(&ring::digest::SHA256, cluster.as_bytes());
+        let id = format!("stele_{}_{}", context.connector.id.name, hex::encode(&digest.as_ref()[..4]));
+        self.open(SourceConfig { id, connection: context.connection()?, tables: source_tables(&context.connector, tables)? }).await
+    }
+}
+
+#[async_trait]
+impl Worker for SourceWorker {
+    async fn run(&self, context: &Context) -> Result<()> {
+        let ledger = Ledger::recover(context).await?;
+        let tables: Vec<_> = ledger.tables.iter().map(|table| table.target.table.clone()).collect();
+        let mut session = Session::start(context, ledger, self.connect(context, &tables).await?).await?;
+        let outcome = match snapshot::copy_tables(&mut session).await {
+            Ok(()) => stream::follow(&mut session).await,
+            failed => failed,
+        };
+        match outcome {
+            Err(failure) if failure.kind == FailureKind::HistoryLost => {
+                session.ledger.forget_position().await?;
+                Err(failure.context("a new snapshot begins, because history is lost"))
+            }
+            other => other,
+        }
+    }
+
+    /// Undoes a partial transaction, and publishes the deletes of erasures.
+    async fn idle(&self, context: &Context) -> Result<()> {
+        if Ledger::has_drifted(context).await? { Ledger::recover(context).await.map(drop) } else { Ok(()) }
+    }
+
+    async fn teardown(&self, context: &Context) -> Result<()> {
+        if !Ledger::has_started(context) {
+            return Ok(());
+        }
+        within(CALL_TIMEOUT, self.connect(context, &[]).await?.teardown()).await
+    }
+}
+
+fn source_tables(connector: &Connector, tables: &[Arc<Table>]) -> Result<Vec<SourceTable>> {
+    let settings: SourceSettings = connector.settings()?;
+    let describe = |((link, rules), table): ((&Link, TableRules), &Arc<Table>)| SourceTable {
+        name: link.remote.clone(),
+        key: evolution::key_origins(table, &rules),
+        excluded: rules.exclude.into_iter().filter(|name| name != DOCUMENT_COLUMN).collect(),
+    };
+    Ok(connector.tables.iter().zip(settings.tables).zip(tables).map(describe).collect())
+}

@@ -1,0 +1,97 @@
+//! Captured tables: the raw tables that a source writes. Readers see them at the source's last published checkpoint.
+
+use super::definition::{ConnectorId, PROGRESS};
+use crate::catalog::{Catalog, Record, RecordWrite};
+use common::ids::Seq;
+use common::key::KeyRange;
+use common::time::Micros;
+use common::version::VersionMap;
+use serde::{Deserialize, Serialize};
+
+/// The part of a source's state that holds the commit time of its published checkpoint.
+pub const WATERMARK: &str = "watermark";
+
+/// The only writer of a table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Owner {
+    /// The source's name.
+    pub source: String,
+    /// Tablets reject writes of a lower epoch.
+    pub epoch: u64,
+}
+
+impl Owner {
+    /// The key of a table's record.
+    #[must_use]
+    pub fn key(table: &str) -> String {
+        format!("{PROGRESS}owner/{table}")
+    }
+
+    /// The owner of a table, if it is captured.
+    #[must_use]
+    pub fn of(catalog: &Catalog, table: &str) -> Option<Self> {
+        (!catalog.records.is_empty()).then(|| catalog.record(&Self::key(table))?.parse().ok())?
+    }
+
+    /// The key of its source's watermark.
+    #[must_use]
+    pub fn watermark_key(&self) -> String {
+        ConnectorId::source(&self.source).state_key(WATERMARK)
+    }
+}
+
+/// The versions of a captured table at commit boundaries. They differ only during and shortly after a snapshot.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Versions {
+    /// The version for readers. `None` until the first snapshot is complete.
+    pub published: Option<VersionMap>,
+    /// The version at the stored position, to which a recovery rolls back. `None` if the table has yet to be copied.
+    pub checkpoint: Option<VersionMap>,
+}
+
+impl Versions {
+    /// The key of a table's record.
+    #[must_use]
+    pub fn key(table: &str) -> String {
+        format!("{PROGRESS}versions/{table}")
+    }
+
+    /// The versions of a table. Any other than a captured one has none.
+    #[must_use]
+    pub fn of(catalog: &Catalog, table: &str) -> Self {
+        catalog.record(&Self::key(table)).and_then(|record| record.parse().ok()).unwrap_or_default()
+    }
+
+    /// The oldest seq that a tablet must keep readable for such a record.
+    #[must_use]
+    pub fn pin(record: &Record, range: &KeyRange) -> Option<Seq> {
+        let Self { published, checkpoint } = record.parse().ok()?;
+        published.or(checkpoint).map(|version| version.lowest(range))
+    }
+}
+
+/// The table of an [`Owner`] or [`Versions`] record.
+#[must_use]
+pub fn table_of(key: &str) -> Option<&str> {
+    let (kind, table) = key.strip_prefix(PROGRESS)?.split_once('/')?;
+    matches!(kind, "owner" | "versions").then_some(table)
+}
+
+/// Whether a table is captured, and has no published version yet.
+#[must_use]
+pub fn awaits_snapshot(catalog: &Catalog, table: &str) -> bool {
+    Owner::of(catalog, table).is_some() && Versions::of(catalog, table).published.is_none()
+}
+
+/// The source's commit time before which a captured table is complete.
+#[must_use]
+pub fn watermark(catalog: &Catalog, table: &str) -> Option<Micros> {
+    let record = catalog.record(&Owner::of(catalog, table)?.watermark_key());
+    Some(record.and_then(|record| record.parse().ok()).unwrap_or(Micros::MIN))
+}
+
+/// The writes that make a captured table an ordinary one.
+#[must_use]
+pub fn release(table: &str) -> [RecordWrite; 2] {
+    [RecordWrite::delete(Owner::key(table)), RecordWrite::delete(Versions::key(table))]
+}

@@ -1,0 +1,14 @@
+//! Connectors in the catalog: the replicated records of sources and exports.
+//!
+//! - `definition` has what an apply deploys, and what operators request.
+//! - `status` has a worker's claim and report, and the view that clients get.
+//! - [`source`] has the settings of a source.
+//! - [`captured`] has the owner and the published version of each table that a source writes.
+
+pub mod captured;
+mod definition;
+pub mod source;
+mod status;
+
+pub use definition::{Connector, ConnectorId, ConnectorKind, Control, DEFINITIONS, Link, OnError, PROGRESS};
+pub use status::{CLAIM_TTL, ClaimRecord, ConnectorState, ConnectorStatus, Report};

@@ -1,0 +1,1 @@
+"""The harness of the connector tests: database servers, deployed sources, and the workload with kills."""

@@ -1,0 +1,97 @@
+"""A PostgreSQL with logical replication, which a test can crash and restart."""
+
+import itertools
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import psycopg
+from harness.rest import wait_for
+from psycopg.rows import DictRow, dict_row
+from support.postgres import free_port, postgres_program
+
+SETTINGS = ["listen_addresses=127.0.0.1", "wal_level=logical", "max_replication_slots=200", "max_wal_senders=40", "fsync=off", "jit=off"]
+# The superuser needs no password. All other users do.
+HBA = "host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n"
+NUMBERS = itertools.count(1)
+
+
+class PostgresServer:
+    def __init__(self, folder: Path, *settings: str) -> None:
+        self.folder, self.port, self.settings = folder, free_port(), [*SETTINGS, "timezone=UTC", *settings]
+        self._user: dict[str, Any] = {"env": {"LC_ALL": "C"}, "cwd": folder}
+        self._child: subprocess.Popen[bytes] | None = None
+        # PostgreSQL refuses to run as root.
+        if os.geteuid() == 0:
+            shutil.chown(folder, "nobody")
+            self._user |= {"user": "nobody", "group": "nogroup", "extra_groups": []}
+        init = [str(postgres_program("initdb")), "-D", "data", "-U", "postgres", "-E", "UTF8", "--no-sync"]
+        subprocess.run(init, check=True, capture_output=True, **self._user)
+        (folder / "data/pg_hba.conf").write_text(HBA)
+
+    def start(self) -> None:
+        """Starts the server unless it runs."""
+        if self._child is None:
+            command = [str(postgres_program("postgres")), "-D", "data", "-k", "", "-p", str(self.port), *(f"--{s}" for s in self.settings)]
+            with (self.folder / "log").open("ab") as log:
+                self._child = subprocess.Popen(command, stdout=log, stderr=log, **self._user)
+            wait_for("PostgreSQL", self._answers)
+
+    def _answers(self) -> bool:
+        try:
+            return bool(Database(self, "postgres").sql("select 1"))
+        except psycopg.OperationalError:
+            return False
+
+    def kill(self) -> None:
+        """Aborts all its processes, so the next start is a crash recovery."""
+        if self._child:
+            self._child.send_signal(signal.SIGQUIT)
+            self._child.wait()
+            self._child = None
+
+    def create_database(self) -> "Database":
+        name = f"pg{next(NUMBERS)}"
+        Database(self, "postgres").sql(f"create database {name}")
+        return Database(self, name)
+
+
+@dataclass(frozen=True)
+class Database:
+    server: PostgresServer
+    name: str
+
+    def url_as(self, user: str) -> str:
+        return f"postgres://{user}@127.0.0.1:{self.server.port}/{self.name}"
+
+    @property
+    def url(self) -> str:
+        return self.url_as("postgres")
+
+    def connect(self) -> psycopg.Connection[DictRow]:
+        return psycopg.connect(self.url, autocommit=True, row_factory=dict_row)
+
+    def sql(self, statements: str) -> list[DictRow]:
+        """Runs statements as one transaction, and returns the rows of the first."""
+        with self.connect() as connection:
+            cursor = connection.execute(statements)
+            return cursor.fetchall() if cursor.description else []
+
+
+@contextmanager
+def started(*settings: str) -> Iterator[PostgresServer]:
+    # The server may run as another user, who cannot enter pytest's folders.
+    with tempfile.TemporaryDirectory() as folder:
+        server = PostgresServer(Path(folder), *settings)
+        try:
+            server.start()
+            yield server
+        finally:
+            server.kill()

@@ -1,0 +1,99 @@
+"""From source rows to stored rows: paths, private columns, schema changes, dead letters and erasure."""
+
+import hmac
+import json
+
+from harness.rest import wait_for
+from kit.sources import deploy, secret
+
+TABLE = {"from": "t", "key": [{"id": "int64"}]}
+
+
+def test_private_values_never_land(stele, db):
+    document = json.dumps({"city": "Oslo", "cards": [{"number": "PRIVATE", "kind": "visa"}], "phone": "PRIVATE"})
+    db.sql("create table t (id int primary key, email text, ssn text, doc jsonb, n text)")
+    db.sql(f"insert into t values (1, 'PRIVATE', 'PRIVATE', '{document}', '1')")
+    columns = {
+        "email": {"hash": True},
+        "phone": {"hash": True, "from": "doc.phone"},
+        "city": {"type": "string", "from": "doc.city"},
+        "n": "int64",
+    }
+    table = TABLE | {"columns": columns, "exclude": ["ssn", "doc.cards.number"]}
+    source = deploy(stele, db.name, db.url, [table], hash_key=secret(stele, "key", "k"))
+    source.catch_up()
+    db.sql("insert into t select 2, email, ssn, doc, '1' from t union all select 3, email, ssn, doc, 'x' from t")
+    hashed = hmac.new(b"k", b"PRIVATE", "sha256").hexdigest()
+    assert source.rows("t", "email, phone, city") == [{"email": hashed, "phone": hashed, "city": "Oslo"}] * 2
+    assert "visa" in str(source.rows("t")) and "visa" in str(source.dead_letters())
+
+    db.sql("alter table t rename ssn to tax_id; update t set n = '2'")
+    source.wait_for_state("paused", "`exclude` has 'ssn'")
+    assert not [path for path in (stele.folder / "data").rglob("*") if path.is_file() and b"PRIVATE" in path.read_bytes()]
+
+
+def test_columns_and_tables_come_and_go(stele, db):
+    db.sql("create table t (id int primary key, n int); create table u (id int primary key); insert into t values (1, 1), (2, 2)")
+    source = deploy(stele, db.name, db.url, [TABLE])
+    source.catch_up()
+    db.sql("insert into u values (7)")
+    other = TABLE | {"from": "u"}
+    assert deploy(stele, db.name, db.url, [TABLE, other]).rows("u") == [{"id": 7}]
+    assert source.status()["rows"] == 3
+
+    db.sql("update t set n = 5 where id = 2; alter table t add v text default 'old'; update t set v = 'new' where id = 1")
+    assert source.rows("t") == db.sql("select * from t order by id")
+
+    db.sql("alter table t alter n type text; update t set n = 'x' where id = 1")
+    source.wait_for_state("paused", "column 'n' has become string")
+    table = TABLE | {"columns": {"label": {"type": "string", "from": "n"}}}
+    assert deploy(stele, db.name, db.url, [table, other]).rows("t", "label") == [{"label": "5"}, {"label": "x"}]
+
+    db.sql("alter table t drop v; delete from t where id = 1; insert into u values (8)")
+    source.wait_for_state("paused", "column 'v' was dropped")
+    deploy(stele, db.name, db.url, [table | {"exclude": ["v"]}, other])
+    assert source.rows("t", "id, v is null and n is null as cleared") == [{"id": 2, "cleared": True}]
+    assert source.rows("u") == [{"id": 7}, {"id": 8}]
+
+
+def test_a_bad_row_stops_the_source_or_becomes_a_dead_letter(stele, db):
+    db.sql("create table t (id int primary key, n text)")
+    tables = [TABLE | {"columns": {"n": "int64"}}]
+    source = deploy(stele, db.name, db.url, tables, on_error="stop")
+    source.catch_up()
+    db.sql("insert into t values (1, '1')")
+    db.sql("insert into t values (2, '2'); update t set n = 'one' where id = 1")
+    source.wait_for_state("paused", "'n' does not fit the type int64")
+    assert stele.rest.sql(f"select * from {db.name}.t") == [{"id": 1, "n": 1}]
+
+    assert deploy(stele, db.name, db.url, tables).rows("t") == [{"id": 2, "n": 2}]
+    [letter] = source.dead_letters()
+    assert letter["table_name"] == f"{db.name}.t" and "one" in str(letter["payload"])
+
+
+def test_rows_keep_their_values_when_keys_collide_within_a_transaction(stele, db):
+    db.sql("create table t (id int primary key deferrable, v int); alter table t replica identity full")
+    db.sql("insert into t select n, n / 3 from generate_series(1, 300) n")
+    source = deploy(stele, db.name, db.url, [TABLE])
+    source.catch_up()
+    for change in ("id + 1", "400 - id"):
+        db.sql(f"update t set id = {change}")
+        assert source.rows("t") == db.sql("select * from t order by id")
+
+
+def test_an_erased_subject_does_not_return(stele, db):
+    db.sql("create table t (id int primary key, who text, n text); insert into t values (1, 'ann', '1'), (2, 'bob', '2'), (3, 'ann', 'x')")
+    table = TABLE | {"columns": {"who": "string", "n": "int64"}, "subject": {"column": "who", "kind": db.name}}
+    source = deploy(stele, db.name, db.url, [table])
+    assert len(source.rows("t")) == 2 and len(source.dead_letters()) == 1
+    source.request("pause")
+    source.wait_for_state("paused")
+    erasure = stele.rest.post("/v1/privacy/erasures", {"subjects": ["ann"], "kind": db.name})["id"]
+    wait_for("the purge", lambda: stele.rest.get(f"/v1/privacy/erasures/{erasure}")["state"] in ("purging", "done"))
+    assert stele.rest.sql(f"select id from {db.name}.t") == [{"id": 2}]
+
+    db.sql("update t set n = n || '0'")
+    for action in ("resume", "resnapshot"):
+        source.request(action)
+        assert source.rows("t") == [{"id": 2, "who": "bob", "n": 20}]
+        assert source.dead_letters() == []
