@@ -53,7 +53,7 @@ pub(super) async fn run(args: DiscoverArgs) -> Result<()> {
     let variable = args.password_env.clone().unwrap_or_else(|| format!("{}{}", ConnectorConfig::SECRET_PREFIX, name.to_uppercase()));
     let password = password.or_else(|| std::env::var(&variable).ok());
     ensure!(password.is_some() || args.password_env.is_none(), "the variable {variable} is not set");
-    let connection = Connection { address, password: password.map(Into::into), tls: args.tls()? };
+    let connection = Connection { address, password: password.map(Into::into), tls: args.tls()?, locations: Vec::new() };
 
     let tables = args.choose(list_tables(&connection).await.map_err(|failure| connection.redact(failure))?)?;
     let mut lines = vec![format!("name: {}", scalar(&name))];

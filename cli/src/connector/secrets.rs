@@ -19,6 +19,6 @@ pub struct SecretArgs {
 
 impl From<SecretArgs> for Secrets {
     fn from(args: SecretArgs) -> Self {
-        Self { variables: args.connector_secret_env, folder: args.connector_secrets_dir }
+        Self { variables: args.connector_secret_env, folder: args.connector_secrets_dir, locations: Vec::new() }
     }
 }

@@ -37,6 +37,9 @@ pub struct ConnectorArgs {
     listen: Option<SocketAddr>,
     #[command(flatten)]
     secrets: SecretArgs,
+    /// The folders and object store URLs under which Parquet exports may write with this process's own permissions.
+    #[arg(long, env = "STELE_EXPORT_LOCATIONS", value_delimiter = ',')]
+    export_locations: Vec<String>,
     #[command(flatten)]
     tls: TlsArgs,
 }
@@ -62,7 +65,7 @@ pub async fn connector(args: ConnectorArgs) -> Result<ExitCode> {
         cluster: cluster.clone(),
         name: args.name,
         scope,
-        secrets: args.secrets.into(),
+        secrets: Secrets { locations: args.export_locations, ..args.secrets.into() },
         workers: connector_drivers::workers(),
     };
     tokio::select! {
@@ -77,7 +80,11 @@ pub(super) fn start_in(gateway: &Gateway, name: Option<String>, config: Connecto
         cluster: gateway.cluster().clone(),
         name: name.unwrap_or_else(|| gateway.local_addr().to_string()),
         scope: if config.connectors { Scope::Gateway } else { Scope::Only(Vec::new()) },
-        secrets: Secrets { variables: config.connector_secret_env, folder: config.connector_secrets_dir },
+        secrets: Secrets {
+            variables: config.connector_secret_env,
+            folder: config.connector_secrets_dir,
+            locations: config.export_locations,
+        },
         workers: connector_drivers::workers(),
     };
     gateway.spawn(|frontend| {

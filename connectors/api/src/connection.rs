@@ -41,6 +41,8 @@ pub struct Secrets {
     pub variables: Vec<String>,
     /// The folder of secret files.
     pub folder: PathBuf,
+    /// The folders and object store URLs under which Parquet exports may write with this process's own permissions.
+    pub locations: Vec<String>,
 }
 
 impl Secrets {
@@ -86,6 +88,7 @@ impl Secrets {
             address: spec.address().map_err(Failure::incompatible)?,
             password: read(&spec.password)?,
             tls: spec.tls.as_ref().map(tls).transpose()?,
+            locations: self.locations.clone(),
         })
     }
 }
@@ -99,6 +102,8 @@ pub struct Connection {
     pub password: Option<Secret>,
     /// If set, TLS is required and the server is verified. Otherwise the connection is not encrypted.
     pub tls: Option<Tls>,
+    /// See [`Secrets::locations`].
+    pub locations: Vec<String>,
 }
 
 impl Connection {

@@ -15,6 +15,8 @@ pub struct ConnectorConfig {
     pub connector_secret_env: Vec<String>,
     /// The folder of the files that connections may name as secrets.
     pub connector_secrets_dir: PathBuf,
+    /// The folders and object store URLs under which Parquet exports may write with this process's own permissions.
+    pub export_locations: Vec<String>,
 }
 
 impl ConnectorConfig {
@@ -25,6 +27,6 @@ impl ConnectorConfig {
 impl Default for ConnectorConfig {
     fn default() -> Self {
         let connector_secret_env = vec![format!("{}*", Self::SECRET_PREFIX)];
-        Self { connectors: true, connector_secret_env, connector_secrets_dir: "/run/secrets/stele".into() }
+        Self { connectors: true, connector_secret_env, connector_secrets_dir: "/run/secrets/stele".into(), export_locations: Vec::new() }
     }
 }
