@@ -19,7 +19,8 @@ lint_java() {
   if [ "$mode" = --fix ]; then options=(--replace); fi
   java -jar "$prefix/target/dependency/google-java-format-all-deps.jar" "${options[@]}" "${sources[@]}"
   if [ "$mode" = --compile ]; then
-    javac -encoding UTF-8 -proc:none -Xlint:all,-classfile,-path -Werror -cp "$(<"$prefix/classpath")" -d "$prefix/classes" "${sources[@]}"
+    # The tests also call deprecated methods, as existing applications do.
+    javac -encoding UTF-8 -proc:none -Xlint:all,-classfile,-deprecation,-path -Werror -cp "$(<"$prefix/classpath")" -d "$prefix/classes" "${sources[@]}"
   fi
 }
 
