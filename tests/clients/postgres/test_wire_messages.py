@@ -95,7 +95,7 @@ def test_a_malformed_message_ends_only_its_connection(stele: Stele, db: Connecti
 
 
 def test_damaged_messages_cause_no_panic(stele: Stele, db: Connection) -> None:
-    table, rng = create(stele), random.Random(1)
+    table, rng, earlier_output = create(stele), random.Random(1), stele.process.output()
     insert = parse(f"insert into {table} (id, price, xs, at, name) values (1, $1, $2, $3, E'\\u00e9''')")
     binary = bind(struct.pack("!5H", 1, 0, 0, 2, 7), struct.pack("!6Id", 1, 0, 701, 1, 1, 8, 1.5), bytes(8), code=1)
     valid = [
@@ -107,7 +107,7 @@ def test_damaged_messages_cause_no_panic(stele: Stele, db: Connection) -> None:
         damaged = bytearray(rng.choice(valid))
         damaged[rng.randrange(len(damaged))] = rng.choice(b"\0\x7f\xff'\"\\$(),9-")
         assert (b"E", b"XX000") not in list(responses(stele.pg, startup(stele.pg) + damaged, half_close=True)), damaged
-    assert "panicked" not in stele.process.output()
+    assert "panicked" not in stele.process.output().removeprefix(earlier_output)
     assert db.execute("select 1").fetchall() == [(1,)]
 
 
