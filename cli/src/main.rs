@@ -121,6 +121,9 @@ enum Command {
     /// Replicate tables from PostgreSQL, MySQL, MariaDB, MongoDB and Kafka.
     #[command(subcommand)]
     Source(connector::SourceCommand),
+    /// Show and control the copies of derived tables in other databases.
+    #[command(subcommand)]
+    Export(connector::operate::OperateCommand),
     /// Erase data subjects, and show the receipts.
     #[command(subcommand)]
     Privacy(privacy::PrivacyCommand),
@@ -210,6 +213,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Updater(args) => role::updater(args).await,
         Command::Connector(args) => role::connector(args).await,
         Command::Source(command) => connector::source(command).await,
+        Command::Export(command) => connector::export(command).await,
         Command::Controller(args) => role::controller(args).await,
         Command::Worker => role::worker().await,
         Command::QueryWorker => {

@@ -7,6 +7,7 @@
 //! - `placement`: the keys `runner` and `resources`, and their defaults.
 //! - `source`, `connector`, `seed`, [`unit_test`]: the other kinds of project file.
 //! - [`yaml`], `positions`, [`problem`]: strict YAML reading, with errors at a line and column.
+//! - `export`: the key `exports`.
 //! - `template`: Jinja rendering of SQL.
 //! - [`fold`]: the merge strategy.
 //! - `scd2`: the SCD type 2 strategy.
@@ -18,6 +19,7 @@
 //! - `unsupported`: known keys that are rejected.
 
 mod connector;
+mod export;
 pub mod file_ending;
 pub mod floats;
 pub mod fold;
@@ -38,6 +40,7 @@ mod unsupported;
 pub mod yaml;
 
 pub use connector::{ConnectorFile, identifier, parse_sources};
+pub use export::Export;
 pub use json_schema::{Format, json_schema};
 pub use parse::parse;
 pub use placement::{Resources, RunnerKind};
@@ -46,6 +49,7 @@ pub use seed::{Seed, SeedFile};
 pub use source::{Source, SourceFile};
 
 pub(crate) use connector::with_deployed_columns;
+pub(crate) use export::check_exports;
 pub(crate) use parse::{apply_defaults, memory, schedule};
 pub(crate) use placement::Defaults;
 
@@ -136,6 +140,9 @@ pub struct Definition {
     pub untag: Vec<Untag>,
     /// What the table is used for. It includes the opted-out subjects of the sources that list this purpose in `subject.exempt`.
     pub purpose: Option<String>,
+    /// Copies of the table that are kept current in other databases. Only production exports.
+    #[serde(default)]
+    pub exports: Vec<Export>,
     /// The `SELECT` query, or the name of a `.sql` file in the same folder.
     pub sql: String,
     /// The semantics of the SQL: `2` for PostgreSQL's, or `1` for those of release 0.1.0. Default: the `sql_version` of `stele.yaml`, or

@@ -26,6 +26,11 @@ pub enum SourceCommand {
     Operate(operate::OperateCommand),
 }
 
+/// Runs `stele export`.
+pub async fn export(command: operate::OperateCommand) -> Result<ExitCode> {
+    operate::run(ConnectorKind::Export, command).await.map(|()| ExitCode::SUCCESS)
+}
+
 /// Runs `stele source`.
 pub async fn source(command: SourceCommand) -> Result<ExitCode> {
     match command {

@@ -2,12 +2,14 @@
 //!
 //! - `source` has the traits that a source driver implements, and `layout` describes its tables.
 //! - `event` and `row` are the changes that a driver reads. `queue` carries them to the runtime, with backpressure.
+//! - [`export`] has the traits that an export driver implements.
 //! - [`document`] reads paths of JSON documents, and infers their types.
 //! - `connection` resolves secrets and TLS settings, and `failure` classifies errors. Exports use these two as well.
 
 mod connection;
 pub mod document;
 mod event;
+pub mod export;
 mod failure;
 mod layout;
 mod queue;

@@ -3,6 +3,7 @@
 use common::connection::Address;
 use connector_api::SourceDriver;
 use connector_runtime::Worker;
+use connector_runtime::export::ExportWorker;
 use connector_runtime::source::SourceWorker;
 use protocol::connectors::{Connector, ConnectorKind};
 use std::collections::BTreeMap;
@@ -21,6 +22,8 @@ macro_rules! driver {
     }};
 }
 
+mod targets;
+
 /// The source driver of a URL scheme.
 pub fn source(scheme: &str) -> Result<&'static dyn SourceDriver, String> {
     match scheme {
@@ -34,13 +37,19 @@ pub fn source(scheme: &str) -> Result<&'static dyn SourceDriver, String> {
 
 /// The worker of each kind of connector.
 pub fn workers() -> BTreeMap<ConnectorKind, Arc<dyn Worker>> {
-    BTreeMap::from([(ConnectorKind::Source, Arc::new(SOURCES) as Arc<dyn Worker>)])
+    let exports: Arc<dyn Worker> = Arc::new(ExportWorker::new(targets::target));
+    BTreeMap::from([(ConnectorKind::Export, exports), (ConnectorKind::Source, Arc::new(SOURCES))])
 }
 
 /// Checks that this binary has a connector's driver, and that the driver knows its options.
 pub fn check(connector: &Connector) -> Result<(), String> {
     let address = connector.connection.address()?;
-    check_options(&address, source(&address.scheme)?.options())
+    if connector.id.kind == ConnectorKind::Source {
+        return check_options(&address, source(&address.scheme)?.options());
+    }
+    let driver = targets::target(&address.scheme)?;
+    check_options(&address, driver.options())?;
+    connector.tables.iter().try_for_each(|link| driver.validate(&address, &link.remote))
 }
 
 /// Rejects the options that are not `known`.

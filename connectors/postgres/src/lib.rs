@@ -1,8 +1,10 @@
 //! The PostgreSQL connector.
 //!
-//! - `connect` opens connections, and `source` captures tables by logical replication.
+//! - `connect` opens connections, `source` captures tables by logical replication, and `target` writes exports.
 
 mod connect;
 mod source;
+mod target;
 
 pub use source::Driver;
+pub use target::ExportDriver;

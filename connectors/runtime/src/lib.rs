@@ -3,11 +3,12 @@
 //! - `supervisor` claims the deployed connectors, and `worker` runs one with retries.
 //! - `claim` is a connector's exclusive claim, through which it stores its state and its status.
 //! - `dead_letters` stores the rows that cannot be converted.
-//! - [`source`] is the worker of sources.
+//! - [`source`] is the worker of sources, and [`export`] that of exports.
 //! - `metrics` exports the status to Prometheus.
 
 mod claim;
 mod dead_letters;
+pub mod export;
 mod metrics;
 pub mod source;
 mod supervisor;

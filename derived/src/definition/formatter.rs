@@ -8,7 +8,7 @@ use super::yaml;
 use serde_yaml_ng::Value;
 
 /// The canonical order of a definition's keys.
-const KEY_ORDER: [&str; 30] = [
+const KEY_ORDER: [&str; 31] = [
     "name",
     "kind",
     "renamed_from",
@@ -38,6 +38,7 @@ const KEY_ORDER: [&str; 30] = [
     "memory",
     "runner",
     "resources",
+    "exports",
     "sql_version",
 ];
 

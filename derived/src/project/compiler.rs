@@ -14,7 +14,7 @@ use crate::artifact::Artifact;
 use crate::compile::{Draft, InputTable, NewSession, Planner, keeps_rows};
 use crate::definition::problem::Problem;
 use crate::definition::template::{Renderer, Templates};
-use crate::definition::{Defaults, with_deployed_columns};
+use crate::definition::{Defaults, check_exports, with_deployed_columns};
 use common::Result as CommonResult;
 use common::ids::TableId;
 use common::schema::{Table, TableKind};
@@ -157,8 +157,10 @@ impl Compiler {
         let (nodes, notes) = self.nodes(project, &mut graph);
         let wrong = nodes.iter().filter(|node| !matches!(node.state, NodeState::Compiled(_)));
         let outlines = wrong.filter_map(|node| Some((node.file.clone(), self.outline(&node.file)?))).collect();
+        let exporting = graph.drafts.values().map(|draft| &draft.definition).filter(|d| !d.exports.is_empty());
+        let exports = exporting.map(|d| (d.name.clone(), d.exports.iter().map(|export| export.connector(d)).collect())).collect();
         let mut compiled =
-            Compiled { sources: graph.sources, seeds: graph.seeds, nodes, problems, unknown: graph.unknown, outlines, notes };
+            Compiled { sources: graph.sources, seeds: graph.seeds, nodes, problems, unknown: graph.unknown, outlines, notes, exports };
         compiled.problems.extend(super::access_files::problems(project, &compiled));
         compiled
     }
@@ -274,6 +276,7 @@ impl Compiler {
             true => draft.compile_self_referencing(&mut self.planner, &graph.known)?,
             false => draft.compile(&self.planner, &graph.known)?,
         };
+        check_exports(&draft.definition, &artifact.spec, &draft.file, &draft.yaml)?;
         artifact.warnings.extend(filtered.as_ref().and_then(|_| opt_out::warning(&artifact)));
         let has_subject = |name: &String| graph.known.get(name).is_some_and(|input| input.table.spec.subject.is_some());
         if !draft.definition.is_view() && draft.parsed.reads.iter().any(has_subject) {

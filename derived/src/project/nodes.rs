@@ -5,6 +5,7 @@ use crate::definition::problem::Problem;
 use crate::definition::{Seed, Source};
 use common::ids::TableId;
 use common::schema::{Table, TableKind, TableSpec};
+use protocol::connectors::Connector;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -25,6 +26,8 @@ pub struct Compiled {
     pub outlines: BTreeMap<String, Outline>,
     /// What a table's SQL version means for its results, by table name. See [`super::Deployed`].
     pub notes: BTreeMap<String, String>,
+    /// The exports of each table that has some. Only those of [`Self::artifacts`] are valid.
+    pub exports: BTreeMap<String, Vec<Connector>>,
 }
 
 /// What a definition says of itself before it is resolved.

@@ -2,11 +2,12 @@
 //!
 //! - `definition` has what an apply deploys, and what operators request.
 //! - `status` has a worker's claim and report, and the view that clients get.
-//! - [`source`] has the settings of a source.
+//! - [`source`] has the settings of a source, and [`export`] those of an export.
 //! - [`captured`] has the owner and the published version of each table that a source writes.
 
 pub mod captured;
 mod definition;
+pub mod export;
 pub mod source;
 mod status;
 

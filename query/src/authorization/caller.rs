@@ -132,7 +132,13 @@ impl Caller {
     pub fn read(&self, table: &Arc<Table>) -> Result<Option<Arc<TableAccess>>> {
         let inputs = if table.spec.is_view() { " and its inputs" } else { "" };
         self.check(|decisions| decisions.may_read(table), || format!("the right 'read' on '{}'{inputs}", table.name))?;
-        Ok(self.0.as_ref().map(|decisions| decisions.access(table)))
+        Ok(self.restrictions(table))
+    }
+
+    /// The policy of [`Self::read`] without the check of the right, for a reader that an admin has deployed.
+    #[must_use]
+    pub fn restrictions(&self, table: &Arc<Table>) -> Option<Arc<TableAccess>> {
+        self.0.as_ref().map(|decisions| decisions.access(table))
     }
 
     /// Whether [`Self::read`] succeeds.

@@ -1,12 +1,13 @@
 //! Connector deployment: compares a project's sources and exports with the deployed ones, and builds the record writes of an apply.
 
+use super::exports;
 use access::Right;
 use common::Result;
 use derived::Problem;
 use derived::project::Compiled;
 use protocol::catalog::{Catalog, RecordWrite};
 use protocol::connectors::captured::{self, Owner, Versions};
-use protocol::connectors::{Connector, ConnectorId, ConnectorKind};
+use protocol::connectors::{Connector, ConnectorId, ConnectorKind, export};
 use query::authorization::Caller;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -50,7 +51,7 @@ pub(super) struct ConnectorPlan {
 pub fn declared(compiled: &Compiled) -> Vec<(&str, Connector)> {
     let mut sources: Vec<_> = compiled.sources.iter().filter_map(|s| Some((s.file.as_str(), s.connector.as_deref()?))).collect();
     sources.dedup_by_key(|(file, _)| *file);
-    sources.into_iter().map(|(file, connector)| (file, connector.clone())).collect()
+    sources.into_iter().chain(exports::declared(compiled)).map(|(file, connector)| (file, connector.clone())).collect()
 }
 
 /// The writes that stop a connector and release its tables. Its worker then cleans up, and deletes the rest.
@@ -60,6 +61,7 @@ pub fn declared(compiled: &Compiled) -> Vec<(&str, Connector)> {
 pub fn removal(catalog: &Catalog, connector: &Connector) -> Result<Vec<RecordWrite>> {
     let mut writes = vec![put(catalog, &Connector { removed: true, ..connector.clone() })?];
     writes.extend(captured_tables(connector).flat_map(captured::release));
+    writes.extend(export::holds(catalog, &connector.id).into_iter().map(RecordWrite::delete));
     Ok(writes)
 }
 
@@ -81,11 +83,12 @@ impl ConnectorPlan {
         let deployed: BTreeMap<_, _> = Connector::all(catalog).filter(|c| !c.removed).map(|c| (c.id.clone(), c)).collect();
         let mut plan = Self { version: deployed.keys().map(|id| version_of(catalog, id)).sum(), ..Self::default() };
         let wanted = plan.validate(declared(compiled));
+        plan.problems.extend(exports::shared_targets(compiled));
         for old in deployed.values() {
             if let Some((_, new)) = wanted.get(&old.id) {
                 let leaving = captured_tables(old).filter(|table| captured_tables(new).all(|kept| kept != *table));
                 plan.writes.extend(leaving.flat_map(captured::release));
-            } else if prune {
+            } else if prune || exports::is_redefined(compiled, old) {
                 plan.writes.extend(removal(catalog, old)?);
                 plan.note(old, "removed", "");
             }

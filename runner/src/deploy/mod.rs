@@ -2,7 +2,7 @@
 //!
 //! - `apply` compiles, plans and applies definitions.
 //! - `access_policy` plans the changes of `access/*.yaml`, and `rights` checks the rights of the author.
-//! - [`connectors`] plans the changes of sources and exports.
+//! - [`connectors`] plans the changes of sources and exports. `exports` has the rules for the latter.
 //! - `seeds` loads the project's lookup tables.
 //! - `cost_estimate` adds row and byte counts to a plan.
 //! - `environments` lists, promotes and drops environments.
@@ -17,6 +17,7 @@ pub(crate) mod bounds_check;
 pub mod connectors;
 pub(crate) mod cost_estimate;
 pub(crate) mod environments;
+mod exports;
 pub(crate) mod lint_and_test;
 pub(crate) mod preview;
 pub(crate) mod rights;

@@ -9,10 +9,12 @@
 //! - `scope` finds the affected tables.
 //! - `raw_rows` and `derived_rows` delete the rows of erased subjects.
 //! - `propagation` waits until a derived table has been recomputed.
+//! - `exports` waits until other databases have the deletes.
 //! - `remains` lists the data that an erasure cannot remove.
 //! - `metrics` exports the state of erasures.
 
 mod derived_rows;
+mod exports;
 mod metrics;
 mod procedure;
 mod propagation;

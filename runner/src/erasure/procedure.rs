@@ -10,7 +10,7 @@ use super::propagation::{Horizons, Propagation, closed_windows};
 use super::receipt::{self, Erasure, ErasureState};
 use super::remains::{self, Leftovers};
 use super::scope::{DerivedTable, Scope};
-use super::{derived_rows, raw_rows};
+use super::{derived_rows, exports, raw_rows};
 use crate::detect::input_tracker::is_older;
 use cluster_client::Cluster;
 use common::ids::ServerId;
@@ -59,6 +59,7 @@ impl<'a> Procedure<'a> {
         self.enter(ErasureState::Recomputing).await?;
         self.drop_environments(&scope).await?;
         let horizons = self.recompute(&scope).await?;
+        exports::deliver(self.cluster, &scope).await?;
         self.enter(ErasureState::Purging).await?;
         for table in scope.tables() {
             self.purge_table(&table, &horizons[&table.id]).await?;

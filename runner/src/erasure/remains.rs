@@ -49,6 +49,7 @@ pub(super) async fn list(cluster: &Arc<Cluster>, scope: &Scope, leftovers: &Left
     all.extend(scope.derived.iter().filter_map(|derived| not_recomputed(derived, &scope.kinds, &catalog, now, &is_affected)));
     all.extend(scope.protected.iter().map(|name| entry("environment", name, "all rows: it has a protected table", "it is dropped")));
     all.extend(undeclared);
+    all.extend(super::exports::undelivered(cluster, scope));
     all.extend(tables.iter().flat_map(|table| in_storage(table, &catalog)));
     all.extend(leftovers.files.iter().map(|path| entry("file", path, "it could not be deleted", "an erasure after its server restarts")));
     let server = |id| entry("server", id, "its WAL and disk cache: it was not running", "its volume is deleted, or an erasure reaches it");
@@ -56,7 +57,7 @@ pub(super) async fn list(cluster: &Arc<Cluster>, scope: &Scope, leftovers: &Left
     all.push(entry("telemetry", "heat map", "sampled row keys", now.after(HEAT_MAP_RETENTION)));
     let run_retention = catalog.table(RUNS_TABLE).and_then(|runs| runs.max_age()).filter(|_| !scope.derived.is_empty());
     all.extend(run_retention.map(|kept| entry("run_errors", RUNS_TABLE, "values quoted by the errors of failed runs", now.after(kept))));
-    all.push(entry("external", "outside Stele", "bucket versions, exports, and errors in process logs", "their own retention ends"));
+    all.push(entry("external", "outside Stele", "bucket versions, removed exports, and errors in process logs", "their own retention ends"));
     Ok(capped(all))
 }
 
