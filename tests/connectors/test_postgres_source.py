@@ -56,6 +56,7 @@ def test_the_snapshot_and_the_stream_give_the_same_values(stele, db):
         db.sql("update t set id = id + 10")
 
 
+@pytest.mark.long
 def test_values_outside_their_type_become_dead_letters_or_text(stele, db):
     db.sql("create table t (id int primary key, d date, n numeric(5), a int[], kept timestamp)")
     db.sql("insert into t values (1, 'infinity', 1, null, null), (2, null, 'NaN', null, null), (3, null, 1, '{{1}}', null)")
@@ -66,6 +67,7 @@ def test_values_outside_their_type_become_dead_letters_or_text(stele, db):
     assert len(source.dead_letters()) == 4
 
 
+@pytest.mark.long
 def test_toast_key_changes_truncates_and_rewrites(stele, db):
     db.sql("create table t (id int primary key, n int, big text)")
     source = deploy(stele, db.name, db.url, [TABLE])
@@ -85,6 +87,7 @@ def test_toast_key_changes_truncates_and_rewrites(stele, db):
         wait_for(statements[:60], lambda: source.rows("t") == db.sql("select * from t order by 1"))
 
 
+@pytest.mark.long
 def test_interleaved_transactions_survive_a_restart(stele, db):
     db.sql("create table t (id int primary key) partition by hash (id)")
     db.sql(";".join(f"create table t{n} partition of t for values with (modulus 2, remainder {n})" for n in range(2)))
@@ -100,6 +103,7 @@ def test_interleaved_transactions_survive_a_restart(stele, db):
     assert_equal(source, db)
 
 
+@pytest.mark.long
 def test_an_idle_source_releases_wal(stele, db):
     db.sql("create table t (id int primary key)")
     deploy(stele, db.name, db.url, [TABLE]).catch_up()
@@ -116,6 +120,7 @@ def test_an_idle_source_releases_wal(stele, db):
         "alter publication {slot} drop table t; insert into t values (2)",
     ],
 )
+@pytest.mark.long
 def test_a_gap_leads_to_a_new_snapshot(stele, db, gap):
     db.sql("create table t (id int primary key)")
     source = deploy(stele, db.name, db.url, [TABLE])
@@ -130,6 +135,7 @@ def test_a_gap_leads_to_a_new_snapshot(stele, db, gap):
     assert_equal(source, db)
 
 
+@pytest.mark.long
 def test_setup_checks_name_what_is_missing_and_publish_nothing(stele, db):
     user = f"{db.name}_user"
     db.sql(f"create user {user} password 'p@ss w0rd'; create table t (id int primary key); alter table t replica identity nothing")
@@ -148,6 +154,7 @@ def test_setup_checks_name_what_is_missing_and_publish_nothing(stele, db):
     assert_equal(source, db)
 
 
+@pytest.mark.long
 def test_tls_and_wal_level(stele, binary, tmp_path):
     subprocess.run([binary, "certs", "create", "--dir", tmp_path], check=True, capture_output=True)
     with postgres_server.started("wal_level=replica") as server:

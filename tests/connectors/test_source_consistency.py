@@ -8,10 +8,11 @@ from http.client import HTTPException
 from pathlib import Path
 
 import pytest
+from harness import processes
 from harness.rest import RestError, wait_for
-from kit.sources import apply, deploy, pod, seconds_of
+from kit.sources import apply, deploy, pod, query, seconds_of
 from kit.workload import SEED, repeating, run_with_kills, wait_for_progress
-from support import LONG
+from support.servers import Cluster
 
 TABLE = {"from": "t", "key": [{"id": "int64"}]}
 
@@ -32,6 +33,14 @@ class Bank:
         tables = [TABLE | {"from": table, "columns": {"balance": "int64"}, "split_at": [[25]]} for table in "ab"]
         return deploy(stele, self.db.name, self.db.url, tables, runner="pod")
 
+    def derive_total(self, stele, **settings):
+        """Deploys the sum of all balances, and returns its SQL."""
+        name = self.db.name
+        sql = f"select 1 as id, sum(balance) as total from (select balance from {name}.a union all select balance from {name}.b)"
+        definition = {"name": f"{name}.total", "strategy": "replace", "key": {"unique": ["id"]}, "sql": sql}
+        apply(stele, {"derived/total.yaml": definition | settings})
+        return sql
+
     def step(self, rng):
         (x, y), amount = rng.sample(range(1, 51), 2), rng.randrange(100)
         swap = f"update a set id = 0 where id = {x}; update a set id = {x} where id = {y}; update a set id = {y} where id = 0"
@@ -44,26 +53,26 @@ class Bank:
         return self.db.sql(self.QUERY.format(""))
 
 
+@pytest.mark.long
 def test_a_sum_over_transfers_is_constant_in_every_version_through_kills(cluster, db):
     bank, name = Bank(db), db.name
     source = bank.deploy(cluster)
-    total = f"select 1 as id, sum(balance) as total from (select balance from {name}.a union all select balance from {name}.b)"
-    apply(cluster, {"derived/total.yaml": {"name": f"{name}.total", "strategy": "replace", "key": {"unique": ["id"]}, "sql": total}})
-    seen = set()
+    total, seen = bank.derive_total(cluster), set()
 
     def observe():
         with suppress(RestError, HTTPException):
-            if published := cluster.rest.sql(f"select total from {name}.total"):
-                seen.update(row["total"] for row in published + cluster.rest.sql(total))
+            if published := query(cluster.rest, f"select total from {name}.total"):
+                seen.update(row["total"] for row in published + query(cluster.rest, total))
 
     with repeating(observe):
-        run_with_kills(cluster, source, bank, lambda: cluster.rest.sql(bank.QUERY.format(f"{name}.")))
+        run_with_kills(cluster, source, bank, lambda: query(cluster.rest, bank.QUERY.format(f"{name}.")))
     assert seen == {10_000}
     # A run that had computed any other sum would have written the row again.
-    [runs] = cluster.rest.sql(f"select count(*) as n, sum(rows_changed) as written from system.runs where table_name = '{name}.total'")
+    [runs] = query(cluster.rest, f"select count(*) as n, sum(rows_changed) as written from system.runs where table_name = '{name}.total'")
     assert runs["n"] > 3 and runs["written"] == 1
 
 
+@pytest.mark.long
 def test_a_frozen_instance_is_replaced_and_changes_nothing_when_it_wakes(cluster, db):
     bank, rng = Bank(db), random.Random(SEED)
     source = bank.deploy(cluster)
@@ -78,7 +87,30 @@ def test_a_frozen_instance_is_replaced_and_changes_nothing_when_it_wakes(cluster
                 first.signal(signal.SIGCONT)
                 wait_for("the first instance to notice", lambda: "has ended" in first.output())
             assert source.catch_up()["snapshots"] == 1
-    assert cluster.rest.sql(bank.QUERY.format(f"{db.name}.")) == bank.rows()
+    assert query(cluster.rest, bank.QUERY.format(f"{db.name}.")) == bank.rows()
+
+
+@pytest.mark.long
+def test_an_updater_reads_checkpoints_while_tablets_split(binary, db, tmp_path):
+    bank, rng, name = Bank(db), random.Random(SEED), db.name
+    with processes.cluster(binary, tmp_path, gateway_options=["--pod-runners", "true"]) as roles:
+        cluster = Cluster(binary, tmp_path, roles)
+        source = bank.deploy(cluster)
+        bank.derive_total(cluster, runner="pod")
+        update = ["updater", "--masters", roles.leader().address, "--table", f"{name}.total"]
+        assert "awaits its snapshot" in cluster.cli(*update)
+        with pod(cluster) as worker:
+            snapshots = source.catch_up()["snapshots"]
+            with repeating(lambda: bank.step(rng)):
+                for key in (20, 10):
+                    wait_for_progress(source)
+                    worker.kill()
+                    cluster.cli("admin", "split", str(cluster.rest.tablets(f"{name}.a")[0]["id"]), "--at", f"[{key}]")
+                    cluster.cli(*update)
+                    assert cluster.rest.sql(f"select total from {name}.total") == [[10_000]]
+                    worker.start()
+            assert source.catch_up()["snapshots"] == snapshots
+        assert query(cluster.rest, bank.QUERY.format(f"{name}.")) == bank.rows()
 
 
 def test_a_partial_transaction_is_invisible_and_is_rolled_back(stele, db):
@@ -87,11 +119,12 @@ def test_a_partial_transaction_is_invisible_and_is_rolled_back(stele, db):
     before = source.rows("t")
     db.sql("truncate t; insert into t select n, '1' from generate_series(0, 50000) n; insert into t values (-2, 'bad')")
     source.wait_for_state("paused")
-    assert stele.rest.sql(f"select * from {db.name}.t order by id") == before
+    assert query(stele.rest, f"select * from {db.name}.t order by id") == before
     wait_for("the rollback", lambda: stele.rest.get(f"/v1/tables/{db.name}.t/row?id=-1"))
-    assert stele.rest.sql(f"select * from {db.name}.t order by id") == before
+    assert query(stele.rest, f"select * from {db.name}.t order by id") == before
 
 
+@pytest.mark.long
 def test_lost_history_leads_to_a_snapshot_without_the_vanished_rows(stele, db):
     db.sql("create table t (id int primary key); insert into t values (1), (2)")
     source = deploy(stele, db.name, db.url, [TABLE])
@@ -105,11 +138,12 @@ def test_lost_history_leads_to_a_snapshot_without_the_vanished_rows(stele, db):
     assert source.rows("t") == [{"id": 2}, {"id": 3}]
 
 
+@pytest.mark.long
 def test_a_window_closes_by_the_commit_time_of_an_idle_source(stele, db):
     db.sql("create table t (id int primary key, at timestamptz); insert into t values (1, now() - interval '1 hour')")
     [clock] = db.sql("select extract(epoch from now())::int as now")
     # The lateness makes the current window of the watermark end in a few seconds.
-    closes = clock["now"] + (15 if LONG else 6)
+    closes = clock["now"] + 15
     table = TABLE | {"columns": {"at": "timestamp"}, "time_column": "at", "lateness": f"{closes % 3600}s"}
     source, end, name = deploy(stele, db.name, db.url, [table]), closes - closes % 3600, f"{db.name}.hourly"
     source.catch_up()
@@ -120,24 +154,26 @@ def test_a_window_closes_by_the_commit_time_of_an_idle_source(stele, db):
     definition = {"name": name, "strategy": "replace", "window": {"every": "hour"}, "time_column": "hour", "key": {"unique": ["hour"]}}
     apply(stele, {"derived/hourly.yaml": definition | {"sql": sql}})
     db.sql(f"insert into t values (2, to_timestamp({end - 1})); select pg_sleep_until(to_timestamp({closes + 2}))")
-    assert stele.rest.sql(f"select * from {name}") == []
+    assert query(stele.rest, f"select * from {name}") == []
     source.request("resume")
-    wait_for("the window", lambda: stele.rest.sql(f"select n from {name}") == [{"n": 2}])
+    wait_for("the window", lambda: query(stele.rest, f"select n from {name}") == [{"n": 2}])
 
 
 @pytest.mark.long
 def test_an_interrupted_snapshot_resumes_under_writes(cluster, db):
-    rows, rng = 800_000, random.Random(SEED)
-    db.sql(f"create table t (id int primary key, n int); insert into t select n, n from generate_series(1, {rows}) n; analyze t")
+    rows, rng = 200_000, random.Random(SEED)
+    # Chunks are cut by the table's size on disk.
+    db.sql("create table t (id int primary key, n int) with (fillfactor = 10)")
+    db.sql(f"insert into t select n, n from generate_series(1, {rows}) n; analyze t")
     source = deploy(cluster, db.name, db.url, [TABLE], runner="pod", snapshot_parallelism=1)
     changes = ["update t set n = null", "update t set id = -id", "delete from t"]
     with pod(cluster) as worker:
         with repeating(lambda: db.sql(f"{rng.choice(changes)} where id = {rng.randrange(rows)}")):
             source.wait_until("a chunk", lambda status: status["rows"])
             worker.kill()
-            assert source.status()["rows"] < rows
             worker.start()
             assert source.catch_up(600)["snapshots"] == 1
+        assert "taking a snapshot" in worker.output() and source.status()["rows"] < 1.2 * rows
         sums = "count(*) as c, sum(id) as i, sum(n) as n"
         assert source.rows("t", sums) == db.sql(f"select {sums} from t")
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 from harness.rest import RestError, wait_for
-from kit.sources import Connector, apply, deploy, secret, secrets_option
+from kit.sources import Connector, apply, deploy, query, secret, secrets_option
 from support import servers
 
 TABLE = {"from": "t", "key": [{"id": "int64"}]}
@@ -28,7 +28,7 @@ def test_discover_apply_operate_and_remove(stele, db, tmp_path):
     assert "streaming" in stele.cli("derived", "status")
     assert f"source/{name}:public.t" in stele.cli("derived", "lineage", f"{name}.t", cwd=tmp_path)
     assert stele.rest.get(f"/v1/derived/{name}.t/lineage")["edges"] == [{"from": f"source/{name}:public.t", "to": f"{name}.t"}]
-    assert stele.rest.sql("select table_name, state from system.connectors") == [{"table_name": f"{name}.t", "state": "streaming"}]
+    assert query(stele.rest, "select table_name, state from system.connectors") == [{"table_name": f"{name}.t", "state": "streaming"}]
     assert stele.rest.metric("stele_connector_rows_total") == 1
     with pytest.raises(RestError, match="only the source"):
         stele.rest.ingest(f"{name}.t", [{"id": 2}])
@@ -88,7 +88,7 @@ def test_only_admins_deploy_connections_and_see_their_details(binary, db, tmp_pa
         source = Connector(stele, db.name)
         source.catch_up()
         dev.post("/v1/derived/apply", {"files": files})
-        assert dev.sql("select state, url is null as hidden from system.connectors") == [{"state": "streaming", "hidden": True}]
+        assert query(dev, "select state, url is null as hidden from system.connectors") == [{"state": "streaming", "hidden": True}]
         assert other.get("/v1/connectors") == {"connectors": []}
         with pytest.raises(RestError, match="403"):
             dev.post(f"{source.path}/pause")

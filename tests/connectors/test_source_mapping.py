@@ -3,8 +3,9 @@
 import hmac
 import json
 
+import pytest
 from harness.rest import wait_for
-from kit.sources import deploy, secret
+from kit.sources import deploy, query, secret
 
 TABLE = {"from": "t", "key": [{"id": "int64"}]}
 
@@ -32,6 +33,7 @@ def test_private_values_never_land(stele, db):
     assert not [path for path in (stele.folder / "data").rglob("*") if path.is_file() and b"PRIVATE" in path.read_bytes()]
 
 
+@pytest.mark.long
 def test_columns_and_tables_come_and_go(stele, db):
     db.sql("create table t (id int primary key, n int); create table u (id int primary key); insert into t values (1, 1), (2, 2)")
     source = deploy(stele, db.name, db.url, [TABLE])
@@ -64,13 +66,14 @@ def test_a_bad_row_stops_the_source_or_becomes_a_dead_letter(stele, db):
     db.sql("insert into t values (1, '1')")
     db.sql("insert into t values (2, '2'); update t set n = 'one' where id = 1")
     source.wait_for_state("paused", "'n' does not fit the type int64")
-    assert stele.rest.sql(f"select * from {db.name}.t") == [{"id": 1, "n": 1}]
+    assert query(stele.rest, f"select * from {db.name}.t") == [{"id": 1, "n": 1}]
 
     assert deploy(stele, db.name, db.url, tables).rows("t") == [{"id": 2, "n": 2}]
     [letter] = source.dead_letters()
     assert letter["table_name"] == f"{db.name}.t" and "one" in str(letter["payload"])
 
 
+@pytest.mark.long
 def test_rows_keep_their_values_when_keys_collide_within_a_transaction(stele, db):
     db.sql("create table t (id int primary key deferrable, v int); alter table t replica identity full")
     db.sql("insert into t select n, n / 3 from generate_series(1, 300) n")
@@ -81,6 +84,7 @@ def test_rows_keep_their_values_when_keys_collide_within_a_transaction(stele, db
         assert source.rows("t") == db.sql("select * from t order by id")
 
 
+@pytest.mark.long
 def test_an_erased_subject_does_not_return(stele, db):
     db.sql("create table t (id int primary key, who text, n text); insert into t values (1, 'ann', '1'), (2, 'bob', '2'), (3, 'ann', 'x')")
     table = TABLE | {"columns": {"who": "string", "n": "int64"}, "subject": {"column": "who", "kind": db.name}}
@@ -90,7 +94,7 @@ def test_an_erased_subject_does_not_return(stele, db):
     source.wait_for_state("paused")
     erasure = stele.rest.post("/v1/privacy/erasures", {"subjects": ["ann"], "kind": db.name})["id"]
     wait_for("the purge", lambda: stele.rest.get(f"/v1/privacy/erasures/{erasure}")["state"] in ("purging", "done"))
-    assert stele.rest.sql(f"select id from {db.name}.t") == [{"id": 2}]
+    assert query(stele.rest, f"select id from {db.name}.t") == [{"id": 2}]
 
     db.sql("update t set n = n || '0'")
     for action in ("resume", "resnapshot"):

@@ -10,6 +10,8 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 
+const MIN_REDACTED_BYTES: usize = 7;
+
 /// A text that `Debug` does not show.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
@@ -117,9 +119,17 @@ impl Connection {
     }
 
     /// Removes the password from a failure, in case a library or a server has quoted it.
+    ///
+    /// A short password, or one like the user's name, is left alone. Replacing an ordinary word of the message would reveal it.
     #[must_use]
     pub fn redact(&self, failure: Failure) -> Failure {
-        match self.password.as_ref().map(Secret::expose).filter(|password| !password.is_empty()) {
+        let public = format!("{:?}", self.address);
+        match self
+            .password
+            .as_ref()
+            .map(Secret::expose)
+            .filter(|password| password.len() >= MIN_REDACTED_BYTES && !public.contains(password))
+        {
             Some(password) => Failure { message: failure.message.replace(password, "***"), ..failure },
             None => failure,
         }

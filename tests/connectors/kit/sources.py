@@ -10,10 +10,16 @@ from pathlib import Path
 from typing import Any
 
 from harness.processes import Process
-from harness.rest import RestError, wait_for
+from harness.rest import Rest, RestError, wait_for
 from support.servers import Cluster, Stele
 
 DEADLINE_SECONDS = 120.0
+
+
+def query(rest: Rest, sql: str) -> list[dict[str, Any]]:
+    """The rows of a query, by column name."""
+    answer = rest.post("/v1/sql", {"query": sql})
+    return [{column["name"]: value for column, value in zip(answer["columns"], row, strict=True)} for row in answer["rows"]]
 
 
 def secrets_option(folder: Path) -> str:
@@ -75,11 +81,11 @@ class Connector:
     def rows(self, table: str, columns: str = "*", order: str = "1") -> Any:
         """The rows of a source's table once it has caught up."""
         self.catch_up()
-        return self.stele.rest.sql(f"select {columns} from {self.name}.{table} order by {order}")
+        return query(self.stele.rest, f"select {columns} from {self.name}.{table} order by {order}")
 
     def dead_letters(self) -> Any:
         table = self.name if self.kind == "source" else "_" + self.name.replace(".", "_")
-        return self.stele.rest.sql(f"select * from dead_letters.{table} order by at")
+        return query(self.stele.rest, f"select * from dead_letters.{table} order by at")
 
 
 def seconds_of(timestamp: str) -> float:
