@@ -28,9 +28,9 @@ mod targets;
 pub fn source(scheme: &str) -> Result<&'static dyn SourceDriver, String> {
     match scheme {
         "postgres" | "postgresql" => driver!("postgres", connector_postgres::Driver),
-        // "mysql" | "mariadb" => driver!("mysql", connector_mysql::Driver),
-        // "mongodb" | "mongodb+srv" => driver!("mongodb", connector_mongodb::Driver),
-        // "kafka" => driver!("kafka", connector_kafka::Driver),
+        "mysql" | "mariadb" => driver!("mysql", connector_mysql::Driver),
+        "mongodb" | "mongodb+srv" => driver!("mongodb", connector_mongodb::Driver),
+        "kafka" => driver!("kafka", connector_kafka::Driver),
         _ => Err(format!("a source cannot have the scheme '{scheme}': write postgres, mysql, mariadb, mongodb or kafka")),
     }
 }
