@@ -1,10 +1,10 @@
 //! The PostgreSQL connector.
 //!
-//! - `connect` opens connections, `source` captures tables by logical replication, and `target` writes exports.
+//! - `connect` opens connections, `source` captures tables by logical replication, and `export` writes target tables.
 
 mod connect;
+mod export;
 mod source;
-mod target;
 
+pub use export::ExportDriver;
 pub use source::Driver;
-pub use target::ExportDriver;
