@@ -1,0 +1,67 @@
+"""A server of another project that a test can crash and restart, with its installation and certificates."""
+
+import functools
+import os
+import shutil
+import subprocess
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Self
+
+import pytest
+from harness.processes import environment
+from harness.rest import wait_for
+from support import ROOT, programs
+
+START_SECONDS = 600
+
+
+@functools.cache
+def install(installer: str, script: str) -> str:
+    """Returns the output of a script that can call the functions of .ci/tools.sh."""
+    if not shutil.which(installer):
+        pytest.skip(f"needs {installer} to install the server")
+    return programs.run("bash", "-c", f"source .ci/tools.sh && {script}", env=os.environ, cwd=ROOT).strip()
+
+
+def certificates(binary: str, folder: Path) -> Path:
+    """Writes ca.crt, server.{crt,key} for loopback, and cluster.{crt,key} for clients."""
+    programs.run(binary, "certs", "create", "--dir", folder)
+    return folder
+
+
+class Daemon:
+    """It runs in `folder` for the duration of a `with` block."""
+
+    def __init__(self, folder: Path, command: list[str], variables: Mapping[str, str] | None = None) -> None:
+        self.folder, self._command, self._variables = (folder, command, environment() | dict(variables or {}))
+        self._child: subprocess.Popen[bytes] | None = None
+
+    def answers(self) -> bool:
+        raise NotImplementedError
+
+    def start(self) -> None:
+        """Starts the server unless it runs."""
+        if self._child:
+            return
+        with (self.folder / "server.log").open("ab") as log:
+            child = self._child = subprocess.Popen(self._command, stdout=log, stderr=log, cwd=self.folder, env=self._variables)
+        try:
+            wait_for(type(self).__name__, lambda: child.poll() is not None or self.answers(), START_SECONDS)
+            assert child.poll() is None, (self.folder / "server.log").read_text()
+        except BaseException:
+            self.kill()
+            raise
+
+    def kill(self) -> None:
+        if self._child:
+            self._child.kill()
+            self._child.wait()
+            self._child = None
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
