@@ -27,7 +27,6 @@ def test_an_export_is_planned_shown_and_renamed_without_a_rebuild(stele, db, tmp
     derived("apply")
     wait_for("the table", lambda: query(stele.rest, f"select id from {name}.t"))
     file.write_text(table + exports)
-    derived("fmt")
     derived("apply", "--env", name)
     assert stele.rest.get("/v1/connectors") == {"connectors": []}
     plan = stele.rest.post("/v1/derived/plan", {"files": {"derived/t.yaml": file.read_text()}})
@@ -88,7 +87,7 @@ def test_an_interval_combines_versions(stele, db, tmp_path):
 def test_expired_rows_leave_the_target(stele, db):
     name = db.name
     source = {"name": f"{name}.raw", "key": [{"at": "timestamp"}], "columns": {"n": "int64"}, "time_column": "at"}
-    table = {"name": f"{name}.t", "window": {"every": "minute"}, "time_column": "at", "eager": True, "keep": "70s"}
+    table = {"name": f"{name}.t", "window": {"every": "5s"}, "time_column": "at", "eager": True, "keep": "30s"}
     table |= {"key": {"unique": ["at"]}, "sql": f"select at, n from {name}.raw", "exports": [{"connection": db.url}]}
     apply(stele, {"sources/raw.yaml": source, "derived/t.yaml": table})
     stele.rest.ingest(f"{name}.raw", [{"at": datetime.now(UTC).isoformat(), "n": 1}])

@@ -14,7 +14,7 @@ use tokio_postgres::Row;
 const COLUMNS: &str = "target text primary key, owner text not null, epoch bigint not null, relation regclass, filenode oid, \
     columns text[] not null default '{}', checkpoint text";
 const IS_OWN: &str = "target = $1 and owner = $2 and epoch = $3::bigint";
-const IS_INTACT: &str = "relation = to_regclass($1) and filenode is not distinct from pg_relation_filenode(relation)";
+const IS_INTACT: &str = "m.relation = to_regclass($1) and m.filenode is not distinct from pg_relation_filenode(m.relation)";
 /// The key of the advisory lock under which the exports of a database create their shared objects: "stele" in ASCII.
 const SETUP_LOCK: u64 = 0x73_74_65_6c_65;
 
@@ -73,12 +73,12 @@ impl Marker<'_> {
     }
 
     pub async fn checkpoint(&self) -> Result<Option<String>> {
-        let sql = format!("select case when {IS_INTACT} then checkpoint end from {} where {IS_OWN}", self.names.markers);
+        let sql = format!("select case when {IS_INTACT} then checkpoint end from {} m where {IS_OWN}", self.names.markers);
         Ok(self.own_row(&sql, &[]).await?.get(0))
     }
 
     pub async fn save_checkpoint(&self, checkpoint: &str) -> Result<()> {
-        let sql = format!("update {} set checkpoint = $4 where {IS_OWN} and {IS_INTACT} returning 1", self.names.markers);
+        let sql = format!("update {} m set checkpoint = $4 where {IS_OWN} and {IS_INTACT} returning 1", self.names.markers);
         self.own_row(&sql, &[checkpoint]).await.map(drop)
     }
 
