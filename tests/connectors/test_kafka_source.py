@@ -1,0 +1,214 @@
+"""The Kafka source, against a real broker."""
+
+import json
+import time
+
+import pytest
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AclBinding, NewPartitions
+from harness.rest import wait_for
+from kit import kafka_server
+from kit.kafka_server import PASSWORD, USER, finish
+from kit.sources import Connector, deploy, seconds_of, secret
+from kit.workload import run_with_kills
+
+pytestmark = pytest.mark.long
+
+BY_KEY = {"key": [{"id": "int64"}], "columns": {"id": {"from": "_key"}, "v": "int64"}}
+BY_OFFSET = {"key": [{"_partition": "int64"}, {"_offset": "int64"}], "columns": {"v": "int64"}}
+
+
+@pytest.fixture(scope="module")
+def kafka(binary, tmp_path_factory):
+    with kafka_server.KafkaServer(binary, tmp_path_factory.mktemp("kafka")) as server:
+        yield server
+
+
+def capture(stele, topic, table=BY_KEY, connection=None, **settings):
+    return deploy(stele, topic.name, connection or topic.server.url, [table | {"from": topic.name, "name": f"{topic.name}.t"}], **settings)
+
+
+def numbered(*numbers):
+    return [(str(number), {"v": number}) for number in numbers]
+
+
+def values(source):
+    return [row["v"] for row in source.rows("t", "v")]
+
+
+def pause(source):
+    source.catch_up()
+    source.request("pause")
+    source.wait_for_state("paused")
+
+
+def resume(source):
+    source.request("resume")
+    source.wait_for_state("streaming")
+
+
+def test_discovery_keys_compacted_topics_by_key_and_others_by_offset(stele, kafka, tmp_path):
+    clicks, users = kafka.create_topic(2, name="web.clicks"), kafka.create_topic(1, {"cleanup.policy": "compact"}, "web.users")
+    clicks.send(("a", {"page": {"id": 2**63 - 1}}), ("a", None), partition=1, timestamp=1000)
+    users.send(("a", {"age": 1}), ("a", {"age": 2}), ("b", {"age": 3}), ("b", None))
+    kafka.create_topic(name="web.images").send((None, b"\xff"))
+    stele.cli("source", "discover", kafka.url, "--name=web", "--tables=web.*", cwd=tmp_path)
+    assert "images" not in (tmp_path / "sources/web.yaml").read_text()
+    stele.cli("derived", "apply", cwd=tmp_path)
+    source = Connector(stele, "web")
+    assert source.rows("users", "_key, age") == [{"_key": "a", "age": 2}]
+    rows = source.rows("clicks", "_offset, _partition, _timestamp, page_id")
+    assert [list(row.values()) for row in rows] == [[0, 1, "1970-01-01T00:00:01Z", 2**63 - 1], [1, 1, "1970-01-01T00:00:01Z", None]]
+
+
+@pytest.mark.parametrize("origin", ["_key.id", "id"])
+def test_a_tombstone_deletes_by_a_json_key(stele, kafka, origin):
+    topic = kafka.create_topic()
+    topic.send(*[(json.dumps({"id": n}), {"id": n, "v": n}) for n in (1, 2)], ('{"id": 1}', None), ("2", None))
+    source = capture(stele, topic, BY_KEY | {"columns": {"id": {"from": origin}, "v": "int64"}})
+    assert values(source) == [2]
+    assert len(source.dead_letters()) == 1
+
+
+def test_every_compression_is_read_and_bad_messages_become_dead_letters(stele, kafka):
+    topic = kafka.create_topic()
+    for number, codec in enumerate(["gzip", "snappy", "lz4", "zstd"]):
+        topic.send((b"\xff", {"v": number, "pad": "x" * 500_000}), producer=kafka.producer({"compression.type": codec}))
+    topic.send(*[(None, value) for value in [b"{", b"\xff", b"", {"v": "text"}, b'\0\0\0\0\7{"v": 4}']])
+    source = capture(stele, topic, BY_OFFSET, f"{kafka.url}?key_format=bytes")
+    assert values(source) == [0, 1, 2, 3, 4]
+    assert len(source.dead_letters()) == 4
+
+
+def test_only_committed_messages_arrive_and_a_final_marker_counts_as_read(stele, kafka):
+    topic, producer = kafka.create_topic(2), kafka.transactional_producer()
+    source = capture(stele, topic)
+    for number, end in enumerate([producer.commit_transaction, producer.abort_transaction]):
+        producer.begin_transaction()
+        topic.send(*numbered(number), producer=producer, partition=0)
+        end()
+        assert values(source) == [0]
+
+    producer.begin_transaction()
+    topic.send(*numbered(2), producer=producer, partition=0)
+    topic.send(*numbered(3), partition=0)
+    blocked_at = time.time()
+    for number in range(4, 10):
+        topic.send(*numbered(number), partition=1)
+    assert seconds_of(source.wait_until("the other partition", lambda status: status["rows"] == 7)["complete_until"]) < blocked_at
+    producer.commit_transaction()
+    assert values(source) == [0, *range(2, 10)]
+
+
+def test_the_watermark_passes_silent_partitions_and_new_ones_are_read_whole(stele, kafka):
+    topic = kafka.create_topic(2)
+    source = capture(stele, topic)
+    assert values(source) == []
+    topic.send(*numbered(1), partition=0)
+    assert values(source) == [1]
+    finish(kafka.admin.create_partitions([NewPartitions(topic.name, 4)]))
+    topic.wait_for_partitions(4)
+    topic.send(*numbered(2, 3), partition=3)
+    assert values(source) == [1, 2, 3]
+    assert source.status()["snapshots"] == 1
+
+
+def test_a_partition_whose_end_was_compacted_away_catches_up(stele, kafka):
+    topic = kafka.create_topic(1, {"cleanup.policy": "compact", "delete.retention.ms": "0", "min.cleanable.dirty.ratio": "0"})
+    topic.send(*numbered(1), ("123456789", None))
+    # A broker that finds an empty last segment makes it the active one, so the cleaner can take all messages.
+    folder = kafka.folder / f"data/{topic.name}-0"
+    kafka.kill()
+    (folder / f"{2:020}.log").touch()
+    kafka.start()
+    wait_for("compaction", lambda: b"123456789" not in (folder / f"{0:020}.log").read_bytes())
+    assert values(capture(stele, topic)) == [1]
+
+
+def test_messages_that_retention_deleted_are_reported(stele, kafka):
+    topic = kafka.create_topic()
+    topic.send(*numbered(0))
+    pause(source := capture(stele, topic, on_error="stop"))
+    topic.send(*numbered(1, 2, 3))
+    finish(kafka.admin.delete_records([TopicPartition(topic.name, 0, 3)]))
+    source.request("resume")
+    source.wait_for_state("paused", "offsets 1 to 2 of partition 0")
+    resume(capture(stele, topic))
+    assert values(source) == [0, 3]
+    [letter] = source.dead_letters()
+    assert "offsets 1 to 2 of partition 0" in letter["reason"]
+
+
+@pytest.mark.parametrize("later", [[3], [3, 4, 5]])
+def test_a_replaced_topic_is_read_from_its_beginning(stele, kafka, later):
+    topic = kafka.create_topic()
+    topic.send(*numbered(1, 2))
+    pause(source := capture(stele, topic))
+    finish(kafka.admin.delete_topics([topic.name]))
+    wait_for("the deletion", lambda: topic.name not in kafka.admin.list_topics().topics)
+    kafka.create_topic(name=topic.name).send(*numbered(*later))
+    resume(source)
+    assert values(source) == [1, 2, *later]
+
+
+def test_setup_errors_name_their_cause_and_create_no_topic(stele, kafka):
+    topic = kafka_server.Topic(kafka, "missing")
+    capture(stele, topic).wait_for_state("failing", "missing: the topic does not exist")
+    assert topic.name not in kafka.admin.list_topics().topics
+    for ending, message in [("/events", "has no path"), ("?key_format=avro", "text, json or bytes"), ("?sasl_mechanism=plain", "a user")]:
+        capture(stele, topic, connection=kafka.url + ending).wait_for_state("paused", message)
+
+
+def test_sasl_tls_and_acls(stele, kafka):
+    topic = kafka.create_topic()
+    ca, cert, key = (secret(stele, name, (kafka.folder / name).read_text()) for name in ["ca.crt", "cluster.crt", "cluster.key"])
+    url = f"kafka://{USER}@127.0.0.1:{kafka.ports['SASL_SSL']}"
+    plain = {"url": url, "password": secret(stele, "kafka", PASSWORD), "tls": {"ca": ca}}
+
+    def allow(operation):
+        finish(kafka.admin.create_acls([AclBinding("topic", topic.name, "literal", "User:*", "*", operation, "allow")]))
+
+    allow("describe")
+    wrong = secret(stele, "wrong", f"not {PASSWORD}")
+    for change, message in [({"tls": {}}, "certificate verify failed"), ({"password": wrong}, "Authentication failed"), ({}, "to Read")]:
+        capture(stele, topic, connection=plain | change).wait_for_state("failing", message)
+    allow("read")
+    mutual = {"url": f"kafka://127.0.0.1:{kafka.ports['SSL']}", "tls": {"ca": ca, "cert": cert, "key": key}}
+    for number, connection in enumerate([plain, plain | {"options": {"sasl_mechanism": "SCRAM-SHA-512"}}, mutual]):
+        topic.send(*numbered(number))
+        resume(source := capture(stele, topic, connection=connection))
+        assert values(source) == list(range(number + 1))
+        pause(source)
+    assert PASSWORD not in stele.process.output()
+
+
+class Workload:
+    """Transactions that write or delete keys of one topic, and append to another. Some are aborted."""
+
+    def __init__(self, kafka):
+        self.kill, self.start, self.producer = kafka.kill, kafka.start, kafka.transactional_producer()
+        self.state, self.log, self.latest, self.appended = kafka.create_topic(3), kafka.create_topic(2), {}, []
+
+    def step(self, rng):
+        changes = [(rng.randrange(100), rng.choice([None, *rng.sample(range(10**6), 3)])) for _ in range(rng.randint(1, 20))]
+        self.producer.begin_transaction()
+        self.state.send(*[(str(key), None if v is None else {"v": v}) for key, v in changes], producer=self.producer)
+        self.log.send(*numbered(*(key for key, _ in changes)), producer=self.producer)
+        if rng.random() < 0.2:
+            self.producer.abort_transaction()
+        else:
+            self.producer.commit_transaction()
+            self.latest.update(changes)
+            self.appended += [[-1, key] for key, _ in changes]
+
+    def rows(self):
+        return sorted(self.appended + [[key, v] for key, v in self.latest.items() if v is not None])
+
+
+def test_a_random_workload_arrives_exactly_once_through_kills(cluster, kafka):
+    work = Workload(kafka)
+    tables = [BY_KEY | {"from": work.state.name, "name": "bus.state"}, BY_OFFSET | {"from": work.log.name, "name": "bus.log"}]
+    source = deploy(cluster, "bus", kafka.url, tables, runner="pod")
+    query = "select id, v from bus.state union all select -1, v from bus.log order by 1, 2"
+    run_with_kills(cluster, source, work, lambda: cluster.rest.sql(query))
+    assert source.status()["snapshots"] == 1
