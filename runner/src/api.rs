@@ -8,6 +8,7 @@ pub use crate::deploy::environments::{EnvironmentTable, EnvironmentView, Promoti
 pub use crate::deploy::lint_and_test::{Linted, Tested, lint, unit_tests};
 pub use crate::deploy::preview::{PreviewOptions, preview};
 pub use crate::deploy::rights::DeployRights;
+pub use crate::deploy::stream_history::stream_history_warning;
 pub use crate::ops::audit::{Audited, AuditedTest, audit};
 pub use crate::ops::commands::{UnderWayView, backfill, cancel, invalidate, pause, release, table_of, under_way, under_way_of};
 pub use crate::ops::describe::{Rendered, explain, lineage, render};

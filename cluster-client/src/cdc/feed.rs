@@ -18,6 +18,7 @@ use common::version::VersionMap;
 use common::{Error, ErrorKind, Result};
 use futures::TryStreamExt;
 use protocol::rpc::tablet::cdc::RowDiffRequest;
+use std::collections::HashMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -103,7 +104,8 @@ impl ChangeFeed {
     fn cursor(&self, base: Option<VersionMap>, target: Option<VersionMap>) -> FeedCursor {
         let policy = self.policy.as_ref().map(|policy| checksum("policy", policy.fingerprint().as_bytes())).unwrap_or_default();
         let families = self.table.families.iter().map(|family| family.id.0).collect();
-        FeedCursor { table: self.table.id, policy, families, base, target, next_key: Bytes::new() }
+        let max_ages = self.table.families.iter().map(|family| family.gc.max_age().unwrap_or(u64::MAX)).collect();
+        FeedCursor { table: self.table.id, policy, families, max_ages, base, target, next_key: Bytes::new() }
     }
 
     /// Fixes the version that the next pass leads to. Reads from the result are repeatable. Within a pass, the cursor is unchanged.
@@ -154,6 +156,10 @@ impl ChangeFeed {
         }
         if cursor.families.iter().any(|id| *id <= self.table.last_family_id().0 && !current.families.contains(id)) {
             return Err(self.lost("a column family was dropped"));
+        }
+        let max_ages: HashMap<u32, u64> = current.families.into_iter().zip(current.max_ages).collect();
+        if cursor.families.iter().zip(&cursor.max_ages).any(|(id, old)| max_ages.get(id).is_some_and(|new| new > old)) {
+            return Err(self.lost("a GC rule was relaxed, which can bring back expired cells"));
         }
         Ok(())
     }

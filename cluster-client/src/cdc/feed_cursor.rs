@@ -17,6 +17,8 @@ pub struct FeedCursor {
     pub(super) policy: Vec<u8>,
     /// The table's family ids. Dropping a family deletes cells without a new version.
     pub(super) families: Vec<u32>,
+    /// For each family, the seconds after which its newest cells expire, or `u64::MAX`. Raising it revives cells without a new version.
+    pub(super) max_ages: Vec<u64>,
     /// `None` until the snapshot is complete.
     pub(super) base: Option<VersionMap>,
     /// `None` between passes.
@@ -38,6 +40,8 @@ struct WireCursor {
     target: Vec<WireEntry>,
     #[prost(bytes = "bytes", tag = "6")]
     next_key: Bytes,
+    #[prost(uint64, repeated, tag = "7")]
+    max_ages: Vec<u64>,
 }
 
 /// The seq of the keys from `start` to the start of the next entry.
@@ -64,8 +68,11 @@ impl FeedCursor {
     /// An opaque token. It contains row keys, so encrypt it for a caller whose rows are filtered.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let Self { table, policy, families, base, target, next_key } = self.clone();
-        token::encode(TOKEN_KIND, &WireCursor { table: table.0, policy, families, base: entries(base), target: entries(target), next_key })
+        let Self { table, policy, families, max_ages, base, target, next_key } = self.clone();
+        token::encode(
+            TOKEN_KIND,
+            &WireCursor { table: table.0, policy, families, max_ages, base: entries(base), target: entries(target), next_key },
+        )
     }
 
     /// The inverse of [`Self::encode`].
@@ -77,9 +84,9 @@ impl FeedCursor {
             map.first().is_none_or(|first| first.start.is_empty()) && map.windows(2).all(|pair| pair[0].start < pair[1].start)
         };
         let wire = token::decode::<WireCursor>(TOKEN_KIND, bytes).filter(|wire| is_valid(&wire.base) && is_valid(&wire.target));
-        let WireCursor { table, policy, families, base, target, next_key } =
+        let WireCursor { table, policy, families, max_ages, base, target, next_key } =
             wire.ok_or_else(|| Error::invalid("the cursor is malformed: pass it exactly as the feed returned it"))?;
-        Ok(Self { table: TableId(table), policy, families, base: version(&base), target: version(&target), next_key })
+        Ok(Self { table: TableId(table), policy, families, max_ages, base: version(&base), target: version(&target), next_key })
     }
 }
 

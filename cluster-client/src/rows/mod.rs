@@ -4,6 +4,7 @@
 //!
 //! - [`json`] converts JSON objects to mutations, and rows to JSON objects.
 //! - [`values`] converts single typed values from and to JSON and plain text.
+//! - [`qualifiers`] gives binary qualifiers their JSON names.
 //! - [`documents`] extracts parts of a JSON document.
 //! - [`bounded`] limits the size and depth of JSON input.
 //! - [`ranges`] turns constraints on key parts into key ranges.
@@ -15,5 +16,6 @@ pub mod documents;
 pub mod json;
 pub mod merge;
 pub mod projection;
+pub mod qualifiers;
 pub mod ranges;
 pub mod values;

@@ -3,9 +3,9 @@
 //! A table of this API is named `bt_P_I.T`, reduced to SQL identifiers. If another table has that name, a hash of the resource name
 //! is appended. The spec holds the resource name, which tells such tables apart. Any table is also found by the id `dataset.name`.
 
-use cluster_client::Cluster;
 use common::schema::{Table, check_table_name};
 use common::{Error, Result};
+use gateway::frontend::{Frontend, audit_object};
 use protocol::catalog::Catalog;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -32,11 +32,27 @@ impl<'a> TableName<'a> {
         Ok(Self { resource, project, instance, id })
     }
 
-    /// The table that this name refers to. One that was created under it takes precedence over `dataset.name`.
+    /// The table that was created under this name, or else the table `dataset.name`. To access a table, use [`resolve`].
     pub fn find(self, catalog: &Catalog) -> Option<&Arc<Table>> {
         let own = |name: &str| catalog.table(name).filter(|table| table.spec.bigtable.as_deref() == Some(self.resource));
         let plain = self.plain();
         own(&plain).or_else(|| own(&self.hashed(&plain))).or_else(|| catalog.table(self.id))
+    }
+
+    /// Refuses an id that names both `found` and another table. Either choice could send a write to the wrong readers.
+    fn check_unambiguous(self, frontend: &Frontend, catalog: &Catalog, found: &Table) -> Result<()> {
+        let (id, own) = (self.id, &found.name);
+        if own == id || catalog.table(id).is_none() {
+            return Ok(());
+        }
+        audit_object(self.resource);
+        let caller = frontend.caller();
+        caller.require_visible(own).or_else(|_| caller.require_visible(id))?;
+        Err(Error::refused(format!(
+            "the table id '{id}' is ambiguous in instance '{}': it names both '{own}', which was created there, and the table '{id}'. \
+             Use the id '{own}' for the first and another instance for the second, or delete one of them",
+            self.instance
+        )))
     }
 
     /// The Stele name for a new table.
@@ -69,20 +85,24 @@ impl<'a> TableName<'a> {
 ///
 /// # Errors
 /// `InvalidArgument` for a malformed name, and `NotFound` if other tables have all names that it could have.
-pub async fn resolve(cluster: &Cluster, resource: &str) -> Result<String> {
+/// `FailedPrecondition` for an ambiguous id, or `PermissionDenied` if the caller may see neither of its tables.
+pub async fn resolve(frontend: &Frontend, resource: &str) -> Result<String> {
     let name = TableName::parse(resource)?;
-    if let Some(table) = name.find(&cluster.catalog()) {
+    let cluster = frontend.cluster();
+    let catalog = cluster.catalog();
+    if let Some(table) = name.find(&catalog) {
+        name.check_unambiguous(frontend, &catalog, table)?;
         return Ok(table.name.clone());
     }
     Box::pin(cluster.refresh_catalog()).await;
-    resolve_in(&cluster.catalog(), resource)
+    resolve_in(frontend, &cluster.catalog(), resource)
 }
 
 /// As [`resolve`], in a catalog that is current.
-pub fn resolve_in(catalog: &Catalog, resource: &str) -> Result<String> {
+pub fn resolve_in(frontend: &Frontend, catalog: &Catalog, resource: &str) -> Result<String> {
     let name = TableName::parse(resource)?;
     match name.find(catalog) {
-        Some(table) => Ok(table.name.clone()),
+        Some(table) => name.check_unambiguous(frontend, catalog, table).map(|()| table.name.clone()),
         None if check_table_name(name.id).is_ok() => Ok(name.id.to_owned()),
         None => Some(name.vacant(catalog)).filter(|vacant| catalog.table(vacant).is_none()).ok_or_else(|| missing_table(resource)),
     }

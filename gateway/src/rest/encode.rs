@@ -7,6 +7,7 @@ use super::extract::accept_parameter;
 use axum::http::HeaderMap;
 use base64::Engine;
 use chrono::{DateTime, SecondsFormat};
+use cluster_client::rows::qualifiers;
 use cluster_client::rows::values::{BASE64, day, is_json, write_document, write_float, write_string};
 use common::time::{DAY_MICROS, Micros};
 use common::value::{Value, is_uuid, write_integer, write_timestamp};
@@ -299,7 +300,7 @@ fn write_map(array: &ArrayRef, entry: ValueForm<'_>, row: usize, out: &mut Strin
         out.push_str(if i > 0 { "," } else { "" });
         match keys.data_type() {
             DataType::Utf8 => write_string(keys.as_string::<i32>().value(i), out),
-            DataType::Binary => write_string(&String::from_utf8_lossy(keys.as_binary::<i32>().value(i)), out),
+            DataType::Binary => write_string(&qualifiers::to_name(keys.as_binary::<i32>().value(i)), out),
             _ => write_string(&formatted(&keys, i)?, out),
         }
         out.push(':');

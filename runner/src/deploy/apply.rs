@@ -5,6 +5,7 @@ use super::connectors::{ConnectorChange, ConnectorPlan};
 use super::cost_estimate::estimate;
 use super::rights::DeployRights;
 use super::seeds::{self, SeedFinding};
+use super::stream_history::stream_history_warning;
 use crate::states::SeedStatus;
 use access::{PolicyChange, Right};
 use cluster_client::Cluster;
@@ -363,6 +364,10 @@ async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions)
         };
         let mut plan = plan(&compiled, &catalog, wanted)?;
         plan.verify_additive_changes(&compiled, &catalog, |old, new| sql.keeps_rows(old, new));
+        for change in &mut plan.change {
+            let warning = catalog.table(&change.spec.name).and_then(|old| stream_history_warning(&old.spec, &change.spec));
+            change.warnings.extend(warning);
+        }
         let connectors = ConnectorPlan::of(&compiled, &catalog, &options.environment, options.prune, &caller)?;
         plan.problems.extend(policy.problems.iter().chain(&connectors.problems).cloned());
         DeployRights { caller: &caller, catalog: &catalog }.check_plan(&mut plan, &compiled)?;

@@ -4,6 +4,7 @@
 //! - `access_policy` plans the changes of `access/*.yaml`, and `rights` checks the rights of the author.
 //! - [`connectors`] plans the changes of sources and exports. `exports` has the rules for the latter.
 //! - `seeds` loads the project's lookup tables.
+//! - `stream_history` warns of changes that discard a change stream's history.
 //! - `cost_estimate` adds row and byte counts to a plan.
 //! - `environments` lists, promotes and drops environments.
 //! - `preview` runs a definition that is not applied.
@@ -22,4 +23,5 @@ pub(crate) mod lint_and_test;
 pub(crate) mod preview;
 pub(crate) mod rights;
 pub(crate) mod seeds;
+pub(crate) mod stream_history;
 pub mod unit_tests;

@@ -102,8 +102,9 @@ impl JsonRows {
     /// That the newest cell of a column has this value; null: that it has none.
     fn test(&self, name: &str, json: &RawValue) -> Result<Predicate> {
         let (family, qualifier) = self.column_named(name)?;
-        let value = match self.index.by_name(name) {
-            Some(column) => from_json(column.ty, json).map_err(|e| Error::invalid(format!("field '{name}': {e}")))?.map(|v| v.to_cell()),
+        let declared = self.index.by_name(name).map(|column| column.ty);
+        let value = match declared.or(self.index.is_aggregate(family).then_some(ValueType::Int64)) {
+            Some(ty) => from_json(ty, json).map_err(|e| Error::invalid(format!("field '{name}': {e}")))?.map(|v| v.to_cell()),
             None if json.get() == "null" => None,
             None => Some(Bytes::copy_from_slice(json.get().as_bytes())),
         };

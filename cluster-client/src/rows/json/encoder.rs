@@ -140,7 +140,7 @@ impl RowEncoder {
         let (ty, target) = match self.rows.roles.get(name) {
             Some(&Role::Part(at)) => (Some(table.key[at].codec.ty), Target::Part(at)),
             Some(&Role::Column(at)) => (Some(table.columns[at].ty), Target::Cell((table.columns[at].family, table.columns[at].stored()))),
-            None => (None, Target::Cell((table.undeclared?, named(name)))),
+            None => (None, Target::Cell((table.undeclared.filter(|family| !self.rows.index.is_aggregate(*family))?, named(name)))),
         };
         // A `from` entry gives a column a second name.
         let known = self.fields.iter().position(|field| field.target == target);

@@ -1,11 +1,11 @@
 //! Column indexes: hash maps over a table's declared columns, so that rows of wide tables convert in linear time.
 
-use super::named;
+use crate::rows::qualifiers;
 use crate::rows::values::write_string;
 use bytes::Bytes;
 use common::Result;
 use common::ids::{ColumnId, FamilyId};
-use common::schema::{Column, Table};
+use common::schema::{Column, StoredQualifier, Table};
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 pub(super) struct ColumnIndex {
     table: Arc<Table>,
     is_in_cell_order: bool,
+    aggregate_families: Vec<FamilyId>,
     by_name: OnceLock<HashMap<String, usize>>,
     by_id: OnceLock<HashMap<ColumnId, usize>>,
     by_qualifier: OnceLock<HashMap<(FamilyId, Vec<u8>), usize>>,
@@ -37,9 +38,11 @@ pub(super) fn label(name: &str) -> String {
 impl ColumnIndex {
     pub(super) fn new(table: Arc<Table>) -> Self {
         let is_in_cell_order = table.columns.is_sorted_by_key(|column| (column.family, column.id.0));
+        let aggregate_families = table.families.iter().filter(|family| family.aggregate().is_some()).map(|family| family.id).collect();
         Self {
             table,
             is_in_cell_order,
+            aggregate_families,
             by_name: OnceLock::new(),
             by_id: OnceLock::new(),
             by_qualifier: OnceLock::new(),
@@ -88,14 +91,20 @@ impl ColumnIndex {
 
     pub(super) fn by_qualifier(&self, family: FamilyId, qualifier: &str) -> Option<&Column> {
         let index = self.by_qualifier.get_or_init(|| self.build(|column| (column.family, column.qualifier.as_bytes().to_vec())));
-        index.get(&(family, qualifier.as_bytes().to_vec())).map(|&position| &self.table.columns[position])
+        index.get(&(family, qualifiers::from_name(qualifier).into_owned())).map(|&position| &self.table.columns[position])
     }
 
-    /// As [`Table::stored_name`].
+    /// Whether the undeclared cells of a family are the 64-bit integers of a sum, a minimum or a maximum.
+    pub(super) fn is_aggregate(&self, family: FamilyId) -> bool {
+        self.aggregate_families.contains(&family)
+    }
+
+    /// As [`Table::stored_name`], for the JSON name of a qualifier.
     pub(super) fn stored_name(&self, family: &str, qualifier: &str) -> Result<(FamilyId, Bytes)> {
         let Some(found) = self.table.family(family).filter(|found| !found.hidden) else {
             return self.table.stored_name(family, qualifier.as_bytes());
         };
-        Ok((found.id, self.by_qualifier(found.id, qualifier).map_or_else(|| named(qualifier), Column::stored)))
+        let undeclared = || StoredQualifier::Named(Bytes::from(qualifiers::from_name(qualifier).into_owned())).encode();
+        Ok((found.id, self.by_qualifier(found.id, qualifier).map_or_else(undeclared, Column::stored)))
     }
 }

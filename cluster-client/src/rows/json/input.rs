@@ -192,6 +192,9 @@ impl JsonRows {
         if json.get() == "null" {
             return Ok(None);
         }
+        if self.index.is_aggregate(family) {
+            return Err(field_error(&shown(name), "an aggregate family cannot hold undeclared attributes: declare an int64 column"));
+        }
         check_depth(json.get()).map_err(|e| field_error(&shown(name), e))?;
         let value = Bytes::copy_from_slice(json.get().as_bytes());
         check_size(name, &value)?;
@@ -281,10 +284,13 @@ impl JsonRows {
         Ok(RowMutation { key, mutations: self.cells(sets, None) })
     }
 
-    /// A cell of a family's column: typed if declared, JSON text among undeclared attributes, else bytes.
+    /// A cell of a family's column: typed if declared, an integer in an aggregate family, JSON text among undeclared attributes, else bytes.
     fn family_cell(&self, family: FamilyId, declared: Option<&Column>, field: &str, json: &RawValue) -> Result<Option<Bytes>> {
         if let Some(column) = declared {
             return cell(column.ty, field, json);
+        }
+        if self.index.is_aggregate(family) {
+            return cell(ValueType::Int64, field, json);
         }
         if Some(family) == self.table.undeclared {
             return cell(ValueType::Json, field, json);

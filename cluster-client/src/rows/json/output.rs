@@ -1,12 +1,13 @@
 //! JSON row formatting: a stored row goes in, and an object with its newest values or with all its cells comes out.
 
 use super::index::ColumnIndex;
+use crate::rows::qualifiers;
 use crate::rows::values::{BASE64, is_json, write_document, write_json, write_string};
 use base64::Engine;
 use bytes::Bytes;
 use common::row::{Cell, Row};
 use common::schema::{Column, StoredQualifier, Table};
-use common::value::Value;
+use common::value::{Value, ValueType};
 use common::{Error, Result};
 
 /// How a row is written.
@@ -115,7 +116,7 @@ fn write_values(index: &ColumnIndex, row: &Row, members: &mut Members<'_>) -> Re
     }
     for cell in newest(row).filter(|c| Some(c.family) == table.undeclared) {
         if let StoredQualifier::Named(name) = StoredQualifier::decode(&cell.qualifier)? {
-            let name = String::from_utf8_lossy(&name);
+            let name = qualifiers::to_attribute_name(&name);
             if !index.is_declared(&name) {
                 write_attribute(&cell.value, members.name(&name));
             }
@@ -158,7 +159,7 @@ fn write_families(index: &ColumnIndex, row: &Row, members: &mut Members<'_>) -> 
         let mut columns = Members::begin(members.name(family.column_name()));
         for cell in cells {
             let (name, declared) = qualifier(index, cell)?;
-            write_cell(table, cell, declared, columns.name(&String::from_utf8_lossy(&name)))?;
+            write_cell(index, cell, declared, columns.name(&qualifiers::to_name(&name)))?;
         }
         columns.end();
     }
@@ -178,10 +179,11 @@ fn qualifier<'t>(index: &'t ColumnIndex, cell: &Cell) -> Result<(Bytes, Option<&
     }
 }
 
-fn write_cell(table: &Table, cell: &Cell, declared: Option<&Column>, out: &mut String) -> Result<()> {
+fn write_cell(index: &ColumnIndex, cell: &Cell, declared: Option<&Column>, out: &mut String) -> Result<()> {
     match declared {
         Some(column) => write_typed(column, &cell.value, out)?,
-        None if Some(cell.family) == table.undeclared => write_attribute(&cell.value, out),
+        None if cell.value.len() == 8 && index.is_aggregate(cell.family) => Value::write_cell_json(ValueType::Int64, &cell.value, out)?,
+        None if Some(cell.family) == index.table().undeclared => write_attribute(&cell.value, out),
         None => write_bytes(&cell.value, out),
     }
     Ok(())
@@ -203,7 +205,7 @@ fn write_cells(index: &ColumnIndex, row: &Row, out: &mut String) -> Result<()> {
         write_string(&family.name, members.name("family"));
         write_bytes(&name, members.name("qualifier"));
         write_string(&cell.timestamp.to_rfc3339(), members.name("timestamp"));
-        write_cell(table, cell, declared, members.name("value"))?;
+        write_cell(index, cell, declared, members.name("value"))?;
         members.end();
     }
     out.push(']');

@@ -54,7 +54,7 @@ impl JsonRows {
             }
             StoredQualifier::Named(name) => {
                 let is_attribute = Some(*family) == self.table.undeclared && !self.roles.contains_key(str::from_utf8(&name).ok()?);
-                is_attribute.then_some(Some(ValueType::Json))
+                (is_attribute && !self.index.is_aggregate(*family)).then_some(Some(ValueType::Json))
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use super::index::{ColumnIndex, label};
 use super::output::write_attribute;
+use crate::rows::qualifiers;
 use common::row::packed::{PackedColumn, PackedRow, PackedRows};
 use common::schema::{Column, KeySchema, StoredQualifier};
 use common::value::json_bytes::{write_cell, write_text, write_value};
@@ -32,7 +33,7 @@ impl<'a> Member<'a> {
             return Ok(Self::Hidden);
         }
         let StoredQualifier::Named(name) = StoredQualifier::decode(qualifier)? else { return Ok(Self::Hidden) };
-        let name = String::from_utf8_lossy(&name);
+        let name = qualifiers::to_attribute_name(&name);
         Ok(if index.is_declared(&name) { Self::Hidden } else { Self::Attribute { label: label(&name) } })
     }
 

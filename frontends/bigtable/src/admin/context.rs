@@ -105,7 +105,7 @@ impl Admin {
     async fn resolve(&self, resource: &str) -> Result<String> {
         audit_object(resource);
         let catalog = self.current_catalog().await;
-        names::resolve_in(&catalog, resource)
+        names::resolve_in(&self.frontend, &catalog, resource)
     }
 
     fn existing(&self, name: &str, resource: &str) -> Result<Arc<Table>> {

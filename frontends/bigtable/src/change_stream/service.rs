@@ -71,7 +71,7 @@ async fn read(frontend: Frontend, headers: HeaderMap, body: Body) -> Result<Fram
 
 /// A mutation lacks the rest of its row, so no row policy can be evaluated on it. Only unrestricted readers pass.
 async fn find_table(frontend: &Frontend, resource: &str) -> Result<(Caller, Arc<Table>)> {
-    let name = names::resolve(frontend.cluster(), resource).await?;
+    let name = names::resolve(frontend, resource).await?;
     audit_object(&name);
     let find = || authorized::find_table(frontend.app(), &name, |caller| caller.require_unrestricted(&name));
     if find().await?.1.spec.change_stream.is_none() {

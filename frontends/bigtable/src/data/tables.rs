@@ -22,7 +22,7 @@ impl Readable {
 }
 
 pub async fn readable(frontend: &Frontend, resource: &str) -> Result<Readable> {
-    let name = names::resolve(frontend.cluster(), resource).await?;
+    let name = names::resolve(frontend, resource).await?;
     let readable = authorize_read(frontend, &name).await.inspect_err(|_| audit_object(&name)).map_err(|e| renamed(e, resource))?;
     use_tables([name.as_str()])?;
     Ok(readable)
@@ -45,7 +45,7 @@ async fn authorize_read(frontend: &Frontend, name: &str) -> Result<Readable> {
 /// Finds a table for a write. A family that another gateway has just created may need a newer catalog.
 pub async fn writable(frontend: &Frontend, resource: &str, has_families: impl Fn(&Table) -> bool) -> Result<Arc<Table>> {
     let cluster = frontend.cluster();
-    let name = names::resolve(cluster, resource).await?;
+    let name = names::resolve(frontend, resource).await?;
     let table = writable_table(cluster, &name).await.map_err(|e| renamed(e, resource))?;
     if has_families(&table) {
         return Ok(table);

@@ -14,6 +14,7 @@ use common::{Error, Result};
 use protocol::catalog::Catalog;
 use protocol::rpc::master::{Command, Reply};
 use query::authorization::Caller;
+use runner::api::stream_history_warning;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::ToSchema;
@@ -146,7 +147,11 @@ pub async fn change(
         app.cluster.refresh_catalog().await;
     }
     authorized::check_deploy(&app, |rights| rights.check_table(&spec, ""))?;
-    let warnings = app.cluster.catalog().table(&name).map(|old| old.spec.change_warnings(&spec)).unwrap_or_default();
+    let mut warnings = Vec::new();
+    if let Some(old) = app.cluster.catalog().table(&name) {
+        warnings.extend(old.spec.change_warnings(&spec));
+        warnings.extend(stream_history_warning(&old.spec, &spec));
+    }
     let Reply::Table { table, .. } = app.cluster.submit(Command::ChangeTable { spec }).await? else {
         return Err(Error::internal("unexpected reply from the master to a table change").into());
     };
