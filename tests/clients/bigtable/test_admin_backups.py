@@ -51,6 +51,7 @@ def test_a_backup_outlives_its_table_and_restores_in_any_instance(
         instance.restore(backup.name, "u")
 
 
+@pytest.mark.long
 def test_a_copy_outlives_its_original_and_expires(
     stele: Stele, instance: Instance
 ) -> None:

@@ -68,7 +68,8 @@ def faults(cluster: Cluster, table: str) -> list[Callable[[], None]]:
     ]
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 6))])
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(1, 6))
 def test_replays_equal_the_table_after_splits_moves_merges_and_kills(cluster: Cluster, seed: int) -> None:
     instance, rng = Instance(cluster), random.Random(seed)
     instance.create("t", column_families=FAMILIES, change_stream_config=ONE_DAY)

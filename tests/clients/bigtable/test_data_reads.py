@@ -129,7 +129,8 @@ sql: select kind, max(n) as top, count(*) as items from cells.items group by kin
         derived.mutate(b"x\0\1", {"delete_from_row": {}})
 
 
-@pytest.mark.parametrize("step", [1, pytest.param(-1, marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("step", [1, -1])
 def test_one_call_continues_across_a_split_and_a_killed_tablet_server(cluster: Cluster, step: int) -> None:
     table = Table.on(cluster).create()
     keys = [b"%03d" % number for number in range(240)]
