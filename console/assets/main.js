@@ -36,6 +36,13 @@ const SECTIONS = [
     detail: "derived/table.js",
     icon: "M2 8h5v4H2zM13 3h5v4h-5zM13 13h5v4h-5zM7 10h3M13 5h-3v10h3",
   },
+  {
+    section: "connectors",
+    title: "Connectors",
+    list: "connectors/list.js",
+    detail: "connectors/connector.js",
+    icon: "M3 6.5h13M13 3.5l3 3-3 3M17 13.5H4M7 10.5l-3 3 3 3",
+  },
   { section: "data", title: "Data", list: "data/page.js", icon: "M4 5.5l4.5 4.5L4 14.5M10.5 15H16" },
   { section: "changes", title: "Changes", list: "changes.js", icon: "M10 3a7 7 0 1 0 0 14 7 7 0 0 0 0-14zM10 6v4l2.5 2" },
   { section: "access", title: "Access", list: "access/page.js", icon: "M4.5 9h11v8h-11zM7 9V6a3 3 0 0 1 6 0v3M10 12v2" },

@@ -15,3 +15,14 @@ test("a view has no lag, and shows a state only if that is an error", () => {
   model.setStatus({ tables: Object.entries(states).map(([table, state]) => ({ table, state, lag_ms: 5 })) });
   assert.deepEqual(shown(), ["due seconds", "view view", "broken unknown"]);
 });
+
+test("a connector takes its state and its lag from the list of connectors", () => {
+  const model = new Model({ row: 1, nodes: [{ table: "source/shop", connector: true, x: 0, y: 0, inputs: [] }] });
+  const [vertex] = model.vertices;
+  assert.equal(vertex.state, "unknown");
+  model.setConnectors([
+    { kind: "source", name: "shop", state: "streaming", lag_ms: 90_000 },
+    { kind: "export", name: "shop", state: "failing", lag_ms: null },
+  ]);
+  assert.deepEqual([vertex.state, byLag(vertex.state, vertex.lag).id], ["streaming", "minutes"]);
+});

@@ -38,7 +38,7 @@ interface Attention {
   message: string;
   advice: string;
   /** What the item is about. */
-  subject: "masters" | "servers" | "gateways" | "tables" | "procedures" | "derived";
+  subject: "masters" | "servers" | "gateways" | "tables" | "procedures" | "derived" | "connectors";
   /** The table, if it is about one. */
   table: string | null;
 }

@@ -16,6 +16,8 @@ interface DagNode {
   /** False for a source or a seed. */
   derived: boolean;
   view: boolean;
+  /** `table` is then `source/NAME` or `export/NAME`. */
+  connector?: true;
   x: number;
   y: number;
   /** Indexes into `nodes`. */

@@ -20,6 +20,7 @@ use common::{Error, Result};
 use drawing::Scope;
 use graph::{Graph, Summaries};
 use protocol::catalog::Catalog;
+use protocol::connectors::DEFINITIONS;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -52,10 +53,13 @@ struct Index {
 }
 
 impl Index {
-    /// Whether the index was built from the same tables and definitions. Runs change the catalog, but not these parts.
+    /// Whether the index was built from the same tables, definitions and connectors. Runs change the catalog, but not these parts.
     fn is_current(&self, catalog: &Catalog) -> bool {
         let same = |own: &Arc<Catalog>| {
-            own.version == catalog.version || (own.tables.is_same(&catalog.tables) && own.definitions.ptr_eq(&catalog.definitions))
+            own.version == catalog.version
+                || (own.tables.is_same(&catalog.tables)
+                    && own.definitions.ptr_eq(&catalog.definitions)
+                    && connectors(own).eq(connectors(catalog)))
         };
         self.catalog.as_ref().is_some_and(same)
     }
@@ -73,6 +77,11 @@ impl Index {
         self.graphs.insert(environment.to_owned(), graph.clone());
         Ok(graph)
     }
+}
+
+/// The key and the version of each connector's definition.
+fn connectors(catalog: &Catalog) -> impl Iterator<Item = (&str, u64)> {
+    catalog.records_under(DEFINITIONS).map(|record| (record.key.as_str(), record.version))
 }
 
 impl DagCache {

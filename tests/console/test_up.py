@@ -25,6 +25,7 @@ def test_empty_pages_say_what_to_do_next(up, visit):
         "heatmap?table=system.runs&metric=writes": "Read or write some rows",
         "procedures": "stele admin snapshot create",
         "derived": "stele derived apply",
+        "connectors": "stele source discover",
         "data": "SHOW TABLES",
         "data?tab=rows": "Choose a table",
         "data?tab=queries": "No query is running",

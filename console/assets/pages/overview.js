@@ -48,6 +48,7 @@ const SECTION_OF = {
   tables: "tables",
   procedures: "procedures",
   derived: "derived",
+  connectors: "connectors",
 };
 
 /** @type {import("../lib/page.js").Mount} */
@@ -95,6 +96,7 @@ function attention(items, isStale) {
 /** @param {Attention} item */
 function linkOf({ kind, subject, table }) {
   if (kind.includes("hot_key")) return href("heatmap", null, { table });
+  if (subject === "connectors") return href(subject, null, { search: table });
   return href(SECTION_OF[subject], subject === "tables" || subject === "derived" ? table : null);
 }
 

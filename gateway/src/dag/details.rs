@@ -149,7 +149,7 @@ pub fn describe(
     let refresh = catalog.published(definition.table).unwrap_or(&unpublished);
     let published_at = (refresh.version.0 > 0).then_some(refresh.published_at);
     let tested = published_at.is_some_and(|at| at >= definition.applied_at);
-    let readers: &[usize] = graph.find(&definition.name).map(|at| graph.nodes[at].readers.as_slice()).unwrap_or_default();
+    let readers = graph.find(&definition.name).map(|at| graph.tables(&graph.nodes[at].readers)).unwrap_or_default();
     let frozen = derived::due::frozen(&artifact, catalog, now).union(&artifact.kept(&refresh.windows));
     let input = |input: &derived::artifact::Input| DerivedInput {
         table: input.name.clone(),
@@ -165,7 +165,7 @@ pub fn describe(
         tests: artifact.tests.iter().map(|test| test_result(test.to_string(), status.as_ref(), tested)).collect(),
         inputs: artifact.inputs.iter().map(input).collect(),
         views: artifact.views.iter().map(|view| resolve(view.as_str())).collect(),
-        readers: readers.iter().take(MAX_READERS).map(|reader| graph.nodes[*reader].table.clone()).collect(),
+        readers: readers.iter().take(MAX_READERS).map(|reader| (*reader).to_owned()).collect(),
         reader_count: readers.len(),
         settings: settings(&artifact, now),
         timeline: artifact.window.as_ref().map(|window| timeline(&window.windows, refresh, status.as_ref(), &frozen, before, now)),

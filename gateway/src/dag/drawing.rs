@@ -24,7 +24,7 @@ pub struct Scope {
 pub struct DagDrawing {
     /// An opaque value that changes when the environment's graph does.
     pub version: String,
-    /// The number of tables in the environment's graph, selected or not.
+    /// The number of tables and connectors in the environment's graph, selected or not.
     pub total: usize,
     /// The least difference in `y` between two nodes of a column.
     pub row: u32,
@@ -32,15 +32,18 @@ pub struct DagDrawing {
     pub nodes: Vec<DagNode>,
 }
 
-/// A table in the graph. Optional fields are left out when they are empty.
+/// A table or a connector in the graph. Optional fields are left out when they are empty.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct DagNode {
-    /// The table's name, including its environment.
+    /// The table's name, including its environment. For a connector, `source/NAME` or `export/NAME`.
     pub table: String,
-    /// Whether a definition makes the table. Otherwise it is a source or a seed.
+    /// Whether a definition makes the table. Otherwise it is a raw table, a seed or a connector.
     pub derived: bool,
     /// Whether it is a view, which stores no rows.
     pub view: bool,
+    /// True for a connector.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connector: Option<bool>,
     /// The column, from 0.
     pub x: u32,
     /// The vertical position, from 0.
@@ -82,6 +85,7 @@ pub fn draw(graph: &Graph, scope: &Scope) -> Result<DagDrawing> {
             table: node.table.clone(),
             derived: node.summary.is_some(),
             view: node.view,
+            connector: node.connector.then_some(true),
             x: placed.x,
             y: placed.y,
             inputs,

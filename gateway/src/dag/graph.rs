@@ -1,7 +1,8 @@
-//! The graph index: the derived tables that one environment sees, the tables that they read, and the edges between them.
+//! The graph index: the derived tables that one environment sees, the tables that they read, connectors, and the edges between them.
 
 use common::{Error, Result};
 use protocol::catalog::{Catalog, Definition};
+use protocol::connectors::{Connector, ConnectorKind};
 use protocol::environment::{name_in, split};
 use serde::Deserialize;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -53,7 +54,7 @@ impl Summaries {
     }
 }
 
-/// A table in a [`Graph`].
+/// A table or a connector in a [`Graph`].
 #[derive(Debug, Hash)]
 pub struct Node {
     /// The name that definitions use, without an environment.
@@ -62,10 +63,12 @@ pub struct Node {
     pub table: String,
     /// The table's description.
     pub description: Option<String>,
-    /// `None` for a source or a seed.
+    /// `None` for a raw table, a seed or a connector.
     pub summary: Option<Arc<Summary>>,
     /// Whether it is a view.
     pub view: bool,
+    /// Whether it is a connector. Both of its names are then `kind/name`.
+    pub connector: bool,
     /// The nodes that it reads, except those that it reaches through a view.
     pub inputs: Vec<usize>,
     /// The nodes that read it.
@@ -102,6 +105,10 @@ impl Graph {
                 }
             }
         }
+        let links = connector_links(catalog, environment);
+        for name in links.iter().flat_map(|link| [&link.connector, &link.table]) {
+            tables.entry(name.clone()).or_insert(None);
+        }
         let positions: HashMap<&str, usize> = tables.keys().enumerate().map(|(at, name)| (name.as_str(), at)).collect();
         let mut nodes = Vec::with_capacity(tables.len());
         for (name, summary) in &tables {
@@ -113,9 +120,18 @@ impl Graph {
                 description: table.and_then(|table| table.spec.description.clone()),
                 summary: summary.map(Arc::clone),
                 view: table.is_some_and(|table| table.spec.is_view()),
+                connector: false,
                 inputs: inputs.into_iter().filter_map(|input| positions.get(input).copied()).collect(),
                 readers: Vec::new(),
             });
+        }
+        for link in &links {
+            let (connector, table) = (positions[link.connector.as_str()], positions[link.table.as_str()]);
+            nodes[connector].connector = true;
+            match link.kind {
+                ConnectorKind::Source => nodes[table].inputs.push(connector),
+                ConnectorKind::Export => nodes[connector].inputs.push(table),
+            }
         }
         let edges: Vec<(usize, usize)> =
             nodes.iter().enumerate().flat_map(|(reader, node)| node.inputs.iter().map(move |input| (*input, reader))).collect();
@@ -127,10 +143,15 @@ impl Graph {
         Ok(Self { version: format!("{:016x}", hasher.finish()), nodes })
     }
 
-    /// The node of a table, named with or without its environment.
+    /// The node of a connector, or of a table named with or without its environment.
     pub fn find(&self, table: &str) -> Option<usize> {
-        let name = split(table).1;
-        self.nodes.binary_search_by(|node| node.name.cmp(&name)).ok()
+        let named = |name: &str| self.nodes.binary_search_by(|node| node.name.as_str().cmp(name)).ok();
+        named(table).or_else(|| named(&split(table).1))
+    }
+
+    /// The names of the tables among some nodes.
+    pub fn tables(&self, nodes: &[usize]) -> Vec<&str> {
+        nodes.iter().map(|at| &self.nodes[*at]).filter(|node| !node.connector).map(|node| node.table.as_str()).collect()
     }
 
     /// A node and the nodes up to `depth` edges downstream of it, or upstream (breadth-first search).
@@ -145,6 +166,24 @@ impl Graph {
         }
         found.into_iter().map(|(at, _)| at).collect()
     }
+}
+
+/// The edge between a connector and one of its tables.
+struct ConnectorLink {
+    kind: ConnectorKind,
+    connector: String,
+    table: String,
+}
+
+/// Connectors belong to production, so a table that the environment replaces has none.
+fn connector_links(catalog: &Catalog, environment: &str) -> Vec<ConnectorLink> {
+    let is_seen = |name: &String| catalog.resolve(environment, name).is_some_and(|table| table.name == *name);
+    let mut links = Vec::new();
+    for Connector { id, tables, .. } in Connector::all(catalog) {
+        let seen = tables.into_iter().map(|link| link.table).filter(is_seen);
+        links.extend(seen.map(|table| ConnectorLink { kind: id.kind, connector: id.to_string(), table }));
+    }
+    links
 }
 
 /// The dependencies of a definition that none of its views has too.

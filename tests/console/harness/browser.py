@@ -80,6 +80,7 @@ def views(table: str, derived: str) -> list[View]:
         View("derived-graph", "derived", ".dag-canvas canvas"),
         View("derived-list", "derived?view=list", ".dag-list tbody tr"),
         View("derived-table", f"derived/{derived}", "[aria-label='Definition'] pre", reads_tables=True),
+        View("connectors", "connectors", "[aria-label='Sources and exports']"),
         View("sql", "data?tab=sql", "textarea", needs_gateway=True),
         View("rows", "data?" + urlencode({"tab": "rows", "table": table}), ".values", needs_gateway=True, reads_tables=True),
         View("queries", "data?tab=queries", "[aria-label='Running queries']"),

@@ -2,11 +2,11 @@
 
 import { h } from "../../lib/dom.js";
 import * as format from "../../lib/format.js";
-import { href, setParams } from "../../lib/route.js";
+import { setParams } from "../../lib/route.js";
 import { color } from "../../lib/settings.js";
 import { button } from "../../ui/controls.js";
 import { hideTooltip, showTooltip } from "../../ui/tooltip.js";
-import { NODE_HEIGHT, NODE_WIDTH, neighbour } from "./model.js";
+import { NODE_HEIGHT, NODE_WIDTH, neighbour, pageOf } from "./model.js";
 import { LABEL_SCALE, paint } from "./paint.js";
 import { stateBadge } from "./states.js";
 
@@ -248,7 +248,7 @@ export class GraphCanvas {
     } else if (key === "Escape") {
       setParams({ table: null });
     } else if (key === "Enter" && selected) {
-      location.hash = href(selected.node.derived ? "derived" : "tables", selected.node.table);
+      location.hash = pageOf(selected.node);
     } else {
       return;
     }

@@ -44,6 +44,8 @@ export default function graph(page) {
     const node = currentModel()?.byTable.get(page.param("table"))?.node;
     return node?.derived ? path`/v1/derived/${node.table}/details` : null;
   });
+  /** @type {import("../../lib/page.js").Resource<Connectors>} */
+  const connectors = page.poll(() => (currentModel()?.connectorCount ? "/v1/connectors" : null));
   const canvas = new GraphCanvas(page);
   let knownVersion = "";
 
@@ -64,6 +66,7 @@ export default function graph(page) {
       );
     }
     shown.setStatus(status.data);
+    shown.setConnectors(connectors.data?.connectors ?? []);
     const scene = sceneOf(page, shown);
     const isList = page.param("view") === "list";
     return [
@@ -204,7 +207,7 @@ function legend(page, { model, categoryOf }) {
       return h("a.dag-chip", props, symbol(shown), shown.label, " ", h("b", null, format.count(counts.get(shown.id) ?? 0)));
     });
   const [size, total] = [model.vertices.length, model.dag.total];
-  const extent = `${size < total ? `${format.count(size)} of ` : ""}${format.plural(total, "table")}`;
+  const extent = `${size < total ? `${format.count(size)} of ` : ""}${format.plural(total, model.connectorCount > 0 ? "node" : "table")}`;
   return h("nav.row.dag-bar", { "aria-label": "Filter" }, entries, h("span.grow", null), h("span.muted", null, extent));
 }
 

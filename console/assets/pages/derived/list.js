@@ -2,10 +2,11 @@
 
 import { h } from "../../lib/dom.js";
 import * as format from "../../lib/format.js";
-import { href, setParams } from "../../lib/route.js";
+import { setParams } from "../../lib/route.js";
 import { button, offsetOf, pager } from "../../ui/controls.js";
 import { grid } from "../../ui/grid.js";
 import { empty } from "../../ui/parts.js";
+import { pageOf } from "./model.js";
 import { STATES, byState, stateBadge } from "./states.js";
 
 /** @typedef {import("./model.js").Vertex} Vertex */
@@ -25,10 +26,7 @@ const COLUMNS = [
     title: "Table",
     kind: "text",
     order: "name",
-    cell: ({ node }) => [
-      h("a", { href: href(node.derived ? "derived" : "tables", node.table) }, node.table),
-      h("small", null, format.visible(node.description ?? "")),
-    ],
+    cell: ({ node }) => [h("a", { href: pageOf(node) }, node.table), h("small", null, format.visible(node.description ?? ""))],
   },
   { title: "State", order: "state", cell: (vertex) => stateBadge(vertex.state) },
   { title: "Lag", kind: "number", order: "lag", cell: (vertex) => format.duration(vertex.lag) },

@@ -1,5 +1,6 @@
 // The graph in drawing coordinates, with the states of its tables.
 
+import { href } from "../../lib/route.js";
 import { SOURCE, UNKNOWN, shownState } from "./states.js";
 
 export const NODE_WIDTH = 196;
@@ -11,7 +12,7 @@ const ROW = 72;
 /**
  * `x` is the left edge, and `y` the middle. `text` is what a search matches.
  * @typedef {{ node: DagNode, x: number, y: number, lane: number[], text: string, inputs: Vertex[], readers: Vertex[], state: string,
- *   lag: number | null }} Vertex
+ *   lag: number | null, connector?: Connector }} Vertex
  * @typedef {{ from: Vertex, to: Vertex, top: number, bottom: number }} Edge
  */
 
@@ -36,9 +37,10 @@ export class Model {
       text: [node.table, node.owner, node.description, ...(node.tags ?? [])].join("\n").toLowerCase(),
       inputs: [],
       readers: [],
-      state: node.derived ? shownState(UNKNOWN.id, node.view) : SOURCE.id,
+      state: node.derived || node.connector ? shownState(UNKNOWN.id, node.view) : SOURCE.id,
       lag: null,
     }));
+    this.connectorCount = dag.nodes.filter((node) => node.connector).length;
     this.byTable = new Map(this.vertices.map((vertex) => [vertex.node.table, vertex]));
     for (const to of this.vertices) {
       this.width = Math.max(this.width, to.x + NODE_WIDTH);
@@ -67,6 +69,22 @@ export class Model {
       if (vertex) [vertex.state, vertex.lag] = [shownState(state, vertex.node.view), vertex.node.view ? null : lag];
     }
   }
+
+  /** @param {Connector[]} connectors */
+  setConnectors(connectors) {
+    for (const connector of connectors) {
+      const vertex = this.byTable.get(`${connector.kind}/${connector.name}`);
+      if (vertex) [vertex.state, vertex.lag, vertex.connector] = [connector.state, connector.lag_ms, connector];
+    }
+  }
+}
+
+/**
+ * The address of a node's own page.
+ * @param {DagNode} node
+ */
+export function pageOf({ table, derived, connector }) {
+  return href(connector ? "connectors" : derived ? "derived" : "tables", table);
 }
 
 /**

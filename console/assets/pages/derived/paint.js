@@ -131,7 +131,7 @@ function card(context, { x, y, node, state, lag }, shown, theme) {
   const alpha = context.globalAlpha;
   const tone = theme.color(shown.tone);
   context.beginPath();
-  context.roundRect(x, y - HALF, NODE_WIDTH, NODE_HEIGHT, 8);
+  context.roundRect(x, y - HALF, NODE_WIDTH, NODE_HEIGHT, node.connector ? 20 : 8);
   context.globalAlpha = 1;
   context.fillStyle = theme.color("surface");
   context.fill();
@@ -140,7 +140,7 @@ function card(context, { x, y, node, state, lag }, shown, theme) {
   context.fill();
   context.globalAlpha = alpha * 0.7;
   context.lineWidth = 1.2;
-  context.setLineDash(node.derived ? [] : [4, 3]);
+  context.setLineDash(node.derived || node.connector ? [] : [4, 3]);
   context.stroke();
   context.setLineDash([]);
 

@@ -2,11 +2,13 @@
 
 import { h } from "../../lib/dom.js";
 import * as format from "../../lib/format.js";
-import { href, hrefWith, setParams } from "../../lib/route.js";
+import { hrefWith, setParams } from "../../lib/route.js";
 import { button } from "../../ui/controls.js";
 import { badge, facts, loaded, timeAgo } from "../../ui/parts.js";
+import { summary } from "../connectors/parts.js";
 import { actionButtons } from "./actions.js";
 import { activity, viewErrors } from "./activity.js";
+import { pageOf } from "./model.js";
 import { byState, stateBadge, symbol } from "./states.js";
 
 const MAX_NEIGHBOURS = 12;
@@ -43,7 +45,7 @@ export function panel(page, { vertex, upstream, downstream }, details) {
             ["Schedule", data.settings.schedule],
           ]),
         ];
-  const title = h("h2.grow", { "aria-live": "polite" }, h("a", { href: href(derived ? "derived" : "tables", table) }, table));
+  const title = h("h2.grow", { "aria-live": "polite" }, h("a", { href: pageOf(vertex.node) }, table));
   const close = button("✕", () => setParams({ table: null }), { class: "small", "aria-label": "Close the panel" });
   const focus = hrefWith({ around: table, select: null, camera: null, offset: null });
   return h(
@@ -58,6 +60,7 @@ export function panel(page, { vertex, upstream, downstream }, details) {
       tags.map((tag) => badge(tag)),
     ),
     description && h("p.muted", null, format.visible(description)),
+    vertex.connector && summary(page, vertex.connector),
     derived && (details.outdated ? h("div.loading", null, "Loading…") : loaded(details, status)),
     facts([
       ["Owner", owner],

@@ -1,4 +1,4 @@
-// The categories by which derived tables are coloured. Each has a symbol, so that colour is never the only signal.
+// The categories by which derived tables and connectors are coloured. Each has a symbol, so that colour is never the only signal.
 
 import { h } from "../../lib/dom.js";
 import * as format from "../../lib/format.js";
@@ -19,10 +19,16 @@ const VIEW = category("view", "neutral", "◇");
 export const STATES = [
   category("broken", "critical", "!"),
   category("failed", "critical", "✕"),
+  category("failing", "critical", "↻"),
   category("paused", "series-3", "‖"),
   category("waiting", "warning", "…"),
   category("due", "series-1", "○"),
   category("running", "info", "▸"),
+  category("starting", "series-1", "◌"),
+  category("snapshotting", "info", "⇊"),
+  category("catching_up", "info", "»", "catching up"),
+  category("removing", "neutral", "−"),
+  category("streaming", "ok", "⇉"),
   category("fresh", "ok", "✓"),
   UNKNOWN,
   VIEW,

@@ -42,8 +42,8 @@ fn scope(params: &Params) -> Result<Scope> {
 
 /// Get the dependency graph of derived tables, with a layout.
 ///
-/// The graph includes the sources and seeds that definitions read. The graph of an environment has production's table for each
-/// name that the environment does not have.
+/// The graph includes the raw tables and seeds that definitions read, and the connectors with their tables. The graph of an environment
+/// has production's table for each name that the environment does not have.
 #[utoipa::path(get, path = "/v1/dag", tag = "derived",
     params(("environment" = Option<String>, Query, description = "the environment; default: production"),
         ("select" = Option<String>, Query, description = "select tables by name (`app.*`), `tag:`, `owner:` or `path:`; `+t` adds upstream tables, `t+` downstream tables; up to 2,048 bytes"),

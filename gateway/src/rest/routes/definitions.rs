@@ -77,7 +77,7 @@ pub async fn lineage(State(app): State<Arc<App>>, Path(name): Path<String>, para
     let cluster = app.cluster.clone();
     let found = blocking(move || {
         let related = graph.find(&name).map(|start| graph.reached(start, down, usize::MAX)).unwrap_or_default();
-        let related: Vec<&str> = related.iter().map(|node| graph.nodes[*node].table.as_str()).collect();
+        let related = graph.tables(&related);
         let catalog = cluster.catalog();
         let mut found = api::lineage(&catalog, &table, &related, column.as_deref(), down)?;
         let sees = |node: &str| caller.is_admin() || sees_node(&caller, &catalog, protocol::environment::of(&name), node);

@@ -30,6 +30,7 @@ pub enum Subject {
     Tables,
     Procedures,
     Derived,
+    Connectors,
 }
 
 /// A problem that needs attention.
@@ -90,5 +91,6 @@ fn listing(subject: Subject) -> &'static str {
         Subject::Tables => "List the tablets of all tables with `stele admin tablets`.",
         Subject::Procedures => "List all procedures with `stele admin procedures`.",
         Subject::Derived => "List all derived tables with `stele derived status`.",
+        Subject::Connectors => "List all connectors with `stele source list` and `stele export list`.",
     }
 }

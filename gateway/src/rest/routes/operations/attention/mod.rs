@@ -3,8 +3,10 @@
 //! - `sources` takes the snapshot, which `facts` defines. It is the only part that does I/O.
 //! - `process_rules` checks masters, tablet servers and gateways.
 //! - `table_rules` checks tablets, procedures and derived tables.
+//! - `connector_rules` checks sources and exports.
 //! - `item` defines a problem, and orders and bounds the list.
 
+mod connector_rules;
 mod facts;
 mod item;
 mod process_rules;
@@ -22,5 +24,6 @@ pub fn evaluate(facts: &Facts) -> Vec<Attention> {
     let mut found = Vec::new();
     process_rules::check(facts, &mut found);
     table_rules::check(facts, &mut found);
+    connector_rules::check(facts, &mut found);
     item::bounded(found)
 }

@@ -1,0 +1,60 @@
+// The actions and the messages of a connector, which its page and the graph's panel share.
+
+import { path } from "../../lib/api.js";
+import { h } from "../../lib/dom.js";
+import * as format from "../../lib/format.js";
+import { actionButton } from "../../ui/action.js";
+import { facts, literal, notice } from "../../ui/parts.js";
+
+/** @typedef {import("../../lib/page.js").Page} Page */
+
+const ACTIONS = {
+  pause: { label: "Pause", text: "Stops delivering changes. The log of undelivered changes grows meanwhile." },
+  resume: { label: "Resume", text: "Continues from the last checkpoint." },
+  resnapshot: { label: "Resnapshot", text: "Copies all rows again, which loads both databases. New changes wait for the copy." },
+};
+
+/**
+ * @param {Page} page
+ * @param {Connector} connector
+ */
+export function actions(page, { kind, name, state }) {
+  const action = (/** @type {keyof ACTIONS} */ verb) => {
+    const { label, text } = ACTIONS[verb];
+    return actionButton(page, label, {
+      title: `${label} the ${kind} ${name}`,
+      text,
+      confirm: label,
+      destructive: verb === "resnapshot",
+      command: () => [kind, verb, name],
+      request: () => ({ method: "POST", url: path`/v1/connectors/${kind}/${name}/${verb}` }),
+      done: `${name}: ${verb} requested.`,
+    });
+  };
+  return state !== "removing" && [action(state === "paused" ? "resume" : "pause"), action("resnapshot")];
+}
+
+/** @param {Connector} connector */
+export function messages({ error, failing_ms: failingMs, warnings, detail }) {
+  return [
+    error && notice("critical", h("strong", null, `No progress for ${format.duration(failingMs)}: `), literal(error)),
+    warnings.map((warning) => notice("warning", format.visible(warning))),
+    detail && notice("info", format.visible(detail)),
+  ];
+}
+
+/**
+ * @param {Page} page
+ * @param {Connector} connector
+ */
+export function summary(page, connector) {
+  return [
+    h("div.row", null, actions(page, connector)),
+    messages(connector),
+    facts([
+      ["Database", connector.url && literal(connector.url)],
+      ["Rows", format.count(connector.rows)],
+      ["Dead letters", format.count(connector.dead_letters)],
+    ]),
+  ];
+}

@@ -1,0 +1,28 @@
+// The REST responses about sources and exports that the console reads.
+
+/** GET /v1/connectors */
+interface Connectors {
+  connectors: Connector[];
+}
+
+/** GET /v1/connectors/{kind}/{name} */
+interface Connector {
+  kind: "source" | "export";
+  name: string;
+  state: string;
+  url: string | null;
+  tables: { table: string; remote: string }[];
+  worker: string | null;
+  lag_ms: number | null;
+  complete_until: string | null;
+  position: string | null;
+  /** The progress of a snapshot. */
+  detail: string | null;
+  error: string | null;
+  failing_ms: number | null;
+  warnings: string[];
+  rows: Int;
+  dead_letters: Int;
+  snapshots: Int;
+  failures: Int;
+}

@@ -1,0 +1,64 @@
+//! Health rules for sources and exports.
+
+use super::facts::Facts;
+use super::item::Attention;
+use super::item::Severity::{Info, Warning};
+use super::item::Subject::Connectors;
+use protocol::connectors::export::ExportSettings;
+use protocol::connectors::{Connector, ConnectorKind, ConnectorState, ConnectorStatus};
+use std::time::Duration;
+
+/// A longer lag is reported. An export may also wait for its `interval`.
+const MAX_LAG: Duration = Duration::from_secs(300);
+
+/// Adds the problems of connectors to `found`. Each is attributed to the connector's first table.
+pub fn check(facts: &Facts, found: &mut Vec<Attention>) {
+    for connector in Connector::all(&facts.catalog) {
+        let max_lag = MAX_LAG.saturating_add(interval(&connector).unwrap_or_default());
+        let status = ConnectorStatus::of(&facts.catalog, connector, facts.now);
+        let table = status.tables.first().map(|link| &link.table);
+        let items = delay(&status, max_lag).into_iter().chain(dead_letters(&status));
+        found.extend(items.map(|item| Attention { table: table.cloned(), ..item }));
+    }
+}
+
+fn interval(connector: &Connector) -> Option<Duration> {
+    match connector.id.kind {
+        ConnectorKind::Source => None,
+        ConnectorKind::Export => connector.settings::<ExportSettings>().ok()?.interval,
+    }
+}
+
+fn delay(status: &ConnectorStatus, max_lag: Duration) -> Option<Attention> {
+    let (kind, name) = (status.id.kind.name(), &status.id.name);
+    let resume = format!("`stele {kind} resume {name}`");
+    let lag = Duration::from_millis(status.lag_ms.unwrap_or(0));
+    let (severity, code, problem, advice) = match (status.state, &status.error) {
+        (ConnectorState::Paused, Some(error)) => (
+            Warning,
+            "stopped_connector",
+            format!("has stopped: {error}"),
+            format!("Fix the cause. Then apply the project, or run {resume}."),
+        ),
+        (ConnectorState::Paused, None) => (Info, "paused_connector", "is paused".to_owned(), format!("Resume it with {resume}.")),
+        (_, Some(error)) => {
+            (Warning, "failing_connector", format!("is failing: {error}"), "Fix the cause. It retries by itself.".to_owned())
+        }
+        (_, None) if lag > max_lag => {
+            let advice = format!("See its progress with `stele {kind} list {name}`. Check the load and the clock of both databases.");
+            (Warning, "lagging_connector", format!("is {} min behind", lag.as_secs() / 60), advice)
+        }
+        (_, None) => return None,
+    };
+    Some(Attention::new(severity, Connectors, code, &format!("The {kind} {name} {problem}."), &advice))
+}
+
+/// The count includes letters that were deleted since, so this is not a warning.
+fn dead_letters(status: &ConnectorStatus) -> Option<Attention> {
+    let ConnectorStatus { id, dead_letters, .. } = status;
+    (*dead_letters > 0).then(|| {
+        let message = format!("The {} {} has written dead letters: {dead_letters} in total.", id.kind.name(), id.name);
+        let advice = format!("The table {} has each row that could not be converted, and the reason.", id.dead_letter_table());
+        Attention::new(Info, Connectors, "dead_letters", &message, &advice)
+    })
+}
