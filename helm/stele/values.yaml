@@ -266,6 +266,26 @@ networkPolicy:
   # reachable only by the pods of this release.
   monitoring: []
 
+# ---- Sources and exports ----
+
+# Gateways, or the standalone pod, run all connectors without `runner: pod`. Admins can send these secrets to any host.
+connectors:
+  # A Secret whose keys a project names as {file: KEY}. A changed value applies from the next connection on.
+  existingSecret: ""
+  # A Secret whose keys a project names as {env: STELE_SECRET_KEY}. The chart adds the prefix. A change needs a restart.
+  envSecret: ""
+  # The URLs under which Parquet exports may write with the pod's own identity.
+  exportLocations: []
+  # Cluster mode only. Deployments for connectors with `runner: pod`, by a name of up to 13 characters. Each takes the
+  # values of every role, and `serviceAccountName`. It inherits the three values above, unless it sets them.
+  pods: {}
+    # billing:
+    #   only: [source/billing]   # A single Deployment may omit this, and then runs all with `runner: pod`.
+    #   replicas: 1              # One replica runs each connector, and the others stand by.
+    #   resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 2Gi}}
+    #   # NetworkPolicy rules. The pod then reaches only these peers, port 53 and this release.
+    #   egress: [{to: [{ipBlock: {cidr: 10.0.3.7/32}}], ports: [{port: 3306}]}]
+
 # ---- Observability ----
 
 logging:

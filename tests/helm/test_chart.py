@@ -21,6 +21,7 @@ FULL = {
     "tabletserver": {"persistence": {"enabled": True}, "settings": {"log": "disk"}},
     "gateway": {"autoscaling": {"enabled": True}},
     "controller": {"enabled": True},
+    "connectors": {"existingSecret": "passwords", "exportLocations": ["gs://lake"], "pods": {"longest-names": {}}},
     "sync": SYNC | {"git": "git@git.example.com:tables.git", "existingSecret": "git"},
     "ingress": {"enabled": True, "hosts": ["stele.example.com", "*.example.com"]},
     "networkPolicy": {"enabled": True, "monitoring": [{"namespaceSelector": {}}]},
@@ -36,6 +37,7 @@ SECURE = FULL | {"auth": {"oidc": OIDC}, "tls": {"server": {"enabled": True}}}
 RESTORE = CLUSTER | {"master": {"restore": True}}
 STANDALONE_RESTORE = {"store": CLUSTER["store"], "standalone": {"restore": True}}
 PORTS = {"master": 7700, "tabletserver": 7710, "gateway": 8080, "standalone": 8080, "updater": 7720, "controller": 7730}
+PORTS["connector-longest-names"] = 7740
 STAGE_PORT = {"name": "stages", "containerPort": 7711}
 POSTGRES_PORT = {"name": "postgres", "containerPort": 5432}
 COMPONENT = "app.kubernetes.io/component"
@@ -493,7 +495,11 @@ def schema_settings(role):
     [
         ("master", "Master", {"listen", "advertise", "masters", "bootstrap", "data_dir", "store"}),
         ("tabletserver", "Tablet server", {"listen", "advertise", "masters", "data_dir", "store", "stage_listen", "spill_dir"}),
-        ("gateway", "Gateway", {"listen", "masters", "name", "spill_dir", "pod_runners", "pg_listen"}),
+        (
+            "gateway",
+            "Gateway",
+            {"listen", "masters", "name", "spill_dir", "pod_runners", "pg_listen", "connector_secrets_dir", "export_locations"},
+        ),
     ],
 )
 def test_the_schema_has_every_setting_of_a_role(role, heading, set_by_chart):

@@ -1,4 +1,4 @@
-"""The game example, per-table pods, git sync and monitoring. The tests share one release, and run in order."""
+"""The game example, per-table pods, connector pods, git sync and monitoring. The tests share one release, and run in order."""
 
 import json
 import os
@@ -7,7 +7,8 @@ import urllib.parse
 
 import pytest
 import yaml
-from release import CHART, NODE, ROOT, fetch, is_ready, run, sql, wait_for
+from conftest import ENDPOINT, KEY
+from release import CHART, NODE, ROOT, fetch, is_ready, resources, run, sql, wait_for
 from traffic import TABLE, Traffic
 
 GAME = ROOT / "examples/game"
@@ -120,8 +121,30 @@ def test_a_table_in_its_own_pod_keeps_up_with_steady_writes(stele, tmp_path):
     assert {run["runner"] for run in stele.get("/v1/derived/app.own/runs")["runs"]} == set(stele.names("updater"))
 
 
+def test_a_connector_pod_exports_with_its_secrets_and_its_successor_continues(stele, tmp_path):
+    def export(kind, secret):
+        connection = {"url": f"s3://{KEY}@stele/exports", "password": {kind: secret}, "options": {"endpoint": ENDPOINT}}
+        return {"name": kind, "to": kind, "connection": connection, "runner": "pod"}
+
+    def is_delivered_by(pods):
+        found = [(c["state"], c["worker"], c["rows"] > 0) for c in stele.get("/v1/connectors")["connectors"]]
+        return found == [("streaming", *pods, True)] * 2
+
+    stele.kubectl("create", "secret", "generic", "lake", f"--from-literal=LAKE={KEY}")
+    stele.deploy({"connectors": {"pods": {"lake": {"existingSecret": "lake", "envSecret": "lake", "resources": resources("512Mi")}}}})
+    exports = json.dumps([export("file", "LAKE"), export("env", "STELE_SECRET_LAKE")])
+    with Traffic(stele.url):
+        write_project(tmp_path, {"exported": COUNTS.format(name="exported", more=f"exports: {exports}")})
+        stele.stele("derived", "apply", "--yes", cwd=tmp_path)
+        first = stele.names("connector-lake")
+        wait_for("the exports", lambda: is_delivered_by(first))
+    stele.kubectl("delete", "pod", *first)
+    wait_for("the new pod to take over", lambda: is_delivered_by(stele.names("connector-lake")))
+    stele.stele("export", "list", "--wait")
+
+
 def test_prometheus_scrapes_all_roles_and_every_dashboard_query_has_data(stele):
-    expected = {"master": 3, "tabletserver": 3, "gateway": 2, "controller": 1, "updater": 1}
+    expected = {"master": 3, "tabletserver": 3, "gateway": 2, "controller": 1, "updater": 1, "connector-lake": 1}
 
     def scraped():
         return {found["metric"]["component"]: int(found["value"][1]) for found in promql("sum by (component) (up)")}

@@ -220,6 +220,37 @@ groups:
           summary: "The controller of {{ $labels.job }} cannot reconcile the updater pods."
           runbook_url: docs/guides/runbook.md#stelecontrollerfailing
 
+  - name: stele.connectors
+    rules:
+      # Every gateway and connector pod reports all connectors, so `max` gives one alert for each.
+      - alert: SteleConnectorFailing
+        expr: max by (namespace, job, kind, connector) (stele_connector_failing{job!=""}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.connector }} of {{ $labels.job }} makes no progress because of an error."
+          runbook_url: docs/guides/runbook.md#steleconnectorfailing
+
+      # An export may wait for its `interval`, so it gets more time.
+      - alert: SteleConnectorLagging
+        expr: |
+          max by (namespace, job, kind, connector) (
+            stele_connector_lag_seconds{job!="", kind="source"} > 300 or stele_connector_lag_seconds{job!="", kind="export"} > 3600
+          )
+          unless max by (namespace, job, kind, connector) (stele_connector_failing{job!=""}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.connector }} of {{ $labels.job }} is {{ $value | humanizeDuration }} behind."
+          runbook_url: docs/guides/runbook.md#steleconnectorlagging
+
+      - alert: SteleConnectorDeadLetters
+        expr: max by (namespace, job, kind, connector) (increase(stele_connector_dead_letters_total{job!=""}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.connector }} of {{ $labels.job }} cannot convert some rows."
+          runbook_url: docs/guides/runbook.md#steleconnectordeadletters
+
   - name: stele.security
     rules:
       - alert: SteleCertificateExpiring

@@ -17,6 +17,10 @@
 {{- if eq .component (include "stele.clientComponent" .root) -}}
   {{- $_ := set $env "STELE_PG_LISTEN" (($all.postgres).enabled | default false | ternary (printf "%s:5432" $all.listenAddress) "off") -}}
 {{- end -}}
+{{- with include "stele.connectorAccess" . | fromYaml -}}
+  {{- if .existingSecret }}{{ $_ := set $env "STELE_CONNECTOR_SECRETS_DIR" "/run/secrets/stele" }}{{ end -}}
+  {{- with .exportLocations }}{{ $_ := set $env "STELE_EXPORT_LOCATIONS" (join "," .) }}{{ end -}}
+{{- end -}}
 {{- with .values.spill -}}
   {{- /* The kubelet evicts a pod whose emptyDir is full. A query that reaches `spill_bytes` fails alone. */ -}}
   {{- $_ := set $env "STELE_SPILL_DIR" "/var/spill/stele" -}}

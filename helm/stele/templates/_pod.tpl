@@ -117,10 +117,19 @@ securityContext:
   {{- toYaml .root.Values.securityContext | nindent 2 }}
 resources:
   {{- toYaml .values.resources | nindent 2 }}
-{{- if and .store .root.Values.store.existingSecret }}
+{{- $storeSecret := and .store .root.Values.store.existingSecret }}
+{{- $connectorSecret := (include "stele.connectorAccess" . | fromYaml).envSecret }}
+{{- if or $storeSecret $connectorSecret }}
 envFrom:
+  {{- with $storeSecret }}
   - secretRef:
-      name: {{ .root.Values.store.existingSecret | quote }}
+      name: {{ quote . }}
+  {{- end }}
+  {{- with $connectorSecret }}
+  - prefix: STELE_SECRET_
+    secretRef:
+      name: {{ quote . }}
+  {{- end }}
 {{- end }}
 env:
   - name: POD_NAME
@@ -174,6 +183,9 @@ All gateways are unready while the masters elect a leader, so they leave the Ser
 {{- $_ := set $volumes "tmp" (dict "path" "/tmp" "source" (dict "emptyDir" (dict "sizeLimit" "1Gi"))) -}}
 {{- with .values.spill -}}
 {{- $_ := set $volumes "spill" (dict "path" "/var/spill/stele" "source" (dict "emptyDir" (dict "sizeLimit" .sizeLimit))) -}}
+{{- end -}}
+{{- with (include "stele.connectorAccess" . | fromYaml).existingSecret -}}
+{{- $_ := set $volumes "connector-secrets" (dict "path" "/run/secrets/stele" "readOnly" true "source" (dict "secret" (dict "secretName" .))) -}}
 {{- end -}}
 {{- if .store -}}
 {{- $store := .root.Values.store -}}

@@ -54,6 +54,32 @@
   {{- fail "serviceAccount.annotations has no effect with serviceAccount.create=false: annotate your own service account" }}
 {{- end }}
 
+{{- /* Connectors */}}
+{{- $connectorPods := include "stele.connectorPods" . | fromYaml }}
+{{- $runBy := dict }}
+{{- range $name, $values := $connectorPods }}
+  {{- $path := printf "connectors.pods.%s" $name }}
+  {{- $_ := set $roles $path $values }}
+  {{- if eq $all.mode "standalone" }}
+    {{- fail (printf "%s applies only to a cluster: set mode=cluster and store.url, or let the standalone pod run the connectors" $path) }}
+  {{- end }}
+  {{- if not (regexMatch "^[a-z]([-a-z0-9]{0,11}[a-z0-9])?$" $name) }}
+    {{- fail (printf "%s has an invalid name: use up to 13 lower-case letters, digits and hyphens, starting with a letter" $path) }}
+  {{- end }}
+  {{- if and (gt (len $connectorPods) 1) (not $values.only) }}
+    {{- fail (printf "%s would also run the connectors of the other pods: list its own in `only`" $path) }}
+  {{- end }}
+  {{- range $values.only }}
+    {{- if hasKey $runBy . }}
+      {{- fail (printf "%s.only lists %s, which %s already runs: remove one, and raise `replicas` for a standby" $path . (get $runBy .)) }}
+    {{- end }}
+    {{- $_ := set $runBy . $path }}
+  {{- end }}
+  {{- if and (hasKey $values "egress") (not $all.networkPolicy.enabled) }}
+    {{- fail (printf "%s.egress needs networkPolicy.enabled: set it, or remove the rules" $path) }}
+  {{- end }}
+{{- end }}
+
 {{- /* Roles */}}
 {{- with $roles.master }}
   {{- if gt (int .podDisruptionBudget.maxUnavailable) (max 1 (div .replicas 2)) }}
