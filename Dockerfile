@@ -5,12 +5,13 @@ ARG BASE_IMAGE=debian:bookworm-slim
 # `compiled` builds the sources. `prebuilt` takes the file `stele` from the root of the build context.
 ARG BINARY=compiled
 
+# The builder needs a C++ compiler, pkg-config, and the headers of OpenSSL and zlib. The default image has them.
 FROM ${BUILDER_IMAGE} AS compiled
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/src/target,sharing=locked \
-    cargo build --profile dist --locked --bin stele \
+    cargo build --profile dist --locked --bin stele --features all-connectors \
     && cp target/dist/stele /stele
 
 FROM scratch AS prebuilt
@@ -19,10 +20,12 @@ COPY stele /stele
 FROM ${BINARY} AS binary
 
 FROM ${BASE_IMAGE}
-# `stele derived sync` needs git and ssh. A base image that has all three packages builds without a network.
-RUN if ! { command -v git && command -v ssh && test -s /etc/ssl/certs/ca-certificates.crt; } >/dev/null; then \
+# `stele derived sync` needs git and ssh. The Cassandra and Kafka connectors link OpenSSL and zlib.
+# A base image that has all of these builds without a network.
+RUN if ! { command -v git && command -v ssh && test -s /etc/ssl/certs/ca-certificates.crt \
+        && ldconfig -p | grep -F libssl.so.3 && ldconfig -p | grep -F libz.so.1; } >/dev/null; then \
         apt-get update \
-        && apt-get install --yes --no-install-recommends ca-certificates git openssh-client \
+        && apt-get install --yes --no-install-recommends ca-certificates git libssl3 openssh-client zlib1g \
         && rm -rf /var/lib/apt/lists/*; \
     fi
 # ssh refuses to run as a user without an entry in /etc/passwd.
