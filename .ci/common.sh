@@ -17,8 +17,10 @@ if [ -z "${STELE_TEST_DATA:-}" ] && [ -d ../shared/data ]; then
   export STELE_TEST_DATA
 fi
 
-# The build of jemalloc needs make.
-if ! command -v make >/dev/null; then debian_packages make; fi
+# The build of jemalloc needs make. The Kafka and Cassandra connectors, which `--workspace` includes, need the rest.
+if ! { command -v make && command -v c++ && pkg-config --exists openssl zlib; } >/dev/null 2>&1; then
+  debian_packages make g++ pkg-config libssl-dev zlib1g-dev
+fi
 
 test_log="$(mktemp)"
 timings=()
@@ -51,6 +53,7 @@ test_sql() {
 test_console() {
   python_packages
   if ! command -v chromium >/dev/null && [ "$(id -u)" -eq 0 ]; then debian_packages chromium; fi
+  if [ "$(id -u)" -eq 0 ]; then debian_packages postgresql || true; fi
   STELE_TEST_BINARY="$1" PYTHONDONTWRITEBYTECODE=1 pytest -p no:cacheprovider --verbose --no-header "${@:2}" tests/console
 }
 
@@ -58,6 +61,12 @@ test_console() {
 test_clients() {
   if [ "$(id -u)" -eq 0 ]; then debian_packages postgresql || true; fi
   tests/clients/run.sh "$1"
+}
+
+# Runs sources and exports against real databases. The fixtures install all servers but PostgreSQL.
+test_connectors() {
+  if [ "$(id -u)" -eq 0 ]; then debian_packages postgresql || true; fi
+  tests/connectors/run.sh "$1"
 }
 
 summary() {

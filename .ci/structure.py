@@ -6,6 +6,8 @@
 - A production file has at most 500 lines, not counting its inline tests.
 - Only `cli` imports the crates in frontends/, and they do not import each other, except for ALLOWED_FRONTEND_IMPORTS.
 - A front end does not import the servers or the storage engine.
+- Neither does a crate in connectors/, and only `cli` imports these from outside.
+- A database driver imports only DRIVER_IMPORTS, and only connectors/drivers imports a driver.
 
 Imports are found as text (`crate::`, `super::`, `self::` and `child::` paths, with `use` trees expanded).
 A name that a parent re-exports is followed to the file that defines it. A method call into an `impl`
@@ -29,7 +31,9 @@ MAX_FILES, MAX_LINES = 25, 500
 ALLOWED_CYCLES = {("storage::sstable", ("cursor", "reader")), ("storage::sstable::encode", ("decimals", "integers"))}
 ALLOWED_FRONTEND_IMPORTS = {("frontends/postgres", "frontends/pg-catalog")}
 SERVER_CRATES = {"master", "tabletserver", "storage"}
-SKIP = {".git", "target", "node_modules"}
+CONNECTOR_FRAMEWORK = {"connectors/api", "connectors/runtime", "connectors/drivers"}
+DRIVER_IMPORTS = {"common", "connectors/api"}
+SKIP = {".git", "node_modules"}
 NOISE = re.compile(r"//[^\n]*|/\*.*?\*/|\bb?r(#*)\".*?\"\1|\"(?:\\.|[^\"\\])*\"|'(?:\\.[^']*|[^'\\])'", re.DOTALL)
 TEST_ATTR = r"#\[cfg\((?:test|all\(test[^\]]*)\)\]\s*(?:#\[[^\]]*\]\s*)*(?:pub(?:\([^)]*\))?\s+)?mod\s+"
 USE = re.compile(r"(pub(?:\([^)]*\))?\s+)?\buse\s+([^;]+);")
@@ -37,7 +41,8 @@ USE = re.compile(r"(pub(?:\([^)]*\))?\s+)?\buse\s+([^;]+);")
 
 def walk(suffix: str) -> Iterator[str]:
     for folder, subfolders, names in os.walk("."):
-        subfolders[:] = sorted(set(subfolders) - SKIP)
+        build_output = {"target"} if "Cargo.toml" in names else set()
+        subfolders[:] = sorted(set(subfolders) - SKIP - build_output)
         yield from (os.path.normpath(os.path.join(folder, name)) for name in sorted(names) if name.endswith(suffix))
 
 
@@ -166,9 +171,26 @@ def crate_imports(crate: str) -> set[str]:
     return {folders[name] for name in re.findall(r"(?m)^[\w-]+", section) if name in folders}
 
 
+def is_driver(crate: str) -> bool:
+    return crate.startswith("connectors/") and crate not in CONNECTOR_FRAMEWORK
+
+
+def connector_violations(crate: str, imported: str) -> Iterator[str]:
+    is_inside = crate.startswith("connectors/")
+    if is_driver(crate) and imported not in DRIVER_IMPORTS:
+        yield f"{crate} imports {imported}, but a driver only translates. Move that code into connectors/runtime or connectors/api."
+    elif is_driver(imported) and crate != "connectors/drivers":
+        yield f"{crate} imports {imported}, which a build may leave out. Reach it through connectors/drivers."
+    elif imported.startswith("connectors/") and not is_inside and crate != "cli":
+        yield f"{crate} imports {imported}, but only cli starts connectors. Use the records of protocol::connectors."
+    elif is_inside and imported in SERVER_CRATES:
+        yield f"{crate} imports {imported}. Reach it through cluster-client."
+
+
 def layer_violations() -> Iterator[str]:
     for crate in crates():
         for imported in sorted(crate_imports(crate)):
+            yield from connector_violations(crate, imported)
             if imported.startswith("frontends/") and crate != "cli" and (crate, imported) not in ALLOWED_FRONTEND_IMPORTS:
                 yield f"{crate} imports {imported}, but only cli assembles front ends. Move the shared code into gateway or below."
             if crate.startswith("frontends/") and imported in SERVER_CRATES:
