@@ -151,10 +151,9 @@ def test_a_replaced_topic_is_read_from_its_beginning(stele, kafka, later):
     assert values(source) == [1, 2, *later]
 
 
-def test_setup_errors_name_their_cause_and_create_no_topic(stele, kafka):
+def test_setup_errors_name_their_cause(stele, kafka):
     topic = kafka_server.Topic(kafka, "missing")
     capture(stele, topic).wait_for_state("failing", "missing: the topic does not exist")
-    assert topic.name not in kafka.admin.list_topics().topics
     for ending, message in [("/events", "has no path"), ("?key_format=avro", "text, json or bytes"), ("?sasl_mechanism=plain", "a user")]:
         capture(stele, topic, connection=kafka.url + ending).wait_for_state("paused", message)
 

@@ -30,6 +30,7 @@ NUMBERS = itertools.count(1)
 SETTINGS = """
 process.roles=broker,controller
 node.id=1
+auto.create.topics.enable=false
 controller.quorum.voters=1@127.0.0.1:{controller}
 controller.listener.names=CONTROLLER
 listeners={listeners}
@@ -99,11 +100,13 @@ class Topic:
     name: str
 
     def wait_for_partitions(self, count: int) -> None:
+        admin, ends = self.server.admin, {TopicPartition(self.name, n): OffsetSpec.latest() for n in range(count)}
+
         def have_leaders() -> bool:
             try:
-                return bool(
-                    finish(self.server.admin.list_offsets({TopicPartition(self.name, n): OffsetSpec.latest() for n in range(count)}))
-                )
+                # This also refreshes the client's cache, in which `list_offsets` would wait for a new partition.
+                known = admin.list_topics(self.name, DEADLINE_SECONDS).topics[self.name].partitions
+                return len(known) == count and bool(finish(admin.list_offsets(ends)))
             except KafkaException:
                 return False
 

@@ -44,6 +44,9 @@ class MongoServer(Daemon):
         """Each later start also waits for that."""
         self.must_be_primary = True
         wait_for("a primary", self.answers, START_SECONDS)
+        # Connections from before the replica set existed have no sessions.
+        self.client.close()
+        self.client = self.connect()
 
     def create_database(self, name: str = "") -> "Database":
         """The default name is also a free name for a source."""
