@@ -69,7 +69,11 @@ class Bench:
         return Connector(self.stele, "bulk")
 
     def compare_events(self) -> None:
-        found = [self.origin.sql(CHECKSUM.format("")), self.second.sql(CHECKSUM.format("")), query(self.stele.rest, CHECKSUM.format("bulk."))]
+        found = [
+            self.origin.sql(CHECKSUM.format("")),
+            self.second.sql(CHECKSUM.format("")),
+            query(self.stele.rest, CHECKSUM.format("bulk.")),
+        ]
         if not found[0] == found[1] == found[2]:
             sys.exit(f"the copies differ: {found}")
 
@@ -113,7 +117,9 @@ class Bench:
         ours = transactions / seconds_until(lambda: self.source.request("resume"), lambda: has_reached(self.source, written))
         self.compare_events()
         self.stele.rest.call("DELETE", self.source.path)
-        return f"| Stream of {transactions:,} transactions | {ours:,.0f}/s | {theirs:,.0f}/s | {ours / theirs:.2f} of the rate | at least 1 |"
+        return (
+            f"| Stream of {transactions:,} transactions | {ours:,.0f}/s | {theirs:,.0f}/s | {ours / theirs:.2f} of the rate | at least 1 |"
+        )
 
     def wait_for_totals(self) -> None:
         expected = self.origin.sql(f"{TOTALS.format('')} order by 1")

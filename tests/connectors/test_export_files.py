@@ -35,8 +35,9 @@ def test_an_export_is_planned_shown_and_renamed_without_a_rebuild(stele, db, tmp
     assert "streaming" in stele.cli("export", "list", "--wait")
     assert db.sql("table t") == [{"id": 1, "b": 3}]
     assert "nothing to do" in derived("plan") and "streaming" in derived("status")
-    assert f"export/{name}.t.postgres:t" in derived("lineage", f"{name}.t")
-    assert stele.rest.get(f"/v1/derived/{name}.t/lineage")["edges"] == [{"from": f"{name}.t", "to": f"export/{name}.t.postgres:t"}]
+    assert f"export/{name}.t.postgres:t" in derived("lineage", "--down", f"{name}.t")
+    edges = stele.rest.get(f"/v1/derived/{name}.t/lineage?down=true")["edges"]
+    assert edges == [{"from": f"{name}.t", "to": f"export/{name}.t.postgres:t"}]
     assert query(stele.rest, "select table_name, state from system.connectors") == [{"table_name": f"{name}.t", "state": "streaming"}]
     assert stele.rest.metric("stele_connector_rows_total") == 1
 

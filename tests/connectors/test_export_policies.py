@@ -38,7 +38,10 @@ def test_a_role_applies_its_grants_masks_and_inherited_row_policy(binary, db, tm
         export.wait_for_state("failing", "a row policy hides all rows")
         apply(stele, files(role="analyst"))
         export.wait_for_state("failing", "needs the right 'read'")
-        analyst = {"grants": [{"on": "crm.cards", "rights": ["read"], "columns": ["id", "card"]}], "masks": {"payment": {"partial": {"last": 4}}}}
+        analyst = {
+            "grants": [{"on": "crm.cards", "rights": ["read"], "columns": ["id", "card"]}],
+            "masks": {"payment": {"partial": {"last": 4}}},
+        }
         dev = {"grants": [{"on": "*", "rights": ["read", "deploy"]}], "masks": {"payment": "clear"}}
         rules = {"crm.users": {"analyst": "region = 'eu'", "dev": "true"}}
         apply(stele, {"access/crm.yaml": {"roles": {"analyst": analyst, "dev": dev}, "row_policies": rules}})

@@ -164,7 +164,7 @@ def test_refused_rows_become_dead_letters_or_stop_the_export(export, db):
     export.connector.request("resume")
     export.wait_equal()
     export.definition["key"] = {"unique": ["k"]}
-    export.deploy(f"select repeat('k', 3000 * nullif(id, 1)) as k from {db.name}.input where id < 3", on_error="dead_letter")
+    export.deploy(f"select repeat('k', 1500 * nullif(id, 1)) as k from {db.name}.input where id < 3", on_error="dead_letter")
     wait_for("the only valid key", lambda: db.sql(f"table {db.name}") == [{"k": ""}])
     assert all(reason in str(export.connector.dead_letters()) for reason in ("cannot be null", "a primary key holds"))
 
