@@ -101,3 +101,11 @@ def test_an_erased_subject_does_not_return(stele, db):
         source.request(action)
         assert source.rows("t") == [{"id": 2, "who": "bob", "n": 20}]
         assert source.dead_letters() == []
+
+
+def test_an_unchanged_file_applies_while_its_source_adds_columns(stele, db):
+    db.sql("create table t (id int primary key, n int); insert into t values (1, 2)")
+    for _ in range(5000):
+        if (source := deploy(stele, db.name, db.url, [TABLE])).status()["state"] == "streaming":
+            break
+    assert source.rows("t") == [{"id": 1, "n": 2}]

@@ -1,7 +1,7 @@
 //! Plan and apply: compiles the files of a project, plans the changes against the catalog, and submits them to the master.
 
 use super::access_policy::PolicyPlan;
-use super::connectors::{ConnectorChange, ConnectorPlan};
+use super::connectors::{ConnectorChange, ConnectorPlan, captured_tables};
 use super::cost_estimate::estimate;
 use super::rights::DeployRights;
 use super::seeds::{self, SeedFinding};
@@ -320,7 +320,20 @@ impl Planned {
     }
 }
 
+/// Plans again if a source has added columns since the project was compiled, because the plan would take them for removed.
 async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions) -> Result<Planned> {
+    const MAX_ATTEMPTS: usize = 5;
+    for _ in 0..MAX_ATTEMPTS {
+        let before = captured_tables(&cluster.catalog());
+        let planned = plan_once(cluster, sql, options).await;
+        if captured_tables(&cluster.catalog()) == before {
+            return planned;
+        }
+    }
+    Err(Error::unavailable("a source keeps changing the columns of its tables: try again"))
+}
+
+async fn plan_once(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions) -> Result<Planned> {
     if !options.environment.is_empty() {
         environment::check(&options.environment).map_err(Error::invalid)?;
     } else if options.sample_from.is_some() {

@@ -3,6 +3,7 @@
 use super::exports;
 use access::Right;
 use common::Result;
+use common::schema::Table;
 use derived::Problem;
 use derived::project::Compiled;
 use protocol::catalog::{Catalog, RecordWrite};
@@ -11,6 +12,7 @@ use protocol::connectors::{Connector, ConnectorId, ConnectorKind, export};
 use query::authorization::Caller;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::OnceLock;
 use utoipa::ToSchema;
 
@@ -154,4 +156,9 @@ impl ConnectorPlan {
         let own = self.changes.iter().map(|change| format!("{} {}", change.change, change.name));
         (kind, Some(policy).filter(|text| !text.is_empty()).into_iter().chain(own).collect::<Vec<_>>().join("; "))
     }
+}
+
+/// The tables that sources write.
+pub(super) fn captured_tables(catalog: &Catalog) -> Vec<Arc<Table>> {
+    catalog.tables.iter().filter(|table| Owner::of(catalog, &table.name).is_some()).cloned().collect()
 }
