@@ -21,28 +21,13 @@ from support.postgres import free_port
 
 # The installer of each flavour, and a script that prints the path of its server.
 INSTALLS = {
-    "mariadb": (
-        "apt-get",
-        "debian_packages mariadb-server-core mariadb-client-core >&2 && echo /usr/sbin/mariadbd",
-    ),
-    "mysql": (
-        "micromamba",
-        "conda_packages mysql mysql-server >&2 && command -v mysqld",
-    ),
+    "mariadb": ("apt-get", "debian_packages mariadb-server-core mariadb-client-core >&2 && echo /usr/sbin/mariadbd"),
+    "mysql": ("micromamba", "conda_packages mysql mysql-server >&2 && command -v mysqld"),
 }
-COMMON = [
-    "bind-address=127.0.0.1",
-    "log-bin=binlog",
-    "binlog-format=ROW",
-    "binlog-row-metadata=FULL",
-    "character-set-server=utf8mb4",
-]
+COMMON = ["bind-address=127.0.0.1", "log-bin=binlog", "binlog-format=ROW", "binlog-row-metadata=FULL", "character-set-server=utf8mb4"]
 # A killed process loses nothing that it has written, so the servers need no fsync.
 FAST = ["sync-binlog=0", "innodb-flush-log-at-trx-commit=2", "performance-schema=OFF"]
-SETTINGS = {
-    "mariadb": ["log-slave-updates"],
-    "mysql": ["mysqlx=OFF", "gtid-mode=ON", "enforce-gtid-consistency=ON"],
-}
+SETTINGS = {"mariadb": ["log-slave-updates"], "mysql": ["mysqlx=OFF", "gtid-mode=ON", "enforce-gtid-consistency=ON"]}
 START_SECONDS = 300
 NUMBERS = itertools.count(1)
 
@@ -52,9 +37,7 @@ def server_program(flavour: str) -> str:
     installer, script = INSTALLS[flavour]
     if not shutil.which(installer):
         pytest.skip(f"needs {installer} to install {flavour}")
-    return programs.run(
-        "bash", "-c", f"source .ci/tools.sh && {script}", env=os.environ, cwd=ROOT
-    ).strip()
+    return programs.run("bash", "-c", f"source .ci/tools.sh && {script}", env=os.environ, cwd=ROOT).strip()
 
 
 class MysqlServer:
@@ -65,20 +48,9 @@ class MysqlServer:
         self.settings = [*COMMON, *FAST, *SETTINGS[flavour], "server-id=1", *settings]
         self._child: subprocess.Popen[bytes] | None = None
         self._program = server_program(flavour)
-        self._options = [
-            "--no-defaults",
-            f"--datadir={folder}/data",
-            f"--tmpdir={folder}",
-            f"--user={getpass.getuser()}",
-        ]
+        self._options = ["--no-defaults", f"--datadir={folder}/data", f"--tmpdir={folder}", f"--user={getpass.getuser()}"]
         if self.is_mariadb:
-            programs.run(
-                "mariadb-install-db",
-                *self._options,
-                "--auth-root-authentication-method=normal",
-                "--skip-test-db",
-                "--force",
-            )
+            programs.run("mariadb-install-db", *self._options, "--auth-root-authentication-method=normal", "--skip-test-db", "--force")
         else:
             programs.run(self._program, *self._options, "--initialize-insecure")
 
@@ -89,23 +61,13 @@ class MysqlServer:
     def start(self) -> None:
         """Starts the server unless it runs."""
         if self._child is None:
-            settings = [
-                f"port={self.port}",
-                f"socket={self.folder}/socket",
-                *self.settings,
-            ]
+            settings = [f"port={self.port}", f"socket={self.folder}/socket", *self.settings]
             with (self.folder / "log").open("ab") as log:
-                self._child = subprocess.Popen(
-                    [self._program, *self._options, *(f"--{s}" for s in settings)],
-                    stdout=log,
-                    stderr=log,
-                )
+                self._child = subprocess.Popen([self._program, *self._options, *(f"--{s}" for s in settings)], stdout=log, stderr=log)
             wait_for(self.flavour, self._answers, START_SECONDS)
 
     def _answers(self) -> bool:
-        assert self._child and self._child.poll() is None, (
-            self.folder / "log"
-        ).read_text()
+        assert self._child and self._child.poll() is None, (self.folder / "log").read_text()
         try:
             return bool(Database(self, "mysql").sql("select 1"))
         except pymysql.OperationalError:
@@ -130,9 +92,7 @@ class Database:
     name: str
 
     def url_as(self, user: str) -> str:
-        return (
-            f"{self.server.flavour}://{user}@127.0.0.1:{self.server.port}/{self.name}"
-        )
+        return f"{self.server.flavour}://{user}@127.0.0.1:{self.server.port}/{self.name}"
 
     @property
     def url(self) -> str:

@@ -8,9 +8,7 @@ from kit import mysql_server, sources
 from support import servers
 
 
-@pytest.fixture(
-    scope="package", params=["mariadb", pytest.param("mysql", marks=pytest.mark.long)]
-)
+@pytest.fixture(scope="package", params=["mariadb", pytest.param("mysql", marks=pytest.mark.long)])
 def server(request: pytest.FixtureRequest) -> Iterator[mysql_server.MysqlServer]:
     with mysql_server.started(request.param) as started:
         yield started
@@ -29,9 +27,7 @@ def set_global(db: mysql_server.Database) -> Iterator[Callable[..., None]]:
 
     def assign(**values: object) -> None:
         for name, value in values.items():
-            original.setdefault(
-                name, db.sql(f"select @@global.{name} as value limit 1")[0]["value"]
-            )
+            original.setdefault(name, db.sql(f"select @@global.{name} as value limit 1")[0]["value"])
             db.sql(f"set global {name} = {value!r}")
 
     yield assign
@@ -41,12 +37,8 @@ def set_global(db: mysql_server.Database) -> Iterator[Callable[..., None]]:
 @pytest.fixture
 def source(stele: servers.Stele, db: mysql_server.Database) -> sources.Connector:
     """A streaming source of the table `t`, which has the rows 1 and 2."""
-    db.sql(
-        "create table t (id int primary key, n int, v longtext); insert into t values (1, 1, 'a'), (2, 2, 'b')"
-    )
-    connector = sources.deploy(
-        stele, db.name, db.url, [{"from": "t", "key": [{"id": "int64"}]}]
-    )
+    db.sql("create table t (id int primary key, n int, v longtext); insert into t values (1, 1, 'a'), (2, 2, 'b')")
+    connector = sources.deploy(stele, db.name, db.url, [{"from": "t", "key": [{"id": "int64"}]}])
     connector.catch_up()
     return connector
 

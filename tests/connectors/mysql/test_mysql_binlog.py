@@ -19,9 +19,7 @@ def paused(source):
     source.wait_for_state("paused")
     yield
     source.request("resume")
-    source.wait_until(
-        "the resume", lambda status: status["state"] != "paused" or status["error"]
-    )
+    source.wait_until("the resume", lambda status: status["state"] != "paused" or status["error"])
 
 
 def recover(source, verify, error):
@@ -36,39 +34,21 @@ def last_log(db):
 
 
 def logged_events(db):
-    return " ".join(
-        f"{event['Event_type']} {event['Info']}"
-        for event in db.sql(f"show binlog events in '{last_log(db)}'")
-    )
+    return " ".join(f"{event['Event_type']} {event['Info']}" for event in db.sql(f"show binlog events in '{last_log(db)}'"))
 
 
 def purge(db):
     db.sql("flush binary logs")
-    wait_for(
-        "the purge",
-        lambda: (
-            len(db.sql(f"purge binary logs to '{last_log(db)}'; show binary logs")) == 1
-        ),
-    )
+    wait_for("the purge", lambda: len(db.sql(f"purge binary logs to '{last_log(db)}'; show binary logs")) == 1)
 
 
 def test_changes_truncates_and_added_columns(db, verify):
-    db.sql(
-        "update t set v = repeat('x', 100000); update t set n = 5; update t set id = id + 1 order by id desc"
-    )
-    db.sql(
-        "update t set v = null where id = 2; replace into t values (4, 4, 'd'), (4, 5, 'e'), (5, 5, ''); delete from t where id = 5"
-    )
+    db.sql("update t set v = repeat('x', 100000); update t set n = 5; update t set id = id + 1 order by id desc")
+    db.sql("update t set v = null where id = 2; replace into t values (4, 4, 'd'), (4, 5, 'e'), (5, 5, ''); delete from t where id = 5")
     verify()
-    db.sql(
-        f"use mysql; /* comment */ truncate `{db.name}`.t; use {db.name}; insert into t values (9, 9, 'z')"
-    )
-    db.sql(
-        "create table other as select * from t; truncate other; create index i on t (n); optimize table t; flush binary logs"
-    )
-    db.sql(
-        "alter table t add c int after id, add index (c); insert into t values (10, 1, 2, 'y')"
-    )
+    db.sql(f"use mysql; /* comment */ truncate `{db.name}`.t; use {db.name}; insert into t values (9, 9, 'z')")
+    db.sql("create table other as select * from t; truncate other; create index i on t (n); optimize table t; flush binary logs")
+    db.sql("alter table t add c int after id, add index (c); insert into t values (10, 1, 2, 'y')")
     verify()
 
 
@@ -96,17 +76,8 @@ def test_ddl_that_changes_rows_copies_the_table_again(db, source, verify):
 @long
 def test_compression_and_checksums(db, verify, set_global):
     for checksum in ["NONE", "CRC32"]:
-        set_global(
-            binlog_checksum=checksum,
-            **{
-                "log_bin_compress"
-                if db.server.is_mariadb
-                else "binlog_transaction_compression": 1
-            },
-        )
-        db.sql(
-            f"truncate /* {'x' * 500} */ t; begin; insert into t values (1, 1, repeat('a', 9000)), (2, 2, repeat('b', 9000)); commit"
-        )
+        set_global(binlog_checksum=checksum, **{"log_bin_compress" if db.server.is_mariadb else "binlog_transaction_compression": 1})
+        db.sql(f"truncate /* {'x' * 500} */ t; begin; insert into t values (1, 1, repeat('a', 9000)), (2, 2, repeat('b', 9000)); commit")
         db.sql("update t set n = 7; delete from t where id = 1")
         assert "compress" in logged_events(db)
         verify()
@@ -116,7 +87,8 @@ def test_savepoints_and_rollbacks(db, verify):
     db.sql("create table plain (n int) engine = MyISAM")
     db.sql("""begin; insert into plain values (1); update t set n = 3; savepoint a; insert into t values (3, 3, 'kept');
         savepoint b; delete from t; savepoint c; insert into t values (4, 4, 'undone'); rollback to B; update t set n = n + 1; commit""")
-    assert "ROLLBACK TO" in logged_events(db)
+    # MySQL removes these undone rows before it logs the transaction.
+    assert ("ROLLBACK TO" if db.server.is_mariadb else "SAVEPOINT") in logged_events(db)
     db.sql("begin; insert into plain values (2); delete from t; rollback")
     verify()
 
@@ -124,17 +96,9 @@ def test_savepoints_and_rollbacks(db, verify):
 @long
 def test_xa_transactions_appear_at_their_commit(db, source, verify):
     with db.connect() as first, db.connect() as second:
-        execute(
-            first,
-            "xa start 'a'; update t set n = 10 where id = 1; xa end 'a'; xa prepare 'a'",
-        )
-        execute(
-            second,
-            "xa start 'b', 'c', 7; delete from t where id = 2; xa end 'b', 'c', 7; xa prepare 'b', 'c', 7",
-        )
-        db.sql(
-            "xa start 'd'; insert into t values (3, 3, 'c'); xa end 'd'; xa commit 'd' one phase; flush binary logs"
-        )
+        execute(first, "xa start 'a'; update t set n = 10 where id = 1; xa end 'a'; xa prepare 'a'")
+        execute(second, "xa start 'b', 'c', 7; delete from t where id = 2; xa end 'b', 'c', 7; xa prepare 'b', 'c', 7")
+        db.sql("xa start 'd'; insert into t values (3, 3, 'c'); xa end 'd'; xa commit 'd' one phase; flush binary logs")
         verify()
         with paused(source):
             execute(first, "xa commit 'a'")
@@ -142,9 +106,7 @@ def test_xa_transactions_appear_at_their_commit(db, source, verify):
         verify()
         assert "restart=" not in source.status()["position"]
 
-        execute(
-            first, "xa start 'old'; update t set n = 11; xa end 'old'; xa prepare 'old'"
-        )
+        execute(first, "xa start 'old'; update t set n = 11; xa end 'old'; xa prepare 'old'")
         source.request("resnapshot")
         source.wait_until("a snapshot", lambda status: status["snapshots"] == 2)
         verify(copied=True)
@@ -154,35 +116,20 @@ def test_xa_transactions_appear_at_their_commit(db, source, verify):
 
 @long
 def test_an_xa_transaction_above_the_memory_limit_copies_the_table_again(db, verify):
-    changes = (
-        "update t set v = repeat('x', 3000000); "
-        + "update t set n = n + 1; " * 6
-        + "update t set v = 'small'"
-    )
-    db.sql(
-        f"xa start 'large'; {changes}; xa end 'large'; xa prepare 'large'; xa commit 'large'"
-    )
+    changes = "update t set v = repeat('x', 3000000); " + "update t set n = n + 1; " * 6 + "update t set v = 'small'"
+    db.sql(f"xa start 'large'; {changes}; xa end 'large'; xa prepare 'large'; xa commit 'large'")
     verify(copied=True)
 
 
 @long
 def test_gtid_domains_tags_and_gaps(db, source, verify):
     for n in [9, 3]:
-        mysql = [
-            "gtid_next = 'automatic:tagged'",
-            f"gtid_next = 'aaaaaaaa-0000-0000-0000-000000000000:{n}'",
-        ]
+        mysql = ["gtid_next = 'automatic:tagged'", f"gtid_next = 'aaaaaaaa-0000-0000-0000-000000000000:{n}'"]
         with paused(source):
-            for setting in (
-                [f"gtid_domain_id = {n}", f"server_id = {n}"]
-                if db.server.is_mariadb
-                else mysql
-            ):
+            for setting in [f"gtid_domain_id = {n}", f"server_id = {n}"] if db.server.is_mariadb else mysql:
                 db.sql(f"set {setting}; update t set id = id + 10")
         verify()
-    assert ("9-1-1" if db.server.is_mariadb else ":tagged:1-2") in source.status()[
-        "position"
-    ]
+    assert ("9-1-1" if db.server.is_mariadb else ":tagged:1-2") in source.status()["position"]
 
 
 @long
@@ -193,9 +140,7 @@ def test_a_session_clock_does_not_move_the_watermark(db, source, verify):
 
 
 @long
-def test_an_idle_source_survives_a_purge_and_lost_history_takes_a_snapshot(
-    db, source, verify
-):
+def test_an_idle_source_survives_a_purge_and_lost_history_takes_a_snapshot(db, source, verify):
     db.sql("create table other (n int); insert into other values (1)")
     source.catch_up()
     with paused(source):
@@ -208,25 +153,14 @@ def test_an_idle_source_survives_a_purge_and_lost_history_takes_a_snapshot(
     # After the second reset, the server again has every GTID of the position.
     for transactions in [1, 5]:
         with paused(source):
-            db.sql(
-                "do sleep(1); "
-                + (
-                    "reset master"
-                    if db.server.is_mariadb
-                    else "reset binary logs and gtids"
-                )
-            )
+            db.sql("do sleep(1); " + ("reset master" if db.server.is_mariadb else "reset binary logs and gtids"))
             db.sql("update t set id = id + 1;" * transactions)
         verify(copied=True)
 
 
 @long
 def test_incomplete_events_stop_the_source(db, source, verify, set_global):
-    for name, value in [
-        ("binlog_format", "statement"),
-        ("binlog_row_image", "minimal"),
-        ("binlog_row_image", "noblob"),
-    ]:
+    for name, value in [("binlog_format", "statement"), ("binlog_row_image", "minimal"), ("binlog_row_image", "noblob")]:
         db.sql(f"set {name} = {value}; update t set n = n + 1")
         recover(source, verify, name)
     set_global(binlog_row_metadata="MINIMAL")
@@ -242,11 +176,7 @@ def test_an_unknown_or_damaged_event_stops_the_source(db, source, verify, damage
         db.sql("flush binary logs; insert into t values (3, 3, 'c')")
         file = db.server.folder / "data" / last_log(db)
         events = db.sql(f"flush binary logs; show binlog events in '{file.name}'")
-        ((start, end),) = [
-            (event["Pos"], event["End_log_pos"])
-            for event in events
-            if event["Event_type"].startswith("Write_rows")
-        ]
+        ((start, end),) = [(event["Pos"], event["End_log_pos"]) for event in events if event["Event_type"].startswith("Write_rows")]
         log = bytearray(file.read_bytes())
         if damage == "type 120":
             log[start + 4] = 120

@@ -14,18 +14,12 @@ long = pytest.mark.long
 def numbers(digits):
     """A derived table of all numbers `n` with up to this many digits."""
     digit = " union all ".join(f"select {d} as d" for d in range(10))
-    total, places = (
-        " + ".join(f"p{p}.d * {10**p}" for p in range(digits)),
-        ", ".join(f"({digit}) p{p}" for p in range(digits)),
-    )
+    total, places = (" + ".join(f"p{p}.d * {10**p}" for p in range(digits)), ", ".join(f"({digit}) p{p}" for p in range(digits)))
     return f"(select {total} as n from {places}) numbers"
 
 
 def wait_for_error(source, *parts):
-    source.wait_until(
-        f"the error {parts}",
-        lambda status: all(part in (status["error"] or "") for part in parts),
-    )
+    source.wait_until(f"the error {parts}", lambda status: all(part in (status["error"] or "") for part in parts))
 
 
 def test_discovery(stele, db, tmp_path):
@@ -44,64 +38,29 @@ def test_setup_checks_name_what_is_missing(stele, db, set_global):
     db.sql(f"""create table parent (id int primary key); insert into parent values (1);
         create table t (id int primary key, p int, j json, constraint fk foreign key (p) references parent (id) on delete cascade);
         insert into t values (1, 1, '[1]'); create user {user} identified by 'hunter2'; grant insert on t to {user}""")
-    set_global(
-        binlog_format="MIXED", binlog_row_image="MINIMAL", binlog_row_metadata="MINIMAL"
-    )
-    source = deploy(
-        stele,
-        db.name,
-        {"url": db.url_as(db.name), "password": secret(stele, db.name, "hunter2")},
-        [TABLE],
-    )
-    wait_for_error(
-        source,
-        "binlog_format",
-        "row_image",
-        "row_metadata",
-        "REPLICATION SLAVE",
-        "REPLICATION CLIENT",
-        "GRANT SELECT",
-    )
+    set_global(binlog_format="MIXED", binlog_row_image="MINIMAL", binlog_row_metadata="MINIMAL")
+    source = deploy(stele, db.name, {"url": db.url_as(db.name), "password": secret(stele, db.name, "hunter2")}, [TABLE])
+    wait_for_error(source, "binlog_format", "row_image", "row_metadata", "REPLICATION SLAVE", "REPLICATION CLIENT", "GRANT SELECT")
     set_global(binlog_format="ROW", binlog_row_image="FULL", binlog_row_metadata="FULL")
-    db.sql(
-        f"grant select on t to {user}; revoke insert on t from {user}; grant replication slave, replication client on *.* to {user}"
-    )
+    db.sql(f"grant select on t to {user}; revoke insert on t from {user}; grant replication slave, replication client on *.* to {user}")
     assert source.rows("t") == [{"id": 1, "p": 1, "j": [1]}]
     db.sql("delete from parent")
     misses_cascade = bool(source.rows("t"))
-    assert (
-        any("`fk`" in warning for warning in source.status()["warnings"])
-        == misses_cascade
-    )
+    assert any("`fk`" in warning for warning in source.status()["warnings"]) == misses_cascade
 
 
 @long
-def test_tls_verifies_the_server_and_presents_a_certificate(
-    stele, db, binary, tmp_path
-):
+def test_tls_verifies_the_server_and_presents_a_certificate(stele, db, binary, tmp_path):
     for folder in ["own", "other"]:
-        subprocess.run(
-            [binary, "certs", "create", "--dir", tmp_path / folder],
-            check=True,
-            capture_output=True,
-        )
+        subprocess.run([binary, "certs", "create", "--dir", tmp_path / folder], check=True, capture_output=True)
     user = f"{db.name}@'127.0.0.1'"
-    db.sql(
-        f"create table t (id int primary key); create user {user} require x509; grant all on *.* to {user}"
-    )
+    db.sql(f"create table t (id int primary key); create user {user} require x509; grant all on *.* to {user}")
     db.server.kill()
-    db.server.settings += [
-        f"ssl-ca={tmp_path}/own/ca.crt",
-        f"ssl-cert={tmp_path}/own/server.crt",
-        f"ssl-key={tmp_path}/own/server.key",
-    ]
+    db.server.settings += [f"ssl-ca={tmp_path}/own/ca.crt", f"ssl-cert={tmp_path}/own/server.crt", f"ssl-key={tmp_path}/own/server.key"]
     db.server.start()
 
     def connect(**files):
-        tls = {
-            name: secret(stele, path.replace("/", "_"), (tmp_path / path).read_text())
-            for name, path in files.items()
-        }
+        tls = {name: secret(stele, path.replace("/", "_"), (tmp_path / path).read_text()) for name, path in files.items()}
         return deploy(stele, db.name, {"url": db.url_as(db.name), "tls": tls}, [TABLE])
 
     wait_for_error(connect(ca="other/ca.crt"), "certificate")
@@ -116,34 +75,17 @@ def test_tls_verifies_the_server_and_presents_a_certificate(
 @long
 def test_chunks_cover_each_kind_of_key_once(stele, db):
     keys = [
-        (
-            "varchar(9) charset latin1 collate latin1_german2_ci",
-            "string",
-            "concat(elt(n % 5 + 1, 'a', 'B', 'ä', '''', ''), n % 7)",
-        ),
-        (
-            "varchar(9) collate utf8mb4_bin",
-            "string",
-            "concat(elt(n % 3 + 1, 'a', 'B', '😀'), n)",
-        ),
+        ("varchar(9) charset latin1 collate latin1_german2_ci", "string", "concat(elt(n % 5 + 1, 'a', 'B', 'ä', '''', ''), n % 7)"),
+        ("varchar(9) collate utf8mb4_bin", "string", "concat(elt(n % 3 + 1, 'a', 'B', '😀'), n)"),
         ("binary(16)", "bytes", "unhex(sha2(n, 256))"),
         ("datetime(6)", "timestamp", "'2026-01-01' + interval n microsecond"),
         ("decimal(30,2)", "decimal(30,2)", f"{10**25} + n / 100"),
         ("enum('z', 'a')", "string", "n % 2 + 1"),
-        *(
-            [("uuid", "uuid", "insert(uuid(), 25, 4, left(md5(n), 4))")]
-            if db.server.is_mariadb
-            else []
-        ),
+        *([("uuid", "uuid", "insert(uuid(), 25, 4, left(md5(n), 4))")] if db.server.is_mariadb else []),
     ]
     for at, (kind, _, value) in enumerate(keys):
-        db.sql(
-            f"create table t{at} (k {kind}, n int, primary key (k, n)); insert ignore into t{at} select {value}, n from {numbers(2)}"
-        )
-    tables = [
-        {"from": f"t{at}", "key": [{"k": stored}, {"n": "int64"}]}
-        for at, (_, stored, _) in enumerate(keys)
-    ]
+        db.sql(f"create table t{at} (k {kind}, n int, primary key (k, n)); insert ignore into t{at} select {value}, n from {numbers(2)}")
+    tables = [{"from": f"t{at}", "key": [{"k": stored}, {"n": "int64"}]} for at, (_, stored, _) in enumerate(keys)]
     source = deploy(stele, db.name, f"{db.url}?chunk_rows=17", tables)
     for table in tables:
         assert source.rows(table["from"], "n") == [{"n": n} for n in range(100)]
@@ -156,26 +98,10 @@ def test_a_snapshot_of_unsigned_keys_resumes_under_writes(cluster, db):
     db.sql("create table t (id bigint unsigned primary key, n int)")
     db.sql(f"insert into t select cast({first} as unsigned) + n, n from {numbers(4)}")
     table = {"from": "t", "key": [{"id": "decimal(20,0)"}]}
-    source = deploy(
-        cluster,
-        db.name,
-        f"{db.url}?chunk_rows=100",
-        [table],
-        runner="pod",
-        snapshot_parallelism=2,
-    )
-    changes = [
-        "update t set n = null",
-        f"update t set id = id + {rows}",
-        f"update t set id = id - {rows}",
-        "delete from t",
-    ]
+    source = deploy(cluster, db.name, f"{db.url}?chunk_rows=100", [table], runner="pod", snapshot_parallelism=2)
+    changes = ["update t set n = null", f"update t set id = id + {rows}", f"update t set id = id - {rows}", "delete from t"]
     with pod(cluster) as worker:
-        with workload.repeating(
-            lambda: db.sql(
-                f"{rng.choice(changes)} where id = {first + rng.randrange(rows)}"
-            )
-        ):
+        with workload.repeating(lambda: db.sql(f"{rng.choice(changes)} where id = {first + rng.randrange(rows)}")):
             source.wait_until("a chunk", lambda status: status["rows"])
             worker.kill()
             assert source.status()["state"] != "streaming"
@@ -187,22 +113,14 @@ def test_a_snapshot_of_unsigned_keys_resumes_under_writes(cluster, db):
 @long
 def test_readers_see_whole_transactions_from_the_snapshot_on(stele, db):
     rng = random.Random(workload.SEED)
-    db.sql(
-        f"create table t (id int primary key, n int); insert into t select n, 10 from {numbers(2)}"
-    )
+    db.sql(f"create table t (id int primary key, n int); insert into t select n, 10 from {numbers(2)}")
     transfer = "begin; update t set n = n - 3 where id = {}; update t set n = n + 3 where id = {}; commit"
-    with workload.repeating(
-        lambda: db.sql(transfer.format(*rng.sample(range(100), 2)))
-    ):
-        source = deploy(
-            stele, db.name, f"{db.url}?chunk_rows=10", [TABLE], snapshot_parallelism=1
-        )
+    with workload.repeating(lambda: db.sql(transfer.format(*rng.sample(range(100), 2)))):
+        source = deploy(stele, db.name, f"{db.url}?chunk_rows=10", [TABLE], snapshot_parallelism=1)
         source.wait_for_state("streaming")
         source.request("resnapshot")
         while source.status()["rows"] < 600:
-            assert stele.rest.sql(f"select sum(n) as total from {db.name}.t") == [
-                {"total": 1000}
-            ]
+            assert stele.rest.sql(f"select sum(n) as total from {db.name}.t") == [[1000]]
 
 
 class RandomChanges:
@@ -211,19 +129,9 @@ class RandomChanges:
 
     def step(self, rng):
         # Each step also leaves a row that no later one touches, so that a lost transaction stays visible.
-        body = ";".join(
-            [
-                *(self.statement(rng) for _ in range(rng.randint(1, 4))),
-                "insert into journal values ()",
-            ]
-        )
+        body = ";".join([*(self.statement(rng) for _ in range(rng.randint(1, 4))), "insert into journal values ()"])
         xa = f"xa start 'x'; {body}; xa end 'x'; xa prepare 'x'"
-        forms = {
-            f"begin; {body}; commit": 80,
-            f"{xa}; xa commit 'x'": 12,
-            f"{xa}; xa rollback 'x'": 6,
-            "flush binary logs": 1,
-        }
+        forms = {f"begin; {body}; commit": 80, f"{xa}; xa commit 'x'": 12, f"{xa}; xa rollback 'x'": 6, "flush binary logs": 1}
         self.db.sql(rng.choices([*forms, "truncate t"], [*forms.values(), 0.2])[0])
 
     @staticmethod
@@ -241,24 +149,12 @@ class RandomChanges:
         )
 
     def rows(self):
-        return [
-            self.db.sql(f"select * from {table} order by id")
-            for table in ["t", "journal"]
-        ]
+        return [self.db.sql(f"select * from {table} order by id") for table in ["t", "journal"]]
 
 
 @long
 def test_a_random_workload_with_kills(cluster, db):
-    db.sql(
-        "create table t (id int primary key, n int, v text); create table journal (id int auto_increment primary key)"
-    )
-    source = deploy(
-        cluster, db.name, db.url, [TABLE, TABLE | {"from": "journal"}], runner="pod"
-    )
-    workload.run_with_kills(
-        cluster,
-        source,
-        RandomChanges(db),
-        lambda: [source.rows("t"), source.rows("journal")],
-    )
+    db.sql("create table t (id int primary key, n int, v text); create table journal (id int auto_increment primary key)")
+    source = deploy(cluster, db.name, db.url, [TABLE, TABLE | {"from": "journal"}], runner="pod")
+    workload.run_with_kills(cluster, source, RandomChanges(db), lambda: [source.rows("t"), source.rows("journal")])
     assert source.status()["snapshots"] == 1

@@ -166,7 +166,12 @@ fn double(number: f64) -> String {
     match (number.abs(), number.fract() == 0.0) {
         (1e15.., true) | (..1e-15, false) => format!("{number:e}"),
         (_, true) => format!("{number}.0"),
-        (_, false) => number.to_string(),
+        (_, false) => {
+            // The server rounds a tie in the last digit to even. Rust does so only with an explicit precision.
+            let shortest = number.to_string();
+            let even = format!("{number:.*}", shortest.split_once('.').map_or(0, |(_, fraction)| fraction.len()));
+            if even.parse::<f64>() == Ok(number) { even } else { shortest }
+        }
     }
 }
 

@@ -32,12 +32,15 @@ struct Held {
     bytes: usize,
 }
 
+/// The index of a captured table, and its column definitions.
+type TableMap = (usize, Arc<[u8]>);
+
 struct Transaction {
     begin: Begin,
     xid: String,
     is_compressed: bool,
-    /// The index and column definitions for each table ID, or `None` for a table that is not captured.
-    maps: foldhash::HashMap<u64, Option<(usize, Arc<[u8]>)>>,
+    /// The map of each table ID, or `None` for a table that is not captured.
+    maps: foldhash::HashMap<u64, Option<TableMap>>,
     held: Held,
     /// The tables with rows that are not held: delivered ones, or for XA discarded ones.
     released: BTreeSet<usize>,
