@@ -13,9 +13,9 @@ use connector_api::{Change, Event, EventSender, Failure, Layout, Position, Resul
 use futures::TryStreamExt;
 use mongodb::Namespace;
 use mongodb::bson::raw::cstr;
-use mongodb::bson::{Document, RawDocumentBuf, Timestamp, doc};
+use mongodb::bson::{Bson, Document, RawBson, RawDocumentBuf, Timestamp, doc, rawdoc};
 
-const MAX_CHUNKS: u64 = 256;
+const MAX_CHUNKS: u64 = 255;
 const SAMPLES_PER_CHUNK: usize = 16;
 /// Larger ids are not used as bounds, because the catalog stores the chunks.
 const MAX_BOUND_BYTES: usize = 128;
@@ -44,6 +44,7 @@ impl RangeSnapshot {
         let pipeline = vec![
             doc! { "$sample": { "size": chunks as i64 * SAMPLES_PER_CHUNK as i64 } },
             doc! { "$group": { "_id": "$_id" } },
+            doc! { "$match": { "_id": { "$ne": Bson::MaxKey } } },
             doc! { "$sort": { "_id": 1 } },
         ];
         let ids = self.server.fetch(db, doc! { "aggregate": coll, "pipeline": pipeline, "allowDiskUse": true, "cursor": {} }).await?;
@@ -64,6 +65,12 @@ impl Snapshot for RangeSnapshot {
         for (at, bound) in bounds.iter().enumerate() {
             ranges[at].append(cstr!("max"), bound);
             ranges[at + 1].append(cstr!("min"), bound);
+        }
+        // A range never includes the id MaxKey, even without a `max`.
+        if !bounds.is_empty() {
+            let greatest = rawdoc! { "_id": RawBson::MaxKey };
+            ranges[bounds.len()].append(cstr!("max"), &greatest);
+            ranges.push(rawdoc! { "filter": greatest });
         }
         Ok(ranges.iter().map(|range| BASE64.encode(range.as_bytes())).collect())
     }
