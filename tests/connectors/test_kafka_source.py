@@ -5,7 +5,7 @@ import time
 
 import pytest
 from confluent_kafka import TopicPartition
-from confluent_kafka.admin import AclBinding, NewPartitions
+from confluent_kafka.admin import AclBinding, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions
 from harness.rest import wait_for
 from kit import kafka_server
 from kit.kafka_server import PASSWORD, USER, finish
@@ -114,8 +114,11 @@ def test_the_watermark_passes_silent_partitions_and_new_ones_are_read_whole(stel
 
 
 def test_a_partition_whose_end_was_compacted_away_catches_up(stele, kafka):
-    topic = kafka.create_topic(1, {"cleanup.policy": "compact", "delete.retention.ms": "0", "min.cleanable.dirty.ratio": "0"})
-    topic.send(*numbered(1), ("123456789", None))
+    topic = kafka.create_topic()
+    # Compaction drops a message without a key at once, and a tombstone only in a later pass.
+    topic.send(*numbered(1), (None, 123456789))
+    policy = ConfigEntry("cleanup.policy", "compact", incremental_operation=AlterConfigOpType.SET)
+    finish(kafka.admin.incremental_alter_configs([ConfigResource("topic", topic.name, incremental_configs=[policy])]))
     # A broker that finds an empty last segment makes it the active one, so the cleaner can take all messages.
     folder = kafka.folder / f"data/{topic.name}-0"
     kafka.kill()
@@ -172,6 +175,7 @@ def test_sasl_tls_and_acls(stele, kafka):
     for change, message in [({"tls": {}}, "certificate verify failed"), ({"password": wrong}, "Authentication failed"), ({}, "to Read")]:
         capture(stele, topic, connection=plain | change).wait_for_state("failing", message)
     allow("read")
+    pause(Connector(stele, topic.name))
     mutual = {"url": f"kafka://127.0.0.1:{kafka.ports['SSL']}", "tls": {"ca": ca, "cert": cert, "key": key}}
     for number, connection in enumerate([plain, plain | {"options": {"sasl_mechanism": "SCRAM-SHA-512"}}, mutual]):
         topic.send(*numbered(number))
