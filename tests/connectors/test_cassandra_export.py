@@ -7,7 +7,6 @@ from uuid import UUID
 
 import pytest
 from harness.rest import wait_for
-
 from kit import cassandra_server
 from kit import target_checks as checks
 from kit.daemon import certificates

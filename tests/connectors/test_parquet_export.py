@@ -8,9 +8,6 @@ from decimal import Decimal
 
 import pytest
 from harness.rest import wait_for
-from pyarrow import parquet
-from support import servers
-
 from kit import sources
 from kit import target_checks as checks
 from kit.daemon import certificates
@@ -32,6 +29,8 @@ from kit.parquet_stores import (
     read_with_pandas,
 )
 from kit.workload import SEED, repeating, wait_for_progress
+from pyarrow import parquet
+from support import servers
 
 
 @pytest.fixture(scope="module")

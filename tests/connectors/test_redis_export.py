@@ -2,13 +2,12 @@
 
 import pytest
 from harness.rest import wait_for
-from support import docs
-
 from kit import target_checks as checks
 from kit.daemon import certificates
 from kit.exports import Exported, check_lifecycle, numbered, run_with_kills
 from kit.redis_server import RedisServer
 from kit.sources import secret
+from support import docs
 
 
 @pytest.fixture(scope="module")
@@ -59,7 +58,7 @@ def test_the_documented_user_logs_in_over_tls(stele, redis, tmp_path):
     redis.client.execute_command(*command.replace("totals", "rlogin").split())
     url, password = (f"redis://stele@127.0.0.1:{redis.tls_port}", secret(stele, "redis", "PASSWORD"))
     target = checks.Login(redis, url=url, password=password, tls=checks.mutual_tls(stele, redis.folder))
-    checks.check_login(stele, tmp_path, target, "rlogin", "authentication")
+    checks.check_login(stele, tmp_path, target, "rlogin", "WRONGPASS")
 
 
 @pytest.mark.long

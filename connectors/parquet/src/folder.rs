@@ -5,13 +5,14 @@
 
 use crate::manifest::{DataFile, FORMAT, Manifest};
 use bytes::Bytes;
-use common::store::{Creation, SharedStore, create_if_absent, delete_objects, failed, get_opt, nonce};
+use common::store::{Creation, SharedStore, create_if_absent, delete_objects, get_opt, nonce};
 use connector_api::export::fenced;
 use connector_api::{Failure, Result};
 use futures::TryStreamExt;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 use std::collections::HashSet;
+use std::error::Error;
 
 const MANIFESTS: &str = "manifests";
 const DATA: &str = "data";
@@ -133,7 +134,16 @@ impl Folder {
     async fn list(&self, folder: &str) -> Result<Vec<Path>> {
         let folder = Path::from(folder);
         let paths = self.store.list(Some(&folder)).map_ok(|object| object.location).try_collect().await;
-        paths.map_err(|e| failed("list", &folder, &e).into())
+        paths.map_err(|e| failed("list", &folder, &e))
+    }
+}
+
+/// Adds the innermost cause, such as an untrusted certificate, which the HTTP client's message omits.
+fn failed(verb: &str, path: &Path, error: &object_store::Error) -> Failure {
+    let message = common::store::failed(verb, path, error).message;
+    match std::iter::successors(error.source(), |&cause| cause.source()).last().map(ToString::to_string) {
+        Some(cause) if !message.contains(&cause) => Failure::transient(cause).context(message),
+        _ => Failure::transient(message),
     }
 }
 
