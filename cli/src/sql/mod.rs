@@ -53,7 +53,7 @@ pub async fn run(args: SqlArgs) -> Result<ExitCode> {
     let format = args.format.or_else(|| Format::of_file(args.output.as_deref()?)).unwrap_or(Format::Table);
     ensure!(!args.escape_formulas || format == Format::Csv, "--escape-formulas applies to CSV only: add --format csv");
     let output = Output { format, escape_formulas: args.escape_formulas, sql_version: args.sql_version, timing: true, expanded: false };
-    let (query, client) = (args.text()?, Client::new(&args.url.url)?);
+    let (query, client) = (args.text()?.map(|text| text.trim_start_matches('\u{feff}').to_owned()), Client::new(&args.url.url)?);
     match (query, &args.output) {
         (Some(query), Some(path)) => output.save(&client, &query, path).await?,
         (Some(query), None) => output.print(&client, &query).await?,

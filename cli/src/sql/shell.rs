@@ -161,7 +161,7 @@ impl Shell {
 
     async fn run_file(&self, path: &str) -> Result<()> {
         let text = std::fs::read_to_string(path).with_context(|| format!("cannot read '{path}'"))?;
-        let found = split(&text);
+        let found = split(text.trim_start_matches('\u{feff}'));
         for (number, statement) in (1..).zip(found.complete.into_iter().chain([found.rest]).filter(|text| !text.is_empty())) {
             self.query(statement).await.with_context(|| format!("statement {number} of '{path}'"))?;
         }

@@ -19,6 +19,8 @@ pub(crate) enum Status {
 #[derive(Default)]
 pub(crate) struct Transaction {
     pub status: Status,
+    /// The value of `now()` in microseconds, from `BEGIN` or the first query.
+    pub start: Option<i64>,
     pub writes: PendingWrites,
     /// Rows that have left `writes` for the cluster, and that a rollback therefore cannot undo.
     pub sent: usize,

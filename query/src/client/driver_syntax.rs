@@ -7,8 +7,8 @@ use super::columns::{item_name, normalized};
 use super::types::Scalar;
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast::{
-    ArrayElemTypeDef, BinaryOperator, CastKind, DataType, Expr, Ident, ObjectName, OrderByKind, Query, SelectItem, SetExpr, TableFactor,
-    Value, ValueWithSpan, VisitMut, VisitorMut,
+    ArrayElemTypeDef, BinaryOperator, CastKind, DataType, Expr, Ident, ObjectName, OrderByKind, Query, SelectItem, SetExpr, TableAlias,
+    TableAliasColumnDef, TableFactor, Value, ValueWithSpan, VisitMut, VisitorMut,
 };
 use datafusion::sql::sqlparser::parser::Parser;
 use pgsql::{SqlVersion, WarehouseDialect};
@@ -34,8 +34,13 @@ impl VisitorMut for Rewriter<'_> {
     }
 
     fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Infallible> {
-        if let TableFactor::Derived { subquery, .. } = table {
-            alias_items(&mut subquery.body, &|_| true);
+        match table {
+            TableFactor::Derived { subquery, .. } => alias_items(&mut subquery.body, &|_| true),
+            TableFactor::UNNEST { alias, array_exprs, .. } if alias.is_none() => *alias = Some(unnest_alias(array_exprs.len())),
+            TableFactor::Function { name, args, alias, .. } if alias.is_none() && name.to_string().eq_ignore_ascii_case("unnest") => {
+                *alias = Some(unnest_alias(args.len()));
+            }
+            _ => {}
         }
         ControlFlow::Continue(())
     }
@@ -73,6 +78,12 @@ impl VisitorMut for Rewriter<'_> {
         }
         ControlFlow::Continue(())
     }
+}
+
+/// PostgreSQL calls every column `unnest`, but the planner needs distinct names.
+fn unnest_alias(arrays: usize) -> TableAlias {
+    let column = |number| TableAliasColumnDef::from_name(if number == 1 { "unnest".to_owned() } else { format!("unnest_{number}") });
+    TableAlias { explicit: true, name: Ident::new("unnest"), columns: (1..=arrays).map(column).collect(), at: None }
 }
 
 fn string(expr: &Expr) -> Option<&str> {

@@ -4,6 +4,7 @@
 //! - `binding` replaces parameters by literals before planning, so a statement gets the plan that it would get with literals.
 //! - `driver_syntax` and `untyped` adapt what drivers generate to the planner.
 //! - `inference` finds the types of parameters.
+//! - `time_zone` applies the session's time zone to a plan.
 //! - `columns` gives result columns the names and types that PostgreSQL gives them.
 //! - `statement` has the entry points. They plan user SQL, so they belong in a query worker.
 
@@ -13,6 +14,7 @@ mod driver_syntax;
 mod inference;
 mod options;
 mod statement;
+mod time_zone;
 mod types;
 mod untyped;
 

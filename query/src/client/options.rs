@@ -34,6 +34,8 @@ pub struct PostgresOptions {
     pub search_path: Vec<String>,
     /// A name that `AT TIME ZONE` accepts.
     pub time_zone: String,
+    /// The value of `now()` in microseconds. Without it, that is the start of the statement.
+    pub transaction_start: Option<i64>,
     /// The versions that a transaction has pinned. If present, the result reports those of other tables: see [`pins_of`].
     pub pins: Option<Pins>,
     /// For a description: the types that the client has declared for the first parameters.

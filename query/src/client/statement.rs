@@ -5,7 +5,7 @@ use super::inference::Inference;
 use super::options::{Argument, Constant, PINS_KEY, PostgresOptions, StatementOptions};
 use super::types::{PgType, Scalar};
 use super::untyped::UntypedOperands;
-use super::{binding, driver_syntax};
+use super::{binding, driver_syntax, time_zone};
 use crate::distributed::{self, Tasks, set_tasks};
 use crate::error::from_datafusion;
 use crate::session::{Sql, plan_read};
@@ -130,6 +130,9 @@ impl<'a> Planner<'a> {
         if let Some(tasks) = Tasks::from_hint(sql)? {
             set_tasks(&mut session, tasks);
         }
+        if let Some(start) = postgres.and_then(|postgres| postgres.transaction_start) {
+            session.execution_props_mut().query_execution_start_time = chrono::DateTime::from_timestamp_micros(start);
+        }
         let mut values = engine.session_values();
         if let Some(PostgresOptions { user, database, search_path, .. }) = postgres {
             session.register_expr_planner(Arc::new(UntypedOperands)).map_err(|e| from_datafusion(&e))?;
@@ -155,7 +158,7 @@ impl<'a> Planner<'a> {
         })?;
         let plan = plan_read(&self.session, statement).await?;
         let Some(postgres) = self.postgres else { return Ok((plan, labels)) };
-        Ok((pgsql::client::localize(plan, &postgres.time_zone).map_err(|e| from_datafusion(&e))?, labels))
+        Ok((time_zone::apply(plan, &postgres.time_zone, &self.session).map_err(|e| from_datafusion(&e))?, labels))
     }
 
     /// A statement that does not plan with placeholders keeps unknown types. [`Self::describe`] reports its error.

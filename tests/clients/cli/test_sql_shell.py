@@ -124,7 +124,7 @@ def test_backslash_commands(shell, tmp_path):
     shell.enter("\\x")
     assert "planet      Neptune\nmoon_count  16\n(1 row)" in shell.enter("select planet, moon_count from sky.planets;")
     shell.enter("\\format csv")
-    (tmp_path / "two.sql").write_text("select 1 as a, 2 as b;\nselect 3 as c")
+    (tmp_path / "two.sql").write_text("select 1 as a, 2 as b;\nselect 3 as c", encoding="utf-8-sig")
     assert "a,b\n1,2\nc\n3\n" in shell.enter(f"\\i {tmp_path}/two.sql")
 
 

@@ -151,3 +151,16 @@ def test_bad_input(adbc: Any) -> None:
     ]:
         with pytest.raises(Error, match=table):
             ingest(adbc, table, pa.table({"n": [1]}), mode)
+
+
+def test_failed_replace_keeps_the_old_rows(adbc: Any) -> None:
+    name, key = "flight_in.replaced", {"stele.key": "id"}
+    good = pa.table({"id": range(1000), "s": ["x" * 3000] * 1000}, metadata=key)
+    bad = pa.table({"id": [None, 1], "s": ["a", "b"]}, metadata=key)
+    long_key = pa.table({"id": ["x" * 100_000]}, metadata=key)
+    ingest(adbc, name, pa.table({"n": [7]}))
+    for data in [bad, pa.concat_tables([good, bad]), long_key]:
+        with pytest.raises(Error, match=r"not replaced.*row"):
+            ingest(adbc, name, data, "replace")
+        assert stored(adbc, name) == {"n": [7]}
+    assert ingest(adbc, name, good, "replace") == 1000

@@ -6,8 +6,8 @@ use crate::decode::{Decoder, IpcData, corrupt, guarded};
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
 use arrow::ipc::writer::StreamWriter;
-use axum::body::Body;
 use common::Result;
+use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
 use gateway::frontend::offload;
 use std::mem::take;
@@ -36,7 +36,7 @@ impl Input {
         self.decoder.schema()
     }
 
-    pub fn into_body(self, row_ids: Option<RowIds>) -> Result<Body> {
+    pub fn into_stream(self, row_ids: Option<RowIds>) -> Result<BoxStream<'static, Result<Vec<u8>>>> {
         let schema = if row_ids.is_some() { with_row_id(&*self.schema()?) } else { self.schema()? };
         let mut writer = guarded(|| StreamWriter::try_new(Vec::new(), &schema).map_err(corrupt))?;
         let (head, mut row_ids) = (take(writer.get_mut()), row_ids);
@@ -50,7 +50,7 @@ impl Input {
                 Ok(take(writer.get_mut()))
             })
         });
-        Ok(Body::from_stream(stream::iter([Ok(head)]).chain(slices)))
+        Ok(stream::iter([Ok(head)]).chain(slices).boxed())
     }
 
     async fn next_slice(mut self) -> Result<Option<(RecordBatch, Self)>> {

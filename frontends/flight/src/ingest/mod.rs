@@ -2,18 +2,21 @@
 //!
 //! - `input` reads the batches, and turns them into an Arrow IPC stream.
 //! - `spec` makes the spec of a new table. `row_ids` generates the key of a table that was created without one.
+//! - `staging` checks the rows of a replacement before the old table is dropped.
 
 mod input;
 mod row_ids;
 mod spec;
+mod staging;
 
 use crate::call::{Call, Messages, refuse_transaction};
 use crate::decode::IpcData;
 use crate::tables;
 use access::Right;
-use arrow::datatypes::Schema;
 use arrow_flight::sql::{CommandStatementIngest, TableExistsOption, TableNotExistOption};
+use axum::body::Body;
 use cluster_client::rows::json::WriteMode;
+use common::schema::TableSpec;
 use common::{Error, Result};
 use gateway::frontend::{Frontend, audit_object, use_tables, writable_table};
 use input::Input;
@@ -30,11 +33,10 @@ pub async fn run(call: &Call, command: &CommandStatementIngest, first: IpcData, 
     call.frontend.caller().require_on(Right::Write, &name)?;
     use_tables([name.as_str()])?;
     let input = Input::open(&first, messages).await?;
-    let schema = input.schema()?;
-    prepare_table(call, command, &name, &schema).await?;
+    let body = prepare_table(call, command, &name, input).await?;
     // Such a request could not be repeated if it left its table behind.
     let is_exclusive = command.table_definition_options.unwrap_or_default().if_exists() == TableExistsOption::Fail;
-    match load(&call.frontend, &name, input).await {
+    match load(&call.frontend, &name, body).await {
         Err(e) if is_exclusive && tables::drop(call, &name).await.is_ok() => Err(e.context("the new table was dropped again")),
         outcome => outcome,
     }
@@ -51,31 +53,42 @@ fn check_options(command: &CommandStatementIngest) -> Result<()> {
     }
 }
 
-/// Creates or replaces the table, if the command asks for that.
-async fn prepare_table(call: &Call, command: &CommandStatementIngest, name: &str, schema: &Schema) -> Result<()> {
+/// Creates or replaces the table, if the command asks for that. Returns the rows for it.
+async fn prepare_table(call: &Call, command: &CommandStatementIngest, name: &str, input: Input) -> Result<Body> {
     let (cluster, options) = (call.frontend.cluster(), command.table_definition_options.unwrap_or_default());
     cluster.refresh_catalog().await;
     let exists = cluster.catalog().table(name).is_some();
+    let schema = input.schema()?;
+    let rows_for = |spec: &TableSpec| input.into_stream(RowIds::for_table(spec, cluster.clock().now()));
     match (exists, options.if_exists(), options.if_not_exist()) {
-        (true, TableExistsOption::Append, _) => return Ok(()),
+        (true, TableExistsOption::Append, _) => {
+            let table = writable_table(cluster, name).await?;
+            return rows_for(&table.spec).map(Body::from_stream);
+        }
         (true, TableExistsOption::Replace, _) | (false, _, TableNotExistOption::Create) => {}
         (true, ..) => return Err(Error::already_exists(format!("table '{name}' already exists: use the mode append or replace"))),
         (false, ..) => return Err(Error::not_found(format!("there is no table '{name}': use the mode create or create_append"))),
     }
-    let mut spec = spec::of(name, schema, command.options.get(KEY_OPTION))?;
+    let mut spec = spec::of(name, &schema, command.options.get(KEY_OPTION))?;
     if options.if_exists() != TableExistsOption::Append {
         // The master accepts the same spec twice. With this text, only one of two concurrent requests gets the table.
         spec.description = Some(format!("Created through Flight SQL at {}", cluster.clock().now().to_rfc3339()));
     }
-    if exists {
+    let rows = rows_for(&spec)?;
+    let body = if exists {
+        call.frontend.caller().require_on(Right::Deploy, name)?;
+        let staged = staging::stage(rows, spec.clone()).await.map_err(|e| e.context("the table was not replaced"))?;
         tables::drop(call, name).await?;
-    }
-    tables::create(call, &spec).await
+        staged
+    } else {
+        Body::from_stream(rows)
+    };
+    tables::create(call, &spec).await?;
+    Ok(body)
 }
 
-async fn load(frontend: &Frontend, name: &str, input: Input) -> Result<u64> {
+async fn load(frontend: &Frontend, name: &str, body: Body) -> Result<u64> {
     let table = writable_table(frontend.cluster(), name).await?;
-    let body = input.into_body(RowIds::for_table(&table.spec, frontend.cluster().clock().now()))?;
     let done = frontend.in_bulk(&table, frontend.ingest(table.clone(), WriteMode::Merge, &[("format", "arrow")], body)).await?;
     let Some(first) = done.errors.first() else { return Ok(done.rows) };
     Err(Error::invalid(format!("row {}: {}; {} rows were rejected, and {} were stored", first.line, first.error, done.failed, done.rows)))

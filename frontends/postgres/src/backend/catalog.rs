@@ -23,8 +23,14 @@ impl Drop for StopOnDrop {
 }
 
 impl Backend {
-    pub(crate) async fn query_catalog(&self, statement: Arc<Statement>, parameters: Vec<Parameter>, settings: &Values) -> Result<Output> {
-        let (stop, now_micros) = (StopOnDrop(Arc::default()), self.frontend.cluster().clock().now().0);
+    pub(crate) async fn query_catalog(
+        &self,
+        statement: Arc<Statement>,
+        parameters: Vec<Parameter>,
+        settings: &Values,
+        now_micros: i64,
+    ) -> Result<Output> {
+        let stop = StopOnDrop(Arc::default());
         let session = Session { backend_pid: self.cancel.key.pid, now_micros, settings: settings.all(), cancelled: stop.0.clone() };
         let (catalogs, user, database) = (self.catalogs.clone(), self.user.clone(), self.database.clone());
         let work = async {

@@ -46,8 +46,11 @@ impl Backend {
         settings: &Values,
         arguments: Vec<Argument>,
         pins: Option<Pins>,
+        now_micros: i64,
     ) -> Result<(ResultStream, RequestPermit)> {
-        let options = StatementOptions { postgres: Some(PostgresOptions { arguments, pins, ..self.options(settings)? }) };
+        let options = StatementOptions {
+            postgres: Some(PostgresOptions { arguments, pins, transaction_start: Some(now_micros), ..self.options(settings)? }),
+        };
         Ok(Box::pin(self.client.guard(Action::Query, self.frontend.run(&self.statement(sql, &options), Vec::new()))).await?)
     }
 

@@ -2,11 +2,12 @@
 //!
 //! A CSV library would not tell a quoted empty field, which is empty text, from an unquoted one, which is null.
 
-use super::format::{BINARY_HEADER, END_MARKER, Format, Kind};
+use super::format::{BINARY_HEADER, END_MARKER, Format, Header, Kind};
 use crate::error::{PgError, Result, state};
 use crate::escape::unescape;
 use crate::limits::MAX_MESSAGE_BYTES;
 use bytes::{Buf, BytesMut};
+use std::ops::Range;
 
 /// The fields of one row. `None` is null.
 pub(crate) type Fields = Vec<Option<Vec<u8>>>;
@@ -20,6 +21,8 @@ pub(crate) struct Reader<'a> {
     /// The positions of the delimiters among them.
     delimiters: Vec<usize>,
     is_in_quotes: bool,
+    /// The last byte of the first line: `\n`, or a bare `\r`. All lines must end alike.
+    terminator: Option<u8>,
     awaits_binary_header: bool,
     /// Whether the data has had its end marker.
     has_ended: bool,
@@ -32,7 +35,17 @@ fn malformed(message: &str) -> PgError {
 impl<'a> Reader<'a> {
     pub(crate) fn new(format: &'a Format, columns: &'a [String]) -> Self {
         let (buffer, delimiters, awaits_binary_header) = (BytesMut::new(), Vec::new(), format.kind == Kind::Binary);
-        Self { format, columns, buffer, scanned: 0, delimiters, is_in_quotes: false, awaits_binary_header, has_ended: false }
+        Self {
+            format,
+            columns,
+            buffer,
+            scanned: 0,
+            delimiters,
+            is_in_quotes: false,
+            terminator: None,
+            awaits_binary_header,
+            has_ended: false,
+        }
     }
 
     /// Adds input. All complete rows must have been taken.
@@ -46,13 +59,13 @@ impl<'a> Reader<'a> {
 
     /// The next complete row. `is_last` says that no more input follows.
     pub(crate) fn next_row(&mut self, is_last: bool) -> Result<Option<Fields>> {
-        if is_last && self.format.kind != Kind::Binary && self.buffer.last().is_some_and(|byte| *byte != b'\n') {
-            self.buffer.extend_from_slice(b"\n");
+        if is_last && self.format.kind != Kind::Binary && self.buffer.last().is_some_and(|byte| !b"\r\n".contains(byte)) {
+            self.buffer.extend_from_slice(&[self.terminator.unwrap_or(b'\n')]);
         }
         let row = match self.format.kind {
             _ if self.has_ended => None,
             Kind::Binary => self.binary_row()?,
-            Kind::Text | Kind::Csv => self.line_end()?.and_then(|end| self.take_line(end)),
+            Kind::Text | Kind::Csv => self.line_end(is_last)?.and_then(|end| self.take_line(end)),
         };
         match (row, self.buffer.is_empty()) {
             (None, false) if self.has_ended => Err(malformed("data follows the end-of-data marker")),
@@ -62,7 +75,9 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn line_end(&mut self) -> Result<Option<usize>> {
+    /// The position of the next line break.
+    fn line_end(&mut self, is_last: bool) -> Result<Option<Range<usize>>> {
+        let is_skipped_header = self.format.header == Header::Present && self.terminator.is_none();
         let (format, is_csv) = (self.format, self.format.kind == Kind::Csv);
         while let Some(&byte) = self.buffer.get(self.scanned) {
             let is_escape = if is_csv { self.is_in_quotes && byte == format.escape() && byte != format.quote } else { byte == b'\\' };
@@ -70,8 +85,10 @@ impl<'a> Reader<'a> {
                 _ if is_escape => self.scanned += 1,
                 _ if is_csv && byte == format.quote => self.is_in_quotes = !self.is_in_quotes,
                 _ if self.is_in_quotes => {}
-                b'\n' => return Ok(Some(std::mem::take(&mut self.scanned))),
-                _ if byte != format.delimiter => {}
+                // The next chunk may start with a line feed.
+                b'\r' if self.scanned + 1 == self.buffer.len() && !is_last => break,
+                b'\r' | b'\n' => return self.line_break().map(Some),
+                _ if byte != format.delimiter || is_skipped_header => {}
                 _ if self.delimiters.len() + 1 >= self.columns.len() => return Err(malformed("extra data after last expected column")),
                 _ => self.delimiters.push(self.scanned),
             }
@@ -80,8 +97,20 @@ impl<'a> Reader<'a> {
         Ok(None)
     }
 
-    fn take_line(&mut self, end: usize) -> Option<Fields> {
-        let line = self.buffer[..end].strip_suffix(b"\r").unwrap_or(&self.buffer[..end]);
+    fn line_break(&mut self) -> Result<Range<usize>> {
+        let start = std::mem::take(&mut self.scanned);
+        let end = start + if self.buffer[start..].starts_with(b"\r\n") { 2 } else { 1 };
+        let last = self.buffer[end - 1];
+        if *self.terminator.get_or_insert(last) != last {
+            let found = if last == b'\r' { "carriage return" } else { "newline" };
+            let remedy = if self.format.kind == Kind::Csv { "quote the field" } else { "write it as \\r or \\n" };
+            return Err(malformed(&format!("{found} found in data, but the first line ends differently: {remedy}")));
+        }
+        Ok(start..end)
+    }
+
+    fn take_line(&mut self, line_break: Range<usize>) -> Option<Fields> {
+        let line = &self.buffer[..line_break.start];
         self.has_ended = line == END_MARKER;
         let (mut fields, mut start) = (Vec::with_capacity(self.columns.len()), 0);
         for (end, column) in self.delimiters.iter().copied().chain([line.len()]).zip(self.columns) {
@@ -89,7 +118,7 @@ impl<'a> Reader<'a> {
             start = end + 1;
         }
         self.delimiters.clear();
-        self.buffer.advance(end + 1);
+        self.buffer.advance(line_break.end);
         (!self.has_ended).then_some(fields)
     }
 

@@ -53,6 +53,7 @@ impl Session<'_> {
         }
         self.check_reversible()?;
         self.check_atomic()?;
+        self.transaction_start();
         self.transaction.status = Status::Block;
         self.settings.fix_transaction_modes(&self.settings.current.clone())?;
         self.assign(modes)
@@ -75,6 +76,7 @@ impl Session<'_> {
         self.end_transaction(commits);
         if chains {
             self.transaction.status = Status::Block;
+            self.transaction_start();
             self.settings.fix_transaction_modes(&modes)?;
         }
         Ok(if commits { "COMMIT" } else { "ROLLBACK" })

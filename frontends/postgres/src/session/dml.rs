@@ -10,7 +10,7 @@ use crate::write::Target;
 use bytes::Bytes;
 use common::row::{Mutation, RowMutation};
 use pgsql::client::SessionZone;
-use query::client::PgType;
+use query::client::{PgType, Scalar};
 use std::collections::BTreeSet;
 
 impl Session<'_> {
@@ -122,6 +122,11 @@ fn choices(target: &Target, column: usize, part: &Equality, value: Datum, zone: 
         Datum::Array(elements) if part.is_any => elements,
         value => vec![value],
     };
+    if target.wire_type(column) == PgType::from(Scalar::Text) && choices.iter().any(|value| !matches!(value, Datum::Text(_) | Datum::Null))
+    {
+        let message = format!("column \"{}\" is text, and cannot be compared with another type: put the value in quotes", part.column);
+        return Err(PgError::new(state::UNDEFINED_FUNCTION, message));
+    }
     choices.retain(|value| (part.matches_null || *value != Datum::Null) && target.can_equal(column, value, zone));
     Ok(choices)
 }

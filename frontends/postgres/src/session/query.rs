@@ -28,7 +28,8 @@ impl Session<'_> {
                 }
             }
             (Engine::Catalog(query), Some(columns)) => {
-                let query = Box::pin(self.backend.query_catalog(query.clone(), arguments.encoded.clone(), &self.settings.current));
+                let now = self.transaction_start();
+                let query = Box::pin(self.backend.query_catalog(query.clone(), arguments.encoded.clone(), &self.settings.current, now));
                 let output = self.wire.while_connected(query).await?;
                 for change in output.changed_settings {
                     self.settings.set(&change.name, Some(&change.value), change.is_local)?;
@@ -65,13 +66,15 @@ impl Session<'_> {
         if self.is_repeatable() && self.transaction.pins.is_none() {
             self.transaction.pins = Some(self.backend.pin_tables().await?);
         }
+        let now = self.transaction_start();
         loop {
             let written = self.transaction.writes.tables();
             let mut pins = self.transaction.pins.clone();
             if !written.is_empty() {
                 pins.get_or_insert_default().retain(|(table, _)| !written.contains(table));
             }
-            let stream = self.wire.while_connected(self.backend.run(sql, &self.settings.current, arguments.for_worker(), pins)).await?;
+            let stream =
+                self.wire.while_connected(self.backend.run(sql, &self.settings.current, arguments.for_worker(), pins, now)).await?;
             let schema = stream.0.schema();
             let read = pins_of(&schema);
             if !read.iter().any(|(table, _)| written.contains(table)) {

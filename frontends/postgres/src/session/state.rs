@@ -30,6 +30,11 @@ impl<'a> Session<'a> {
         Self { wire, backend, settings, reported: None, transaction, statements, portals }
     }
 
+    /// The start of the transaction in microseconds. The first call fixes it.
+    pub(super) fn transaction_start(&mut self) -> i64 {
+        *self.transaction.start.get_or_insert_with(|| self.backend.frontend.cluster().clock().now().0)
+    }
+
     pub(super) fn statement(&self, name: &str) -> Result<Arc<Statement>> {
         let missing = || PgError::new(state::INVALID_SQL_STATEMENT_NAME, format!("prepared statement \"{}\" does not exist", shown(name)));
         self.statements.get(name).cloned().ok_or_else(missing)

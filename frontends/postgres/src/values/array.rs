@@ -8,6 +8,13 @@ pub(super) fn split(text: &str) -> Option<Vec<Option<String>>> {
     common::value::pg_array::split(text, MAX_VALUES)
 }
 
+/// An element, in quotes if it needs them.
+pub(super) fn quoted(element: &str) -> String {
+    let mut out = BytesMut::from(element);
+    quote_element(&mut out, 0);
+    String::from_utf8_lossy(&out).into_owned()
+}
+
 /// Quotes the element that starts at `start` and ends the buffer, if it needs quotes.
 pub(super) fn quote_element(out: &mut BytesMut, start: usize) {
     let element = &out[start..];

@@ -74,8 +74,8 @@ impl Datum {
             Self::Instant(micros) => zone.instant_text(*micros),
             Self::Interval(interval) => client::interval_text(*interval),
             Self::Array(elements) => {
-                let quoted = |text: String| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
-                let elements: Vec<_> = elements.iter().map(|element| element.text(zone).map_or_else(|| "NULL".into(), quoted)).collect();
+                let elements: Vec<_> =
+                    elements.iter().map(|element| element.text(zone).map_or_else(|| "NULL".into(), |text| array::quoted(&text))).collect();
                 format!("{{{}}}", elements.join(","))
             }
         })
@@ -143,8 +143,8 @@ fn parse_integer(ty: PgType, text: &str) -> Result<i64> {
 
 pub(crate) fn parse_bool(text: &str) -> Option<bool> {
     match text.trim_ascii().to_ascii_lowercase().as_str() {
-        "t" | "true" | "y" | "yes" | "on" | "1" => Some(true),
-        "f" | "false" | "n" | "no" | "off" | "0" => Some(false),
+        "t" | "tr" | "tru" | "true" | "y" | "ye" | "yes" | "on" | "1" => Some(true),
+        "f" | "fa" | "fal" | "fals" | "false" | "n" | "no" | "of" | "off" | "0" => Some(false),
         _ => None,
     }
 }
