@@ -104,7 +104,7 @@ async fn a_conditional_write_whose_tablet_was_split_before_its_answer_came_is_de
     let setup = setup().await;
     setup.fake.state.lock().faults = vec![Fault::LostAndSplit];
     let check = CheckAndMutate { key: "d".into(), predicate: Predicate::All(vec![]), then: set("d", "1").mutations, otherwise: vec![] };
-    let answer = super::conditional::write(&setup.cluster, &setup.table, &Conditional::Check(check)).await.unwrap();
+    let answer = super::conditional::write(&setup.cluster, &setup.table, &Conditional::Check(check), [1; 16]).await.unwrap();
     assert_eq!(answer.seq, Some(1), "its new tablet knows of it");
 }
 
