@@ -128,7 +128,8 @@ def test_a_sharded_collection(stele):
         source = capture(stele, db, f"{db.url}?chunk_rows=50")
         assert "several shards" in source.catch_up()["warnings"][0]
         t.update_many({}, {"$inc": {"v": 1}})
-        for n in range(20):
+        # These move documents between the shards. For a few, the insert event comes before the delete event.
+        for n in range(100):
             t.update_one({"k": n}, {"$set": {"k": n + 1000}})
         with paused(source):
             t.delete_many({"v": {"$gt": 150}})

@@ -28,7 +28,7 @@ pub(crate) async fn run(server: &Server, request: StreamRequest, events: &mut Ev
             }
             progress.commit(before(time), events).await;
             progress.open = Some(time);
-            if let Some(event) = decoder.decode(event, time)? {
+            if let Some(event) = decoder.decode(event, time).await? {
                 events.send(event).await;
             }
         }
