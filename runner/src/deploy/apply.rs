@@ -1,7 +1,7 @@
 //! Plan and apply: compiles the files of a project, plans the changes against the catalog, and submits them to the master.
 
 use super::access_policy::PolicyPlan;
-use super::connectors::{ConnectorChange, ConnectorPlan, captured_tables};
+use super::connectors::{ConnectorChange, ConnectorPlan, captured_schemas};
 use super::cost_estimate::estimate;
 use super::rights::DeployRights;
 use super::seeds::{self, SeedFinding};
@@ -324,9 +324,9 @@ impl Planned {
 async fn planned(cluster: &Arc<Cluster>, sql: &Arc<Sql>, options: &ApplyOptions) -> Result<Planned> {
     const MAX_ATTEMPTS: usize = 5;
     for _ in 0..MAX_ATTEMPTS {
-        let before = captured_tables(&cluster.catalog());
+        let before = captured_schemas(&cluster.catalog());
         let planned = plan_once(cluster, sql, options).await;
-        if captured_tables(&cluster.catalog()) == before {
+        if captured_schemas(&cluster.catalog()) == before {
             return planned;
         }
     }

@@ -158,7 +158,7 @@ impl ConnectorPlan {
     }
 }
 
-/// The tables that sources write.
-pub(super) fn captured_tables(catalog: &Catalog) -> Vec<Arc<Table>> {
+/// The present schemas of all tables that sources write.
+pub(super) fn captured_schemas(catalog: &Catalog) -> Vec<Arc<Table>> {
     catalog.tables.iter().filter(|table| Owner::of(catalog, &table.name).is_some()).cloned().collect()
 }
