@@ -57,7 +57,12 @@ pub(super) async fn list(cluster: &Arc<Cluster>, scope: &Scope, leftovers: &Left
     all.push(entry("telemetry", "heat map", "sampled row keys", now.after(HEAT_MAP_RETENTION)));
     let run_retention = catalog.table(RUNS_TABLE).and_then(|runs| runs.max_age()).filter(|_| !scope.derived.is_empty());
     all.extend(run_retention.map(|kept| entry("run_errors", RUNS_TABLE, "values quoted by the errors of failed runs", now.after(kept))));
-    all.push(entry("external", "outside Stele", "bucket versions, removed exports, and errors in process logs", "their own retention ends"));
+    all.push(entry(
+        "external",
+        "outside Stele",
+        "bucket versions, removed exports, and errors in process logs",
+        "their own retention ends",
+    ));
     Ok(capped(all))
 }
 
