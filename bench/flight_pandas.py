@@ -18,10 +18,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-sys.path += [
-    str(Path(__file__).resolve().parents[1] / "tests" / folder)
-    for folder in ("clients", "console", "sql")
-]
+sys.path += [str(Path(__file__).resolve().parents[1] / "tests" / folder) for folder in ("clients", "console", "sql")]
 
 import numpy as np
 import pandas as pd
@@ -40,13 +37,8 @@ def make_table(rows: int) -> pa.Table:
     rng = np.random.default_rng(1)
     columns = {
         "id": np.arange(rows),
-        "at": pa.array(
-            1_767_225_600_000_000 + rng.integers(10**13, size=rows),
-            pa.timestamp("us", "UTC"),
-        ),
-        "kind": pa.array(["view", "click", "purchase"]).take(
-            rng.integers(3, size=rows)
-        ),
+        "at": pa.array(1_767_225_600_000_000 + rng.integers(10**13, size=rows), pa.timestamp("us", "UTC")),
+        "kind": pa.array(["view", "click", "purchase"]).take(rng.integers(3, size=rows)),
         "amount": rng.integers(10**5, size=rows),
         "score": rng.random(rows),
     }
@@ -55,14 +47,10 @@ def make_table(rows: int) -> pa.Table:
 
 def load_postgres(connection: Any, table: pa.Table) -> None:
     connection.execute("set timezone = 'UTC'")
-    connection.execute(
-        "create unlogged table events (id bigint, at timestamptz, kind text, amount bigint, score float8)"
-    )
+    connection.execute("create unlogged table events (id bigint, at timestamptz, kind text, amount bigint, score float8)")
     # Arrow formats times with a zone slowly.
     naive = table.set_column(1, "at", table["at"].cast(pa.timestamp("us")))
-    with connection.cursor().copy(
-        "copy events from stdin (format csv, freeze)"
-    ) as copy:
+    with connection.cursor().copy("copy events from stdin (format csv, freeze)") as copy:
         for batch in naive.to_batches(BATCH_ROWS):
             text = io.BytesIO()
             csv.write_csv(batch, text, csv.WriteOptions(include_header=False))
@@ -73,24 +61,17 @@ def load_postgres(connection: Any, table: pa.Table) -> None:
 def read_postgres(connection: Any) -> pd.DataFrame:
     with connection.cursor(binary=True) as cursor:
         rows = cursor.execute(SELECT).fetchall()
-        return pd.DataFrame.from_records(
-            rows, columns=[column.name for column in cursor.description]
-        )
+        return pd.DataFrame.from_records(rows, columns=[column.name for column in cursor.description])
 
 
-def measure(
-    name: str, read: Callable[[], pd.DataFrame], rounds: int
-) -> tuple[float, pd.DataFrame]:
+def measure(name: str, read: Callable[[], pd.DataFrame], rounds: int) -> tuple[float, pd.DataFrame]:
     """The median seconds, and the last frame in key order."""
     seconds = []
     for _ in range(rounds):
         began = time.perf_counter()
         frame = read()
         seconds.append(time.perf_counter() - began)
-    print(
-        f"{name}: {len(frame):,} rows in {', '.join(f'{value:.2f}' for value in seconds)} s",
-        flush=True,
-    )
+    print(f"{name}: {len(frame):,} rows in {', '.join(f'{value:.2f}' for value in seconds)} s", flush=True)
     return statistics.median(seconds), frame.sort_values("id", ignore_index=True)
 
 
@@ -112,19 +93,12 @@ def main() -> None:
         began = time.perf_counter()
         with adbc.cursor() as cursor:
             cursor.adbc_ingest("events", table.to_reader(BATCH_ROWS))
-        print(
-            f"Bulk ingest: {options.rows / (time.perf_counter() - began):,.0f} rows/s",
-            flush=True,
-        )
+        print(f"Bulk ingest: {options.rows / (time.perf_counter() - began):,.0f} rows/s", flush=True)
         load_postgres(connection, table)
         measure("Stele, before compaction", lambda: pd.read_sql(SELECT, adbc), 1)
         stele.cli("admin", "compact", "public.events")
-        ours, our_frame = measure(
-            "Stele, Flight SQL", lambda: pd.read_sql(SELECT, adbc), options.rounds
-        )
-        theirs, their_frame = measure(
-            "PostgreSQL, psycopg", lambda: read_postgres(connection), options.rounds
-        )
+        ours, our_frame = measure("Stele, Flight SQL", lambda: pd.read_sql(SELECT, adbc), options.rounds)
+        theirs, their_frame = measure("PostgreSQL, psycopg", lambda: read_postgres(connection), options.rounds)
     if not (our_frame == their_frame).all(axis=None):
         sys.exit("the data frames differ")
     print(f"Flight SQL is {theirs / ours:.1f} times as fast (target: {TARGET})")
