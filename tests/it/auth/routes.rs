@@ -20,7 +20,7 @@ use tonic::Code;
 /// The probes, and the static files that show the login form.
 const PUBLIC: [&str; 6] = ["/healthz", "/readyz", "/", "/console", "/console/", "/console/{*path}"];
 /// What a principal without any role may do successfully. Its lists are empty.
-const OPEN_TO_PRINCIPALS: [&str; 11] = [
+const OPEN_TO_PRINCIPALS: [&str; 12] = [
     "/arrow.flight.protocol.FlightService/Handshake",
     "/docs",
     "/docs/",
@@ -28,6 +28,7 @@ const OPEN_TO_PRINCIPALS: [&str; 11] = [
     "/v1/admin/process",
     "/v1/auth/login",
     "/v1/auth/whoami",
+    "/v1/connectors",
     "/v1/derived",
     "/v1/derived/sql-versions",
     "/v1/environments",
