@@ -118,6 +118,9 @@ def test_an_idle_source_releases_wal(stele, db):
     [
         "select pg_replication_slot_advance('{slot}', pg_current_wal_lsn())",
         "alter publication {slot} drop table t; insert into t values (2)",
+        "alter publication {slot} drop table t; commit; insert into t values (2); commit; alter publication {slot} add table t",
+        "alter publication {slot} set (publish = 'insert'); commit; delete from t; commit;"
+        "alter publication {slot} set (publish = 'insert, update, delete, truncate')",
     ],
 )
 @pytest.mark.long
@@ -152,6 +155,12 @@ def test_setup_checks_name_what_is_missing_and_publish_nothing(stele, db):
     source.catch_up()
     db.sql("insert into t values (1)")
     assert_equal(source, db)
+
+
+@pytest.mark.long
+def test_inheritance_children_raise_a_warning(stele, db):
+    db.sql("create table t (id int primary key); create table child () inherits (t)")
+    assert "tables inherit from public.t" in str(deploy(stele, db.name, db.url, [TABLE]).catch_up())
 
 
 @pytest.mark.long

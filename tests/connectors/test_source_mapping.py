@@ -4,6 +4,7 @@ import hmac
 import json
 
 import pytest
+import pytest
 from harness.rest import wait_for
 from kit.sources import deploy, query, secret
 
@@ -109,3 +110,15 @@ def test_an_unchanged_file_applies_while_its_source_adds_columns(stele, db):
         if (source := deploy(stele, db.name, db.url, [TABLE])).status()["state"] == "streaming":
             break
     assert source.rows("t") == [{"id": 1, "n": 2}]
+
+
+@pytest.mark.parametrize("rule", [{"exclude": ["v"]}, {"columns": {"v": {"hash": True}}}])
+def test_a_private_column_does_not_escape_by_giving_its_name_away(stele, db, rule):
+    db.sql("create table t (id int primary key, v text); insert into t values (1, 'PRIVATE')")
+    source = deploy(stele, db.name, db.url, [TABLE | rule], hash_key=secret(stele, "key", "k"))
+    source.catch_up()
+    db.sql("alter table t add harmless int default 1")
+    wait_for("the added column", lambda: source.rows("t")[0].get("harmless"))
+    db.sql("alter table t rename v to v_old; alter table t add v text; update t set harmless = 2")
+    source.wait_for_state("paused", "'v_old' may be a renamed private one")
+    assert "PRIVATE" not in str(stele.rest.sql(f"select * from {db.name}.t"))

@@ -9,6 +9,7 @@ use connector_api::{Layout, Result, SourceColumn};
 const TABLES: &str = "
     select c.oid, n.nspname || '.' || c.relname as name, format('%I.%I', n.nspname, c.relname) as quoted,
         c.relkind = 'p' as is_partitioned, c.relpersistence = 'p' as is_logged,
+        c.relkind = 'r' and exists (select from pg_inherits where inhparent = c.oid) as is_inherited,
         has_schema_privilege(n.oid, 'usage') and has_any_column_privilege(c.oid, 'select') as is_readable,
         pg_has_role(c.relowner, 'usage') as is_owned, row_security_active(c.oid) as hides_rows,
         coalesce(k.names, '{}') as key, coalesce(not k.indimmediate, false) as deferred_key,
@@ -59,6 +60,7 @@ pub(super) struct Table {
     /// The name for statements.
     pub quoted: String,
     pub is_partitioned: bool,
+    pub is_inherited: bool,
     pub is_logged: bool,
     pub is_readable: bool,
     pub is_owned: bool,
@@ -80,6 +82,7 @@ impl Table {
             name: row.get("name"),
             quoted: row.get("quoted"),
             is_partitioned: row.get("is_partitioned"),
+            is_inherited: row.get("is_inherited"),
             is_logged: row.get("is_logged"),
             is_readable: row.get::<_, Option<bool>>("is_readable").unwrap_or_default(),
             is_owned: row.get("is_owned"),

@@ -74,5 +74,7 @@ fn limits(table: &Table) -> Vec<String> {
     let partitions = table.is_partitioned.then(|| {
         format!("{name} is partitioned: run `stele source resnapshot` after you attach, detach, drop or truncate a partition with rows")
     });
-    table.generated.iter().map(generated).chain(partitions).collect()
+    let children =
+        table.is_inherited.then(|| format!("tables inherit from {name}, and their rows are not captured with it: list them too"));
+    table.generated.iter().map(generated).chain(partitions).chain(children).collect()
 }

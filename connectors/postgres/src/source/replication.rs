@@ -23,7 +23,7 @@ pub(super) struct Replication {
     reader: Reader,
     writer: Writer,
     /// The server's system identifier and timeline.
-    pub history: String,
+    pub server: String,
 }
 
 pub(super) struct Reader {
@@ -37,10 +37,10 @@ impl Replication {
     pub async fn connect(connection: &Connection) -> Result<Self> {
         connect::in_time(async {
             let (socket, writer) = tokio::io::split(connect::socket(connection).await?);
-            let mut this = Self { reader: Reader { socket, buffer: BytesMut::new() }, writer: Writer(writer), history: String::new() };
+            let mut this = Self { reader: Reader { socket, buffer: BytesMut::new() }, writer: Writer(writer), server: String::new() };
             this.log_in(connection).await?;
             this.command::<0>(SESSION_SETTINGS).await?;
-            this.history = this.command::<2>("IDENTIFY_SYSTEM").await?.join("/");
+            this.server = this.command::<2>("IDENTIFY_SYSTEM").await?.join("/");
             Ok(this)
         })
         .await
@@ -82,7 +82,7 @@ impl Replication {
     /// The LSN of a stored position, which must be of this server.
     pub fn locate(&self, stored: &str) -> Result<PgLsn> {
         match position::parse(stored)? {
-            (lsn, history) if history == self.history => Ok(lsn),
+            (lsn, history) if history.server == self.server => Ok(lsn),
             _ => Err(Failure::history_lost("the server was replaced, restored or promoted")),
         }
     }

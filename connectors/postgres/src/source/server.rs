@@ -1,6 +1,7 @@
 //! The source's server: its captured tables, and the replication slot and publication that Stele keeps there.
 
 use super::catalog::Table;
+use super::position::History;
 use super::values::SESSION_SETTINGS;
 use crate::connect::{Client, failure};
 use connector_api::{Connection, Failure, Result, SourceConfig};
@@ -18,6 +19,10 @@ const PUBLISHED_TABLES: &str = "
     where pubname = $1::text and p.pubinsert and p.pubupdate and p.pubdelete and p.pubtruncate and not exists (
         select from pg_publication_rel r join pg_class c on c.oid = r.prrelid
         where r.prpubid = p.oid and c.relname = t.tablename and coalesce(to_json(r) ->> 'prqual', to_json(r) ->> 'prattrs') is not null)";
+
+const PUBLICATION_VERSION: &str = "
+    select p.xmin::text::oid, (select coalesce(max(r.oid), 0) from pg_publication_rel r where r.prpubid = p.oid and r.prrelid = any($2))
+    from pg_publication p where pubname = $1::text";
 
 pub(super) struct Server {
     pub config: SourceConfig,
@@ -89,6 +94,22 @@ impl Server {
         }
         for other in published.iter().filter(|name| tables.iter().all(|table| table.quoted != **name)) {
             self.manage_publication("alter publication", &format!("drop table only {other}")).await?;
+        }
+        Ok(())
+    }
+
+    /// The present history of these tables on the server with this identity.
+    pub async fn history(&self, identity: &str, tables: &[Table]) -> Result<History> {
+        let oids: Vec<_> = tables.iter().map(|table| table.oid).collect();
+        let row = self.client.query_one(PUBLICATION_VERSION, &[&self.publication, &oids]).await.map_err(failure)?;
+        Ok(History { server: identity.to_owned(), settings: row.get(0), newest_member: row.get(1) })
+    }
+
+    /// Fails if the publication may have omitted changes of these tables since `then`.
+    pub async fn verify_history(&self, then: &History, tables: &[Table]) -> Result<()> {
+        let now = self.history(&then.server, tables).await?;
+        if now.settings != then.settings || now.newest_member > then.newest_member {
+            return Err(Failure::history_lost(format!("the publication {} was changed", self.publication)));
         }
         Ok(())
     }

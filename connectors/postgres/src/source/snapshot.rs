@@ -1,6 +1,7 @@
 //! Snapshots: a new slot exports the state at its first position, and parallel `COPY` statements read key ranges of that state.
 
 use super::catalog::Table;
+use super::position::History;
 use super::replication::Replication;
 use super::server::{Server, session};
 use super::{checks, position, values};
@@ -31,8 +32,9 @@ pub(super) struct ExportedSnapshot {
     copied: Vec<u32>,
     name: String,
     start: Position,
+    history: History,
     /// The snapshot exists as long as this connection stays open and idle.
-    exporter: Replication,
+    _exporter: Replication,
 }
 
 impl ExportedSnapshot {
@@ -49,10 +51,19 @@ impl ExportedSnapshot {
             escape_identifier(&server.config.id)
         };
         server.publish(&copied.iter().map(|index| &tables[*index]).collect::<Vec<_>>()).await?;
+        let history = server.history(&exporter.server, &tables).await?;
         let [_, lsn, name] = exporter.command(&format!("CREATE_REPLICATION_SLOT {slot} LOGICAL pgoutput EXPORT_SNAPSHOT")).await?;
         let lsn = lsn.parse().map_err(|_| Failure::transient("the new replication slot has no position"))?;
         let copied = copied.iter().map(|index| tables[*index].oid).collect();
-        Ok(Self { config: server.config.clone(), tables, copied, name, start: position::format(lsn, &exporter.history), exporter })
+        Ok(Self {
+            config: server.config.clone(),
+            tables,
+            copied,
+            name,
+            start: position::format(lsn, &history),
+            history,
+            _exporter: exporter,
+        })
     }
 
     async fn reader(&self) -> Result<Client> {
@@ -101,7 +112,7 @@ impl Snapshot for ExportedSnapshot {
     /// `TRUNCATE` empties a table for older snapshots too, so the copy is not consistent until the stream has passed it.
     async fn end(&self) -> Result<Position> {
         let rewritten = self.reader().await?.query_opt(END_OF_REWRITES, &[&self.copied]).await.map_err(failure)?;
-        Ok(rewritten.map_or_else(|| self.start(), |row| position::format(row.get(0), &self.exporter.history)))
+        Ok(rewritten.map_or_else(|| self.start(), |row| position::format(row.get(0), &self.history)))
     }
 }
 

@@ -3,7 +3,7 @@
 use super::catalog::Table;
 use super::decoder::TableDecoder;
 use super::pgoutput::{self, Message};
-use super::position;
+use super::position::{self, History};
 use super::replication::{Reader, Replication, Writer};
 use super::server::Server;
 use crate::connect::{Client, failure};
@@ -25,10 +25,15 @@ type Probe = Mutex<Option<(PgLsn, Micros)>>;
 
 pub(super) async fn run(server: &Server, request: StreamRequest, events: &mut EventSender) -> Result<()> {
     let (replication, tables) = (Replication::connect(&server.config.connection).await?, server.tables().await?);
-    let (from, history) = (replication.locate(&request.from)?, replication.history.clone());
+    let from = replication.locate(&request.from)?;
     server.release_slot().await?;
     server.verify_slot(from).await?;
     server.verify_publication(&tables).await?;
+    let history = server.history(&replication.server, &tables).await?;
+    for (table, state) in tables.iter().zip(&request.tables) {
+        let (_, then) = position::parse(state.copied_at.as_ref().unwrap_or(&request.from))?;
+        server.verify_history(&then, std::slice::from_ref(table)).await?;
+    }
     let (slot, publication) = (escape_identifier(&server.config.id), escape_identifier(&server.publication).replace('\'', "''"));
     let command = format!("START_REPLICATION SLOT {slot} LOGICAL {from} (proto_version '1', publication_names '{publication}')");
     let (reader, writer) = replication.start(&command).await?;
@@ -36,11 +41,11 @@ pub(super) async fn run(server: &Server, request: StreamRequest, events: &mut Ev
     let decoders =
         tables.iter().zip(request.tables).enumerate().map(|(index, (table, state))| Ok((table.oid, TableDecoder::new(index, state)?)));
     let (decoders, probe) = (decoders.collect::<Result<_>>()?, Probe::default());
-    let receiver = Receiver { client: &server.client, probe: &probe, decoders, history, reached: from, transaction: None };
+    let receiver = Receiver { client: &server.client, probe: &probe, decoders, history: &history, reached: from, transaction: None };
     tokio::select! {
         failed = receiver.run(reader, events) => failed,
         failed = send_feedback(&server.client, writer, &request.confirmed, &probe) => failed,
-        failed = watch_publication(server, &tables) => failed,
+        failed = watch_publication(server, &tables, &history) => failed,
     }
 }
 
@@ -55,10 +60,11 @@ async fn send_feedback(client: &Client, mut writer: Writer, confirmed: &watch::R
     }
 }
 
-async fn watch_publication(server: &Server, tables: &[Table]) -> Result<()> {
+async fn watch_publication(server: &Server, tables: &[Table], history: &History) -> Result<()> {
     loop {
         tokio::time::sleep(PUBLICATION_CHECK_INTERVAL).await;
         server.verify_publication(tables).await?;
+        server.verify_history(history, tables).await?;
     }
 }
 
@@ -66,7 +72,7 @@ struct Receiver<'a> {
     client: &'a Client,
     probe: &'a Probe,
     decoders: BTreeMap<u32, TableDecoder>,
-    history: String,
+    history: &'a History,
     /// The server decodes from before the requested position, so its first keepalives can be behind this.
     reached: PgLsn,
     /// The commit record of the open transaction.
@@ -111,6 +117,6 @@ impl Receiver<'_> {
     fn commit(&mut self, end: PgLsn, time: Option<Micros>) -> Event {
         (self.transaction, self.reached) = (None, self.reached.max(end));
         let passed = self.probe.lock().take_if(|(lsn, _)| *lsn <= self.reached).map(|(_, time)| time);
-        Event::Commit { position: position::format(self.reached, &self.history), time: time.max(passed) }
+        Event::Commit { position: position::format(self.reached, self.history), time: time.max(passed) }
     }
 }

@@ -70,6 +70,7 @@ impl Schemas<'_> {
         self.check_missing(known)?;
         self.check_key()?;
         let roles = self.layout.columns.iter().map(|column| self.role(column, known)).collect::<Result<Vec<_>, _>>()?;
+        self.check_hidden_rename(&roles, known)?;
         let (mut spec, mut rules) = (self.table.spec.clone(), self.rules.clone());
         for (column, _) in self.layout.columns.iter().zip(&roles).filter(|(_, role)| **role == Role::Added) {
             add_column(column, &mut spec, &mut rules)?;
@@ -114,6 +115,18 @@ impl Schemas<'_> {
             .find(|name| !self.has(name) && (known.is_empty() || (has_new && was_known(name)) || is_in_column(name)))
         {
             Some(name) => Err(format!("`exclude` has '{name}', which is no column or JSON path at the source: correct or remove it")),
+            None => Ok(()),
+        }
+    }
+
+    /// A renamed column keeps its place. If its old name is used again, it looks like a new column in front of a known one.
+    fn check_hidden_rename(&self, roles: &[Role], known: &KnownColumns) -> Result<(), String> {
+        let hashes = self.rules.columns.values().any(|rule| rule.hash);
+        let has_private = hashes || !self.rules.exclude.is_empty() || roles.contains(&Role::Retired);
+        let is_new = |column: &SourceColumn| !known.contains_key(&column.name);
+        let mut inner = self.layout.columns.iter().zip(roles).rev().skip_while(|(column, _)| is_new(column));
+        match inner.find(|(column, role)| has_private && **role == Role::Added && is_new(column)) {
+            Some((column, _)) => Err(format!("the new column '{}' may be a renamed private one: declare or exclude it", column.name)),
             None => Ok(()),
         }
     }
