@@ -4,7 +4,6 @@ import hmac
 import json
 
 import pytest
-import pytest
 from harness.rest import wait_for
 from kit.sources import deploy, query, secret
 
