@@ -119,8 +119,10 @@ def test_an_idle_source_releases_wal(stele, db):
         "select pg_replication_slot_advance('{slot}', pg_current_wal_lsn())",
         "alter publication {slot} drop table t; insert into t values (2)",
         "alter publication {slot} drop table t; commit; insert into t values (2); commit; alter publication {slot} add table t",
-        "alter publication {slot} set (publish = 'insert'); commit; delete from t; commit;"
-        "alter publication {slot} set (publish = 'insert, update, delete, truncate')",
+        (
+            "alter publication {slot} set (publish = 'insert'); commit; delete from t; commit;"
+            "alter publication {slot} set (publish = 'insert, update, delete, truncate')"
+        ),
     ],
 )
 @pytest.mark.long
