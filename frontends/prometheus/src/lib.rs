@@ -1,0 +1,1 @@
+//! The Prometheus and InfluxDB HTTP APIs.

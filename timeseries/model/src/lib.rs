@@ -1,0 +1,1 @@
+//! Labels, matchers and batches of samples.

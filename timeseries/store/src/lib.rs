@@ -1,0 +1,1 @@
+//! The memtable, codecs and label index of metrics tables.

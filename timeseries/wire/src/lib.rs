@@ -1,0 +1,1 @@
+//! Prometheus remote write and read, and InfluxDB line protocol.
