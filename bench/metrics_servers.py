@@ -1,0 +1,116 @@
+"""The servers of bench/metrics.py, with default settings on loopback, and their use of CPU, memory and disk."""
+
+import http.client
+import os
+import re
+import socket
+import subprocess
+import time
+from abc import ABC, abstractmethod
+from contextlib import suppress
+from pathlib import Path
+
+TABLE = "metrics.samples"
+
+
+def process_tree(pid: int) -> list[Path]:
+    tree = [Path(f"/proc/{pid}")]
+    for thread in tree[0].glob("task/*/children"):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            tree += [process for child in thread.read_text().split() for process in process_tree(int(child))]
+    return tree
+
+
+class Server(ABC):
+    def __init__(self, binary: str, folder: Path) -> None:
+        self.binary, self.folder = binary, folder
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            self.address = f"127.0.0.1:{listener.getsockname()[1]}"
+        self.start()
+
+    @abstractmethod
+    def arguments(self) -> list[str]: ...
+
+    @abstractmethod
+    def flush(self) -> None: ...
+
+    @abstractmethod
+    def compact(self) -> None: ...
+
+    @abstractmethod
+    def stored_bytes(self) -> int:
+        """The size of the samples and their index, without logs and caches."""
+
+    def start(self) -> None:
+        self.process = subprocess.Popen([self.binary, *self.arguments()], stdout=subprocess.DEVNULL)
+        while self.process.poll() is None:
+            with suppress(ConnectionError):
+                self.get("/metrics")
+                return
+            time.sleep(0.1)
+        raise RuntimeError(f"{self.binary} ended at its start")
+
+    def stop(self) -> None:
+        self.process.terminate()
+        self.process.wait()
+
+    def connect(self) -> http.client.HTTPConnection:
+        return http.client.HTTPConnection(self.address)
+
+    def get(self, path: str, connection: http.client.HTTPConnection | None = None) -> bytes:
+        connection = connection or self.connect()
+        connection.request("GET", path)
+        response = connection.getresponse()
+        body = response.read()
+        if response.status != 200:
+            raise ConnectionError(f"GET {path} returned {response.status}: {body[:500]!r}")
+        return body
+
+    def cpu_seconds(self) -> float:
+        stats = [(process / "stat").read_text().rsplit(")", 1)[1].split() for process in process_tree(self.process.pid)]
+        return sum(int(ticks) for stat in stats for ticks in stat[11:15]) / os.sysconf("SC_CLK_TCK")
+
+    def peak_memory(self) -> int:
+        statuses = "".join((process / "status").read_text() for process in process_tree(self.process.pid))
+        return sum(int(kib) << 10 for kib in re.findall(r"VmHWM:\s+(\d+)", statuses))
+
+    def wait_until_idle(self) -> None:
+        before = -1.0
+        while (used := self.cpu_seconds()) - before > 0.2:
+            before = used
+            time.sleep(2)
+
+    def size_of(self, pattern: str) -> int:
+        return sum(path.stat().st_size for path in self.folder.glob(pattern) if path.is_file())
+
+
+class Stele(Server):
+    def arguments(self) -> list[str]:
+        return ["up", "--dir", str(self.folder), "--listen", self.address]
+
+    def admin(self, command: str) -> None:
+        subprocess.run([self.binary, "admin", command, TABLE, "--url", f"http://{self.address}"], check=True, stdout=subprocess.DEVNULL)
+
+    def flush(self) -> None:
+        self.admin("flush")
+
+    def compact(self) -> None:
+        self.admin("compact")
+
+    def stored_bytes(self) -> int:
+        return self.size_of("**/sst/*")
+
+
+class VictoriaMetrics(Server):
+    def arguments(self) -> list[str]:
+        # Stele has no cache of query results either.
+        return [f"-storageDataPath={self.folder}", f"-httpListenAddr={self.address}", "-search.disableCache", "-loggerLevel=ERROR"]
+
+    def flush(self) -> None:
+        self.get("/internal/force_flush")
+
+    def compact(self) -> None:
+        self.get("/internal/force_merge")
+
+    def stored_bytes(self) -> int:
+        return self.size_of("data/**/*") + self.size_of("indexdb/**/*")
