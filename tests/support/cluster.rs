@@ -1,5 +1,6 @@
 use super::http::Http;
 use super::process::{Finished, Running, children_running, stele};
+use super::tools::lasting_address;
 use super::{cpu, wait_for};
 use std::path::PathBuf;
 use std::process::Command;
@@ -25,8 +26,6 @@ enum Processes {
     Three { master: Running, tabletserver: Running, gateway: Running },
 }
 
-const ANY: &str = "127.0.0.1:0";
-
 impl Cluster {
     /// `stele up`, ready to be written.
     pub fn up() -> Self {
@@ -37,7 +36,7 @@ impl Cluster {
     pub fn up_with(arguments: &[&str]) -> Self {
         cpu::normal();
         let dir = tempfile::tempdir().unwrap();
-        let process = Running::start(up_command(&dir, ANY).args(arguments), &dir.path().join("up.log"));
+        let process = Running::start(up_command(&dir, &lasting_address()).args(arguments), &dir.path().join("up.log"));
         let cluster = Self { dir, processes: Processes::Up { process } };
         cluster.wait_ready();
         cluster
@@ -50,9 +49,9 @@ impl Cluster {
         let mut init = stele();
         init.args(["master", "init", "--data-dir"]).arg(dir.path().join("master")).arg("--store").arg(dir.path().join("bucket"));
         Finished::of(&mut init).ok();
-        let master = start_master(&dir, ANY);
-        let tabletserver = start_tabletserver(&dir, ANY, &master.address);
-        let gateway = start_gateway(&dir, ANY, &master.address);
+        let master = start_master(&dir, &lasting_address());
+        let tabletserver = start_tabletserver(&dir, &lasting_address(), &master.address);
+        let gateway = start_gateway(&dir, &lasting_address(), &master.address);
         let cluster = Self { dir, processes: Processes::Three { master, tabletserver, gateway } };
         cluster.wait_ready();
         cluster

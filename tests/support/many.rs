@@ -1,6 +1,7 @@
 use super::http::Http;
 use super::ministack::Bucket;
 use super::process::{Finished, Running, stele};
+use super::tools::lasting_address;
 use super::{cpu, wait_for};
 use std::path::PathBuf;
 use std::process::Command;
@@ -59,10 +60,11 @@ impl Many {
         Finished::of(with_store(&mut init, &bucket)).ok();
         let mut group: Vec<Running> = Vec::new();
         for n in 0..masters {
-            group.push(master(&dir, &bucket, n, ANY, &addresses(&group)));
+            group.push(master(&dir, &bucket, n, &lasting_address(), &addresses(&group)));
         }
         let known = addresses(&group);
-        let servers = (0..servers).map(|n| tabletserver(&dir, (&bucket, memtable_bytes, &variables), n, ANY, &known)).collect();
+        let servers =
+            (0..servers).map(|n| tabletserver(&dir, (&bucket, memtable_bytes, &variables), n, &lasting_address(), &known)).collect();
         let mut command = stele();
         command.arg("gateway").args(["--listen", ANY, "--masters", &known]).envs(variables.clone());
         let gateway = Running::start(&mut command, &dir.path().join("gateway.log"));

@@ -5,6 +5,12 @@ use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU16, Ordering};
+
+/// The range lies between the ports that `stele cluster local` picks and the ephemeral ports of Linux.
+const FIRST_LASTING_PORT: u16 = 30_000;
+const LASTING_PORTS: u16 = 2_768;
 
 /// A tool's folder, filled by `install` when it is first needed; or why it cannot be had.
 pub fn folder(name: &str, install: impl FnOnce(&Path) -> Result<(), String>) -> Result<PathBuf, String> {
@@ -39,10 +45,19 @@ pub fn run(command: &mut Command) -> Result<(), String> {
 }
 
 /// A free port that stays free for a restart: below those that the system gives away, also to clients that look for it.
+///
+/// Ports are taken in sequence from a random start, so that no test gets the port of another test's stopped process.
 pub fn lasting_port() -> u16 {
-    let candidate =
-        || Some(15_000 + (common::store::nonce() % 15_000) as u16).filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
-    wait_for("a free port", candidate)
+    static NEXT: LazyLock<AtomicU16> = LazyLock::new(|| AtomicU16::new((common::store::nonce() % u128::from(LASTING_PORTS)) as u16));
+    wait_for("a free port", || {
+        let port = FIRST_LASTING_PORT + NEXT.fetch_add(1, Ordering::Relaxed) % LASTING_PORTS;
+        TcpListener::bind(("127.0.0.1", port)).is_ok().then_some(port)
+    })
+}
+
+/// A loopback address with a [`lasting_port`], for a process that may be restarted.
+pub fn lasting_address() -> String {
+    format!("127.0.0.1:{}", lasting_port())
 }
 
 /// Runs to the end on this thread.

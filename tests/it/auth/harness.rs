@@ -1,5 +1,6 @@
 //! `stele up` with authentication on.
 
+use crate::support::tools::lasting_address;
 use crate::support::{Http, Running, cpu, stele, wait_for};
 use serde_json::json;
 use std::path::PathBuf;
@@ -27,7 +28,7 @@ impl Secured {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("admin-token"), ADMIN_TOKEN).unwrap();
         let arguments: Vec<_> = arguments.iter().map(ToString::to_string).collect();
-        let cluster = Self { process: start(&dir, "127.0.0.1:0", &arguments), arguments, dir };
+        let cluster = Self { process: start(&dir, &lasting_address(), &arguments), arguments, dir };
         cluster.wait_ready();
         cluster
     }

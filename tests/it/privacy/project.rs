@@ -1,5 +1,6 @@
 //! A project on a single-process cluster that keeps its options across restarts.
 
+use crate::support::tools::lasting_address;
 use crate::support::{Finished, Http, Running, cpu, stele, wait_for};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -21,7 +22,7 @@ impl Project {
     pub fn deploy(options: &'static [&'static str], files: &[(&str, &str)]) -> Self {
         cpu::normal();
         let dir = tempfile::tempdir().unwrap();
-        let process = start(dir.path(), "127.0.0.1:0", options);
+        let process = start(dir.path(), &lasting_address(), options);
         let project = Self { http: Http::new(&format!("http://{}", process.address)), process, options, dir };
         project.wait_ready();
         files.iter().for_each(|(path, text)| project.write(path, text));
