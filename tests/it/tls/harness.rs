@@ -43,10 +43,26 @@ impl Launcher {
         Running::start(&mut command, &self.dir.path().join(format!("{name}.log")))
     }
 
-    /// The logs of all processes.
+    /// Restarts a process on its address, with the current options.
+    pub fn restart(&self, name: &str, role: &mut Running) {
+        role.end();
+        *role = self.start(name, &role.address, &[]);
+    }
+
+    /// The logs of all processes, each under its path.
     pub fn logs(&self) -> String {
         let files = std::fs::read_dir(&self.dir).unwrap().map(|entry| entry.unwrap().path());
-        files.filter(|path| path.extension().is_some_and(|kind| kind == "log")).map(|path| std::fs::read_to_string(path).unwrap()).collect()
+        let read = |path: PathBuf| format!("== {}\n{}", path.display(), String::from_utf8_lossy(&std::fs::read(&path).unwrap()));
+        files.filter(|path| path.extension().is_some_and(|kind| kind == "log")).map(read).collect::<Vec<_>>().join("\n")
+    }
+}
+
+impl Drop for Launcher {
+    /// Prints the logs of a failed test before their folder is deleted.
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("{}", self.logs());
+        }
     }
 }
 

@@ -1,8 +1,10 @@
 //! Changes of a running cluster: new certificates and a new CA under load, and the steps from plaintext to mutual TLS.
 
 use super::harness::{ADMIN_TOKEN, ANY, Launcher, METRICS_TOKEN, SecureCluster, create_events, https, metric};
+use crate::auth::harness::{issue, status};
 use crate::support::tls::Certificates;
-use crate::support::{Http, cpu, stage_workers, wait_for};
+use crate::support::tools::lasting_address;
+use crate::support::{Http, Running, cpu, stage_workers, wait_for};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, SystemTime};
@@ -87,33 +89,60 @@ fn certificates_and_their_ca_are_replaced_under_load() {
     }
 }
 
+/// Writes row number `rows`, and reads all rows. Failed attempts appear in the output of a failed test.
+fn write_and_read(http: &Http, rows: usize) {
+    wait_for(&format!("write {rows}"), || match http.ingest("raw.events", &format!(r#"{{"shard": 0, "n": {rows}}}"#)) {
+        Ok((200, _)) => Some(()),
+        Ok((status @ (401 | 403), answer)) => panic!("write {rows} is refused with {status}: {answer}"),
+        answer => {
+            eprintln!("write {rows}: {answer:?}");
+            None
+        }
+    });
+    assert_eq!(http.get("/v1/tables/raw.events/rows?shard=0")["rows"].as_array().unwrap().len(), rows);
+}
+
 #[test]
 fn roles_of_adjacent_steps_towards_authentication_work_together() {
     let mut launcher = Launcher::new();
-    let mut master = launcher.start("master-0", ANY, &[]);
+    let mut master = launcher.start("master-0", &lasting_address(), &[]);
     launcher.masters.push(master.address.clone());
-    let (mut server, mut gateway) = (launcher.start("tabletserver", ANY, &[]), launcher.start("gateway", ANY, &[]));
-    create_events(&Http::new(&format!("http://{}", gateway.address)));
+    let (mut server, mut gateway) = (launcher.start("tabletserver", &lasting_address(), &[]), launcher.start("gateway", ANY, &[]));
+    let anonymous = |role: &Running| Http::new(&format!("http://{}", role.address));
+    let client = |role: &Running, token: &str| Http::with_token(&format!("http://{}", role.address), token);
+    create_events(&anonymous(&gateway));
     let mut rows = 0;
-    let mut write_and_read = |address: &str| {
-        let http = Http::with_token(&format!("http://{address}"), ADMIN_TOKEN);
+    let mut assert_serves = |http: Http| {
         rows += 1;
-        wait_for("a write", || {
-            http.ingest("raw.events", &format!(r#"{{"shard": 0, "n": {rows}}}"#)).ok().filter(|(status, _)| *status == 200)
-        });
-        assert_eq!(http.get("/v1/tables/raw.events/rows?shard=0")["rows"].as_array().unwrap().len(), rows);
+        write_and_read(&http, rows);
     };
-    for (mode, has_auth) in [("accept", false), ("prefer", false), ("require", false), ("require", true)] {
+    for mode in ["accept", "prefer", "require"] {
         launcher.options = [launcher.certs.cluster_options(), vec![format!("--cluster-tls-mode={mode}")]].concat();
-        launcher.has_auth = has_auth;
         // The new tablet server calls an old master, and is called by an old gateway.
         for (name, role) in [("tabletserver", &mut server), ("master-0", &mut master)] {
-            role.end();
-            *role = launcher.start(name, &role.address, &[]);
-            write_and_read(&gateway.address);
+            launcher.restart(name, role);
+            assert_serves(anonymous(&gateway));
         }
         gateway = launcher.start("gateway", ANY, &[]);
     }
-    write_and_read(&gateway.address);
-    assert_eq!(Http::new(&format!("http://{}", gateway.address)).try_get("/v1/tables").unwrap().0, 401);
+
+    let open_gateway = launcher.start("gateway-open", ANY, &["--auth=false"]);
+    launcher.has_auth = true;
+    launcher.restart("tabletserver", &mut server);
+    assert_serves(anonymous(&gateway));
+    launcher.restart("master-0", &mut master);
+    // The gateways learn of authentication through the catalog, some time after the master has started.
+    wait_for("the old gateway to require tokens", || (status(&anonymous(&gateway), "/v1/tables") == 401).then_some(()));
+    wait_for("the open gateway's warning", || launcher.logs().contains("`auth` is false in a cluster").then_some(()));
+    assert_serves(anonymous(&open_gateway));
+
+    // The old gateway has no admin token file, so it accepts only API tokens.
+    assert_eq!(status(&client(&gateway, ADMIN_TOKEN), "/v1/tables"), 401);
+    let token = issue(&client(&master, ADMIN_TOKEN), "writer", &["admin"]);
+    wait_for("the token to reach the old gateway", || (status(&client(&gateway, &token), "/v1/tables") == 200).then_some(()));
+    assert_serves(client(&gateway, &token));
+
+    gateway = launcher.start("gateway", ANY, &[]);
+    assert_serves(client(&gateway, ADMIN_TOKEN));
+    assert_eq!(status(&anonymous(&gateway), "/v1/tables"), 401);
 }
